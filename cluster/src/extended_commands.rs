@@ -102,7 +102,7 @@ mod tests {
     use crate::{Timers, datagrams, probes};
 
     #[test]
-    fn shared_commands_have_the_same_encoding() {
+    fn plain_and_extended_batches_encode_commands_identically() {
         let batch = CommandBatch {
             version: 1,
             origin: 2,

@@ -25,14 +25,14 @@ pub struct Overflow<T>(pub T);
 #[derive(Debug)]
 pub struct HoldQueue<T> {
     /// Sorted by tunnel ID and then by arrival, so the items of a tunnel or group form one range.
-    items: BTreeMap<ItemKey, HeldItem<T>>,
+    items: BTreeMap<HoldQueueKey, HeldItem<T>>,
     /// Keyed by arrival number. All items have the same timeout, so this is also deadline order.
     deadlines: BTreeMap<u64, (Duration, TunnelId)>,
     arrivals: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct ItemKey {
+struct HoldQueueKey {
     /// A `u16` instead of a `TunnelId`, so that the range of group 0 can start at 0.
     tunnel: u16,
     arrival: u64,
@@ -74,7 +74,7 @@ impl<T> HoldQueue<T> {
         }
         let arrival = self.arrivals;
         self.arrivals += 1;
-        let place = ItemKey {
+        let place = HoldQueueKey {
             tunnel: tunnel.get(),
             arrival,
         };
@@ -88,7 +88,7 @@ impl<T> HoldQueue<T> {
     /// then by arrival. Items that wait for a later epoch stay queued.
     pub fn release(&mut self, group: Group, epoch: Epoch) -> Vec<(TunnelId, T)> {
         let first = u16::from(group.get()) << 8;
-        let due: Vec<ItemKey> = self
+        let due: Vec<HoldQueueKey> = self
             .items
             .range(key_range(first, first | 0xff))
             .filter(|(_, held)| held.epoch <= epoch)
@@ -99,11 +99,11 @@ impl<T> HoldQueue<T> {
 
     /// Removes and returns the expired items, oldest first.
     pub fn expire(&mut self, now: Duration) -> Vec<(TunnelId, T)> {
-        let due: Vec<ItemKey> = self
+        let due: Vec<HoldQueueKey> = self
             .deadlines
             .iter()
             .take_while(|(_, (deadline, _))| *deadline <= now)
-            .map(|(arrival, (_, tunnel))| ItemKey {
+            .map(|(arrival, (_, tunnel))| HoldQueueKey {
                 tunnel: tunnel.get(),
                 arrival: *arrival,
             })
@@ -126,19 +126,19 @@ impl<T> HoldQueue<T> {
         self.items.is_empty()
     }
 
-    fn take(&mut self, place: ItemKey) -> Option<(TunnelId, T)> {
+    fn take(&mut self, place: HoldQueueKey) -> Option<(TunnelId, T)> {
         self.deadlines.remove(&place.arrival);
         self.items.remove(&place).map(|held| (held.tunnel, held.item))
     }
 }
 
 /// Returns the key range that covers all items of the tunnels `first..=last`.
-fn key_range(first: u16, last: u16) -> RangeInclusive<ItemKey> {
-    let from = ItemKey {
+fn key_range(first: u16, last: u16) -> RangeInclusive<HoldQueueKey> {
+    let from = HoldQueueKey {
         tunnel: first,
         arrival: 0,
     };
-    let to = ItemKey {
+    let to = HoldQueueKey {
         tunnel: last,
         arrival: u64::MAX,
     };

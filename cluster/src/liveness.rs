@@ -92,7 +92,7 @@ use self::adaptive_timeout::TimerTuning;
 use self::degraded::LeaderStepDown;
 use self::failover::{FailoverContext, FailoverPlanner};
 use self::follower_lease::FollowerLease;
-use self::isolation::Isolation;
+use self::isolation::IsolationDetector;
 use self::peer::{Peer, State};
 use crate::datagrams::Datagram;
 use crate::datagrams::datagram::Body;
@@ -181,7 +181,7 @@ pub struct Liveness {
     unfit_members: BTreeSet<NodeId>,
     health: Health,
     aside: LeaderStepDown,
-    isolation: Isolation,
+    isolation: IsolationDetector,
     timers: Timers,
     tuning: TimerTuning,
     /// Recent probes with their sending times. An acknowledgement that takes longer than the failure timeout
@@ -217,7 +217,7 @@ impl Liveness {
             timers: Timers::default(),
             tuning: TimerTuning::default(),
             aside: LeaderStepDown::default(),
-            isolation: Isolation::new(now),
+            isolation: IsolationDetector::new(now),
             rounds: VecDeque::new(),
             next_sequence: 1,
             next_round: now,

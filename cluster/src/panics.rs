@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn an_effect_is_traced_to_its_command() {
+    fn panic_report_names_the_log_entry_and_command() {
         assert!(report(2).ends_with("for log entry 7, command Take: broken"));
         assert!(report(3).ends_with("for log entry 7, command Move: broken"));
     }

@@ -61,7 +61,7 @@ pub use version::VersionCeiling;
 
 use self::batcher::CommandQueue;
 use self::compaction::Compaction;
-use self::proposing::InFlight;
+use self::proposing::InFlightBatch;
 use self::raft_group::RaftGroup;
 use crate::commands::extended_command::Kind;
 use crate::commands::{Command, ExtendedBatch, ExtendedCommand, Tick};
@@ -201,7 +201,7 @@ pub struct Replica {
     /// Commands waiting to be proposed. Those without a token come from the replica itself.
     batcher: CommandQueue<Option<u64>>,
     /// Proposed batches that await their result, oldest first. Only the newest can delay the next batch.
-    unjudged: VecDeque<InFlight>,
+    unjudged: VecDeque<InFlightBatch>,
     sequence: u64,
     /// Committed, and not applied yet.
     unapplied: VecDeque<Committed>,

@@ -81,7 +81,7 @@ pub struct Session {
 
 /// Identifies a tunnel until the peer has received the local tunnel ID: the peer's address, port and tunnel
 /// ID.
-type PeerKey = (SocketAddr, u32);
+type PeerTunnelKey = (SocketAddr, u32);
 
 /// The session table.
 #[derive(Clone, Debug)]
@@ -103,7 +103,7 @@ pub struct Table {
     /// The address index. Except for released addresses, it is derived from the rows.
     spans: address_index::AddressIndex,
     /// Index of the half-open tunnels, derived from the rows.
-    half_open: BTreeMap<PeerKey, TunnelId>,
+    half_open: BTreeMap<PeerTunnelKey, TunnelId>,
     /// Derived from the rows.
     session_count: usize,
 }

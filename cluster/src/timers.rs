@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_timeout_lengthens_first_and_shortens_last() {
+    fn timeout_is_raised_before_the_lease_and_lowered_after_it() {
         let mut timers = Timers::default();
         assert_eq!(steps(&mut timers, 900), [(900, 200), (900, 600)]);
         assert_eq!(steps(&mut timers, 450), [(900, 300), (450, 300)]);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_that_is_stale_combined_or_out_of_range_is_refused() {
+    fn stale_or_invalid_timer_change_is_refused() {
         let mut timers = Timers::default();
         steps(&mut timers, 900);
         let is_accepted = |revision, timeout_ms, lease_ms| {

@@ -177,7 +177,7 @@ mod tests {
     const ALL: [Way; 5] = [Way::Unknown, Way::There, Way::InDoubt, Way::Lost, Way::Returning];
 
     #[test]
-    fn unknown_reachability_is_uncertain_if_other_nodes_have_results() {
+    fn unchecked_route_counts_as_uncertain_once_another_node_has_checked() {
         let of = |lacs, core| Ways { lacs, core };
         let by_node =
             |ways: [Ways; 3]| -> BTreeMap<NodeId, Ways> { (1..).map(NodeId::new).zip(ways).collect() };

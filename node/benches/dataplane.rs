@@ -10,9 +10,9 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use etherparse::PacketBuilder;
 use holdfast_dataplane::downlink::{self, HEADROOM};
 use holdfast_dataplane::sequence::SendSequence;
-use holdfast_dataplane::uplink::{self, ShardPolicy, UplinkAction};
+use holdfast_dataplane::uplink::{self, ShardSettings, UplinkAction};
 use holdfast_dataplane::{
-    ForwardingTable, MagicNumbers, SessionEntry, SessionShared, TableUpdate, TunnelEntry,
+    ForwardingTable, MagicNumbers, SessionEntry, SharedSessionState, TableUpdate, TunnelEntry,
 };
 use holdfast_protocol::header::DataHeader;
 use holdfast_protocol::{SessionId, TunnelId};
@@ -20,7 +20,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 const SESSIONS_PER_TUNNEL: u32 = 100;
 /// A prime that divides no table size, so that stepping by it visits every session once.
 const STRIDE: u32 = 104_729;
-const POLICY: ShardPolicy = ShardPolicy {
+const POLICY: ShardSettings = ShardSettings {
     shard: 0,
     shards: 1,
     own_address: Ipv4Addr::new(10, 255, 255, 254),
@@ -76,7 +76,7 @@ fn table(sessions: u32) -> ForwardingTable {
             filters: 0,
             limits: holdfast_dataplane::rate::Limits::default(),
             magics: MagicNumbers { local: 7, peer: 9 },
-            shared: Arc::new(SessionShared::new(1, SendSequence::default())),
+            shared: Arc::new(SharedSessionState::new(1, SendSequence::default())),
         }));
     }
     table

@@ -15,7 +15,7 @@ pub use self::control_thread::{ControlThread, start};
 use holdfast_config::Config;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::indexes::aggregates::is_policed;
-use holdfast_runtime::table::indexes::directory::Directory;
+use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 
 // Names of earlier releases.
 #[doc(hidden)]
@@ -61,7 +61,7 @@ async fn regroup(common: &RuntimeHandles, config: Arc<Config>) -> Option<()> {
 }
 
 /// Returns the sessions whose aggregates, weight, rate mode or probing differ from what `config` specifies.
-fn sessions_to_regroup(directory: &Directory, config: &Config) -> Vec<SessionIds> {
+fn sessions_to_regroup(directory: &TunnelSessionIndex, config: &Config) -> Vec<SessionIds> {
     let mut lacs = HashMap::new();
     directory.for_each_tunnel(|tunnel, facts| _ = lacs.insert(tunnel, facts.profile.clone()));
     // Matching takes too long to be done while a part of the directory is locked.

@@ -4,25 +4,26 @@
 //! A module whose contents have moved or were renamed is wrapped: the wrapper re-exports all its items and
 //! adds the old names. A module of this crate cannot be wrapped, so it declares its old names itself.
 
-pub use holdfast_telemetry::{logging, metrics, throttled};
+pub use holdfast_telemetry::{metrics, throttled};
 pub use holdfast_web as web;
 
 pub mod aaa {
     pub use holdfast_aaa::*;
     pub use holdfast_aaa::{
         AllocationError as PickError, AllocationRequest as Seat, FixedAddressClaim as Claim,
-        unknown_policies as unknown_names,
+        PrefixAllocator as Prefixes, UnknownPolicyCounts as UnknownNames,
     };
     pub mod accounting {
         pub use holdfast_aaa::accounting::*;
         pub use holdfast_aaa::accounting::{
-            InterimScheduler as Interims, RequestKey as Key, StopFinalizer as Closing,
+            FinalCounterTracker as Closing, InterimScheduler as Interims, InterimSnapshot as Interim,
+            NasAccountingSettings as Nas, RequestKey as Key,
         };
         pub mod closing {
             pub use holdfast_aaa::accounting::final_counters::*;
             pub use holdfast_aaa::accounting::final_counters::{
-                MEMBER_REPORT_TIMEOUT as PATIENCE, PACKET_DRAIN_TIME as LAST_PACKETS,
-                StopFinalizer as Closing,
+                FinalCounterTracker as Closing, MEMBER_REPORT_TIMEOUT as PATIENCE,
+                PACKET_DRAIN_TIME as LAST_PACKETS,
             };
         }
         pub mod interim {
@@ -32,14 +33,16 @@ pub mod aaa {
             };
         }
         pub mod record {
-            pub use holdfast_aaa::accounting::record::build_accounting_request as content;
             pub use holdfast_aaa::accounting::record::*;
+            pub use holdfast_aaa::accounting::record::{
+                NasAccountingSettings as Nas, build_accounting_request as content,
+            };
         }
         pub mod sender {
             pub use holdfast_aaa::accounting::sender::*;
             pub use holdfast_aaa::accounting::sender::{
                 DeliveryCounts as Tally, IGNORED_RECORD_TIMEOUT as LEFT_OUT_MAX,
-                IgnoredRecordWarning as Notice, RequestKey as Key,
+                IgnoredRecordWarning as Notice, InterimSnapshot as Interim, RequestKey as Key,
             };
         }
     }
@@ -66,7 +69,7 @@ pub mod aaa {
             };
         }
         pub mod remainder {
-            pub use holdfast_aaa::coa::acl_merge::ReplacedScopes as Replaced;
+            pub use holdfast_aaa::coa::acl_merge::ReplacedFilterScopes as Replaced;
             pub use holdfast_aaa::coa::acl_merge::*;
         }
         pub mod server {
@@ -82,13 +85,17 @@ pub mod aaa {
             DisplacedSession as Displaced, FixedAddressClaim as Claim, UserNameMatcher as SameUser,
         };
     }
+    pub mod filters {
+        pub use holdfast_aaa::filters::FilterScope as Scope;
+        pub use holdfast_aaa::filters::*;
+    }
     pub mod local {
         pub use holdfast_aaa::local_users::check_session_limit as within_limit;
         pub use holdfast_aaa::local_users::*;
     }
     pub mod login {
-        pub use holdfast_aaa::login_defaults::apply_defaults as complete;
         pub use holdfast_aaa::login_defaults::*;
+        pub use holdfast_aaa::login_defaults::{NoAddressReason as NoAddress, apply_defaults as complete};
     }
     pub mod pool {
         pub use holdfast_aaa::pool::*;
@@ -100,18 +107,22 @@ pub mod aaa {
     pub mod pool_slices {
         pub use holdfast_config::pool_slices::*;
         pub use holdfast_config::pool_slices::{
-            PoolPart as Part, ipv6_slice_containing as slice_of_units, ipv6_slices as slices_of_units,
+            PoolPartition as Part, ipv6_slice_containing as slice_of_units, ipv6_slices as slices_of_units,
         };
     }
     pub mod prefixes {
         pub use holdfast_aaa::prefixes::*;
         pub use holdfast_aaa::prefixes::{
-            PrefixKind as Use, SessionPrefixes as Pair, prefixes_of_row as of_row,
+            PrefixAllocator as Prefixes, PrefixKind as Use, SessionPrefixes as Pair,
+            prefixes_of_row as of_row,
         };
     }
     pub mod radius {
-        pub use holdfast_aaa::radius::VerifyError as Unverified;
         pub use holdfast_aaa::radius::*;
+        pub use holdfast_aaa::radius::{
+            AttributeTooLong as TooLong, AttributeValueError as WrongValue, PacketParseError as Malformed,
+            VerifyError as Unverified,
+        };
         pub mod access_line {
             pub use holdfast_aaa::radius::access_line::append_attributes as attributes;
             pub use holdfast_aaa::radius::access_line::*;
@@ -127,21 +138,28 @@ pub mod aaa {
         pub mod client {
             pub use holdfast_aaa::radius::client::*;
             pub use holdfast_aaa::radius::client::{
-                DiscardedReply as Discarded, RadiusRequest as Ask, ServerCounters as Counts,
-                SubmitError as AskError,
+                AuthOrAccounting as Purpose, DiscardedReply as Discarded, RadiusRequest as Ask,
+                ServerCounters as Counts, SubmitError as AskError,
             };
         }
         pub mod dry_run {
-            pub use holdfast_aaa::radius::dry_run::AttributeReport as Line;
             pub use holdfast_aaa::radius::dry_run::*;
+            pub use holdfast_aaa::radius::dry_run::{AttributeReport as Line, GrantedSettings as Granted};
         }
         pub mod error {
-            pub use holdfast_aaa::radius::error::VerifyError as Unverified;
             pub use holdfast_aaa::radius::error::*;
+            pub use holdfast_aaa::radius::error::{
+                AttributeTooLong as TooLong, AttributeValueError as WrongValue,
+                PacketParseError as Malformed, VerifyError as Unverified,
+            };
         }
         pub mod findings {
             pub use holdfast_aaa::radius::attribute_results::AttributeResult as Finding;
             pub use holdfast_aaa::radius::attribute_results::*;
+        }
+        pub mod items {
+            pub use holdfast_aaa::radius::items::ClassifiedAttribute as Item;
+            pub use holdfast_aaa::radius::items::*;
         }
         pub mod packet {
             pub use holdfast_aaa::radius::packet::MAX_PACKET_LEN as LONGEST;
@@ -150,27 +168,36 @@ pub mod aaa {
         pub mod reply {
             pub use holdfast_aaa::radius::reply::*;
             pub use holdfast_aaa::radius::reply::{
-                AccessRequestInfo as Asked, ParsedReply as Reading, merge_timeout as shorten,
+                AccessRejectReason as Refusal, AccessRequestInfo as Asked, LoginDecision as Decision,
+                ParsedReply as Reading, merge_timeout as shorten,
             };
         }
         pub mod request {
             pub use holdfast_aaa::radius::request::*;
             pub use holdfast_aaa::radius::request::{
-                AccessRequestError as Unaskable, RequestContent as Content,
+                AccessRequestError as Unaskable, ReportedSessionInfo as SessionFacts,
+                RequestContent as Content,
             };
         }
         pub mod service {
             pub use holdfast_aaa::radius::service::*;
-            pub use holdfast_aaa::radius::service::{RequestedService as Wanted, ServiceCollector as Draft};
+            pub use holdfast_aaa::radius::service::{
+                AttributeContext as Context, RateAndFilterCollector as Draft,
+                RequestedRatesAndFilters as Wanted,
+            };
         }
+    }
+    pub mod unknown_names {
+        pub use holdfast_aaa::unknown_policies::UnknownPolicyCounts as UnknownNames;
+        pub use holdfast_aaa::unknown_policies::*;
     }
 }
 
 pub mod accounting {
     pub use holdfast_runtime::accounting::*;
     pub use holdfast_runtime::accounting::{
-        AccountingClient as Courier, CounterCheckpoint as Checkpoint, DirectClient as Servers,
-        deliver_records as keep,
+        AccountingClient as Courier, AccountingFuture as Delivery, AccountingOutcome as Outcome,
+        CounterCheckpoint as Checkpoint, DirectAccountingClient as Servers, deliver_records as keep,
     };
     pub mod checkpoint {
         pub use holdfast_runtime::accounting::counter_checkpoint::CounterCheckpoint as Checkpoint;
@@ -195,7 +222,8 @@ pub mod actors {
         pub use holdfast_control::actors::context::NodeHandles as Shared;
         pub use holdfast_control::actors::context::*;
         pub use holdfast_control::engine::{
-            AdmissionState as Gate, ShardContext, Subscribers, TimerKey, admission_limits,
+            AdmissionState as Gate, ShardContext, TimerKey, UsersPoliciesAndPools as Subscribers,
+            admission_limits,
         };
     }
     pub mod goodbye {
@@ -218,7 +246,10 @@ pub mod actors {
     }
     pub mod sites {
         pub use holdfast_control::engine::sites::*;
-        pub use holdfast_control::engine::sites::{poll as look, why_not_dialled as not_dialled};
+        pub use holdfast_control::engine::sites::{
+            OutgoingCallTunnels as CallableTunnels, SiteDialState as Sites, poll as look,
+            why_not_dialled as not_dialled,
+        };
     }
     pub mod subscriber {
         pub use holdfast_control::engine::login::authorization::*;
@@ -244,32 +275,46 @@ pub mod actors {
 pub mod anycast {
     pub use holdfast_io::anycast::*;
     pub use holdfast_io::anycast::{
-        AnnouncementLevel as Standing, AnycastService as Presence, ParentConnection as Leash,
-        SubscriberRoutes as Outside, bird_config as bird, watch_process as beside_bird,
+        AnnouncementLevel as Standing, AnycastService as Presence, NetworksToAnnounce as Networks,
+        ParentConnection as Leash, PoolSliceUsage as Slices, RoutePreference as Rank,
+        SubscriberRoutes as Outside, bird_config as bird,
     };
     pub mod announcer {
         pub use holdfast_io::anycast::announcer::*;
         pub use holdfast_io::anycast::announcer::{
-            AnnouncementLevel as Standing, SubscriberRouteChanges as OutsideChanges,
+            AnnouncementLevel as Standing, BirdTableAnnouncer as BirdTable,
+            SubscriberRouteChanges as OutsideChanges,
         };
+    }
+    pub mod beside_bird {
+        pub use holdfast_io::anycast::watch_process::WatchProcessError as WatchError;
+        pub use holdfast_io::anycast::watch_process::*;
     }
     pub mod line {
         pub use holdfast_io::anycast::watch_socket::*;
         pub use holdfast_io::anycast::watch_socket::{
-            DaemonConnection as FromServer, DaemonMessage as Word, WatchConnection as ToWatch,
+            DaemonConnection as FromServer, DaemonMessage as Word, WatchProcessConnection as ToWatch,
         };
     }
     pub mod outside {
-        pub use holdfast_io::anycast::subscriber_routes::SubscriberRoutes as Outside;
         pub use holdfast_io::anycast::subscriber_routes::*;
+        pub use holdfast_io::anycast::subscriber_routes::{
+            RoutePreference as Rank, SubscriberRoutes as Outside,
+        };
     }
     pub mod parent {
         pub use holdfast_io::anycast::parent_process::ParentConnection as Leash;
         pub use holdfast_io::anycast::parent_process::*;
     }
+    pub mod slices {
+        pub use holdfast_io::anycast::slices::PoolSliceUsage as Slices;
+        pub use holdfast_io::anycast::slices::*;
+    }
     pub mod speaker {
-        pub use holdfast_io::anycast::bird_client::BirdClient as Speaker;
         pub use holdfast_io::anycast::bird_client::*;
+        pub use holdfast_io::anycast::bird_client::{
+            BgpNeighbourState as Router, BgpNeighbours as Routers, BirdClient as Speaker,
+        };
     }
     pub mod watch {
         pub use holdfast_io::anycast::watchdog::*;
@@ -282,22 +327,37 @@ pub mod anycast {
 
 pub mod api {
     pub use holdfast_management::api::*;
-    pub use holdfast_management::api::{ClusterOperation as ClusterOrder, SeriesSubject as Subject};
+    pub use holdfast_management::api::{
+        ApiBackend as Backend, ClusterOperation as ClusterOrder, InjectedFault as Fault,
+        QualityQueryTarget as Subject, ReportedSessionKind as ReportedKind, TunnelOrSessionId as Target,
+        VersionedRequest as Envelope,
+    };
     pub mod cluster {
         pub use holdfast_management::api::cluster::ClusterOperation as ClusterOrder;
         pub use holdfast_management::api::cluster::*;
     }
     pub mod server {
-        pub use holdfast_management::api::server::ITEMS_PER_PAGE as PAGE;
         pub use holdfast_management::api::server::*;
+        pub use holdfast_management::api::server::{ApiBackend as Backend, ITEMS_PER_PAGE as PAGE};
+    }
+    pub mod types {
+        pub use holdfast_management::api::types::*;
+        pub use holdfast_management::api::types::{
+            InjectedFault as Fault, ReportedSessionKind as ReportedKind, TunnelOrSessionId as Target,
+            VersionedRequest as Envelope,
+        };
     }
 }
 
 pub mod attributes {
     pub use holdfast_config::radius_attributes::*;
+    pub use holdfast_config::radius_attributes::{
+        AddressingAttribute as Network, MppeAttribute as Mppe, RateOrFilterAttribute as Service,
+        SessionAttribute as Session, UnsupportedRestriction as Unsupported,
+    };
     pub mod table {
-        pub use holdfast_config::radius_attributes::table::KnownAttribute as Known;
         pub use holdfast_config::radius_attributes::table::*;
+        pub use holdfast_config::radius_attributes::table::{AttributeGroup as Row, KnownAttribute as Known};
     }
 }
 
@@ -309,8 +369,8 @@ pub mod config {
     pub use holdfast_config::{
         CertificateCheck as JudgeFiles, CertificateFileError as Finding, DevSetup as Dev,
         DialInInstructions as DialIn, Location as Place, RADIUS_TUNNEL_NAME as BY_RADIUS,
-        ValidationError as Mistake, ends_in_0_or_255 as odd_end, generated_docs as reference,
-        is_valid_rate as is_rate, test_config as least,
+        ReloadDiff as Reload, ValidationError as Mistake, ends_in_0_or_255 as odd_end,
+        generated_docs as reference, is_valid_rate as is_rate, test_config as least,
     };
     pub mod dev {
         pub use holdfast_config::dev::*;
@@ -338,17 +398,24 @@ pub mod config {
 
 pub mod dataplane {
     pub use holdfast_dataplane::*;
-    pub use holdfast_dataplane::{ForwardingTable as Table, MagicNumbers as Magics};
+    pub use holdfast_dataplane::{
+        ForwardingTable as Table, MagicNumbers as Magics, ProtectedAddresses as Protected,
+        SharedSessionState as SessionShared, SharedTunnelState as TunnelShared,
+    };
     pub mod counters {
         pub use holdfast_dataplane::counters::*;
-        pub use holdfast_dataplane::counters::{XdpSlot as FastSlot, XdpSlots as FastSlots};
+        pub use holdfast_dataplane::counters::{
+            SessionXdpSlots as FastSlots, SharedSessionState as SessionShared,
+            SharedTunnelState as TunnelShared, XdpFlowSlot as FastSlot,
+        };
     }
     pub mod downlink {
         pub use holdfast_dataplane::downlink::*;
         pub use holdfast_dataplane::downlink::{
-            DownlinkAction as Downlink, V2_DATA_HEADERS_LEN as DATA_LEAD, apply_filters as pass_filters,
-            build_headers as lead, can_send_unchanged as is_plain, choose_action as judge,
-            inner_packet as inner, next_sequence_number as number, packet_in_frame as packet_of,
+            DownlinkAction as Downlink, EncapsulatedPacket as Encapsulated, V2_DATA_HEADERS_LEN as DATA_LEAD,
+            apply_filters as pass_filters, build_headers as lead, can_send_unchanged as is_plain,
+            choose_action as judge, inner_packet as inner, next_sequence_number as number,
+            packet_in_frame as packet_of,
         };
     }
     pub mod ecn {
@@ -356,8 +423,12 @@ pub mod dataplane {
         pub use holdfast_dataplane::ecn::*;
     }
     pub mod ethernet {
-        pub use holdfast_dataplane::ethernet::MacTable as Stations;
         pub use holdfast_dataplane::ethernet::*;
+        pub use holdfast_dataplane::ethernet::{
+            EthernetPseudowire as Circuit, EthernetPseudowireEntry as CircuitEntry,
+            EthernetPseudowireTable as Circuits, MacTable as Stations, StaticPseudowireKey as StaticKey,
+            TrunkAttachment as Attachment,
+        };
         pub mod frame {
             pub use holdfast_dataplane::ethernet::frame::*;
             pub use holdfast_dataplane::ethernet::frame::{
@@ -369,19 +440,23 @@ pub mod dataplane {
         pub use holdfast_dataplane::xdp::*;
         pub use holdfast_dataplane::xdp::{
             FlowEntry as Way, FlowEntryPair as Ways, Ipv6Endpoints as Ends6, MapUpdate as Change,
-            RuleList as List, SLOW_PATH as SLOW, V3HeaderFields as Extras, XdpPlanner as Plan,
-            XdpRule as Line,
+            RuleList as List, SLOW_PATH as SLOW, V3HeaderFields as Extras, XdpPseudowireKey as CircuitKey,
+            XdpRule as Line, XdpSessionCapacity as Capacity, XdpUpdateTranslator as Plan,
         };
     }
     pub mod filter {
         pub use holdfast_dataplane::filter::*;
-        pub use holdfast_dataplane::filter::{DenyReply as Answer, FilterCounters as Counts};
+        pub use holdfast_dataplane::filter::{
+            DenyReply as Answer, DenyingFilter as Denied, FilterCounters as Counts,
+        };
         pub mod flow {
-            pub use holdfast_dataplane::filter::flow::TransportLocation as Place;
             pub use holdfast_dataplane::filter::flow::*;
+            pub use holdfast_dataplane::filter::flow::{
+                TransportFields as Transport, TransportLocation as Place,
+            };
         }
         pub mod portal {
-            pub use holdfast_dataplane::filter::portal::WrittenReply as Answered;
+            pub use holdfast_dataplane::filter::portal::PortalReplyInfo as Answered;
             pub use holdfast_dataplane::filter::portal::*;
         }
     }
@@ -390,12 +465,19 @@ pub mod dataplane {
         pub use holdfast_dataplane::ipv6_gateway::*;
     }
     pub mod icmp {
-        pub use holdfast_dataplane::icmp::may_send_error as may_be_told;
         pub use holdfast_dataplane::icmp::*;
+        pub use holdfast_dataplane::icmp::{IcmpErrorKind as Error, may_send_error as may_be_told};
     }
     pub mod ip {
         pub use holdfast_dataplane::ip::IpHeaderView as View;
         pub use holdfast_dataplane::ip::*;
+    }
+    pub mod ipsec {
+        pub use holdfast_dataplane::ipsec::*;
+        pub use holdfast_dataplane::ipsec::{
+            InterfaceIndex as Interface, IpsecPath as Via, IpsecRequirements as Rules,
+            PayloadKind as Payload, SaPair as Association, SasAndInterfaces as Channels,
+        };
     }
     pub mod lcp_echo {
         pub use holdfast_dataplane::lcp_echo::*;
@@ -403,19 +485,31 @@ pub mod dataplane {
     }
     pub mod ledger {
         pub use holdfast_dataplane::ledger::*;
-        pub use holdfast_dataplane::ledger::{CacheLine as Line, LedgerLayout as Shape};
+        pub use holdfast_dataplane::ledger::{
+            CacheLine as Line, CounterMemoryLayout as Shape, SessionCounterBlock as Account,
+            SharedMemoryCounters as Ledger, TrafficCounts as Counts,
+        };
     }
     pub mod mppe {
         pub use holdfast_dataplane::mppe::*;
-        pub use holdfast_dataplane::mppe::{KeyChain as Chain, SearchBudget as Debt};
+        pub use holdfast_dataplane::mppe::{
+            KeyChain as Chain, KeyCheckpoint as Checkpoint, KeyCheckpointRequest as Request,
+            KeySearchBudget as Debt,
+        };
     }
     pub mod offload {
+        pub use holdfast_dataplane::offload::GsoSplitLayout as Split;
         pub use holdfast_dataplane::offload::*;
         pub mod coalesce {
             pub use holdfast_dataplane::offload::coalesce::*;
             pub use holdfast_dataplane::offload::coalesce::{
-                CoalescedPacket as Joined, PacketClass as Form, classify_packet as form,
+                CoalescedPacket as Joined, HeaderLayout as Layout, PacketClass as Form,
+                classify_packet as form,
             };
+        }
+        pub mod split {
+            pub use holdfast_dataplane::offload::split::GsoSplitLayout as Split;
+            pub use holdfast_dataplane::offload::split::*;
         }
         pub mod vnet {
             pub use holdfast_dataplane::offload::vnet::GsoType as Kind;
@@ -429,26 +523,36 @@ pub mod dataplane {
     pub mod probe {
         pub use holdfast_dataplane::probe::*;
         pub use holdfast_dataplane::probe::{
-            EchoBehaviour as Echoes, LineProber as Line, ProbePlan as Plan, ReplyAction as Verdict,
+            EchoBehaviour as Echoes, LineProber as Line, LineQualityMeter as Meter,
+            LineQualitySample as Reading, ProbeSettings as Plan, ReplyAction as Verdict,
         };
+    }
+    pub mod protect {
+        pub use holdfast_dataplane::protect::ProtectedAddresses as Protected;
+        pub use holdfast_dataplane::protect::*;
     }
     pub mod rate {
         pub use holdfast_dataplane::rate::*;
         pub use holdfast_dataplane::rate::{
-            AccessLine as Line, AggregateBytes as Carried, OfferResult as Offered,
-            XdpAggregates as FastAggregates, XdpRateLimit as Tariff,
+            AccessLine as Line, AggregateBytes as Carried, AggregateMembership as Membership,
+            DequeueResult as Popped, EnqueueResult as Offered, LimitAndBucket as Rate,
+            QueueBypassReason as Priority, XdpAggregates as FastAggregates, XdpRateLimit as Tariff,
         };
     }
     pub mod routes {
         pub use holdfast_dataplane::routes::*;
         pub use holdfast_dataplane::routes::{
-            BuildTrustedKeyHasher as Assigned, TrustedKeyHasher as AssignedHasher,
+            BuildTrustedKeyHasher as Assigned, RoutePreference as Rank, TrustedKeyHasher as AssignedHasher,
             TrustedKeyMap as AssignedMap,
         };
     }
     pub mod sequence {
         pub use holdfast_dataplane::sequence::*;
         pub use holdfast_dataplane::sequence::{NextSequence as Drawn, WrappingSequenceNumber as Number};
+    }
+    pub mod split_map {
+        pub use holdfast_dataplane::split_map::PartitionedHashMap as SplitMap;
+        pub use holdfast_dataplane::split_map::*;
     }
     pub mod table {
         pub use holdfast_dataplane::table::ForwardingTable as Table;
@@ -457,7 +561,7 @@ pub mod dataplane {
     pub mod uplink {
         pub use holdfast_dataplane::uplink::*;
         pub use holdfast_dataplane::uplink::{
-            ShardPolicy as Policy, UplinkAction as Uplink, classify_forwarded as classify_passed,
+            ShardSettings as Policy, UplinkAction as Uplink, classify_forwarded as classify_passed,
         };
     }
 }
@@ -468,7 +572,7 @@ pub mod engine {
     pub use holdfast_control::engine::*;
     pub use holdfast_control::engine::{
         ActorMessage as Mail, AdmissionState as Gate, ControlPlaneState as SharedState,
-        EngineHandles as Surroundings,
+        EngineHandles as Surroundings, RestoreReason as Restore, UsersPoliciesAndPools as Subscribers,
     };
     pub mod orders {
         pub use holdfast_control::engine::session_commands::execute as carry_out;
@@ -477,31 +581,44 @@ pub mod engine {
     pub mod pseudowires {
         pub use holdfast_control::engine::pseudowires::*;
         pub use holdfast_control::engine::pseudowires::{
-            blocking_reason as hindrance, carrying_tunnel as carrier, poll as look,
+            PseudowireDialState as Pseudowires, blocking_reason as hindrance, carrying_tunnel as carrier,
+            poll as look,
         };
     }
 }
 
 pub mod history {
     pub use holdfast_monitoring::history::*;
-    pub use holdfast_monitoring::history::{HistoryFiles as Disk, prune_periodically as look};
+    pub use holdfast_monitoring::history::{
+        CallHistory as History, CallRecord as Record, HistoryFiles as Disk, HistoryReader as Reader,
+        MatchingCalls as Matches, prune_periodically as look,
+    };
 }
 
 pub mod http {
-    pub use holdfast_monitoring::http::MonitoringSource as Pages;
     pub use holdfast_monitoring::http::*;
+    pub use holdfast_monitoring::http::{
+        ConnectionSlot as Slot, ConnectionSlots as Slots, MonitoringSource as Pages,
+        ReloadingCertificate as Certificate,
+    };
+    pub mod exposition {
+        pub use holdfast_monitoring::http::exposition::MetricsPageBuilder as Exposition;
+        pub use holdfast_monitoring::http::exposition::*;
+    }
 }
 
 pub mod import {
     pub use holdfast_import::*;
+    pub use holdfast_import::{ImportResult as Imported, SourceFormat as Format};
     pub mod notes {
         pub use holdfast_import::notes::*;
-        pub use holdfast_import::notes::{ImportNote as Left, NoteKind as Kind, sanitize_name as plain};
+        pub use holdfast_import::notes::{ImportNote as Left, NoteSeverity as Kind, sanitize_name as plain};
     }
     pub mod source {
         pub use holdfast_import::source::*;
         pub use holdfast_import::source::{
             FILE_BYTES_MAX as FILE_MAX, FileLoader as Find, SourceFile as Found, SourceLine as Line,
+            SourceLocation as Origin,
         };
     }
 }
@@ -510,17 +627,22 @@ pub mod io {
     pub use holdfast_io::process::{allocator, supervisor};
     pub use holdfast_io::*;
     pub use holdfast_io::{
-        HealthAssessment as Condition, InheritedTun as LeftTun, InterNodeError as NotPassed,
-        InterNodeTransport as Passage, ProgressReporter as Pulse, ThreadProgressRegistry as Pulses,
-        TlsPacketSink as Entrance, coa_socket as coa, shared_memory as memory,
+        HealthAssessment as Condition, InboundMessage as Inbound, InheritedTun as LeftTun,
+        InterNodeError as NotPassed, InterNodeTransport as Passage, PppFrameAddressing as PppRoute,
+        ProgressReporter as Pulse, ThreadProgressRegistry as Pulses, TlsPacketSink as Entrance,
+        TunInterfaceHandle as TunLink, coa_socket as coa,
     };
     pub mod fast {
         pub use holdfast_io::xdp::*;
         pub use holdfast_io::xdp::{
             ConfiguredAddresses as Expected, FastPathConfig as Place, FastPathError as FastError,
-            FastPathStatus as Standing, LinkSnapshot as Carriers, OutcomeCounters as Counted,
-            RestartHandover as Succession, XdpAttachment as Hook,
+            FastPathStatus as Standing, LinksBeforeReset as Carriers, SharedBpfMaps as Maps,
+            XdpAttachment as Hook, XdpPacketCounters as Counted, XdpRestartState as Succession,
         };
+    }
+    pub mod handle {
+        pub use holdfast_io::handle::PppFrameAddressing as PppRoute;
+        pub use holdfast_io::handle::*;
     }
     pub mod helper {
         pub use holdfast_io::process::auxiliary_process::log_to_stderr as say;
@@ -534,16 +656,22 @@ pub mod io {
         };
     }
     pub mod inbound {
-        pub use holdfast_io::inbound::SETUP_MESSAGE_MAX_AGE as SETUP_LIFE;
         pub use holdfast_io::inbound::*;
+        pub use holdfast_io::inbound::{InboundMessage as Inbound, SETUP_MESSAGE_MAX_AGE as SETUP_LIFE};
     }
     pub mod ipsec {
         pub use holdfast_io::ipsec::IpsecSnapshot as View;
         pub use holdfast_io::ipsec::*;
     }
     pub mod local {
-        pub use holdfast_io::process::unix_socket::is_trusted_user as is_ours;
         pub use holdfast_io::process::unix_socket::*;
+        pub use holdfast_io::process::unix_socket::{
+            SocketSearchResult as Search, is_trusted_user as is_ours,
+        };
+    }
+    pub mod memory {
+        pub use holdfast_io::shared_memory::SharedMapping as Mapping;
+        pub use holdfast_io::shared_memory::*;
     }
     pub mod netlink {
         pub use holdfast_io::netlink::*;
@@ -555,7 +683,8 @@ pub mod io {
     pub mod passage {
         pub use holdfast_io::inter_node::*;
         pub use holdfast_io::inter_node::{
-            InterNodeError as NotPassed, InterNodeTransport as Passage, TlsPacketSink as Entrance,
+            InterNodeError as NotPassed, InterNodeTransport as Passage, SenderThreadId as Lane,
+            TlsPacketSink as Entrance,
         };
     }
     pub mod path {
@@ -580,30 +709,34 @@ pub mod io {
         pub use holdfast_io::packet_capture::*;
         pub use holdfast_io::packet_capture::{CapturedPacket as Tapped, PacketCapture as Tap};
     }
+    pub mod trunk {
+        pub use holdfast_io::trunk::SharedTrunkState as Trunks;
+        pub use holdfast_io::trunk::*;
+    }
     pub mod tun {
-        pub use holdfast_io::tun::InheritedTun as LeftTun;
         pub use holdfast_io::tun::*;
+        pub use holdfast_io::tun::{
+            EnabledOffloads as Offload, InheritedTun as LeftTun, TunInterfaceHandle as TunLink,
+        };
     }
 }
 
 pub mod keeper {
     pub use holdfast_runtime::keeper::*;
     pub use holdfast_runtime::keeper::{
-        DaemonResources as Own, LingerStatus as Prospect, PendingClaim as Call,
+        DaemonDescriptors as Own, ForwardingAfterExit as Prospect, InheritedResources as Claim,
+        KeeperDescriptorSync as Deposit, StartupKeeperConnection as Call,
     };
 }
 
 pub mod lns {
-    pub use holdfast_lns::rows::session_kind as kind;
+    pub use holdfast_lns::session_timeouts as timeouts;
     pub use holdfast_lns::*;
-    pub use holdfast_lns::{
-        session_change as change, session_timeouts as timeouts, subscriber_profile as profile,
-    };
     pub mod acceptor {
         pub use holdfast_lns::admission::acceptor::*;
         pub use holdfast_lns::admission::acceptor::{
-            CapacityRefusal as NoRoom, InitialMessage as First, ValidatedSccrq as Candidate,
-            parse_initial_message as read,
+            CapacityRefusal as NoRoom, InitialMessage as First, SccrqRejection as Rejection,
+            ValidatedSccrq as Candidate, parse_initial_message as read,
         };
     }
     pub mod access_line {
@@ -612,7 +745,13 @@ pub mod lns {
     }
     pub mod admission {
         pub use holdfast_lns::admission::*;
-        pub use holdfast_lns::admission::{AdmissionDecision as Judgement, ExceededLimit as OverCap};
+        pub use holdfast_lns::admission::{
+            AdmissionDecision as Judgement, ExceededLimit as OverCap, TunnelAdmission as Admission,
+        };
+    }
+    pub mod change {
+        pub use holdfast_lns::session_change::SessionSettingsChange as Change;
+        pub use holdfast_lns::session_change::*;
     }
     pub mod early_frames {
         pub use holdfast_lns::early_frames::*;
@@ -625,18 +764,24 @@ pub mod lns {
         pub use holdfast_lns::rows::terminating::*;
     }
     pub mod endpoint {
-        pub use holdfast_lns::dialling::endpoint::ParseEndpointError as BadEndpoint;
         pub use holdfast_lns::dialling::endpoint::*;
+        pub use holdfast_lns::dialling::endpoint::{
+            LnsAddressOrHostname as Endpoint, ParseEndpointError as BadEndpoint,
+        };
     }
     pub mod endpoints {
         pub use holdfast_lns::dialling::endpoint_health::*;
         pub use holdfast_lns::dialling::endpoint_health::{
-            EndpointHealth as Endpoints, TunnelCredentials as Offer,
+            EndpointHealth as Endpoints, TunnelCredentials as Offer, TunnelDestination as Destination,
         };
+    }
+    pub mod entropy {
+        pub use holdfast_lns::entropy::SeededRng as Entropy;
+        pub use holdfast_lns::entropy::*;
     }
     pub mod ethernet {
         pub use holdfast_lns::rows::ethernet::*;
-        pub use holdfast_lns::rows::ethernet::{CircuitSettings as Circuit, display_name as listed_as};
+        pub use holdfast_lns::rows::ethernet::{PseudowireSettings as Circuit, display_name as listed_as};
     }
     pub mod granted {
         pub use holdfast_lns::rows::grant_row::copy_previous as keep;
@@ -645,11 +790,12 @@ pub mod lns {
     pub mod handover {
         pub use holdfast_lns::handover::*;
         pub use holdfast_lns::handover::{
-            CALL_HOLD_TIME as HOLD, FINISH_TIMEOUT as FINISH, TRANSFER_TIMEOUT as LEAVE,
+            CALL_HOLD_TIME as HOLD, FINISH_TIMEOUT as FINISH, HandoverPhase as Phase,
+            HandoverProgress as Handover, TRANSFER_TIMEOUT as LEAVE,
         };
     }
     pub mod inherited {
-        pub use holdfast_lns::address_reuse::ReusedNetwork as Inherited;
+        pub use holdfast_lns::address_reuse::ReusedPrefix as Inherited;
         pub use holdfast_lns::address_reuse::*;
     }
     pub mod ipsec {
@@ -659,35 +805,49 @@ pub mod lns {
     pub mod ipv6 {
         pub use holdfast_lns::ipv6::*;
         pub use holdfast_lns::ipv6::{
-            Ipv6Output as Answer, Ipv6Services as Services, PrefixDelegationClient as Delegation,
-            to_ipv6_net as net,
+            Ipv6Counter as Counter, Ipv6Output as Answer, Ipv6Services as Services,
+            PrefixDelegationClient as Delegation, to_ipv6_net as net,
         };
         pub mod dhcp6 {
             pub use holdfast_lns::ipv6::dhcp6::*;
-            pub use holdfast_lns::ipv6::dhcp6::{REPLY_BYTES_MAX as ANSWER_MAX, build_reply as answer};
+            pub use holdfast_lns::ipv6::dhcp6::{
+                DiscardReason as Discard, REPLY_BYTES_MAX as ANSWER_MAX, build_reply as answer,
+            };
         }
         pub mod ra {
             pub use holdfast_lns::ipv6::ra::*;
             pub use holdfast_lns::ipv6::ra::{
-                PREFERRED_LIFETIME_S as PREFERRED_S, VALID_LIFETIME_S as VALID_S,
+                AdvertisementTimer as Schedule, PREFERRED_LIFETIME_S as PREFERRED_S,
+                VALID_LIFETIME_S as VALID_S,
             };
         }
+    }
+    pub mod kind {
+        pub use holdfast_lns::rows::session_kind::SwitchedCallLeg as Leg;
+        pub use holdfast_lns::rows::session_kind::*;
+    }
+    pub mod line_rate {
+        pub use holdfast_lns::line_rate::LineRatePolicy as LineRate;
+        pub use holdfast_lns::line_rate::*;
     }
     pub mod mppe {
         pub use holdfast_lns::rows::mppe::*;
         pub use holdfast_lns::rows::mppe::{
-            DesyncDetector as Complaints, REJECT_SWITCHED as SWITCHED, REJECT_WITHOUT_KEYS as WITHOUT_KEYS,
-            is_decryption_error as is_complaint, refusal_cause as refused,
+            KeyDesyncDetector as Complaints, REJECT_SWITCHED as SWITCHED,
+            REJECT_WITHOUT_KEYS as WITHOUT_KEYS, is_decryption_error as is_complaint,
+            refusal_cause as refused,
         };
     }
     pub mod names {
         pub use holdfast_lns::dialling::dns_cache::*;
-        pub use holdfast_lns::dialling::dns_cache::{CachedAddresses as Answer, DnsCache as Names};
+        pub use holdfast_lns::dialling::dns_cache::{
+            CachedAddresses as Answer, DnsCache as Names, DnsLookupDecision as Lookup,
+        };
     }
     pub mod onward {
         pub use holdfast_lns::switching::lns_selection::*;
         pub use holdfast_lns::switching::lns_selection::{
-            LnsSelection as PassedOn, superseded_call as outdated,
+            LnsSelection as PassedOn, SwitchingAttempt as Attempt, superseded_call as outdated,
         };
     }
     pub mod ordered {
@@ -704,7 +864,7 @@ pub mod lns {
     pub mod passing {
         pub use holdfast_lns::switching::relayed_avps::*;
         pub use holdfast_lns::switching::relayed_avps::{
-            RelayOptions as Told, SwitchedSettings as Terms, SwitchedTraffic as Moved,
+            RelayOptions as Told, SwitchedSessionSettings as Terms, SwitchedTraffic as Moved,
             build_outbound_call as dial, build_proxy_avps as proxy, cdn_for_lac as cdn,
             describe_tunnel_close as tunnel_end, session_end as end, switched_row as row,
         };
@@ -713,10 +873,21 @@ pub mod lns {
         pub use holdfast_lns::dialling::redial_backoff::RedialBackoff as Patience;
         pub use holdfast_lns::dialling::redial_backoff::*;
     }
+    pub mod profile {
+        pub use holdfast_lns::subscriber_profile::*;
+        pub use holdfast_lns::subscriber_profile::{
+            AddressAssignment as Assignment, LnsPriority as Priority, RadiusIdentity as Identity,
+            ServiceSettings as Service, SubscriberProfile as Profile,
+        };
+    }
+    pub mod proposals {
+        pub use holdfast_lns::proposals::*;
+        pub use holdfast_lns::proposals::{InFlightProposal as InFlight, PendingProposals as Proposals};
+    }
     pub mod reason {
         pub use holdfast_lns::reason::*;
         pub use holdfast_lns::reason::{
-            REDUNDANT_LINK_TEXT as SPARE, SessionEnd as End, of_site_call as of_own_call,
+            REDUNDANT_LINK_TEXT as SPARE, SessionEndCause as End, of_site_call as of_own_call,
             of_site_link as of_own_link, of_unopened_tunnel as of_unopened, with_user as of_user,
         };
     }
@@ -730,7 +901,7 @@ pub mod lns {
     pub mod repeats {
         pub use holdfast_lns::admission::sccrq_duplicates::*;
         pub use holdfast_lns::admission::sccrq_duplicates::{
-            PeerKeyHolder as Known, RepeatedSccrq as Repeat,
+            ExistingPeerTunnel as Known, PeerAddressAndTunnelId as PeerKey, RepeatedSccrq as Repeat,
         };
     }
     pub mod rows {
@@ -740,14 +911,18 @@ pub mod lns {
         };
     }
     pub mod session {
-        pub use holdfast_lns::session::LIVENESS_TIMEOUT as SILENCE;
         pub use holdfast_lns::session::*;
+        pub use holdfast_lns::session::{
+            AuthorizedLogin as Grant, CallSetupPhase as Phase, CallSetupProgress as Progress,
+            LIVENESS_TIMEOUT as SILENCE, LoginDenial as Denial,
+        };
     }
     pub mod tunnel {
         pub use holdfast_lns::tunnel::*;
         pub use holdfast_lns::tunnel::{
-            OutboundCall as Bring, RestoreParams as Birth, TunnelCounter as Occurrence,
-            store_dialled_endpoint as note_endpoint,
+            CalledNumberFilter as NumberPolicy, OutboundCall as Bring, PseudowireLookup as CircuitPolicy,
+            RefusedSessionChange as RefusedSession, RestoreParams as Birth, SessionRowReader as StoredRows,
+            TunnelCounter as Occurrence, store_dialled_endpoint as note_endpoint,
         };
     }
     pub mod v3 {
@@ -763,20 +938,29 @@ pub mod lns {
     }
 }
 
+pub mod logging {
+    pub use holdfast_telemetry::logging::*;
+    pub use holdfast_telemetry::logging::{EscapedText as Escaped, LogLevelHandle as LogControl};
+}
+
 pub mod members {
     pub use holdfast_runtime::members::*;
-    pub use holdfast_runtime::members::{SharedPeerState as Heard, call_history as history};
+    pub use holdfast_runtime::members::{
+        ClusterTiming as Timing, PeerNotification as FromPeer, PeerRaftTransport as PeersTransport,
+        SharedPeerState as Heard, call_history as history,
+    };
     pub mod agreement {
         pub use holdfast_runtime::members::config_consistency::*;
         pub use holdfast_runtime::members::config_consistency::{
-            ConfigConsistency as Agreements, ConfigDigests as Agreement, format_rough_duration as span,
+            ConfigConsistencyChecker as Agreements, ConfigDigests as Agreement, MemberMismatch as Difference,
+            format_rough_duration as span,
         };
     }
     pub mod handover {
         pub use holdfast_runtime::members::handover::*;
         pub use holdfast_runtime::members::handover::{
-            GroupHandovers as Departures, HandoverMessage as Notice, HandoverRequest as HandOver,
-            InProgressFlag as UnderWayFlag, InProgressFlag as Word,
+            BusyTunnelGuard as UnderWayFlag, BusyTunnelGuard as Word, GroupHandovers as Departures,
+            HandoverMessage as Notice, HandoverRequest as HandOver,
         };
     }
     pub mod hosts {
@@ -787,21 +971,22 @@ pub mod members {
         pub use holdfast_runtime::members::diagnostic_queries::*;
         pub use holdfast_runtime::members::diagnostic_queries::{
             DiagnosticQueries as Inquiries, DiagnosticQuery as Question, DiagnosticReply as Answer,
-            ReceivedQuery as Asked, SessionObservation as Observation,
+            DroppedPacketCount as Drops, ReceivedQuery as Asked, SessionDiagnostics as Observation,
         };
     }
     pub mod joining {
         pub use holdfast_runtime::members::joining::*;
         pub use holdfast_runtime::members::joining::{
             JOIN_REQUEST_LIFETIME as KNOCK_COUNTS, JoinRequest as Knock, JoinRequests as Knocks,
-            MembershipStep as Step, MembershipView as View,
+            MembershipSnapshot as View, NextMembershipChange as Step,
         };
     }
     pub mod leader_orders {
         pub use holdfast_runtime::members::leader_commands::*;
         pub use holdfast_runtime::members::leader_commands::{
-            LeaderCommands as LeaderOrders, LeaderMessage as Message, LeaderReply as Answered,
-            LeaderRequest as Asked, LeaderResult as Answer, QueuedRequest as Waiting,
+            LeaderCommandOutcome as Outcome, LeaderCommandQueues as LeaderOrders, LeaderMessage as Message,
+            LeaderReply as Answered, LeaderRequest as Asked, LeaderResult as Answer,
+            QueuedRequest as Waiting,
         };
     }
     pub mod relayed {
@@ -813,8 +998,13 @@ pub mod members {
     pub mod remote_orders {
         pub use holdfast_runtime::members::remote_session_commands::*;
         pub use holdfast_runtime::members::remote_session_commands::{
-            EchoAnswered as StillThere, RemoteCommand as RemoteOrder, RemoteCommandQueue as RemoteOrders,
+            EchoReplyNotice as StillThere, RemoteCommandOutcome as Outcome,
+            RemoteCommandQueue as RemoteOrders, RemoteSessionCommand as RemoteOrder,
         };
+    }
+    pub mod topics {
+        pub use holdfast_runtime::members::topics::*;
+        pub use holdfast_runtime::members::topics::{TopicListener as Listener, TopicListeners as Listeners};
     }
     pub mod traces {
         pub use holdfast_runtime::members::traces::*;
@@ -826,7 +1016,7 @@ pub mod messages {
     pub use holdfast_control::actors::shard::{Inbox, inbox};
     pub use holdfast_runtime::messages::*;
     pub use holdfast_runtime::messages::{
-        AccessResult as Answered, OutboundCallResult as Onwards, SessionCommand as SessionOrder,
+        AccessRequestResult as Answered, OutboundCallResult as Onwards, SessionCommand as SessionOrder,
         TunnelCommand as TunnelOrder, TunnelSnapshot as Image,
     };
 }
@@ -839,7 +1029,7 @@ pub mod names {
 pub mod operator {
     pub use holdfast_operator::cluster::trunks;
     pub use holdfast_operator::commands::coa;
-    pub use holdfast_operator::queries::{local_diagnosis as observer, trace, web_queries as overview};
+    pub use holdfast_operator::queries::{local_diagnosis as observer, trace};
     pub use holdfast_operator::*;
     pub use holdfast_operator::{
         IpTransportState as OverIp, NodeHealth as Watched, ProcessState as Process, StopReason as Stop,
@@ -851,8 +1041,8 @@ pub mod operator {
     pub mod conditions {
         pub use holdfast_operator::queries::conditions::*;
         pub use holdfast_operator::queries::conditions::{
-            ConditionStartTimes as Onsets, link_conditions as of_links, node_conditions as of_node,
-            supervision_conditions as of_supervision,
+            ProblemScope as Scope, ProblemStartTimes as Onsets, link_conditions as of_links,
+            node_conditions as of_node, supervision_conditions as of_supervision,
         };
     }
     pub mod handover {
@@ -879,6 +1069,12 @@ pub mod operator {
         pub use holdfast_operator::cluster::membership::transfer_leadership as hand_over;
         pub use holdfast_operator::cluster::membership::*;
     }
+    pub mod overview {
+        pub use holdfast_operator::queries::web_queries::*;
+        pub use holdfast_operator::queries::web_queries::{
+            CallNotification as CallChange, CallNotificationStream as CallChanges,
+        };
+    }
     pub mod role {
         pub use holdfast_operator::cluster::witness_role::follow_role_changes as follow;
         pub use holdfast_operator::cluster::witness_role::*;
@@ -898,7 +1094,9 @@ pub mod operator {
 pub mod peers {
     pub use holdfast_runtime::peers::*;
     pub use holdfast_runtime::peers::{
-        AnchoredPacket as Passed, StoredMembership as Past, revocation as revoked,
+        CertificateIdentity as Identity, PeerEventHandler as PeerEvents, PeerTransport as Peers,
+        RelayedControlMessage as Relay, StoredMembership as Past, StreamPauseTracker as StreamPauses,
+        TcpForwardedPacket as Passed, revocation as revoked,
     };
     pub mod credentials {
         pub use holdfast_runtime::peers::credentials::*;
@@ -925,17 +1123,37 @@ pub mod peers {
 
 pub mod quality {
     pub use holdfast_monitoring::quality::*;
-    pub use holdfast_monitoring::quality::{BinWidth as Width, QueryResult as Found};
+    pub use holdfast_monitoring::quality::{
+        BinWidth as Width, LineQualityHandle as Quality, LineQualityTotals as Totals, MeasurementBin as Bin,
+        QueryResult as Found, SeriesKey as Key, SeriesKeyRange as Range, TimeSeries as Series,
+    };
+    pub mod episodes {
+        pub use holdfast_monitoring::quality::episodes::PoorQualityPeriod as Episode;
+        pub use holdfast_monitoring::quality::episodes::*;
+    }
 }
 
 pub mod service {
     pub use holdfast_service::*;
-    pub use holdfast_service::{LocalNode as Local, session_details as details, top_sessions as ranking};
+    pub use holdfast_service::{LocalNode as Local, NodeApi as Node, session_details as details};
+    pub mod aggregates {
+        pub use holdfast_service::aggregates::AggregateUsageRow as Row;
+        pub use holdfast_service::aggregates::*;
+    }
+    pub mod csv {
+        pub use holdfast_service::csv::CsvColumns as Csv;
+        pub use holdfast_service::csv::*;
+    }
     pub mod disconnect {
         pub use holdfast_service::disconnect::*;
-        pub use holdfast_service::disconnect::{DisconnectRate as Rate, LacSelection as Selection};
+        pub use holdfast_service::disconnect::{DisconnectRate as Rate, LacTunnelsAndSessions as Selection};
+    }
+    pub mod ranking {
+        pub use holdfast_service::top_sessions::TopSessionsCollector as Ranking;
+        pub use holdfast_service::top_sessions::*;
     }
     pub mod story {
+        pub use holdfast_service::why_summary::LocalTimeFormatter as Clock;
         pub use holdfast_service::why_summary::*;
         pub mod drops {
             pub use holdfast_service::why_summary::drops::*;
@@ -944,7 +1162,8 @@ pub mod service {
         pub mod findings {
             pub use holdfast_service::why_summary::findings::*;
             pub use holdfast_service::why_summary::findings::{
-                check_pseudowire as of_pseudowire, check_session as of, check_tunnels as of_tunnels,
+                DiagnosisFinding as Finding, check_pseudowire as of_pseudowire, check_session as of,
+                check_tunnels as of_tunnels,
             };
         }
     }
@@ -953,9 +1172,11 @@ pub mod service {
 pub mod support {
     pub use holdfast_management::support::*;
     pub use holdfast_management::support::{
-        ACTIVE_TRACES_MAX as WATCHES_MAX, CallIdentity as Identity, IndexQuery as Lookup,
-        MatchQuality as Match, RecordPrefilter as Sieve, SubscriberKey as Key, SubscriberQuery as Who,
-        TraceEvent as Line, TraceSubject as Subject, TracedControlMessage as Call,
+        ACTIVE_TRACES_MAX as WATCHES_MAX, AccessLineIds as LineIds, BlockBloomFilters as BlockTerms,
+        BlockBloomFiltersBuilder as BlockTermsBuilder, CallBloomFilters as CallTerms, IndexQuery as Lookup,
+        MatchQuality as Match, RecordPrefilter as Sieve, SearchTermHash as Term,
+        SearchableCallFields as Identity, SessionDropSamples as DropTimes, SubscriberKey as Key,
+        SubscriberQuery as Who, TraceEvent as Line, TraceSubject as Subject, TracedControlMessage as Call,
         escape_for_display as shown, walled_garden as restriction,
     };
     pub mod words {
@@ -969,13 +1190,12 @@ pub mod support {
 }
 
 pub mod table {
-    pub use holdfast_runtime::table::forwarding::{ipsec_holder, packet_path};
-    pub use holdfast_runtime::table::indexes::{
-        aggregates, pseudowires as circuits, search_fields as identity,
-    };
-    pub use holdfast_runtime::table::thread::published;
+    pub use holdfast_runtime::table::forwarding::ipsec_holder;
+    pub use holdfast_runtime::table::indexes::{aggregates, search_fields as identity};
     pub use holdfast_runtime::table::*;
-    pub use holdfast_runtime::table::{RuntimeHandles as Common, online_log as online};
+    pub use holdfast_runtime::table::{
+        ProposalReplyTarget as ReplyTo, RuntimeHandles as Common, online_log as online,
+    };
     pub mod accounting_notes {
         pub use holdfast_runtime::table::accounting_schedule::AccountingSchedule as AccountingNotes;
         pub use holdfast_runtime::table::accounting_schedule::*;
@@ -984,22 +1204,36 @@ pub mod table {
         pub use holdfast_runtime::table::indexes::session_counts::SessionCounts as Census;
         pub use holdfast_runtime::table::indexes::session_counts::*;
     }
+    pub mod circuits {
+        pub use holdfast_runtime::table::indexes::pseudowires::*;
+        pub use holdfast_runtime::table::indexes::pseudowires::{
+            ClusterTrunkFaults as TrunkView, PseudowireIndex as CircuitIndex,
+            PseudowireState as CircuitStatus,
+        };
+    }
     pub mod detector {
         pub use holdfast_runtime::table::thread::failure_detector::*;
         pub use holdfast_runtime::table::thread::failure_detector::{
-            DetectorDecisions as Judged, FailureDetector as Membership, LocalStatus as Own,
+            FailureDetector as Membership, FailureDetectorOutput as Judged, LocalStatus as Own,
             stored_membership as past,
         };
     }
     pub mod directory {
         pub use holdfast_runtime::table::indexes::directory::*;
         pub use holdfast_runtime::table::indexes::directory::{
-            PrefetchedSession as Visited, TunnelReservation as Place,
+            PrefetchedSession as Visited, SessionIndexEntry as SessionFacts, TunnelIndexEntry as TunnelFacts,
+            TunnelReservation as Place, TunnelSessionIndex as Directory,
         };
     }
     pub mod ended {
-        pub use holdfast_runtime::table::line_quality_queue::EndedBatch as Ended;
         pub use holdfast_runtime::table::line_quality_queue::*;
+        pub use holdfast_runtime::table::line_quality_queue::{
+            EndedSessionBatch as Ended, EndedSessionQueue as EndedSessions,
+        };
+    }
+    pub mod engine {
+        pub use holdfast_runtime::table::engine::EngineStepResult as Step;
+        pub use holdfast_runtime::table::engine::*;
     }
     pub mod filter_sets {
         pub use holdfast_runtime::table::forwarding::filter_sets::*;
@@ -1008,13 +1242,16 @@ pub mod table {
         };
     }
     pub mod forwarding {
-        pub use holdfast_runtime::table::forwarding::AddressPools as Stocks;
         pub use holdfast_runtime::table::forwarding::*;
+        pub use holdfast_runtime::table::forwarding::{
+            AddressPools as Stocks, ForwardingUpdater as Forwarding,
+        };
     }
     pub mod handle {
         pub use holdfast_runtime::table::thread::handle::*;
         pub use holdfast_runtime::table::thread::handle::{
-            ReplicaOperation as Steer, TableReceiver as TableEnd,
+            ProposalReplyTarget as ReplyTo, ReplicaOperation as Steer, TableQuery as Query,
+            TableReceiver as TableEnd, TableRequest as Request,
         };
     }
     pub mod incoming {
@@ -1023,16 +1260,25 @@ pub mod table {
     }
     pub mod lines {
         pub use holdfast_runtime::table::site_status::*;
-        pub use holdfast_runtime::table::site_status::{SiteStatus as Line, SiteStatuses as Lines};
+        pub use holdfast_runtime::table::site_status::{
+            LastDisconnect as LastEnd, SiteStatus as Line, SiteStatuses as Lines,
+        };
     }
     pub mod over {
         pub use holdfast_runtime::table::ended_calls::*;
         pub use holdfast_runtime::table::ended_calls::{
-            EndedCall as Over, HistoryEvent as Event, HistoryQueue as CallsOver, RefusedSetup as TurnedAway,
+            EndedCall as Over, HistoryEvent as Event, HistoryQueue as CallsOver,
+            RefusedTunnelOrCall as TurnedAway,
+        };
+    }
+    pub mod packet_path {
+        pub use holdfast_runtime::table::forwarding::packet_path::*;
+        pub use holdfast_runtime::table::forwarding::packet_path::{
+            DataplaneControl as PacketPath, ThreadedDataplane as PacketThreads,
         };
     }
     pub mod passage {
-        pub use holdfast_runtime::table::forwarding::inter_node::OwnerForwarder as ToOwner;
+        pub use holdfast_runtime::table::forwarding::inter_node::TransportToGroupOwner as ToOwner;
         pub use holdfast_runtime::table::forwarding::inter_node::*;
     }
     pub mod passes {
@@ -1043,6 +1289,10 @@ pub mod table {
         pub use holdfast_runtime::table::forwarding::path_mtu::*;
         pub use holdfast_runtime::table::forwarding::path_mtu::{PathKey as Way, PathMtuLookup as Paths};
     }
+    pub mod published {
+        pub use holdfast_runtime::table::thread::published::PublishedTableState as Published;
+        pub use holdfast_runtime::table::thread::published::*;
+    }
     pub mod reach {
         pub use holdfast_runtime::table::forwarding::route_sync::*;
         pub use holdfast_runtime::table::forwarding::route_sync::{
@@ -1050,7 +1300,7 @@ pub mod table {
         };
     }
     pub mod signs {
-        pub use holdfast_runtime::table::echo_checks::EchoChecks as SignsOfLife;
+        pub use holdfast_runtime::table::echo_checks::PendingEchoChecks as SignsOfLife;
         pub use holdfast_runtime::table::echo_checks::*;
     }
     pub mod trunk_moves {
@@ -1060,12 +1310,14 @@ pub mod table {
 }
 
 pub mod traffic {
-    pub use holdfast_runtime::traffic::CounterStore as Reports;
     pub use holdfast_runtime::traffic::*;
+    pub use holdfast_runtime::traffic::{
+        CounterStore as Reports, OwnAndShownTotals as Sum, TotalsBySession as Sums, TrafficTotals as Totals,
+    };
     pub mod figures {
         pub use holdfast_runtime::traffic::counter_files::*;
         pub use holdfast_runtime::traffic::counter_files::{
-            CounterFiles as Figures, KEEPER_FILE as KEPT_FILE, merge_highest as highest,
+            CounterFileContents as Figures, KEEPER_FILE as KEPT_FILE, merge_highest as highest,
         };
     }
     pub mod reports {

@@ -7,7 +7,7 @@
 //!        +-------------poll_output-------------------------+  `--> Pings                   the test traffic
 //! ```
 //!
-//! [`Call`] does no I/O. A timeout limits its duration, and its memory is bounded whatever the peer sends. It
+//! [`TestCall`] does no I/O. A timeout limits its duration, and its memory is bounded whatever the peer sends. It
 //! is not a load generator, and it routes none of the host's packets: only its own pings go through the
 //! session.
 
@@ -27,15 +27,17 @@ use holdfast_ppp::{AuthMethod, Login};
 use holdfast_protocol::Secret;
 
 pub use driver::dial;
-pub use failure::{Failure, Reason};
+pub use failure::{FailureReason, TestCallFailure};
 pub use icmp::{EchoReply, echo_request, parse_echo_reply};
-pub use state_machine::{Call, Output};
+pub use state_machine::{Output, TestCall};
 
 // Names of earlier releases.
 #[doc(hidden)]
 pub use self::{
     CallOptions as Plan, CompletedStep as Done, ECHOES_PER_TARGET as ECHOES, StepOutcome as Achievement,
 };
+#[doc(hidden)]
+pub use self::{FailureReason as Reason, TestCall as Call, TestCallFailure as Failure, TestCallStep as Step};
 
 /// The maximum number of addresses that one call pings.
 pub const MAX_TARGETS: usize = 16;
@@ -66,7 +68,7 @@ pub struct CallOptions {
 
 /// The steps of a call, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Step {
+pub enum TestCallStep {
     Tunnel,
     Session,
     /// LCP negotiation.

@@ -31,7 +31,7 @@ use std::process::ExitCode;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use holdfast_config::{Config, LoadError, STANDARD_FILE};
-use holdfast_management::api::{ClientError, Target};
+use holdfast_management::api::{ClientError, TunnelOrSessionId};
 use holdfast_runtime::peers::credentials;
 use holdfast_service::human;
 use holdfast_telemetry::names;
@@ -128,14 +128,14 @@ enum Command {
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
-        format: output::list::Format,
+        format: output::list::ListFormat,
     },
     /// List connected LACs with the recent loss, latency and throughput of their lines
     Lacs {
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
-        format: output::list::Format,
+        format: output::list::ListFormat,
     },
     /// Draw the loss, latency and throughput of all lines of a LAC
     Lac {
@@ -143,7 +143,7 @@ enum Command {
         #[arg(value_parser = name_argument())]
         name: String,
         #[command(flatten)]
-        period: output::graph::Period,
+        period: output::graph::GraphPeriod,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON
@@ -155,21 +155,21 @@ enum Command {
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
-        format: output::list::Format,
+        format: output::list::ListFormat,
     },
     /// List Ethernet pseudowires, and why any of them is down
     Pseudowires {
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
-        format: output::list::Format,
+        format: output::list::ListFormat,
     },
     /// List address and prefix pools and their usage
     Pools {
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
-        format: output::list::Format,
+        format: output::list::ListFormat,
     },
     /// List, search and sort sessions
     Sessions {
@@ -178,7 +178,7 @@ enum Command {
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
-        format: output::list::Format,
+        format: output::list::ListFormat,
     },
     /// Show all details of one session, and the graph of its line
     Session {
@@ -188,7 +188,7 @@ enum Command {
         #[arg(value_parser = name_argument())]
         who: String,
         #[command(flatten)]
-        period: output::graph::Period,
+        period: output::graph::GraphPeriod,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON
@@ -255,7 +255,7 @@ enum Command {
     Disconnect {
         /// Session (TUNNEL/SESSION) or tunnel (TUNNEL), as listed by `holdfast sessions` and `holdfast
         /// tunnels`
-        id: Option<Target>,
+        id: Option<TunnelOrSessionId>,
         /// Disconnect all sessions of this LAC one by one, then close its tunnels
         ///
         /// NAME is the LAC's host name, its address, or the name of a [[lac]] section.
@@ -295,7 +295,7 @@ enum Command {
         #[arg(long, conflicts_with = "disconnect")]
         in_turn: bool,
         #[command(flatten)]
-        patience: cluster::restart_lock::WaitTimeoutArgs,
+        patience: cluster::restart_lock::LockTimeoutArgs,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON
@@ -340,7 +340,7 @@ enum AnycastCommand {
         config: PathBuf,
         /// Log destination for BIRD
         #[arg(long, value_name = "DESTINATION", value_enum, default_value_t)]
-        log: setup::anycast::BirdLog,
+        log: setup::anycast::BirdLogTarget,
         /// Write to this file instead of standard output
         #[arg(long, value_name = "FILE")]
         output: Option<PathBuf>,

@@ -44,16 +44,16 @@ use holdfast_operator::cluster::member_rpc::MemberRpc;
 use holdfast_operator::cluster::{auto_membership, handover, leader_commands, rolling_restart, witness_role};
 use holdfast_operator::commands::coa;
 use holdfast_operator::queries::{local_diagnosis, trace};
-use holdfast_operator::recovery::last_activity::LastActivity;
+use holdfast_operator::recovery::last_activity::SavedLastPacketTimes;
 use holdfast_operator::recovery::promotion;
 use holdfast_operator::{NodeBackend, NodeHealth, StopReason, service_manager};
-use holdfast_runtime::accounting::{self, DirectClient, RoutingClient};
-use holdfast_telemetry::logging::LogControl;
+use holdfast_runtime::accounting::{self, DirectAccountingClient, DirectOrRelayedClient};
+use holdfast_telemetry::logging::LogLevelHandle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use start::Node;
+use start::RunningNode;
 
 const LOG_TARGET: &str = "holdfast::server";
 
@@ -65,7 +65,7 @@ const LOG_TARGET: &str = "holdfast::server";
 pub fn run(
     config: Config,
     source: ConfigSource,
-    log: LogControl,
+    log: LogLevelHandle,
     leash: Option<ParentConnection>,
 ) -> Result<ExitCode, StartError> {
     host::set_private_umask();
@@ -81,7 +81,7 @@ pub fn run(
         let mut seen = FileWatcher::now(files.clone());
         let changed = seen.until_changed(|| files.clone());
         let mut node = tokio::select! {
-            node = Node::start(config, stop.clone(), leash) => node?,
+            node = RunningNode::start(config, stop.clone(), leash) => node?,
             () = signals.stop() => return Ok(ExitCode::SUCCESS),
             () = promotion::restart_due() => return Ok(ExitCode::SUCCESS),
             () = changed => {
@@ -106,8 +106,8 @@ pub fn run(
             tokio::spawn(async move { api::serve(&front.listener, backend, metrics).await })
         };
         let hand_overs = tokio::spawn(handover::serve(shared.clone()));
-        let servers = DirectClient::new(shared.config.clone(), shared.radius.clone());
-        let courier = RoutingClient::new(shared.common.clone(), servers);
+        let servers = DirectAccountingClient::new(shared.config.clone(), shared.radius.clone());
+        let courier = DirectOrRelayedClient::new(shared.common.clone(), servers);
         let accounting = tokio::spawn(accounting::deliver_records(
             shared.common.clone(),
             process.checkpoint.clone(),
@@ -145,7 +145,7 @@ pub fn run(
 }
 
 /// Starts the background tasks, which run until the node stops.
-fn spawn_background_tasks(node: &Node) -> Vec<JoinHandle<()>> {
+fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
     let (shared, process) = (&node.shared, &node.process);
     if let Some(text) = process.unsupervised() {
         tracing::warn!(target: LOG_TARGET, "{text}");
@@ -238,7 +238,7 @@ async fn wait_for_stop(
             _ = signals.terminate.recv() => return StopReason::Keep,
             _ = signals.interrupt.recv() => return StopReason::Keep,
             () = promotion::restart_due() => {
-                LastActivity::save(&shared.config.load().node.data_dir, &shared.directory);
+                SavedLastPacketTimes::save(&shared.config.load().node.data_dir, &shared.directory);
                 return StopReason::Keep;
             }
             () = changed => {

@@ -161,7 +161,7 @@ fn is_running(process: Pid) -> bool {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn a_stopped_server_loses_its_link_and_restores_it_when_it_resumes() {
+fn tun_link_goes_down_on_sigstop_and_comes_back_on_sigcont() {
     let namespace = Namespace::new();
     let mut node = Node::start(&namespace, "");
     let child = node.child();
@@ -215,7 +215,7 @@ impl Drop for StoppedThread {
 /// The packet thread sleeps in poll(2) while no packets arrive, which is not a hang.
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn a_hung_packet_thread_loses_the_link_and_an_idle_one_does_not() {
+fn tun_link_goes_down_for_a_hung_packet_thread_but_not_an_idle_one() {
     let namespace = Namespace::new();
     let node = Node::start(&namespace, "");
     for _ in 0..100 {
@@ -232,7 +232,7 @@ fn a_hung_packet_thread_loses_the_link_and_an_idle_one_does_not() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn a_hung_control_thread_makes_the_node_the_last_resort() {
+fn hung_control_thread_demotes_the_nodes_routes_to_last_resort() {
     let namespace = Namespace::new();
     let node = Node::start(&namespace, "");
     let is_last_resort = || namespace.shows("route show table 1701 192.0.2.1", "metric 200");

@@ -13,17 +13,17 @@ use std::thread;
 const NO_DNS: &str = "holdfast: [ppp] dns is not set: subscribers get no DNS server for IPv4; set it to your resolvers, such as \
                       dns = [\"192.0.2.53\"]";
 
-struct Outcome {
+struct CommandOutput {
     code: Option<i32>,
     out: String,
     err: String,
 }
 
 /// Runs the binary in `folder` with a clean environment.
-fn holdfast<S: AsRef<OsStr>>(folder: &Path, args: impl IntoIterator<Item = S>) -> Outcome {
+fn holdfast<S: AsRef<OsStr>>(folder: &Path, args: impl IntoIterator<Item = S>) -> CommandOutput {
     let output = command(folder).args(args).output().expect("the program runs");
     let text = |octets: Vec<u8>| String::from_utf8(octets).expect("text");
-    Outcome {
+    CommandOutput {
         code: output.status.code(),
         out: text(output.stdout),
         err: text(output.stderr),
@@ -31,7 +31,7 @@ fn holdfast<S: AsRef<OsStr>>(folder: &Path, args: impl IntoIterator<Item = S>) -
 }
 
 /// Returns the warnings of `check`, except the one about the test machine's MTU.
-fn warnings(check: &Outcome) -> Vec<&str> {
+fn warnings(check: &CommandOutput) -> Vec<&str> {
     let of_network = |line: &&str| line.contains("the default route has an MTU of");
     check.err.lines().filter(|line| !of_network(line)).collect()
 }
@@ -379,7 +379,7 @@ fn control_socket_is_found_from_flags_or_the_environment() {
 }
 
 #[test]
-fn sessions_as_a_table_and_as_json() {
+fn sessions_command_prints_a_table_or_json() {
     let folder = temp_dir();
     let lines = || vec![session(1), session(2), "{\"end\":{\"count\":2}}".to_owned()];
     let path = folder.path().join("h.sock");

@@ -112,7 +112,7 @@ fn text(octets: &[u8]) -> String {
 }
 
 #[test]
-fn status_and_shutdown() {
+fn daemon_reports_its_status_and_shuts_down_on_command() {
     let site = TestNode::new();
     let daemon = site.start();
     let status = site.status();
@@ -173,7 +173,7 @@ fn reload_reports_changes_and_survives_an_invalid_file() {
 }
 
 #[test]
-fn log_targets_keep_their_released_names_in_filters_and_output() {
+fn log_target_names_stay_compatible_with_earlier_releases() {
     let site = TestNode::new();
     site.configure(
         "h",

@@ -8,12 +8,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_dataplane::mppe::{Checkpoint, KeyChain};
+use holdfast_dataplane::mppe::{KeyChain, KeyCheckpoint};
 use holdfast_dataplane::sequence::{BLOCK, SendSequence};
-use holdfast_dataplane::{DropReason, SessionShared, TableUpdate};
+use holdfast_dataplane::{DropReason, SharedSessionState, TableUpdate};
 use holdfast_io::inbound::INBOUND_CAPACITY;
-use holdfast_io::inter_node::{Destination, Lane, wire};
-use holdfast_io::{Inbound, InterNodeError, InterNodeTransport, PppRoute, SocketGroup, clock};
+use holdfast_io::inter_node::{Destination, SenderThreadId, wire};
+use holdfast_io::{
+    InboundMessage, InterNodeError, InterNodeTransport, PppFrameAddressing, SocketGroup, clock,
+};
 use holdfast_protocol::TunnelId;
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::{IpRecvTos, Ipv6RecvTClass};
@@ -118,7 +120,7 @@ fn datagrams_of_other_shards_are_handed_over() {
 }
 
 #[test]
-fn control_goes_to_the_tunnels_shard_and_sccrqs_by_source_port() {
+fn control_messages_are_sharded_by_tunnel_and_sccrqs_by_source_port() {
     let (mut lns, lac) = with_tunnels("127.0.0.1:0");
     for tunnel in TUNNELS {
         let mut datagram = zlb(tunnel);
@@ -128,7 +130,7 @@ fn control_goes_to_the_tunnels_shard_and_sccrqs_by_source_port() {
         let (from, to) = (lac.address(), lns.address());
         assert_eq!(
             message,
-            Inbound::Control {
+            InboundMessage::Control {
                 from,
                 to,
                 tunnel,
@@ -140,7 +142,9 @@ fn control_goes_to_the_tunnels_shard_and_sccrqs_by_source_port() {
         let stranger = Lac::new("127.0.0.1:0");
         stranger.send(&zlb(0), lns.address());
         let message = lns.next(usize::from(stranger.address().port()) % SHARDS);
-        assert!(matches!(message, Inbound::Control { tunnel: 0, from, .. } if from == stranger.address()));
+        assert!(
+            matches!(message, InboundMessage::Control { tunnel: 0, from, .. } if from == stranger.address())
+        );
     }
 }
 
@@ -152,7 +156,7 @@ fn ppp_control_goes_to_the_tunnels_shard() {
     let (tunnel, session) = (tunnel_id(0x0102), session_id(1));
     assert_eq!(
         lns.next(tunnel.shard(SHARDS)),
-        Inbound::Ppp {
+        InboundMessage::Ppp {
             tunnel,
             session,
             frame: frame.to_vec()
@@ -187,7 +191,7 @@ fn replies_are_sent_from_the_requests_destination_address() {
         .expect("an address");
     lac.send(&zlb(0), asked);
     let shard = usize::from(lac.address().port()) % SHARDS;
-    let Inbound::Control { from, to, .. } = lns.next(shard) else {
+    let InboundMessage::Control { from, to, .. } = lns.next(shard) else {
         panic!("not control")
     };
     assert_eq!((from, to), (lac.address(), asked));
@@ -208,7 +212,7 @@ fn ipv6_wildcard_socket_reports_the_destination_address() {
     let asked = SocketAddr::new(Ipv6Addr::LOCALHOST.into(), lns.address().port());
     lac.send(&zlb(0), asked);
     let shard = usize::from(lac.address().port()) % SHARDS;
-    let Inbound::Control { from, to, .. } = lns.next(shard) else {
+    let InboundMessage::Control { from, to, .. } = lns.next(shard) else {
         panic!("not control")
     };
     assert_eq!((from, to), (lac.address(), asked));
@@ -249,8 +253,8 @@ fn s_101_an_answer_larger_than_the_mtu_comes_in_fragments() {
     assert_eq!(lengths, [10 + 1396, 10 + 124]);
 }
 
-fn route(lns: &Lns, lac: &Lac, sequencing: bool, shared: Arc<SessionShared>) -> PppRoute {
-    PppRoute {
+fn route(lns: &Lns, lac: &Lac, sequencing: bool, shared: Arc<SharedSessionState>) -> PppFrameAddressing {
+    PppFrameAddressing {
         tunnel: tunnel_id(0x0101),
         session: session_id(2),
         local: Some(lns.address()),
@@ -262,9 +266,9 @@ fn route(lns: &Lns, lac: &Lac, sequencing: bool, shared: Arc<SessionShared>) -> 
 }
 
 #[test]
-fn a_ppp_frame_leaves_unless_its_deadline_has_passed() {
+fn ppp_frame_is_sent_unless_its_deadline_has_passed() {
     let (lns, lac) = with_tunnels("127.0.0.1:0");
-    let shared = Arc::new(SessionShared::new(SHARDS, SendSequence::default()));
+    let shared = Arc::new(SharedSessionState::new(SHARDS, SendSequence::default()));
     let route = route(&lns, &lac, false, shared);
     let frame = vec![0xff, 3, 0xc0, 0x21, 1, 1, 0, 4];
     let now = clock::since_boot();
@@ -278,11 +282,14 @@ fn a_ppp_frame_leaves_unless_its_deadline_has_passed() {
 }
 
 #[test]
-fn ppp_and_data_share_sequence_numbers_and_request_the_next_block_once() {
+fn ppp_control_and_data_draw_from_one_block_of_sequence_numbers() {
     let (mut lns, lac) = with_tunnels("127.0.0.1:0");
     let mut entry = lns.session(0x0101, 2, [10, 0, 0, 2]);
     entry.sequencing = true;
-    entry.shared = Arc::new(SessionShared::new(SHARDS, SendSequence::new(BLOCK, BLOCK + 3)));
+    entry.shared = Arc::new(SharedSessionState::new(
+        SHARDS,
+        SendSequence::new(BLOCK, BLOCK + 3),
+    ));
     let shared = Arc::clone(&entry.shared);
     lns.update(TableUpdate::Session(entry));
     let route = route(&lns, &lac, true, Arc::clone(&shared));
@@ -309,7 +316,7 @@ fn ppp_and_data_share_sequence_numbers_and_request_the_next_block_once() {
     let shard = tunnel.shard(SHARDS);
     assert_eq!(
         lns.next(shard),
-        Inbound::SequenceLow {
+        InboundMessage::SequenceLow {
             tunnel,
             session,
             reserved
@@ -327,7 +334,7 @@ fn mppe_session_drops_clear_text_and_holds_packets_until_it_has_keys() {
     let (mut lns, lac) = with_tunnels("127.0.0.1:0");
     let (tunnel, down, up) = (tunnel_id(0x0101), [1; 16], [2; 16]);
     let mut entry = lns.session(0x0101, 2, [10, 0, 0, 2]);
-    let stored = Checkpoint::new(&down, &up);
+    let stored = KeyCheckpoint::new(&down, &up);
     entry.mppe = Some(Box::new(stored));
     lns.update(TableUpdate::Anchor(tunnel.group(), true));
     lns.update(TableUpdate::Session(entry.clone()));
@@ -343,7 +350,7 @@ fn mppe_session_drops_clear_text_and_holds_packets_until_it_has_keys() {
 
     KeyChain::new(&up).encrypt(&mut frame[4..]);
     lac.send(&data(0x0101, 2, &frame), lns.address());
-    let Inbound::Mppe { request, .. } = lns.next(tunnel.shard(SHARDS)) else {
+    let InboundMessage::Mppe { request, .. } = lns.next(tunnel.shard(SHARDS)) else {
         panic!("the answer needs a key")
     };
     let totals = lns.wait("nothing", |_| true);
@@ -424,13 +431,13 @@ fn shutdown_flushes_queued_messages_and_frees_the_address() {
 
 /// A mock owner of sequenced sessions that, like an older release, receives packets only over TCP. It records
 /// or refuses them.
-struct MockOwner {
+struct MockSessionOwner {
     passed: Mutex<Vec<(TunnelId, Vec<u8>)>>,
     refuses: Mutex<Option<InterNodeError>>,
     socket: std::net::UdpSocket,
 }
 
-impl Default for MockOwner {
+impl Default for MockSessionOwner {
     fn default() -> Self {
         let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("a free port");
         nix::sys::socket::setsockopt(&socket, nix::sys::socket::sockopt::ReusePort, &true)
@@ -443,7 +450,7 @@ impl Default for MockOwner {
     }
 }
 
-impl InterNodeTransport for MockOwner {
+impl InterNodeTransport for MockSessionOwner {
     fn round_trip(&self, _: NodeId) -> Option<std::time::Duration> {
         None
     }
@@ -468,7 +475,7 @@ impl InterNodeTransport for MockOwner {
         None
     }
 
-    fn confirm(&self, _: NodeId, _: Lane) {}
+    fn confirm(&self, _: NodeId, _: SenderThreadId) {}
 
     fn socket(&self) -> std::os::fd::BorrowedFd<'_> {
         std::os::fd::AsFd::as_fd(&self.socket)
@@ -476,14 +483,14 @@ impl InterNodeTransport for MockOwner {
 }
 
 /// Starts a node with the sequenced session 0x0101/2, whose sequence numbers `owner` assigns.
-fn with_sequenced(owner: Option<Arc<MockOwner>>) -> (Lns, Lac, Arc<SessionShared>) {
+fn with_sequenced(owner: Option<Arc<MockSessionOwner>>) -> (Lns, Lac, Arc<SharedSessionState>) {
     let passage = owner.map(|owner| owner as Arc<dyn InterNodeTransport>);
     let lns = Lns::start_in_cluster("127.0.0.1:0", SHARDS, None, passage);
     let lac = Lac::new("127.0.0.1:0");
     lns.add_tunnel(0x0101, lac.address(), lns.address());
     let mut entry = lns.session(0x0101, 2, [10, 0, 0, 2]);
     entry.sequencing = true;
-    entry.shared = Arc::new(SessionShared::new(SHARDS, SendSequence::elsewhere(BLOCK)));
+    entry.shared = Arc::new(SharedSessionState::new(SHARDS, SendSequence::elsewhere(BLOCK)));
     let shared = Arc::clone(&entry.shared);
     lns.update(TableUpdate::Session(entry));
     (lns, lac, shared)
@@ -497,7 +504,7 @@ fn sequenced_ping(ns: u8) -> Vec<u8> {
 
 #[test]
 fn packets_of_a_sequenced_session_are_forwarded_unchanged_to_its_owner() {
-    let owner = Arc::new(MockOwner::default());
+    let owner = Arc::new(MockSessionOwner::default());
     let (lns, lac, shared) = with_sequenced(Some(owner.clone()));
     // A block that is reserved for the owner must not be used by this node.
     shared.sequence.grant(2 * BLOCK);
@@ -531,7 +538,7 @@ fn packets_of_a_sequenced_session_are_forwarded_unchanged_to_its_owner() {
 }
 
 #[test]
-fn standalone_node_drops_packets_of_sessions_anchored_elsewhere() {
+fn standalone_node_drops_packets_that_another_node_must_process() {
     let (lns, lac, _) = with_sequenced(None);
     lac.send(&sequenced_ping(0), lns.address());
     lns.wait_for_drops(DropReason::NoOwner, 1);
@@ -539,7 +546,7 @@ fn standalone_node_drops_packets_of_sessions_anchored_elsewhere() {
 
 #[test]
 fn packets_from_other_nodes_are_sent_or_dropped_but_never_relayed_again() {
-    let owner = Arc::new(MockOwner::default());
+    let owner = Arc::new(MockSessionOwner::default());
     let (lns, lac, shared) = with_sequenced(Some(owner.clone()));
     let entrance = lns.dataplane.entrance();
     let packet = ping([10, 1, 1, 1], [10, 0, 0, 2].into(), 1, 8, 0);
@@ -596,7 +603,7 @@ fn lcp_echo_is_answered_by_the_packet_thread() {
     // not reply, and passes the frame to the actor.
     let stranger = [&[0xff, 3, 0xc0, 0x21, 9, 78, 0, 12][..], &[0, 0, 0, 8], b"data"].concat();
     lac.send(&data(0x0101, 1, &stranger), lns.address());
-    let Inbound::Ppp { frame, .. } = lns.next(tunnel_id(0x0101).shard(SHARDS)) else {
+    let InboundMessage::Ppp { frame, .. } = lns.next(tunnel_id(0x0101).shard(SHARDS)) else {
         panic!("no PPP frame");
     };
     assert_eq!(frame, stranger);

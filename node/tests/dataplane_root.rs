@@ -196,7 +196,7 @@ fn a_subscriber_pings_the_node_and_talks_to_the_core() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn one_session_downlink_may_use_every_shard() {
+fn downstream_packets_of_one_session_may_use_every_shard() {
     let _alone = enter_new_namespace();
     let (lns, lac) = lns();
     let hosts: Vec<UdpSocket> = (0..32).map(|_| core_host()).collect();
@@ -278,7 +278,7 @@ fn the_mss_is_clamped_towards_the_subscriber() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn s_99_s_100_forged_sources_and_recursion_never_reach_the_kernel() {
+fn s_99_s_100_spoofed_and_looping_packets_never_reach_the_kernel() {
     let _alone = enter_new_namespace();
     let (lns, lac) = lns();
     let packet = |source: [u8; 4], to: [u8; 4], port: u16| {
@@ -305,7 +305,7 @@ fn s_99_s_100_forged_sources_and_recursion_never_reach_the_kernel() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
-fn addresses_without_a_session_are_counted() {
+fn packets_to_addresses_without_a_session_are_counted() {
     let _alone = enter_new_namespace();
     let (lns, lac) = lns();
     let host = core_host();
@@ -355,7 +355,7 @@ fn control_messages_still_arrive_after_the_tun_device_is_deleted() {
     let message = lns.next(tunnel_id(TUNNEL).shard(SHARDS));
     assert!(matches!(
         message,
-        holdfast_io::Inbound::Control { tunnel: TUNNEL, .. }
+        holdfast_io::InboundMessage::Control { tunnel: TUNNEL, .. }
     ));
 }
 

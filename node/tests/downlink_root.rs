@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use etherparse::{NetSlice, PacketBuilder, SlicedPacket, TcpOptionElement, TransportSlice};
 use holdfast_dataplane::sequence::SendSequence;
-use holdfast_dataplane::{DropReason, SessionShared, TableUpdate};
+use holdfast_dataplane::{DropReason, SharedSessionState, TableUpdate};
 use holdfast_io::{Tun, TunConfig};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, sendmsg};
@@ -106,13 +106,13 @@ struct ReceivedPacket {
     identification: u16,
     sequence: u32,
     acknowledgement: u32,
-    flags: Flags,
+    flags: TcpFlags,
     source_port: u16,
     payload: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Flags {
+struct TcpFlags {
     syn: bool,
     fin: bool,
 }
@@ -144,7 +144,7 @@ fn parse_packet(datagram: &[u8], tunnel: u16, session: u16) -> Option<ReceivedPa
         identification,
         sequence: 0,
         acknowledgement: 0,
-        flags: Flags::default(),
+        flags: TcpFlags::default(),
         source_port: 0,
         payload: Vec::new(),
     };
@@ -169,7 +169,7 @@ fn parse_packet(datagram: &[u8], tunnel: u16, session: u16) -> Option<ReceivedPa
             found.payload = tcp.payload().to_vec();
             (found.sequence, found.acknowledgement) = (tcp.sequence_number(), tcp.acknowledgment_number());
             found.source_port = tcp.source_port();
-            found.flags = Flags {
+            found.flags = TcpFlags {
                 syn: tcp.syn(),
                 fin: tcp.fin(),
             };
@@ -243,7 +243,7 @@ fn udp_gso_burst_arrives_as_separate_datagrams() {
 }
 
 /// The subscriber's end of a TCP connection.
-struct Peer<'a> {
+struct SubscriberTcpEndpoint<'a> {
     lns: &'a Lns,
     lac: &'a Lac,
     ipv6: bool,
@@ -251,7 +251,7 @@ struct Peer<'a> {
     expected: u32,
 }
 
-impl Peer<'_> {
+impl SubscriberTcpEndpoint<'_> {
     fn send(&self, syn: bool) {
         let sequence = if syn { 999 } else { 1000 };
         let mut packet = Vec::new();
@@ -331,7 +331,7 @@ fn tcp_stream_arrives_intact_with_and_without_offload() {
             let _ = stream.set_read_timeout(Some(Duration::from_millis(100)));
             let _ = stream.read(&mut [0; 16]);
         });
-        let mut peer = Peer {
+        let mut peer = SubscriberTcpEndpoint {
             lns: &lns,
             lac: &lac,
             ipv6,
@@ -431,7 +431,7 @@ fn bursts_are_sequenced_fragmented_or_dropped_per_packet() {
     let host = core_host(false);
     let mut sequenced = lns.session(TUNNEL, 2, [10, 77, 0, 6]);
     sequenced.sequencing = true;
-    sequenced.shared = Arc::new(SessionShared::new(1, SendSequence::new(7, 1000)));
+    sequenced.shared = Arc::new(SharedSessionState::new(1, SendSequence::new(7, 1000)));
     lns.update(TableUpdate::Session(sequenced));
     let mut small = lns.session(TUNNEL, 3, [10, 77, 0, 7]);
     small.mtu = 1000;
@@ -542,7 +542,7 @@ fn ipv6_sender_gets_packet_too_big_with_the_tunnels_mtu() {
         let mut session = lns.session(TUNNEL, 1, SUBSCRIBER);
         session.routes = vec!["2001:db8:2::/64".parse().expect("a prefix")];
         session.sequencing = numbered;
-        session.shared = Arc::new(SessionShared::new(1, SendSequence::new(7, 1000)));
+        session.shared = Arc::new(SharedSessionState::new(1, SendSequence::new(7, 1000)));
         lns.update(TableUpdate::Session(session));
         ip(&format!("link set lo mtu {mtu}"));
         let host = core_host(true);

@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 use holdfast_cluster::NodeId;
 use holdfast_config::{ClusterConfig, MemberConfig};
 use holdfast_runtime::peers::certificate_authority::{CertificateAuthority, Validity};
-use holdfast_runtime::peers::{Frame, Hello, PeerEvents, Peers, PeersConfig, PeersHandle, StoredMembership};
+use holdfast_runtime::peers::{
+    Frame, Hello, PeerEventHandler, PeerTransport, PeersConfig, PeersHandle, StoredMembership,
+};
 use holdfast_telemetry::metrics::Metrics;
 use nix::sched::{CloneFlags, unshare};
 
@@ -18,9 +20,9 @@ const CLUSTER: &str = "c-1";
 
 /// The `refused` flag of each `on_down` call.
 #[derive(Clone, Default)]
-struct DownEvents(Arc<Mutex<Vec<bool>>>);
+struct PeerDownEvents(Arc<Mutex<Vec<bool>>>);
 
-impl PeerEvents for DownEvents {
+impl PeerEventHandler for PeerDownEvents {
     fn on_frame(&self, _from: NodeId, _frame: Frame) {}
     fn on_datagram(&self, _from: NodeId, _octets: Vec<u8>) {}
     fn on_up(&self, _node: NodeId, _hello: Hello) {}
@@ -37,7 +39,7 @@ fn start(
     authority: &CertificateAuthority,
     members: &[MemberConfig],
     node: u64,
-) -> (PeersHandle, DownEvents) {
+) -> (PeersHandle, PeerDownEvents) {
     let path = |name: &str| folder.join(format!("{node}-{name}"));
     let validity = Validity::starting_at(time::OffsetDateTime::now_utc());
     let issued = authority
@@ -58,7 +60,7 @@ fn start(
     std::fs::write(&cluster.ca, authority.issued().certificate).expect("written");
     std::fs::write(&cluster.certificate, issued.certificate).expect("written");
     std::fs::write(&cluster.key, issued.key.as_bytes()).expect("written");
-    let downs = DownEvents::default();
+    let downs = PeerDownEvents::default();
     let config = PeersConfig {
         node: NodeId::new(node),
         cluster,
@@ -77,7 +79,10 @@ fn start(
         metrics: Arc::new(Metrics::default()),
         revoked: path("revoked"),
     };
-    (Peers::start(config, downs.clone()).expect("started"), downs)
+    (
+        PeerTransport::start(config, downs.clone()).expect("started"),
+        downs,
+    )
 }
 
 fn ip(args: &str) {

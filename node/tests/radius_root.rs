@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use holdfast_aaa::radius::client::{EndpointSettings, Purpose, RadiusRequest, Settings};
+use holdfast_aaa::radius::client::{AuthOrAccounting, EndpointSettings, RadiusRequest, Settings};
 use holdfast_aaa::radius::request::RequestContent;
 use holdfast_aaa::radius::{Builder, Code, verify_request};
 use holdfast_config::{Requirement, Secret, Transport};
@@ -44,7 +44,7 @@ fn source_address_of_requests_follows_the_current_route() {
     let server = UdpSocket::bind((SERVER, 0)).expect("a socket");
     let endpoint = EndpointSettings {
         group: "main".to_owned(),
-        purpose: Purpose::Accounting,
+        purpose: AuthOrAccounting::Accounting,
         address: server.local_addr().expect("bound"),
         secret: Secret::new(SECRET),
         priority: 0,
@@ -66,7 +66,7 @@ fn source_address_of_requests_follows_the_current_route() {
     let ask = RadiusRequest {
         token: 1,
         groups: vec!["main".into()],
-        purpose: Purpose::Accounting,
+        purpose: AuthOrAccounting::Accounting,
         content: RequestContent::accounting(packet),
         patience: LONG_TIMEOUT,
         wanted: None,

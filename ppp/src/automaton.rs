@@ -148,14 +148,14 @@ use Action::{
 use State::{AckRcvd, AckSent, Closed, Closing, Initial, Opened, ReqSent, Starting, Stopped, Stopping};
 
 /// The actions and the next state of a transition. `None` if the RFC's table marks the transition as illegal.
-type Step = Option<(&'static [Action], State)>;
+type ActionsAndNextState = Option<(&'static [Action], State)>;
 
-const fn step(actions: &'static [Action], next: State) -> Step {
+const fn step(actions: &'static [Action], next: State) -> ActionsAndNextState {
     Some((actions, next))
 }
 
 /// Looks up a transition in the state table. Each row of the table is one function below.
-pub(crate) fn transition(state: State, event: Event) -> Step {
+pub(crate) fn transition(state: State, event: Event) -> ActionsAndNextState {
     match event {
         Event::Up => up(state),
         Event::Down => down(state),
@@ -176,7 +176,7 @@ pub(crate) fn transition(state: State, event: Event) -> Step {
     }
 }
 
-fn up(state: State) -> Step {
+fn up(state: State) -> ActionsAndNextState {
     match state {
         Initial => step(&[], Closed),
         Starting => step(&[Irc, Scr], ReqSent),
@@ -184,7 +184,7 @@ fn up(state: State) -> Step {
     }
 }
 
-fn down(state: State) -> Step {
+fn down(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting => None,
         Closed | Closing => step(&[], Initial),
@@ -194,7 +194,7 @@ fn down(state: State) -> Step {
     }
 }
 
-fn open(state: State) -> Step {
+fn open(state: State) -> ActionsAndNextState {
     match state {
         Initial => step(&[Tls], Starting),
         Starting => step(&[], Starting),
@@ -208,7 +208,7 @@ fn open(state: State) -> Step {
     }
 }
 
-fn close(state: State) -> Step {
+fn close(state: State) -> ActionsAndNextState {
     match state {
         Initial => step(&[], Initial),
         Starting => step(&[Tlf], Initial),
@@ -219,7 +219,7 @@ fn close(state: State) -> Step {
     }
 }
 
-fn timeout(state: State) -> Step {
+fn timeout(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting | Closed | Stopped | Opened => None,
         Closing => step(&[Str], Closing),
@@ -229,7 +229,7 @@ fn timeout(state: State) -> Step {
     }
 }
 
-fn expired(state: State) -> Step {
+fn expired(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting | Closed | Stopped | Opened => None,
         Closing => step(&[Tlf], Closed),
@@ -237,7 +237,7 @@ fn expired(state: State) -> Step {
     }
 }
 
-fn good_request(state: State) -> Step {
+fn good_request(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting => None,
         Closed => step(&[Sta], Closed),
@@ -250,7 +250,7 @@ fn good_request(state: State) -> Step {
     }
 }
 
-fn bad_request(state: State) -> Step {
+fn bad_request(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting => None,
         Closed => step(&[Sta], Closed),
@@ -263,7 +263,7 @@ fn bad_request(state: State) -> Step {
     }
 }
 
-fn ack(state: State) -> Step {
+fn ack(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting => None,
         Closed => step(&[Sta], Closed),
@@ -277,7 +277,7 @@ fn ack(state: State) -> Step {
     }
 }
 
-fn nak_or_reject(state: State) -> Step {
+fn nak_or_reject(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting => None,
         Closed => step(&[Sta], Closed),
@@ -291,7 +291,7 @@ fn nak_or_reject(state: State) -> Step {
     }
 }
 
-fn terminate_request(state: State) -> Step {
+fn terminate_request(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting => None,
         Closed => step(&[Sta], Closed),
@@ -303,7 +303,7 @@ fn terminate_request(state: State) -> Step {
     }
 }
 
-fn terminate_ack(state: State) -> Step {
+fn terminate_ack(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting => None,
         Closed => step(&[], Closed),
@@ -316,7 +316,7 @@ fn terminate_ack(state: State) -> Step {
     }
 }
 
-fn unknown_code(state: State) -> Step {
+fn unknown_code(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting => None,
         Closed => step(&[Scj], Closed),
@@ -330,7 +330,7 @@ fn unknown_code(state: State) -> Step {
     }
 }
 
-fn tolerable_reject(state: State) -> Step {
+fn tolerable_reject(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting => None,
         Closed => step(&[], Closed),
@@ -343,7 +343,7 @@ fn tolerable_reject(state: State) -> Step {
     }
 }
 
-fn fatal_reject(state: State) -> Step {
+fn fatal_reject(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting => None,
         Closed | Closing => step(&[Tlf], Closed),
@@ -352,7 +352,7 @@ fn fatal_reject(state: State) -> Step {
     }
 }
 
-fn echo(state: State) -> Step {
+fn echo(state: State) -> ActionsAndNextState {
     match state {
         Initial | Starting => None,
         Closed => step(&[], Closed),

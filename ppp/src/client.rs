@@ -24,7 +24,7 @@ use crate::lcp::options::{DEFAULT_MRU, LcpOptions};
 use crate::link::{Calling, LinkConfig};
 use crate::mppe::Keys;
 use crate::ncp::Ncp;
-use crate::negotiator::{Effect, NegotiationContext, NegotiationError, Negotiator, OptionHandling};
+use crate::negotiator::{NegotiationContext, NegotiationError, Negotiator, NegotiatorOutput, OptionHandling};
 use crate::packet::{HEADER, Packet};
 use crate::random::{Random, Seed};
 use crate::secret::Secret;
@@ -73,18 +73,18 @@ pub enum ClientFailure {
 
 /// The negotiator and options of one control protocol.
 #[derive(Debug)]
-struct Layer<O> {
+struct ControlProtocolState<O> {
     negotiator: Negotiator,
     options: O,
 }
 
-impl<O: OptionHandling> Layer<O> {
+impl<O: OptionHandling> ControlProtocolState<O> {
     fn run<R>(
         &mut self,
         now: Duration,
         config: &LinkConfig,
         act: impl FnOnce(&mut Negotiator, &mut O, &mut NegotiationContext<'_>) -> R,
-    ) -> (R, Vec<Effect>) {
+    ) -> (R, Vec<NegotiatorOutput>) {
         let mut run = NegotiationContext {
             now,
             config,
@@ -96,7 +96,7 @@ impl<O: OptionHandling> Layer<O> {
     }
 
     /// Creates a layer and starts its negotiation.
-    fn start(id: u8, options: O, now: Duration, config: &LinkConfig) -> (Self, Vec<Effect>) {
+    fn start(id: u8, options: O, now: Duration, config: &LinkConfig) -> (Self, Vec<NegotiatorOutput>) {
         let mut layer = Self {
             negotiator: Negotiator::new(id),
             options,
@@ -112,7 +112,7 @@ impl<O: OptionHandling> Layer<O> {
         now: Duration,
         config: &LinkConfig,
         packet: &Packet<'_>,
-    ) -> (Option<Cause>, Vec<Effect>) {
+    ) -> (Option<Cause>, Vec<NegotiatorOutput>) {
         let (result, effects) = self.run(now, config, |negotiator, options, run| {
             negotiator.handle_packet(packet, options, run)
         });
@@ -123,7 +123,7 @@ impl<O: OptionHandling> Layer<O> {
         (fatal, effects)
     }
 
-    fn handle_timeout(&mut self, now: Duration, config: &LinkConfig) -> Vec<Effect> {
+    fn handle_timeout(&mut self, now: Duration, config: &LinkConfig) -> Vec<NegotiatorOutput> {
         let act = |negotiator: &mut Negotiator, options: &mut O, run: &mut NegotiationContext<'_>| {
             negotiator.handle_timeout(options, run)
         };
@@ -137,12 +137,12 @@ pub struct Client {
     config: LinkConfig,
     login: Login,
     random: Random,
-    lcp: Layer<LcpOptions>,
+    lcp: ControlProtocolState<LcpOptions>,
     supplicant: Option<Supplicant>,
-    ipcp: Option<Layer<ClientIpcpOptions>>,
-    ipv6cp: Option<Layer<Ipv6cpOptions>>,
+    ipcp: Option<ControlProtocolState<ClientIpcpOptions>>,
+    ipv6cp: Option<ControlProtocolState<Ipv6cpOptions>>,
     /// Starts with the server's first CCP packet.
-    ccp: Option<Layer<MppeOptions>>,
+    ccp: Option<ControlProtocolState<MppeOptions>>,
     accepts_mppe: bool,
     /// Whether any LCP packet has been received from the server.
     heard: bool,
@@ -165,7 +165,7 @@ impl Client {
         };
         let mut random = Random::new(seed);
         let options = LcpOptions::new(&config, random.fork());
-        let (lcp, effects) = Layer::start(random.octet(), options, now, &config);
+        let (lcp, effects) = ControlProtocolState::start(random.octet(), options, now, &config);
         let mut client = Self {
             config,
             login,
@@ -301,7 +301,7 @@ impl Client {
     fn handle_ccp(&mut self, now: Duration, packet: &Packet<'_>) {
         let (mut layer, mut effects) = match self.ccp.take() {
             Some(layer) => (layer, Vec::new()),
-            None => Layer::start(self.random.octet(), MppeOptions, now, &self.config),
+            None => ControlProtocolState::start(self.random.octet(), MppeOptions, now, &self.config),
         };
         // If CCP fails, the server decides whether the link continues.
         effects.extend(layer.handle_packet(now, &self.config, packet).1);
@@ -372,15 +372,15 @@ impl Client {
         }
     }
 
-    fn apply_effects(&mut self, now: Duration, number: u16, effects: Vec<Effect>) {
+    fn apply_effects(&mut self, now: Duration, number: u16, effects: Vec<NegotiatorOutput>) {
         for effect in effects {
             match (number, effect) {
-                (_, Effect::Send(packet)) => self.send(number, &packet),
-                (protocol::LCP, Effect::Up) => self.authenticate(now),
-                (protocol::LCP, Effect::Down) => {
+                (_, NegotiatorOutput::Send(packet)) => self.send(number, &packet),
+                (protocol::LCP, NegotiatorOutput::Up) => self.authenticate(now),
+                (protocol::LCP, NegotiatorOutput::Down) => {
                     (self.supplicant, self.ccp, self.ipcp, self.ipv6cp) = (None, None, None, None);
                 }
-                (protocol::LCP, Effect::Finished { .. }) => {
+                (protocol::LCP, NegotiatorOutput::Finished { .. }) => {
                     let cause = if self.heard {
                         Cause::LcpTimeout
                     } else {
@@ -389,16 +389,16 @@ impl Client {
                     self.fail(ClientFailure::Link(cause));
                     self.close();
                 }
-                (protocol::IPCP, Effect::Up) => self.ipv4_up(),
-                (protocol::IPCP, Effect::Finished { .. }) => {
+                (protocol::IPCP, NegotiatorOutput::Up) => self.ipv4_up(),
+                (protocol::IPCP, NegotiatorOutput::Finished { .. }) => {
                     self.fail(ClientFailure::Link(Cause::NcpTimeout(Ncp::Ipcp)));
                 }
-                (protocol::IPV6CP, Effect::Up) => {
+                (protocol::IPV6CP, NegotiatorOutput::Up) => {
                     let id = self.ipv6cp.as_ref().map(|layer| layer.options.config().local);
                     self.events.extend(id.map(ClientEvent::Ipv6));
                 }
                 // Nothing to report: the protocol is renegotiated, or the link continues without it.
-                (_, Effect::Up | Effect::Down | Effect::Finished { .. }) => {}
+                (_, NegotiatorOutput::Up | NegotiatorOutput::Down | NegotiatorOutput::Finished { .. }) => {}
             }
         }
     }
@@ -444,7 +444,8 @@ impl Client {
         let method = self.lcp.options.peer().auth;
         self.events.push_back(ClientEvent::Authenticated(method));
         let id = self.random.octet();
-        let (ipcp, effects) = Layer::start(id, ClientIpcpOptions::new(&NO_ADDRESS, None), now, &self.config);
+        let (ipcp, effects) =
+            ControlProtocolState::start(id, ClientIpcpOptions::new(&NO_ADDRESS, None), now, &self.config);
         self.ipcp = Some(ipcp);
         self.apply_effects(now, protocol::IPCP, effects);
         // A random identifier must have the universal bit clear (RFC 5072 §4.1).
@@ -455,7 +456,7 @@ impl Client {
             peer: [0; 8],
             fixed: false,
         });
-        let (ipv6cp, effects) = Layer::start(id, options, now, &self.config);
+        let (ipv6cp, effects) = ControlProtocolState::start(id, options, now, &self.config);
         self.ipv6cp = Some(ipv6cp);
         self.apply_effects(now, protocol::IPV6CP, effects);
     }

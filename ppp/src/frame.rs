@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s_92_frame_without_information_is_refused() {
+    fn s_92_frame_without_a_payload_is_refused() {
         for (octets, want) in [
             (&[][..], FrameError::NoProtocol { octets: 0 }),
             (&[0xff, 0x03], FrameError::NoProtocol { octets: 2 }),

@@ -182,7 +182,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn derived_identifier_is_different_nonzero_and_not_universal(id in any::<[u8; 8]>()) {
+        fn derived_interface_id_is_distinct_nonzero_and_has_the_u_bit_clear(id in any::<[u8; 8]>()) {
             let other = derive_different_id(id);
             prop_assert!(other != id && other != ZERO_ID && other[0] & UNIVERSAL == 0);
         }

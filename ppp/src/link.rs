@@ -47,11 +47,11 @@ use crate::packet::{Packet, encode_options};
 use crate::proxy::Proxy;
 use crate::random::{Random, Seed};
 
-use commit_gate::CommitDelay;
+use commit_gate::FirstCommitDelay;
 pub use config::{Calling, LinkConfig};
 use encryption::MppeState;
 use output::OutputQueue;
-use phases::{Phase, PhaseMachine};
+use phases::{Phase, PhaseStateMachine};
 use reject_rate_limit::RejectRateLimiter;
 
 pub use output::{Counter, OpenLink, OpenNcp, Output, Transition};
@@ -71,14 +71,14 @@ pub struct Handed {
 /// A PPP link. It does no I/O: the application supplies frames and the time, and polls for [`Output`].
 #[derive(Debug)]
 pub struct Link {
-    shared: LinkState,
+    shared: BaseLinkState,
     /// The negotiation state machine. `None` on an idle open link and on a finished link.
-    machine: Option<Box<PhaseMachine>>,
+    machine: Option<Box<PhaseStateMachine>>,
 }
 
 /// The link state that is kept even while there is no negotiation state machine.
 #[derive(Debug)]
-struct LinkState {
+struct BaseLinkState {
     config: Arc<LinkConfig>,
     random: Random,
     /// The link's committed row in the session table. Pending changes are not included.
@@ -108,8 +108,8 @@ impl Link {
         proxy: Option<&Proxy>,
         seed: impl Into<Seed>,
     ) -> Self {
-        let mut shared = LinkState::new(config, None, seed.into());
-        let machine = Box::new(PhaseMachine::start(now, proxy, &mut shared));
+        let mut shared = BaseLinkState::new(config, None, seed.into());
+        let machine = Box::new(PhaseStateMachine::start(now, proxy, &mut shared));
         Self {
             shared,
             machine: Some(machine),
@@ -118,7 +118,7 @@ impl Link {
 
     /// Restores an open link from its row. [`Output::Up`] is not reported again.
     pub fn resume(now: Duration, config: Arc<LinkConfig>, row: &OpenLink, seed: impl Into<Seed>) -> Self {
-        let mut shared = LinkState::new(config, Some(Box::new(row.clone())), seed.into());
+        let mut shared = BaseLinkState::new(config, Some(Box::new(row.clone())), seed.into());
         shared.keepalive.start(now, &shared.config, &mut shared.random);
         Self {
             shared,
@@ -131,7 +131,7 @@ impl Link {
     /// [`Self::start`].
     pub fn open_together(&mut self, patience: Duration) {
         if let Some(machine) = self.machine.as_mut().filter(|_| self.shared.row.is_none()) {
-            machine.together = CommitDelay::Within(patience);
+            machine.together = FirstCommitDelay::Within(patience);
         }
     }
 
@@ -270,11 +270,11 @@ impl Link {
 
     /// Runs `act` on the state machine, which is rebuilt from the row if necessary. Drops the state machine
     /// afterwards if the link is idle.
-    fn with_machine(&mut self, now: Duration, act: impl FnOnce(&mut PhaseMachine, &mut LinkState)) {
+    fn with_machine(&mut self, now: Duration, act: impl FnOnce(&mut PhaseStateMachine, &mut BaseLinkState)) {
         let shared = &mut self.shared;
         let mut machine = match self.machine.take() {
             Some(machine) => machine,
-            None => Box::new(PhaseMachine::from_row(shared)),
+            None => Box::new(PhaseStateMachine::from_row(shared)),
         };
         act(&mut machine, shared);
         machine.reconcile_row(now, shared);
@@ -290,7 +290,7 @@ impl Link {
     }
 }
 
-impl LinkState {
+impl BaseLinkState {
     fn new(config: Arc<LinkConfig>, row: Option<Box<OpenLink>>, seed: Seed) -> Self {
         let mut random = Random::new(seed);
         Self {

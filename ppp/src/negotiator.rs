@@ -47,7 +47,7 @@ pub(crate) trait OptionHandling {
 
 /// An output of the automaton, which the link must handle.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub(crate) enum NegotiatorOutput {
     /// A packet of this protocol for the peer.
     Send(Vec<u8>),
     Up,
@@ -73,7 +73,7 @@ pub(crate) struct NegotiationContext<'a> {
     pub(crate) config: &'a LinkConfig,
     /// The peer's MRU in octets, which limits the size of a Code-Reject.
     pub(crate) peer_mru: u16,
-    pub(crate) effects: Vec<Effect>,
+    pub(crate) effects: Vec<NegotiatorOutput>,
 }
 
 /// Our last Configure-Request.
@@ -237,7 +237,9 @@ impl Negotiator {
         if !self.is_negotiating() {
             return Ok(ConfigureReply::Ack);
         }
-        let answer = options.evaluate_request(&requested).map_err(NegotiationError::Fatal)?;
+        let answer = options
+            .evaluate_request(&requested)
+            .map_err(NegotiationError::Fatal)?;
         let ConfigureReply::Nak(wanted) = &answer else {
             return Ok(answer);
         };
@@ -385,12 +387,12 @@ impl Negotiator {
                 }
                 Action::ThisLayerUp => {
                     (self.naks_sent, self.naks_received) = (0, 0);
-                    run.effects.push(Effect::Up);
+                    run.effects.push(NegotiatorOutput::Up);
                 }
-                Action::ThisLayerDown => run.effects.push(Effect::Down),
+                Action::ThisLayerDown => run.effects.push(NegotiatorOutput::Down),
                 Action::ThisLayerFinished => {
                     let timed_out = event == Event::Expired && configuring;
-                    run.effects.push(Effect::Finished { timed_out });
+                    run.effects.push(NegotiatorOutput::Finished { timed_out });
                 }
                 // The lower layer is always up, and the link answers echoes.
                 Action::ThisLayerStarted | Action::SendEchoReply => {}
@@ -489,7 +491,7 @@ impl Negotiator {
 
 impl NegotiationContext<'_> {
     fn send(&mut self, packet: Packet<'_>) {
-        self.effects.push(Effect::Send(packet.encode()));
+        self.effects.push(NegotiatorOutput::Send(packet.encode()));
     }
 }
 

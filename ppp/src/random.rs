@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_seed_gives_the_same_sequence_and_blocks_differ() {
+    fn same_seed_gives_the_same_random_sequence() {
         let (mut one, mut two) = (Random::new(7), Random::new(7_u64));
         let blocks = [one.block(), one.block()];
         assert_eq!(blocks, [two.block(), two.block()]);

@@ -7,7 +7,7 @@ mod lns;
 mod outgoing;
 mod table;
 
-pub(crate) use table::Calls;
+pub(crate) use table::CallTable;
 
 use std::time::Duration;
 
@@ -116,12 +116,12 @@ pub(crate) struct Call {
     /// When the call's setup times out.
     pub(crate) deadline: Option<Duration>,
     /// The messages still to be sent for a locally requested call.
-    pub(crate) request: Option<Box<Request>>,
+    pub(crate) request: Option<Box<CallRequest>>,
 }
 
 /// A call that this side requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Request {
+pub(crate) enum CallRequest {
     Incoming(Box<Dial>),
     Outgoing(Ocrq),
 }
@@ -154,8 +154,8 @@ impl Call {
             },
             deadline: self.deadline,
             dial: match self.request.as_deref() {
-                Some(Request::Incoming(dial)) => Some(dial.clone()),
-                Some(Request::Outgoing(_)) | None => None,
+                Some(CallRequest::Incoming(dial)) => Some(dial.clone()),
+                Some(CallRequest::Outgoing(_)) | None => None,
             },
         }
     }
@@ -179,7 +179,7 @@ impl Call {
             request: snapshot
                 .dial
                 .clone()
-                .map(|dial| Box::new(Request::Incoming(dial))),
+                .map(|dial| Box::new(CallRequest::Incoming(dial))),
         }
     }
 }

@@ -71,7 +71,7 @@ pub enum DropReason {
 
 /// How the receiver classifies a message that it does not drop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Delivery {
+pub(crate) enum ArrivalOrder {
     /// The message is next in sequence, and must be processed.
     Deliver,
     /// The message is out of order, and is buffered until its predecessors arrive.
@@ -187,7 +187,7 @@ impl Channel {
         ns: u16,
         session: Option<SessionId>,
         body: &[u8],
-    ) -> Result<Delivery, DropReason> {
+    ) -> Result<ArrivalOrder, DropReason> {
         self.receiver.receive(ns, session, body)
     }
 

@@ -42,9 +42,9 @@ pub use tie_breaker::{Tie, resolve as resolve_tie};
 pub use timers::NOT_IN_TIME;
 
 use crate::avp::{Hiding, ResultCode};
-use crate::call::{CallInput, CallSnapshot, CallState, Calls};
+use crate::call::{CallInput, CallSnapshot, CallState, CallTable};
 use crate::challenge::response;
-use crate::channel::{Channel, Delivery, DropReason, Progress, QueueFull};
+use crate::channel::{ArrivalOrder, Channel, DropReason, Progress, QueueFull};
 use crate::header::{self, ControlHeader, Packet};
 use crate::iana::{MessageType, error_code, stop_result};
 use crate::ids::{SessionId, TunnelId};
@@ -62,7 +62,7 @@ pub struct Connection {
     peer: Peer,
     state: State,
     channel: Channel,
-    calls: Calls,
+    calls: CallTable,
     /// The peer's challenge until it is answered.
     peer_challenge: Option<Vec<u8>>,
     /// When the setup times out or, for a closed tunnel, when the retention time ends.
@@ -108,7 +108,7 @@ impl Connection {
     fn accept_sccrq(&mut self, now: Duration, sccrq: &Sccrq) {
         self.peer_challenge = sccrq.challenge.clone();
         let delivery = self.channel.receive(0, None, &[]);
-        debug_assert_eq!(delivery, Ok(Delivery::Deliver));
+        debug_assert_eq!(delivery, Ok(ArrivalOrder::Deliver));
         self.step(now, Input::SccrqAcceptable, CloseReason::NoAnswer);
     }
 
@@ -129,7 +129,7 @@ impl Connection {
             peer,
             state: State::Idle,
             channel,
-            calls: Calls::default(),
+            calls: CallTable::default(),
             peer_challenge: None,
             deadline,
             silent_since: now,
@@ -205,8 +205,8 @@ impl Connection {
             return Ok(());
         }
         match self.channel.receive(ns, session, body)? {
-            Delivery::Duplicate | Delivery::Early => {}
-            Delivery::Deliver => {
+            ArrivalOrder::Duplicate | ArrivalOrder::Early => {}
+            ArrivalOrder::Deliver => {
                 self.deliver(now, session, body);
                 while let Some(early) = self.channel.next_buffered() {
                     self.deliver(now, early.session, &early.body);

@@ -18,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_of_the_sequence_space_is_before_the_reference() {
+    fn sequence_number_comparison_handles_wraparound() {
         assert!(!is_before(15, 15));
         assert!(is_before(14, 15));
         assert!(is_before(15u16.wrapping_sub(0x8000), 15));

@@ -155,16 +155,16 @@ fn run(scenario: &str) {
 }
 
 #[test]
-fn complete_exchange() {
+fn complete_exchange_matches_the_conformance_script() {
     run(include_str!("conformance/01-complete-exchange.txt"));
 }
 
 #[test]
-fn s_30_s_31_s_39_lost_and_delayed_messages() {
+fn s_30_s_31_s_39_lns_recovers_from_lost_and_delayed_messages() {
     run(include_str!("conformance/02-lost-and-late.txt"));
 }
 
 #[test]
-fn s_53_s_54_unknown_mandatory_avp() {
+fn s_53_s_54_unknown_avp_handling_matches_the_conformance_script() {
     run(include_str!("conformance/03-unknown-mandatory-avp.txt"));
 }

@@ -365,7 +365,7 @@ fn s_43_unparsable_message_is_acknowledged_and_stops_the_tunnel() {
 }
 
 #[test]
-fn hidden_avps_of_an_sccrq_are_read_in_two_passes() {
+fn sccrq_host_name_is_readable_before_hidden_avps_are_decoded() {
     let secret = secret();
     let sccrq = Sccrq {
         challenge: Some(vec![3; 16]),
@@ -441,7 +441,7 @@ fn invalid_speed_update_affects_neither_other_updates_nor_calls() {
 }
 
 #[test]
-fn a_speed_update_may_be_hidden() {
+fn speed_update_is_accepted_in_a_hidden_avp() {
     let mut lns = ScriptedPeer::open_with(Settings {
         secret: Some(secret()),
         ..settings_without_secret()

@@ -25,7 +25,7 @@ fn sent_without_commit(connection: &mut Connection, now: Duration) -> Vec<(u16, 
 }
 
 #[test]
-fn new_tunnel_sends_nothing_before_its_row_is_committed() {
+fn new_tunnel_sends_nothing_before_its_state_is_committed() {
     let now = Duration::from_secs(1);
     let mut lns =
         Connection::respond(settings_without_secret(), now, tunnel(0x2002), &sccrq()).expect("acceptable");
@@ -73,7 +73,7 @@ fn replies_and_acks_wait_for_the_commit_despite_retransmissions() {
 }
 
 #[test]
-fn committing_older_progress_releases_only_its_messages() {
+fn commit_releases_only_messages_queued_before_it_was_proposed() {
     let mut lns = ScriptedPeer::open();
     let (now, nr, ns) = (
         lns.now,
@@ -151,7 +151,7 @@ fn repeatedly_restored_connection_loses_no_calls() {
 }
 
 #[test]
-fn half_open_tunnel_is_restored_from_its_row() {
+fn half_open_tunnel_is_restored_from_its_stored_state() {
     let now = Duration::from_secs(1);
     let unborn =
         Connection::respond(settings_with_challenge(), now, tunnel(0x2002), &sccrq()).expect("acceptable");
@@ -218,7 +218,7 @@ fn restored_tunnels_spread_their_hellos_over_time() {
 }
 
 #[test]
-fn catch_up_skips_lost_sequence_numbers_after_a_commit() {
+fn local_ns_catches_up_with_the_peer_nr_after_a_commit() {
     let mut lns = ScriptedPeer::open();
     let before = lns.connection.progress();
     let acknowledge = |lns: &mut ScriptedPeer, ahead: u16| {

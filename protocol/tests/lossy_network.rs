@@ -97,7 +97,7 @@ fn tunnel_timed_out(pair: &ConnectionPair) -> bool {
 }
 
 #[test]
-fn ten_thousand_calls_over_a_hundred_tunnels() {
+fn ten_thousand_calls_in_a_hundred_tunnels_connect_despite_loss() {
     let up: usize = (0..TUNNELS).map(run_tunnel).sum();
     // Six transmissions in a row, or their acknowledgements, fail about once in a million messages.
     assert!(

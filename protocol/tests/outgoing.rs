@@ -180,7 +180,7 @@ fn unexpected_message_ends_the_call_but_not_the_tunnel() {
 }
 
 #[test]
-fn a_lac_connects_a_call_once_even_after_a_restart() {
+fn restarted_lac_sends_the_occn_only_once() {
     let mut lac = lac_after_ocrp();
     restart(&mut lac);
     assert_eq!(
@@ -231,7 +231,7 @@ fn the_occn_waits_until_the_ocrp_is_acknowledged() {
 }
 
 #[test]
-fn cdn_that_echoes_the_local_id_ends_only_an_unanswered_call() {
+fn cdn_with_our_id_as_assigned_id_ends_a_call_only_before_the_ocrp() {
     for (answers, left) in [(vec![], 0), (vec![ocrp()], 1)] {
         let mut lns = lns_after_ocrq(&answers);
         lns.send(None, &cdn(Some(LOCAL_SESSION)));

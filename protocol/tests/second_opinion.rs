@@ -190,7 +190,7 @@ fn outgoing() -> [Message; 3] {
 }
 
 #[test]
-fn both_codecs_read_each_other() {
+fn our_codec_and_rl2tp_decode_each_others_messages() {
     for message in samples() {
         let (theirs, back) = round_trip_through_rl2tp(&message);
         assert_eq!(

@@ -63,7 +63,7 @@ fn assert_encodes_and_decodes(
 }
 
 #[test]
-fn tunnel_setup() {
+fn tunnel_setup_messages_match_the_reference_bytes() {
     let secret = Secret::new("tunnel-secret");
     let ours: Vec<u8> = (0x00..0x10).collect();
     let theirs: Vec<u8> = (0x10..0x20).collect();
@@ -102,7 +102,7 @@ fn tunnel_setup() {
 }
 
 #[test]
-fn call_setup() {
+fn call_setup_messages_match_the_reference_bytes() {
     let icrq = Icrq {
         assigned_session_id: session(0x3003),
         call_serial: 1,
@@ -128,7 +128,7 @@ fn call_setup() {
 }
 
 #[test]
-fn acknowledgements_and_hello() {
+fn zlb_and_hello_match_the_reference_bytes() {
     for (hex, ns, nr) in [
         ("c802000c1001000000010002", 1, 2),
         ("c802000c1001000000020004", 2, 4),
@@ -145,7 +145,7 @@ fn acknowledgements_and_hello() {
 }
 
 #[test]
-fn teardown() {
+fn teardown_messages_match_the_reference_bytes() {
     let cdn = Cdn {
         result: ResultCode::new(3),
         assigned_session_id: Some(session(0x4004)),
@@ -166,7 +166,7 @@ fn teardown() {
 }
 
 #[test]
-fn data_messages() {
+fn data_messages_match_the_reference_bytes() {
     let frame = decode_hex("ff03c0210101000e010405d40506deadbeef");
     let bare = DataHeader::short(tunnel(0x2002), session(0x4004));
     let numbered = DataHeader {

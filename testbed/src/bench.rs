@@ -18,18 +18,18 @@ use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use holdfast_lab::load_generator::{Command, Plan, Simulator};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_config::{NodeUnderTest, USER};
 use holdfast_lab::{cleanup, node_program};
 
 use crate::restart::Error;
 
-pub use cluster::{ClusterResult, cluster};
+pub use cluster::{ClusterBenchResult, cluster};
 pub(crate) use forwarding::cpu::CpuTime;
 pub use forwarding::{FAST_PATH_SHARE, ForwardingOptions, ServerKind, quick_case_names, results};
 pub use outage::{OutageResult, outage};
-pub use session_memory::{HoldResult, hold};
-pub use setup::{SetupResult, setup};
+pub use session_memory::{SessionMemoryResult, hold};
+pub use setup::{SessionSetupResult, setup};
 
 /// Timeout for the node to acknowledge the CDNs of all calls.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -260,7 +260,7 @@ fn start(setting: &BenchParams, sessions: u32) -> Result<(NodeUnderTest, Simulat
 /// address, because the node throttles subscribers that redial repeatedly within seconds.
 fn start_simulator(setting: &BenchParams, node: &NodeUnderTest, sessions: u32) -> Result<Simulator, Error> {
     static NEXT_SOURCE_HOST: AtomicU8 = AtomicU8::new(1);
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         target: node.daemon.address(),
         source: Ipv4Addr::new(127, 0, 0, NEXT_SOURCE_HOST.fetch_add(1, Relaxed)).into(),
         lacs: LACS,
@@ -268,7 +268,7 @@ fn start_simulator(setting: &BenchParams, node: &NodeUnderTest, sessions: u32) -
         sessions,
         user: USER.into(),
         password: USER.into(),
-        ..Plan::default()
+        ..LoadGeneratorConfig::default()
     };
     Ok(Simulator::spawn(Path::new(&setting.testbed), &plan)?)
 }

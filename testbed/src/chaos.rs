@@ -26,7 +26,7 @@ use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::fixture::{ChaosFixture, ROUNDS, SOAK_SECONDS, ScenarioParams};
 use holdfast_lab::cluster::router::{RouterSetup, RoutingDaemon};
 use holdfast_lab::cluster::scenario_result::{self, ScenarioResult, Summary};
-use holdfast_lab::cluster::topology::{ChaosLab, Settings};
+use holdfast_lab::cluster::topology::{ChaosLab, ChaosLabSettings};
 use holdfast_lab::image::Image;
 use holdfast_lab::{cleanup, node_program};
 
@@ -198,9 +198,9 @@ impl Options {
         seed: u64,
         program: &Path,
         next_program: Option<&Path>,
-    ) -> Settings {
+    ) -> ChaosLabSettings {
         let witness = kind == LabKind::WithWitness;
-        Settings {
+        ChaosLabSettings {
             program: program.to_owned(),
             next_program: next_program.map(Path::to_owned),
             nodes: match kind {
@@ -222,7 +222,7 @@ impl Options {
             },
             lines: true,
             seed,
-            ..Settings::default()
+            ..ChaosLabSettings::default()
         }
     }
 

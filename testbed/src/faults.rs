@@ -27,7 +27,7 @@ use std::time::Instant;
 
 use holdfast_lab::node_program;
 
-use error::Outcome;
+use error::ScenarioOutcome;
 
 pub use error::Error;
 
@@ -35,7 +35,7 @@ pub use error::Error;
 type Scenario = (
     &'static str,
     &'static str,
-    fn(&FaultParams) -> Result<Outcome, Error>,
+    fn(&FaultParams) -> Result<ScenarioOutcome, Error>,
 );
 
 const SCENARIOS: &[Scenario] = &[
@@ -221,8 +221,10 @@ impl Options {
 fn run_scenario((name, _, scenario): &Scenario, setting: &FaultParams) -> bool {
     let begun = Instant::now();
     match scenario(setting) {
-        Ok(Outcome::Held(what)) => println!("ok   {name}: {what} ({:.1} s)", begun.elapsed().as_secs_f64()),
-        Ok(Outcome::Skipped(why)) => println!("skip {name}: {why}"),
+        Ok(ScenarioOutcome::Held(what)) => {
+            println!("ok   {name}: {what} ({:.1} s)", begun.elapsed().as_secs_f64())
+        }
+        Ok(ScenarioOutcome::Skipped(why)) => println!("skip {name}: {why}"),
         Err(error) => {
             println!("FAIL {name}: {error} (seed {})", setting.seed);
             return false;

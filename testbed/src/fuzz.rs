@@ -13,7 +13,7 @@ use holdfast_host::command::current_executable;
 use self::targets::Target;
 use crate::suites::cargo::run_captured;
 use crate::suites::parallel::parallel_map;
-use crate::suites::{Context, Outcome};
+use crate::suites::{SuiteOutcome, TestRunContext};
 
 /// Fuzzing time per target in the test command.
 const QUICK_SECONDS: u32 = 5;
@@ -50,7 +50,7 @@ enum FuzzBudget {
 }
 
 /// Runs the fuzz suite of the test command.
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     let seed = rand::random::<u64>().to_string();
     // Each target has its own process, so that a hang or an abort names the target.
     let mut outcome = run_all(targets::ALL, FuzzBudget::Seconds(QUICK_SECONDS), |target| {
@@ -85,7 +85,7 @@ pub fn command(arguments: &Arguments) -> ExitCode {
     let outcome = match arguments.seed {
         Some(seed) => targets
             .iter()
-            .map(|target| Outcome::single(target.name, mutate(*target, seed, extent)))
+            .map(|target| SuiteOutcome::single(target.name, mutate(*target, seed, extent)))
             .collect(),
         None => with_libfuzzer(targets, extent),
     };
@@ -113,12 +113,12 @@ fn mutate(target: Target, seed: u64, extent: FuzzBudget) -> Result<(), String> {
     Ok(())
 }
 
-fn with_libfuzzer(targets: &[Target], extent: FuzzBudget) -> Outcome {
+fn with_libfuzzer(targets: &[Target], extent: FuzzBudget) -> SuiteOutcome {
     match guided::build() {
         Ok(program) => run_all(targets, extent, |target| {
             guided::command(&program, target, extent)
         }),
-        Err(output) => Outcome::single("build of the libFuzzer program", Err(output)),
+        Err(output) => SuiteOutcome::single("build of the libFuzzer program", Err(output)),
     }
 }
 
@@ -126,9 +126,9 @@ fn run_all(
     targets: &[Target],
     extent: FuzzBudget,
     command: impl Fn(Target) -> Result<Command, String> + Sync,
-) -> Outcome {
+) -> SuiteOutcome {
     let run = |target: &Target| {
-        Outcome::single(
+        SuiteOutcome::single(
             target.name,
             command(*target).and_then(|command| run_one(*target, extent, command)),
         )

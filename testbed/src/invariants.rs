@@ -28,7 +28,7 @@ mod trunk;
 mod unique;
 
 pub use self::ride_through::AUDIT_DURATION;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 /// A violated invariant.
 #[derive(Debug)]
@@ -39,41 +39,41 @@ pub struct Violation {
     pub what: String,
 }
 
-/// An invariant. It receives every `Fact` in order, and may inspect the simulation's state after the step.
+/// An invariant. It receives every `ObservedEvent` in order, and may inspect the simulation's state after the step.
 trait Invariant {
     const NAME: &'static str;
 
     /// # Errors
     /// Describes the violation.
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String>;
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String>;
 }
 
 /// The state of all invariant checks.
 #[derive(Debug, Default)]
 pub struct Invariants {
     alive: no_unexpected_exit::NoUnexpectedExit,
-    raft: raft::Raft,
-    durable: durable::Durable,
-    opened: open_rows::OpenRows,
-    negotiated: ppp_negotiation::PppNegotiation,
-    acknowledged: acknowledged::Acknowledged,
-    payload: payload::Payload,
-    receive_state: receive_state::ReceiveState,
-    unique: unique::Unique,
-    redial: redial::Redial,
-    relayed: relayed::Relayed,
-    ride_through: ride_through::RideThrough,
-    subscriber: frame_delivery::FrameDelivery,
-    addresses: addresses::Addresses,
-    accounting: accounting::Accounting,
-    bills: billing::Bills,
-    counters: counters::Counters,
-    kept: session_survival::SessionSurvival,
-    keys: mppe_keys::MppeKeyUse,
-    judged: radius_authorization::RadiusAuthorization,
-    half_dead: one_sided_sessions::OneSidedSessions,
-    trunk: trunk::Trunk,
-    ways: reachability::DegradedHandover,
+    raft: raft::RaftSafetyInvariant,
+    durable: durable::DurabilityInvariant,
+    opened: open_rows::OpenSessionStoredInvariant,
+    negotiated: ppp_negotiation::PppNegotiationInvariant,
+    acknowledged: acknowledged::StoredBeforeSentInvariant,
+    payload: payload::IdenticalRetransmitInvariant,
+    receive_state: receive_state::AckNeverUndoneInvariant,
+    unique: unique::UniqueAddressAndIdInvariant,
+    redial: redial::NoRedialLockoutInvariant,
+    relayed: relayed::RelayedAtMostOnceInvariant,
+    ride_through: ride_through::RideThroughInvariant,
+    subscriber: frame_delivery::FrameDeliveryInvariant,
+    addresses: addresses::AddressReuseInvariant,
+    accounting: accounting::AccountingInvariant,
+    bills: billing::BillingInvariant,
+    counters: counters::MonotonicCountersInvariant,
+    kept: session_survival::SessionSurvivalInvariant,
+    keys: mppe_keys::MppeKeyUseInvariant,
+    judged: radius_authorization::RadiusAuthorizationInvariant,
+    half_dead: one_sided_sessions::NoOneSidedSessionInvariant,
+    trunk: trunk::TrunkOwnershipInvariant,
+    ways: reachability::DegradedNodeHandoverInvariant,
 }
 
 impl Invariants {
@@ -81,7 +81,7 @@ impl Invariants {
     ///
     /// # Errors
     /// The first violation.
-    pub fn check(&mut self, world: &World, facts: &[Fact]) -> Result<(), Violation> {
+    pub fn check(&mut self, world: &World, facts: &[ObservedEvent]) -> Result<(), Violation> {
         for fact in facts {
             check_one(&mut self.alive, world, fact)?;
             check_one(&mut self.raft, world, fact)?;
@@ -119,7 +119,7 @@ impl Invariants {
     }
 }
 
-fn check_one<I: Invariant>(invariant: &mut I, world: &World, fact: &Fact) -> Result<(), Violation> {
+fn check_one<I: Invariant>(invariant: &mut I, world: &World, fact: &ObservedEvent) -> Result<(), Violation> {
     invariant.check(world, fact).map_err(|what| Violation {
         invariant: I::NAME,
         what,

@@ -22,7 +22,7 @@ use holdfast_host::apt::install_missing;
 use holdfast_host::{Error, Result};
 use holdfast_lab::{cleanup, node_program};
 
-use fixture::{ChartFixture, OperationResult};
+use fixture::{HelmChartFixture, OperationResult};
 use release::HelmRelease;
 
 /// Only nodes with this label are used.
@@ -30,7 +30,7 @@ pub const LABEL: &str = "holdfast.test/destroy=yes";
 
 /// Options that select the Kubernetes cluster and supply its site-specific commands.
 #[derive(Clone, Debug, Default, clap::Args)]
-pub struct ClusterAccess {
+pub struct KubernetesAccessOptions {
     /// Context in the kubeconfig; nodes labelled holdfast.test/destroy=yes are drained and destroyed
     #[arg(long, value_name = "NAME")]
     pub context: Option<String>,
@@ -65,7 +65,7 @@ pub struct Options {
     #[arg(long)]
     list: bool,
     #[command(flatten)]
-    place: ClusterAccess,
+    place: KubernetesAccessOptions,
     /// Number of sessions
     #[arg(long, default_value_t = 200)]
     sessions: u32,
@@ -105,7 +105,7 @@ impl Options {
 
 /// Installs the chart and runs the named scenarios, or all of them if `names` is empty.
 pub fn run_scenarios(
-    place: &ClusterAccess,
+    place: &KubernetesAccessOptions,
     program: &Path,
     previous: Option<&Path>,
     sessions: u32,
@@ -119,7 +119,7 @@ pub fn run_scenarios(
     })?;
     install_missing(&[("bird", "bird2"), ("ip", "iproute2")])?;
     let release = HelmRelease::prepare(context, place, program, previous)?;
-    let mut stage = ChartFixture::open(release, place, sessions)?;
+    let mut stage = HelmChartFixture::open(release, place, sessions)?;
     if previous.is_some() {
         scenarios::upgrade_from_previous_release(&mut stage)?;
     }

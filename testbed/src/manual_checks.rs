@@ -254,7 +254,7 @@ fn the_readme_links_to_every_page() {
 }
 
 #[test]
-fn the_manual_and_the_chart_name_this_version() {
+fn manual_and_helm_chart_state_the_current_version() {
     const VERSION: &str = env!("CARGO_PKG_VERSION");
     let read = |path: &str| fs::read_to_string(workspace().join(path)).expect("a file of the workspace");
     let chart = read("helm/Chart.yaml");

@@ -23,10 +23,10 @@ mod world;
 
 pub use command::Options;
 pub use configuration::is_radius_user;
-pub use facts::{BillingEvent, CallNumber, Fact, LossReason};
+pub use facts::{BillingEvent, CallNumber, LossReason, ObservedEvent};
 pub use holdfast_planted_bugs::Bug;
-pub use links::Side;
+pub use links::UplinkNetwork;
 pub use node::Machine;
-pub use run::{Failure, RunResult, run};
-pub use setup::{NetworkConditions, Setup};
+pub use run::{InvariantFailure, RunResult, run};
+pub use setup::{NetworkConditions, SimulationParams};
 pub use world::{ThrottleCycle, TimingFault, World};

@@ -15,7 +15,7 @@ use holdfast_host::toolchain;
 use holdfast_lab::cleanup;
 
 use crate::kubernetes;
-use crate::suites::{self, Context, KUBERNETES, Suite};
+use crate::suites::{self, KUBERNETES, Suite, TestRunContext};
 
 pub use progress::Progress;
 
@@ -55,7 +55,7 @@ pub struct Arguments {
     #[arg(long, value_name = "NUMBER", conflicts_with = "long")]
     jobs: Option<NonZero<usize>>,
     #[command(flatten)]
-    kubernetes: kubernetes::ClusterAccess,
+    kubernetes: kubernetes::KubernetesAccessOptions,
     /// List the suites and exit
     #[arg(long)]
     list: bool,
@@ -175,8 +175,8 @@ impl Arguments {
         Ok(progress)
     }
 
-    fn context(&self, scratch: &Path, progress: Progress) -> Context {
-        Context {
+    fn context(&self, scratch: &Path, progress: Progress) -> TestRunContext {
+        TestRunContext {
             workspace: toolchain::workspace().to_path_buf(),
             filter: self.filter.clone(),
             long: self.long,

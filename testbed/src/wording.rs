@@ -155,7 +155,7 @@ fn files(path: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn the_manual_is_plain() {
+fn manual_has_no_banned_words() {
     let pages = pages().into_iter();
     let texts: Vec<_> = pages
         .map(|page| (page.path.display().to_string(), page.text))
@@ -164,7 +164,7 @@ fn the_manual_is_plain() {
 }
 
 #[test]
-fn help_is_plain() {
+fn help_text_has_no_banned_words() {
     let mut texts = Vec::new();
     for mut program in [
         holdfast::cli::command(),
@@ -177,7 +177,7 @@ fn help_is_plain() {
 }
 
 #[test]
-fn messages_are_plain() {
+fn messages_have_no_banned_words() {
     assert_plain(&messages(), 2000);
 }
 
@@ -188,15 +188,23 @@ fn source_lines() -> Vec<(String, String)> {
     for path in directories.flat_map(|directory| sources(&workspace().join(directory))) {
         let source = fs::read_to_string(&path).expect("a source file");
         let numbered = source.lines().zip(1..);
-        lines.extend(numbered.map(|(line, number)| (format!("{}:{number}", path.display()), line.to_owned())));
+        lines
+            .extend(numbered.map(|(line, number)| (format!("{}:{number}", path.display()), line.to_owned())));
     }
     lines
 }
 
 /// Splits the name that a line defines into words. `pub` items are skipped, because released names must stay.
 fn defined_name(line: &str) -> Option<String> {
-    let is_keyword = |word: &&str| ["async", "const", "enum", "fn", "mod", "static", "struct", "trait", "type"].contains(word);
-    let mut words = line.split_whitespace().skip_while(|word| word.starts_with("pub("));
+    let is_keyword = |word: &&str| {
+        [
+            "async", "const", "enum", "fn", "mod", "static", "struct", "trait", "type",
+        ]
+        .contains(word)
+    };
+    let mut words = line
+        .split_whitespace()
+        .skip_while(|word| word.starts_with("pub("));
     words.next().filter(is_keyword)?;
     let name = words.find(|word| !is_keyword(word))?;
     let mut spaced = String::new();
@@ -210,7 +218,7 @@ fn defined_name(line: &str) -> Option<String> {
 }
 
 #[test]
-fn comments_are_plain_and_fit_120_columns() {
+fn comments_have_no_banned_words_and_fit_120_columns() {
     let mut comments = source_lines();
     comments.retain(|(_, line)| line.trim_start().starts_with("//"));
     assert_plain(&comments, 20_000);
@@ -220,16 +228,24 @@ fn comments_are_plain_and_fit_120_columns() {
 }
 
 #[test]
-fn private_names_are_plain() {
-    assert_eq!(defined_name("pub(super) struct DataFolder;").as_deref(), Some("data folder"));
+fn private_identifiers_have_no_banned_words() {
+    assert_eq!(
+        defined_name("pub(super) struct DataFolder;").as_deref(),
+        Some("data folder")
+    );
     let lines = source_lines().into_iter();
     let names = lines.filter_map(|(place, line)| Some((place, defined_name(&line)?)));
     // `Disk::sync_folder` is a released trait method.
-    assert_plain(&names.filter(|(_, name)| name != "sync folder").collect::<Vec<_>>(), 5_000);
+    assert_plain(
+        &names
+            .filter(|(_, name)| name != "sync folder")
+            .collect::<Vec<_>>(),
+        5_000,
+    );
 }
 
 #[test]
-fn installed_files_are_plain() {
+fn installed_files_have_no_banned_words() {
     let places = [
         "helm",
         "node/package",
@@ -258,7 +274,7 @@ fn stable_log_messages_are_logged_and_documented() {
 }
 
 #[test]
-fn non_standard_words_are_found_in_prose_only() {
+fn banned_words_are_reported_only_in_prose() {
     let cases = [
         ("Start it anew.", 1),
         ("He takes the slow\nway.", 2),

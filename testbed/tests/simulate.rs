@@ -4,20 +4,20 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_lab::load_generator::{Command, Milestone, Plan, Simulator};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, ProtocolMilestone, Simulator};
 
 #[test]
 fn a_simulator_process_dials_reports_and_quits() {
     let lns = UdpSocket::bind("127.0.0.1:0").unwrap();
     lns.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         target: lns.local_addr().unwrap(),
         sessions: 3,
-        ..Plan::default()
+        ..LoadGeneratorConfig::default()
     };
     let mut simulator = Simulator::spawn(Path::new(env!("CARGO_BIN_EXE_holdfast-testbed")), &plan).unwrap();
     simulator
-        .arm(Milestone::ControlSent, 1, Duration::ZERO, None)
+        .arm(ProtocolMilestone::ControlSent, 1, Duration::ZERO, None)
         .unwrap();
     simulator.dial(3, None).unwrap();
     let mut buffer = [0; 2048];

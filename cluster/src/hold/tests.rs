@@ -47,7 +47,7 @@ fn the_whole_queue_is_bounded() {
 }
 
 #[test]
-fn a_group_is_released_in_order_and_others_stay() {
+fn releasing_a_group_returns_only_its_items_in_order() {
     let mut queue = HoldQueue::default();
     for (id, item) in [
         (0x0102, 'a'),
@@ -104,17 +104,17 @@ fn items_expire_after_one_second() {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum HoldQueueOperation {
     Hold(u16, u32),
     Release(u8, u32),
     Expire,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = HoldQueueOperation> {
     prop_oneof![
-        4 => (1u16..1024, 0u32..4).prop_map(|(id, epoch)| Step::Hold(id % 0x0203 + 1, epoch)),
-        1 => (0u8..3, 0u32..4).prop_map(|(group, epoch)| Step::Release(group, epoch)),
-        1 => Just(Step::Expire),
+        4 => (1u16..1024, 0u32..4).prop_map(|(id, epoch)| HoldQueueOperation::Hold(id % 0x0203 + 1, epoch)),
+        1 => (0u8..3, 0u32..4).prop_map(|(group, epoch)| HoldQueueOperation::Release(group, epoch)),
+        1 => Just(HoldQueueOperation::Expire),
     ]
 }
 
@@ -128,7 +128,7 @@ proptest! {
         for (item, (step, wait)) in steps.into_iter().enumerate() {
             now += Duration::from_millis(wait);
             match step {
-                Step::Hold(id, epoch) => {
+                HoldQueueOperation::Hold(id, epoch) => {
                     let id = tunnel(id);
                     let full = list.iter().filter(|held| held.1 == id).count() >= HELD_PER_TUNNEL_MAX;
                     prop_assert_eq!(queue.hold(now, id, Epoch::new(epoch), item).is_err(), full);
@@ -136,7 +136,7 @@ proptest! {
                         list.push((now, id, epoch, item));
                     }
                 }
-                Step::Release(group, epoch) => {
+                HoldQueueOperation::Release(group, epoch) => {
                     let mut expected: Vec<_> = list
                         .extract_if(.., |held| held.1.group() == Group::new(group) && held.2 <= epoch)
                         .map(|held| (held.1, held.3))
@@ -144,7 +144,7 @@ proptest! {
                     expected.sort_by_key(|(id, _)| *id);
                     prop_assert_eq!(queue.release(Group::new(group), Epoch::new(epoch)), expected);
                 }
-                Step::Expire => {
+                HoldQueueOperation::Expire => {
                     let old = now - Duration::from_millis(HELD_MS);
                     let expected: Vec<_> =
                         list.extract_if(.., |held| held.0 <= old).map(|held| (held.1, held.3)).collect();

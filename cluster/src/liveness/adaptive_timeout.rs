@@ -23,13 +23,13 @@ const REPORT_MAX_AGE: Duration = Duration::from_secs(5);
 /// delay in all samples, such as a slow disk sync in every round, is included, because it shortens the usable
 /// lease just as distance does.
 #[derive(Debug, Default)]
-pub(super) struct RoundTrip {
+pub(super) struct MinRoundTripTime {
     /// The current period: its start time, sample count and shortest sample.
     running: Option<(Duration, u32, Duration)>,
     finished: [Option<Duration>; 2],
 }
 
-impl RoundTrip {
+impl MinRoundTripTime {
     pub(super) fn add(&mut self, now: Duration, sample: Duration) {
         let (start, samples, shortest) = self.running.get_or_insert((now, 0, sample));
         (*samples, *shortest) = (*samples + 1, sample.min(*shortest));
@@ -159,9 +159,9 @@ mod tests {
     }
 
     #[test]
-    fn a_longer_path_raises_the_round_trip_time_and_a_stall_does_not() {
+    fn rtt_estimate_follows_path_delay_but_ignores_stalls() {
         for stall_at in (1_000..2_100).step_by(20) {
-            let mut round_trip = RoundTrip::default();
+            let mut round_trip = MinRoundTripTime::default();
             for sent in (0..8_000).step_by(20) {
                 let is_stalled = (stall_at..stall_at + 1_900).contains(&sent);
                 let answered = if is_stalled { stall_at + 1_900 } else { sent } + 2;

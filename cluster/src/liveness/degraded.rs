@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_most_capable_nodes_get_groups() {
+    fn only_the_least_degraded_nodes_get_groups() {
         let nodes = || NodeId::each::<Vec<_>>([1, 2, 3]);
         let (nothing, part, whole) = (Extent::Nothing, Extent::Part, Extent::Whole);
         let cases: [([Extent; 3], &[u64]); 4] = [

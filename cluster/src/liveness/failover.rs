@@ -79,7 +79,7 @@ pub struct Reassign {
 pub(super) struct FailoverPlanner {
     /// When this leader was first allowed to decide on failovers.
     since: Option<Duration>,
-    attempts: BTreeMap<NodeId, Attempt>,
+    attempts: BTreeMap<NodeId, FailoverAttempt>,
     /// For each failed owner: its newest incarnation in the table, and when this leader first saw that
     /// incarnation.
     registered: BTreeMap<NodeId, (u64, Duration)>,
@@ -89,12 +89,12 @@ pub(super) struct FailoverPlanner {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Attempt {
+struct FailoverAttempt {
     proposed: Duration,
     answered: bool,
 }
 
-impl Attempt {
+impl FailoverAttempt {
     fn retry_at(self) -> Duration {
         let wait = if self.answered {
             REASSIGN_RETRY_MS
@@ -144,7 +144,7 @@ impl FailoverPlanner {
             }
             self.attempts.insert(
                 from,
-                Attempt {
+                FailoverAttempt {
                     proposed: now,
                     answered: false,
                 },

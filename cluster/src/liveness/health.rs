@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_throttled_node_is_stalling_within_seconds_and_recovers_slowly() {
+    fn throttled_node_is_flagged_within_seconds_and_recovers_slowly() {
         let mut process = ThrottledProcess::default();
         process.throttle(250, 30, 200);
         process.run(60_000, false);
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hung_node_is_unsteady_afterwards() {
+    fn hung_node_is_rated_unsteady_before_it_is_healthy_again() {
         let mut process = ThrottledProcess::default();
         process.run(15_000, true);
         process.monitor.handle_pause(ms(0)..ms(15_000));
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn sick_nodes_get_groups_only_if_all_are_sick() {
+    fn unhealthy_nodes_get_groups_only_if_no_node_is_healthy() {
         let nodes = || NodeId::each::<Vec<_>>([1, 2, 3]);
         let of = |health: [Health; 3]| without_sick(nodes(), &nodes().into_iter().zip(health).collect());
         let some = of([Health::Unsteady, Health::Stalling, Health::Well]);

@@ -49,7 +49,7 @@ pub fn wait(limit: Duration) -> Duration {
 
 /// Tracks when this node was last in sync with the leader, and the horizon of the cluster.
 #[derive(Debug)]
-pub(super) struct Isolation {
+pub(super) struct IsolationDetector {
     limit: Duration,
     /// When this node was last in sync with the leader.
     followed: Option<Duration>,
@@ -63,7 +63,7 @@ pub(super) struct Isolation {
     departed: BTreeMap<NodeId, (u64, Duration)>,
 }
 
-impl Isolation {
+impl IsolationDetector {
     pub(super) fn new(now: Duration) -> Self {
         Self {
             limit: Duration::from_secs(ISOLATION_LIMIT_S),

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn quorum_time_bounds_need_a_majority() {
+    fn quorum_timestamp_is_computed_from_a_majority_of_members() {
         let three = Members::voting(NodeId::each::<Vec<_>>(1..=3));
         let times = time_lookup(&[(1, 10), (2, 20), (3, 30)]);
         assert_eq!(three.quorum_lower_bound(&times), Some(Duration::from_millis(20)));

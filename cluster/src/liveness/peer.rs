@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use super::adaptive_timeout::RoundTrip;
+use super::adaptive_timeout::MinRoundTripTime;
 use super::health::Health;
 use crate::datagrams::Standing;
 use crate::limits::START_GRACE_MS;
@@ -95,7 +95,7 @@ pub(super) struct Peer {
     pub(super) health: Health,
     pub(super) wanted_timeout: Duration,
     pub(super) observed: Duration,
-    pub(super) round_trip: RoundTrip,
+    pub(super) round_trip: MinRoundTripTime,
     /// The index that the member must apply to be considered alive again. `None` while it does not answer.
     catch_up: Option<u64>,
     /// Acknowledgements of probes with a lower sequence number do not prove that the member is alive.
@@ -129,7 +129,7 @@ impl Peer {
             health: Health::Well,
             wanted_timeout: Duration::ZERO,
             observed: now,
-            round_trip: RoundTrip::default(),
+            round_trip: MinRoundTripTime::default(),
             catch_up: None,
             floor: 0,
             replacing: 0,
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn responsive_member_that_applies_nothing_is_down_after_500_ms() {
+    fn member_that_answers_but_applies_no_entries_is_down_after_500_ms() {
         let mut peer = live_peer();
         for after in (20..500).step_by(20) {
             peer.record_status(T0 + ms(after), &status_with_applied(10), 11);
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_cluster_is_alive() {
+    fn member_of_an_idle_cluster_is_not_declared_down() {
         let mut peer = live_peer();
         for after in (20..5_000).step_by(20) {
             peer.record_status(T0 + ms(after), &status_with_applied(10), 10);

@@ -452,7 +452,7 @@ fn no_failover_during_a_lease_while_timers_change() {
 
 #[test]
 #[should_panic(expected = "which is fresh until")]
-fn shortening_the_timeout_together_with_the_lease_makes_two_owners() {
+fn shortening_timeout_and_lease_at_once_causes_split_brain() {
     for seed in 0..50 {
         change_timers(seed, true);
     }

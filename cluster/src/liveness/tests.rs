@@ -198,7 +198,7 @@ fn follower_lease_does_not_outlast_the_leader_lease() {
 }
 
 #[test]
-fn leader_gets_its_lease_from_a_quorum_and_grants_the_remainder() {
+fn leader_lease_comes_from_a_quorum_and_caps_follower_leases() {
     let mut liveness = one_of_three(1);
     liveness.handle_timeout(at(0));
     assert_eq!(liveness.fresh_until(), Some(Duration::ZERO));
@@ -389,7 +389,7 @@ fn missing_leader_or_quorum_is_reported_after_two_seconds() {
 }
 
 #[test]
-fn a_stall_does_not_delay_the_report_of_a_quorum_that_was_already_lost() {
+fn stall_does_not_delay_reporting_an_earlier_quorum_loss() {
     let mut liveness = one_of_three(2);
     run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 2);
     assert!(!run_probe_rounds(&mut liveness, 1_000, 1_500, &[], 2).contains(&Output::Lonely(true)));
@@ -413,7 +413,7 @@ fn member_that_never_answered_is_down_after_two_seconds() {
 }
 
 #[test]
-fn removed_member_is_undecided_until_its_lease_expires() {
+fn removed_member_is_not_failed_over_until_its_lease_expires() {
     let mut liveness = one_of_three(1);
     run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
     let probe = Body::Probe(Probe {

@@ -69,7 +69,7 @@ pub(super) struct Frame {
 
 /// Why there is no frame at an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NoFrame {
+pub(super) enum FrameReadError {
     /// Only zeros, or the end of the file.
     Empty,
     /// The data is not a valid frame.
@@ -98,38 +98,38 @@ pub(super) fn write(buffer: &mut Vec<u8>, file: u64, kind: RecordKind, synced: u
 }
 
 /// Parses the frame at `offset` in a file's contents. `file` is the number of the file.
-pub(super) fn read(octets: &[u8], offset: usize, file: u64) -> Result<Frame, NoFrame> {
+pub(super) fn read(octets: &[u8], offset: usize, file: u64) -> Result<Frame, FrameReadError> {
     let Some(rest) = octets.get(offset..).filter(|rest| !rest.is_empty()) else {
-        return Err(NoFrame::Empty);
+        return Err(FrameReadError::Empty);
     };
     if rest.iter().take(FRAME_HEADER_OCTETS).all(|octet| *octet == 0) {
-        return Err(NoFrame::Empty);
+        return Err(FrameReadError::Empty);
     }
     if rest.len() < FRAME_HEADER_OCTETS {
-        return Err(NoFrame::Broken("the frame is truncated"));
+        return Err(FrameReadError::Broken("the frame is truncated"));
     }
     if rest[..4] != MAGIC {
-        return Err(NoFrame::Broken("no frame header was found"));
+        return Err(FrameReadError::Broken("no frame header was found"));
     }
     let length = u32_at(rest, 8) as usize;
     if length > RECORD_OCTETS_MAX || rest.len() < FRAME_HEADER_OCTETS + length {
-        return Err(NoFrame::Broken("the frame is truncated"));
+        return Err(FrameReadError::Broken("the frame is truncated"));
     }
     let covered = &rest[8..FRAME_HEADER_OCTETS + length];
     if u32_at(rest, 4) != checksum(file, covered) {
-        return Err(NoFrame::Broken("the checksum is wrong"));
+        return Err(FrameReadError::Broken("the checksum is wrong"));
     }
     let padding = rest
         .iter()
         .take(framed_size(length))
         .skip(FRAME_HEADER_OCTETS + length);
     if padding.into_iter().any(|octet| *octet != 0) {
-        return Err(NoFrame::Broken("the padding is not zero"));
+        return Err(FrameReadError::Broken("the padding is not zero"));
     }
     if rest[12] > FRAME_VERSION {
-        return Err(NoFrame::Newer(rest[12]));
+        return Err(FrameReadError::Newer(rest[12]));
     }
-    let kind = RecordKind::from_octet(rest[13]).ok_or(NoFrame::Broken("unknown record type"))?;
+    let kind = RecordKind::from_octet(rest[13]).ok_or(FrameReadError::Broken("unknown record type"))?;
     let record = offset + FRAME_HEADER_OCTETS;
     Ok(Frame {
         kind,
@@ -163,14 +163,17 @@ mod tests {
             synced: 4096,
         };
         assert_eq!(read(&file, 0, 7), Ok(expected));
-        assert_eq!(read(&file, 32, 7), Err(NoFrame::Empty));
+        assert_eq!(read(&file, 32, 7), Err(FrameReadError::Empty));
     }
 
     #[test]
     fn frame_from_another_file_fails_the_checksum() {
         let mut file = Vec::new();
         write(&mut file, 7, RecordKind::Entry, 0, b"abc");
-        assert_eq!(read(&file, 0, 8), Err(NoFrame::Broken("the checksum is wrong")));
+        assert_eq!(
+            read(&file, 0, 8),
+            Err(FrameReadError::Broken("the checksum is wrong"))
+        );
     }
 
     #[test]
@@ -180,6 +183,6 @@ mod tests {
         file[12] = FRAME_VERSION + 1;
         let crc = checksum(7, &file[8..27]);
         file[4..8].copy_from_slice(&crc.to_le_bytes());
-        assert_eq!(read(&file, 0, 7), Err(NoFrame::Newer(FRAME_VERSION + 1)));
+        assert_eq!(read(&file, 0, 7), Err(FrameReadError::Newer(FRAME_VERSION + 1)));
     }
 }

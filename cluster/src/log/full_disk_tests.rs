@@ -170,7 +170,7 @@ fn snapshot_failure_on_a_full_disk_leaves_the_log_intact() {
 }
 
 #[test]
-fn a_restart_on_a_full_disk_keeps_the_reserve() {
+fn restart_on_a_full_disk_keeps_the_spare_segments() {
     let folder = TempDir::new().expect("a folder");
     let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
     for _ in 0..3 {

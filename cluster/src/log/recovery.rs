@@ -101,7 +101,7 @@ pub(super) fn recover(folder: &Path, options: &DiskLogOptions) -> Result<Recover
     let numbers = file_numbers(&names, "segment-");
     check_no_segment_missing(folder, &numbers, snapshot.index)?;
 
-    let mut replay = Replay::new(snapshot);
+    let mut replay = LogReplayer::new(snapshot);
     let segments = read_segments(folder, options, &numbers, &mut replay)?;
     let mut found = replay.finish(folder, spares)?;
     found.sealed = segments.sealed;
@@ -113,7 +113,7 @@ pub(super) fn recover(folder: &Path, options: &DiskLogOptions) -> Result<Recover
 }
 
 #[derive(Default)]
-struct Segments {
+struct RecoveredSegments {
     sealed: VecDeque<SealedSegment>,
     active: Option<Segment>,
     active_last_index: u64,
@@ -124,9 +124,9 @@ fn read_segments(
     folder: &Path,
     options: &DiskLogOptions,
     numbers: &[u64],
-    replay: &mut Replay,
-) -> Result<Segments, LogError> {
-    let mut segments = Segments::default();
+    replay: &mut LogReplayer,
+) -> Result<RecoveredSegments, LogError> {
+    let mut segments = RecoveredSegments::default();
     for (&number, sealed_end) in numbers.iter().zip(sealed_ends(folder, options, numbers)?) {
         let path = segment_path(folder, number);
         let file = options.disk.open(&path).map_err(LogError::io("open", &path))?;
@@ -226,7 +226,7 @@ fn check_no_segment_missing(folder: &Path, numbers: &[u64], snapshot: u64) -> Re
 }
 
 /// Replays the records of the segments.
-struct Replay {
+struct LogReplayer {
     node_id: u64,
     first_members: ConfState,
     hard_state: HardState,
@@ -239,7 +239,7 @@ struct Replay {
     superseded: bool,
 }
 
-impl Replay {
+impl LogReplayer {
     fn new(snapshot: SnapshotMeta) -> Self {
         Self {
             node_id: 0,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use super::disk::{Disk, DiskFile};
 use super::error::LogError;
-use super::frame::{self, ALIGNMENT, Frame, NoFrame, RecordKind};
+use super::frame::{self, ALIGNMENT, Frame, FrameReadError, RecordKind};
 use crate::limits::FILE_VERSION;
 
 pub(super) const HEADER_OCTETS: u64 = 4096;
@@ -170,13 +170,13 @@ pub(super) fn scan(
     let later = max_synced_end_after(&octets, position, number);
     let durable = sealed_end.unwrap_or(marker_end).max(synced).max(later);
     let what = match stop {
-        NoFrame::Newer(found) => {
+        FrameReadError::Newer(found) => {
             let (path, found) = (path.to_path_buf(), u32::from(found));
             let known = u32::from(frame::FRAME_VERSION);
             return Err(LogError::NewerVersion { path, found, known });
         }
-        NoFrame::Broken(what) => what,
-        NoFrame::Empty => "the data is truncated",
+        FrameReadError::Broken(what) => what,
+        FrameReadError::Empty => "the data is truncated",
     };
     if end < durable {
         return Err(LogError::damaged(path, end, what));
@@ -204,7 +204,7 @@ fn length_without_zeros(mut bytes: &[u8]) -> usize {
 }
 
 /// Parses consecutive frames. Also returns why parsing stopped.
-fn frames(octets: &[u8], number: u64) -> (Vec<Frame>, NoFrame) {
+fn frames(octets: &[u8], number: u64) -> (Vec<Frame>, FrameReadError) {
     let mut frames = Vec::new();
     let mut position = HEADER_OCTETS as usize;
     loop {

@@ -13,7 +13,7 @@ use raft::eraftpb::ConfState;
 use super::SnapshotMeta;
 use super::disk::{Disk, DiskFile};
 use super::error::LogError;
-use super::frame::{self, NoFrame, RecordKind};
+use super::frame::{self, FrameReadError, RecordKind};
 use crate::limits::{FILE_VERSION, RECORD_OCTETS_MAX};
 use crate::log_records as records;
 use crate::table::{RestoreError, TableImage};
@@ -228,11 +228,11 @@ impl SnapshotFile {
         })
     }
 
-    fn frame_error(&self, position: usize, stop: NoFrame) -> LogError {
+    fn frame_error(&self, position: usize, stop: FrameReadError) -> LogError {
         match stop {
-            NoFrame::Empty => LogError::damaged(&self.path, position as u64, "the file is truncated"),
-            NoFrame::Broken(what) => LogError::damaged(&self.path, position as u64, what),
-            NoFrame::Newer(found) => LogError::NewerVersion {
+            FrameReadError::Empty => LogError::damaged(&self.path, position as u64, "the file is truncated"),
+            FrameReadError::Broken(what) => LogError::damaged(&self.path, position as u64, what),
+            FrameReadError::Newer(found) => LogError::NewerVersion {
                 path: self.path.clone(),
                 found: u32::from(found),
                 known: u32::from(frame::FRAME_VERSION),

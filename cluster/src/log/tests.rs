@@ -218,7 +218,7 @@ fn torn_write_is_discarded_even_if_a_later_frame_is_intact() {
 
 /// Corrupts each byte of the active segment's synced frames in turn.
 #[test]
-fn a_flipped_bit_below_the_synced_end_is_refused() {
+fn flipped_bit_in_synced_data_is_reported_as_corruption() {
     let folder = TempDir::new().expect("a folder");
     let mut log = bootstrapped_log(folder.path());
     append(&mut log, 1..=3);

@@ -29,7 +29,7 @@ fn ipsec_mode_and_port_use_the_upper_16_bits() {
 }
 
 #[test]
-fn initiator_decides_whether_sccrq_hash_holds_an_endpoint() {
+fn sccrq_hash_field_holds_the_endpoint_for_outbound_tunnels() {
     let mut row = tunnel_row(1);
     let hash = u64::from_be_bytes(*b"lns:1701");
     row.set_request_hash(hash);
@@ -42,7 +42,7 @@ fn initiator_decides_whether_sccrq_hash_holds_an_endpoint() {
 }
 
 #[test]
-fn marker_entries_are_not_network_protocols() {
+fn metadata_stored_in_the_ncp_list_is_not_counted_as_an_ncp() {
     let mut ppp = PppRow::default();
     assert_eq!(ppp.opened(), None);
     ppp.open_as_ethernet(Opened::default());

@@ -85,7 +85,7 @@ pub(super) struct CommandQueue<T> {
     octets: usize,
     weight: usize,
     /// The queued tunnel changes, each with whether it is in the urgent part of the queue ([`Self::ahead`]).
-    changes: HashMap<ChangeKey, bool>,
+    changes: HashMap<ResubmissionKey, bool>,
     /// The number of commands at the front that an urgent one does not overtake.
     ahead: usize,
     /// The maximum total weight of the commands in one log entry.
@@ -101,7 +101,7 @@ struct CommandCost {
 
 /// Identifies a command that its proposer resubmits until it gets a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum ChangeKey {
+enum ResubmissionKey {
     Change { tunnel: u32, life: u64, revision: u64 },
     Removal { tunnel: u32, life: u64 },
 }
@@ -168,7 +168,7 @@ impl<T> CommandQueue<T> {
             // These commands affect only accounting records that are already in the table.
             Some(Kind::Acknowledge(_) | Kind::Finalize(_) | Kind::FinalizeBackdated(_)) => true,
             Some(Kind::ChangeTunnel(change)) => {
-                let earlier = ChangeKey::Change {
+                let earlier = ResubmissionKey::Change {
                     tunnel: change.tunnel_id,
                     life: change.life,
                     revision: change.revision.wrapping_sub(1),
@@ -284,14 +284,14 @@ fn sessions_closed(table: &Table, change: &ChangeTunnel) -> Option<usize> {
     Some(table.tunnel(tunnel_id(change.tunnel_id)?)?.session_count())
 }
 
-fn change_key(command: &ExtendedCommand) -> Option<ChangeKey> {
+fn change_key(command: &ExtendedCommand) -> Option<ResubmissionKey> {
     match &command.kind {
-        Some(Kind::ChangeTunnel(change)) => Some(ChangeKey::Change {
+        Some(Kind::ChangeTunnel(change)) => Some(ResubmissionKey::Change {
             tunnel: change.tunnel_id,
             life: change.life,
             revision: change.revision,
         }),
-        Some(Kind::RemoveTunnel(removal)) => Some(ChangeKey::Removal {
+        Some(Kind::RemoveTunnel(removal)) => Some(ResubmissionKey::Removal {
             tunnel: removal.tunnel_id,
             life: removal.life,
         }),
@@ -305,7 +305,7 @@ mod tests {
     use crate::commands::{Acknowledge, CreateTunnel, Finalize, RemoveTunnel, Tick, TunnelUpdate};
 
     #[test]
-    fn heavy_commands_are_spread_over_entries_and_urgent_ones_overtake_them() {
+    fn urgent_commands_overtake_large_ones_spread_over_several_batches() {
         let mut queue = CommandQueue::default();
         for token in 1..=5 {
             queue
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn with_small_entries_an_urgent_command_overtakes_a_short_queue() {
+    fn urgent_command_goes_into_the_first_batch_when_batches_are_small() {
         let mut queue = CommandQueue {
             capacity: 2,
             ..CommandQueue::default()
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_removals_do_not_pile_up_and_accounting_overtakes_them() {
+    fn accounting_commands_overtake_deduplicated_removals() {
         let mut batcher = Batcher::default();
         for expected in [Ok(()), Err(ProposeError::Repeated)] {
             for tunnel_id in 1..=2_000 {

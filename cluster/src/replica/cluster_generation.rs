@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn newer_generation_supersedes_older_nodes_but_not_empty_ones() {
+    fn newer_cluster_generation_supersedes_only_nodes_with_older_data() {
         let of = |generation, fresh| Lineage { generation, fresh };
         assert!(of(0, false).is_superseded_by(of(7, false)));
         assert!(!of(7, false).is_superseded_by(of(0, false)));

@@ -54,7 +54,7 @@ fn lowest_id_is_elected_and_a_follower_gets_its_proposal_result() {
 }
 
 #[test]
-fn backlog_of_heartbeat_replies_does_not_resend_entries_for_each() {
+fn backlog_of_heartbeat_replies_causes_no_retransmission_storm() {
     let mut net = TestCluster::new(1, &[1, 2, 3]);
     net.wait_for_leader();
     net.kill(3);

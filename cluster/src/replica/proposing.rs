@@ -12,7 +12,7 @@ const EXTRA_BATCH_TICKS: u32 = 5;
 
 /// A proposed batch that has not been applied yet.
 #[derive(Debug)]
-pub(super) struct InFlight {
+pub(super) struct InFlightBatch {
     pub(super) sequence: u64,
     pub(super) tokens: Vec<Option<u64>>,
     /// Emptied when the commands are resubmitted after an election.
@@ -47,7 +47,7 @@ impl Replica {
 
     /// Returns whether a batch may have been lost, for example with its leader. A batch is never overdue
     /// while committed entries wait to be applied, because it may be among them.
-    fn is_overdue(&self, batch: &InFlight) -> bool {
+    fn is_overdue(&self, batch: &InFlightBatch) -> bool {
         let Leadership { term, is_self, .. } = self.leadership();
         batch.ticks > BATCH_PATIENCE_TICKS && !(is_self && batch.term == term) && self.unapplied.is_empty()
     }
@@ -78,7 +78,7 @@ impl Replica {
             self.batcher.put_back(tokens, batch.commands);
             return;
         }
-        self.unjudged.push_back(InFlight {
+        self.unjudged.push_back(InFlightBatch {
             sequence: self.sequence,
             term: self.leadership().term,
             ticks: 0,

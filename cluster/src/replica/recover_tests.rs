@@ -116,7 +116,7 @@ fn recovery_refuses_an_empty_log_a_removed_node_and_a_wrong_id() {
 }
 
 #[test]
-fn responding_members_are_classified_by_quorum() {
+fn recovery_detects_whether_responding_members_form_a_quorum() {
     let cases: [(&[u64], &[u64], Others); 7] = [
         (&[1, 2, 3], &[], Others::Silent),
         (&[1, 2, 3], &[2], Others::Quorum),

@@ -128,7 +128,7 @@ pub(super) struct ReceivedSnapshot {
 
 /// Why a snapshot chunk was rejected.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum PartError {
+pub(super) enum SnapshotChunkError {
     #[error(transparent)]
     Restore(#[from] RestoreError),
     #[error(transparent)]
@@ -144,11 +144,11 @@ impl SnapshotReceiver {
         current: &mut Option<Self>,
         from: NodeId,
         part: &SnapshotPart,
-    ) -> Result<(SnapshotTaken, Option<ReceivedSnapshot>), PartError> {
+    ) -> Result<(SnapshotTaken, Option<ReceivedSnapshot>), SnapshotChunkError> {
         let known = |incoming: &&mut Self| (incoming.from, incoming.transfer) == (from, part.transfer);
         if current.as_mut().filter(known).is_none() {
             if part.number != 0 {
-                return Err(PartError::Unknown);
+                return Err(SnapshotChunkError::Unknown);
             }
             *current = Some(Self {
                 from,
@@ -157,7 +157,7 @@ impl SnapshotReceiver {
                 restore: Some(Box::default()),
             });
         }
-        let incoming = current.as_mut().ok_or(PartError::Unknown)?;
+        let incoming = current.as_mut().ok_or(SnapshotChunkError::Unknown)?;
         let arrived = incoming.add(part);
         let taken = SnapshotTaken {
             transfer: incoming.transfer,
@@ -169,7 +169,7 @@ impl SnapshotReceiver {
         Ok((taken, arrived?))
     }
 
-    fn add(&mut self, part: &SnapshotPart) -> Result<Option<ReceivedSnapshot>, PartError> {
+    fn add(&mut self, part: &SnapshotPart) -> Result<Option<ReceivedSnapshot>, SnapshotChunkError> {
         if part.number != self.next {
             return Ok(None);
         }
@@ -261,7 +261,7 @@ mod tests {
         let mut incoming = None;
         assert!(matches!(
             SnapshotReceiver::take(&mut incoming, NodeId::new(1), &parts[1]),
-            Err(PartError::Unknown)
+            Err(SnapshotChunkError::Unknown)
         ));
         let broken = SnapshotPart {
             octets: vec![0xff; 9],
@@ -269,13 +269,13 @@ mod tests {
         };
         assert!(matches!(
             SnapshotReceiver::take(&mut incoming, NodeId::new(1), &broken),
-            Err(PartError::Restore(_))
+            Err(SnapshotChunkError::Restore(_))
         ));
         assert!(incoming.is_none(), "it begins again with the first part");
         assert!(SnapshotReceiver::take(&mut incoming, NodeId::new(1), &parts[0]).is_ok());
         assert!(matches!(
             SnapshotReceiver::take(&mut incoming, NodeId::new(3), &parts[1]),
-            Err(PartError::Unknown)
+            Err(SnapshotChunkError::Unknown)
         ));
     }
 }

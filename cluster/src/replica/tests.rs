@@ -53,7 +53,7 @@ fn standalone_node_returns_results_immediately_and_in_order() {
 }
 
 #[test]
-fn one_round_proposes_one_batch() {
+fn each_advance_call_proposes_one_batch() {
     let mut replica = single(1, MemoryLog::new());
     let count = crate::limits::BATCH_COMMANDS_MAX as u64 + 1;
     for token in 0..count {

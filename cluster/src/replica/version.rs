@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_new_table_exceeds_the_version_ceiling() {
+    fn version_limit_applies_to_existing_tables_but_not_to_new_ones() {
         use VersionCeiling::{AfterFirstRaise, At, Unlimited};
         assert_eq!(
             versions([At(5), AfterFirstRaise(9), At(7), Unlimited]),

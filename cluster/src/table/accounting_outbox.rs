@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn evicts_from_the_line_with_most_records_then_the_oldest() {
+    fn full_outbox_evicts_from_the_subscriber_with_most_records_first() {
         let mut outbox = overfull_outbox();
         assert_eq!(outbox.evict_if_full(crate::limits::MASS_REDIAL_FROM), None);
         assert_eq!(outbox.evict_if_full(MOST_OWED_FROM), Some(1_000));

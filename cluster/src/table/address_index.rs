@@ -70,7 +70,7 @@ impl AddressRange {
 
 /// The session to which an address is assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Holder {
+pub(crate) struct OwningSession {
     pub(crate) tunnel: TunnelId,
     pub(crate) session: SessionId,
 }
@@ -78,8 +78,8 @@ pub(crate) struct Holder {
 /// The state of an address range. It is kept small, because a dual-stack session has three.
 #[derive(Clone, Debug)]
 enum RangeState {
-    Held { holder: Holder, host_bits: u8 },
-    Released(Arc<Release>),
+    Held { holder: OwningSession, host_bits: u8 },
+    Released(Arc<ReleasedRange>),
 }
 
 /// All assigned and released address ranges. Changes can be rolled back to the last `commit`.
@@ -96,14 +96,14 @@ pub(crate) struct AddressIndex {
 
 /// A released address range, with its release time and last user.
 #[derive(Clone, Debug)]
-pub(crate) struct Release {
+pub(crate) struct ReleasedRange {
     pub(crate) span: AddressRange,
     pub(crate) since_ms: u64,
     /// Empty if the last user is not known.
     pub(crate) user: Arc<[u8]>,
 }
 
-impl Release {
+impl ReleasedRange {
     /// Returns the remaining hold-down, during which only the last user can get the range.
     pub(crate) fn hold_down_left_ms(&self, now_ms: u64) -> u64 {
         (self.since_ms + ADDRESS_REST_MS + TABLE_TIME_STEP_MS).saturating_sub(now_ms)
@@ -116,11 +116,11 @@ impl Release {
 pub(crate) struct AddressIndexBuilder(Vec<(u128, RangeState)>);
 
 impl AddressIndexBuilder {
-    pub(crate) fn hold(&mut self, span: AddressRange, holder: Holder) {
+    pub(crate) fn hold(&mut self, span: AddressRange, holder: OwningSession) {
         self.0.push((span.first, RangeState::held(span, holder)));
     }
 
-    pub(crate) fn release(&mut self, release: Release) {
+    pub(crate) fn release(&mut self, release: ReleasedRange) {
         self.0
             .push((release.span.first, RangeState::Released(release.into())));
     }
@@ -149,7 +149,7 @@ impl AddressIndexBuilder {
 }
 
 impl RangeState {
-    fn held(span: AddressRange, holder: Holder) -> Self {
+    fn held(span: AddressRange, holder: OwningSession) -> Self {
         let host_bits = (span.last - span.first).count_ones() as u8;
         Self::Held { holder, host_bits }
     }
@@ -161,14 +161,14 @@ impl RangeState {
         }
     }
 
-    fn holder(&self) -> Option<Holder> {
+    fn holder(&self) -> Option<OwningSession> {
         match self {
             Self::Held { holder, .. } => Some(*holder),
             Self::Released(_) => None,
         }
     }
 
-    fn release(&self) -> Option<&Arc<Release>> {
+    fn release(&self) -> Option<&Arc<ReleasedRange>> {
         match self {
             Self::Held { .. } => None,
             Self::Released(release) => Some(release),
@@ -181,7 +181,7 @@ impl AddressIndex {
     pub(crate) fn take(
         &mut self,
         span: AddressRange,
-        holder: Holder,
+        holder: OwningSession,
         user: Option<&[u8]>,
         now_ms: u64,
         version: u32,
@@ -218,9 +218,15 @@ impl AddressIndex {
     }
 
     /// Releases `span` and starts its hold-down. Does nothing unless it is assigned to `holder`.
-    pub(crate) fn release(&mut self, span: AddressRange, holder: Holder, user: Option<&[u8]>, now_ms: u64) {
+    pub(crate) fn release(
+        &mut self,
+        span: AddressRange,
+        holder: OwningSession,
+        user: Option<&[u8]>,
+        now_ms: u64,
+    ) {
         if self.uses.get(&span.first).and_then(RangeState::holder) == Some(holder) {
-            let release = Release {
+            let release = ReleasedRange {
                 span,
                 since_ms: now_ms,
                 user: user.unwrap_or_default().into(),
@@ -242,7 +248,7 @@ impl AddressIndex {
     }
 
     /// The session that holds an address.
-    pub(crate) fn holder(&self, address: IpAddr) -> Option<Holder> {
+    pub(crate) fn holder(&self, address: IpAddr) -> Option<OwningSession> {
         self.overlapping(AddressRange::of_address(address))
             .next()?
             .1
@@ -250,7 +256,7 @@ impl AddressIndex {
     }
 
     /// Returns all released ranges, oldest release first.
-    pub(crate) fn releases(&self) -> impl Iterator<Item = &Arc<Release>> {
+    pub(crate) fn releases(&self) -> impl Iterator<Item = &Arc<ReleasedRange>> {
         self.released
             .iter()
             .filter_map(|(_, first)| self.uses.get(first)?.release())
@@ -258,7 +264,7 @@ impl AddressIndex {
 
     /// Returns all released ranges, sorted by address. If there are many, one scan of the whole index is much
     /// faster than a lookup for each.
-    pub(crate) fn releases_by_address(&self) -> Vec<&Arc<Release>> {
+    pub(crate) fn releases_by_address(&self) -> Vec<&Arc<ReleasedRange>> {
         if self.released.len() < self.uses.len() / SPANS_PER_LOOKUP {
             let mut releases: Vec<_> = self.releases().collect();
             releases.sort_unstable_by_key(|release| release.span);
@@ -376,7 +382,7 @@ mod tests {
 
     #[test]
     fn subscriber_regains_its_address_when_the_hold_down_list_is_full() {
-        let holder = Holder {
+        let holder = OwningSession {
             tunnel: TunnelId::new(1).expect("not zero"),
             session: SessionId::new(1).expect("not zero"),
         };
@@ -384,7 +390,7 @@ mod tests {
         for first in 1..=RELEASES_MAX as u128 + 2 {
             spans.put(
                 first,
-                Some(RangeState::Released(Arc::new(Release {
+                Some(RangeState::Released(Arc::new(ReleasedRange {
                     span: AddressRange { first, last: first },
                     since_ms: 0,
                     user: user.clone(),
@@ -408,7 +414,7 @@ mod tests {
 
     #[test]
     fn snapshot_with_overlapping_addresses_is_refused() {
-        let holder = Holder {
+        let holder = OwningSession {
             tunnel: TunnelId::new(1).expect("not zero"),
             session: SessionId::new(1).expect("not zero"),
         };
@@ -416,7 +422,7 @@ mod tests {
         let sorted = |held, released| {
             let mut spans = AddressIndexBuilder::default();
             spans.hold(span(held, 128), holder);
-            spans.release(Release {
+            spans.release(ReleasedRange {
                 span: span(released, 64),
                 since_ms: 5,
                 user: Arc::default(),
@@ -437,7 +443,7 @@ mod tests {
 
     #[test]
     fn a_prefix_and_an_address_within_it_collide() {
-        let holder = |n| Holder {
+        let holder = |n| OwningSession {
             tunnel: TunnelId::new(n).expect("not zero"),
             session: SessionId::new(1).expect("not zero"),
         };

@@ -8,7 +8,7 @@ use holdfast_protocol::TunnelId;
 use prost::Message;
 
 use super::apply_result::{Effect, Refusal, Verdict};
-use super::{PeerKey, Table, Tunnel};
+use super::{PeerTunnelKey, Table, Tunnel};
 use crate::commands::extended_command::Kind;
 use crate::commands::{
     Acknowledge, CommandBatch, CreateTunnel, ExtendedBatch, ExtendedCommand, ExtensionChange, Finalize,
@@ -351,7 +351,7 @@ impl Table {
         }
     }
 
-    pub(super) fn check_half_open(&self, key: PeerKey) -> Result<(), Refusal> {
+    pub(super) fn check_half_open(&self, key: PeerTunnelKey) -> Result<(), Refusal> {
         match self.half_open.get(&key) {
             Some(&tunnel) => Err(Refusal::HalfOpen {
                 tunnel,
@@ -420,7 +420,7 @@ pub(super) fn check_row_size(row: &TunnelRow) -> Result<(), Refusal> {
 }
 
 /// Returns the key that identifies a retransmitted SCCRQ, or `None` for an outbound tunnel.
-pub(super) fn peer_key(row: &TunnelRow) -> Option<PeerKey> {
+pub(super) fn peer_key(row: &TunnelRow) -> Option<PeerTunnelKey> {
     if row.initiator() == Initiator::Local {
         return None;
     }

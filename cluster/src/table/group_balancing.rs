@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn drain_result_is_stable() {
+    fn draining_a_node_spreads_its_groups_deterministically() {
         let nodes: Vec<_> = NodeId::each([3, 1, 2]);
         let owners = |moves: BTreeMap<Group, NodeId>| Vec::from_iter(moves.values().map(|node| node.get()));
         let mut shares = Shares::new(|_| NodeId::NONE, []);
@@ -124,7 +124,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn membership_changes_keep_shares_even_and_tied_groups_together(toggled in prop::collection::vec(1..=9_u64, 1..40)) {
+        fn membership_changes_keep_groups_evenly_distributed(toggled in prop::collection::vec(1..=9_u64, 1..40)) {
             let mut nodes = vec![NodeId::new(1)];
             let mut shares = Shares::new(|_| nodes[0], [77, 255].map(Group::new));
             for node in toggled.into_iter().map(NodeId::new) {
@@ -149,7 +149,7 @@ mod tests {
         }
 
         #[test]
-        fn a_rebalance_of_any_ownership_makes_the_fewest_moves(owners in prop::collection::vec(0..8_u64, 256), count in 1..=9_usize) {
+        fn rebalance_moves_the_fewest_possible_groups(owners in prop::collection::vec(0..8_u64, 256), count in 1..=9_usize) {
             let nodes: Vec<_> = NodeId::each(1..=count as u64);
             let mut shares = Shares::new(|group| NodeId::new(owners[group.index()]), []);
             let (counts, least) = (shares.counts(&nodes), Group::COUNT / count);

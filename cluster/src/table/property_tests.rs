@@ -19,7 +19,7 @@ use crate::testing::{address, connected, create, first_life, open, take};
 
 /// A random command template. It usually gives a valid command when completed from the table's state.
 #[derive(Clone, Debug)]
-enum Step {
+enum CommandTemplate {
     Take(Vec<u32>, u64, u64),
     Assign(u64, u64, Vec<u64>),
     Move(Vec<u32>, u64),
@@ -28,7 +28,7 @@ enum Step {
         tunnel: u16,
         off: u8,
         state: Option<TunnelState>,
-        sessions: Vec<SessionStep>,
+        sessions: Vec<SessionChangeTemplate>,
         message: bool,
     },
     Reclaim(u16),
@@ -40,7 +40,7 @@ enum Step {
 }
 
 #[derive(Clone, Debug)]
-enum SessionStep {
+enum SessionChangeTemplate {
     Put {
         id: u16,
         user: u8,
@@ -58,16 +58,16 @@ fn groups() -> impl Strategy<Value = Vec<u32>> {
     proptest::collection::vec(prop_oneof![9 => 0u32..2, 1 => 0u32..300], 0..3)
 }
 
-fn session_step() -> impl Strategy<Value = SessionStep> {
+fn session_step() -> impl Strategy<Value = SessionChangeTemplate> {
     let replaces = proptest::option::weighted(0.3, (tunnel_ids(), 1u16..6));
     let put = (1u16..6, 0u8..3, proptest::option::weighted(0.8, 1u8..5), replaces);
     prop_oneof![
-        3 => put.prop_map(|(id, user, address, replaces)| SessionStep::Put { id, user, address, replaces }),
-        1 => (1u16..6).prop_map(SessionStep::Remove),
+        3 => put.prop_map(|(id, user, address, replaces)| SessionChangeTemplate::Put { id, user, address, replaces }),
+        1 => (1u16..6).prop_map(SessionChangeTemplate::Remove),
     ]
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = CommandTemplate> {
     let state = proptest::option::weighted(
         0.2,
         prop_oneof![
@@ -81,27 +81,27 @@ fn step() -> impl Strategy<Value = Step> {
     let change = (tunnel_ids(), off, state, sessions, any::<bool>());
     prop_oneof![
         1 => (groups(), 1u64..4, 1u64..5).prop_map(|(groups, node, incarnation)| {
-            Step::Take(groups, node, incarnation)
+            CommandTemplate::Take(groups, node, incarnation)
         }),
         1 => (0u64..4, 0u64..5, proptest::collection::vec(0u64..5, 0..4)).prop_map(|(from, incarnation, alive)| {
-            Step::Assign(from, incarnation, alive)
+            CommandTemplate::Assign(from, incarnation, alive)
         }),
-        1 => (groups(), 0u64..5).prop_map(|(groups, to)| Step::Move(groups, to)),
-        3 => tunnel_ids().prop_map(Step::Create),
+        1 => (groups(), 0u64..5).prop_map(|(groups, to)| CommandTemplate::Move(groups, to)),
+        3 => tunnel_ids().prop_map(CommandTemplate::Create),
         12 => change.prop_map(|(tunnel, off, state, sessions, message)| {
-            Step::Change { tunnel, off, state, sessions, message }
+            CommandTemplate::Change { tunnel, off, state, sessions, message }
         }),
-        1 => tunnel_ids().prop_map(Step::Reclaim),
-        1 => tunnel_ids().prop_map(Step::Remove),
-        2 => (0u64..6_000).prop_map(Step::Tick),
-        1 => (0u64..20).prop_map(Step::Acknowledge),
-        1 => (0u64..20, 0u64..3).prop_map(|(sequence, octets)| Step::Finalize(sequence, octets)),
-        1 => (0u32..5).prop_map(Step::Raise),
+        1 => tunnel_ids().prop_map(CommandTemplate::Reclaim),
+        1 => tunnel_ids().prop_map(CommandTemplate::Remove),
+        2 => (0u64..6_000).prop_map(CommandTemplate::Tick),
+        1 => (0u64..20).prop_map(CommandTemplate::Acknowledge),
+        1 => (0u64..20, 0u64..3).prop_map(|(sequence, octets)| CommandTemplate::Finalize(sequence, octets)),
+        1 => (0u32..5).prop_map(CommandTemplate::Raise),
     ]
 }
 
 /// Builds a step's command with the table's current generation and revision, as an owner would.
-fn command(table: &Table, step: &Step) -> Command {
+fn command(table: &Table, step: &CommandTemplate) -> Command {
     let epoch = |id: u16| table.ownership(Group::new((id >> 8) as u8)).epoch;
     let found = |id: u16| {
         table
@@ -110,46 +110,48 @@ fn command(table: &Table, step: &Step) -> Command {
     };
     let life = |id: u16| found(id).map_or(first_life(epoch(id).get()), |row| table.current_life(row).get());
     match *step {
-        Step::Take(ref groups, node, incarnation) => take(groups.clone(), node, incarnation).into(),
-        Step::Assign(from, incarnation, ref alive) => Assign {
+        CommandTemplate::Take(ref groups, node, incarnation) => {
+            take(groups.clone(), node, incarnation).into()
+        }
+        CommandTemplate::Assign(from, incarnation, ref alive) => Assign {
             term: 0,
             from,
             incarnation,
             alive: alive.clone(),
         }
         .into(),
-        Step::Move(ref groups, to) => Move {
+        CommandTemplate::Move(ref groups, to) => Move {
             groups: groups.clone(),
             to,
         }
         .into(),
-        Step::Create(id) => CreateTunnel {
+        CommandTemplate::Create(id) => CreateTunnel {
             life: first_life(epoch(id).get()),
             ..create(id)
         }
         .into(),
-        Step::Reclaim(id) => Reclaim {
+        CommandTemplate::Reclaim(id) => Reclaim {
             tunnel_id: u32::from(id),
             life: life(id) + 1,
         }
         .into(),
-        Step::Remove(id) => RemoveTunnel {
+        CommandTemplate::Remove(id) => RemoveTunnel {
             tunnel_id: u32::from(id),
             life: life(id),
         }
         .into(),
-        Step::Tick(ms) => Tick {
+        CommandTemplate::Tick(ms) => Tick {
             now_ms: table.now_ms() + ms,
             unix_s: 1,
             ..Tick::default()
         }
         .into(),
-        Step::Raise(version) => Raise { version }.into(),
-        Step::Acknowledge(sequence) => Acknowledge {
+        CommandTemplate::Raise(version) => Raise { version }.into(),
+        CommandTemplate::Acknowledge(sequence) => Acknowledge {
             sequences: vec![sequence],
         }
         .into(),
-        Step::Finalize(sequence, input_octets) => Finalize {
+        CommandTemplate::Finalize(sequence, input_octets) => Finalize {
             records: vec![FinalTraffic {
                 sequence,
                 traffic: Some(Traffic {
@@ -159,7 +161,7 @@ fn command(table: &Table, step: &Step) -> Command {
             }],
         }
         .into(),
-        Step::Change {
+        CommandTemplate::Change {
             tunnel,
             off,
             state,
@@ -190,15 +192,15 @@ fn command(table: &Table, step: &Step) -> Command {
     }
 }
 
-fn session_change(step: &SessionStep) -> SessionChange {
+fn session_change(step: &SessionChangeTemplate) -> SessionChange {
     match *step {
-        SessionStep::Remove(id) => RemoveSession {
+        SessionChangeTemplate::Remove(id) => RemoveSession {
             session_id: u32::from(id),
             terminate_cause: 1,
             reason: None,
         }
         .into(),
-        SessionStep::Put {
+        SessionChangeTemplate::Put {
             id,
             user,
             address: last,
@@ -222,7 +224,7 @@ fn session_change(step: &SessionStep) -> SessionChange {
 
 /// Runs the steps and hands every table and verdict to `check`. Returns the batches too.
 fn run(
-    steps: &[Step],
+    steps: &[CommandTemplate],
     mut check: impl FnMut(&Table, &Command, &Verdict, &[Effect]),
 ) -> (Table, Vec<CommandBatch>) {
     let mut table = Table::new();
@@ -307,7 +309,7 @@ proptest! {
     }
 
     #[test]
-    fn owners_are_registered_and_epochs_count_their_changes(steps in proptest::collection::vec(step(), 1..80)) {
+    fn group_epoch_counts_changes_between_registered_owners(steps in proptest::collection::vec(step(), 1..80)) {
         let mut before: Vec<Ownership> = vec![Ownership::default(); Group::COUNT];
         run(&steps, |table, _, _, effects| {
             let now: Vec<Ownership> = Group::all().map(|group| table.ownership(group)).collect();

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn winner_ignores_node_order_and_is_none_without_nodes() {
+    fn chosen_owner_does_not_depend_on_node_order() {
         for group in Group::all() {
             assert_eq!(
                 winner(group, NodeId::each::<Vec<_>>([1, 2, 3])),

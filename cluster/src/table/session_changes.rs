@@ -11,7 +11,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 use prost::Message;
 
 use super::accounting_outbox::{AccountingEvent, EventTime};
-use super::address_index::{AddressRange, Holder};
+use super::address_index::{AddressRange, OwningSession};
 use super::apply::id_hold_down_expired;
 use super::apply_result::{AddressRefusal, Effect, Refusal};
 use super::{Session, Table};
@@ -29,11 +29,11 @@ use crate::records::{AccountingKind, Reason, SessionRow, SessionState, TunnelRow
 const CAUSE_PORT_PREEMPTED: u32 = 13;
 
 /// The changed sessions. `None` marks a removed session.
-type Overlay = BTreeMap<(TunnelId, SessionId), Option<Session>>;
+type ChangedSessions = BTreeMap<(TunnelId, SessionId), Option<Session>>;
 
 /// Validated session changes that are ready to be merged into the table.
 pub(super) struct StagedChanges {
-    overlay: Overlay,
+    overlay: ChangedSessions,
     events: Vec<(TunnelId, AccountingEvent)>,
     effects: Vec<Effect>,
 }
@@ -51,7 +51,7 @@ pub(super) struct SessionTransaction<'a> {
 impl<'a> SessionTransaction<'a> {
     pub(super) fn new(table: &'a mut Table, tunnel: TunnelId, row: Arc<TunnelRow>) -> Self {
         let staged = StagedChanges {
-            overlay: Overlay::new(),
+            overlay: ChangedSessions::new(),
             events: Vec::new(),
             effects: Vec::new(),
         };
@@ -234,7 +234,7 @@ impl<'a> SessionTransaction<'a> {
                 why: AddressRefusal::OtherUser,
             });
         }
-        let holder = Holder { tunnel, session };
+        let holder = OwningSession { tunnel, session };
         let taken = address_ranges_of(row)?;
         for span in address_ranges_of(&stale.row)? {
             // An address that the new session takes over is released under the new user's name, which
@@ -279,7 +279,7 @@ impl<'a> SessionTransaction<'a> {
         before: Option<&SessionRow>,
         after: Option<&SessionRow>,
     ) -> Result<(), Refusal> {
-        let holder = Holder {
+        let holder = OwningSession {
             tunnel: self.tunnel,
             session: id,
         };

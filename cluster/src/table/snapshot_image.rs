@@ -12,7 +12,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 use prost::Message;
 
 use super::accounting_outbox::Owed;
-use super::address_index::Release;
+use super::address_index::ReleasedRange;
 use super::{Ownership, Session, Table, Tunnel};
 use crate::limits::SNAPSHOT_VERSION;
 use crate::records::{SessionRow, TunnelRow};
@@ -30,7 +30,7 @@ const SNAPSHOT_VERSION_PLAIN: u32 = 1;
 pub struct TableImage {
     head: snapshot::TableSnapshot,
     tunnels: BTreeMap<TunnelId, Arc<Tunnel>>,
-    releases: Vec<Arc<Release>>,
+    releases: Vec<Arc<ReleasedRange>>,
     outbox: Vec<Arc<Owed>>,
 }
 
@@ -94,7 +94,7 @@ impl TableImage {
     /// Encodes the tunnels that follow `after`, until a chunk is full. Returns the last encoded tunnel.
     fn encode_tunnels(&self, after: Option<TunnelId>, parts: &mut VecDeque<Vec<u8>>) -> Option<TunnelId> {
         let behind = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let mut part = PartBuilder::new(parts);
+        let mut part = SnapshotChunkBuilder::new(parts);
         let mut last = None;
         for (id, tunnel) in self.tunnels.range(behind) {
             part.tunnel(tunnel);
@@ -109,7 +109,7 @@ impl TableImage {
 
     /// Encodes one part of [`EncodePosition::Rest`]. Returns the next position, unless all is encoded.
     fn encode_releases_and_outbox(&self, from: usize, parts: &mut VecDeque<Vec<u8>>) -> Option<usize> {
-        let mut part = PartBuilder::new(parts);
+        let mut part = SnapshotChunkBuilder::new(parts);
         for at in from..self.releases.len() + self.outbox.len() {
             if !part.parts.is_empty() {
                 return Some(at);
@@ -189,13 +189,13 @@ impl<I: Borrow<TableImage>> Iterator for ImageParts<I> {
 }
 
 /// Collects rows until they fill a chunk.
-struct PartBuilder<'a> {
+struct SnapshotChunkBuilder<'a> {
     snapshot: snapshot::TableSnapshot,
     octets: usize,
     parts: &'a mut VecDeque<Vec<u8>>,
 }
 
-impl<'a> PartBuilder<'a> {
+impl<'a> SnapshotChunkBuilder<'a> {
     fn new(parts: &'a mut VecDeque<Vec<u8>>) -> Self {
         Self {
             snapshot: snapshot::TableSnapshot::default(),

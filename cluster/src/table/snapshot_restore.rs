@@ -6,7 +6,7 @@ use holdfast_protocol::TunnelId;
 use prost::Message;
 
 use super::accounting_outbox::Owed;
-use super::address_index::{AddressIndexBuilder, AddressRange, Holder, Release};
+use super::address_index::{AddressIndexBuilder, AddressRange, OwningSession, ReleasedRange};
 use super::apply::peer_key;
 use super::{Ownership, Session, Table, Tunnel};
 use crate::extensions::Extensions;
@@ -178,7 +178,7 @@ impl Restore {
         row.shrink();
         let row = Arc::new(row);
         let session = row.id().ok_or(RestoreError::Inconsistent("invalid session ID"))?;
-        let holder = Holder { tunnel, session };
+        let holder = OwningSession { tunnel, session };
         for prefix in row.ppp.iter().flat_map(|ppp| &ppp.addresses) {
             let span = AddressRange::of(prefix).ok_or(RestoreError::Inconsistent("invalid address"))?;
             self.spans.hold(span, holder);
@@ -209,7 +209,7 @@ impl Restore {
     fn release(&mut self, record: snapshot::Release) -> Result<(), RestoreError> {
         let span = record.prefix.as_ref().and_then(AddressRange::of);
         let span = span.ok_or(RestoreError::Inconsistent("invalid released address"))?;
-        let release = Release {
+        let release = ReleasedRange {
             span,
             since_ms: record.since_ms,
             user: record.user.into(),

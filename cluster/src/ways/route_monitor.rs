@@ -52,7 +52,7 @@ enum State {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PollOutcome {
+enum RouteCheckResult {
     Way,
     NoWay,
     NoPlaces,
@@ -96,13 +96,15 @@ impl Lookout {
         let was_lost = self.state == State::Lost;
         let seen = self.classify_poll(looked, all_routers);
         let (next, patience) = match (self.state, seen) {
-            (State::Unproven, PollOutcome::Way) => (State::There, 1),
-            (State::Unproven, PollOutcome::NoWay) => (State::Lost, WAY_GRACE_LOOKS),
-            (State::There, PollOutcome::NoWay) => (State::Lost, WAY_LOST_LOOKS),
-            (State::Lost, PollOutcome::Way | PollOutcome::NoPlaces) => (State::There, WAY_BACK_LOOKS),
-            (state @ State::Unproven, PollOutcome::NoPlaces)
-            | (state @ State::There, PollOutcome::Way | PollOutcome::NoPlaces)
-            | (state @ State::Lost, PollOutcome::NoWay) => (state, 0),
+            (State::Unproven, RouteCheckResult::Way) => (State::There, 1),
+            (State::Unproven, RouteCheckResult::NoWay) => (State::Lost, WAY_GRACE_LOOKS),
+            (State::There, RouteCheckResult::NoWay) => (State::Lost, WAY_LOST_LOOKS),
+            (State::Lost, RouteCheckResult::Way | RouteCheckResult::NoPlaces) => {
+                (State::There, WAY_BACK_LOOKS)
+            }
+            (state @ State::Unproven, RouteCheckResult::NoPlaces)
+            | (state @ State::There, RouteCheckResult::Way | RouteCheckResult::NoPlaces)
+            | (state @ State::Lost, RouteCheckResult::NoWay) => (state, 0),
         };
         if next == self.state {
             self.against = 0;
@@ -155,7 +157,7 @@ impl Lookout {
         self.state == State::Unproven
     }
 
-    fn classify_poll(&mut self, looked: &BTreeMap<IpAddr, Found>, all_routers: bool) -> PollOutcome {
+    fn classify_poll(&mut self, looked: &BTreeMap<IpAddr, Found>, all_routers: bool) -> RouteCheckResult {
         self.specific.retain(|place| looked.contains_key(place));
         self.plain.retain(|place| looked.contains_key(place));
         for (place, found) in looked {
@@ -176,9 +178,9 @@ impl Lookout {
             Found::Specific => true,
         };
         match looked.is_empty() {
-            true => PollOutcome::NoPlaces,
-            false if looked.iter().any(reaches) => PollOutcome::Way,
-            false => PollOutcome::NoWay,
+            true => RouteCheckResult::NoPlaces,
+            false if looked.iter().any(reaches) => RouteCheckResult::Way,
+            false => RouteCheckResult::NoWay,
         }
     }
 }
@@ -251,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn one_contrary_poll_resets_the_count() {
+    fn one_opposite_poll_result_resets_the_debounce_count() {
         let mut way = reachable_monitor();
         for _ in 0..10 {
             assert_eq!(run_polls(&mut way, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]), []);
@@ -285,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_lookups_keep_the_state_but_clear_uncertainty() {
+    fn failed_route_lookups_keep_the_last_confirmed_reachability() {
         let fail = |way: &mut Lookout| (0..1_000).filter(|_| way.handle_failure()).count();
         let mut way = reachable_monitor();
         run_polls(&mut way, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]);

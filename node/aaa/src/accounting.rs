@@ -16,10 +16,10 @@ pub mod interim;
 pub mod record;
 pub mod sender;
 
-pub use final_counters::StopFinalizer;
+pub use final_counters::FinalCounterTracker;
 pub use interim::InterimScheduler;
-pub use record::Nas;
-pub use sender::{Interim, Request, RequestKey, Sender};
+pub use record::NasAccountingSettings;
+pub use sender::{InterimSnapshot, Request, RequestKey, Sender};
 
 use holdfast_cluster::records::SessionRow;
 

@@ -16,13 +16,13 @@ const OTHERS: &str = "(others)";
 
 /// What happened to an attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Disposition {
+enum AttributeDisposition {
     Rejected,
     Ignored,
 }
 
 #[derive(Debug, Default)]
-struct Count {
+struct CountWithReasons {
     times: u64,
     /// Every reason that has occurred, the latest one last. The code has a fixed number of them.
     reasons: Vec<&'static str>,
@@ -31,7 +31,7 @@ struct Count {
 /// Counts of ignored and rejected attributes since the process started. The key `None` collects the
 /// attributes beyond [`NAMES_MAX`].
 #[derive(Debug, Default)]
-pub struct AttributeCounts(BTreeMap<(Disposition, Option<AttributeName>), Count>);
+pub struct AttributeCounts(BTreeMap<(AttributeDisposition, Option<AttributeName>), CountWithReasons>);
 
 impl AttributeCounts {
     /// Counts an attribute's outcome. Returns true the first time that this combination of attribute, outcome
@@ -39,8 +39,8 @@ impl AttributeCounts {
     pub fn note(&mut self, finding: &AttributeResult<'_>) -> bool {
         let (fate, reason) = match finding.outcome {
             Outcome::Applied | Outcome::IgnoredOnPurpose | Outcome::UnknownName(_) => return false,
-            Outcome::Ignored(reason) | Outcome::Invalid(reason) => (Disposition::Ignored, reason),
-            Outcome::Rejected(reason) => (Disposition::Rejected, reason),
+            Outcome::Ignored(reason) | Outcome::Invalid(reason) => (AttributeDisposition::Ignored, reason),
+            Outcome::Rejected(reason) => (AttributeDisposition::Rejected, reason),
         };
         let mut key = (fate, Some(finding.item.name.clone()));
         if self.0.len() >= NAMES_MAX && !self.0.contains_key(&key) {
@@ -62,12 +62,15 @@ impl AttributeCounts {
 
     /// Returns the counts for `holdfast status`, with rejections first.
     pub fn report(&self) -> Vec<AttributeCount> {
-        let row = |((fate, name), count): (&(Disposition, Option<AttributeName>), &Count)| AttributeCount {
-            attribute: name.as_ref().map_or(OTHERS.to_owned(), ToString::to_string),
-            rejected: *fate == Disposition::Rejected,
-            count: count.times,
-            reason: count.reasons.last().copied().unwrap_or_default().to_owned(),
-        };
+        let row =
+            |((fate, name), count): (&(AttributeDisposition, Option<AttributeName>), &CountWithReasons)| {
+                AttributeCount {
+                    attribute: name.as_ref().map_or(OTHERS.to_owned(), ToString::to_string),
+                    rejected: *fate == AttributeDisposition::Rejected,
+                    count: count.times,
+                    reason: count.reasons.last().copied().unwrap_or_default().to_owned(),
+                }
+            };
         self.0.iter().map(row).collect()
     }
 
@@ -111,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn reason_is_reported_once_and_reload_clears_ignored_attributes() {
+    fn attribute_problem_is_reported_once_and_cleared_when_set_to_ignored() {
         let mut counts = AttributeCounts::default();
         let outcomes = [
             Outcome::Ignored("a"),
@@ -137,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_names_does_not_grow_the_table() {
+    fn number_of_counted_attribute_names_is_bounded() {
         let mut counts = AttributeCounts::default();
         (0..1_000).for_each(|vendor| _ = note(&mut counts, vendor, Outcome::Ignored("a")));
         assert_eq!(counts.counters().len(), NAMES_MAX + 1);

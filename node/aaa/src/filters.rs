@@ -16,14 +16,14 @@ const INLINE_FILTER_NAME: &str = "nas-filter-rule";
 
 /// The traffic that a session's filter applies to. A session's row stores it as a suffix of the filter's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Scope {
+pub struct FilterScope {
     /// `None` means both directions.
     pub direction: Option<Direction>,
     /// `None` means both address families.
     family: Option<Family>,
 }
 
-impl Scope {
+impl FilterScope {
     /// All traffic.
     pub const ALL: Self = Self {
         direction: None,
@@ -156,14 +156,14 @@ impl Filters {
         Some(&self.filters[*self.by_name.get(name)?])
     }
 
-    /// Resolves an entry of a session's filter list, which may have a [`Scope`] suffix.
+    /// Resolves an entry of a session's filter list, which may have a [`FilterScope`] suffix.
     pub fn scoped(&self, name: &str) -> Option<Arc<Filter>> {
-        let (name, scope) = Scope::resolve(name, |name| self.by_name.contains_key(name))?;
+        let (name, scope) = FilterScope::resolve(name, |name| self.by_name.contains_key(name))?;
         let place = self.by_name[name];
         let filter = &self.filters[place];
         // Do not add exemptions to an empty filter. They would change its default action, which depends on
         // the last rule.
-        if scope == Scope::ALL || filter.rules().is_empty() {
+        if scope == FilterScope::ALL || filter.rules().is_empty() {
             return Some(filter.clone());
         }
         let rules = scope.exemptions().chain(filter.rules().iter().cloned()).collect();

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_config::pool_slices::PoolPart;
+use holdfast_config::pool_slices::PoolPartition;
 use holdfast_protocol::Group;
 
 use super::pool::AllocationRequest;
@@ -21,14 +21,14 @@ pub(super) struct HoldDown {
 }
 
 /// An integer that identifies an address or a prefix in its pool.
-pub(super) trait PoolIndex: Copy + Ord {
+pub(super) trait PositionInPool: Copy + Ord {
     /// Returns the previous value, which must exist.
     fn before(self) -> Self;
     /// Returns the next value, which must exist.
     fn after(self) -> Self;
 }
 
-impl PoolIndex for u32 {
+impl PositionInPool for u32 {
     fn before(self) -> Self {
         self - 1
     }
@@ -38,7 +38,7 @@ impl PoolIndex for u32 {
     }
 }
 
-impl PoolIndex for u128 {
+impl PositionInPool for u128 {
     fn before(self) -> Self {
         self - 1
     }
@@ -52,7 +52,7 @@ impl PoolIndex for u128 {
 #[derive(Debug)]
 pub(super) struct FreeList<N> {
     /// Empty bins are removed.
-    bins: BTreeMap<PoolPart, Bin<N>>,
+    bins: BTreeMap<PoolPartition, PartitionFreeList<N>>,
 }
 
 impl<N> Default for FreeList<N> {
@@ -64,14 +64,14 @@ impl<N> Default for FreeList<N> {
 
 /// The free entries in one part of the pool.
 #[derive(Debug)]
-struct Bin<N> {
+struct PartitionFreeList<N> {
     /// Entries that were never assigned, as inclusive ranges from key to value.
     fresh: BTreeMap<N, N>,
     /// Released entries with their hold-downs, oldest first.
     released: BTreeSet<(HoldDown, N)>,
 }
 
-impl<N> Default for Bin<N> {
+impl<N> Default for PartitionFreeList<N> {
     fn default() -> Self {
         Self {
             fresh: BTreeMap::new(),
@@ -80,7 +80,7 @@ impl<N> Default for Bin<N> {
     }
 }
 
-impl<N: PoolIndex> Bin<N> {
+impl<N: PositionInPool> PartitionFreeList<N> {
     fn is_empty(&self) -> bool {
         self.fresh.is_empty() && self.released.is_empty()
     }
@@ -103,26 +103,26 @@ impl<N: PoolIndex> Bin<N> {
     }
 }
 
-impl<N: PoolIndex> FreeList<N> {
+impl<N: PositionInPool> FreeList<N> {
     /// Adds an inclusive range of never-assigned entries.
-    pub(super) fn add(&mut self, part: PoolPart, first: N, last: N) {
+    pub(super) fn add(&mut self, part: PoolPartition, first: N, last: N) {
         self.bins.entry(part).or_default().fresh.insert(first, last);
     }
 
     /// Removes a never-assigned entry that is now assigned or reserved.
-    pub(super) fn take(&mut self, part: PoolPart, number: N) {
+    pub(super) fn take(&mut self, part: PoolPartition, number: N) {
         self.change(part, |bin| bin.take(number));
     }
 
     /// Adds a released entry with its hold-down.
-    pub(super) fn add_released(&mut self, part: PoolPart, rest: HoldDown, number: N) {
+    pub(super) fn add_released(&mut self, part: PoolPartition, rest: HoldDown, number: N) {
         let bin = self.bins.entry(part).or_default();
         bin.take(number);
         bin.released.insert((rest, number));
     }
 
     /// Removes an entry that was added with [`Self::add_released`] and is now assigned again.
-    pub(super) fn remove_released(&mut self, part: PoolPart, rest: HoldDown, number: N) {
+    pub(super) fn remove_released(&mut self, part: PoolPartition, rest: HoldDown, number: N) {
         self.change(part, |bin| {
             bin.released.remove(&(rest, number));
         });
@@ -145,10 +145,11 @@ impl<N: PoolIndex> FreeList<N> {
             let known = rest.index <= seat.horizon || rest.free_at + wait <= now;
             rest.free_at <= now && known
         };
-        let own = |(part, _): &(PoolPart, &Bin<N>)| part.each_group().all(seat.is_own);
-        let home = PoolPart::of_group(seat.group).filter_map(|part| Some((part, self.bins.get(&part)?)));
-        let rested =
-            |bins: &mut dyn Iterator<Item = (PoolPart, &Bin<N>)>| oldest_released(bins, may, blocked);
+        let own = |(part, _): &(PoolPartition, &PartitionFreeList<N>)| part.each_group().all(seat.is_own);
+        let home = PoolPartition::of_group(seat.group).filter_map(|part| Some((part, self.bins.get(&part)?)));
+        let rested = |bins: &mut dyn Iterator<Item = (PoolPartition, &PartitionFreeList<N>)>| {
+            oldest_released(bins, may, blocked)
+        };
         lowest_unused(home.clone(), blocked)
             .or_else(|| rested(&mut home.clone()))
             .or_else(|| lowest_unused(self.bins_starting_at(seat.group).filter(own), blocked))
@@ -166,8 +167,8 @@ impl<N: PoolIndex> FreeList<N> {
 
     /// Iterates over all bins, starting at the group's own and wrapping around. Groups that have exhausted
     /// their own slices therefore search different bins first.
-    fn bins_starting_at(&self, group: Group) -> impl Iterator<Item = (PoolPart, &Bin<N>)> {
-        PoolPart::of_group(group).flat_map(|home| {
+    fn bins_starting_at(&self, group: Group) -> impl Iterator<Item = (PoolPartition, &PartitionFreeList<N>)> {
+        PoolPartition::of_group(group).flat_map(|home| {
             let behind = self.bins.range(home.to_last());
             let before = self.bins.range(home.from_first());
             behind
@@ -176,7 +177,7 @@ impl<N: PoolIndex> FreeList<N> {
         })
     }
 
-    fn change(&mut self, part: PoolPart, change: impl FnOnce(&mut Bin<N>)) {
+    fn change(&mut self, part: PoolPartition, change: impl FnOnce(&mut PartitionFreeList<N>)) {
         let Some(bin) = self.bins.get_mut(&part) else {
             return;
         };
@@ -188,8 +189,8 @@ impl<N: PoolIndex> FreeList<N> {
 }
 
 /// Returns the lowest never-assigned entry of the first bin that has one.
-fn lowest_unused<'a, N: PoolIndex + 'a>(
-    mut bins: impl Iterator<Item = (PoolPart, &'a Bin<N>)>,
+fn lowest_unused<'a, N: PositionInPool + 'a>(
+    mut bins: impl Iterator<Item = (PoolPartition, &'a PartitionFreeList<N>)>,
     blocked: &dyn Fn(N) -> Option<(N, N)>,
 ) -> Option<N> {
     let free = |(first, last): (&N, &N)| {
@@ -204,8 +205,8 @@ fn lowest_unused<'a, N: PoolIndex + 'a>(
 
 /// Returns the highest never-assigned entry of the first bin that has one. This avoids collisions with the
 /// slice's owner, which allocates from the low end.
-fn highest_unused<'a, N: PoolIndex + 'a>(
-    mut bins: impl Iterator<Item = (PoolPart, &'a Bin<N>)>,
+fn highest_unused<'a, N: PositionInPool + 'a>(
+    mut bins: impl Iterator<Item = (PoolPartition, &'a PartitionFreeList<N>)>,
     blocked: &dyn Fn(N) -> Option<(N, N)>,
 ) -> Option<N> {
     let free = |(first, last): (&N, &N)| {
@@ -219,8 +220,8 @@ fn highest_unused<'a, N: PoolIndex + 'a>(
 }
 
 /// Returns the entry that was released longest ago, if its hold-down has ended.
-fn oldest_released<'a, N: PoolIndex + 'a>(
-    bins: impl Iterator<Item = (PoolPart, &'a Bin<N>)>,
+fn oldest_released<'a, N: PositionInPool + 'a>(
+    bins: impl Iterator<Item = (PoolPartition, &'a PartitionFreeList<N>)>,
     may: impl Fn(HoldDown) -> bool,
     blocked: &dyn Fn(N) -> Option<(N, N)>,
 ) -> Option<N> {

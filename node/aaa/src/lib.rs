@@ -32,5 +32,5 @@ pub use filters::Filters;
 pub use local_users::{LocalUsers, Rejection};
 pub use policy::Policies;
 pub use pool::{AllocationError, AllocationRequest, Pools};
-pub use prefixes::Prefixes;
-pub use unknown_policies::UnknownNames;
+pub use prefixes::PrefixAllocator;
+pub use unknown_policies::UnknownPolicyCounts;

@@ -7,7 +7,9 @@
 use std::collections::HashMap;
 
 use holdfast_config::{Config, Mppe, UserConfig, UserPrefixes};
-use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile, Route, Service};
+use holdfast_lns::subscriber_profile::{
+    AddressAssignment, PrefixAssignment, Route, ServiceSettings, SubscriberProfile,
+};
 use holdfast_ppp::mppe::{Keys, Mode};
 use holdfast_ppp::{AuthRequest, Secret};
 use holdfast_telemetry::names;
@@ -33,7 +35,7 @@ pub struct LocalUsers {
 struct LocalUser {
     name: String,
     password: Secret,
-    assignment: Assignment,
+    assignment: AddressAssignment,
     max_sessions: Option<u32>,
     policy: Option<String>,
     routes: Vec<Route>,
@@ -77,8 +79,8 @@ impl LocalUsers {
             name: user.name.clone(),
             password: Secret::new(user.password.expose()),
             assignment: match user.address {
-                Some(address) => Assignment::Fixed(address),
-                None => Assignment::Pool(user.pool.clone()),
+                Some(address) => AddressAssignment::Fixed(address),
+                None => AddressAssignment::Pool(user.pool.clone()),
             },
             max_sessions: user.max_sessions,
             policy: user.policy.clone(),
@@ -140,27 +142,27 @@ impl LocalUsers {
         &self,
         request: &AuthRequest,
         open_sessions: impl FnOnce(&str) -> u32,
-    ) -> Result<Profile, Rejection> {
+    ) -> Result<SubscriberProfile, Rejection> {
         let user = self.find(&request.name);
         let accepted = request.verify(user.map_or(&self.decoy, |user| &user.password));
         let user = user.ok_or(Rejection::UnknownUser)?;
         let accepted = accepted.ok_or(Rejection::WrongPassword)?;
-        let profile = Profile {
+        let profile = SubscriberProfile {
             user: user.name.clone(),
             ipv4: user.ipv4.then(|| user.assignment.clone()),
             link_prefix: user.prefix(user.ipv6.link_prefix),
             delegated_prefix: user.prefix(user.ipv6.delegated_prefix),
             interface_id: user.ipv6.interface_id,
             max_sessions: user.max_sessions,
-            service: Service {
+            service: ServiceSettings {
                 policy: user.policy.clone().unwrap_or_default(),
-                ..Service::default()
+                ..ServiceSettings::default()
             },
             routes: user.routes.clone(),
             ms_chap_success: accepted.ms_chap_success,
             mppe: user.mppe,
             mppe_keys: Keys::of_server(request, &user.password),
-            ..Profile::default()
+            ..SubscriberProfile::default()
         };
         check_session_limit(&profile, open_sessions)?;
         Ok(profile)
@@ -172,11 +174,11 @@ impl LocalUsers {
 /// # Errors
 /// The user has reached the limit.
 pub fn check_session_limit(
-    profile: &Profile,
+    profile: &SubscriberProfile,
     open_sessions: impl FnOnce(&str) -> u32,
 ) -> Result<(), Rejection> {
     // A fixed address already limits its user to one session, because a new login replaces the stale session.
-    let (Some(limit), None | Some(Assignment::Pool(_))) = (profile.max_sessions, &profile.ipv4) else {
+    let (Some(limit), None | Some(AddressAssignment::Pool(_))) = (profile.max_sessions, &profile.ipv4) else {
         return Ok(());
     };
     let open = open_sessions(&profile.user);
@@ -253,7 +255,7 @@ mod tests {
         let grant = users.judge(&pap("ada", b"secret"), |_| 0).expect("accepted");
         assert_eq!(
             (grant.user.as_str(), grant.ipv4),
-            ("ada", Some(Assignment::Pool(Some("q".to_owned()))))
+            ("ada", Some(AddressAssignment::Pool(Some("q".to_owned()))))
         );
         let judge = |name: &str, password: &[u8]| users.judge(&pap(name, password), |_| 0);
         assert_eq!(judge("ada", b"Secret"), Err(Rejection::WrongPassword));
@@ -350,7 +352,7 @@ mod tests {
         let redial = users
             .judge(&pap("bob", b"builder"), |_| 1)
             .expect("replaces the stale session");
-        assert_eq!(redial.ipv4, Some(Assignment::Fixed([10, 0, 0, 2].into())));
+        assert_eq!(redial.ipv4, Some(AddressAssignment::Fixed([10, 0, 0, 2].into())));
     }
 
     #[test]

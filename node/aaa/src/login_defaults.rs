@@ -1,12 +1,12 @@
 //! Applies the address families and default pools of `[login]` and `[[lac]]` to an accepted subscriber's profile.
 
 use holdfast_config::{Config, DefaultPools, PoolConfig};
-use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile};
+use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
 use ipnet::IpNet;
 
 /// Why an accepted subscriber gets no address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoAddress {
+pub enum NoAddressReason {
     /// No pool is assigned to the subscriber, and no IPv4 pool is a default pool.
     #[error(
         "no address or pool is assigned to this subscriber, and every [[pool]] has default = false; \
@@ -23,7 +23,11 @@ pub enum NoAddress {
 ///
 /// # Errors
 /// The subscriber would have no address.
-pub fn apply_defaults(config: &Config, lac: &str, profile: &mut Profile) -> Result<(), NoAddress> {
+pub fn apply_defaults(
+    config: &Config,
+    lac: &str,
+    profile: &mut SubscriberProfile,
+) -> Result<(), NoAddressReason> {
     let login = &config.login;
     let lac = config.lac_named(lac);
     let named = |kind: fn(&DefaultPools) -> &Option<String>| {
@@ -32,7 +36,7 @@ pub fn apply_defaults(config: &Config, lac: &str, profile: &mut Profile) -> Resu
     };
     // A missing prefix means "use the default" in a RADIUS reply, but `ipv6 = false` for a [[user]].
     let by_radius = !profile.identity.server_group.is_empty();
-    let choice = |named, has| PrefixChoice {
+    let choice = |named, has| PrefixPoolSelector {
         config,
         named,
         has,
@@ -52,16 +56,16 @@ pub fn apply_defaults(config: &Config, lac: &str, profile: &mut Profile) -> Resu
         profile.routes.retain(|route| matches!(route.net, IpNet::V6(_)));
     }
     match &mut profile.ipv4 {
-        Some(Assignment::Pool(pool @ None)) => {
+        Some(AddressAssignment::Pool(pool @ None)) => {
             *pool = named(|pools| &pools.ipv4);
             let is_reserved =
                 config.ipv4_pools().next().is_some() && !config.ipv4_pools().any(|pool| pool.default);
             if pool.is_none() && is_reserved {
-                return Err(NoAddress::NoDefaultPool);
+                return Err(NoAddressReason::NoDefaultPool);
             }
         }
         None if profile.link_prefix.is_none() && profile.delegated_prefix.is_none() => {
-            return Err(NoAddress::NoFamily);
+            return Err(NoAddressReason::NoFamily);
         }
         Some(_) | None => {}
     }
@@ -69,7 +73,7 @@ pub fn apply_defaults(config: &Config, lac: &str, profile: &mut Profile) -> Resu
 }
 
 /// Chooses the pool for one kind of IPv6 prefix.
-struct PrefixChoice<'c> {
+struct PrefixPoolSelector<'c> {
     config: &'c Config,
     /// The default pool that `[[lac]]` or `[login]` names.
     named: Option<String>,
@@ -78,7 +82,7 @@ struct PrefixChoice<'c> {
     by_radius: bool,
 }
 
-impl PrefixChoice<'_> {
+impl PrefixPoolSelector<'_> {
     fn apply(self, wish: &mut Option<PrefixAssignment>) {
         let Self {
             config,
@@ -131,20 +135,24 @@ mod tests {
         host_name = "*"
     "#;
 
-    fn completed(login: &str, lac: &str, mut profile: Profile) -> Result<Profile, NoAddress> {
+    fn completed(
+        login: &str,
+        lac: &str,
+        mut profile: SubscriberProfile,
+    ) -> Result<SubscriberProfile, NoAddressReason> {
         let text = format!("{POOLS}\n[login]\n{login}");
         let config = Config::parse(Path::new("h.toml"), &text, []).expect("valid");
         apply_defaults(&config, lac, &mut profile).map(|()| profile)
     }
 
-    fn pool(name: &str) -> Option<Assignment> {
-        Some(Assignment::Pool(Some(name.to_owned())))
+    fn pool(name: &str) -> Option<AddressAssignment> {
+        Some(AddressAssignment::Pool(Some(name.to_owned())))
     }
 
-    fn by_radius(ipv4: Option<Assignment>) -> Profile {
-        let mut profile = Profile {
+    fn by_radius(ipv4: Option<AddressAssignment>) -> SubscriberProfile {
+        let mut profile = SubscriberProfile {
             ipv4,
-            ..Profile::default()
+            ..SubscriberProfile::default()
         };
         profile.identity.server_group = "default".into();
         profile
@@ -153,8 +161,8 @@ mod tests {
     #[test]
     fn a_reserved_pool_serves_only_subscribers_who_are_assigned_to_it() {
         let ipv4 = |login, lac, wish| completed(login, lac, by_radius(wish)).map(|profile| profile.ipv4);
-        let any = || Some(Assignment::Pool(None));
-        assert_eq!(ipv4("", "any", any()), Err(NoAddress::NoDefaultPool));
+        let any = || Some(AddressAssignment::Pool(None));
+        assert_eq!(ipv4("", "any", any()), Err(NoAddressReason::NoDefaultPool));
         assert_eq!(ipv4("", "any", pool("unpaid")), Ok(pool("unpaid")));
         assert_eq!(ipv4("pool = \"homes\"", "any", any()), Ok(pool("homes")));
         assert_eq!(ipv4("pool = \"homes\"", "north", any()), Ok(pool("unpaid")));
@@ -164,10 +172,10 @@ mod tests {
     #[test]
     fn ipv6_comes_from_the_named_default_pool() {
         let link = |login, profile| completed(login, "any", profile).expect("an address").link_prefix;
-        let local = |link_prefix| Profile {
+        let local = |link_prefix| SubscriberProfile {
             ipv4: pool("homes"),
             link_prefix,
-            ..Profile::default()
+            ..SubscriberProfile::default()
         };
         let of = |name: &str| Some(PrefixAssignment::Pool(Some(name.to_owned())));
         let named = "link_pool = \"unpaid\"";
@@ -179,12 +187,12 @@ mod tests {
     }
 
     #[test]
-    fn a_family_that_is_switched_off_is_removed() {
+    fn disabled_address_family_is_removed_from_the_profile() {
         let route = |net: &str| Route {
             net: net.parse().expect("a prefix"),
             metric: 1,
         };
-        let both = || Profile {
+        let both = || SubscriberProfile {
             link_prefix: Some(PrefixAssignment::Fixed(
                 "2001:db8::/64".parse().expect("a prefix"),
             )),
@@ -199,6 +207,6 @@ mod tests {
         let six = completed("ipv4 = false", "any", both()).expect("IPv6");
         assert_eq!((six.ipv4, six.routes), (None, vec![route("2001:db8:1::/48")]));
         let none = completed("ipv4 = false", "any", by_radius(pool("homes")));
-        assert_eq!(none, Err(NoAddress::NoFamily));
+        assert_eq!(none, Err(NoAddressReason::NoFamily));
     }
 }

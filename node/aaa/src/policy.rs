@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet};
 
 use holdfast_config::radius_attributes::Direction;
 use holdfast_config::{Config, FilterConfig, PolicyConfig};
-use holdfast_lns::session_change::Change;
-use holdfast_lns::subscriber_profile::{Profile, Service};
+use holdfast_lns::session_change::SessionSettingsChange;
+use holdfast_lns::subscriber_profile::{ServiceSettings, SubscriberProfile};
 
-use super::filters::Scope;
+use super::filters::FilterScope;
 
 /// The configured policies and filter names.
 #[derive(Debug, Default)]
@@ -59,7 +59,7 @@ impl Policies {
         }
     }
 
-    /// Whether there is a policy or a filter of this name, with or without the suffix of a [`Scope`].
+    /// Whether there is a policy or a filter of this name, with or without the suffix of a [`FilterScope`].
     pub fn knows(&self, name: &str) -> bool {
         self.resolve(name).is_some()
     }
@@ -70,20 +70,20 @@ impl Policies {
     }
 
     /// Splits a name into the configured policy or filter name and the scope of its suffix.
-    pub fn resolve<'n>(&self, name: &'n str) -> Option<(&'n str, Scope)> {
-        Scope::resolve(name, |name| {
+    pub fn resolve<'n>(&self, name: &'n str) -> Option<(&'n str, FilterScope)> {
+        FilterScope::resolve(name, |name| {
             self.by_name.contains_key(name) || self.filters.contains(name)
         })
     }
 
     /// Like [`Self::complete`], but also applies `[aaa] default_policy` to each direction that has no policy.
-    pub fn complete_login(&self, profile: &mut Profile) -> Result<Vec<String>, UnknownPolicy> {
+    pub fn complete_login(&self, profile: &mut SubscriberProfile) -> Result<Vec<String>, UnknownPolicy> {
         let AppliedPolicies { unknown, has_policy } = self.apply(profile)?;
         let scope = match has_policy {
             [true, true] => return Ok(unknown),
-            [true, false] => Scope::both_families(Direction::Down),
-            [false, true] => Scope::both_families(Direction::Up),
-            [false, false] => Scope::ALL,
+            [true, false] => FilterScope::both_families(Direction::Down),
+            [false, true] => FilterScope::both_families(Direction::Up),
+            [false, false] => FilterScope::ALL,
         };
         if let Some(default) = self.default.as_ref().and_then(|name| self.by_name.get(name)) {
             apply_policy(profile, default, scope.direction);
@@ -99,11 +99,11 @@ impl Policies {
     /// policies and those named by Filter-Id, in the order in which they are named.
     ///
     /// Returns the unknown names that the fallback policy replaced.
-    pub fn complete(&self, profile: &mut Profile) -> Result<Vec<String>, UnknownPolicy> {
+    pub fn complete(&self, profile: &mut SubscriberProfile) -> Result<Vec<String>, UnknownPolicy> {
         self.apply(profile).map(|completed| completed.unknown)
     }
 
-    fn apply(&self, profile: &mut Profile) -> Result<AppliedPolicies, UnknownPolicy> {
+    fn apply(&self, profile: &mut SubscriberProfile) -> Result<AppliedPolicies, UnknownPolicy> {
         let service = &mut profile.service;
         let up = std::mem::take(&mut service.policy);
         let down = std::mem::take(&mut service.policy_down);
@@ -124,7 +124,7 @@ impl Policies {
                 (Some(known), _) => known,
                 (None, Some(fallback)) => {
                     unknown.push(name.clone());
-                    (fallback.as_str(), Scope::ALL)
+                    (fallback.as_str(), FilterScope::ALL)
                 }
                 (None, None) => return Err(UnknownPolicy(name)),
             };
@@ -149,11 +149,11 @@ impl Policies {
     /// Adds a filter name unless it is already listed. Entries for both directions are merged into one name
     /// without a suffix, which every release understands.
     pub fn add_filter(&self, filters: &mut Vec<String>, name: String) {
-        let (plain, scope) = self.resolve(&name).unwrap_or((&name, Scope::ALL));
-        let halves = [Direction::Up, Direction::Down].map(Scope::both_families);
+        let (plain, scope) = self.resolve(&name).unwrap_or((&name, FilterScope::ALL));
+        let halves = [Direction::Up, Direction::Down].map(FilterScope::both_families);
         let is_other_half = |listed: &String| {
             let is_half =
-                |(own, other): (&str, Scope)| own == plain && other != scope && halves.contains(&other);
+                |(own, other): (&str, FilterScope)| own == plain && other != scope && halves.contains(&other);
             halves.contains(&scope) && self.resolve(listed).is_some_and(is_half)
         };
         match filters.iter().position(is_other_half) {
@@ -169,11 +169,11 @@ impl Policies {
     ///
     /// An unknown name is an error even with a fallback policy, so the server gets a NAK and the session is
     /// unchanged.
-    pub fn complete_change(&self, change: &mut Change) -> Result<(), UnknownPolicy> {
+    pub fn complete_change(&self, change: &mut SessionSettingsChange) -> Result<(), UnknownPolicy> {
         if change.policy.is_none() && change.policy_down.is_none() && change.filters.is_none() {
             return Ok(());
         }
-        let service = Service {
+        let service = ServiceSettings {
             policy: change.policy.clone().unwrap_or_default(),
             policy_down: change.policy_down.take().unwrap_or_default(),
             filters: change.filters.clone().unwrap_or_default(),
@@ -181,11 +181,11 @@ impl Policies {
             rate_down: change.rate_down.unwrap_or(0),
             burst_up: change.burst_up.unwrap_or(0),
             burst_down: change.burst_down.unwrap_or(0),
-            ..Service::default()
+            ..ServiceSettings::default()
         };
-        let mut profile = Profile {
+        let mut profile = SubscriberProfile {
             service,
-            ..Profile::default()
+            ..SubscriberProfile::default()
         };
         let AppliedPolicies {
             mut unknown,
@@ -217,7 +217,7 @@ impl Policies {
 
 /// Copies a policy's values into the unset fields of a profile, for one `direction` or, with `None`, for
 /// both.
-fn apply_policy(profile: &mut Profile, policy: &PolicyConfig, direction: Option<Direction>) {
+fn apply_policy(profile: &mut SubscriberProfile, policy: &PolicyConfig, direction: Option<Direction>) {
     let seconds = |timeout: std::time::Duration| u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX);
     let service = &mut profile.service;
     if service.policy.is_empty() {
@@ -280,16 +280,16 @@ mod tests {
         Policies::new(&policies, &[filter("no-mail"), filter("garden")], None)
     }
 
-    fn profile(policy: &str, filters: &[&str], rate_up: u64) -> Profile {
-        let service = Service {
+    fn profile(policy: &str, filters: &[&str], rate_up: u64) -> SubscriberProfile {
+        let service = ServiceSettings {
             policy: policy.to_owned(),
             filters: filters.iter().map(|name| (*name).to_owned()).collect(),
             rate_up,
-            ..Service::default()
+            ..ServiceSettings::default()
         };
-        Profile {
+        SubscriberProfile {
             service,
-            ..Profile::default()
+            ..SubscriberProfile::default()
         }
     }
 
@@ -338,10 +338,10 @@ mod tests {
 
     #[test]
     fn coa_policy_change_replaces_rates_but_filter_change_does_not() {
-        let named = |names: &[&str]| Change {
+        let named = |names: &[&str]| SessionSettingsChange {
             filters: Some(names.iter().map(|name| (*name).to_owned()).collect()),
             session_timeout_s: Some(9),
-            ..Change::default()
+            ..SessionSettingsChange::default()
         };
         let mut change = named(&["basic"]);
         policies().complete_change(&mut change).expect("it is there");
@@ -367,9 +367,9 @@ mod tests {
         );
         assert_eq!(garden.filters, Some(vec!["garden".to_owned()]));
         assert!(policies().complete_change(&mut named(&["gold"])).is_err());
-        let mut plain = Change {
+        let mut plain = SessionSettingsChange {
             rate_up: Some(5),
-            ..Change::default()
+            ..SessionSettingsChange::default()
         };
         policies().complete_change(&mut plain).expect("it names none");
         assert_eq!(plain.rate_down, None, "stays");
@@ -420,9 +420,9 @@ mod tests {
             );
             assert_eq!(service.filters, ["no-mail"]);
         }
-        let mut change = Change {
+        let mut change = SessionSettingsChange {
             policy: Some("gold".to_owned()),
-            ..Change::default()
+            ..SessionSettingsChange::default()
         };
         let refused = Err(UnknownPolicy("gold".to_owned()));
         assert_eq!(
@@ -443,10 +443,10 @@ mod tests {
             (service.policy.as_str(), service.policy_down.as_str()),
             ("basic/fast", "")
         );
-        let mut change = Change {
+        let mut change = SessionSettingsChange {
             policy: Some("fast".to_owned()),
             policy_down: Some("basic".to_owned()),
-            ..Change::default()
+            ..SessionSettingsChange::default()
         };
         policies().complete_change(&mut change).expect("they are there");
         assert_eq!(

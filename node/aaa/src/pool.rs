@@ -61,10 +61,10 @@ pub struct Pools {
     gateways: BTreeSet<Ipv4Addr>,
     /// The static addresses of local users.
     fixed: BTreeMap<Ipv4Addr, String>,
-    held: BTreeMap<Ipv4Addr, Holder>,
+    held: BTreeMap<Ipv4Addr, AddressOwner>,
     /// The addresses in `held` that are only reserved, oldest first.
     reservations: BTreeSet<(Duration, Ipv4Addr)>,
-    released: BTreeMap<Ipv4Addr, Released>,
+    released: BTreeMap<Ipv4Addr, ReleasedAddress>,
     /// Addresses in hold-down, which the session table assigns only to their previous user.
     resting: HoldDownTracker<Ipv4Addr>,
     /// The address that each user released last, while it is still in `released`; by [`UserNameMatcher::key`].
@@ -108,7 +108,7 @@ impl fmt::Debug for AllocationRequest<'_> {
 }
 
 #[derive(Debug)]
-struct Holder {
+struct AddressOwner {
     user: CompactString,
     hold: AssignmentState,
 }
@@ -132,7 +132,7 @@ enum AssignmentState {
 }
 
 #[derive(Debug)]
-struct Released {
+struct ReleasedAddress {
     rest: HoldDown,
     user: CompactString,
 }
@@ -241,7 +241,7 @@ impl Pools {
         self.resting.end(address);
         self.hold(
             address,
-            Holder {
+            AddressOwner {
                 user: user.into(),
                 hold: AssignmentState::InUse(session),
             },
@@ -259,7 +259,7 @@ impl Pools {
                 rest,
                 session: None,
             }));
-            self.hold(address, Holder { user, hold });
+            self.hold(address, AddressOwner { user, hold });
             self.free(address, rest);
         }
     }
@@ -344,8 +344,8 @@ impl Pools {
             return Err(AllocationError::Resting { address, user });
         }
         let holder = self.held.get(&address);
-        let rival = holder.and_then(Holder::conflicting_session);
-        if let Some(Holder { user, .. }) = holder
+        let rival = holder.and_then(AddressOwner::conflicting_session);
+        if let Some(AddressOwner { user, .. }) = holder
             && rival.is_none_or(|rival| rival.session != claim.session)
             && !claim.may_replace(&self.users, user)
         {
@@ -387,7 +387,7 @@ impl Pools {
     /// Cancels a reservation without starting a hold-down, because the subscriber never had the address. Does
     /// nothing if the address is in use.
     pub fn cancel(&mut self, address: Ipv4Addr) {
-        if let Some(Holder {
+        if let Some(AddressOwner {
             hold: AssignmentState::Reserved(reservation),
             ..
         }) = self.held.get(&address)
@@ -399,7 +399,7 @@ impl Pools {
     /// Cancels a reservation that the table rejected at log index `index`, because the address is in use or
     /// in hold-down there. Starts a full hold-down.
     pub fn refused(&mut self, now: Duration, index: u64, address: Ipv4Addr) {
-        if let Some(Holder {
+        if let Some(AddressOwner {
             hold: AssignmentState::Reserved(_),
             user,
         }) = self.held.get(&address)
@@ -414,7 +414,7 @@ impl Pools {
     /// Starts the hold-down of an address whose session the table removed by log index `index`. Does nothing
     /// if another session has taken over the address.
     pub fn release(&mut self, now: Duration, index: u64, address: Ipv4Addr, session: SessionIds) {
-        let ours = |holder: &&Holder| holder.hold == AssignmentState::InUse(session);
+        let ours = |holder: &&AddressOwner| holder.hold == AssignmentState::InUse(session);
         if let Some(holder) = self.held.get(&address).filter(ours) {
             let free_at = (now + HOLD_DOWN_TIME).max(self.resting.not_before);
             let rest = HoldDown { free_at, index };
@@ -462,7 +462,7 @@ impl Pools {
         let rest = released.map_or_else(HoldDown::default, |released| released.rest);
         self.hold(
             address,
-            Holder {
+            AddressOwner {
                 user: user.into(),
                 hold: AssignmentState::Reserved(Box::new(Reservation {
                     since: now,
@@ -475,7 +475,7 @@ impl Pools {
     }
 
     /// Assigns an address to `holder`, replacing any previous holder.
-    fn hold(&mut self, address: Ipv4Addr, holder: Holder) {
+    fn hold(&mut self, address: Ipv4Addr, holder: AddressOwner) {
         let released = self.released.remove(&address);
         if let Some(pool) = self.pool_of(address) {
             match &released {
@@ -488,7 +488,7 @@ impl Pools {
         {
             self.last.remove(&user);
         }
-        if let Some(Holder {
+        if let Some(AddressOwner {
             hold: AssignmentState::Reserved(reservation),
             ..
         }) = self.held.insert(address, holder)
@@ -499,14 +499,14 @@ impl Pools {
 
     /// Removes an address's assignment, and returns the address to the free list with this hold-down.
     fn free(&mut self, address: Ipv4Addr, rest: HoldDown) {
-        let Some(Holder { user, hold }) = self.held.remove(&address) else {
+        let Some(AddressOwner { user, hold }) = self.held.remove(&address) else {
             return;
         };
         if let AssignmentState::Reserved(reservation) = hold {
             self.reservations.remove(&(reservation.since, address));
         }
         self.last.insert(self.users.key(&user), address);
-        self.released.insert(address, Released { rest, user });
+        self.released.insert(address, ReleasedAddress { rest, user });
         let anybody = self.is_dynamic(address);
         if let Some(pool) = self.pool_of(address).filter(|_| anybody) {
             pool.stock.add_released(rest, address);
@@ -596,7 +596,7 @@ impl Pool {
     }
 }
 
-impl Holder {
+impl AddressOwner {
     /// Returns the session that conflicts with a claim. Returns `None` for a dynamic address that is only
     /// reserved; the table then resolves the conflict.
     fn conflicting_session(&self) -> Option<ConflictingSession<'_>> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use compact_str::CompactString;
 use holdfast_config::{LINK_LENGTH, PoolConfig, UserConfig};
-use holdfast_dataplane::split_map::SplitMap;
+use holdfast_dataplane::split_map::PartitionedHashMap;
 use holdfast_management::api::PrefixPoolStatus;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::SessionIds;
@@ -42,15 +42,15 @@ pub type SessionPrefixes = [Option<Ipv6Net>; 2];
 
 /// The node's IPv6 prefix pools and prefix assignments.
 #[derive(Debug, Default)]
-pub struct Prefixes {
+pub struct PrefixAllocator {
     shelves: Vec<PrefixPool>,
     /// The static prefixes of local users.
     fixed: BTreeMap<Ipv6Net, String>,
-    held: BTreeMap<Ipv6Net, Holder>,
-    of_session: SplitMap<SessionIds, SessionPrefixes>,
+    held: BTreeMap<Ipv6Net, PrefixOwner>,
+    of_session: PartitionedHashMap<SessionIds, SessionPrefixes>,
     /// The prefixes in `held` that are only reserved, oldest first.
     reservations: BTreeSet<(Duration, Ipv6Net)>,
-    released: BTreeMap<Ipv6Net, Released>,
+    released: BTreeMap<Ipv6Net, ReleasedPrefix>,
     /// Prefixes in hold-down, which the session table assigns only to their previous user.
     resting: HoldDownTracker<Ipv6Net>,
     /// The fixed prefixes that a session had reserved when the table rejected its row, listed once per
@@ -78,7 +78,7 @@ struct PrefixPool {
 }
 
 #[derive(Debug)]
-struct Holder {
+struct PrefixOwner {
     user: CompactString,
     session: SessionIds,
     purpose: PrefixKind,
@@ -88,7 +88,7 @@ struct Holder {
 }
 
 #[derive(Debug)]
-struct Released {
+struct ReleasedPrefix {
     rest: HoldDown,
     user: CompactString,
 }
@@ -133,7 +133,7 @@ pub enum PrefixError {
     },
 }
 
-impl Prefixes {
+impl PrefixAllocator {
     /// Creates pools without any assignments. Call [`Self::seed`] next to load the session table's state.
     pub fn new(pools: &[PoolConfig], users: &[UserConfig]) -> Self {
         let mut this = Self::default();
@@ -311,7 +311,7 @@ impl Prefixes {
             had.any(|other| other != prefix && other.contains(prefix))
         };
         for prefix in gone.collect::<Vec<_>>() {
-            let ours = |holder: &&Holder| holder.session == session && holder.reserved.is_none();
+            let ours = |holder: &&PrefixOwner| holder.session == session && holder.reserved.is_none();
             if let Some(holder) = self.held.get(&prefix).filter(ours) {
                 let free_at = (now + HOLD_DOWN_TIME).max(self.resting.not_before);
                 let rest = HoldDown { free_at, index };
@@ -325,7 +325,7 @@ impl Prefixes {
         for (purpose, prefix) in [PrefixKind::Link, PrefixKind::Delegated].into_iter().zip(has) {
             if let Some(prefix) = prefix {
                 self.resting.end(prefix);
-                let holder = Holder {
+                let holder = PrefixOwner {
                     user: user.into(),
                     session,
                     purpose,
@@ -367,7 +367,7 @@ impl Prefixes {
     /// Returns the usage of each prefix pool, for `holdfast status`.
     pub fn status(&self, now: Duration) -> Vec<PrefixPoolStatus> {
         let status = |shelf: &PrefixPool| {
-            let resting = |(_, released): &(&Ipv6Net, &Released)| released.rest.free_at > now;
+            let resting = |(_, released): &(&Ipv6Net, &ReleasedPrefix)| released.rest.free_at > now;
             PrefixPoolStatus {
                 pool: shelf.pool.clone(),
                 delegated: shelf.purpose == PrefixKind::Delegated,
@@ -409,11 +409,11 @@ impl Prefixes {
             .get(&session)
             .and_then(|pair| pair[purpose as usize]);
         if let Some(earlier) = earlier.filter(|earlier| *earlier != prefix)
-            && let Some((_, rest)) = self.held.get(&earlier).and_then(Holder::reservation)
+            && let Some((_, rest)) = self.held.get(&earlier).and_then(PrefixOwner::reservation)
         {
             self.free(earlier, rest);
         }
-        let holder = Holder {
+        let holder = PrefixOwner {
             user: user.into(),
             session,
             purpose,
@@ -424,7 +424,7 @@ impl Prefixes {
     }
 
     /// Assigns a prefix to `holder`, replacing any previous holder.
-    fn hold(&mut self, prefix: Ipv6Net, holder: Holder) {
+    fn hold(&mut self, prefix: Ipv6Net, holder: PrefixOwner) {
         let released = self.released.remove(&prefix);
         if let Some(shelf) = self.pool_of(prefix) {
             match &released {
@@ -432,7 +432,7 @@ impl Prefixes {
                 None => shelf.stock.take(prefix),
             }
         }
-        if let Some(Released { user, .. }) = released {
+        if let Some(ReleasedPrefix { user, .. }) = released {
             self.forget_last(&user, prefix);
         }
         let (session, purpose) = (holder.session, holder.purpose);
@@ -457,17 +457,17 @@ impl Prefixes {
             self.reservations.remove(&(since, prefix));
         }
         self.remove_from_session(&holder, prefix);
-        let Holder { user, purpose, .. } = holder;
+        let PrefixOwner { user, purpose, .. } = holder;
         let fixed = self.fixed.contains_key(&prefix);
         if let Some(shelf) = self.pool_of(prefix).filter(|_| !fixed) {
             shelf.stock.add_released(rest, prefix);
             self.last.insert((purpose, self.users.key(&user)), prefix);
-            self.released.insert(prefix, Released { rest, user });
+            self.released.insert(prefix, ReleasedPrefix { rest, user });
         }
     }
 
     /// Removes the prefix from the entry of the holder's session.
-    fn remove_from_session(&mut self, holder: &Holder, prefix: Ipv6Net) {
+    fn remove_from_session(&mut self, holder: &PrefixOwner, prefix: Ipv6Net) {
         let Some(pair) = self.of_session.get_mut(&holder.session) else {
             return;
         };
@@ -500,7 +500,7 @@ impl Prefixes {
                 return;
             }
             self.reservations.pop_first();
-            let rest = self.held.get(&prefix).and_then(Holder::reservation);
+            let rest = self.held.get(&prefix).and_then(PrefixOwner::reservation);
             if let Some((_, rest)) = rest {
                 self.free(prefix, rest);
             }
@@ -521,7 +521,7 @@ fn entries_in_pools<'a, V>(
     inside.filter(move |(prefix, _)| prefix.prefix_len() == length)
 }
 
-impl Holder {
+impl PrefixOwner {
     fn reservation(&self) -> Option<(Duration, HoldDown)> {
         self.reserved.as_deref().copied()
     }

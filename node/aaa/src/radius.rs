@@ -26,6 +26,6 @@ pub(crate) mod unsupported;
 pub use attributes::{Attribute, Builder};
 pub use authenticator::{verify_reply, verify_request};
 pub use dictionary::Code;
-pub use error::{Malformed, TooLong, VerifyError, WrongValue};
+pub use error::{AttributeTooLong, AttributeValueError, PacketParseError, VerifyError};
 pub use holdfast_config::radius_attributes::dictionary;
 pub use packet::Packet;

@@ -15,9 +15,9 @@ const OTHERS: &str = "(others)";
 
 /// How often RADIUS has named each policy or filter that is not configured.
 #[derive(Debug, Default)]
-pub struct UnknownNames(BTreeMap<String, u64>);
+pub struct UnknownPolicyCounts(BTreeMap<String, u64>);
 
-impl UnknownNames {
+impl UnknownPolicyCounts {
     /// Counts one use of an unknown name.
     pub fn note(&mut self, name: &str) {
         let is_told_apart = self.0.contains_key(name) || self.0.len() < NAMES_MAX;
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn warning_lists_frequent_names_first_and_name_count_is_bounded() {
-        let mut names = UnknownNames::default();
+        let mut names = UnknownPolicyCounts::default();
         assert_eq!(names.warning(), None);
         for number in 0..1_000 {
             names.note(&format!("n{number}"));
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped() {
-        let mut names = UnknownNames::default();
+        let mut names = UnknownPolicyCounts::default();
         names.note("a\u{1b}[2J\n");
         let warning = names.warning().expect("there is one");
         assert!(warning.contains("\"a\\u{1b}[2J\\n\""), "{warning}");
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn name_is_removed_when_a_reload_defines_it() {
-        let mut names = UnknownNames::default();
+        let mut names = UnknownPolicyCounts::default();
         names.note("gold");
         names.forget_known(&Policies::default());
         assert!(names.warning().is_some());

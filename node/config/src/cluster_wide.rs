@@ -7,7 +7,7 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::net::SocketAddr;
 
-use crate::keys::Declared;
+use crate::keys::DeclaredSection;
 use crate::{Config, Secret, Transport};
 
 /// The keys that may differ between members, because they describe the host or its place in the network.
@@ -57,7 +57,7 @@ const PER_NODE: &[(&str, &[&str])] = &[
 ];
 
 /// A callback that receives a section's header, a key and the key's value, which may be a secret.
-type Visit<'a> = &'a mut dyn FnMut(&'static str, &'static str, &[u8]);
+type SettingVisitor<'a> = &'a mut dyn FnMut(&'static str, &'static str, &[u8]);
 
 impl Config {
     /// The pseudo-key under which the number of occurrences of a section is reported.
@@ -65,7 +65,7 @@ impl Config {
 
     /// Visits every value that must be equal on all members. Sections that this node does not use are left out.
     // Longer than usual, because it is a table of all sections.
-    pub fn visit_shared(&self, visit: Visit<'_>) {
+    pub fn visit_shared(&self, visit: SettingVisitor<'_>) {
         let Self {
             node,
             tun,
@@ -154,8 +154,8 @@ fn sorted<T>(entries: &[T], name: fn(&T) -> &String) -> Vec<&T> {
     entries
 }
 
-fn section<'c, T: Declared>(
-    visit: Visit<'_>,
+fn section<'c, T: DeclaredSection>(
+    visit: SettingVisitor<'_>,
     header: &'static str,
     entries: impl IntoIterator<Item = &'c T>,
 ) {
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn every_section_is_compared_or_a_known_exception() {
+    fn all_but_the_per_node_sections_are_compared_between_nodes() {
         let text = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"l\"\nhost_name = \"*\"\n\
                     [[user]]\nname = \"u\"\npassword = \"p\"\n[web]\n";
         let config = Config::parse("h.toml".as_ref(), text, []).expect("valid");

@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::keys::{KeyInfo, Kind, WhenMissing};
+use crate::keys::{KeyInfo, KeyValueType, MissingKeyBehaviour};
 use crate::sections::{SECTIONS, SectionInfo};
 
 const TABLE_HEADER: &str = "| Key | Default | Values | Reload | Description |";
@@ -51,9 +51,9 @@ pub fn with_key_tables(page: &str) -> Result<String, String> {
 
 fn row(key: &KeyInfo) -> String {
     let default = match &key.missing {
-        WhenMissing::Error => "required".to_owned(),
-        WhenMissing::Value(value) => format!("`{}`", key.to_toml(value)),
-        WhenMissing::Described(meaning) => (*meaning).to_owned(),
+        MissingKeyBehaviour::Error => "required".to_owned(),
+        MissingKeyBehaviour::Value(value) => format!("`{}`", key.to_toml(value)),
+        MissingKeyBehaviour::Described(meaning) => (*meaning).to_owned(),
     };
     let named = key.named_values().join("`, `");
     let values = match key.range() {
@@ -100,20 +100,20 @@ fn section_schema(section: &SectionInfo) -> Option<Value> {
     let has_file = |name: &str| keys.iter().any(|key| key.name == format!("{name}_file"));
     let required = keys
         .iter()
-        .filter(|key| key.missing == WhenMissing::Error && !has_file(key.name));
+        .filter(|key| key.missing == MissingKeyBehaviour::Error && !has_file(key.name));
     table["required"] = required.map(|key| key.name).collect();
     Some(json!({ "type": "array", "items": table }))
 }
 
 fn key_schema(key: &KeyInfo) -> Value {
     let mut schema = match &key.kind {
-        Kind::Text | Kind::OpenChoice(_) => json!({ "type": "string" }),
-        Kind::Boolean => json!({ "type": "boolean" }),
-        Kind::Number(low, high) => json!({ "type": "integer", "minimum": low, "maximum": high }),
-        Kind::Duration(..) => json!({ "type": "string", "pattern": "^[0-9]+(ms|s|m|h)$" }),
-        Kind::Choice(choices) => json!({ "enum": choices }),
-        Kind::Address => json!({ "type": "string", "pattern": "^[][0-9a-fA-F.:/]+$" }),
-        Kind::Rate => json!({ "type": ["string", "integer"], "pattern": "^[0-9]+[kMG]?$" }),
+        KeyValueType::Text | KeyValueType::OpenChoice(_) => json!({ "type": "string" }),
+        KeyValueType::Boolean => json!({ "type": "boolean" }),
+        KeyValueType::Number(low, high) => json!({ "type": "integer", "minimum": low, "maximum": high }),
+        KeyValueType::Duration(..) => json!({ "type": "string", "pattern": "^[0-9]+(ms|s|m|h)$" }),
+        KeyValueType::Choice(choices) => json!({ "enum": choices }),
+        KeyValueType::Address => json!({ "type": "string", "pattern": "^[][0-9a-fA-F.:/]+$" }),
+        KeyValueType::Rate => json!({ "type": ["string", "integer"], "pattern": "^[0-9]+[kMG]?$" }),
     };
     if key.is_list {
         schema = json!({ "type": "array", "items": schema });
@@ -135,7 +135,7 @@ mod tests {
     const OUTDATED: &str = "is not current; regenerate it with: cargo testbed chart-schema";
 
     #[test]
-    fn the_manual_and_the_charts_schema_are_current() {
+    fn generated_manual_and_helm_schema_are_up_to_date() {
         let page = with_key_tables(PAGE).expect("docs/configuration.md has one table for each section");
         assert!(page == PAGE, "docs/configuration.md {OUTDATED}");
         let schema: Value = serde_json::from_str(SCHEMA).expect("the schema is JSON");
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_are_rewritten_and_each_section_needs_exactly_one() {
+    fn manual_gets_one_regenerated_key_table_per_section() {
         let edited = PAGE.replace("| `mru` | `1492` |", "| `mru` | `1` |");
         assert_ne!(edited, PAGE);
         assert_eq!(with_key_tables(&edited), with_key_tables(PAGE));
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn the_schema_follows_the_kind_of_each_key() {
+    fn schema_matches_the_value_type_of_each_key() {
         let schema = chart_schema();
         let of = |section: &str, key: &str| {
             let section = &schema["properties"][section];

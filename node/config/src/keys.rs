@@ -32,7 +32,7 @@ mod key;
 use std::any::Any;
 use std::fmt;
 
-pub use info::{KeyInfo, Kind, WhenMissing};
+pub use info::{KeyInfo, KeyValueType, MissingKeyBehaviour};
 pub use key::*;
 
 use crate::load::read::Section;
@@ -42,20 +42,20 @@ use crate::load::read::Section;
 pub type Visitor<'a> = &'a mut dyn FnMut(&'static str, &dyn Any, &dyn fmt::Debug);
 
 /// The declaration of one key, or of all keys of a struct, whose value has the type `T`.
-pub trait Declaration<T>: Send + Sync {
+pub trait KeyDeclaration<T>: Send + Sync {
     /// Reads the value. After an error, which the section records, the value is the default or a placeholder.
     fn read(&self, s: &mut Section<'_>) -> T;
     /// The keys, in the order of their declaration.
     fn describe(&self) -> Vec<&KeyInfo>;
     /// Appends a change for each key whose value differs.
-    fn compare(&self, old: &T, new: &T, changes: &mut Vec<Change>);
+    fn compare(&self, old: &T, new: &T, changes: &mut Vec<ChangedSetting>);
     /// Copies the values of the keys that need a restart from `running` to `new`.
     fn keep_running(&self, running: &T, new: &mut T);
     /// Visits the value of each key.
     fn visit(&self, value: &T, visitor: Visitor<'_>);
 }
 
-impl<T> dyn Declaration<T> {
+impl<T> dyn KeyDeclaration<T> {
     /// Does nothing, because the keys of a nested struct already have names and descriptions. It mirrors
     /// [`Key::for_field`] for the macros.
     pub fn for_field(self: Box<Self>, _field: &'static str, _comment: &'static str) -> Box<Self> {
@@ -64,29 +64,29 @@ impl<T> dyn Declaration<T> {
 }
 
 /// A struct that `section!` has declared.
-pub trait Declared: Sized + 'static {
+pub trait DeclaredSection: Sized + 'static {
     /// Builds the declaration. Use it to nest this struct in another one that is read from the same section.
-    fn keys() -> Box<dyn Declaration<Self>>;
+    fn keys() -> Box<dyn KeyDeclaration<Self>>;
     /// Returns the declaration, which is built once and cached.
-    fn declaration() -> &'static dyn Declaration<Self>;
+    fn declaration() -> &'static dyn KeyDeclaration<Self>;
 }
 
 /// A key whose value differs between two configurations. The values are formatted for the operator.
 #[derive(Debug)]
-pub struct Change {
+pub struct ChangedSetting {
     pub key: &'static str,
     pub needs_restart: bool,
     pub old: String,
     pub new: String,
 }
 
-impl fmt::Display for Change {
+impl fmt::Display for ChangedSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {} -> {}", self.key, self.old, self.new)
     }
 }
 
-/// Defines a struct with public fields, and implements [`Declared`] for it. The module's comment has an example.
+/// Defines a struct with public fields, and implements [`DeclaredSection`] for it. The module's comment has an example.
 macro_rules! section {
     ($(#[$attribute:meta])* $visibility:vis struct $name:ident {
         $($(#[doc = $doc:literal])* $field:ident: $type:ty = $key:expr,)*
@@ -97,14 +97,14 @@ macro_rules! section {
             $($(#[doc = $doc])* pub $field: $type,)*
         }
 
-        impl $crate::keys::Declared for $name {
-            fn keys() -> Box<dyn $crate::keys::Declaration<Self>> {
+        impl $crate::keys::DeclaredSection for $name {
+            fn keys() -> Box<dyn $crate::keys::KeyDeclaration<Self>> {
                 $crate::keys::keys_of!($name { $($(#[doc = $doc])* $field: $type = $key,)* })
             }
 
-            fn declaration() -> &'static dyn $crate::keys::Declaration<Self> {
+            fn declaration() -> &'static dyn $crate::keys::KeyDeclaration<Self> {
                 use std::sync::LazyLock;
-                static KEYS: LazyLock<Box<dyn $crate::keys::Declaration<$name>>> = LazyLock::new($name::keys);
+                static KEYS: LazyLock<Box<dyn $crate::keys::KeyDeclaration<$name>>> = LazyLock::new($name::keys);
                 KEYS.as_ref()
             }
         }
@@ -114,13 +114,13 @@ macro_rules! section {
 /// Declares the keys of a struct that is defined elsewhere. The fields are written as in `section!`.
 macro_rules! keys_of {
     ($name:ident { $($(#[doc = $doc:literal])* $field:ident: $type:ty = $key:expr,)* }) => {{
-        use $crate::keys::{Change, Declaration, KeyInfo};
+        use $crate::keys::{ChangedSetting, KeyDeclaration, KeyInfo};
 
         struct Fields {
-            $($field: Box<dyn Declaration<$type>>,)*
+            $($field: Box<dyn KeyDeclaration<$type>>,)*
         }
 
-        impl Declaration<$name> for Fields {
+        impl KeyDeclaration<$name> for Fields {
             fn read(&self, s: &mut $crate::load::read::Section<'_>) -> $name {
                 $name { $($field: self.$field.read(s),)* }
             }
@@ -129,7 +129,7 @@ macro_rules! keys_of {
                 [$(self.$field.describe(),)*].concat()
             }
 
-            fn compare(&self, old: &$name, new: &$name, changes: &mut Vec<Change>) {
+            fn compare(&self, old: &$name, new: &$name, changes: &mut Vec<ChangedSetting>) {
                 $(self.$field.compare(&old.$field, &new.$field, changes);)*
             }
 
@@ -145,7 +145,7 @@ macro_rules! keys_of {
         let fields = Fields {
             $($field: $key.for_field(stringify!($field), concat!($($doc, "\n"),*)),)*
         };
-        Box::new(fields) as Box<dyn Declaration<$name>>
+        Box::new(fields) as Box<dyn KeyDeclaration<$name>>
     }};
 }
 
@@ -169,9 +169,9 @@ macro_rules! choices {
     };
     ($type:ty { $($value:expr => $word:literal),* }) => {
         impl $crate::load::read::Scalar for $type {
-            const KIND: $crate::keys::Kind = $crate::keys::Kind::Choice(&[$($word),*]);
+            const KIND: $crate::keys::KeyValueType = $crate::keys::KeyValueType::Choice(&[$($word),*]);
 
-            fn from_raw(raw: &$crate::load::read::Raw) -> Result<Self, String> {
+            fn from_raw(raw: &$crate::load::read::RawValue) -> Result<Self, String> {
                 match raw.text()? {
                     $($word => Ok($value),)*
                     other => Err($crate::values::not_a_choice(&[$($word),*], other)),

@@ -34,7 +34,7 @@ pub use dev::{DevOptions, DevSetup, DialInInstructions};
 pub use error::{LoadError, Location, ValidationError};
 pub use load::environment;
 pub use model::Config;
-pub use reload_diff::Reload;
+pub use reload_diff::ReloadDiff;
 pub use sections::accounting::AccountingConfig;
 pub use sections::aggregate::{AggregateConfig, AggregateTerms};
 pub use sections::anycast::AnycastConfig;

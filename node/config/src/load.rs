@@ -18,7 +18,7 @@ use super::sections::{self, is_list, single_names};
 use super::{upgrade, warnings};
 use line_numbers::LineNumbers;
 use read::{Reader, Section};
-use secret_file::SecretFiles;
+use secret_file::SecretFileAccess;
 
 /// The prefix of environment variables that set a key. It is followed by `SECTION__KEY`.
 const PREFIX: &str = "HOLDFAST_";
@@ -75,7 +75,7 @@ impl Config {
     /// Returns the keys in the file and in this process's environment that the previous release would reject.
     pub fn rollback_obstacles(file: &Path) -> Result<Vec<ValidationError>, LoadError> {
         let (text, (variables, _)) = (read_text(file)?, overrides(environment()));
-        let reader = Reader::new(file.to_owned(), by_key(&variables), SecretFiles::Unread);
+        let reader = Reader::new(file.to_owned(), by_key(&variables), SecretFileAccess::Unread);
         let values =
             merge(&text, variables, &reader).map_err(|error| file_error(file, None, error.to_string()))?;
         upgrade::note_new_keys(&values, &reader);
@@ -93,13 +93,13 @@ impl Config {
         text: &str,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, LoadError> {
-        Self::read(file, text, environment, SecretFiles::Unread, |_, _| {})
+        Self::read(file, text, environment, SecretFileAccess::Unread, |_, _| {})
     }
 
     /// Like [`Config::parse`] without an environment, but also rejects a configuration that cannot serve any
     /// subscriber.
     pub fn parse_to_check(file: &Path, text: &str) -> Result<Self, LoadError> {
-        Self::read(file, text, [], SecretFiles::Unread, |config, reader| {
+        Self::read(file, text, [], SecretFileAccess::Unread, |config, reader| {
             if !reader.has_mistakes() {
                 warnings::check(config, reader);
             }
@@ -112,7 +112,7 @@ impl Config {
         file: &Path,
         text: &str,
         environment: impl IntoIterator<Item = (String, String)>,
-        secrets: SecretFiles,
+        secrets: SecretFileAccess,
         files: impl Fn(&Self, &Reader),
     ) -> Result<Self, LoadError> {
         // Line numbers need a second parse, so they are computed only if there are errors.
@@ -152,8 +152,8 @@ fn file_error(file: &Path, line: Option<usize>, text: String) -> LoadError {
     }])
 }
 
-fn secrets_beside(file: &Path) -> SecretFiles {
-    SecretFiles::Below(file.parent().unwrap_or(Path::new("")).to_owned())
+fn secrets_beside(file: &Path) -> SecretFileAccess {
+    SecretFileAccess::Below(file.parent().unwrap_or(Path::new("")).to_owned())
 }
 
 fn read_text(file: &Path) -> Result<String, LoadError> {

@@ -1,7 +1,7 @@
 //! Divides an address pool into slices, and assigns each slice to tunnel groups.
 //!
 //! A session gets its address from the slices of its own group (`holdfast_aaa::Pools`), so the owner of a
-//! group announces only a few whole slices (`holdfast_io::anycast::Slices`).
+//! group announces only a few whole slices (`holdfast_io::anycast::PoolSliceUsage`).
 //!
 //! Each prefix of a pool is divided into as many slices as there are groups. A prefix with fewer addresses
 //! than that is divided into single addresses, and several groups then share a slice:
@@ -71,9 +71,9 @@ fn enclosing_v6(address: Ipv6Addr, length: u8) -> Ipv6Net {
 /// 1, belongs to all groups, and each leaf, from 256 up, belongs to one group. A group's parts are those on
 /// the path from its leaf to the root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PoolPart(u16);
+pub struct PoolPartition(u16);
 
-impl PoolPart {
+impl PoolPartition {
     /// Returns the part that contains `address`, which must lie in `prefix`.
     pub fn of(prefix: Ipv4Net, address: Ipv4Addr) -> Self {
         let bits = bits(prefix.prefix_len(), 32);
@@ -133,9 +133,9 @@ mod tests {
         Group::new(*numbers.start())..=Group::new(*numbers.end())
     }
 
-    fn part(prefix: &str, address: &str) -> PoolPart {
+    fn part(prefix: &str, address: &str) -> PoolPartition {
         let prefix = prefix.parse().expect("a prefix");
-        PoolPart::of(prefix, address.parse().expect("an address"))
+        PoolPartition::of(prefix, address.parse().expect("an address"))
     }
 
     #[test]
@@ -162,20 +162,20 @@ mod tests {
     }
 
     #[test]
-    fn of_group_returns_exactly_the_parts_that_include_the_group() {
+    fn lookup_by_group_returns_exactly_its_pool_parts() {
         for group in Group::all() {
-            let parts: Vec<_> = PoolPart::of_group(group).collect();
-            let belongs = |part: &PoolPart| part.groups().contains(&group);
-            let all: Vec<_> = (1..512).rev().map(PoolPart).filter(belongs).collect();
+            let parts: Vec<_> = PoolPartition::of_group(group).collect();
+            let belongs = |part: &PoolPartition| part.groups().contains(&group);
+            let all: Vec<_> = (1..512).rev().map(PoolPartition).filter(belongs).collect();
             assert_eq!(parts, all);
         }
     }
 
     #[test]
-    fn from_first_and_to_last_cover_one_tree_level() {
+    fn ranges_before_and_after_a_pool_part_hold_only_parts_of_its_size() {
         let third = part("10.0.0.0/29", "10.0.0.3");
-        assert_eq!(third.from_first(), PoolPart(8)..=PoolPart(11));
-        assert_eq!(third.to_last(), PoolPart(11)..=PoolPart(15));
+        assert_eq!(third.from_first(), PoolPartition(8)..=PoolPartition(11));
+        assert_eq!(third.to_last(), PoolPartition(11)..=PoolPartition(15));
     }
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
             let (pool, prefix) = (net(pool), net(prefix));
             assert_eq!(ipv6_slice_containing(pool, unit, prefix), net(slice));
             assert_eq!(
-                PoolPart::of_unit(pool, unit, prefix.network()).groups(),
+                PoolPartition::of_unit(pool, unit, prefix.network()).groups(),
                 groups(shared)
             );
             assert!(ipv6_slices(pool, unit).any(|cut| cut == net(slice)));
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_and_announced_slices_have_the_same_boundaries() {
+    fn pool_parts_align_with_the_announced_prefixes() {
         for prefix in ["100.64.0.0/10", "100.64.0.0/20", "100.64.0.0/27", "100.64.0.0/31"] {
             let net: Ipv4Net = prefix.parse().expect("a prefix");
             let parts: Vec<_> = slices(net)
@@ -218,10 +218,10 @@ mod tests {
                         assert_eq!(slice(net.into(), address.into()), IpNet::V4(cut));
                     }
                     assert_eq!(
-                        PoolPart::of(net, cut.network()),
-                        PoolPart::of(net, cut.broadcast())
+                        PoolPartition::of(net, cut.network()),
+                        PoolPartition::of(net, cut.broadcast())
                     );
-                    PoolPart::of(net, cut.network())
+                    PoolPartition::of(net, cut.network())
                 })
                 .collect();
             assert!(parts.is_sorted_by(|a, b| a < b), "{prefix}");

@@ -12,5 +12,8 @@ mod docs_test;
 mod name;
 pub mod table;
 
-pub use action::{Action, Direction, Family, Mppe, Network, Service, Session, Unsupported};
+pub use action::{
+    Action, AddressingAttribute, Direction, Family, MppeAttribute, RateOrFilterAttribute, SessionAttribute,
+    UnsupportedRestriction,
+};
 pub use name::AttributeName;

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_cluster::NodeId;
 
-use super::keys::{Change, Declared};
+use super::keys::{ChangedSetting, DeclaredSection};
 use super::{Config, HttpConfig, MemberConfig};
 
 /// The outcome of comparing the running configuration with a new one.
 #[derive(Clone, Debug)]
-pub struct Reload {
+pub struct ReloadDiff {
     /// The configuration to use from now on: the new one, with the old values of the keys that need a
     /// restart.
     pub config: Config,
@@ -22,10 +22,10 @@ pub struct Reload {
     pub needs_restart: Vec<String>,
 }
 
-impl Reload {
+impl ReloadDiff {
     /// Compares the running configuration with the file's.
     pub fn between(running: &Config, file: &Config) -> Self {
-        let (mut report, mut config) = (Report::default(), file.clone());
+        let (mut report, mut config) = (ReloadDiffBuilder::default(), file.clone());
         report.each_key("node", &running.node, &mut config.node);
         report.each_key("tun", &running.tun, &mut config.tun);
         // In the report, [log] comes first among the applied changes, but after [anycast] among those that
@@ -56,15 +56,15 @@ impl Reload {
     }
 }
 
-/// Collects the messages of a [`Reload`]. Its methods also reset the keys of `new` that need a restart to
+/// Collects the messages of a [`ReloadDiff`]. Its methods also reset the keys of `new` that need a restart to
 /// their old values.
 #[derive(Default)]
-struct Report {
+struct ReloadDiffBuilder {
     applied: Vec<String>,
     needs_restart: Vec<String>,
 }
 
-impl Report {
+impl ReloadDiffBuilder {
     fn subscriber_settings(&mut self, old: &Config, new: &mut Config) {
         self.each_key("l2tp", &old.l2tp, &mut new.l2tp);
         self.each_key("ipsec", &old.ipsec, &mut new.ipsec);
@@ -137,12 +137,12 @@ impl Report {
     }
 
     /// Reports each changed key with its old and its new value.
-    fn each_key<T: Declared>(&mut self, section: &str, old: &T, new: &mut T) {
+    fn each_key<T: DeclaredSection>(&mut self, section: &str, old: &T, new: &mut T) {
         self.changes(section, compare(old, new));
     }
 
     /// Reports only that the section has changed.
-    fn as_a_whole<T: Declared>(&mut self, section: &str, old: &T, new: &mut T) {
+    fn as_a_whole<T: DeclaredSection>(&mut self, section: &str, old: &T, new: &mut T) {
         let timings: BTreeSet<bool> = compare(old, new)
             .iter()
             .map(|change| change.needs_restart)
@@ -161,7 +161,7 @@ impl Report {
         }
     }
 
-    fn changes(&mut self, section: &str, changes: Vec<Change>) {
+    fn changes(&mut self, section: &str, changes: Vec<ChangedSetting>) {
         for change in changes {
             self.add(change.needs_restart, format!("{section}.{change}"));
         }
@@ -175,14 +175,14 @@ impl Report {
     }
 }
 
-fn differences<T: Declared>(old: &T, new: &T) -> Vec<Change> {
+fn differences<T: DeclaredSection>(old: &T, new: &T) -> Vec<ChangedSetting> {
     let mut changes = Vec::new();
     T::declaration().compare(old, new, &mut changes);
     changes
 }
 
 /// Returns the differences, and resets the keys of `new` that need a restart to their old values.
-fn compare<T: Declared>(old: &T, new: &mut T) -> Vec<Change> {
+fn compare<T: DeclaredSection>(old: &T, new: &mut T) -> Vec<ChangedSetting> {
     let changes = differences(old, new);
     T::declaration().keep_running(old, new);
     changes
@@ -237,7 +237,7 @@ fn member_changes(old: &[MemberConfig], new: &[MemberConfig]) -> Vec<String> {
 /// all keys of such a list.
 ///
 /// Names are looked up in a map, because a file may hold a hundred thousand users.
-fn list_changes<'c, T: Declared>(
+fn list_changes<'c, T: DeclaredSection>(
     list: &str,
     old: &'c [T],
     new: &'c [T],

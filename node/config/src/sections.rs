@@ -28,7 +28,7 @@ pub(super) mod user;
 pub(super) mod v3;
 pub mod web;
 
-use crate::keys::{Declared, KeyInfo};
+use crate::keys::{DeclaredSection, KeyInfo};
 use crate::load::read::Section;
 use crate::sections::coa::Client;
 use crate::{
@@ -161,7 +161,7 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
     config
 }
 
-const fn single<T: Declared>(name: &'static str) -> SectionInfo {
+const fn single<T: DeclaredSection>(name: &'static str) -> SectionInfo {
     SectionInfo {
         name,
         is_list: false,
@@ -169,7 +169,7 @@ const fn single<T: Declared>(name: &'static str) -> SectionInfo {
     }
 }
 
-const fn list<T: Declared>(name: &'static str) -> SectionInfo {
+const fn list<T: DeclaredSection>(name: &'static str) -> SectionInfo {
     SectionInfo {
         is_list: true,
         ..single::<T>(name)

@@ -298,13 +298,13 @@ fn fast_path_can_be_automatic_listed_or_off() {
     for (line, expected, shown) in cases {
         let after = parse(line);
         assert_eq!(after.tun.fast_path, expected);
-        let reload = Reload::between(&before, &after);
+        let reload = ReloadDiff::between(&before, &after);
         assert_eq!(reload.needs_restart, [format!("tun.fast_path: eth0 -> {shown}")]);
     }
 }
 
 #[test]
-fn line_percent_requires_a_fixed_rate_limit() {
+fn rate_as_percent_of_line_speed_requires_a_fixed_rate_limit() {
     assert_errors(
         "[[policy]]\nname = 'a'\nrate_up = '1M'\nline_percent_down = 90\n[[policy]]\nname = 'b'\nline_overhead = 0\n",
         &[
@@ -315,7 +315,7 @@ fn line_percent_requires_a_fixed_rate_limit() {
 }
 
 #[test]
-fn line_percent_cannot_be_combined_with_policing() {
+fn rate_as_percent_of_line_speed_cannot_be_combined_with_policing() {
     assert_errors(
         "[[policy]]\nname = 'a'\nrate_up = '1M'\nrate_mode = 'police'\nline_percent_up = 90\n",
         &["h.toml:12: policy[0].rate_mode: \"police\" would fill the queue of a line"],
@@ -502,9 +502,9 @@ mod reload {
 
     const USER: &str = "[[user]]\nname = \"a\"\npassword = \"hunter2\"\n";
 
-    fn between(old: &str, new: &str) -> Reload {
+    fn between(old: &str, new: &str) -> ReloadDiff {
         let read = |text: &str| parse(&format!("{BASE}{text}")).expect("no mistake");
-        Reload::between(&read(old), &read(new))
+        ReloadDiff::between(&read(old), &read(new))
     }
 
     #[test]
@@ -514,7 +514,7 @@ mod reload {
     }
 
     #[test]
-    fn users_pools_and_profiles_take_effect() {
+    fn reload_applies_users_pools_and_profiles() {
         let new = "[[user]]\nname = \"a\"\npassword = \"hunter3\"\n[[user]]\nname = \"b\"\npassword = \"x\"\n\
                    [[pool]]\nname = \"q\"\nprefixes = [\"10.0.0.0/24\"]\n";
         let reload = between(&format!("{USER}[[user]]\nname = \"c\"\npassword = \"x\"\n"), new);
@@ -543,7 +543,7 @@ mod reload {
             );
             parse(&text).expect("no mistake")
         };
-        let reload = Reload::between(&two("x", "y", "one"), &two("y", "x", "two"));
+        let reload = ReloadDiff::between(&two("x", "y", "one"), &two("y", "x", "two"));
         assert_eq!(
             reload.applied,
             [
@@ -555,7 +555,7 @@ mod reload {
     }
 
     #[test]
-    fn levels_limits_and_timers_take_effect() {
+    fn reload_applies_log_levels_limits_and_timers() {
         let reload = between(
             "",
             "[log]\nlevel = \"debug\"\n[l2tp]\nmax_sessions = 7\nhello_interval = \"30s\"\n[ppp]\nauth = [\"pap\"]\n",
@@ -593,7 +593,7 @@ mod reload {
 
     #[test]
     fn member_changes_apply_but_own_address_needs_a_restart() {
-        let addresses = |reload: &Reload| -> Vec<String> {
+        let addresses = |reload: &ReloadDiff| -> Vec<String> {
             let members = reload.config.members.iter();
             members.map(|m| format!("{}={}", m.id, m.address)).collect()
         };

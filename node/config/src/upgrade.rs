@@ -7,7 +7,7 @@ use config::{Map, Value, ValueKind};
 use holdfast_cluster::limits::ROLLBACK_VERSION;
 
 use super::load::line_numbers::join;
-use super::load::read::{Raw, Reader, Scalar};
+use super::load::read::{RawValue, Reader, Scalar};
 use super::sections::SECTIONS;
 use super::values::duration;
 
@@ -19,7 +19,7 @@ const DELAY_MAX: Duration = Duration::from_secs(365 * DAY_S);
 pub struct AutoFinalize(pub Option<Duration>);
 
 impl Scalar for AutoFinalize {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text().unwrap_or_default();
         if matches!(text, "never" | "off") {
             return Ok(Self(None));
@@ -88,7 +88,7 @@ mod tests {
     use crate::Config;
 
     #[test]
-    fn auto_finalize_is_a_delay_or_never() {
+    fn auto_finalize_accepts_a_duration_or_the_word_never() {
         let seconds = |line: &str| {
             let text = crate::starter("a", "b").replacen("\n[node]\n", &format!("\n[node]\n{line}\n"), 1);
             let config = Config::parse(Path::new("h.toml"), &text, []).ok()?;

@@ -16,17 +16,17 @@ use std::path::PathBuf;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use tracing_subscriber::filter::Targets;
 
-use super::keys::Kind;
-use super::load::read::{Raw, Scalar};
+use super::keys::KeyValueType;
+use super::load::read::{RawValue, Scalar};
 use super::{Pattern, Secret};
 
 /// An address with a port. Error messages suggest `STANDARD_PORT`, the port of the service that the key configures.
-pub(crate) struct WithPort<const STANDARD_PORT: u16>(pub SocketAddr);
+pub(crate) struct AddressWithPort<const STANDARD_PORT: u16>(pub SocketAddr);
 
-impl<const STANDARD_PORT: u16> Scalar for WithPort<STANDARD_PORT> {
-    const KIND: Kind = Kind::Address;
+impl<const STANDARD_PORT: u16> Scalar for AddressWithPort<STANDARD_PORT> {
+    const KIND: KeyValueType = KeyValueType::Address;
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         // "::1:1701" is a valid IPv6 address, but was probably meant as an address with a port.
         let without_port = text.strip_suffix(&format!(":{STANDARD_PORT}"));
@@ -52,9 +52,9 @@ impl<const STANDARD_PORT: u16> Scalar for WithPort<STANDARD_PORT> {
 }
 
 impl Scalar for Ipv4Addr {
-    const KIND: Kind = Kind::Address;
+    const KIND: KeyValueType = KeyValueType::Address;
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         text.parse()
             .map_err(|_| format!("must be an IPv4 address, not \"{text}\""))
@@ -62,9 +62,9 @@ impl Scalar for Ipv4Addr {
 }
 
 impl Scalar for Ipv6Addr {
-    const KIND: Kind = Kind::Address;
+    const KIND: KeyValueType = KeyValueType::Address;
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         text.parse()
             .map_err(|_| format!("must be an IPv6 address, not \"{text}\""))
@@ -72,9 +72,9 @@ impl Scalar for Ipv6Addr {
 }
 
 impl Scalar for Ipv6Net {
-    const KIND: Kind = Kind::Address;
+    const KIND: KeyValueType = KeyValueType::Address;
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         let net: Self = text
             .parse()
@@ -88,9 +88,9 @@ impl Scalar for Ipv6Net {
 }
 
 impl Scalar for IpAddr {
-    const KIND: Kind = Kind::Address;
+    const KIND: KeyValueType = KeyValueType::Address;
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         text.parse()
             .map_err(|_| format!("must be an IPv4 or IPv6 address, not \"{text}\""))
@@ -98,9 +98,9 @@ impl Scalar for IpAddr {
 }
 
 impl Scalar for Ipv4Net {
-    const KIND: Kind = Kind::Address;
+    const KIND: KeyValueType = KeyValueType::Address;
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         let net: Self = text
             .parse()
@@ -114,9 +114,9 @@ impl Scalar for Ipv4Net {
 }
 
 impl Scalar for IpNet {
-    const KIND: Kind = Kind::Address;
+    const KIND: KeyValueType = KeyValueType::Address;
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         if let Ok(address) = text.parse::<IpAddr>() {
             return Ok(address.into());
@@ -146,7 +146,7 @@ fn host_bits(text: &str, meant: impl std::fmt::Display) -> String {
 }
 
 impl Scalar for PathBuf {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         let path = PathBuf::from(text);
         // Reject relative paths: started from another working directory, the daemon would not find its
@@ -164,7 +164,7 @@ impl Scalar for PathBuf {
 }
 
 impl Scalar for Secret {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         match raw.text()? {
             "" => Err("must not be empty".to_owned()),
             text => Ok(Secret::new(text)),
@@ -173,7 +173,7 @@ impl Scalar for Secret {
 }
 
 impl Scalar for Pattern {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         match raw.text()? {
             "" => Err("must not be empty; \"*\" matches any name".to_owned()),
             text => Ok(Pattern::new(text)),
@@ -183,10 +183,10 @@ impl Scalar for Pattern {
 
 /// A non-empty name of at most `N` bytes, without control characters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Name<const N: usize>(pub String);
+pub(crate) struct BoundedName<const N: usize>(pub String);
 
-impl<const N: usize> Scalar for Name<N> {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+impl<const N: usize> Scalar for BoundedName<N> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         if text.is_empty() || text.len() > N || text.chars().any(char::is_control) {
             return Err(format!("must be 1 to {N} bytes long, without control characters"));
@@ -200,7 +200,7 @@ impl<const N: usize> Scalar for Name<N> {
 pub(crate) struct InterfaceName(pub String);
 
 impl Scalar for InterfaceName {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         let fits = |c: char| c.is_ascii_graphic() && !matches!(c, '/' | ':' | '%');
         match (1..=15).contains(&text.len()) && text.chars().all(fits) && text != "." && text != ".." {
@@ -217,9 +217,9 @@ impl Scalar for InterfaceName {
 pub(crate) struct SocketMode(pub u32);
 
 impl Scalar for SocketMode {
-    const KIND: Kind = Kind::Choice(&["0600", "0660"]);
+    const KIND: KeyValueType = KeyValueType::Choice(&["0600", "0660"]);
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         match u32::from_str_radix(text, 8) {
             Ok(mode) if mode & !0o660 == 0 && mode & 0o600 == 0o600 => Ok(Self(mode)),
@@ -246,9 +246,9 @@ const LOG_LEVELS: &[&str] = &[
 pub(crate) struct LogLevel(pub String);
 
 impl Scalar for LogLevel {
-    const KIND: Kind = Kind::OpenChoice(LOG_LEVELS);
+    const KIND: KeyValueType = KeyValueType::OpenChoice(LOG_LEVELS);
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         let mistake = || {
             format!(

@@ -126,7 +126,11 @@ impl Config {
         }
         // Sites and pseudowires need no login, and a [[lac]] only if they name one.
         let has_links = !self.sites.is_empty() || !self.pseudowires.is_empty();
-        if has_links && self.users.is_empty() && self.forwards.is_empty() && !self.uses_radius_authentication() {
+        if has_links
+            && self.users.is_empty()
+            && self.forwards.is_empty()
+            && !self.uses_radius_authentication()
+        {
             return Vec::new();
         }
         let no_lac = match self.lacs.iter().any(|lac| lac.allowed) {
@@ -374,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reserved_forward_name_causes_a_warning() {
+    fn reserved_name_for_a_forward_section_causes_a_warning() {
         let forward =
             |name| format!("[[forward]]\nname = '{name}'\nrealms = ['r']\nendpoints = ['192.0.2.7']\n");
         for name in ["radius", "radius:shop"] {
@@ -493,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn switching_sites_and_pseudowires_need_no_users() {
+    fn tunnel_switch_site_or_pseudowire_without_users_causes_no_warning() {
         let forward = "[[forward]]\nname = 'f'\nrealms = ['r']\nendpoints = ['192.0.2.7']\n";
         let site = "[[site]]\nname = 's'\nendpoints = ['192.0.2.7']\nuser = 'u'\npassword = 'p'\n";
         let wire = "[[pseudowire]]\nname = 'w'\ntrunk = 'eth3'\nsignalling = 'static'\n\

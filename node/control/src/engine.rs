@@ -37,6 +37,8 @@ pub use dialler::handle_lookup;
 pub use login::authentication::token as radius_token;
 pub use output::{ActorMessage, Output};
 pub use session::{SessionEngine, SessionInput};
-pub use shard::{Restore, ShardEngine, restore_tunnels};
-pub use state::{AdmissionState, Clock, ControlPlaneState, EngineHandles, Subscribers, admission_limits};
+pub use shard::{RestoreReason, ShardEngine, restore_tunnels};
+pub use state::{
+    AdmissionState, Clock, ControlPlaneState, EngineHandles, UsersPoliciesAndPools, admission_limits,
+};
 pub use tunnel::{TunnelEngine, TunnelInput};

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use holdfast_dataplane::rate::Limits;
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::table::NO_FILTERS;
-use holdfast_dataplane::{Encapsulation, MagicNumbers, Pseudowire, SessionEntry, SessionShared, TunnelEntry};
+use holdfast_dataplane::{
+    Encapsulation, MagicNumbers, Pseudowire, SessionEntry, SharedSessionState, TunnelEntry,
+};
 use holdfast_protocol::v3::{Cookie, Format, Transport};
 use holdfast_protocol::{SessionId, TunnelId};
 
@@ -59,7 +61,7 @@ pub fn session(tunnel: u16, id: u16, address: [u8; 4]) -> SessionEntry {
         filters: NO_FILTERS,
         limits: Limits::default(),
         magics: MagicNumbers { local: 7, peer: 9 },
-        shared: Arc::new(SessionShared::new(SHARDS, SendSequence::default())),
+        shared: Arc::new(SharedSessionState::new(SHARDS, SendSequence::default())),
     }
 }
 

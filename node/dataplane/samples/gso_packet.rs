@@ -14,7 +14,7 @@ const TO6: [u8; 16] = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 1];
 
 /// Parameters of a GSO packet. The expected segments are built independently, with etherparse.
 #[derive(Clone, Debug)]
-pub struct Flow {
+pub struct GsoPacketSpec {
     pub ipv6: bool,
     pub udp: bool,
     /// Length of the IPv4 options in 32-bit words. For IPv6, any value but 0 adds an extension header.
@@ -28,7 +28,7 @@ pub struct Flow {
     pub segment: u16,
 }
 
-impl Flow {
+impl GsoPacketSpec {
     pub fn new(ipv6: bool, udp: bool, length: usize, segment: u16) -> Self {
         Self {
             ipv6,

@@ -16,7 +16,7 @@ pub const B: [u8; 4] = [192, 0, 2, 9];
 
 /// Parameters of a TCP segment. The default is IPv4 with DF set.
 #[derive(Clone, Copy, Debug)]
-pub struct Tcp {
+pub struct TcpSegmentSpec {
     pub v6: bool,
     pub port: u16,
     pub sequence: u32,
@@ -26,7 +26,7 @@ pub struct Tcp {
     pub options: &'static [u8],
 }
 
-impl Default for Tcp {
+impl Default for TcpSegmentSpec {
     fn default() -> Self {
         Self {
             v6: false,
@@ -40,7 +40,7 @@ impl Default for Tcp {
     }
 }
 
-impl Tcp {
+impl TcpSegmentSpec {
     pub fn packet(self) -> Vec<u8> {
         let mut header = TcpHeader::new(self.port, 80, self.sequence, 512);
         header.acknowledgment_number = 99;

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use holdfast_dataplane::ip;
 use holdfast_dataplane::offload::coalesce::{PacketClass, classify_packet};
 
-use super::packets::{ACK, FIN, PSH, Tcp, udp};
+use super::packets::{ACK, FIN, PSH, TcpSegmentSpec, udp};
 
 /// Describes one packet: which of a few similar flows it belongs to, and which anomalies it has.
 #[derive(Clone, Debug)]
@@ -59,7 +59,7 @@ pub fn packets(steps: &[PacketSpec]) -> Vec<Vec<u8>> {
         }
         let (port, v6) = (u16::from(step.flow), matches!(step.flow, 2 | 5));
         let mut packet = if step.flow < 3 {
-            let tcp = Tcp {
+            let tcp = TcpSegmentSpec {
                 v6,
                 port,
                 sequence: *sequence,

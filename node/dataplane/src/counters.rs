@@ -18,12 +18,12 @@ use arc_swap::ArcSwap;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 pub use self::shard::{ShardCounters, ShardTotals};
+pub use self::xdp::{SessionXdpSlots, XdpFlowSlot};
 use self::xdp::{XdpCounters, XdpTotals};
-pub use self::xdp::{XdpSlot, XdpSlots};
 use super::drop_reason::DropReason;
-use super::ledger::{self, Account, CacheLine};
+use super::ledger::{self, CacheLine, SessionCounterBlock};
 use super::path_mtu::UNLIMITED;
-use super::probe::{Meter, ProbePlan};
+use super::probe::{LineQualityMeter, ProbeSettings};
 use super::rate::{Aggregates, Buckets, Direction};
 use super::sequence::SendSequence;
 
@@ -44,11 +44,11 @@ fn since_boot(noted_ms: u64) -> Option<Duration> {
 }
 
 /// The per-shard counters of one session. Each shard has its own cache line, to avoid false sharing. A cache
-/// line holds the [`ledger::Counts`], followed by 32-bit saturating drop counters, two per word.
+/// line holds the [`ledger::TrafficCounts`], followed by 32-bit saturating drop counters, two per word.
 #[derive(Debug)]
 enum PerShardCounters {
     Own(Box<[CacheLine]>),
-    InLedger(Account),
+    InLedger(SessionCounterBlock),
 }
 
 /// Word offsets within a shard's cache line.
@@ -103,7 +103,7 @@ impl SessionTotals {
 
 // Together with the `Arc` reference counts, the struct fills an allocator size class. The next class is 64
 // bytes larger.
-const _: () = assert!(size_of::<SessionShared>() <= 448 - 2 * size_of::<usize>());
+const _: () = assert!(size_of::<SharedSessionState>() <= 448 - 2 * size_of::<usize>());
 
 /// A shared empty list, which saves one allocation per session.
 static NO_DNS_SERVERS: LazyLock<Arc<Vec<IpAddr>>> = LazyLock::new(Arc::default);
@@ -113,7 +113,7 @@ static NO_DNS_SERVERS: LazyLock<Arc<Vec<IpAddr>>> = LazyLock::new(Arc::default);
 /// The field order matters: every upstream packet accesses the first fields, so they are adjacent in memory.
 #[derive(Debug)]
 #[repr(C)]
-pub struct SessionShared {
+pub struct SharedSessionState {
     shards: PerShardCounters,
     /// Written only by the shard that handles the session's tunnel.
     last_received_ms: AtomicU64,
@@ -123,9 +123,9 @@ pub struct SessionShared {
     /// The subscriber's MTU ([`crate::SessionEntry::mtu`]). It is stored here because it is not needed per
     /// packet.
     takes: AtomicU16,
-    /// Whether the session belongs to a site-to-site tunnel. See [`SessionShared::set_line`].
+    /// Whether the session belongs to a site-to-site tunnel. See [`SharedSessionState::set_line`].
     is_line: AtomicBool,
-    /// Set by [`SessionShared::join`]. Lets sessions without aggregates skip the access to `buckets`.
+    /// Set by [`SharedSessionState::join`]. Lets sessions without aggregates skip the access to `buckets`.
     has_joined: AtomicBool,
     /// Link addresses of a site-to-site session: local in the high 32 bits, remote in the low. 0.0.0.0 means
     /// none.
@@ -142,10 +142,10 @@ pub struct SessionShared {
     /// Saturating counters for the drop reasons that do not fit into the per-shard cache lines.
     more_drops: [AtomicU32; DropReason::OF_SESSIONS - DROPS_IN_CACHE_LINE],
     /// Loss, latency and traffic that have not been recorded yet.
-    pub meter: Meter,
+    pub meter: LineQualityMeter,
 }
 
-impl SessionShared {
+impl SharedSessionState {
     /// Creates the state of a session on a node with `shards` shards. `sequence` holds the Ns values that are
     /// committed for this node; see [`SendSequence::new`].
     pub fn new(shards: usize, sequence: SendSequence) -> Self {
@@ -154,7 +154,7 @@ impl SessionShared {
     }
 
     /// Like [`Self::new`], but stores the counters in the ledger, where they outlive the process.
-    pub fn in_ledger(account: Account, sequence: SendSequence) -> Self {
+    pub fn in_ledger(account: SessionCounterBlock, sequence: SendSequence) -> Self {
         Self::with_counters(PerShardCounters::InLedger(account), sequence)
     }
 
@@ -173,7 +173,7 @@ impl SessionShared {
             name_servers: ArcSwap::new(NO_DNS_SERVERS.clone()),
             fast: Mutex::default(),
             more_drops: Default::default(),
-            meter: Meter::default(),
+            meter: LineQualityMeter::default(),
         }
     }
 
@@ -190,7 +190,7 @@ impl SessionShared {
 
     /// Registers the XDP map slots in which the fast path now counts this session's traffic, starting from
     /// zero. The session's token buckets move into these slots.
-    pub fn begin_fast(&self, pair: u32, slots: XdpSlots) {
+    pub fn begin_fast(&self, pair: u32, slots: SessionXdpSlots) {
         if let PerShardCounters::InLedger(account) = &self.shards {
             account.begin_pair(pair);
         }
@@ -201,7 +201,7 @@ impl SessionShared {
 
     /// Takes the final counts and the token buckets out of slots that the XDP program no longer updates.
     /// Another session can then reuse the slots.
-    pub fn end_fast(&self, pair: u32, slots: XdpSlots) {
+    pub fn end_fast(&self, pair: u32, slots: SessionXdpSlots) {
         self.buckets.up.keep(&slots.directions[0].until);
         self.buckets.down.keep(&slots.directions[1].until);
         if let Some(ended) = self.xdp_counters().end(slots)
@@ -379,7 +379,7 @@ impl SessionShared {
 
 /// Tunnel state that the tunnel's actor and its shard share.
 #[derive(Debug)]
-pub struct TunnelShared {
+pub struct SharedTunnelState {
     last_received_ms: AtomicU64,
     path_mtu: AtomicU16,
     awaits_answer: AtomicBool,
@@ -388,7 +388,7 @@ pub struct TunnelShared {
     counts_loss_until_ms: AtomicU64,
 }
 
-impl Default for TunnelShared {
+impl Default for SharedTunnelState {
     fn default() -> Self {
         Self {
             last_received_ms: AtomicU64::new(NEVER),
@@ -401,7 +401,7 @@ impl Default for TunnelShared {
     }
 }
 
-impl TunnelShared {
+impl SharedTunnelState {
     /// Returns the tunnel's IPsec channel, or 0 if there is none. In transport mode, this is the mark of the
     /// SA on which the peer's last packet arrived. In routed mode, it is the IPsec interface of the route to
     /// the peer.
@@ -415,12 +415,12 @@ impl TunnelShared {
     }
 
     /// Returns how this node probes the subscriber lines in the tunnel.
-    pub fn plan(&self) -> ProbePlan {
-        ProbePlan::unpack(self.plan.load(Relaxed))
+    pub fn plan(&self) -> ProbeSettings {
+        ProbeSettings::unpack(self.plan.load(Relaxed))
     }
 
     /// Sets [`Self::plan`].
-    pub fn set_plan(&self, plan: ProbePlan) {
+    pub fn set_plan(&self, plan: ProbeSettings) {
         self.plan.store(plan.pack(), Relaxed);
     }
 
@@ -474,7 +474,7 @@ mod tests {
 
     #[test]
     fn totals_add_up_the_shards() {
-        let shared = SessionShared::new(2, SendSequence::default());
+        let shared = SharedSessionState::new(2, SendSequence::default());
         shared.count_received(0, 100);
         shared.count_received(1, 50);
         shared.count_sent(1, 40);
@@ -492,12 +492,12 @@ mod tests {
             (1, 0)
         );
         assert_eq!(shared.last_received(), Some(Duration::from_millis(77)));
-        assert_eq!(TunnelShared::default().last_received(), None);
+        assert_eq!(SharedTunnelState::default().last_received(), None);
     }
 
     #[test]
     fn each_drop_reason_has_its_own_saturating_counter() {
-        let shared = SessionShared::new(1, SendSequence::default());
+        let shared = SharedSessionState::new(1, SendSequence::default());
         shared.shards.all()[0].0[DROPS].store(u32::MAX.into(), Relaxed);
         shared.count_drops(0, DropReason::Filter, u32::MAX);
         DropReason::ALL

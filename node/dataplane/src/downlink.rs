@@ -7,19 +7,19 @@
 
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
 
-use super::counters::SessionShared;
+use super::counters::SharedSessionState;
 use super::drop_reason::DropReason;
 use super::encapsulation::HEADER_MAX;
 use super::filter::Direction;
 use super::header::{self, DATA_HEADER};
 use super::icmp;
 use super::ip::IpHeaderView;
-use super::ipsec::Payload;
+use super::ipsec::PayloadKind;
 use super::mppe;
 use super::mss;
 use super::sequence::NextSequence;
 use super::table::{ForwardingTable, Session};
-use super::uplink::{PPP_IPV4, PPP_IPV6, PPP_MPPE, ShardPolicy};
+use super::uplink::{PPP_IPV4, PPP_IPV6, PPP_MPPE, ShardSettings};
 
 /// Length of the PPP Address, Control and Protocol fields.
 const PPP_HEADER: usize = 4;
@@ -63,12 +63,15 @@ pub fn is_anchored_elsewhere(table: &ForwardingTable, session: &Session) -> bool
 /// Returns whether this node lacks the IPsec SA or route for a session. The session's owner may have it.
 pub fn lacks_ipsec(table: &ForwardingTable, session: &Session) -> bool {
     let ipsec = table.ipsec();
-    ipsec.is_in_use() && ipsec.egress(table.tunnel_of(session), Payload::Data).is_none()
+    ipsec.is_in_use()
+        && ipsec
+            .egress(table.tunnel_of(session), PayloadKind::Data)
+            .is_none()
 }
 
 /// Returns the shard of the session's tunnel, which must send the packets of an anchored session. Returns
 /// `None` if the current shard may send them.
-pub fn anchor_shard(table: &ForwardingTable, session: &Session, policy: &ShardPolicy) -> Option<usize> {
+pub fn anchor_shard(table: &ForwardingTable, session: &Session, policy: &ShardSettings) -> Option<usize> {
     if !session.is_anchored() {
         return None;
     }
@@ -125,7 +128,7 @@ pub fn apply_filters(
 /// place. Counts drops for the session.
 pub fn choose_action(
     session: &Session,
-    policy: &ShardPolicy,
+    policy: &ShardSettings,
     packet: &mut [u8],
     view: IpHeaderView,
 ) -> DownlinkAction {
@@ -206,7 +209,7 @@ fn write_headers(
 /// The start of an encapsulated packet in its buffer, and whether the caller must request the next block of
 /// Ns values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Encapsulated {
+pub struct EncapsulatedPacket {
     /// Offset of the L2TP header.
     pub start: usize,
     /// See [`NextSequence::ask`].
@@ -223,11 +226,11 @@ pub struct Encapsulated {
 pub fn encapsulate(
     table: &ForwardingTable,
     session: &Session,
-    policy: &ShardPolicy,
+    policy: &ShardSettings,
     buffer: &mut [u8],
     at: usize,
     length: usize,
-) -> Result<Encapsulated, Option<u64>> {
+) -> Result<EncapsulatedPacket, Option<u64>> {
     let ipv4 = buffer[at] >> 4 == 4;
     let (ns, ask) = if session.sequencing {
         next_sequence_number(&session.shared, policy.shard)?
@@ -236,7 +239,7 @@ pub fn encapsulate(
     };
     let start = write_headers(table, session, buffer, at, ppp_protocol(ipv4), ns);
     session.shared.count_sent(policy.shard, length);
-    Ok(Encapsulated { start, ask })
+    Ok(EncapsulatedPacket { start, ask })
 }
 
 /// Encrypts the IP packet of `length` bytes that follows the [`HEADROOM`] in `buffer`, prepends all headers,
@@ -244,7 +247,7 @@ pub fn encapsulate(
 pub fn encapsulate_encrypted(
     table: &mut ForwardingTable,
     index: u32,
-    policy: &ShardPolicy,
+    policy: &ShardSettings,
     buffer: &mut [u8],
     length: usize,
     ns: Option<u32>,
@@ -273,7 +276,7 @@ pub fn encapsulate_encrypted(
 /// # Errors
 /// See [`encapsulate`].
 pub fn next_sequence_number(
-    shared: &SessionShared,
+    shared: &SharedSessionState,
     shard: usize,
 ) -> Result<(Option<u32>, Option<u64>), Option<u64>> {
     let NextSequence { ns, ask } = shared.sequence.draw();
@@ -296,7 +299,7 @@ mod tests {
     use proptest::prelude::*;
     use std::sync::Arc;
 
-    const POLICY: ShardPolicy = ShardPolicy {
+    const POLICY: ShardSettings = ShardSettings {
         shard: 2,
         shards: SHARDS,
         own_address: std::net::Ipv4Addr::new(10, 9, 9, 9),
@@ -399,7 +402,10 @@ mod tests {
     fn sequenced_session_uses_only_committed_sequence_numbers() {
         let mut entry = entry();
         entry.sequencing = true;
-        entry.shared = Arc::new(SessionShared::new(SHARDS, SendSequence::new(BLOCK, BLOCK + 2)));
+        entry.shared = Arc::new(SharedSessionState::new(
+            SHARDS,
+            SendSequence::new(BLOCK, BLOCK + 2),
+        ));
         let table = table(entry);
         let packet = packet([192, 0, 2, 9], 53, 40);
         let (datagram, ask) = encapsulated(&table, &packet).expect("two are left");
@@ -493,7 +499,7 @@ mod tests {
                     prop_assert!(lengths.is_some_and(|all| all.iter().all(|length| *length <= usize::from(mtu))));
                 }
                 DownlinkAction::TooBig { view, mtu } => {
-                    icmp::error(&packet, &view, icmp::Error::TooBig(mtu), None, &mut [0; icmp::MAX_ERROR]);
+                    icmp::error(&packet, &view, icmp::IcmpErrorKind::TooBig(mtu), None, &mut [0; icmp::MAX_ERROR]);
                 }
                 DownlinkAction::Drop(reason) => prop_assert!(false, "{reason:?}"),
             }

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_packet_in_a_frame_is_marked_and_anything_else_is_dropped() {
+    fn congestion_marks_ecn_capable_frames_and_drops_the_others() {
         let packet = |ecn: u8| [&[0x60, ecn << V6_SHIFT][..], &[0; 38]].concat();
         let ethernet = |kinds: &[u8]| [&[2; 12][..], kinds].concat();
         let marked = |mark: fn(&mut [u8]) -> bool, header: &[u8], packet: &[u8]| {

@@ -4,14 +4,14 @@ use std::net::{IpAddr, SocketAddr};
 
 /// The local addresses and ports that tunnels use.
 #[derive(Debug, Default)]
-pub(crate) struct Endpoints {
+pub(crate) struct LocalEndpoints {
     /// Each address with the number of tunnels or sockets that use it. A node has few addresses, so a linear
     /// scan is fast.
     addresses: Vec<(IpAddr, u32)>,
     ports: Vec<u16>,
 }
 
-impl Endpoints {
+impl LocalEndpoints {
     /// The endpoints of a node that listens at `listen` and has no tunnel yet.
     pub(crate) fn new(listen: &[SocketAddr]) -> Self {
         let mut endpoints = Self::default();

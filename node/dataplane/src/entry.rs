@@ -6,14 +6,14 @@ use std::sync::Arc;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use ipnet::IpNet;
 
-use super::counters::{SessionShared, TunnelShared};
+use super::counters::{SharedSessionState, SharedTunnelState};
 use super::encapsulation::Encapsulation;
-use super::ethernet::CircuitEntry;
+use super::ethernet::EthernetPseudowireEntry;
 use super::filter::FilterSet;
-use super::ipsec::{Channels, Mode, Rules};
+use super::ipsec::{IpsecRequirements, Mode, SasAndInterfaces};
 use super::lcp_echo::MagicNumbers;
-use super::mppe::Checkpoint;
-use super::protect::Protected;
+use super::mppe::KeyCheckpoint;
+use super::protect::ProtectedAddresses;
 use super::rate::Limits;
 
 /// A tunnel that may exchange datagrams with its peer.
@@ -33,7 +33,7 @@ pub struct TunnelEntry {
     /// Whether this is an outbound tunnel. The IPsec rules for LACs do not apply to those.
     pub is_dialled: bool,
     /// State shared with the actor, such as the last receive time and the path MTU.
-    pub shared: Arc<TunnelShared>,
+    pub shared: Arc<SharedTunnelState>,
 }
 
 /// A prefix routed to a subscriber.
@@ -97,7 +97,7 @@ pub struct SessionEntry {
     /// Whether the LAC required sequence numbers (AVP 39).
     pub sequencing: bool,
     /// Set if the session has negotiated MPPE.
-    pub mppe: Option<Box<Checkpoint>>,
+    pub mppe: Option<Box<KeyCheckpoint>>,
     /// The session's rate limits.
     pub limits: Limits,
     /// The ID of the session's filter set from an earlier [`TableUpdate::Filters`], or
@@ -106,7 +106,7 @@ pub struct SessionEntry {
     /// The LCP magic numbers. Valid while `open` is set.
     pub magics: MagicNumbers,
     /// Counters and send sequence number. Every update of a session carries the same `Arc`.
-    pub shared: Arc<SessionShared>,
+    pub shared: Arc<SharedSessionState>,
 }
 
 /// One change to the forwarding tables. Every shard applies all updates in order.
@@ -115,24 +115,24 @@ pub enum TableUpdate {
     /// Defines or replaces the filter set with this ID.
     Filters(u16, Arc<FilterSet>),
     /// Replaces the set of addresses that subscribers must not reach.
-    Protected(Arc<Protected>),
+    Protected(Arc<ProtectedAddresses>),
     /// Replaces the rules for which LACs must use IPsec.
-    IpsecRules(Arc<Rules>),
+    IpsecRules(Arc<IpsecRequirements>),
     /// Replaces the set of available IPsec SAs and interfaces.
-    IpsecChannels(Arc<Channels>),
+    IpsecChannels(Arc<SasAndInterfaces>),
     /// Whether this node holds the MPPE keys of the group's sessions from now on. `true` begins a new term
     /// even if the node held them before.
     Anchor(Group, bool),
     /// Adds a tunnel, or updates a tunnel and keeps its sessions.
     Tunnel(TunnelEntry),
-    /// The path MTU to the tunnel's peer has changed ([`TunnelShared::path_mtu`]).
+    /// The path MTU to the tunnel's peer has changed ([`SharedTunnelState::path_mtu`]).
     Path(TunnelId),
     /// Removes a tunnel and all its sessions.
     RemoveTunnel(TunnelId),
     /// Adds or updates a session. Ignored if its tunnel is unknown.
     Session(SessionEntry),
     /// The session carries Ethernet. This comes before each [`Self::Session`] of that session.
-    Circuit(SessionIds, Box<CircuitEntry>),
+    Circuit(SessionIds, Box<EthernetPseudowireEntry>),
     /// Whether this node may use the trunk for that session from now on, as long as it has a lease.
     Attach(SessionIds, bool),
     /// Removes a session.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use holdfast_protocol::v3::Cookie;
 
-pub use circuits::{Circuit, Circuits, StaticKey};
+pub use circuits::{EthernetPseudowire, EthernetPseudowireTable, StaticPseudowireKey};
 pub use mac_table::{Mac, MacTable};
 
 /// A VLAN ID from 1 to 4094.
@@ -24,7 +24,7 @@ pub struct Vlan(u16);
 
 /// The trunk and VLAN on which a pseudowire terminates.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Attachment {
+pub struct TrunkAttachment {
     /// The name of the interface, which is the same on all nodes.
     pub trunk: Arc<str>,
     /// `None` attaches the whole port.
@@ -33,9 +33,9 @@ pub struct Attachment {
 
 /// Forwarding parameters of an Ethernet pseudowire, in addition to its session entry.
 #[derive(Clone, Debug)]
-pub struct CircuitEntry {
+pub struct EthernetPseudowireEntry {
     /// The trunk and VLAN of the pseudowire.
-    pub attachment: Attachment,
+    pub attachment: TrunkAttachment,
     /// Whether the VLAN's tag crosses the pseudowire (type 4).
     pub carries_tag: bool,
     /// Broadcast and multicast frames per second, in each direction.
@@ -43,7 +43,7 @@ pub struct CircuitEntry {
     /// Whether link control frames, such as BPDUs, are forwarded.
     pub link_control: bool,
     /// Set if the pseudowire has no control connection.
-    pub fixed: Option<StaticKey>,
+    pub fixed: Option<StaticPseudowireKey>,
     /// A second cookie that the peer may send.
     pub previous_cookie: Option<Cookie>,
     /// MAC addresses of the hosts behind the peer.
@@ -62,7 +62,7 @@ impl Vlan {
     }
 }
 
-impl fmt::Display for Attachment {
+impl fmt::Display for TrunkAttachment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.vlan {
             Some(vlan) => write!(f, "{} VLAN {}", self.trunk, vlan.0),

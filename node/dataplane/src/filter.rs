@@ -116,7 +116,7 @@ pub enum FilterSet {
 
 /// Identifies the filter that denied a packet.
 #[derive(Clone, Copy, Debug)]
-pub struct Denied<'a>(Option<&'a Filter>);
+pub struct DenyingFilter<'a>(Option<&'a Filter>);
 
 impl FilterSet {
     /// Applies all filters to a packet.
@@ -129,9 +129,9 @@ impl FilterSet {
         view: &IpHeaderView,
         packet: &[u8],
         packets: usize,
-    ) -> Result<(), Denied<'_>> {
+    ) -> Result<(), DenyingFilter<'_>> {
         let Self::Filters(filters) = self else {
-            return Err(Denied(None));
+            return Err(DenyingFilter(None));
         };
         let flow = Flow::of(view, packet);
         let passes = |filter: &Filter| flow.as_ref().is_some_and(|flow| filter.passes(direction, flow));
@@ -143,11 +143,11 @@ impl FilterSet {
             Direction::Out => &filter.counts.denied_down,
         };
         counter.fetch_add(packets as u64, Relaxed);
-        Err(Denied(Some(filter)))
+        Err(DenyingFilter(Some(filter)))
     }
 }
 
-impl Denied<'_> {
+impl DenyingFilter<'_> {
     /// Writes the reply to a denied upstream packet and returns its length. An ICMP error comes from the
     /// local address `own` (see [`icmp::error`]). A redirect comes from the packet's destination.
     pub fn answer(
@@ -166,7 +166,7 @@ impl Denied<'_> {
             }
         };
         let Some((redirect, segment)) = segment else {
-            return icmp::error(packet, view, icmp::Error::Prohibited, own, out);
+            return icmp::error(packet, view, icmp::IcmpErrorKind::Prohibited, own, out);
         };
         let answer = redirect.answer(&segment, out)?;
         filter

@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn s_6_an_offset_beyond_the_end_drops_and_zero_is_legal() {
+    fn s_6_offset_past_the_end_is_rejected_and_offset_zero_is_accepted() {
         let offset = |size: u8| parse(&[0x02, 2, 0, 1, 0, 2, 0, size, 0xaa]);
         assert_eq!(offset(2), Err(DropReason::Offset));
         assert_eq!(offset(1), data(1, 2, None, 9..9));

@@ -36,7 +36,7 @@ const TTL: u8 = 64;
 
 /// The kind of ICMP error to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Error {
+pub enum IcmpErrorKind {
     /// The packet exceeds the given next-hop MTU: "fragmentation needed and DF set" (RFC 1191 §4) or Packet
     /// Too Big (RFC 4443 §3.2).
     TooBig(u16),
@@ -51,7 +51,7 @@ pub enum Error {
     ForeignSource,
 }
 
-impl Error {
+impl IcmpErrorKind {
     fn message(self) -> Option<[u8; ICMP_HEADER]> {
         let (code, [high, low]) = match self {
             Self::TooBig(mtu) => (FRAGMENTATION_NEEDED, mtu.to_be_bytes()),
@@ -105,7 +105,7 @@ pub fn answer_echo(packet: &mut [u8], view: &IpHeaderView) {
 
 /// Returns whether an ICMP error may be sent about `packet`. That is forbidden for ICMP errors, non-initial
 /// fragments, and packets with a non-unicast source or destination (RFC 1812 §4.3.2.7, RFC 4443 §2.4 (e)).
-pub fn may_send_error(packet: &[u8], view: &IpHeaderView, error: Error) -> bool {
+pub fn may_send_error(packet: &[u8], view: &IpHeaderView, error: IcmpErrorKind) -> bool {
     match (view.source, view.destination) {
         (IpAddr::V4(source), IpAddr::V4(destination)) => {
             let one_host = |address: Ipv4Addr| {
@@ -122,7 +122,7 @@ pub fn may_send_error(packet: &[u8], view: &IpHeaderView, error: Error) -> bool 
                 || source.is_unicast_link_local()
                 || source.is_loopback();
             // Packet Too Big is the only error allowed for a multicast destination.
-            let to_group = destination.is_multicast() && !matches!(error, Error::TooBig(_));
+            let to_group = destination.is_multicast() && !matches!(error, IcmpErrorKind::TooBig(_));
             !no_host && !to_group && !is_error_v6(packet, view)
         }
         (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
@@ -156,7 +156,7 @@ fn is_error_v6(packet: &[u8], view: &IpHeaderView) -> bool {
 pub fn error(
     packet: &[u8],
     view: &IpHeaderView,
-    error: Error,
+    error: IcmpErrorKind,
     from: Option<IpAddr>,
     out: &mut [u8; MAX_ERROR],
 ) -> Option<usize> {
@@ -196,7 +196,7 @@ fn error_v6(
     packet: &[u8],
     view: &IpHeaderView,
     (from, to): (Ipv6Addr, Ipv6Addr),
-    error: Error,
+    error: IcmpErrorKind,
     out: &mut [u8; MAX_ERROR],
 ) -> usize {
     let quoted = view.length.min(MAX_ERROR - IPV6_HEADER - ICMP_HEADER);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn an_echo_request_becomes_its_answer() {
+    fn echo_request_is_turned_into_an_echo_reply() {
         for payload in [0usize, 1, 56, 57] {
             let mut packet = Vec::new();
             PacketBuilder::ipv4([10, 0, 0, 1], OWN.octets(), 3)
@@ -288,7 +288,8 @@ mod tests {
             .expect("a vector takes it");
         let view = IpHeaderView::parse(&packet).expect("well formed");
         let mut out = [0; MAX_ERROR];
-        let length = error(&packet, &view, Error::TooBig(1400), None, &mut out).expect("it may be answered");
+        let length =
+            error(&packet, &view, IcmpErrorKind::TooBig(1400), None, &mut out).expect("it may be answered");
         let (icmp, source, destination) = icmp_of(&out[..length]);
         assert_eq!(
             (length, source, destination),
@@ -310,8 +311,8 @@ mod tests {
                 .expect("a vector takes it");
             let view = IpHeaderView::parse(&packet).expect("well formed");
             let mut out = [0; MAX_ERROR];
-            let length =
-                error(&packet, &view, Error::TooBig(mtu), None, &mut out).expect("it may be answered");
+            let length = error(&packet, &view, IcmpErrorKind::TooBig(mtu), None, &mut out)
+                .expect("it may be answered");
             let sliced = SlicedPacket::from_ip(&out[..length]).expect("well formed");
             let Some(etherparse::NetSlice::Ipv6(ip)) = &sliced.net else {
                 panic!("not IPv6")
@@ -338,7 +339,7 @@ mod tests {
         builder.write(&mut packet, &[1]).expect("a vector takes it");
         let builder = PacketBuilder::ipv6(far6, near6, 60).udp(5, 6);
         builder.write(&mut packet6, &[1]).expect("a vector takes it");
-        let told = |packet: &[u8], kind: Error, from: Option<IpAddr>| {
+        let told = |packet: &[u8], kind: IcmpErrorKind, from: Option<IpAddr>| {
             let mut out = [0; MAX_ERROR];
             let view = IpHeaderView::parse(packet).expect("well formed");
             let length = error(packet, &view, kind, from, &mut out)?;
@@ -349,14 +350,34 @@ mod tests {
         let (own, own6) = (IpAddr::from([10, 9, 9, 9]), IpAddr::from([0x2b; 16]));
         let (near, near6) = (IpAddr::from(near), IpAddr::from(near6));
         for (packet, kind, from, expected) in [
-            (&packet, Error::Unreachable, Some(own), Some((own, 3, 1))),
-            (&packet, Error::Unreachable, None, Some((near, 3, 1))),
-            (&packet, Error::Unreachable, Some(own6), Some((near, 3, 1))),
-            (&packet, Error::Prohibited, Some(own), Some((own, 3, 13))),
-            (&packet, Error::ForeignSource, Some(own), None),
-            (&packet6, Error::Unreachable, Some(own6), Some((own6, 1, 3))),
-            (&packet6, Error::Unreachable, Some(own), Some((near6, 1, 3))),
-            (&packet6, Error::ForeignSource, Some(own6), Some((own6, 1, 5))),
+            (&packet, IcmpErrorKind::Unreachable, Some(own), Some((own, 3, 1))),
+            (&packet, IcmpErrorKind::Unreachable, None, Some((near, 3, 1))),
+            (
+                &packet,
+                IcmpErrorKind::Unreachable,
+                Some(own6),
+                Some((near, 3, 1)),
+            ),
+            (&packet, IcmpErrorKind::Prohibited, Some(own), Some((own, 3, 13))),
+            (&packet, IcmpErrorKind::ForeignSource, Some(own), None),
+            (
+                &packet6,
+                IcmpErrorKind::Unreachable,
+                Some(own6),
+                Some((own6, 1, 3)),
+            ),
+            (
+                &packet6,
+                IcmpErrorKind::Unreachable,
+                Some(own),
+                Some((near6, 1, 3)),
+            ),
+            (
+                &packet6,
+                IcmpErrorKind::ForeignSource,
+                Some(own6),
+                Some((own6, 1, 5)),
+            ),
         ] {
             assert_eq!(told(packet, kind, from), expected, "{kind:?} from {from:?}");
         }
@@ -370,7 +391,8 @@ mod tests {
             packet.extend_from_slice(&if group { [0xff; 16] } else { [0x2a; 16] });
             packet.extend_from_slice(rest);
             let view = IpHeaderView::parse(&packet).expect("well formed");
-            [Error::Unreachable, Error::TooBig(1400)].map(|error| may_send_error(&packet, &view, error))
+            [IcmpErrorKind::Unreachable, IcmpErrorKind::TooBig(1400)]
+                .map(|error| may_send_error(&packet, &view, error))
         };
         let (options, error, ping) = ([58, 0, 1, 4, 0, 0, 0, 0], [1, 4, 0, 0], [128, 0, 0, 0]);
         let fragment = |offset: u8| [58, 0, 0, offset, 0, 0, 0, 1];
@@ -423,7 +445,7 @@ mod tests {
         };
         let answered = |packet: &[u8]| {
             let view = IpHeaderView::parse(packet).expect("well formed");
-            may_send_error(packet, &view, Error::TooBig(1400))
+            may_send_error(packet, &view, IcmpErrorKind::TooBig(1400))
         };
         assert!(answered(&packet([0x20; 16], 128)));
         let link_local = *[&[0xfe, 0x80][..], &[0; 13], &[1]]
@@ -443,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn no_error_about_errors_later_fragments_or_multicast() {
+    fn icmp_errors_later_fragments_and_multicast_trigger_no_icmp_error() {
         let mut packet = Vec::new();
         PacketBuilder::ipv4([192, 0, 2, 1], [10, 0, 0, 1], 60)
             .icmpv4_echo_request(1, 1)
@@ -451,7 +473,7 @@ mod tests {
             .expect("a vector takes it");
         let answered = |packet: &[u8]| {
             let view = IpHeaderView::parse(packet).expect("well formed");
-            may_send_error(packet, &view, Error::TooBig(1400))
+            may_send_error(packet, &view, IcmpErrorKind::TooBig(1400))
         };
         assert!(answered(&packet));
         for (at, value) in [(20, 3), (7, 1), (16, 224), (12, 0), (12, 127), (12, 255)] {

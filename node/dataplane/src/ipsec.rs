@@ -41,11 +41,11 @@ pub enum Mode {
 pub type Mark = NonZeroU32;
 
 /// The index of a network interface.
-pub type Interface = NonZeroU32;
+pub type InterfaceIndex = NonZeroU32;
 
 /// Which LACs must use IPsec, according to the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rules {
+pub struct IpsecRequirements {
     /// The local addresses on which every LAC must use transport mode.
     pub addresses: Vec<IpAddr>,
     /// Per-LAC rules for all other local addresses. The first prefix that contains the LAC's address applies.
@@ -66,7 +66,7 @@ pub enum Protection {
 
 /// A pair of transport-mode SAs with one client.
 #[derive(Clone, Debug)]
-pub struct Association {
+pub struct SaPair {
     /// Selects the outbound SA, and is set by the inbound SA.
     pub mark: Mark,
     /// The client's address, or that of its NAT.
@@ -81,27 +81,27 @@ pub struct Association {
 
 /// The SAs and interfaces that this node has right now.
 #[derive(Debug, Default)]
-pub struct Channels {
-    interfaces: Vec<(Interface, String)>,
-    by_mark: HashMap<(Mark, IpAddr), Association>,
+pub struct SasAndInterfaces {
+    interfaces: Vec<(InterfaceIndex, String)>,
+    by_mark: HashMap<(Mark, IpAddr), SaPair>,
     newest: HashMap<(IpAddr, Option<u16>), Mark>,
 }
 
 /// The channel through which a datagram has arrived or must leave.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Via {
+pub enum IpsecPath {
     /// In clear text, as far as Holdfast knows.
     #[default]
     Plain,
     /// A transport-mode SA.
     Sa(Mark),
     /// An IPsec interface.
-    Interface(Interface),
+    Interface(InterfaceIndex),
 }
 
 /// What a datagram carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Payload {
+pub enum PayloadKind {
     /// An L2TP control message.
     Control,
     /// A PPP frame. It uses a new SA only after a datagram from the tunnel's peer has arrived on that SA,
@@ -112,13 +112,13 @@ pub enum Payload {
 /// The IPsec state of one forwarding table.
 #[derive(Debug, Default)]
 pub struct Ipsec {
-    pub(super) rules: Arc<Rules>,
-    pub(super) channels: Arc<Channels>,
+    pub(super) rules: Arc<IpsecRequirements>,
+    pub(super) channels: Arc<SasAndInterfaces>,
     /// Set permanently by the first rule or protected tunnel. Until then, no datagram needs a check.
     pub(super) is_in_use: bool,
 }
 
-impl Rules {
+impl IpsecRequirements {
     /// The mode that a LAC must use for datagrams to `local`.
     pub fn mode(&self, local: Option<IpAddr>, lac: IpAddr) -> Option<Mode> {
         if local.is_some_and(|local| self.addresses.contains(&local)) {
@@ -148,9 +148,9 @@ impl From<Option<Mode>> for Protection {
     }
 }
 
-impl Channels {
+impl SasAndInterfaces {
     /// `associations` must be ordered from the oldest to the newest. Each interface comes with its name.
-    pub fn new(interfaces: Vec<(Interface, String)>, associations: Vec<Association>) -> Self {
+    pub fn new(interfaces: Vec<(InterfaceIndex, String)>, associations: Vec<SaPair>) -> Self {
         let newest = associations.iter().map(|sa| ((sa.peer, sa.nat_port), sa.mark));
         Self {
             interfaces,
@@ -163,34 +163,34 @@ impl Channels {
     }
 
     /// The IPsec interfaces and their names.
-    pub fn interfaces(&self) -> &[(Interface, String)] {
+    pub fn interfaces(&self) -> &[(InterfaceIndex, String)] {
         &self.interfaces
     }
 
     /// The IPsec interface with this index, and its name.
-    pub fn interface(&self, index: u32) -> Option<(Interface, &str)> {
+    pub fn interface(&self, index: u32) -> Option<(InterfaceIndex, &str)> {
         let (interface, name) = self.interfaces.iter().find(|(known, _)| known.get() == index)?;
         Some((*interface, name))
     }
 
     /// All transport-mode SAs, in no order.
-    pub fn associations(&self) -> impl ExactSizeIterator<Item = &Association> {
+    pub fn associations(&self) -> impl ExactSizeIterator<Item = &SaPair> {
         self.by_mark.values()
     }
 
     /// The SA with this mark to this address.
-    pub fn marked(&self, mark: u32, address: IpAddr) -> Option<&Association> {
+    pub fn marked(&self, mark: u32, address: IpAddr) -> Option<&SaPair> {
         self.by_mark.get(&(Mark::new(mark)?, address))
     }
 
     /// The SA with this mark, if it belongs to this peer.
-    pub fn confirmed(&self, mark: u32, peer: SocketAddr) -> Option<&Association> {
+    pub fn confirmed(&self, mark: u32, peer: SocketAddr) -> Option<&SaPair> {
         let sa = self.marked(mark, peer.ip())?;
         sa.nat_port.is_none_or(|port| port == peer.port()).then_some(sa)
     }
 
     /// The newest SA with this peer.
-    pub fn newest(&self, peer: SocketAddr) -> Option<&Association> {
+    pub fn newest(&self, peer: SocketAddr) -> Option<&SaPair> {
         let find = |nat_port| self.newest.get(&(peer.ip(), nat_port));
         let mark = find(Some(peer.port())).or_else(|| find(None))?;
         self.by_mark.get(&(*mark, peer.ip()))
@@ -203,10 +203,10 @@ impl Channels {
     }
 }
 
-impl Association {
-    fn egress(&self, peer: SocketAddr) -> (SocketAddr, Via) {
+impl SaPair {
+    fn egress(&self, peer: SocketAddr) -> (SocketAddr, IpsecPath) {
         let port = self.nat_port.map_or(peer.port(), |_| self.port.load(Relaxed));
-        (SocketAddr::new(peer.ip(), port), Via::Sa(self.mark))
+        (SocketAddr::new(peer.ip(), port), IpsecPath::Sa(self.mark))
     }
 }
 
@@ -218,7 +218,13 @@ impl Ipsec {
 
     /// Returns the sender's address as the rest of the daemon sees it, and the channel on which the datagram
     /// arrived. `mark` and `interface` come from the kernel.
-    pub fn arrival(&self, from: SocketAddr, to: IpAddr, mark: u32, interface: u32) -> (SocketAddr, Via) {
+    pub fn arrival(
+        &self,
+        from: SocketAddr,
+        to: IpAddr,
+        mark: u32,
+        interface: u32,
+    ) -> (SocketAddr, IpsecPath) {
         // The kernel's policies of transport mode cover only UDP, so an answer over IP protocol 115 would be
         // clear text.
         let sa = self
@@ -228,19 +234,19 @@ impl Ipsec {
         if let Some(sa) = sa.filter(|_| self.rules.mode(Some(to), from.ip()) == Some(Mode::Transport)) {
             sa.port.store(from.port(), Relaxed);
             let port = sa.nat_port.unwrap_or(from.port());
-            return (SocketAddr::new(from.ip(), port), Via::Sa(sa.mark));
+            return (SocketAddr::new(from.ip(), port), IpsecPath::Sa(sa.mark));
         }
         let interface = self.channels.interface(interface);
         (
             from,
-            interface.map_or(Via::Plain, |(index, _)| Via::Interface(index)),
+            interface.map_or(IpsecPath::Plain, |(index, _)| IpsecPath::Interface(index)),
         )
     }
 
     /// The destination and the channel for a datagram of a tunnel. `None` means that it must not be sent.
-    pub fn egress(&self, tunnel: &Tunnel, payload: Payload) -> Option<(SocketAddr, Via)> {
+    pub fn egress(&self, tunnel: &Tunnel, payload: PayloadKind) -> Option<(SocketAddr, IpsecPath)> {
         match tunnel.protection {
-            Protection::Plain => Some((tunnel.peer, Via::Plain)),
+            Protection::Plain => Some((tunnel.peer, IpsecPath::Plain)),
             Protection::Conflict => None,
             Protection::Ipsec(mode) => {
                 self.secure_egress(mode, tunnel.peer, tunnel.shared.channel(), payload)
@@ -253,10 +259,10 @@ impl Ipsec {
         &self,
         local: Option<SocketAddr>,
         peer: SocketAddr,
-        payload: Payload,
-    ) -> Option<(SocketAddr, Via)> {
+        payload: PayloadKind,
+    ) -> Option<(SocketAddr, IpsecPath)> {
         let Some(mode) = self.rules.mode(local.map(|local| local.ip()), peer.ip()) else {
-            return Some((peer, Via::Plain));
+            return Some((peer, IpsecPath::Plain));
         };
         // Without a tunnel the route is not known, and another interface may lead to another carrier.
         let channel = match (mode, self.channels.interfaces()) {
@@ -271,24 +277,33 @@ impl Ipsec {
         mode: Mode,
         peer: SocketAddr,
         channel: u32,
-        payload: Payload,
-    ) -> Option<(SocketAddr, Via)> {
+        payload: PayloadKind,
+    ) -> Option<(SocketAddr, IpsecPath)> {
         match mode {
             Mode::Transport => {
-                let newest = || self.channels.newest(peer).filter(|_| payload == Payload::Control);
+                let newest = || {
+                    self.channels
+                        .newest(peer)
+                        .filter(|_| payload == PayloadKind::Control)
+                };
                 let sa = self.channels.confirmed(channel, peer).or_else(newest)?;
                 Some(sa.egress(peer))
             }
             // For IPv6, Linux takes a datagram's interface only as a preference, and could use the default route.
             Mode::Routed if peer.is_ipv6() => None,
-            Mode::Routed => Some((peer, Via::Interface(self.channels.interface(channel)?.0))),
+            Mode::Routed => Some((peer, IpsecPath::Interface(self.channels.interface(channel)?.0))),
         }
     }
 }
 
 /// Returns whether a datagram may be processed, given the result of [`Ipsec::arrival`]. Records the SA that
 /// the tunnel's peer uses. Datagrams that will be dropped for another reason are admitted.
-pub fn admits(table: &ForwardingTable, (from, via): (SocketAddr, Via), to: IpAddr, datagram: &[u8]) -> bool {
+pub fn admits(
+    table: &ForwardingTable,
+    (from, via): (SocketAddr, IpsecPath),
+    to: IpAddr,
+    datagram: &[u8],
+) -> bool {
     let Ok(header) = header::parse_from(&from, datagram) else {
         return true;
     };
@@ -299,8 +314,8 @@ pub fn admits(table: &ForwardingTable, (from, via): (SocketAddr, Via), to: IpAdd
         None => return true,
     };
     match (protection, via) {
-        (Protection::Plain, _) | (Protection::Ipsec(Mode::Routed), Via::Interface(_)) => true,
-        (Protection::Ipsec(Mode::Transport), Via::Sa(mark)) => {
+        (Protection::Plain, _) | (Protection::Ipsec(Mode::Routed), IpsecPath::Interface(_)) => true,
+        (Protection::Ipsec(Mode::Transport), IpsecPath::Sa(mark)) => {
             if let Some(tunnel) = tunnel.filter(|tunnel| tunnel.peer == from) {
                 tunnel.shared.set_channel(mark.get());
             }

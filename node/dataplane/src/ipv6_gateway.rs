@@ -109,9 +109,9 @@ mod tests {
     const GLOBAL: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 9);
 
     /// The fields of a reply: source, destination, hop limit, type, header bytes 4 to 8, and payload.
-    type Answer = (Ipv6Addr, Ipv6Addr, u8, u8, [u8; 4], Vec<u8>);
+    type Icmpv6ReplyFields = (Ipv6Addr, Ipv6Addr, u8, u8, [u8; 4], Vec<u8>);
 
-    fn reply_to(packet: &[u8]) -> Option<Answer> {
+    fn reply_to(packet: &[u8]) -> Option<Icmpv6ReplyFields> {
         let view = IpHeaderView::parse(packet).expect("well formed");
         let (IpAddr::V6(source), IpAddr::V6(to)) = (view.source, view.destination) else {
             panic!("not IPv6")
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn solicitation_is_answered_by_unicast_or_for_dad_to_all_nodes() {
+    fn neighbour_solicitation_gets_a_unicast_reply_except_for_dad() {
         let answer = |to, flags| Some((OWN, to, 255, 136, [flags, 0, 0, 0], OWN.octets().to_vec()));
         for (source, to, expected) in [
             (LINK_LOCAL, OWN, answer(LINK_LOCAL, 0xc0)),

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_or_mismatched_requests_are_left_to_the_actor() {
+    fn invalid_or_mismatched_echo_requests_go_to_the_control_plane() {
         let none = MagicNumbers::default();
         let cases = [
             ("padding", echo(ECHO_REQUEST, 9, 10), MAGICS, Some(10)),

@@ -32,17 +32,17 @@ const NAME_OCTETS_MAX: usize = COUNTED * 8;
 /// Account and pair indexes are stored plus one, so that zeroed memory means "none".
 const NONE: u64 = 0;
 
-/// One cache line of counters. A shard's line begins with its [`Counts`].
+/// One cache line of counters. A shard's line begins with its [`TrafficCounts`].
 #[derive(Debug, Default)]
 #[repr(C, align(64))]
 pub struct CacheLine(pub [AtomicU64; WORDS]);
 
 /// Upstream packets and bytes, then downstream packets and bytes.
-pub type Counts = [u64; 4];
+pub type TrafficCounts = [u64; 4];
 
 /// The dimensions that determine a ledger's memory layout.
 #[derive(Clone, Copy, Debug)]
-pub struct LedgerLayout {
+pub struct CounterMemoryLayout {
     /// Number of packet threads.
     pub shards: usize,
     /// Number of XDP slot pairs.
@@ -51,9 +51,9 @@ pub struct LedgerLayout {
 
 /// The writing side of the shared-memory counters. It allocates one account per session.
 #[derive(Debug)]
-pub struct Ledger {
+pub struct SharedMemoryCounters {
     lines: &'static [CacheLine],
-    shape: LedgerLayout,
+    shape: CounterMemoryLayout,
     /// Returns closed accounts for reuse. This is a channel because a packet thread, which takes no locks,
     /// may drop the last reference to a session.
     close: Sender<usize>,
@@ -63,12 +63,12 @@ pub struct Ledger {
 /// The counters of one session. They stay readable after the account is dropped, until another session reuses
 /// the memory.
 #[derive(Debug)]
-pub struct Account {
+pub struct SessionCounterBlock {
     shards: &'static [CacheLine],
-    ledger: Arc<Ledger>,
+    ledger: Arc<SharedMemoryCounters>,
 }
 
-impl LedgerLayout {
+impl CounterMemoryLayout {
     /// Reads the layout from a ledger's head. Returns `None` if the memory is not a ledger or was written by
     /// a later release.
     pub fn of(lines: &[CacheLine]) -> Option<Self> {
@@ -91,9 +91,9 @@ impl LedgerLayout {
     }
 }
 
-impl Ledger {
-    /// Creates a ledger in zeroed memory, sized with [`LedgerLayout::lines`].
-    pub fn new(lines: &'static [CacheLine], shape: LedgerLayout) -> Arc<Self> {
+impl SharedMemoryCounters {
+    /// Creates a ledger in zeroed memory, sized with [`CounterMemoryLayout::lines`].
+    pub fn new(lines: &'static [CacheLine], shape: CounterMemoryLayout) -> Arc<Self> {
         lines[HEAD].write(0, [VERSION, shape.shards as u64, shape.pairs as u64, 0]);
         let (close, closed) = channel();
         Arc::new(Self {
@@ -106,7 +106,7 @@ impl Ledger {
 
     /// Opens an account for the session with this accounting ID. Returns `None` if the ledger is full or the
     /// ID is too long.
-    pub fn open(self: &Arc<Self>, name: &str) -> Option<Account> {
+    pub fn open(self: &Arc<Self>, name: &str) -> Option<SessionCounterBlock> {
         let name = encode_accounting_id(name)?;
         let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         let opened = &self.lines[HEAD].0[OPENED];
@@ -118,14 +118,14 @@ impl Ledger {
         }
         lines[0].write(0, name);
         opened.fetch_max(number as u64 + 1, Release);
-        Some(Account {
+        Some(SessionCounterBlock {
             shards: &lines[1..],
             ledger: self.clone(),
         })
     }
 }
 
-impl Account {
+impl SessionCounterBlock {
     /// Returns the counters, one cache line per shard.
     pub fn shards(&self) -> &[CacheLine] {
         self.shards
@@ -138,22 +138,26 @@ impl Account {
 
     /// Releases a pair of XDP slots. `earlier` is the total of this pair and all previously released ones.
     /// Calls must not overlap, even for different accounts.
-    pub fn end_pair(&self, pair: u32, earlier: Counts) {
+    pub fn end_pair(&self, pair: u32, earlier: TrafficCounts) {
         for (word, value) in self.stores_to_end_pair(pair, earlier) {
             word.store(value, Release);
         }
     }
 
     fn number(&self) -> usize {
-        let Ledger { lines, shape, .. } = *self.ledger;
+        let SharedMemoryCounters { lines, shape, .. } = *self.ledger;
         let line = (self.shards.as_ptr().addr() - lines.as_ptr().addr()) / size_of::<CacheLine>();
         (line - 1 - shape.lines(0)) / (1 + shape.shards)
     }
 
     /// Returns the stores that release a pair. Five words must change atomically, so the new values go to the
     /// journal first. While the journal names the pair, a reader uses the journal instead of those words.
-    fn stores_to_end_pair(&self, pair: u32, earlier: Counts) -> impl Iterator<Item = (&AtomicU64, u64)> {
-        let Ledger { lines, shape, .. } = *self.ledger;
+    fn stores_to_end_pair(
+        &self,
+        pair: u32,
+        earlier: TrafficCounts,
+    ) -> impl Iterator<Item = (&AtomicU64, u64)> {
+        let SharedMemoryCounters { lines, shape, .. } = *self.ledger;
         let (journal, account) = (&lines[JOURNAL].0, &lines[shape.lines(self.number())].0);
         let noted = journal[COUNTED..].iter().zip(earlier);
         noted
@@ -166,7 +170,7 @@ impl Account {
     }
 }
 
-impl Drop for Account {
+impl Drop for SessionCounterBlock {
     fn drop(&mut self) {
         // This cannot fail: the ledger holds the receiver and outlives the account.
         let _ = self.ledger.close.send(self.number());
@@ -174,7 +178,11 @@ impl Drop for Account {
 }
 
 /// Returns the totals per accounting ID from a ledger and its XDP `slots`. Neither may still be updated.
-pub fn read(shape: LedgerLayout, lines: &[CacheLine], slots: &[CacheLine]) -> Vec<(String, Counts)> {
+pub fn read(
+    shape: CounterMemoryLayout,
+    lines: &[CacheLine],
+    slots: &[CacheLine],
+) -> Vec<(String, TrafficCounts)> {
     let [moved_pair, moved_to, ..] = lines[JOURNAL].read(0);
     let opened = lines[HEAD].0[OPENED].load(Acquire) as usize;
     let of_account = |number: usize| {
@@ -198,7 +206,7 @@ pub fn read(shape: LedgerLayout, lines: &[CacheLine], slots: &[CacheLine]) -> Ve
 }
 
 /// Adds two sets of counts element by element.
-pub fn sum(one: Counts, other: Counts) -> Counts {
+pub fn sum(one: TrafficCounts, other: TrafficCounts) -> TrafficCounts {
     std::array::from_fn(|at| one[at].saturating_add(other[at]))
 }
 
@@ -234,18 +242,18 @@ fn decode_accounting_id(line: &CacheLine) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::SessionShared;
+    use crate::SharedSessionState;
     use crate::sequence::SendSequence;
 
-    const SHAPE: LedgerLayout = LedgerLayout { shards: 2, pairs: 2 };
+    const SHAPE: CounterMemoryLayout = CounterMemoryLayout { shards: 2, pairs: 2 };
 
     fn lines<const N: usize>(words: [[u64; WORDS]; N]) -> [CacheLine; N] {
         words.map(|line| CacheLine(line.map(AtomicU64::new)))
     }
 
-    fn ledger(accounts: usize) -> Arc<Ledger> {
+    fn ledger(accounts: usize) -> Arc<SharedMemoryCounters> {
         let lines: Vec<_> = (0..SHAPE.lines(accounts)).map(|_| CacheLine::default()).collect();
-        Ledger::new(lines.leak(), SHAPE)
+        SharedMemoryCounters::new(lines.leak(), SHAPE)
     }
 
     /// The second pair has counted 1, 10, 2 and 20.
@@ -258,12 +266,12 @@ mod tests {
         ])
     }
 
-    fn recovered_counts(lines: &[CacheLine]) -> Vec<(String, Counts)> {
-        read(LedgerLayout::of(lines).expect("a ledger"), lines, &slots())
+    fn recovered_counts(lines: &[CacheLine]) -> Vec<(String, TrafficCounts)> {
+        read(CounterMemoryLayout::of(lines).expect("a ledger"), lines, &slots())
     }
 
     #[test]
-    fn version_1_is_read() {
+    fn counters_are_recovered_from_ledger_format_version_1() {
         let stored = lines([
             [1, 1, 2, 1, 0, 0, 0, 0],
             [0; 8],
@@ -276,9 +284,9 @@ mod tests {
             [("ab".to_owned(), [1101, 2210, 3302, 4420])]
         );
         assert_eq!(recovered_counts(&stored[..4]), []);
-        assert!(LedgerLayout::of(&stored[..2]).is_none());
+        assert!(CounterMemoryLayout::of(&stored[..2]).is_none());
         stored[HEAD].0[0].store(VERSION + 1, Relaxed);
-        assert!(LedgerLayout::of(&stored).is_none());
+        assert!(CounterMemoryLayout::of(&stored).is_none());
     }
 
     #[test]
@@ -295,11 +303,12 @@ mod tests {
     }
 
     #[test]
-    fn closed_account_stays_readable_until_it_is_reused() {
+    fn closed_session_counters_stay_readable_until_their_slot_is_reused() {
         let ledger = ledger(1);
         assert!(ledger.open(&"x".repeat(NAME_OCTETS_MAX + 1)).is_none());
         let name = "x".repeat(NAME_OCTETS_MAX);
-        let session = SessionShared::in_ledger(ledger.open(&name).expect("room"), SendSequence::default());
+        let session =
+            SharedSessionState::in_ledger(ledger.open(&name).expect("room"), SendSequence::default());
         session.count_received(0, 100);
         session.count_sent(1, 40);
         assert!(ledger.open("b").is_none(), "it is full");

@@ -58,10 +58,10 @@ extern crate self as holdfast_dataplane;
 #[path = "../samples/mod.rs"]
 mod samples;
 
-pub use counters::{SessionShared, SessionTotals, ShardCounters, ShardTotals, TunnelShared};
+pub use counters::{SessionTotals, ShardCounters, ShardTotals, SharedSessionState, SharedTunnelState};
 pub use drop_reason::DropReason;
 pub use encapsulation::{Encapsulation, Pseudowire};
 pub use entry::{SessionEntry, SessionRoute, TableUpdate, TunnelEntry};
 pub use lcp_echo::MagicNumbers;
-pub use protect::Protected;
+pub use protect::ProtectedAddresses;
 pub use table::ForwardingTable;

@@ -26,7 +26,7 @@ const DHCPV6_SERVER_PORT: u16 = 547;
 
 /// Where an IPv6 packet from a subscriber is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum DestinationScope {
     /// The packet may be forwarded beyond the link.
     Beyond,
     /// The packet goes to the control plane.
@@ -46,7 +46,7 @@ pub fn classify(
     destination: Ipv6Addr,
     packet: &[u8],
     own: impl FnOnce() -> Ipv6Addr,
-) -> Result<Scope, DropReason> {
+) -> Result<DestinationScope, DropReason> {
     let icmp = packet.get(view.header).filter(|_| view.protocol == ICMPV6);
     let port = view.udp_destination(packet);
     if matches!(icmp, Some(&ROUTER_ADVERTISEMENT | &REDIRECT)) || port == Some(DHCPV6_CLIENT_PORT) {
@@ -55,16 +55,16 @@ pub fn classify(
     let solicits = icmp == Some(&ROUTER_SOLICITATION);
     let on_link = source.is_unicast_link_local();
     if (solicits && (on_link || source.is_unspecified())) || (port == Some(DHCPV6_SERVER_PORT) && on_link) {
-        return Ok(Scope::Control);
+        return Ok(DestinationScope::Control);
     }
     let stays = |address: Ipv6Addr| {
         address.is_unicast_link_local() || address.is_multicast() || address.is_unspecified()
     };
     if stays(destination) && ipv6_gateway::should_answer(view, source, destination, packet, own()) {
-        return Ok(Scope::Gateway);
+        return Ok(DestinationScope::Gateway);
     }
     if stays(source) || stays(destination) {
         return Err(DropReason::LinkScope);
     }
-    Ok(Scope::Beyond)
+    Ok(DestinationScope::Beyond)
 }

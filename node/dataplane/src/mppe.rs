@@ -18,7 +18,7 @@ use std::time::Duration;
 
 pub use chain::{HEADER, KeyChain};
 pub use ciphers::Ciphers;
-pub use receiver::{Receiver, SearchBudget};
+pub use receiver::{KeySearchBudget, Receiver};
 
 /// Bytes that MPPE adds to a packet: its header, and the encrypted protocol field.
 pub const OVERHEAD: u16 = HEADER as u16 + 2;
@@ -35,7 +35,7 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The state of a session in the session table, from which any node can continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Checkpoint {
+pub struct KeyCheckpoint {
     /// The position after all reserved keys.
     pub send: KeyChain,
     /// A position at or before the peer's next packet.
@@ -44,7 +44,7 @@ pub struct Checkpoint {
 
 /// What a packet thread asks the session's actor to commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Request {
+pub struct KeyCheckpointRequest {
     /// Reserve keys up to, but not including, this packet number.
     reserve: u64,
     receive: KeyChain,
@@ -53,7 +53,7 @@ pub struct Request {
 /// The state of a session in the packet thread that handles it.
 #[derive(Clone, Debug)]
 pub struct Cipher {
-    stored: Checkpoint,
+    stored: KeyCheckpoint,
     send: KeyChain,
     /// The number of the first packet of this owner.
     first: u64,
@@ -64,7 +64,7 @@ pub struct Cipher {
     waiting: Option<Duration>,
 }
 
-impl Checkpoint {
+impl KeyCheckpoint {
     /// The state of a session that has just negotiated MPPE, from its start keys.
     pub fn new(send: &[u8; 16], receive: &[u8; 16]) -> Self {
         Self {
@@ -75,7 +75,7 @@ impl Checkpoint {
 
     /// The checkpoint with the request applied. `None` if nothing changes: the request is a duplicate, or belongs to an
     /// earlier login. The keys are derived here, so that a failover of many sessions does not have to derive them all.
-    pub fn after(&self, request: &Request) -> Option<Self> {
+    pub fn after(&self, request: &KeyCheckpointRequest) -> Option<Self> {
         let mut after = *self;
         if self.receive.is_same(&request.receive) {
             after
@@ -92,7 +92,7 @@ impl Checkpoint {
 impl Cipher {
     /// Creates a cipher that has no send keys yet, because another process may have used all keys that
     /// `stored` reserves.
-    pub fn new(stored: Checkpoint) -> Self {
+    pub fn new(stored: KeyCheckpoint) -> Self {
         Self {
             stored,
             send: stored.send,
@@ -105,7 +105,7 @@ impl Cipher {
 
     /// Applies a change of the session's row. If this node owns the session, it may use the newly reserved
     /// keys.
-    pub fn follow(&mut self, stored: Checkpoint) {
+    pub fn follow(&mut self, stored: KeyCheckpoint) {
         if !self.stored.send.is_same(&stored.send) {
             *self = Self::new(stored);
         } else if self.stored != stored {
@@ -158,7 +158,7 @@ impl Cipher {
     }
 
     /// The request that is due, if any. The caller must pass it to the session's actor.
-    pub fn poll_request(&mut self, now: Duration) -> Option<Request> {
+    pub fn poll_request(&mut self, now: Duration) -> Option<KeyCheckpointRequest> {
         let (reserved, used) = (self.stored.send.next(), self.send.next() - self.first);
         let left = reserved.saturating_sub(self.send.next());
         let more = match used {
@@ -172,7 +172,7 @@ impl Cipher {
             return None;
         }
         self.requested = Some(now);
-        Some(Request {
+        Some(KeyCheckpointRequest {
             reserve: reserved + more,
             receive,
         })

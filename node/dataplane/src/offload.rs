@@ -8,5 +8,5 @@ pub mod split;
 pub mod vnet;
 
 pub use coalesce::Coalescer;
-pub use split::Split;
+pub use split::GsoSplitLayout;
 pub use vnet::VnetHeader;

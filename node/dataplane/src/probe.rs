@@ -6,8 +6,8 @@
 //! ```
 //!
 //! A tunnel's packet thread keeps a [`LineProber`] for each open session, and visits it once per second
-//! ([`Schedule`]). The tunnel's [`ProbePlan`] determines whether this node sends probes. Results accumulate in the
-//! session's [`Meter`].
+//! ([`Schedule`]). The tunnel's [`ProbeSettings`] determines whether this node sends probes. Results accumulate in the
+//! session's [`LineQualityMeter`].
 //!
 //! The send time is stored on the node, not in the probe. A CPE therefore cannot falsify it, and a CPE that
 //! does not echo the data can be measured too. The data only identifies the sender, so that another node can
@@ -22,7 +22,7 @@ mod tests;
 
 pub use line::{LineProber, ReplyAction};
 pub use loss_classifier::EchoBehaviour;
-pub use meter::{Meter, Reading};
+pub use meter::{LineQualityMeter, LineQualitySample};
 pub use schedule::Schedule;
 
 use super::lcp_echo::{ECHO_REPLY, ECHO_REQUEST, PPP_LCP};
@@ -38,7 +38,7 @@ const MARK: u32 = u32::from_be_bytes(*b"HF\0\0");
 
 /// This node's probe settings for the subscriber lines of one tunnel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ProbePlan {
+pub struct ProbeSettings {
     /// This node's ID.
     pub node: u32,
     /// Seconds between the probes of a line. 0 disables probing.
@@ -51,7 +51,7 @@ pub struct ProbePlan {
     pub keepalive_s: u8,
 }
 
-impl ProbePlan {
+impl ProbeSettings {
     pub(crate) fn pack(self) -> u64 {
         u64::from(self.node) << 32
             | u64::from(self.interval_s) << 16

@@ -4,7 +4,7 @@
 //! | Packet from a subscriber to a protected address | Action |
 //! |---|---|
 //! | To port 53 of a DNS server assigned to the session | forwarded |
-//! | Matches an exception ([`Protected::new`]), such as a gateway ping or the portal | forwarded |
+//! | Matches an exception ([`ProtectedAddresses::new`]), such as a gateway ping or the portal | forwarded |
 //! | A reply: echo reply, TCP with ACK or RST, ICMP error about a packet to the subscriber | forwarded |
 //! | Anything else | dropped |
 //!
@@ -20,7 +20,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::filter::flow::{Transport, TransportLocation};
+use super::filter::flow::{TransportFields, TransportLocation};
 use super::filter::rule::{ACK, RST};
 use super::filter::{Direction, Flow, Rule};
 use super::icmp::ICMP_HEADER;
@@ -39,7 +39,7 @@ const REGION_BITS_V6: u8 = 32;
 
 /// The addresses that subscribers must not reach. The set is immutable; an update replaces it.
 #[derive(Debug)]
-pub struct Protected {
+pub struct ProtectedAddresses {
     regions: Box<[u64]>,
     /// Set if an IPv6 prefix spans several regions, so that every IPv6 address needs the full check.
     all_of_ipv6: bool,
@@ -61,13 +61,13 @@ struct Network {
     length: u8,
 }
 
-impl Default for Protected {
+impl Default for ProtectedAddresses {
     fn default() -> Self {
         Self::new([], [], Vec::new())
     }
 }
 
-impl Protected {
+impl ProtectedAddresses {
     /// Protects `nets` and `lacs`, except for packets that match one of the permit rules in `open`.
     pub fn new(
         nets: impl IntoIterator<Item = IpNet>,
@@ -216,7 +216,7 @@ fn regions_of(net: &IpNet) -> std::ops::Range<usize> {
 /// servers.
 fn is_dns_query(session: &Session, flow: &Flow) -> bool {
     let asks = match flow.transport {
-        Transport::Elsewhere => matches!(flow.protocol, TCP | UDP),
+        TransportFields::Elsewhere => matches!(flow.protocol, TCP | UDP),
         _ => flow.ports().is_some_and(|(_, port)| port == DNS_PORT),
     };
     asks && session.shared.has_name_server(flow.destination)
@@ -226,9 +226,9 @@ fn is_dns_query(session: &Session, flow: &Flow) -> bool {
 /// qualify: they could fill the kernel's reassembly memory, which datagrams from LACs need.
 fn is_answer(session: &Session, flow: &Flow, view: &IpHeaderView, packet: &[u8]) -> bool {
     match (flow.transport, flow.protocol) {
-        (Transport::Tcp { flags, .. }, _) => flags & (ACK | RST) != 0,
-        (Transport::Icmp(0), ICMP) | (Transport::Icmp(129), ICMPV6) => true,
-        (Transport::Icmp(3 | 11 | 12), ICMP) | (Transport::Icmp(1..=4), ICMPV6) => {
+        (TransportFields::Tcp { flags, .. }, _) => flags & (ACK | RST) != 0,
+        (TransportFields::Icmp(0), ICMP) | (TransportFields::Icmp(129), ICMPV6) => true,
+        (TransportFields::Icmp(3 | 11 | 12), ICMP) | (TransportFields::Icmp(1..=4), ICMPV6) => {
             let location = TransportLocation::of(view, packet);
             let quoted = location.and_then(|location| packet.get(location.at + ICMP_HEADER..view.length));
             quoted
@@ -296,14 +296,14 @@ mod tests {
         table
     }
 
-    fn protected(nets: &[&str]) -> Protected {
+    fn protected(nets: &[&str]) -> ProtectedAddresses {
         let open = ["permit in tcp from any to 192.0.2.80 80,443"];
         let open = open.map(|rule| rule.parse().expect("a rule"));
         let lacs = [LAC, [10, 8, 7, 8]].map(IpAddr::from);
-        Protected::new(nets.iter().map(|text| net(text)), lacs, open.into())
+        ProtectedAddresses::new(nets.iter().map(|text| net(text)), lacs, open.into())
     }
 
-    fn is_blocked(protected: &Protected, table: &ForwardingTable, id: u16, packet: &[u8]) -> bool {
+    fn is_blocked(protected: &ProtectedAddresses, table: &ForwardingTable, id: u16, packet: &[u8]) -> bool {
         let view = IpHeaderView::parse(packet).expect("well formed");
         let session = table.session(table.find_session(4, id).expect("it exists"));
         let stops = protected.stops(table.routes(), session, &view, packet);
@@ -465,7 +465,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_region_of_every_protected_address_is_marked(
+        fn prefilter_never_misses_a_protected_address(
             bits in any::<u128>(), length in 0..=128_u8, inside in any::<u128>(), is_ipv4 in any::<bool>(),
         ) {
             let net = match is_ipv4 {
@@ -482,7 +482,7 @@ mod tests {
                 }
                 _ => unreachable!("one family"),
             };
-            let protected = Protected::new([net], [], Vec::new());
+            let protected = ProtectedAddresses::new([net], [], Vec::new());
             prop_assert!(protected.may_cover(address));
             prop_assert_eq!(protected.covering(address), Some(net.prefix_len()));
         }

@@ -1,7 +1,7 @@
 //! Rate limits of sessions. `docs/design/shaping.md` explains the design.
 //!
 //! A rate counts the bytes of IP packets. Each direction of a session has a [`Bucket`] in
-//! [`super::SessionShared`], which all shards and the XDP program charge without a lock. Each shard has one
+//! [`super::SharedSessionState`], which all shards and the XDP program charge without a lock. Each shard has one
 //! [`Shaper`] per direction, which queues what the bucket does not let pass. The queue of a session is
 //! FQ-CoDel (RFC 8290), and voice and other small packets may bypass it.
 
@@ -17,11 +17,13 @@ mod shaper;
 #[cfg(test)]
 mod tests;
 
-pub use aggregate::{AGGREGATES_MAX, AggregateBytes, Aggregates, Direction, Membership, XdpAggregates};
+pub use aggregate::{
+    AGGREGATES_MAX, AggregateBytes, AggregateMembership, Aggregates, Direction, XdpAggregates,
+};
 pub use arena::SLOT_BYTES;
 pub use buckets::Buckets;
-pub use flow::Priority;
+pub use flow::QueueBypassReason;
 pub use limit::{Bucket, Limit, Limits, RATE_MAX, XdpRateLimit};
 pub use line_overhead::{AccessLine, Medium, OVERHEAD_MAX};
-pub use queue::Popped;
-pub use shaper::{OfferResult, Rate, SessionIds, Shaper};
+pub use queue::DequeueResult;
+pub use shaper::{EnqueueResult, LimitAndBucket, SessionIds, Shaper};

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 
-use super::split_map::SplitMap;
+use super::split_map::PartitionedHashMap;
 
 /// A fast hasher for keys that an attacker cannot choose: the IDs and addresses that this cluster assigns.
 ///
@@ -48,40 +48,41 @@ pub type TrustedKeyMap<K, V> = HashMap<K, V, BuildTrustedKeyHasher>;
 
 /// The preference among sessions with the same prefix; the lowest wins. It compares the metric, the opening
 /// time (newest first) and the IDs, so that every node picks the same session.
-pub type Rank = (u32, Reverse<u64>, u32);
+pub type RoutePreference = (u32, Reverse<u64>, u32);
 
-/// The session that has a prefix. Packed like [`Network`], because every forwarding table has several for each session.
+/// The session that has a prefix. Packed like [`PackedNetworkAddress`], because every forwarding table has
+/// several for each session.
 #[derive(Clone, Copy, Debug)]
 #[repr(Rust, packed(4))]
 struct RouteTarget {
     session: u32,
-    rank: Rank,
+    rank: RoutePreference,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(Rust, packed(4))]
-struct Network(u128);
+struct PackedNetworkAddress(u128);
 
 /// The prefixes of one family, by length, the longest first. Few lengths are in use, so a lookup is a few probes.
 #[derive(Debug, Default)]
-struct Prefixes {
-    by_length: Vec<(u8, SplitMap<Network, RouteTarget>)>,
+struct PrefixTable {
+    by_length: Vec<(u8, PartitionedHashMap<PackedNetworkAddress, RouteTarget>)>,
     /// Backup routes: other sessions with the same prefix but a worse rank. They are rare.
     rivals: BTreeMap<(u8, u128), Vec<RouteTarget>>,
 }
 
-impl Prefixes {
+impl PrefixTable {
     fn insert(&mut self, length: u8, network: u128, new: RouteTarget) {
         let at = match self.by_length.binary_search_by(|(other, _)| length.cmp(other)) {
             Ok(at) => at,
             Err(at) => {
-                self.by_length.insert(at, (length, SplitMap::default()));
+                self.by_length.insert(at, (length, PartitionedHashMap::default()));
                 at
             }
         };
         let networks = &mut self.by_length[at].1;
-        let loser = match networks.get_mut(&Network(network)) {
-            None => networks.insert(Network(network), new),
+        let loser = match networks.get_mut(&PackedNetworkAddress(network)) {
+            None => networks.insert(PackedNetworkAddress(network), new),
             Some(held) if held.session == new.session => {
                 *held = new;
                 None
@@ -103,16 +104,16 @@ impl Prefixes {
         };
         let networks = &mut self.by_length[at].1;
         if networks
-            .get(&Network(network))
+            .get(&PackedNetworkAddress(network))
             .is_some_and(|held| held.session == session)
         {
             match next {
                 Some(next) => {
-                    networks.insert(Network(network), next);
+                    networks.insert(PackedNetworkAddress(network), next);
                     self.remove_backup(length, network, next.session);
                 }
                 None => {
-                    networks.remove(&Network(network));
+                    networks.remove(&PackedNetworkAddress(network));
                 }
             }
         }
@@ -149,7 +150,9 @@ impl Prefixes {
             .take_while(|(length, _)| Some(*length) > than);
         longer.find_map(|(length, networks)| {
             let mask = u128::MAX.checked_shl(u32::from(width - length)).unwrap_or(0);
-            networks.get(&Network(address & mask)).map(|held| held.session)
+            networks
+                .get(&PackedNetworkAddress(address & mask))
+                .map(|held| held.session)
         })
     }
 }
@@ -157,9 +160,9 @@ impl Prefixes {
 /// The routing table from addresses and prefixes to session indexes.
 #[derive(Debug, Default)]
 pub struct Routes {
-    hosts: SplitMap<u32, u32>,
-    prefixes_v4: Prefixes,
-    prefixes_v6: Prefixes,
+    hosts: PartitionedHashMap<u32, u32>,
+    prefixes_v4: PrefixTable,
+    prefixes_v6: PrefixTable,
 }
 
 impl Routes {
@@ -176,7 +179,7 @@ impl Routes {
     }
 
     /// Adds a route for `prefix`. If several sessions have the prefix, the lowest rank wins.
-    pub fn insert_prefix(&mut self, prefix: IpNet, session: u32, rank: Rank) {
+    pub fn insert_prefix(&mut self, prefix: IpNet, session: u32, rank: RoutePreference) {
         let new = RouteTarget { session, rank };
         match prefix.trunc() {
             IpNet::V4(net) => self
@@ -214,7 +217,9 @@ impl Routes {
         };
         let mut lengths = prefixes.by_length.iter();
         let (_, networks) = lengths.find(|(length, _)| *length == prefix.prefix_len())?;
-        networks.get(&Network(network)).map(|held| held.session)
+        networks
+            .get(&PackedNetworkAddress(network))
+            .map(|held| held.session)
     }
 
     /// Returns whether a host route, or a prefix longer than `length`, matches `address`.
@@ -251,7 +256,7 @@ impl Routes {
 mod tests {
     use super::*;
 
-    const RANK: Rank = (1, Reverse(0), 0);
+    const RANK: RoutePreference = (1, Reverse(0), 0);
 
     fn find(routes: &Routes, address: &str) -> Option<u32> {
         routes.find(address.parse().expect("an address"))

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn next_block_is_requested_once_when_half_is_used() {
+    fn next_sequence_block_is_requested_once_when_half_is_used() {
         let sequence = SendSequence::new(0, BLOCK);
         for n in 0..BLOCK / 2 - 1 {
             assert_eq!(drawn(&sequence), (Some(n as u32), None));
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn regaining_ownership_skips_the_rest_of_the_block() {
+    fn regaining_ownership_skips_the_remaining_reserved_sequence_numbers() {
         let sequence = SendSequence::new(0, BLOCK);
         assert_eq!(drawn(&sequence).0, Some(0));
         sequence.begin_here();
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn no_number_beyond_the_committed_end() {
+    fn sequence_numbers_are_not_issued_beyond_the_committed_reservation() {
         let sequence = SendSequence::new(65_535, 65_537);
         assert_eq!(drawn(&sequence), (Some(65_535), Some(65_537)));
         assert_eq!(drawn(&sequence), (Some(65_536), None));
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn s_95_old_numbers_are_dropped_until_a_run_of_them_shows_a_restart() {
+    fn s_95_many_consecutive_old_sequence_numbers_resynchronise_the_receiver() {
         let mut receive = ReceiveSequence::<u16>::default();
         let passes: Vec<bool> = [100, 101, 103, 102, 103, 104]
             .map(|ns| receive.accept(ns))

@@ -14,15 +14,15 @@ const PARTS: usize = 48;
 /// A hash map split into parts that resize independently. As for [`TrustedKeyMap`], an attacker must not be
 /// able to choose the keys.
 #[derive(Debug)]
-pub struct SplitMap<K, V>([TrustedKeyMap<K, V>; PARTS]);
+pub struct PartitionedHashMap<K, V>([TrustedKeyMap<K, V>; PARTS]);
 
-impl<K, V> Default for SplitMap<K, V> {
+impl<K, V> Default for PartitionedHashMap<K, V> {
     fn default() -> Self {
         Self(std::array::from_fn(|_| TrustedKeyMap::default()))
     }
 }
 
-impl<K: Hash + Eq, V> SplitMap<K, V> {
+impl<K: Hash + Eq, V> PartitionedHashMap<K, V> {
     #[inline]
     pub fn get(&self, key: &K) -> Option<&V> {
         self.0[part(key)].get(key)
@@ -66,8 +66,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn consecutive_keys_never_make_much_of_the_map_grow_at_once() {
-        let (mut map, mut before) = (SplitMap::default(), 0);
+    fn map_capacity_grows_in_small_steps_with_consecutive_keys() {
+        let (mut map, mut before) = (PartitionedHashMap::default(), 0);
         for key in 0..300_000_u32 {
             assert_eq!(map.insert(key, !key), None);
             if key.is_multiple_of(1_000) {

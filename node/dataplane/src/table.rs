@@ -12,20 +12,20 @@ use std::sync::Arc;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use ipnet::IpNet;
 
-use super::counters::{SessionShared, TunnelShared};
+use super::counters::{SharedSessionState, SharedTunnelState};
 use super::encapsulation::{Encapsulation, Pseudowire};
-use super::endpoints::Endpoints;
-use super::ethernet::{Circuit, Circuits};
+use super::endpoints::LocalEndpoints;
+use super::ethernet::{EthernetPseudowire, EthernetPseudowireTable};
 use super::filter::FilterSet;
-use super::ipsec::{Ipsec, Mode, Protection, Rules};
+use super::ipsec::{Ipsec, IpsecRequirements, Mode, Protection};
 use super::lcp_echo::MagicNumbers;
-use super::mppe::{Cipher, Ciphers, SearchBudget};
-use super::protect::Protected;
-use super::rate::{Direction, Limit, Rate};
+use super::mppe::{Cipher, Ciphers, KeySearchBudget};
+use super::protect::ProtectedAddresses;
+use super::rate::{Direction, Limit, LimitAndBucket};
 use super::routes::{Routes, TrustedKeyMap};
 use super::sequence::ReceiveSequence;
 use super::slab::{NONE, Slab};
-use super::split_map::SplitMap;
+use super::split_map::PartitionedHashMap;
 
 /// The minimum MTU of a subscriber's link in bytes (RFC 791 §3.2). A smaller MTU is raised to this value.
 pub const MIN_MTU: u16 = 68;
@@ -47,7 +47,7 @@ pub struct Tunnel {
     /// See [`TunnelEntry::is_v3`].
     pub is_v3: bool,
     /// See [`TunnelEntry::shared`].
-    pub shared: Arc<TunnelShared>,
+    pub shared: Arc<SharedTunnelState>,
     /// The IPsec protection that the tunnel's datagrams must have.
     pub protection: Protection,
     ipsec: Option<Mode>,
@@ -56,7 +56,7 @@ pub struct Tunnel {
 }
 
 impl Tunnel {
-    fn apply_rules(&mut self, rules: &Rules) {
+    fn apply_rules(&mut self, rules: &IpsecRequirements) {
         self.protection = match self.is_dialled {
             true => self.ipsec.into(),
             false => rules.protection(self.ipsec, self.local, self.peer),
@@ -98,7 +98,7 @@ pub struct Session {
     /// See [`SessionEntry::routes`].
     pub routes: Box<[IpNet]>,
     /// See [`SessionEntry::shared`].
-    pub shared: Arc<SessionShared>,
+    pub shared: Arc<SharedSessionState>,
     /// The session's index in its tunnel's list. It fits 16 bits because the list has at most one entry per
     /// session ID.
     place: u16,
@@ -121,7 +121,7 @@ impl Session {
     }
 
     /// The limit that applies now, with its bucket. An aggregate can make it lower than the session's own.
-    pub fn rate(&self, direction: Direction) -> Option<Rate<'_>> {
+    pub fn rate(&self, direction: Direction) -> Option<LimitAndBucket<'_>> {
         self.limited
             .then(|| self.shared.buckets.rate(direction))
             .flatten()
@@ -169,16 +169,16 @@ pub struct ForwardingTable {
     tunnel_index: Box<[u32]>,
     tunnels: Slab<Tunnel>,
     sessions: Slab<Session>,
-    session_index: SplitMap<u32, u32>,
+    session_index: PartitionedHashMap<u32, u32>,
     routes: Routes,
-    endpoints: Endpoints,
+    endpoints: LocalEndpoints,
     filters: TrustedKeyMap<u32, Arc<FilterSet>>,
-    protected: Arc<Protected>,
+    protected: Arc<ProtectedAddresses>,
     ipsec: Ipsec,
     ciphers: Ciphers,
     /// Additional state of each L2TPv3 session, keyed by tunnel and session ID.
     wires: TrustedKeyMap<u32, V3SessionState>,
-    circuits: Circuits,
+    circuits: EthernetPseudowireTable,
     /// Caches the key and index of the last session looked up, so that a burst from one session needs only
     /// one lookup.
     last: Option<(u32, u32)>,
@@ -191,15 +191,15 @@ impl ForwardingTable {
             tunnel_index: vec![NONE; TUNNEL_IDS].into_boxed_slice(),
             tunnels: Slab::default(),
             sessions: Slab::default(),
-            session_index: SplitMap::default(),
+            session_index: PartitionedHashMap::default(),
             routes: Routes::default(),
-            endpoints: Endpoints::new(listen),
+            endpoints: LocalEndpoints::new(listen),
             filters: TrustedKeyMap::default(),
             protected: Arc::default(),
             ipsec: Ipsec::default(),
             ciphers: Ciphers::default(),
             wires: TrustedKeyMap::default(),
-            circuits: Circuits::default(),
+            circuits: EthernetPseudowireTable::default(),
             last: None,
         }
     }
@@ -235,12 +235,12 @@ impl ForwardingTable {
 
     /// The Ethernet pseudowires.
     #[inline]
-    pub fn circuits(&self) -> &Circuits {
+    pub fn circuits(&self) -> &EthernetPseudowireTable {
         &self.circuits
     }
 
     /// The session at this index with its tunnel and its pseudowire, if it carries Ethernet.
-    pub fn circuit_mut(&mut self, index: u32) -> Option<(&Tunnel, &Session, &mut Circuit)> {
+    pub fn circuit_mut(&mut self, index: u32) -> Option<(&Tunnel, &Session, &mut EthernetPseudowire)> {
         let session = self.sessions.get(index)?;
         let tunnel = self.tunnels.get(session.tunnel.into())?;
         Some((tunnel, session, self.circuits.get_mut((tunnel.id, session.id))?))
@@ -322,7 +322,10 @@ impl ForwardingTable {
     }
 
     /// Like [`Self::cipher`], but also returns the session and this thread's key search budget.
-    pub(crate) fn with_cipher(&mut self, index: u32) -> Option<(&Session, &mut Cipher, &mut SearchBudget)> {
+    pub(crate) fn with_cipher(
+        &mut self,
+        index: u32,
+    ) -> Option<(&Session, &mut Cipher, &mut KeySearchBudget)> {
         let session = self.sessions.get(index)?;
         let (cipher, debt) = self
             .ciphers
@@ -341,7 +344,7 @@ impl ForwardingTable {
     }
 
     /// Returns the addresses that subscribers must not reach.
-    pub fn protected(&self) -> &Protected {
+    pub fn protected(&self) -> &ProtectedAddresses {
         &self.protected
     }
 

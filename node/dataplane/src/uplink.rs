@@ -15,7 +15,7 @@ use super::header::{self, Header};
 use super::icmp;
 use super::ip::{IpHeaderView, UDP};
 use super::lcp_echo::{self, PPP_LCP};
-use super::link_scope::{self, Scope};
+use super::link_scope::{self, DestinationScope};
 use super::mppe;
 use super::mss;
 use super::table::ForwardingTable;
@@ -37,7 +37,7 @@ pub(crate) const ADDRESS_CONTROL: [u8; 2] = [0xff, 0x03];
 
 /// Settings that stay constant while a shard runs.
 #[derive(Clone, Copy, Debug)]
-pub struct ShardPolicy {
+pub struct ShardSettings {
     /// The index of this shard.
     pub shard: usize,
     /// The number of shards.
@@ -145,7 +145,7 @@ pub enum UplinkAction {
 /// counters.
 pub fn classify(
     table: &mut ForwardingTable,
-    policy: &ShardPolicy,
+    policy: &ShardSettings,
     from: SocketAddr,
     datagram: &mut [u8],
     now_ms: u64,
@@ -208,7 +208,7 @@ pub fn classify(
 /// As [`classify`], if the datagram belongs to a static pseudowire. Any shard may handle it.
 pub fn classify_static(
     table: &mut ForwardingTable,
-    policy: &ShardPolicy,
+    policy: &ShardSettings,
     (from, to): (SocketAddr, IpAddr),
     datagram: &mut [u8],
     now_ms: u64,
@@ -223,7 +223,7 @@ pub fn classify_static(
 /// local IDs of its tunnel and session.
 pub fn classify_forwarded(
     table: &mut ForwardingTable,
-    policy: &ShardPolicy,
+    policy: &ShardSettings,
     ids: (u16, u16),
     frame: &mut [u8],
     now_ms: u64,
@@ -243,7 +243,7 @@ pub fn classify_forwarded(
 
 fn count_and_drop(
     table: &ForwardingTable,
-    policy: &ShardPolicy,
+    policy: &ShardSettings,
     index: u32,
     reason: DropReason,
 ) -> UplinkAction {
@@ -269,7 +269,7 @@ fn classify_unknown(tunnel: TunnelId, session: u16, frame: Range<usize>, datagra
 /// Classifies a data message of a known L2TPv2 session.
 fn classify_data(
     table: &mut ForwardingTable,
-    policy: &ShardPolicy,
+    policy: &ShardSettings,
     (tunnel, index): (TunnelId, u32),
     (ns, now_ms): (Option<u16>, u64),
     frame: Range<usize>,
@@ -294,7 +294,7 @@ fn classify_data(
 /// Classifies a data message of a known L2TPv3 session.
 fn classify_pseudowire(
     table: &mut ForwardingTable,
-    policy: &ShardPolicy,
+    policy: &ShardSettings,
     (tunnel, index): (TunnelId, u32),
     now_ms: u64,
     datagram: &mut [u8],
@@ -367,7 +367,7 @@ fn decrypt(
 #[inline]
 fn classify_frame(
     table: &mut ForwardingTable,
-    policy: &ShardPolicy,
+    policy: &ShardSettings,
     (tunnel, index): (TunnelId, u32),
     now_ms: u64,
     mut frame: Range<usize>,
@@ -426,20 +426,20 @@ fn classify_frame(
         let scope = match scope {
             // On a site-to-site tunnel, the remote LNS is the router and the DHCPv6 server.
             Err(DropReason::Guard) if session.shared.is_line() && source.is_unicast_link_local() => {
-                Scope::Control
+                DestinationScope::Control
             }
             scope => scope?,
         };
         match scope {
-            Scope::Beyond => {}
-            Scope::Control => {
+            DestinationScope::Beyond => {}
+            DestinationScope::Control => {
                 return Ok(UplinkAction::Ppp {
                     tunnel,
                     session: session.id,
                     frame,
                 });
             }
-            Scope::Gateway => {
+            DestinationScope::Gateway => {
                 let on_link = source.is_unicast_link_local() || source.is_unspecified();
                 return (on_link || table.may_send_from(session, view.source))
                     .then_some(UplinkAction::Echo {
@@ -528,7 +528,7 @@ fn ppp_protocol(frame: &[u8]) -> Result<(u16, usize), DropReason> {
 
 /// Returns whether the packet is addressed to a local tunnel endpoint (S-100). If that address is also the
 /// node's address inside the sessions, only L2TP traffic matches.
-fn is_recursion(table: &ForwardingTable, policy: &ShardPolicy, view: &IpHeaderView, packet: &[u8]) -> bool {
+fn is_recursion(table: &ForwardingTable, policy: &ShardSettings, view: &IpHeaderView, packet: &[u8]) -> bool {
     if !table.is_endpoint(view.destination) {
         return false;
     }

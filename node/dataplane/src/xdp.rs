@@ -19,14 +19,14 @@ use std::sync::Arc;
 use holdfast_protocol::{SessionIds, TunnelId};
 use ipnet::{IpNet, Ipv4Net};
 
-use super::counters::SessionShared;
+use super::counters::SharedSessionState;
 use super::entry::TableUpdate;
-use super::protect::Protected;
-use super::split_map::SplitMap;
+use super::protect::ProtectedAddresses;
+use super::split_map::PartitionedHashMap;
 use super::table::{ForwardingTable, Session};
-pub use circuits::CircuitKey;
-use circuits::Circuits;
-use filter_lists::RuleLists;
+use circuits::XdpPseudowireIndex;
+pub use circuits::XdpPseudowireKey;
+use filter_lists::RuleListAllocator;
 pub use filter_lists::{RuleList, XdpRule};
 use flow_entry::key;
 pub use flow_entry::{FlowEntry, FlowEntryPair, Ipv6Endpoints, OUTER6, V3HeaderFields, VERSION_3};
@@ -39,9 +39,9 @@ mod tests;
 
 /// Maximum number of sessions on the fast path. Further sessions use the slow path until slots become free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Capacity(u32);
+pub struct XdpSessionCapacity(u32);
 
-impl Capacity {
+impl XdpSessionCapacity {
     /// Creates a capacity of `sessions` sessions.
     pub const fn new(sessions: u32) -> Self {
         Self(sessions)
@@ -67,7 +67,7 @@ pub const SLOW_PATH: u32 = u32::MAX;
 #[derive(Clone, Debug)]
 pub enum MapUpdate {
     /// Writes a session's flow entries to a pair of slots, whose counters then belong to that session.
-    Write(Box<FlowEntryPair>, Arc<SessionShared>),
+    Write(Box<FlowEntryPair>, Arc<SharedSessionState>),
     /// Maps the local tunnel and session IDs, in wire format, to the upstream slot. `None` removes the key.
     Ids([u8; 4], Option<u32>),
     /// Maps a subscriber's address to the downstream slot.
@@ -75,19 +75,19 @@ pub enum MapUpdate {
     /// Maps a prefix to the downstream slot.
     Prefix(IpNet, Option<u32>),
     /// Maps a key of an Ethernet pseudowire to its slot.
-    Circuit(CircuitKey, Option<u32>),
+    Circuit(XdpPseudowireKey, Option<u32>),
     /// No key points to this pair any more. It can be reused once no in-flight packet uses it
-    /// ([`XdpPlanner::free`]).
-    Retire(u32, Arc<SessionShared>),
+    /// ([`XdpUpdateTranslator::free`]).
+    Retire(u32, Arc<SharedSessionState>),
     /// Writes filter rules to the list with this index.
     List(u32, Box<RuleList>),
     /// Maps a filter set, direction and address family to a rule list. List 0 sends all packets to the slow
     /// path.
     Filters(u32, u32),
-    /// Like [`MapUpdate::Retire`], for a rule list ([`XdpPlanner::free_list`]).
+    /// Like [`MapUpdate::Retire`], for a rule list ([`XdpUpdateTranslator::free_list`]).
     RetireList(u32),
     /// Replaces the set of protected addresses.
-    Protected(Arc<Protected>),
+    Protected(Arc<ProtectedAddresses>),
 }
 
 #[derive(Debug)]
@@ -95,25 +95,25 @@ struct InstalledSession {
     pair: u32,
     /// See [`FlowEntryPair::digest`].
     digest: u64,
-    shared: Arc<SessionShared>,
+    shared: Arc<SharedSessionState>,
 }
 
 /// Keeps a copy of the forwarding table, and translates its updates into XDP map updates.
 #[derive(Debug)]
-pub struct XdpPlanner {
+pub struct XdpUpdateTranslator {
     table: ForwardingTable,
     /// The L2TP listen port, which is the same on all addresses.
     port: u16,
     /// The sessions on the fast path, by local IDs.
-    taken: SplitMap<u32, InstalledSession>,
+    taken: PartitionedHashMap<u32, InstalledSession>,
     /// This host's own addresses and the other protected prefixes. The kernel does not route them to a
     /// subscriber, even if the subscriber's prefix covers them.
     ours: BTreeSet<IpNet>,
-    lists: RuleLists,
-    circuits: Circuits,
+    lists: RuleListAllocator,
+    circuits: XdpPseudowireIndex,
     /// Eligible sessions that are temporarily forced onto the slow path.
     left_out: Vec<SessionIds>,
-    capacity: Capacity,
+    capacity: XdpSessionCapacity,
     /// Sessions that found no free slots.
     waiting: BTreeSet<SessionIds>,
     overflows: u64,
@@ -131,16 +131,16 @@ struct AffectedKeys {
     prefixes: BTreeMap<IpNet, Option<u32>>,
 }
 
-impl XdpPlanner {
+impl XdpUpdateTranslator {
     /// Creates the planner for a node that listens at `listen`.
-    pub fn new(listen: &[SocketAddr], capacity: Capacity) -> Self {
+    pub fn new(listen: &[SocketAddr], capacity: XdpSessionCapacity) -> Self {
         Self {
             table: ForwardingTable::new(listen),
             port: listen.first().map_or(0, SocketAddr::port),
-            taken: SplitMap::default(),
+            taken: PartitionedHashMap::default(),
             ours: BTreeSet::new(),
-            lists: RuleLists::default(),
-            circuits: Circuits::default(),
+            lists: RuleListAllocator::default(),
+            circuits: XdpPseudowireIndex::default(),
             left_out: Vec::new(),
             capacity,
             waiting: BTreeSet::new(),
@@ -156,7 +156,7 @@ impl XdpPlanner {
     #[must_use]
     pub fn with_trunks(self, trunks: &[String]) -> Self {
         Self {
-            circuits: Circuits::on(trunks),
+            circuits: XdpPseudowireIndex::on(trunks),
             ..self
         }
     }
@@ -219,7 +219,7 @@ impl XdpPlanner {
         self.reconcile(names)
     }
 
-    fn update_protected(&mut self, protected: &Arc<Protected>, names: &mut AffectedKeys) {
+    fn update_protected(&mut self, protected: &Arc<ProtectedAddresses>, names: &mut AffectedKeys) {
         self.changes.push(MapUpdate::Protected(protected.clone()));
         for net in self.ours.symmetric_difference(protected.nets()) {
             names.prefixes.insert(*net, self.slot_of_prefix(*net));

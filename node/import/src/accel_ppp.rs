@@ -18,7 +18,7 @@ mod shaper;
 mod unsupported;
 
 use super::NOT_UTF8;
-use super::draft::{Draft, Item};
+use super::draft::{DraftConfig, ValueWithOrigin};
 use super::source::{Files, SourceError};
 use modules::Modules;
 use parser::{Setting, Settings};
@@ -27,7 +27,7 @@ use parser::{Setting, Settings};
 ///
 /// # Errors
 /// The file is not an accel-ppp configuration, or it includes too many files.
-pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceError> {
+pub fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<(), SourceError> {
     let settings = Settings::read(files, draft)?;
     // accel-ppp does nothing without `[modules]`, so it identifies the format. Other programs use the other
     // section names too.
@@ -38,7 +38,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
             hint: "specify the accel-ppp.conf file, which has sections such as [modules] and [l2tp]",
         });
     }
-    let mut reader = Reader {
+    let mut reader = OptionConverter {
         settings,
         draft,
         modules: Modules::default(),
@@ -53,7 +53,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
     let gateways = reader.pools(families);
     reader.lac();
     reader.users(files, &limits, gateways)?;
-    let Reader { settings, draft, .. } = reader;
+    let OptionConverter { settings, draft, .. } = reader;
     for (section, setting) in settings.into_rest() {
         unsupported::note_option(&section, setting, draft);
     }
@@ -61,9 +61,9 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceEr
 }
 
 /// Takes options out of the file, topic by topic, and writes their counterparts into the draft.
-struct Reader<'d> {
+struct OptionConverter<'d> {
     settings: Settings,
-    draft: &'d mut Draft,
+    draft: &'d mut DraftConfig,
     modules: Modules,
 }
 
@@ -74,7 +74,7 @@ fn leading_number(text: &str) -> Option<(u32, &str)> {
     Some((text[..end].parse().ok()?, &text[end..]))
 }
 
-impl Reader<'_> {
+impl OptionConverter<'_> {
     fn take(&mut self, section: &str, name: &str) -> Option<Setting> {
         self.settings.take(section, name, self.draft)
     }
@@ -115,7 +115,7 @@ impl Reader<'_> {
     /// Copies a positive number unchanged.
     fn copy_number(&mut self, (section, name): (&str, &str), (ours, key): (&'static str, &'static str)) {
         if let Some((number, setting)) = self.positive(section, name) {
-            let number = Item::new(i64::from(number), setting.origin);
+            let number = ValueWithOrigin::new(i64::from(number), setting.origin);
             self.draft.section(ours).set(key, number);
         }
     }
@@ -123,7 +123,7 @@ impl Reader<'_> {
     /// Converts a positive number of seconds to a duration.
     fn copy_seconds(&mut self, (section, name): (&str, &str), (ours, key): (&'static str, &'static str)) {
         if let Some((seconds, setting)) = self.positive(section, name) {
-            let duration = Item::new(format!("{seconds}s"), setting.origin);
+            let duration = ValueWithOrigin::new(format!("{seconds}s"), setting.origin);
             self.draft.section(ours).set(key, duration);
         }
     }
@@ -131,7 +131,7 @@ impl Reader<'_> {
     /// Copies a text value unchanged.
     fn copy_text(&mut self, (section, name): (&str, &str), (ours, key): (&'static str, &'static str)) {
         if let Some(setting) = self.take(section, name) {
-            let text = Item::new(setting.value.unwrap_or_default(), setting.origin);
+            let text = ValueWithOrigin::new(setting.value.unwrap_or_default(), setting.origin);
             self.draft.section(ours).set(key, text);
         }
     }
@@ -142,16 +142,16 @@ impl Reader<'_> {
         let mut names = aaa
             .get("ignore_attributes")
             .map_or_else(Vec::new, |entry| entry.items().to_vec());
-        names.push(Item::own(name));
+        names.push(ValueWithOrigin::own(name));
         aaa.list("ignore_attributes", names)
             .remark("accel-ppp did not read these attributes. Remove a name to have Holdfast apply it.");
     }
 
     /// Converts a secret from the line `setting`, and warns if it is not UTF-8.
-    fn secret(&mut self, secret: &str, setting: &Setting) -> Item {
+    fn secret(&mut self, secret: &str, setting: &Setting) -> ValueWithOrigin {
         if setting.is_latin1 && !secret.is_ascii() {
             self.draft.warn(setting.origin.clone(), NOT_UTF8);
         }
-        Item::new(secret, setting.origin.clone())
+        ValueWithOrigin::new(secret, setting.origin.clone())
     }
 }

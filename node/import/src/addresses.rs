@@ -6,8 +6,8 @@ use std::net::Ipv4Addr;
 use ipnet::{Ipv4Net, Ipv4Subnets};
 use toml_edit::Value;
 
-use super::draft::Item;
-use super::source::Origin;
+use super::draft::ValueWithOrigin;
+use super::source::SourceLocation;
 
 /// The shortest prefix length that a pool allows.
 const PREFIX_LENGTH_MIN: u8 = 10;
@@ -17,7 +17,7 @@ const PREFIX_LENGTH_MIN: u8 = 10;
 pub struct Range {
     pub first: Ipv4Addr,
     pub last: Ipv4Addr,
-    pub origin: Origin,
+    pub origin: SourceLocation,
 }
 
 /// Parses `192.0.2.0/24` as the range from the given address to the end of its network.
@@ -39,7 +39,7 @@ pub fn parse_last_octet_range(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
 ///
 /// `gateway` is never assigned either. A range that omits only the gateway, network and broadcast addresses
 /// becomes the whole network.
-pub fn prefixes(mut ranges: Vec<Range>, gateway: Option<Ipv4Addr>) -> (Vec<Item>, u64) {
+pub fn prefixes(mut ranges: Vec<Range>, gateway: Option<Ipv4Addr>) -> (Vec<ValueWithOrigin>, u64) {
     ranges.sort_by_key(|range| (range.first, range.last));
     let mut joined: Vec<Range> = Vec::new();
     for range in ranges {
@@ -61,7 +61,10 @@ pub fn prefixes(mut ranges: Vec<Range>, gateway: Option<Ipv4Addr>) -> (Vec<Item>
                     .filter(|end| inside(end) && !ends_in_0_or_255(**end))
                     .count() as u64;
             }
-            items.push(Item::new(Value::from(prefix.to_string()), range.origin.clone()));
+            items.push(ValueWithOrigin::new(
+                Value::from(prefix.to_string()),
+                range.origin.clone(),
+            ));
         }
     }
     (items, lost)
@@ -101,7 +104,7 @@ mod tests {
 
     fn range(first: &str, last: &str) -> Range {
         let [first, last] = [first, last].map(|text| text.parse().expect("an address"));
-        let origin = Origin {
+        let origin = SourceLocation {
             file: 0,
             line: 1,
             what: "a range".into(),
@@ -113,7 +116,7 @@ mod tests {
         let gateway = gateway.map(|text| text.parse().expect("an address"));
         let ranges = ranges.iter().map(|(first, last)| range(first, last)).collect();
         let (items, lost) = prefixes(ranges, gateway);
-        let text = |item: Item| item.value.as_str().expect("a string").to_owned();
+        let text = |item: ValueWithOrigin| item.value.as_str().expect("a string").to_owned();
         (items.into_iter().map(text).collect(), lost)
     }
 

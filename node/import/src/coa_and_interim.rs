@@ -1,8 +1,8 @@
 //! Converts the settings for CoA (RFC 5176) and Interim-Updates, for which accel-ppp and l2tpns have the same
 //! defaults.
 
-use super::draft::{Draft, DraftTable, Item};
-use super::source::Origin;
+use super::draft::{DraftConfig, DraftTable, ValueWithOrigin};
+use super::source::SourceLocation;
 
 /// The valid range of `[accounting] interim_interval` besides 0, in seconds.
 const INTERIM_MIN_S: u64 = 60;
@@ -12,10 +12,16 @@ const ANY_SENDER: &str = "0.0.0.0/0";
 
 /// Writes `[coa]`, and a `[[coa_client]]` for each of `senders`. `None` allows any sender that has the
 /// secret.
-pub fn listen(address: Item, senders: Option<Vec<Item>>, secret: &Item, origin: Origin, draft: &mut Draft) {
+pub fn listen(
+    address: ValueWithOrigin,
+    senders: Option<Vec<ValueWithOrigin>>,
+    secret: &ValueWithOrigin,
+    origin: SourceLocation,
+    draft: &mut DraftConfig,
+) {
     let coa = draft.section("coa");
     coa.list("listen", vec![address]);
-    coa.set("require_event_timestamp", Item::own(false)).remark(
+    coa.set("require_event_timestamp", ValueWithOrigin::own(false)).remark(
         "The old LNS did not require an Event-Timestamp. Without one, a captured request can be replayed.\n\
          Remove this line once all senders include an Event-Timestamp.",
     );
@@ -28,7 +34,7 @@ pub fn listen(address: Item, senders: Option<Vec<Item>>, secret: &Item, origin: 
          A request with an attribute that Holdfast cannot apply now gets a NAK"
     );
     draft.warn(origin, note);
-    for address in senders.unwrap_or_else(|| vec![Item::own(ANY_SENDER)]) {
+    for address in senders.unwrap_or_else(|| vec![ValueWithOrigin::own(ANY_SENDER)]) {
         let mut client = DraftTable::new("coa_client", address.origin.clone());
         client.set("address", address);
         client.set("secret", secret.clone());
@@ -37,11 +43,11 @@ pub fn listen(address: Item, senders: Option<Vec<Item>>, secret: &Item, origin: 
 }
 
 /// Writes `[accounting] interim_interval`. Unless an interval is set, the old programs send no Interim-Updates.
-pub fn interim(seconds: Option<(u64, Origin)>, draft: &mut Draft) {
+pub fn interim(seconds: Option<(u64, SourceLocation)>, draft: &mut DraftConfig) {
     let Some((seconds, origin)) = seconds.filter(|(seconds, _)| *seconds > 0) else {
         let entry = draft
             .section("accounting")
-            .set("interim_interval", Item::own("0s"));
+            .set("interim_interval", ValueWithOrigin::own("0s"));
         entry.remark("The old LNS had no interval for Interim-Updates.");
         return;
     };
@@ -52,6 +58,6 @@ pub fn interim(seconds: Option<(u64, Origin)>, draft: &mut Draft) {
         );
         draft.warn(origin.clone(), note);
     }
-    let interval = Item::new(format!("{nearest}s"), origin);
+    let interval = ValueWithOrigin::new(format!("{nearest}s"), origin);
     draft.section("accounting").set("interim_interval", interval);
 }

@@ -3,8 +3,8 @@
 
 use toml_edit::Value;
 
-use super::notes::{ImportNote, NoteKind};
-use super::source::Origin;
+use super::notes::{ImportNote, NoteSeverity};
+use super::source::SourceLocation;
 
 /// The sections in output order. The flag is true for an array of tables.
 pub const SECTIONS: [(&str, bool); 18] = [
@@ -30,28 +30,28 @@ pub const SECTIONS: [(&str, bool); 18] = [
 
 /// A value, or an element of a list.
 #[derive(Clone, Debug)]
-pub struct Item {
+pub struct ValueWithOrigin {
     /// The TOML value.
     pub value: Value,
     /// The line in the old file. `None` for a value that the import generated, which is kept even if
     /// validation rejects it.
-    pub origin: Option<Origin>,
+    pub origin: Option<SourceLocation>,
 }
 
 /// The value of a key.
 #[derive(Clone, Debug)]
-pub enum Setting {
+pub enum ValueOrList {
     /// `key = value`
-    One(Item),
+    One(ValueWithOrigin),
     /// `key = [value, value]`
-    List(Vec<Item>),
+    List(Vec<ValueWithOrigin>),
 }
 
 /// A key with its setting.
 #[derive(Clone, Debug)]
-pub struct Entry {
+pub struct DraftKeyValue {
     pub key: &'static str,
-    pub setting: Setting,
+    pub setting: ValueOrList,
     /// A comment to write above the key.
     pub remark: Option<String>,
 }
@@ -62,17 +62,17 @@ pub struct DraftTable {
     /// The name of the section.
     pub section: &'static str,
     /// The keys, in the order in which they were set.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<DraftKeyValue>,
     /// The line from which the whole table was converted. A table with an origin is removed if validation
     /// rejects one of its essential keys.
-    pub origin: Option<Origin>,
+    pub origin: Option<SourceLocation>,
     /// A comment to write above the table.
     pub remark: Option<String>,
 }
 
 /// The configuration that is being built, and the notes on it.
 #[derive(Clone, Debug, Default)]
-pub struct Draft {
+pub struct DraftConfig {
     /// The order matters only among the tables of one array.
     pub tables: Vec<DraftTable>,
     left: Vec<ImportNote>,
@@ -80,9 +80,9 @@ pub struct Draft {
     pub suggestions: Vec<String>,
 }
 
-impl Item {
+impl ValueWithOrigin {
     /// Creates a value that comes from the old file.
-    pub fn new(value: impl Into<Value>, origin: Origin) -> Self {
+    pub fn new(value: impl Into<Value>, origin: SourceLocation) -> Self {
         Self {
             value: value.into(),
             origin: Some(origin),
@@ -100,7 +100,7 @@ impl Item {
 
 impl DraftTable {
     /// Creates an empty table.
-    pub fn new(section: &'static str, origin: Option<Origin>) -> Self {
+    pub fn new(section: &'static str, origin: Option<SourceLocation>) -> Self {
         Self {
             section,
             entries: Vec::new(),
@@ -110,17 +110,17 @@ impl DraftTable {
     }
 
     /// Sets a key, replacing any previous value.
-    pub fn set(&mut self, key: &'static str, item: Item) -> &mut Entry {
-        self.entry(key, Setting::One(item))
+    pub fn set(&mut self, key: &'static str, item: ValueWithOrigin) -> &mut DraftKeyValue {
+        self.entry(key, ValueOrList::One(item))
     }
 
     /// Sets a key to a list.
-    pub fn list(&mut self, key: &'static str, items: Vec<Item>) -> &mut Entry {
-        self.entry(key, Setting::List(items))
+    pub fn list(&mut self, key: &'static str, items: Vec<ValueWithOrigin>) -> &mut DraftKeyValue {
+        self.entry(key, ValueOrList::List(items))
     }
 
     /// Returns the entry for a key.
-    pub fn get(&self, key: &str) -> Option<&Entry> {
+    pub fn get(&self, key: &str) -> Option<&DraftKeyValue> {
         self.entries.iter().find(|entry| entry.key == key)
     }
 
@@ -129,9 +129,9 @@ impl DraftTable {
         self.get(key)?.items().first()?.value.as_str()
     }
 
-    fn entry(&mut self, key: &'static str, setting: Setting) -> &mut Entry {
+    fn entry(&mut self, key: &'static str, setting: ValueOrList) -> &mut DraftKeyValue {
         self.entries.retain(|entry| entry.key != key);
-        self.entries.push(Entry {
+        self.entries.push(DraftKeyValue {
             key,
             setting,
             remark: None,
@@ -140,22 +140,22 @@ impl DraftTable {
     }
 }
 
-impl Entry {
+impl DraftKeyValue {
     /// Sets the comment above the key.
     pub fn remark(&mut self, text: impl Into<String>) {
         self.remark = Some(text.into());
     }
 
     /// All values with their origins.
-    pub fn items(&self) -> &[Item] {
+    pub fn items(&self) -> &[ValueWithOrigin] {
         match &self.setting {
-            Setting::One(item) => std::slice::from_ref(item),
-            Setting::List(items) => items,
+            ValueOrList::One(item) => std::slice::from_ref(item),
+            ValueOrList::List(items) => items,
         }
     }
 }
 
-impl Draft {
+impl DraftConfig {
     /// Returns a section that occurs only once, and creates it if necessary.
     pub fn section(&mut self, section: &'static str) -> &mut DraftTable {
         let place = self.tables.iter().position(|table| table.section == section);
@@ -178,14 +178,14 @@ impl Draft {
 
     /// Adds a note on a line that is not converted, or only in part, with no effect on subscribers or
     /// billing.
-    pub fn leave(&mut self, origin: Origin, why: impl Into<String>) {
-        let (kind, why) = (NoteKind::Unused, why.into());
+    pub fn leave(&mut self, origin: SourceLocation, why: impl Into<String>) {
+        let (kind, why) = (NoteSeverity::Unused, why.into());
         self.left.push(ImportNote { kind, origin, why });
     }
 
     /// Notes a difference that subscribers, RADIUS servers or billing can notice. These notes are shown first.
-    pub fn warn(&mut self, origin: Origin, why: impl Into<String>) {
-        let (kind, why) = (NoteKind::Change, why.into());
+    pub fn warn(&mut self, origin: SourceLocation, why: impl Into<String>) {
+        let (kind, why) = (NoteSeverity::Change, why.into());
         self.left.push(ImportNote { kind, origin, why });
     }
 

@@ -14,10 +14,10 @@ mod unsupported;
 
 use std::collections::BTreeMap;
 
-use super::draft::{Draft, Item};
-use super::source::{Files, Origin, SourceError, SourceLine};
+use super::draft::{DraftConfig, ValueWithOrigin};
+use super::source::{Files, SourceError, SourceLine, SourceLocation};
 use access_list::AccessList;
-use forward::Forward;
+use forward::SetForwardCommand;
 
 /// The paths of l2tpns's other files.
 const POOL_FILE: &str = "/etc/l2tpns/ip_pool";
@@ -27,7 +27,7 @@ const USERS_FILE: &str = "/etc/l2tpns/users";
 #[derive(Clone, Debug)]
 struct Variable {
     value: String,
-    origin: Origin,
+    origin: SourceLocation,
     is_latin1: bool,
 }
 
@@ -38,7 +38,7 @@ struct Commands {
     lists: BTreeMap<String, AccessList>,
     /// The name of the list that rules are added to.
     current_list: String,
-    forwards: Vec<Forward>,
+    forwards: Vec<SetForwardCommand>,
     /// Whether the plugin `autothrottle` is loaded.
     throttles: bool,
     bgp: Bgp,
@@ -56,7 +56,7 @@ struct Bgp {
 ///
 /// # Errors
 /// The file is not an l2tpns configuration.
-pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<(), SourceError> {
+pub fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<(), SourceError> {
     let lines = files.take_first();
     let mut commands = Commands::default();
     let mut understood = false;
@@ -100,7 +100,12 @@ fn split_list(addresses: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Processes one line. Returns whether it is a known l2tpns command.
-fn parse_command(line: &SourceLine, words: &[&str], commands: &mut Commands, draft: &mut Draft) -> bool {
+fn parse_command(
+    line: &SourceLine,
+    words: &[&str],
+    commands: &mut Commands,
+    draft: &mut DraftConfig,
+) -> bool {
     let origin = |what: &str| line.origin(what);
     match words {
         [] => return false,
@@ -169,20 +174,20 @@ fn parse_command(line: &SourceLine, words: &[&str], commands: &mut Commands, dra
 }
 
 impl Commands {
-    fn plugin(&mut self, name: &str, origin: Origin, draft: &mut Draft) {
+    fn plugin(&mut self, name: &str, origin: SourceLocation, draft: &mut DraftConfig) {
         let name = name.trim_end_matches(".so");
         self.throttles |= name == "autothrottle";
         if name == "stripdomain" {
             draft
                 .section("login")
-                .set("strip_realm", Item::new(true, origin.clone()));
+                .set("strip_realm", ValueWithOrigin::new(true, origin.clone()));
         }
         unsupported::note_plugin(name, origin, draft);
     }
 
     /// Adds a `setforward` command. A later command for the same mask replaces the earlier one.
-    fn forward(&mut self, line: &SourceLine, words: &[&str], draft: &mut Draft) {
-        let Some(new) = Forward::read(line, words, draft) else {
+    fn forward(&mut self, line: &SourceLine, words: &[&str], draft: &mut DraftConfig) {
+        let Some(new) = SetForwardCommand::read(line, words, draft) else {
             return;
         };
         match self.forwards.iter_mut().find(|old| old.mask == new.mask) {
@@ -199,7 +204,7 @@ impl Commands {
 }
 
 /// Adds a note for each account of l2tpns's CLI. These accounts are not converted.
-fn accounts(lines: &[SourceLine], draft: &mut Draft) {
+fn accounts(lines: &[SourceLine], draft: &mut DraftConfig) {
     let used = lines
         .iter()
         .filter(|line| !line.text.is_empty() && !line.text.starts_with('#'));

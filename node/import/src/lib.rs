@@ -1,7 +1,7 @@
 //! Converts the configuration of another LNS to a Holdfast configuration, for `holdfast import`.
 //!
 //! This crate does no I/O: it gets the first file as bytes, and a closure that finds the files that it
-//! refers to. One reader per format ([`l2tpns`], [`accel_ppp`]) fills a [`draft::Draft`], whose values record
+//! refers to. One reader per format ([`l2tpns`], [`accel_ppp`]) fills a [`draft::DraftConfig`], whose values record
 //! their source lines. The normal configuration validation then checks the draft, and rejected values are
 //! removed and listed ([`validate`]), so no range or rule is duplicated here. The output is therefore valid,
 //! or the result names the values that the operator must still fill in.
@@ -24,7 +24,7 @@ use std::path::Path;
 
 use holdfast_config::ValidationError;
 
-use draft::Draft;
+use draft::DraftConfig;
 use notes::Notes;
 use source::{FileLoader, Files, SourceError, SourceFile};
 
@@ -39,14 +39,14 @@ const UNSIGNED_REPLIES: &str = "The old LNS did not check the Message-Authentica
 
 /// The LNS whose configuration is imported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
+pub enum SourceFormat {
     /// `/etc/l2tpns/startup-config`
     L2tpns,
     /// `/etc/accel-ppp.conf`
     AccelPpp,
 }
 
-impl Format {
+impl SourceFormat {
     /// The program's name, as its users write it.
     pub const fn program(self) -> &'static str {
         match self {
@@ -58,7 +58,7 @@ impl Format {
 
 /// The result of an import.
 #[derive(Debug)]
-pub struct Imported {
+pub struct ImportResult {
     /// The new file, which holds the secrets of the old one.
     pub text: String,
     /// The changes in behaviour, and every line that was not converted. The notes never contain secrets.
@@ -75,23 +75,23 @@ pub struct Imported {
 /// # Errors
 /// The file is not in this format, or is too large.
 pub fn import(
-    format: Format,
+    format: SourceFormat,
     first: SourceFile,
     find: &mut FileLoader<'_>,
     target: &Path,
-) -> Result<Imported, SourceError> {
+) -> Result<ImportResult, SourceError> {
     let mut files = Files::new(first, find)?;
-    let mut draft = Draft::default();
+    let mut draft = DraftConfig::default();
     match format {
-        Format::L2tpns => l2tpns::read(&mut files, &mut draft)?,
-        Format::AccelPpp => accel_ppp::read(&mut files, &mut draft)?,
+        SourceFormat::L2tpns => l2tpns::read(&mut files, &mut draft)?,
+        SourceFormat::AccelPpp => accel_ppp::read(&mut files, &mut draft)?,
     }
     let names = files.into_names();
     let missing = validate::remove_rejected(&mut draft, format, &names, target);
     let beside = draft.beside();
     let text = write::file(&draft, format, &names);
     let notes = Notes::new(names, draft.into_left());
-    Ok(Imported {
+    Ok(ImportResult {
         text,
         notes,
         missing,

@@ -1,6 +1,6 @@
 //! The import's notes, by source line: what behaves differently with the new file, and what was not converted.
 
-use super::source::Origin;
+use super::source::SourceLocation;
 
 /// The maximum length of an option's name in a note, in bytes.
 const NAME_BYTES_MAX: usize = 60;
@@ -9,7 +9,7 @@ const NAMES_MAX: usize = 6;
 
 /// The severity of a note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum NoteKind {
+pub enum NoteSeverity {
     /// Subscribers, RADIUS servers or billing can notice a difference.
     Change,
     /// The line is not converted, and the service stays the same.
@@ -19,9 +19,9 @@ pub enum NoteKind {
 /// A note on a line, or on the default of an option that the file does not set.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ImportNote {
-    pub kind: NoteKind,
+    pub kind: NoteSeverity,
     /// The line that the note refers to.
-    pub origin: Origin,
+    pub origin: SourceLocation,
     /// The reason, or Holdfast's alternative.
     pub why: String,
 }
@@ -41,13 +41,13 @@ impl Notes {
 
     /// Formats the notes of one kind like compiler messages: `FILE:LINE: WHAT: WHY`. Consecutive notes with
     /// the same text are merged.
-    pub fn texts(&self, kind: NoteKind) -> Vec<String> {
+    pub fn texts(&self, kind: NoteSeverity) -> Vec<String> {
         texts(&self.left, kind, |file| format!("{}:", self.names[file]))
     }
 }
 
 /// Formats notes like [`Notes::texts`]. `place` returns the prefix for a file's line numbers.
-pub fn texts(left: &[ImportNote], kind: NoteKind, place: impl Fn(usize) -> String) -> Vec<String> {
+pub fn texts(left: &[ImportNote], kind: NoteSeverity, place: impl Fn(usize) -> String) -> Vec<String> {
     let left: Vec<&ImportNote> = left.iter().filter(|left| left.kind == kind).collect();
     let groups = left.chunk_by(|a, b| a.origin.file == b.origin.file && a.why == b.why);
     let text = |group: &[&ImportNote]| {
@@ -103,13 +103,13 @@ mod tests {
     use super::*;
 
     fn unused_note(line: usize, what: &str, why: &str) -> ImportNote {
-        let origin = Origin {
+        let origin = SourceLocation {
             file: 0,
             line,
             what: what.into(),
         };
         ImportNote {
-            kind: NoteKind::Unused,
+            kind: NoteSeverity::Unused,
             origin,
             why: why.into(),
         }
@@ -132,7 +132,7 @@ mod tests {
             "old.conf:9: x?[2J: other",
             "old.conf:10,12: c: no",
         ];
-        assert_eq!(notes.texts(NoteKind::Unused), expected);
-        assert_eq!(notes.texts(NoteKind::Change), [""; 0]);
+        assert_eq!(notes.texts(NoteSeverity::Unused), expected);
+        assert_eq!(notes.texts(NoteSeverity::Change), [""; 0]);
     }
 }

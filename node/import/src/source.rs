@@ -42,7 +42,7 @@ pub enum SourceError {
 
 /// A location in the old configuration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Origin {
+pub struct SourceLocation {
     /// Index of the file.
     pub file: usize,
     /// The line number, starting at 1.
@@ -51,7 +51,7 @@ pub struct Origin {
     pub what: String,
 }
 
-impl Origin {
+impl SourceLocation {
     /// Returns the origin for an option that the file does not set, so that the old LNS's default applied. It
     /// sorts after all lines.
     pub fn default_of(what: impl Into<String>) -> Self {
@@ -83,8 +83,8 @@ pub struct SourceLine {
 
 impl SourceLine {
     /// Returns this line's location, labelled with `what`.
-    pub fn origin(&self, what: impl Into<String>) -> Origin {
-        Origin {
+    pub fn origin(&self, what: impl Into<String>) -> SourceLocation {
+        SourceLocation {
             file: self.file,
             line: self.number,
             what: what.into(),

@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use holdfast_config::{Config, LocalUse, Secret};
 use proptest::prelude::*;
 
-use super::notes::NoteKind;
+use super::notes::NoteSeverity;
 use super::source::SourceFile;
-use super::{Format, Imported, import};
+use super::{ImportResult, SourceFormat, import};
 
 const L2TPNS: &str = "l2tpns/startup-config";
 const ACCEL_PPP: &str = "accel-ppp/accel-ppp.conf";
@@ -23,7 +23,7 @@ fn samples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src/import/samples")
 }
 
-fn sample(format: Format, file: &str) -> Imported {
+fn sample(format: SourceFormat, file: &str) -> ImportResult {
     let found = |path: PathBuf| {
         let name = path.file_name().expect("a file").to_string_lossy().into_owned();
         let octets = fs::read(path).map_err(|error| error.to_string())?;
@@ -36,14 +36,14 @@ fn sample(format: Format, file: &str) -> Imported {
     import(format, first, &mut find, Path::new("new.toml")).expect("one of this format")
 }
 
-fn config(imported: &Imported) -> Config {
+fn config(imported: &ImportResult) -> Config {
     assert_eq!(imported.missing, [], "{}", imported.text);
     Config::parse_to_check(Path::new("new.toml"), &imported.text).expect("no mistakes")
 }
 
 /// The notes on lines of the old files, of both kinds. Those on defaults are left out.
-fn notes(imported: &Imported) -> Vec<String> {
-    let all = [NoteKind::Change, NoteKind::Unused]
+fn notes(imported: &ImportResult) -> Vec<String> {
+    let all = [NoteSeverity::Change, NoteSeverity::Unused]
         .into_iter()
         .flat_map(|kind| imported.notes.texts(kind));
     let has_line = |note: &String| {
@@ -56,13 +56,13 @@ fn notes(imported: &Imported) -> Vec<String> {
 
 /// Asserts that one of the warnings at the top of the new file contains `text`.
 #[track_caller]
-fn expect_warning(imported: &Imported, text: &str) {
-    let warnings = imported.notes.texts(NoteKind::Change).join("\n");
+fn expect_warning(imported: &ImportResult, text: &str) {
+    let warnings = imported.notes.texts(NoteSeverity::Change).join("\n");
     assert!(warnings.contains(text), "{text} is not in:\n{warnings}");
 }
 
 /// Compares the output with the expected file in the samples directory.
-fn expect_written(imported: &Imported, file: &str) {
+fn expect_written(imported: &ImportResult, file: &str) {
     let path = samples().join(file);
     if std::env::var_os("HOLDFAST_TEST_WRITE").is_some() {
         fs::write(&path, &imported.text).expect("writable");
@@ -73,7 +73,7 @@ fn expect_written(imported: &Imported, file: &str) {
 
 #[test]
 fn l2tpns_sample_converts_to_the_expected_file() {
-    let imported = sample(Format::L2tpns, L2TPNS);
+    let imported = sample(SourceFormat::L2tpns, L2TPNS);
     expect_written(&imported, "l2tpns/expected.toml");
     let config = config(&imported);
     assert_eq!(config.lacs[0].secret, Some(Secret::new("c4rrier \\secret'")));
@@ -90,7 +90,7 @@ fn l2tpns_sample_converts_to_the_expected_file() {
 
 #[test]
 fn accel_ppp_sample_converts_to_the_expected_file() {
-    let imported = sample(Format::AccelPpp, ACCEL_PPP);
+    let imported = sample(SourceFormat::AccelPpp, ACCEL_PPP);
     expect_written(&imported, "accel-ppp/expected.toml");
     let config = config(&imported);
     assert_eq!(config.lacs[0].secret, Some(Secret::new("c4rrier#\"secret\\")));
@@ -102,10 +102,14 @@ fn accel_ppp_sample_converts_to_the_expected_file() {
 #[test]
 fn file_in_the_wrong_format_is_rejected_with_a_hint() {
     for (format, file, hint) in [
-        (Format::L2tpns, "[l2tp]\nsecret=x\n", "startup-config"),
-        (Format::AccelPpp, "set l2tp_secret \"x\"\n", "accel-ppp.conf"),
-        (Format::AccelPpp, "[l2tp]\nwindow = 64\n", "accel-ppp.conf"),
-        (Format::AccelPpp, "", "accel-ppp.conf"),
+        (SourceFormat::L2tpns, "[l2tp]\nsecret=x\n", "startup-config"),
+        (
+            SourceFormat::AccelPpp,
+            "set l2tp_secret \"x\"\n",
+            "accel-ppp.conf",
+        ),
+        (SourceFormat::AccelPpp, "[l2tp]\nwindow = 64\n", "accel-ppp.conf"),
+        (SourceFormat::AccelPpp, "", "accel-ppp.conf"),
     ] {
         let error = import(
             format,
@@ -122,7 +126,7 @@ fn file_in_the_wrong_format_is_rejected_with_a_hint() {
 fn missing_secrets_and_prefixes_are_reported_as_required() {
     let text = "set primary_radius 10.0.0.5\n";
     let imported = import(
-        Format::L2tpns,
+        SourceFormat::L2tpns,
         source_file("startup-config", text),
         &mut |_| Err("there is none".into()),
         Path::new("n"),
@@ -136,7 +140,7 @@ fn missing_secrets_and_prefixes_are_reported_as_required() {
 }
 
 /// Imports a single file, with no other files available.
-fn import_text(format: Format, text: &str) -> Imported {
+fn import_text(format: SourceFormat, text: &str) -> ImportResult {
     let name = "old.conf";
     import(
         format,
@@ -151,7 +155,7 @@ fn import_text(format: Format, text: &str) -> Imported {
 fn l2tpns_radius_ports_and_their_defaults_are_converted() {
     let ports = |lines: &str| {
         let text = format!("set radius_secret s\nset radius_accounting yes\n{lines}");
-        let imported = import_text(Format::L2tpns, &text);
+        let imported = import_text(SourceFormat::L2tpns, &text);
         let mut lines = imported.text.lines().filter(|line| line.contains("_port = "));
         let mut port = || {
             let (_, value) = lines.next()?.split_once(" = ")?;
@@ -186,8 +190,12 @@ fn duplicate_radius_server_is_imported_once() {
     let accel_ppp =
         "[modules]\nl2tp\nradius\n[radius]\nserver=10.0.0.3,s\nserver=10.0.0.3,s,auth-port=1812\n";
     for (format, text, port) in [
-        (Format::L2tpns, l2tpns, "set secondary_radius_port 2000\n"),
-        (Format::AccelPpp, accel_ppp, "server=10.0.0.3,s,auth-port=2000\n"),
+        (SourceFormat::L2tpns, l2tpns, "set secondary_radius_port 2000\n"),
+        (
+            SourceFormat::AccelPpp,
+            accel_ppp,
+            "server=10.0.0.3,s,auth-port=2000\n",
+        ),
     ] {
         for (text, servers) in [(text.to_owned(), 1), (text.to_owned() + port, 2)] {
             let imported = import_text(format, &text);
@@ -205,18 +213,21 @@ fn l2tpns_bind_multi_address_accepts_commas_and_spaces() {
         "192.0.2.1, 192.0.2.2",
         "192.0.2.1 192.0.2.2",
     ] {
-        let imported = import_text(Format::L2tpns, &format!("set bind_multi_address \"{several}\"\n"));
+        let imported = import_text(
+            SourceFormat::L2tpns,
+            &format!("set bind_multi_address \"{several}\"\n"),
+        );
         let listen = "listen = [\"192.0.2.1:1701\", \"192.0.2.2:1701\"]";
         assert!(imported.text.contains(listen), "{}", imported.text);
     }
 }
 
 /// Imports an accel-ppp configuration with `users` as its `chap-secrets`.
-fn import_with_users(text: &str, users: &str) -> Imported {
+fn import_with_users(text: &str, users: &str) -> ImportResult {
     let first =
         format!("[modules]\nl2tp\nchap-secrets\nshaper\nippool\n[ip-pool]\n10.0.0.0/24,name=homes\n{text}");
     import(
-        Format::AccelPpp,
+        SourceFormat::AccelPpp,
         source_file("old.conf", &first),
         &mut |_| Ok(source_file("users", users)),
         Path::new("n"),
@@ -249,7 +260,7 @@ fn users_of_accel_ppp_keep_their_rates() {
 }
 
 #[test]
-fn notes_never_show_chap_secrets_fields_except_the_name() {
+fn import_notes_reveal_only_the_user_name_from_chap_secrets() {
     let users = "  # old * hush1 *\n\t#x * hush1 hush2 hush3\njoe * my hush4 hush5\nann * my hush6 10M\n\
                  kim * hush7 10.9.9.9\nlee * hush8 10.0.0.0\nsue * hush9 10.0.0.7\nsam * hush9 10.0.0.7\nsam * hush9 homes\n";
     let imported = import_with_users("", users);
@@ -275,7 +286,7 @@ fn accel_ppp_gateway_without_a_pool_gets_a_warning() {
     let old = "[modules]\nradius\nipv6pool\n[ppp]\nipv6=allow\n[radius]\nserver=10.1.0.1,x\ngw-ip-address=10.255.255.1\n";
     let ipv6 = "[ipv6-pool]\n2001:db8::/40,64\n";
     for (text, missing) in [(old.to_owned(), 1), (old.to_owned() + ipv6, 0)] {
-        let imported = import_text(Format::AccelPpp, &text);
+        let imported = import_text(SourceFormat::AccelPpp, &text);
         assert_eq!(imported.missing.len(), missing, "{}", imported.text);
         let notes = notes(&imported);
         assert!(
@@ -296,7 +307,7 @@ fn accel_ppp_gateway_without_a_pool_gets_a_warning() {
 fn accel_ppp_dae_allowed_becomes_coa_clients() {
     let clients = |lines: &str| {
         let old = "[modules]\nl2tp\nradius\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n";
-        let imported = import_text(Format::AccelPpp, &format!("{old}{lines}\n"));
+        let imported = import_text(SourceFormat::AccelPpp, &format!("{old}{lines}\n"));
         let config = config(&imported);
         let clients = config.coa.policy.clients.iter();
         let clients: Vec<String> = clients.map(|client| client.net.to_string()).collect();
@@ -325,7 +336,7 @@ fn accel_ppp_dae_allowed_becomes_coa_clients() {
 fn accel_ppp_fail_time_is_an_alias_of_fail_timeout() {
     let rest = |lines: &str| {
         let old = "[modules]\nl2tp\nradius\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n";
-        let imported = import_text(Format::AccelPpp, &format!("{old}{lines}\n"));
+        let imported = import_text(SourceFormat::AccelPpp, &format!("{old}{lines}\n"));
         (
             config(&imported).radius[0].dead_time.as_secs(),
             notes(&imported).len(),
@@ -344,7 +355,7 @@ fn source_file(name: &str, text: &str) -> SourceFile {
 
 /// Asserts that the output is valid or that its errors are reported, and that no input text breaks out of a
 /// comment.
-fn expect_well_formed_output(format: Format, first: &[u8], others: &[u8]) -> Result<(), TestCaseError> {
+fn expect_well_formed_output(format: SourceFormat, first: &[u8], others: &[u8]) -> Result<(), TestCaseError> {
     let found = |octets: &[u8]| SourceFile {
         name: "f".into(),
         octets: octets.to_vec(),
@@ -386,16 +397,16 @@ fn mutated_sample(file: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
 proptest! {
     #[test]
     fn arbitrary_bytes_give_well_formed_output(first: Vec<u8>, others: Vec<u8>) {
-        expect_well_formed_output(Format::L2tpns, &first, &others)?;
-        expect_well_formed_output(Format::AccelPpp, &first, &others)?;
+        expect_well_formed_output(SourceFormat::L2tpns, &first, &others)?;
+        expect_well_formed_output(SourceFormat::AccelPpp, &first, &others)?;
         // Prepend a valid start, so that the file is not rejected as the wrong format.
-        expect_well_formed_output(Format::L2tpns, &[b"set debug 1\n", &first[..]].concat(), &others)?;
-        expect_well_formed_output(Format::AccelPpp, &[b"[modules]\nchap-secrets\n[ip-pool]\n", &first[..]].concat(), &others)?;
+        expect_well_formed_output(SourceFormat::L2tpns, &[b"set debug 1\n", &first[..]].concat(), &others)?;
+        expect_well_formed_output(SourceFormat::AccelPpp, &[b"[modules]\nchap-secrets\n[ip-pool]\n", &first[..]].concat(), &others)?;
     }
 
     #[test]
     fn corrupted_l2tpns_files_give_well_formed_output(first in mutated_sample(L2TPNS), pool in mutated_sample("l2tpns/ip_pool")) {
-        expect_well_formed_output(Format::L2tpns, &first, &pool)?;
+        expect_well_formed_output(SourceFormat::L2tpns, &first, &pool)?;
     }
 
     #[test]
@@ -404,13 +415,13 @@ proptest! {
         users in mutated_sample("accel-ppp/subscribers"),
     ) {
         let first = [fs::read(samples().join(ACCEL_PPP)).expect("it is there"), first].concat();
-        expect_well_formed_output(Format::AccelPpp, &first, &users)?;
+        expect_well_formed_output(SourceFormat::AccelPpp, &first, &users)?;
     }
 
     #[test]
     fn any_secret_is_imported_unchanged(secret in "[^\\s\\pC{](\\PC{0,30}[^\\s\\pC{])?") {
         let text = format!("[modules]\nl2tp\nradius\n[l2tp]\nsecret={secret}\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n");
-        let imported = import(Format::AccelPpp, source_file("f", &text), &mut |_| Err("none".into()), Path::new("n")).expect("one");
+        let imported = import(SourceFormat::AccelPpp, source_file("f", &text), &mut |_| Err("none".into()), Path::new("n")).expect("one");
         prop_assume!(!secret.starts_with("${"));
         let config = Config::parse_to_check(Path::new("n"), &imported.text).expect("no mistakes");
         prop_assert_eq!(config.lacs[0].secret.as_ref(), Some(&Secret::new(secret.as_str())));

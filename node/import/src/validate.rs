@@ -5,9 +5,9 @@ use std::path::Path;
 
 use holdfast_config::{Config, LoadError, ValidationError};
 
-use super::draft::{Draft, DraftTable, Setting};
-use super::source::Origin;
-use super::{Format, write};
+use super::draft::{DraftConfig, DraftTable, ValueOrList};
+use super::source::SourceLocation;
+use super::{SourceFormat, write};
 
 /// The maximum number of validation rounds. An invalid value hides errors between values, so several rounds
 /// are needed, but never this many.
@@ -47,18 +47,18 @@ struct KeyPath {
 }
 
 /// What was removed from the draft for one error.
-enum Removed {
+enum RemovedSettings {
     /// The whole table.
-    Table(Origin),
+    Table(SourceLocation),
     /// Some values of the table.
-    Values(Vec<Origin>),
+    Values(Vec<SourceLocation>),
 }
 
 /// Removes the imported values that fail validation. Returns the remaining errors, which only the user can
 /// fix.
 pub fn remove_rejected(
-    draft: &mut Draft,
-    format: Format,
+    draft: &mut DraftConfig,
+    format: SourceFormat,
     names: &[String],
     target: &Path,
 ) -> Vec<ValidationError> {
@@ -68,7 +68,7 @@ pub fn remove_rejected(
         let text = write::file(draft, format, names);
         let mistakes = match Config::parse_to_check(target, &text) {
             Ok(_) => return Vec::new(),
-            Err(LoadError::Mistakes(mistakes)) if format == Format::AccelPpp => {
+            Err(LoadError::Mistakes(mistakes)) if format == SourceFormat::AccelPpp => {
                 mistakes.into_iter().map(redact_value).collect()
             }
             Err(LoadError::Mistakes(mistakes)) => mistakes,
@@ -95,7 +95,7 @@ fn redact_value(mut mistake: ValidationError) -> ValidationError {
 
 /// Removes the values that the errors refer to, if they came from the old file. Returns whether anything was
 /// removed.
-fn remove_invalid_values(draft: &mut Draft, mistakes: &[ValidationError]) -> bool {
+fn remove_invalid_values(draft: &mut DraftConfig, mistakes: &[ValidationError]) -> bool {
     let key_paths: BTreeMap<KeyPath, &str> = mistakes
         .iter()
         .filter_map(|mistake| Some((key_path(&mistake.key)?, mistake.text.as_str())))
@@ -116,8 +116,8 @@ fn remove_invalid_values(draft: &mut Draft, mistakes: &[ValidationError]) -> boo
         let table = &mut draft.tables[index];
         let whole = table.origin.clone();
         let origins = match remove_from_table(table, &key_path) {
-            Removed::Values(origins) => origins,
-            Removed::Table(origin) => {
+            RemovedSettings::Values(origins) => origins,
+            RemovedSettings::Table(origin) => {
                 gone.insert(index);
                 vec![origin]
             }
@@ -142,23 +142,23 @@ fn remove_invalid_values(draft: &mut Draft, mistakes: &[ValidationError]) -> boo
     took
 }
 
-fn remove_from_table(table: &mut DraftTable, key_path: &KeyPath) -> Removed {
+fn remove_from_table(table: &mut DraftTable, key_path: &KeyPath) -> RemovedSettings {
     let key = key_path.key.as_deref();
     if let Some(origin) = table.origin.as_ref()
         && key.is_none_or(|key| ESSENTIAL_KEYS.contains(&key))
     {
-        return Removed::Table(origin.clone());
+        return RemovedSettings::Table(origin.clone());
     }
     let at = table.entries.iter().position(|entry| Some(entry.key) == key);
     let Some(at) = at else {
-        return Removed::Values(Vec::new());
+        return RemovedSettings::Values(Vec::new());
     };
     let entry = &mut table.entries[at];
     if let Some(origin) = table.origin.as_ref().filter(|_| entry.items().is_empty()) {
-        return Removed::Table(origin.clone());
+        return RemovedSettings::Table(origin.clone());
     }
     let element = key_path.element.filter(|element| *element < entry.items().len());
-    let origins: Vec<Origin> = match element {
+    let origins: Vec<SourceLocation> = match element {
         Some(element) => entry.items()[element].origin.clone().into_iter().collect(),
         None => entry
             .items()
@@ -168,11 +168,11 @@ fn remove_from_table(table: &mut DraftTable, key_path: &KeyPath) -> Removed {
     };
     if !origins.is_empty() {
         match (&mut entry.setting, element) {
-            (Setting::List(items), Some(element)) => drop(items.remove(element)),
+            (ValueOrList::List(items), Some(element)) => drop(items.remove(element)),
             _ => drop(table.entries.remove(at)),
         }
     }
-    Removed::Values(origins)
+    RemovedSettings::Values(origins)
 }
 
 /// Parses an error's key, such as `ppp.mru`, `user[2].password`, `pool[0].prefixes[3]` or `lac[1]`. Returns

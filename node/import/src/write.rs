@@ -2,9 +2,9 @@
 
 use std::fmt::Write;
 
-use super::Format;
-use super::draft::{Draft, DraftTable, Entry, Item, SECTIONS, Setting};
-use super::notes::{self, NoteKind, sanitize_name};
+use super::SourceFormat;
+use super::draft::{DraftConfig, DraftKeyValue, DraftTable, SECTIONS, ValueOrList, ValueWithOrigin};
+use super::notes::{self, NoteSeverity, sanitize_name};
 
 /// A list with at most this many values is written on one line.
 const SHORT_LIST: usize = 3;
@@ -61,7 +61,7 @@ const SECTION_COMMENTS: [(&str, &str); 17] = [
 ];
 
 /// Renders the whole file. `names` holds the names of the old files, by file index.
-pub fn file(draft: &Draft, format: Format, names: &[String]) -> String {
+pub fn file(draft: &DraftConfig, format: SourceFormat, names: &[String]) -> String {
     let mut text = format!(
         "# Holdfast, an L2TP Network Server. Imported from {} ({}). The comment after a value names its \
          source line.\n\
@@ -71,7 +71,7 @@ pub fn file(draft: &Draft, format: Format, names: &[String]) -> String {
         format.program(),
     );
     let heading = format!("Read this first. These things differ from {}:", format.program());
-    write_notes(&mut text, &heading, NoteKind::Change, draft, names);
+    write_notes(&mut text, &heading, NoteSeverity::Change, draft, names);
     for (section, is_list) in SECTIONS {
         // Keep an empty table in an array of tables, because it shows that something must be filled in.
         let tables = draft
@@ -90,11 +90,11 @@ pub fn file(draft: &Draft, format: Format, names: &[String]) -> String {
         text.push('\n');
         comment(&mut text, Some(suggestion));
     }
-    write_notes(&mut text, "Not carried over:", NoteKind::Unused, draft, names);
+    write_notes(&mut text, "Not carried over:", NoteSeverity::Unused, draft, names);
     text
 }
 
-fn write_notes(text: &mut String, heading: &str, kind: NoteKind, draft: &Draft, names: &[String]) {
+fn write_notes(text: &mut String, heading: &str, kind: NoteSeverity, draft: &DraftConfig, names: &[String]) {
     let notes = notes::texts(draft.left(), kind, |file| match file {
         0 => "line ".to_owned(),
         file => format!("{}:", sanitize_name(&names[file])),
@@ -118,18 +118,18 @@ fn write_table(text: &mut String, table: &DraftTable, is_list: bool, names: &[St
     }
 }
 
-fn write_entry(text: &mut String, entry: &Entry, names: &[String]) {
+fn write_entry(text: &mut String, entry: &DraftKeyValue, names: &[String]) {
     let key = entry.key;
     match &entry.setting {
-        Setting::One(item) => {
+        ValueOrList::One(item) => {
             let from = origins(std::slice::from_ref(item), names);
             writeln!(text, "{key} = {}{from}", item.value)
         }
-        Setting::List(items) if items.len() <= SHORT_LIST => {
+        ValueOrList::List(items) if items.len() <= SHORT_LIST => {
             let values: Vec<String> = items.iter().map(|item| item.value.to_string()).collect();
             writeln!(text, "{key} = [{}]{}", values.join(", "), origins(items, names))
         }
-        Setting::List(items) => {
+        ValueOrList::List(items) => {
             let lines = items.iter().map(|item| {
                 let from = origins(std::slice::from_ref(item), names);
                 format!("    {},{from}\n", item.value)
@@ -141,7 +141,7 @@ fn write_entry(text: &mut String, entry: &Entry, names: &[String]) {
 }
 
 /// Formats the source comment of a value: ` # line 7` for the main file, or ` # ip_pool:7` for another file.
-fn origins(items: &[Item], names: &[String]) -> String {
+fn origins(items: &[ValueWithOrigin], names: &[String]) -> String {
     let mut places: Vec<String> = items
         .iter()
         .filter_map(|item| item.origin.as_ref())

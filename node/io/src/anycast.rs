@@ -31,6 +31,6 @@ pub mod watchdog;
 
 pub use announcer::{Announcement, AnnouncementLevel, Announcer};
 pub use parent_process::ParentConnection;
-pub use service::{AnycastService, Networks};
-pub use slices::Slices;
-pub use subscriber_routes::{Rank, SubscriberRoutes};
+pub use service::{AnycastService, NetworksToAnnounce};
+pub use slices::PoolSliceUsage;
+pub use subscriber_routes::{RoutePreference, SubscriberRoutes};

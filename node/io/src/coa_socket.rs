@@ -111,7 +111,7 @@ impl CoaSocket {
         let place = REPLY_OFFSET..REPLY_OFFSET + octets.len();
         self.send.slot()[place.clone()].copy_from_slice(octets);
         let destination = Destination {
-            via: holdfast_dataplane::ipsec::Via::Plain,
+            via: holdfast_dataplane::ipsec::IpsecPath::Plain,
             socket: 0,
             to,
             source: Some(from).filter(|from| !from.is_unspecified()),

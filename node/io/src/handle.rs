@@ -8,29 +8,29 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam_channel::TrySendError;
-use holdfast_dataplane::uplink::ShardPolicy;
-use holdfast_dataplane::{SessionShared, ShardCounters, ShardTotals, TableUpdate};
+use holdfast_dataplane::uplink::ShardSettings;
+use holdfast_dataplane::{ShardCounters, ShardTotals, SharedSessionState, TableUpdate};
 use holdfast_protocol::{SessionId, TunnelId};
 use tokio::sync::{mpsc, watch};
 
 use super::clock;
-use super::inbound::Inbound;
+use super::inbound::InboundMessage;
 use super::inter_node::{self, InterNodeTransport, TlsPacketSink};
-use super::mailbox::{self, Mailbox, MailboxSender, Outgoing};
+use super::mailbox::{self, Mailbox, MailboxSender, OutgoingMessage};
 use super::packet_capture::PacketCapture;
-use super::packet_loop::Shard;
+use super::packet_loop::PacketThreadResources;
 use super::process::thread_progress::ThreadProgressRegistry;
 use super::socket::SocketGroup;
-use super::trunk::{Trunk, Trunks};
+use super::trunk::{SharedTrunkState, Trunk};
 use super::tun::Tun;
-use super::xdp::{FastPath, FastPathConfig, FastPathError, RestartHandover, Ring, UsableTrunk};
+use super::xdp::{FastPath, FastPathConfig, FastPathError, RingBufferReader, UsableTrunk, XdpRestartState};
 
 const LOG_TARGET: &str = "holdfast::io::handle";
 
 /// The addressing for the outgoing PPP frames of one session. It is independent of the forwarding table, so
 /// that the last frame of a removed session can still be sent.
 #[derive(Clone, Debug)]
-pub struct PppRoute {
+pub struct PppFrameAddressing {
     /// The local tunnel ID, which determines the sending shard.
     pub tunnel: TunnelId,
     /// The local session ID.
@@ -44,7 +44,7 @@ pub struct PppRoute {
     /// Whether the LAC required sequence numbers (AVP 39).
     pub sequencing: bool,
     /// The shared state from the session's forwarding entry.
-    pub shared: Arc<SessionShared>,
+    pub shared: Arc<SharedSessionState>,
 }
 
 /// A packet thread that makes no progress for this long is considered hung, and the node's routes are
@@ -69,18 +69,18 @@ pub enum SendError {
 /// The channels and counters of one shard.
 struct ShardHandle {
     remote: MailboxSender,
-    ring: crossbeam_channel::Sender<Ring>,
+    ring: crossbeam_channel::Sender<RingBufferReader>,
     counters: Arc<ShardCounters>,
 }
 
-struct Inner {
+struct SharedDataplaneState {
     links: Vec<ShardHandle>,
     stop: Arc<AtomicBool>,
     forward_until_ms: Arc<AtomicU64>,
     knows_until_ms: Arc<AtomicU64>,
     refused: AtomicU64,
     tap: Arc<PacketCapture>,
-    trunks: Arc<Trunks>,
+    trunks: Arc<SharedTrunkState>,
     addresses: Vec<SocketAddr>,
     fast: OnceLock<Result<FastPath, FastPathError>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -104,7 +104,7 @@ impl Drop for PanicNotifier {
 /// A handle on the packet threads; clones share them.
 #[derive(Clone)]
 pub struct Dataplane {
-    inner: Arc<Inner>,
+    inner: Arc<SharedDataplaneState>,
 }
 
 impl std::fmt::Debug for Dataplane {
@@ -132,7 +132,7 @@ impl Dataplane {
         own_address: Ipv4Addr,
         sockets: SocketGroup,
         tun: Option<Tun>,
-        inbound: Vec<mpsc::Sender<Inbound>>,
+        inbound: Vec<mpsc::Sender<InboundMessage>>,
         passage: Option<Arc<dyn InterNodeTransport>>,
         pulses: &ThreadProgressRegistry,
     ) -> io::Result<Self> {
@@ -152,7 +152,10 @@ impl Dataplane {
         let stop = Arc::new(AtomicBool::new(false));
         let forward_until_ms = Arc::new(AtomicU64::new(u64::MAX));
         let knows_until_ms = Arc::new(AtomicU64::new(0));
-        let (tap, trunks) = (Arc::<PacketCapture>::default(), Arc::<Trunks>::default());
+        let (tap, trunks) = (
+            Arc::<PacketCapture>::default(),
+            Arc::<SharedTrunkState>::default(),
+        );
         let mailboxes: Vec<(Mailbox, MailboxSender)> =
             (0..shards).map(|_| mailbox::open()).collect::<io::Result<_>>()?;
         let remotes: Vec<MailboxSender> = mailboxes.iter().map(|(_, remote)| remote.clone()).collect();
@@ -170,8 +173,8 @@ impl Dataplane {
                 ring,
                 counters: Arc::clone(&counters),
             });
-            ready.push(Shard {
-                policy: ShardPolicy {
+            ready.push(PacketThreadResources {
+                policy: ShardSettings {
                     shard: index,
                     shards,
                     own_address,
@@ -199,7 +202,7 @@ impl Dataplane {
                 ),
             });
         }
-        let inner = Inner {
+        let inner = SharedDataplaneState {
             links,
             stop,
             forward_until_ms,
@@ -221,7 +224,7 @@ impl Dataplane {
 
     /// Starts the fast path. If that fails, the packet threads forward everything. Must be called before the
     /// first [`Self::update`].
-    pub fn start_fast_path(&self, config: FastPathConfig<'_>, succession: RestartHandover) {
+    pub fn start_fast_path(&self, config: FastPathConfig<'_>, succession: XdpRestartState) {
         let inner = &self.inner;
         let (until, tap) = (inner.forward_until_ms.clone(), inner.tap.clone());
         let started = FastPath::start(config, until, tap, succession);
@@ -251,7 +254,7 @@ impl Dataplane {
     }
 
     /// The trunks of Ethernet pseudowires.
-    pub fn trunks(&self) -> &Trunks {
+    pub fn trunks(&self) -> &SharedTrunkState {
         &self.inner.trunks
     }
 
@@ -346,7 +349,7 @@ impl Dataplane {
     ) -> Result<(), SendError> {
         self.queue(
             shard,
-            Outgoing::Control {
+            OutgoingMessage::Control {
                 tunnel,
                 local,
                 peer,
@@ -366,7 +369,7 @@ impl Dataplane {
     /// If the counters of the session are for another number of shards.
     pub fn queue_ppp(
         &self,
-        route: PppRoute,
+        route: PppFrameAddressing,
         frame: Vec<u8>,
         fresh_until: Option<Duration>,
     ) -> Result<(), SendError> {
@@ -378,7 +381,7 @@ impl Dataplane {
         let shard = route.tunnel.shard(self.shards());
         self.queue(
             shard,
-            Outgoing::Ppp {
+            OutgoingMessage::Ppp {
                 route,
                 frame,
                 fresh_until,
@@ -444,7 +447,7 @@ impl Dataplane {
         self.inner.shutdown();
     }
 
-    fn queue(&self, shard: usize, message: Outgoing) -> Result<(), SendError> {
+    fn queue(&self, shard: usize, message: OutgoingMessage) -> Result<(), SendError> {
         let link = self.inner.links.get(shard).ok_or(SendError::Ended)?;
         link.remote
             .outgoing
@@ -459,8 +462,8 @@ impl Dataplane {
     }
 }
 
-impl Inner {
-    fn spawn(&self, shard: Shard) -> io::Result<()> {
+impl SharedDataplaneState {
+    fn spawn(&self, shard: PacketThreadResources) -> io::Result<()> {
         let last_words = PanicNotifier {
             shard: shard.policy.shard,
             died: self.died.clone(),
@@ -498,7 +501,7 @@ fn thread_name(shard: usize) -> String {
     format!("packets-{shard}")
 }
 
-impl Drop for Inner {
+impl Drop for SharedDataplaneState {
     fn drop(&mut self) {
         self.shutdown();
     }

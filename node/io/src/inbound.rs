@@ -16,7 +16,7 @@ pub const INBOUND_CAPACITY: usize = 4096;
 /// A message from a shard's packet thread to its control plane. The shard is that of the tunnel, or the one
 /// that the kernel chose if the tunnel ID is 0.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Inbound {
+pub enum InboundMessage {
     /// A control message with a well-formed header, from its tunnel's peer if the tunnel id is not 0.
     Control {
         /// The sender's address and port.
@@ -43,7 +43,7 @@ pub enum Inbound {
         /// The epoch of the tunnel's group, according to the relaying node.
         epoch: Epoch,
         /// A control message or a PPP frame.
-        message: Box<Inbound>,
+        message: Box<InboundMessage>,
     },
     /// An operator's request, from another node, to end a session or a whole tunnel.
     Disconnect {
@@ -69,7 +69,7 @@ pub enum Inbound {
         /// The local session ID.
         session: SessionId,
         /// The change to commit.
-        request: Box<mppe::Request>,
+        request: Box<mppe::KeyCheckpointRequest>,
     },
 }
 
@@ -96,6 +96,11 @@ fn is_echo(frame: &[u8]) -> bool {
 pub const SETUP_MESSAGE_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// Creates one bounded channel per shard.
-pub fn channels(shards: usize) -> (Vec<mpsc::Sender<Inbound>>, Vec<mpsc::Receiver<Inbound>>) {
+pub fn channels(
+    shards: usize,
+) -> (
+    Vec<mpsc::Sender<InboundMessage>>,
+    Vec<mpsc::Receiver<InboundMessage>>,
+) {
     (0..shards).map(|_| mpsc::channel(INBOUND_CAPACITY)).unzip()
 }

@@ -38,7 +38,7 @@ pub const STREAM_PACKETS_PER_SECOND: u32 = 5_000;
 const LANES_MAX: usize = 256;
 
 /// Identifies the datagram stream of one sending packet thread. The value is that thread's shard number.
-pub type Lane = u16;
+pub type SenderThreadId = u16;
 
 /// Why a packet could not be forwarded to the owner of its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ pub trait InterNodeTransport: Send + Sync {
     fn source(&self, key: u64) -> Option<(NodeId, Arc<wire::Key>)>;
 
     /// Confirms to a member that full-size datagrams from one of its packet threads are arriving.
-    fn confirm(&self, node: NodeId, lane: Lane);
+    fn confirm(&self, node: NodeId, lane: SenderThreadId);
 
     /// The UDP socket of the cluster port, whose `SO_REUSEPORT` group the packet threads join.
     fn socket(&self) -> BorrowedFd<'_>;
@@ -95,7 +95,7 @@ impl Destination {
     }
 
     /// Records the member's [`InterNodeTransport::confirm`].
-    pub fn note_confirmed(&self, lane: Lane) {
+    pub fn note_confirmed(&self, lane: SenderThreadId) {
         if let Some(count) = self.confirmations.get(usize::from(lane)) {
             count.fetch_add(1, Relaxed);
         }

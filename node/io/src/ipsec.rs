@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use holdfast_config::{Config, Pattern};
 use holdfast_dataplane::TableUpdate;
-use holdfast_dataplane::ipsec::{Association, Channels, Interface, Mode, Rules};
+use holdfast_dataplane::ipsec::{InterfaceIndex, IpsecRequirements, Mode, SaPair, SasAndInterfaces};
 use ipnet::IpNet;
 use socket2::{Domain, Socket, Type};
 
@@ -39,9 +39,9 @@ const UNREACHED_MARK: u32 = 1 << 24;
 #[derive(Debug, Default)]
 pub struct IpsecSnapshot {
     /// The rules of the running configuration.
-    pub rules: Arc<Rules>,
+    pub rules: Arc<IpsecRequirements>,
     /// The SAs and interfaces.
-    pub channels: Arc<Channels>,
+    pub channels: Arc<SasAndInterfaces>,
     /// Problems that prevent LACs from being served, each with its remedy.
     pub problems: Vec<String>,
 }
@@ -60,7 +60,7 @@ pub struct Monitor {
 
 #[derive(Debug, Default)]
 struct Settings {
-    rules: Arc<Rules>,
+    rules: Arc<IpsecRequirements>,
     /// `None` if nothing uses routed mode. An empty list selects the interfaces by their kind.
     interfaces: Option<Vec<Pattern>>,
     /// A read of the kernel has failed, so it must be repeated.
@@ -111,7 +111,7 @@ impl Monitor {
     ///
     /// # Errors
     /// The kernel did not answer.
-    pub fn interface_to(&self, local: Option<IpAddr>, peer: IpAddr) -> io::Result<Option<Interface>> {
+    pub fn interface_to(&self, local: Option<IpAddr>, peer: IpAddr) -> io::Result<Option<InterfaceIndex>> {
         let mut routes = lock(&self.routes);
         let mut netlink = routes.take().map_or_else(Netlink::open, Ok)?;
         let hops = netlink.find_hops(local.filter(|local| !local.is_unspecified()), None, peer)?;
@@ -160,7 +160,10 @@ impl Monitor {
                  \"ip -6 rule\" list them), or serve ipsec = \"required\" from another host"
             )
         }));
-        let channels = Arc::new(Channels::new(interfaces, associations.unwrap_or_default()));
+        let channels = Arc::new(SasAndInterfaces::new(
+            interfaces,
+            associations.unwrap_or_default(),
+        ));
         if needs_associations || settings.interfaces.is_some() || !before.channels.interfaces().is_empty() {
             self.update(TableUpdate::IpsecChannels(channels.clone()));
         }
@@ -180,10 +183,10 @@ impl Monitor {
 
     fn associations(
         &self,
-        rules: &Rules,
-        before: &Channels,
+        rules: &IpsecRequirements,
+        before: &SasAndInterfaces,
         problems: &mut Vec<String>,
-    ) -> io::Result<Vec<Association>> {
+    ) -> io::Result<Vec<SaPair>> {
         let mut xfrm = Netlink::open_protocol(libc::NETLINK_XFRM)?;
         let mut policies = xfrm.ipsec_policies()?;
         self.note_policies(policies.iter().any(Policy::applies_to_plain_traffic));
@@ -272,7 +275,7 @@ fn run_monitor(seen: &Weak<Monitor>, mut notices: Option<Netlink>) {
 
 /// Deletes orphaned SAs and policies, and returns whether any was deleted. An SA that remains is reported as
 /// unusable, and retried after the next change.
-fn delete(xfrm: &mut Netlink, orphans: &orphans::Orphans<'_>) -> bool {
+fn delete(xfrm: &mut Netlink, orphans: &orphans::OrphanedSasAndPolicies<'_>) -> bool {
     let sas = orphans
         .states
         .iter()
@@ -296,7 +299,7 @@ fn delete(xfrm: &mut Netlink, orphans: &orphans::Orphans<'_>) -> bool {
 }
 
 /// The lowest mark of a transport-mode SA whose datagrams a routing rule may send elsewhere.
-fn misrouted_mark(rules: &Rules) -> Option<u32> {
+fn misrouted_mark(rules: &IpsecRequirements) -> Option<u32> {
     let mut netlink = rules.demand(Mode::Transport).then(Netlink::open)?.ok()?;
     netlink
         .lowest_routed_mark()
@@ -305,7 +308,7 @@ fn misrouted_mark(rules: &Rules) -> Option<u32> {
 }
 
 /// The guard policies for all sockets on which LACs may have to use transport mode.
-fn guards<'a>(rules: &'a Rules, listen: &'a [SocketAddr]) -> impl Iterator<Item = Policy> + 'a {
+fn guards<'a>(rules: &'a IpsecRequirements, listen: &'a [SocketAddr]) -> impl Iterator<Item = Policy> + 'a {
     listen.iter().flat_map(move |socket| {
         let any: IpAddr = match socket {
             SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -326,7 +329,7 @@ fn guards<'a>(rules: &'a Rules, listen: &'a [SocketAddr]) -> impl Iterator<Item 
 }
 
 /// The IPsec interfaces that are up.
-fn interfaces(patterns: Option<&[Pattern]>) -> Vec<(Interface, String)> {
+fn interfaces(patterns: Option<&[Pattern]>) -> Vec<(InterfaceIndex, String)> {
     let Some(patterns) = patterns else {
         return Vec::new();
     };
@@ -343,7 +346,7 @@ fn interfaces(patterns: Option<&[Pattern]>) -> Vec<(Interface, String)> {
         .into_iter()
         .filter(|link| link.has_carrier && is_ipsec(link));
     chosen
-        .filter_map(|link| Some((Interface::new(link.index)?, link.name)))
+        .filter_map(|link| Some((InterfaceIndex::new(link.index)?, link.name)))
         .collect()
 }
 

@@ -15,7 +15,7 @@ use holdfast_telemetry::throttled;
 use ipnet::IpNet;
 
 use super::netlink::{Netlink, ROUTE_PROTOCOL, Route};
-use super::{TunLink, clock};
+use super::{TunInterfaceHandle, clock};
 
 const LOG_TARGET: &str = "holdfast::io::kernel_routes";
 
@@ -47,7 +47,11 @@ impl KernelRoutes {
     ///
     /// # Errors
     /// The netlink socket cannot be opened.
-    pub fn open(link: &TunLink, device: BTreeSet<IpNet>, restored: Arc<AtomicU64>) -> io::Result<Self> {
+    pub fn open(
+        link: &TunInterfaceHandle,
+        device: BTreeSet<IpNet>,
+        restored: Arc<AtomicU64>,
+    ) -> io::Result<Self> {
         let inherited: Vec<_> = link.left_routes(MAIN)?.into_iter().map(|(to, _)| to).collect();
         Ok(Self {
             netlink: Netlink::open()?,

@@ -48,13 +48,13 @@ pub mod tun;
 mod wake;
 pub mod xdp;
 
-pub use handle::{Dataplane, PppRoute, SendError};
-pub use inbound::Inbound;
+pub use handle::{Dataplane, PppFrameAddressing, SendError};
+pub use inbound::InboundMessage;
 pub use inter_node::{InterNodeError, InterNodeTransport, TlsPacketSink};
 pub use kernel_routes::KernelRoutes;
 pub use process::thread_progress::{HealthAssessment, ProgressReporter, ThreadProgressRegistry};
 pub use socket::{SocketError, SocketGroup};
-pub use tun::{InheritedTun, Tun, TunConfig, TunError, TunLink};
+pub use tun::{InheritedTun, Tun, TunConfig, TunError, TunInterfaceHandle};
 
 /// The largest UDP payload that is received or sent, in bytes. It is enough for jumbo frames.
 pub const MAX_DATAGRAM: usize = 9216;

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use holdfast_dataplane::TableUpdate;
-use holdfast_dataplane::ipsec::Via;
+use holdfast_dataplane::ipsec::IpsecPath;
 use holdfast_protocol::TunnelId;
 
 use super::batch::Segments;
-use super::handle::PppRoute;
+use super::handle::PppFrameAddressing;
 use super::inter_node::bundle::PacketBundle;
-use super::wake::Wake;
+use super::wake::WakeSignal;
 
 /// Capacity of a shard's queue of table updates. When it is full, the sender blocks.
 pub const UPDATE_CAPACITY: usize = 16_384;
@@ -29,7 +29,7 @@ pub const PASSED_CAPACITY: usize = 1024;
 
 /// A message that the control plane wants sent.
 #[derive(Debug)]
-pub(crate) enum Outgoing {
+pub(crate) enum OutgoingMessage {
     Control {
         tunnel: Option<TunnelId>,
         local: Option<SocketAddr>,
@@ -37,7 +37,7 @@ pub(crate) enum Outgoing {
         datagram: Vec<u8>,
     },
     Ppp {
-        route: PppRoute,
+        route: PppFrameAddressing,
         frame: Vec<u8>,
         fresh_until: Option<Duration>,
     },
@@ -54,7 +54,7 @@ pub(crate) struct CrossShardDatagrams {
     pub(crate) segment: usize,
     /// TOS or Traffic Class of the IP header.
     pub(crate) tos: u8,
-    pub(crate) via: Via,
+    pub(crate) via: IpsecPath,
 }
 
 impl CrossShardDatagrams {
@@ -67,20 +67,20 @@ impl CrossShardDatagrams {
 /// The receiving ends of a packet thread's channels.
 pub(crate) struct Mailbox {
     pub(crate) updates: Receiver<TableUpdate>,
-    pub(crate) outgoing: Receiver<Outgoing>,
+    pub(crate) outgoing: Receiver<OutgoingMessage>,
     pub(crate) handed_over: Receiver<CrossShardDatagrams>,
     pub(crate) passed: Receiver<PacketBundle>,
-    pub(crate) wake: Arc<Wake>,
+    pub(crate) wake: Arc<WakeSignal>,
 }
 
 /// The sending ends of a packet thread's channels.
 #[derive(Clone)]
 pub(crate) struct MailboxSender {
     pub(crate) updates: Sender<TableUpdate>,
-    pub(crate) outgoing: Sender<Outgoing>,
+    pub(crate) outgoing: Sender<OutgoingMessage>,
     pub(crate) handed_over: Sender<CrossShardDatagrams>,
     pub(crate) passed: Sender<PacketBundle>,
-    pub(crate) wake: Arc<Wake>,
+    pub(crate) wake: Arc<WakeSignal>,
 }
 
 /// Creates both ends of one shard's channels.
@@ -89,7 +89,7 @@ pub(crate) fn open() -> io::Result<(Mailbox, MailboxSender)> {
     let (outgoing_sender, outgoing) = bounded(OUTGOING_CAPACITY);
     let (handed_over_sender, handed_over) = bounded(HAND_OVER_CAPACITY);
     let (passed_sender, passed) = bounded(PASSED_CAPACITY);
-    let wake = Arc::new(Wake::new()?);
+    let wake = Arc::new(WakeSignal::new()?);
     let remote = MailboxSender {
         updates: updates_sender,
         outgoing: outgoing_sender,

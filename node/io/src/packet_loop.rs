@@ -22,14 +22,14 @@ use std::time::Duration;
 
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_dataplane::offload::Coalescer;
-use holdfast_dataplane::uplink::ShardPolicy;
+use holdfast_dataplane::uplink::ShardSettings;
 use holdfast_dataplane::{DropReason, ForwardingTable, ShardCounters, TableUpdate};
 use tokio::sync::mpsc;
 
 use super::batch::{ReceiveBatch, SendBatch};
 use super::event_limiter::PerSecondLimiter;
 use super::icmp_source::AcceptedSources;
-use super::inbound::Inbound;
+use super::inbound::InboundMessage;
 use super::inter_node::InterNodeTransport;
 use super::inter_node::bundle::PacketBundle;
 use super::inter_node::sockets::Sockets;
@@ -40,15 +40,15 @@ use super::poller::Poller;
 use super::process::stall::StallDetector;
 use super::process::thread_progress::ProgressReporter;
 use super::socket::ShardSocket;
-use super::trunk::Trunks;
-use super::tun::{TunQueue, WriteRing};
-use super::xdp::Ring;
+use super::trunk::SharedTrunkState;
+use super::tun::{TunQueue, UringWriter};
+use super::xdp::RingBufferReader;
 use super::{MAX_DATAGRAM, clock};
 use anchored_sessions::InterNodeIo;
 use backlog::BacklogFilter;
-use ethernet::Ethernet;
-use icmp_errors::IcmpErrors;
-use line_probes::Probing;
+use ethernet::TrunkIoState;
+use icmp_errors::IcmpErrorGenerator;
+use line_probes::LineProbingState;
 use shaping::Shapers;
 use trace_capture::PacketTracer;
 
@@ -75,19 +75,19 @@ mod tunnel_switching;
 const LOG_TARGET: &str = "holdfast::io::shard";
 
 /// The settings, descriptors and channels that a packet thread starts with.
-pub(crate) struct Shard {
-    pub(crate) policy: ShardPolicy,
+pub(crate) struct PacketThreadResources {
+    pub(crate) policy: ShardSettings,
     pub(crate) sockets: Vec<ShardSocket>,
     pub(crate) tun: Option<TunQueue>,
     /// Delivers the fast path's ring, if one is ever created.
-    pub(crate) coming_ring: crossbeam_channel::Receiver<Ring>,
+    pub(crate) coming_ring: crossbeam_channel::Receiver<RingBufferReader>,
     /// Whether packets may have queued up in the sockets and the TUN device while no daemon was running.
     pub(crate) has_backlog: bool,
     pub(crate) mailbox: Mailbox,
     /// Mailboxes of all shards, including this one.
     pub(crate) shards: Vec<MailboxSender>,
     /// Channels to the control threads of all shards.
-    pub(crate) inbound: Vec<mpsc::Sender<Inbound>>,
+    pub(crate) inbound: Vec<mpsc::Sender<InboundMessage>>,
     /// Inter-node forwarding in a cluster, and this thread's sockets for it. Both are moved into the worker.
     pub(crate) passage: Option<(Arc<dyn InterNodeTransport>, Sockets)>,
     pub(crate) counters: Arc<ShardCounters>,
@@ -100,14 +100,14 @@ pub(crate) struct Shard {
     /// The local source addresses that the kernel accepts from the TUN device.
     pub(crate) accepted: AcceptedSources,
     /// The trunks of Ethernet pseudowires, and the lease for them.
-    pub(crate) trunks: Arc<Trunks>,
+    pub(crate) trunks: Arc<SharedTrunkState>,
     /// Selects the packets to copy for an operator's packet trace.
     pub(crate) tap: Arc<PacketCapture>,
     /// Reports progress to the thread watchdog on each wakeup.
     pub(crate) pulse: ProgressReporter,
 }
 
-impl Shard {
+impl PacketThreadResources {
     /// Runs the event loop until `stop` is set.
     pub(crate) fn run(self) {
         let mut poller = Poller::default();
@@ -153,17 +153,17 @@ struct PollSet {
 }
 
 struct Worker {
-    shard: Shard,
+    shard: PacketThreadResources,
     table: ForwardingTable,
     send: SendBatch,
     /// Collects the packets of the current batch that will be written to the TUN device.
     coalescer: Coalescer,
     /// Writes many packets to the TUN device in one system call, if the kernel allows it.
-    ring: Option<WriteRing>,
+    ring: Option<UringWriter>,
     /// Datagrams of the current GRO message that belong to other shards, indexed by shard.
     leaving: Vec<Vec<u8>>,
     /// Delivers the packets that the fast path redirects to the shaping queues.
-    fast_ring: Option<Ring>,
+    fast_ring: Option<RingBufferReader>,
     /// Packets of other shards' anchored sessions that were collected in this iteration, indexed by shard.
     parcels: Vec<PacketBundle>,
     /// Inter-node forwarding state. `None` on a standalone node.
@@ -171,8 +171,8 @@ struct Worker {
     /// The end of the ownership lease, as read before the latest table updates were applied. Trunks and MPPE
     /// keys need the lease.
     lease: Duration,
-    ethernet: Ethernet,
-    probing: Probing,
+    ethernet: TrunkIoState,
+    probing: LineProbingState,
     /// Set while the send batch has MPPE packets: the time by which they must leave.
     encrypted_until: Option<Duration>,
     /// Holds the packet that is being fragmented.
@@ -181,7 +181,7 @@ struct Worker {
     now: Duration,
     /// Whether user data may be forwarded. Checked before each batch.
     forwards: bool,
-    errors: IcmpErrors,
+    errors: IcmpErrorGenerator,
     filter_answers: PerSecondLimiter,
     lcp_echoes: PerSecondLimiter,
     early: PerSecondLimiter,
@@ -209,13 +209,13 @@ impl Worker {
         shared.count_drops(self.shard.policy.shard, reason, packets);
     }
 
-    fn new(mut shard: Shard) -> Self {
+    fn new(mut shard: PacketThreadResources) -> Self {
         let listen: Vec<SocketAddr> = shard.sockets.iter().map(|socket| socket.address).collect();
         let table = ForwardingTable::new(&listen);
         let now = clock::since_boot();
         let offload = shard.tun.as_ref().map(TunQueue::offload).unwrap_or_default();
         let send = SendBatch::new(&shard.sockets);
-        let ring = offload.header.then(WriteRing::open);
+        let ring = offload.header.then(UringWriter::open);
         let lacks =
             usize::from(offload.lacks) + send.sockets_without_gso() + usize::from(matches!(ring, Some(None)));
         shard.counters.count_fallbacks(lacks as u64);
@@ -234,13 +234,13 @@ impl Worker {
                 .take()
                 .map(|passage| InterNodeIo::new(passage, &shard.policy)),
             lease: Duration::ZERO,
-            ethernet: Ethernet::default(),
-            probing: Probing::new(now),
+            ethernet: TrunkIoState::default(),
+            probing: LineProbingState::new(now),
             encrypted_until: None,
             scratch: vec![0; MAX_DATAGRAM],
             now,
             forwards: false,
-            errors: IcmpErrors::new(shard.accepted, shard.policy.own_address),
+            errors: IcmpErrorGenerator::new(shard.accepted, shard.policy.own_address),
             filter_answers: PerSecondLimiter::default(),
             lcp_echoes: PerSecondLimiter::default(),
             early: PerSecondLimiter::default(),

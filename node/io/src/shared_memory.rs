@@ -19,12 +19,12 @@ pub fn file(name: &str) -> io::Result<File> {
 
 /// A shared memory mapping of the start of a memfd or a BPF array map.
 #[derive(Debug)]
-pub struct Mapping {
+pub struct SharedMapping {
     first: *mut CacheLine,
     lines: usize,
 }
 
-impl Mapping {
+impl SharedMapping {
     /// Maps `lines` cache lines; the file must be at least that long. Untouched pages use no memory.
     ///
     /// # Errors
@@ -47,7 +47,7 @@ impl Mapping {
     }
 }
 
-impl Deref for Mapping {
+impl Deref for SharedMapping {
     type Target = [CacheLine];
 
     fn deref(&self) -> &[CacheLine] {
@@ -57,7 +57,7 @@ impl Deref for Mapping {
     }
 }
 
-impl Drop for Mapping {
+impl Drop for SharedMapping {
     fn drop(&mut self) {
         // SAFETY: `self` owns the mapping, and no borrow of it remains.
         unsafe { libc::munmap(self.first.cast(), self.lines * size_of::<CacheLine>()) };

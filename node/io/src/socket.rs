@@ -502,12 +502,12 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_steers_ipv4() {
+    fn kernel_steers_ipv4_datagrams_to_the_right_shard() {
         assert_steering("127.0.0.1:0");
     }
 
     #[test]
-    fn the_kernel_steers_ipv6() {
+    fn kernel_steers_ipv6_datagrams_to_the_right_shard() {
         assert_steering("[::1]:0");
     }
 

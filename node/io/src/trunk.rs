@@ -13,12 +13,12 @@ use std::sync::atomic::Ordering::{Acquire, Release};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use holdfast_dataplane::ethernet::{Attachment, Vlan};
+use holdfast_dataplane::ethernet::{TrunkAttachment, Vlan};
 use socket2::{Domain, SockAddr, SockAddrStorage, Socket, Type};
 
 use super::socket::{enlarge_buffers, set_filter, set_option};
 use super::steering;
-pub(crate) use batch::{FRAMES, Reader, Writer};
+pub(crate) use batch::{FRAMES, FrameBatchReader, FrameBatchWriter};
 
 /// linux/if_packet.h, since Linux 4.20.
 const PACKET_IGNORE_OUTGOING: libc::c_int = 23;
@@ -26,7 +26,7 @@ const PACKET_VNET_HDR: libc::c_int = 15;
 
 /// Trunk state shared by the packet threads and the trunk monitor.
 #[derive(Debug)]
-pub struct Trunks {
+pub struct SharedTrunkState {
     usable: ArcSwap<Vec<Trunk>>,
     /// End of the ownership lease, in milliseconds since boot.
     lease_until_ms: AtomicU64,
@@ -62,7 +62,7 @@ pub struct TrunkSockets {
     by_shard: Vec<Socket>,
 }
 
-impl Default for Trunks {
+impl Default for SharedTrunkState {
     fn default() -> Self {
         Self {
             usable: ArcSwap::default(),
@@ -75,7 +75,7 @@ impl Default for Trunks {
     }
 }
 
-impl Trunks {
+impl SharedTrunkState {
     /// Replaces the usable trunks. The packet threads apply the change in their next loop iteration.
     pub(crate) fn set(&self, usable: Vec<Trunk>) {
         self.usable.store(Arc::new(usable));
@@ -108,7 +108,7 @@ impl Trunks {
 }
 
 impl Trunk {
-    pub(crate) fn serves(&self, attachment: &Attachment) -> bool {
+    pub(crate) fn serves(&self, attachment: &TrunkAttachment) -> bool {
         let is_free = |vlan| !self.sockets.is_whole && self.refused.binary_search(&vlan).is_err();
         self.name == attachment.trunk && attachment.vlan.map_or(self.sockets.is_whole, is_free)
     }

@@ -24,9 +24,9 @@ use socket2::{Domain, Socket, Type};
 use super::icmp_source::AcceptedSources;
 use super::netlink::{Netlink, Route};
 
-pub use offload::Offload;
+pub use offload::EnabledOffloads;
 pub(crate) use queue::TunQueue;
-pub(crate) use uring_writes::{MIN_RING_WRITES, WriteCounts, WriteRing};
+pub(crate) use uring_writes::{MIN_RING_WRITES, UringWriter, WriteCounts};
 
 const CLONE_DEVICE: &str = "/dev/net/tun";
 
@@ -117,7 +117,7 @@ pub enum TunError {
 #[derive(Debug)]
 pub struct Tun {
     queues: Vec<TunQueue>,
-    link: TunLink,
+    link: TunInterfaceHandle,
     accepted: AcceptedSources,
 }
 
@@ -132,7 +132,7 @@ pub struct InheritedTun {
 
 /// Handle for configuring the TUN device's network interface. It does not keep the device alive.
 #[derive(Clone, Debug)]
-pub struct TunLink {
+pub struct TunInterfaceHandle {
     config: TunConfig,
     index: u32,
     is_adopted: bool,
@@ -188,7 +188,7 @@ impl Tun {
             step: "looking up the interface index",
             source: error.into(),
         })?;
-        let link = TunLink {
+        let link = TunInterfaceHandle {
             config: config.clone(),
             index,
             is_adopted: is_there,
@@ -207,7 +207,7 @@ impl Tun {
     }
 
     /// Returns the handle for configuring the interface.
-    pub fn link(&self) -> &TunLink {
+    pub fn link(&self) -> &TunInterfaceHandle {
         &self.link
     }
 
@@ -228,7 +228,7 @@ impl Tun {
     }
 }
 
-impl TunLink {
+impl TunInterfaceHandle {
     /// Returns the interface index, which is constant for the lifetime of the device.
     pub fn index(&self) -> u32 {
         self.index

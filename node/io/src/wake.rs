@@ -7,12 +7,12 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 
 /// Wake-up signal shared by a packet thread and the senders to its mailbox.
 #[derive(Debug)]
-pub(crate) struct Wake {
+pub(crate) struct WakeSignal {
     pending: AtomicBool,
     event: EventFd,
 }
 
-impl Wake {
+impl WakeSignal {
     pub(crate) fn new() -> std::io::Result<Self> {
         let event = EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?;
         Ok(Self {
@@ -38,7 +38,7 @@ impl Wake {
     }
 }
 
-impl AsFd for Wake {
+impl AsFd for WakeSignal {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.event.as_fd()
     }

@@ -22,25 +22,25 @@ use active_addresses::ActiveAddresses;
 use backlog::Backlog;
 pub use bpf_link::XdpAttachment;
 pub use configured_addresses::ConfiguredAddresses;
-pub use link_resets::LinkSnapshot;
-use link_resets::Resets;
+use link_resets::LinkResetPolicy;
+pub use link_resets::LinksBeforeReset;
 pub use map_cleanup::dispose_of;
 use neighbours::NeighbourCache;
 use nic_monitor::NicMonitor;
-use ports::Ports;
-pub(crate) use rings::{RING_PACKETS, Ring};
+use ports::NicAttachments;
+pub(crate) use rings::{RING_PACKETS, RingBufferReader};
 pub use status::FastPathStatus;
-use trunks::TrunkPorts;
+use trunks::TrunkBpfMaps;
 pub use trunks::UsableTrunk;
 
-use holdfast_dataplane::xdp::{Capacity, MapUpdate, XdpPlanner};
-use holdfast_dataplane::{SessionShared, TableUpdate};
+use holdfast_dataplane::xdp::{MapUpdate, XdpSessionCapacity, XdpUpdateTranslator};
+use holdfast_dataplane::{SharedSessionState, TableUpdate};
 
 use super::clock;
 use super::packet_capture::PacketCapture;
 use super::process::host;
 use program::XdpProgram;
-pub use program::{FastPathError, Maps, OUTCOMES, OutcomeCounters, wait_for_packets};
+pub use program::{FastPathError, OUTCOMES, SharedBpfMaps, XdpPacketCounters, wait_for_packets};
 
 mod active_addresses;
 mod arp_probe;
@@ -67,7 +67,7 @@ mod trunks;
 
 const LOG_TARGET: &str = "holdfast::io::fast";
 
-/// How long the XDP program keeps forwarding after the last renewal, in addition to [`RestartHandover::linger`].
+/// How long the XDP program keeps forwarding after the last renewal, in addition to [`XdpRestartState::linger`].
 /// It allows for late renewals.
 const LEASE: Duration = Duration::from_secs(1);
 
@@ -87,14 +87,14 @@ pub struct FastPathConfig<'a> {
     /// Whether the node runs without a cluster.
     pub is_standalone: bool,
     /// The size of the maps.
-    pub capacity: Capacity,
+    pub capacity: XdpSessionCapacity,
 }
 
 /// The size of the fast path for a configuration.
-pub fn capacity(config: &holdfast_config::Config) -> Capacity {
+pub fn capacity(config: &holdfast_config::Config) -> XdpSessionCapacity {
     /// A reload can raise a low `max_sessions` up to its default without a restart.
     const MIN_SESSIONS: usize = 200_000;
-    Capacity::new(
+    XdpSessionCapacity::new(
         config
             .session_entries()
             .clamp(MIN_SESSIONS, holdfast_cluster::limits::SESSIONS_MAX) as u32,
@@ -111,7 +111,7 @@ impl FastPathConfig<'_> {
 
 /// Settings and inherited state for keeping the fast path running across a daemon restart.
 #[derive(Debug, Default)]
-pub struct RestartHandover {
+pub struct XdpRestartState {
     /// How long the XDP program may keep forwarding without this process.
     pub linger: Duration,
     /// The BPF links that attach the previous process's program to NICs.
@@ -130,7 +130,7 @@ pub struct FastPath {
 }
 
 struct FastPathInner {
-    capacity: Capacity,
+    capacity: XdpSessionCapacity,
     /// See [`FastPath::catch_up`].
     has_caught_up: AtomicBool,
     /// Makes the NIC monitor thread poll immediately. That thread ends when this sender is dropped.
@@ -142,7 +142,7 @@ struct FastPathInner {
     may_reset_at_start: bool,
     /// The link states from before the first poll, which can already reset a link by replacing or detaching
     /// an inherited program.
-    carriers_at_start: Mutex<Option<LinkSnapshot>>,
+    carriers_at_start: Mutex<Option<LinksBeforeReset>>,
     /// See [`FastPath::needs_hooks_held`].
     needs_hooks_held: AtomicBool,
     /// See [`FastPath::request_retry`].
@@ -154,14 +154,14 @@ struct FastPathInner {
     /// Table updates that arrive while the XDP program is being loaded.
     backlog: Backlog<TableUpdate>,
     /// Unset until the XDP program is loaded.
-    state: OnceLock<Mutex<MapState>>,
+    state: OnceLock<Mutex<BpfMapState>>,
     /// The NIC monitor. Unset until the backlog has been applied to the maps, and `None` if loading failed.
     follower: OnceLock<Option<Mutex<NicMonitor>>>,
     standing: Mutex<FastPathStatus>,
     hooks: Mutex<Vec<XdpAttachment>>,
-    /// See [`RestartHandover::is_at_work`].
+    /// See [`XdpRestartState::is_at_work`].
     holds_back: AtomicBool,
-    /// See [`RestartHandover::awaits_deposit`].
+    /// See [`XdpRestartState::awaits_deposit`].
     awaits_deposit: AtomicBool,
     /// See [`FastPath::suspend`].
     is_suspended: AtomicBool,
@@ -172,13 +172,13 @@ struct FastPathInner {
     tap: Arc<PacketCapture>,
 }
 
-struct MapState {
+struct BpfMapState {
     kernel: XdpProgram,
-    plan: XdpPlanner,
+    plan: XdpUpdateTranslator,
     /// Slot pairs written since the last round of [`maintenance`].
     written: Vec<(u32, maintenance::ActivityTracker)>,
     /// Slot pairs that no map key points to any more.
-    retired: Vec<(u32, Arc<SessionShared>)>,
+    retired: Vec<(u32, Arc<SharedSessionState>)>,
     /// Rule lists that no filter set uses any more.
     retired_lists: Vec<u32>,
     /// Set when the kernel has rejected a map update. The fast path then stays off.
@@ -206,7 +206,7 @@ impl FastPath {
         config: FastPathConfig<'_>,
         forward_until_ms: Arc<AtomicU64>,
         tap: Arc<PacketCapture>,
-        succession: RestartHandover,
+        succession: XdpRestartState,
     ) -> Result<Self, FastPathError> {
         check_privileges()?;
         let (wake, woken) = mpsc::sync_channel(1);
@@ -219,7 +219,7 @@ impl FastPath {
             awaits_lac: false.into(),
             awaits_subscriber: false.into(),
             may_reset_at_start,
-            carriers_at_start: Mutex::new(may_reset_at_start.then(LinkSnapshot::capture)),
+            carriers_at_start: Mutex::new(may_reset_at_start.then(LinksBeforeReset::capture)),
             needs_hooks_held: link_resets::on_detach(config, &succession.hooks).into(),
             is_retry_requested: false.into(),
             pending_note: Mutex::default(),
@@ -255,14 +255,14 @@ impl FastPath {
             })?;
         } else {
             shared.initialize(config)?;
-            shared.poll_nics(Resets::Forbidden);
+            shared.poll_nics(LinkResetPolicy::Forbidden);
             spawn("fast-path-cards", move || monitor_nics(&seen, &woken))?;
         }
         Ok(Self { shared })
     }
 
     /// Sends each packet thread its ring when the program is loaded. Does not block.
-    pub(super) fn open_rings(&self, threads: Vec<crossbeam_channel::Sender<Ring>>) {
+    pub(super) fn open_rings(&self, threads: Vec<crossbeam_channel::Sender<RingBufferReader>>) {
         let warn = |why: FastPathError| {
             tracing::warn!(
                 target: LOG_TARGET,
@@ -301,11 +301,11 @@ impl FastPath {
 
     /// Attaches the program to all NICs that need it, even if that resets their links. Blocks until the
     /// program is loaded. Returns the links to wait for, or `None` if the node's links were left alone.
-    pub fn attach(&self) -> Option<LinkSnapshot> {
+    pub fn attach(&self) -> Option<LinksBeforeReset> {
         let noted = lock(&self.shared.carriers_at_start).take();
-        let carriers = noted.unwrap_or_else(LinkSnapshot::capture);
+        let carriers = noted.unwrap_or_else(LinksBeforeReset::capture);
         self.wait_until_loaded();
-        self.shared.poll_nics(Resets::Allowed);
+        self.shared.poll_nics(LinkResetPolicy::Allowed);
         let mut follower = lock(self.shared.follower.get()?.as_ref()?);
         Some(follower.take_reset())
             .filter(|names| !names.is_empty())
@@ -338,7 +338,7 @@ impl FastPath {
     pub fn reconfigure(&self, expected: ConfiguredAddresses) {
         if let Some(follower) = self.shared.follower.wait() {
             lock(follower).reconfigure(expected);
-            self.shared.poll_nics(Resets::Forbidden);
+            self.shared.poll_nics(LinkResetPolicy::Forbidden);
         }
     }
 
@@ -369,7 +369,7 @@ impl FastPath {
     /// is still in the old program.
     pub fn take_over(&self) {
         self.shared.holds_back.store(false, Ordering::Relaxed);
-        self.shared.poll_nics(Resets::Forbidden);
+        self.shared.poll_nics(LinkResetPolicy::Forbidden);
         wait_for_packets();
     }
 
@@ -408,7 +408,7 @@ impl FastPath {
     }
 
     /// Returns the maps that other processes access, or `None` until the XDP program is loaded.
-    pub fn maps(&self) -> Option<Maps> {
+    pub fn maps(&self) -> Option<SharedBpfMaps> {
         self.shared.state().map(|state| state.kernel.maps.clone())
     }
 
@@ -429,7 +429,7 @@ impl FastPath {
     }
 
     /// Returns the maximum number of sessions on the fast path.
-    pub fn capacity(&self) -> Capacity {
+    pub fn capacity(&self) -> XdpSessionCapacity {
         self.shared.capacity
     }
 
@@ -441,7 +441,7 @@ impl FastPath {
     /// Returns when the maps have all sessions and the NICs for them have been tested, whatever the result.
     pub fn catch_up(&self) {
         self.wait_until_loaded();
-        self.shared.poll_nics(Resets::Forbidden);
+        self.shared.poll_nics(LinkResetPolicy::Forbidden);
         self.shared.has_caught_up.store(true, Ordering::Relaxed);
     }
 
@@ -456,14 +456,14 @@ impl FastPath {
     }
 
     /// Returns the XDP program's packet counters.
-    pub fn counted(&self) -> OutcomeCounters {
+    pub fn counted(&self) -> XdpPacketCounters {
         let state = self.shared.state();
-        state.map_or_else(OutcomeCounters::default, |state| state.kernel.outcome_counts())
+        state.map_or_else(XdpPacketCounters::default, |state| state.kernel.outcome_counts())
     }
 }
 
 impl FastPathInner {
-    fn state(&self) -> Option<MutexGuard<'_, MapState>> {
+    fn state(&self) -> Option<MutexGuard<'_, BpfMapState>> {
         self.state.get().map(lock)
     }
 
@@ -486,12 +486,12 @@ impl FastPathInner {
     fn load(&self, config: FastPathConfig<'_>) -> Result<NicMonitor, FastPathError> {
         let mut kernel = XdpProgram::load(config)?;
         let last_known = NeighbourCache::take(&mut kernel)?;
-        let trunks = TrunkPorts::take(&mut kernel, config.trunks())?;
-        let ports = Ports::take(&mut kernel, lock(&self.hooks).clone())?;
+        let trunks = TrunkBpfMaps::take(&mut kernel, config.trunks())?;
+        let ports = NicAttachments::take(&mut kernel, lock(&self.hooks).clone())?;
         let follower = NicMonitor::new(config, ports, trunks, last_known)?;
-        let state = MapState {
+        let state = BpfMapState {
             kernel,
-            plan: XdpPlanner::new(config.listen, config.capacity).with_trunks(config.trunks()),
+            plan: XdpUpdateTranslator::new(config.listen, config.capacity).with_trunks(config.trunks()),
             written: Vec::new(),
             retired: Vec::new(),
             retired_lists: Vec::new(),
@@ -539,7 +539,7 @@ impl FastPathInner {
     }
 
     /// Polls the NICs. Returns the time until the next poll, or `None` if the program could not be loaded.
-    fn poll_nics(&self, resets: Resets) -> Option<Duration> {
+    fn poll_nics(&self, resets: LinkResetPolicy) -> Option<Duration> {
         let mut follower = lock(self.follower.get()?.as_ref()?);
         if !self.holds_back.load(Ordering::Relaxed) {
             // Renew first, so that the program is never attached without a lease.
@@ -610,7 +610,7 @@ fn load_and_monitor_nics(config: FastPathConfig<'_>, seen: &Weak<FastPathInner>,
 fn monitor_nics(seen: &Weak<FastPathInner>, woken: &mpsc::Receiver<()>) {
     while let Some(pause) = seen
         .upgrade()
-        .and_then(|shared| shared.poll_nics(Resets::Forbidden))
+        .and_then(|shared| shared.poll_nics(LinkResetPolicy::Forbidden))
     {
         if woken.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
             return;
@@ -618,7 +618,7 @@ fn monitor_nics(seen: &Weak<FastPathInner>, woken: &mpsc::Receiver<()>) {
     }
 }
 
-impl MapState {
+impl BpfMapState {
     fn apply_map_updates(&mut self, changes: Vec<MapUpdate>) {
         for change in changes {
             if self.is_broken {

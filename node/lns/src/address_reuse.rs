@@ -13,14 +13,14 @@ use holdfast_cluster::records::{PppRow, Prefix, SessionRow};
 
 /// A network in hold-down, and its previous user.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReusedNetwork {
+pub struct ReusedPrefix {
     /// The network as stored in the session table.
     pub network: Prefix,
     /// The previous user's name.
     pub from: Vec<u8>,
 }
 
-impl ReusedNetwork {
+impl ReusedPrefix {
     /// Returns the intermediate rows to write, in order, before `row`.
     pub fn steps(self, row: &SessionRow) -> [SessionRow; 3] {
         let heir = row.user().unwrap_or_default();

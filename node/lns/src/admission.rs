@@ -40,7 +40,7 @@ pub struct AdmissionLimits {
 pub enum AdmissionDecision {
     /// The SCCRQ is processed now.
     Admitted,
-    /// A limit is reached, so the SCCRQ is queued. [`Admission::take_waiting`] returns it when there is
+    /// A limit is reached, so the SCCRQ is queued. [`TunnelAdmission::take_waiting`] returns it when there is
     /// capacity.
     Waits(ExceededLimit),
     /// A limit is reached and the queue is full.
@@ -65,17 +65,17 @@ pub enum ExceededLimit {
 
 /// Token buckets and half-open counts of one node (or of one shard's share of it).
 #[derive(Debug)]
-pub struct Admission {
+pub struct TunnelAdmission {
     limits: AdmissionLimits,
     total: Bucket,
-    sources: HashMap<IpAddr, SourceState>,
+    sources: HashMap<IpAddr, SourceAddressUsage>,
     half_open: u32,
     waiting: SccrqQueue,
     strangers: Bucket,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct SourceState {
+struct SourceAddressUsage {
     bucket: Bucket,
     half_open: u32,
 }
@@ -111,7 +111,7 @@ impl Bucket {
     }
 }
 
-impl Admission {
+impl TunnelAdmission {
     /// Creates the initial state, with full buckets and no tracked sources.
     pub fn new(now: Duration, limits: AdmissionLimits) -> Self {
         Self {
@@ -197,7 +197,7 @@ impl Admission {
     fn admit(&mut self, now: Duration, source: IpAddr) -> Result<(), ExceededLimit> {
         self.forget_idle_sources(now);
         let limits = self.limits;
-        let entry = self.sources.entry(source).or_insert_with(|| SourceState {
+        let entry = self.sources.entry(source).or_insert_with(|| SourceAddressUsage {
             bucket: Bucket::full(now, limits.per_source_rate),
             half_open: 0,
         });
@@ -225,7 +225,7 @@ impl Admission {
         self.half_open += 1;
         self.sources
             .entry(source)
-            .or_insert_with(|| SourceState {
+            .or_insert_with(|| SourceAddressUsage {
                 bucket: Bucket::full(now, rate),
                 half_open: 0,
             })
@@ -278,7 +278,7 @@ mod tests {
 
     /// Admits an SCCRQ and immediately releases its half-open slot.
     fn admit_and_release(
-        admission: &mut Admission,
+        admission: &mut TunnelAdmission,
         now: Duration,
         source: IpAddr,
     ) -> Result<(), ExceededLimit> {
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn s_9_a_source_over_its_rate_is_dropped_and_others_are_not() {
-        let mut admission = Admission::new(at(0), LIMITS);
+        let mut admission = TunnelAdmission::new(at(0), LIMITS);
         for _ in 0..10 {
             assert_eq!(admit_and_release(&mut admission, at(0), source(1)), Ok(()));
         }
@@ -315,7 +315,7 @@ mod tests {
 
     #[test]
     fn s_9_flood_from_100_000_sources_is_limited_to_the_total_rate() {
-        let mut admission = Admission::new(at(0), LIMITS);
+        let mut admission = TunnelAdmission::new(at(0), LIMITS);
         let admitted = (0..100_000u32)
             .filter(|n| {
                 admit_and_release(&mut admission, at(0), Ipv4Addr::from(0x0a00_0000 + n).into()).is_ok()
@@ -333,9 +333,10 @@ mod tests {
             datagram: vec![message],
             relayed: false,
         };
-        let judge =
-            |admission: &mut Admission, now, request: &PendingSccrq| admission.judge(now, request, false);
-        let mut admission = Admission::new(at(0), LIMITS);
+        let judge = |admission: &mut TunnelAdmission, now, request: &PendingSccrq| {
+            admission.judge(now, request, false)
+        };
+        let mut admission = TunnelAdmission::new(at(0), LIMITS);
         for message in 0..3 {
             assert_eq!(
                 judge(&mut admission, at(0), &request(1, message)),
@@ -367,8 +368,8 @@ mod tests {
     }
 
     #[test]
-    fn half_open_slot_is_needed_only_when_its_limit_blocks_a_queued_sccrq() {
-        let mut admission = Admission::new(at(0), LIMITS);
+    fn half_open_slot_is_reclaimed_only_if_an_sccrq_is_waiting_for_it() {
+        let mut admission = TunnelAdmission::new(at(0), LIMITS);
         assert!(!admission.needs_place_of(source(1)));
         let request = PendingSccrq {
             from: (source(1), 1701).into(),
@@ -398,7 +399,7 @@ mod tests {
 
     #[test]
     fn s_9_half_open_tunnels_are_capped_per_source_first() {
-        let mut admission = Admission::new(at(0), LIMITS);
+        let mut admission = TunnelAdmission::new(at(0), LIMITS);
         for _ in 0..3 {
             admission.half_open_began(at(0), source(1));
         }

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn request_that_may_have_been_evicted_is_not_applied() {
+    fn request_as_old_as_evicted_replay_history_is_not_applied() {
         let mut row = SessionRow::default();
         for number in 0..REPLAY_HISTORY_MAX as u64 + 2 {
             record_applied(&mut row, request_id(100 + number as u32, number));
@@ -127,7 +127,7 @@ mod tests {
 
     /// A request is applied only if it can then be stored in the history.
     #[test]
-    fn request_older_than_a_full_history_is_not_applied() {
+    fn request_older_than_every_entry_of_a_full_history_is_not_applied() {
         let mut row = SessionRow::default();
         for number in 0..REPLAY_HISTORY_MAX as u64 {
             assert_eq!(check_replay(&row, request_id(99, 50)), ReplayCheck::New);

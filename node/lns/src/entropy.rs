@@ -4,9 +4,9 @@ use holdfast_ppp::{Random, Seed};
 
 /// Generates IDs, jitter and seeds. An observer of earlier outputs cannot predict the next one.
 #[derive(Debug)]
-pub struct Entropy(Random);
+pub struct SeededRng(Random);
 
-impl Entropy {
+impl SeededRng {
     /// The same seed gives the same numbers.
     pub fn new(seed: impl Into<Seed>) -> Self {
         Self(Random::new(seed))
@@ -41,7 +41,7 @@ mod tests {
     #[test]
     fn output_is_determined_by_the_seed() {
         let draw = |seed: u64| {
-            let mut entropy = Entropy::new(seed);
+            let mut entropy = SeededRng::new(seed);
             let numbers = [entropy.next_u64(), entropy.next_u64()];
             (numbers, entropy.next_u16(), entropy.seed())
         };

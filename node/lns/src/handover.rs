@@ -23,7 +23,7 @@ pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A group's phase in a handover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub enum HandoverPhase {
     /// The group is finishing its work in progress.
     Finishing {
         /// Whether new calls are held.
@@ -35,13 +35,13 @@ pub enum Phase {
 
 /// The progress of a planned handover of tunnel groups.
 #[derive(Debug)]
-pub struct Handover {
+pub struct HandoverProgress {
     began: Duration,
     finishing: BTreeSet<Group>,
     leaving: BTreeSet<Group>,
 }
 
-impl Handover {
+impl HandoverProgress {
     /// Starts a handover of `groups`.
     pub fn new(now: Duration, groups: impl IntoIterator<Item = Group>) -> Self {
         Self {
@@ -76,11 +76,11 @@ impl Handover {
     }
 
     /// Returns the phase of each group that this node still owns.
-    pub fn phases(&self, now: Duration) -> impl Iterator<Item = (Group, Phase)> {
+    pub fn phases(&self, now: Duration) -> impl Iterator<Item = (Group, HandoverPhase)> {
         let since = now.saturating_sub(self.began);
         let holds_calls = since < CALL_HOLD_TIME || since >= FINISH_TIMEOUT - CALL_HOLD_TIME;
-        let finishing = Phase::Finishing { holds_calls };
-        let leaving = self.leaving.iter().map(|group| (*group, Phase::Leaving));
+        let finishing = HandoverPhase::Finishing { holds_calls };
+        let leaving = self.leaving.iter().map(|group| (*group, HandoverPhase::Leaving));
         self.finishing
             .iter()
             .map(move |group| (*group, finishing))
@@ -119,19 +119,22 @@ mod tests {
         true
     }
 
-    fn phase(handover: &Handover, now: Duration, group: Group) -> Option<Phase> {
+    fn phase(handover: &HandoverProgress, now: Duration, group: Group) -> Option<HandoverPhase> {
         let mut phases = handover.phases(now);
         phases.find(|(of, _)| *of == group).map(|(_, phase)| phase)
     }
 
     #[test]
     fn group_moves_as_soon_as_it_is_idle() {
-        let mut handover = Handover::new(at(0), groups([1, 2, 3]));
+        let mut handover = HandoverProgress::new(at(0), groups([1, 2, 3]));
         assert_eq!(
             handover.handle_look(at(0), always_owned, |group| group != Group::new(2)),
             groups([2])
         );
-        assert_eq!(phase(&handover, at(0), Group::new(2)), Some(Phase::Leaving));
+        assert_eq!(
+            phase(&handover, at(0), Group::new(2)),
+            Some(HandoverPhase::Leaving)
+        );
         assert_eq!(
             handover.handle_look(at(10), always_owned, |group| group != Group::new(2)),
             groups([])
@@ -146,7 +149,7 @@ mod tests {
 
     #[test]
     fn busy_group_moves_after_three_seconds() {
-        let mut handover = Handover::new(at(0), groups([1, 2]));
+        let mut handover = HandoverProgress::new(at(0), groups([1, 2]));
         assert_eq!(
             handover.handle_look(at(2_999), always_owned, |_| true),
             groups([])
@@ -160,10 +163,10 @@ mod tests {
     }
 
     #[test]
-    fn new_calls_are_held_only_in_the_first_and_last_second() {
-        let handover = Handover::new(at(0), groups([9]));
+    fn new_calls_wait_only_in_the_first_and_last_second_of_a_handover() {
+        let handover = HandoverProgress::new(at(0), groups([9]));
         let holds = |since| {
-            phase(&handover, at(since), Group::new(9)) == Some(Phase::Finishing { holds_calls: true })
+            phase(&handover, at(since), Group::new(9)) == Some(HandoverPhase::Finishing { holds_calls: true })
         };
         assert!(holds(0) && holds(999));
         assert!(!holds(1_000) && !holds(1_999));
@@ -171,8 +174,8 @@ mod tests {
     }
 
     #[test]
-    fn group_owned_by_another_node_is_done_regardless_of_the_cause() {
-        let mut handover = Handover::new(at(0), groups([1, 2]));
+    fn handover_completes_once_other_nodes_own_all_groups_for_any_reason() {
+        let mut handover = HandoverProgress::new(at(0), groups([1, 2]));
         handover.handle_look(at(0), always_owned, |group| group == Group::new(1));
         // One group was handed over as planned. The other moved because this node was declared dead.
         handover.handle_look(at(100), |_| false, |_| true);

@@ -25,11 +25,11 @@ use ipnet::Ipv6Net;
 
 use self::dhcp6::Duid;
 use self::packet::ReceivedPacket;
-use self::ra::{Advertisement, Schedule};
-use super::entropy::Entropy;
+use self::ra::{Advertisement, AdvertisementTimer};
+use super::entropy::SeededRng;
 use super::rows;
 
-pub use counter::Counter;
+pub use counter::Ipv6Counter;
 pub use delegation::PrefixDelegationClient;
 
 /// The minimum MTU of an IPv6 link, in bytes (RFC 8200 §5).
@@ -41,7 +41,7 @@ const DNS_SERVERS_MAX: usize = 8;
 /// Sends Router Advertisements and answers DHCPv6 for one subscriber.
 #[derive(Debug)]
 pub struct Ipv6Services {
-    schedule: Schedule,
+    schedule: AdvertisementTimer,
     carried: u16,
 }
 
@@ -51,14 +51,14 @@ pub struct Ipv6Output {
     /// A PPP frame for the subscriber.
     pub frame: Option<Vec<u8>>,
     /// A counter to increment.
-    pub count: Option<Counter>,
+    pub count: Option<Ipv6Counter>,
 }
 
 impl Ipv6Services {
     /// Starts the services on a link whose IPV6CP has just opened.
     pub fn begin(now: Duration, seed: impl Into<Seed>) -> Self {
         Self {
-            schedule: Schedule::begin(now, Entropy::new(seed)),
+            schedule: AdvertisementTimer::begin(now, SeededRng::new(seed)),
             carried: u16::MAX,
         }
     }
@@ -66,7 +66,7 @@ impl Ipv6Services {
     /// Resumes the services after a restart or failover, on a link whose IPV6CP was already open.
     pub fn go_on(now: Duration, seed: impl Into<Seed>) -> Self {
         Self {
-            schedule: Schedule::go_on(now, Entropy::new(seed)),
+            schedule: AdvertisementTimer::go_on(now, SeededRng::new(seed)),
             carried: u16::MAX,
         }
     }
@@ -80,10 +80,10 @@ impl Ipv6Services {
     /// DHCPv6 server.
     pub fn handle_packet(&mut self, now: Duration, ppp: &PppRow, duid: Duid, octets: &[u8]) -> Ipv6Output {
         match packet::parse(octets) {
-            None | Some(ReceivedPacket::Answer(_)) => Ipv6Output::count(Counter::Ipv6Malformed),
+            None | Some(ReceivedPacket::Answer(_)) => Ipv6Output::count(Ipv6Counter::Ipv6Malformed),
             Some(ReceivedPacket::RouterSolicitation) => {
                 self.schedule.solicited(now);
-                Ipv6Output::count(Counter::RouterSolicitations)
+                Ipv6Output::count(Ipv6Counter::RouterSolicitations)
             }
             Some(ReceivedPacket::Dhcp { from, message }) => {
                 let server = dhcp6::Server {
@@ -99,10 +99,10 @@ impl Ipv6Services {
                             from,
                             &reply,
                         ))),
-                        count: Some(Counter::Dhcp6Answered),
+                        count: Some(Ipv6Counter::Dhcp6Answered),
                     },
-                    Err(dhcp6::Discard::Malformed) => Ipv6Output::count(Counter::Dhcp6Malformed),
-                    Err(dhcp6::Discard::NotForUs) => Ipv6Output::count(Counter::Dhcp6Ignored),
+                    Err(dhcp6::DiscardReason::Malformed) => Ipv6Output::count(Ipv6Counter::Dhcp6Malformed),
+                    Err(dhcp6::DiscardReason::NotForUs) => Ipv6Output::count(Ipv6Counter::Dhcp6Ignored),
                 }
             }
         }
@@ -127,7 +127,7 @@ impl Ipv6Services {
                 to,
                 advertisement.encode(),
             ))),
-            count: Some(Counter::RouterAdvertisements),
+            count: Some(Ipv6Counter::RouterAdvertisements),
         }
     }
 
@@ -138,7 +138,7 @@ impl Ipv6Services {
 }
 
 impl Ipv6Output {
-    fn count(counter: Counter) -> Self {
+    fn count(counter: Ipv6Counter) -> Self {
         Self {
             frame: None,
             count: Some(counter),

@@ -38,7 +38,7 @@ pub enum LineType {
 
 /// A policy's settings for limiting one direction to a share of the line speed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LineRate {
+pub struct LineRatePolicy {
     /// The limit as a percentage of the line speed, or 0 for no such limit.
     pub percent: u8,
     /// The line's framing, which determines the default overhead.
@@ -47,7 +47,7 @@ pub struct LineRate {
     pub overhead: Option<u8>,
 }
 
-impl LineRate {
+impl LineRatePolicy {
     /// Whether the rate limit follows the line.
     pub fn is_set(&self) -> bool {
         self.percent > 0
@@ -111,7 +111,7 @@ pub fn limits(row: &SessionRow) -> Limits {
     let Some(service) = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) else {
         return Limits::default();
     };
-    let ([up, down], speeds) = (LineRate::of(row), access_line::speeds(row));
+    let ([up, down], speeds) = (LineRatePolicy::of(row), access_line::speeds(row));
     Limits {
         up: Limit::on_line(service.rate_up, service.burst_up, up.line(row, speeds.rx)),
         down: Limit::on_line(service.rate_down, service.burst_down, down.line(row, speeds.tx)),
@@ -168,18 +168,18 @@ mod tests {
             (LineType::Ethernet, None, &[0, 0, 2], (Medium::Ethernet, 50)),
         ] {
             let mut row = row(0, &[(144, reported)]);
-            LineRate::store(
+            LineRatePolicy::store(
                 &mut row,
                 [
-                    LineRate::default(),
-                    LineRate {
+                    LineRatePolicy::default(),
+                    LineRatePolicy {
                         percent: 90,
                         line_type,
                         overhead,
                     },
                 ],
             );
-            let [up, down] = LineRate::of(&row);
+            let [up, down] = LineRatePolicy::of(&row);
             let line = down.line(&row, 1_000).expect("it is set");
             assert_eq!((line.rate, (line.medium, line.overhead)), (900, expected));
             assert_eq!((up.line(&row, 1_000), down.line(&row, 0)), (None, None));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn lower_known_speed_applies_until_an_update_replaces_it() {
+    fn lower_of_connect_speed_and_actual_rate_applies_until_a_speed_update() {
         const SATURATED: u64 = u32::MAX as u64;
         const M: u64 = 1_000_000;
         for (connect, actual, expected) in [

@@ -21,7 +21,7 @@ pub const RESUBMIT_CAP: Duration = Duration::from_millis(3200);
 
 /// A change, its revision, and what to do once it is accepted.
 #[derive(Debug)]
-pub struct InFlight<C, A> {
+pub struct InFlightProposal<C, A> {
     /// The tunnel's revision after this change.
     pub revision: u64,
     /// The proposed change. It is resubmitted unmodified.
@@ -33,8 +33,8 @@ pub struct InFlight<C, A> {
 
 /// The changes of one tunnel that the table has not answered yet, in order of revision.
 #[derive(Debug)]
-pub struct Proposals<C, A> {
-    in_flight: VecDeque<InFlight<C, A>>,
+pub struct PendingProposals<C, A> {
+    in_flight: VecDeque<InFlightProposal<C, A>>,
     revision: u64,
     resubmit_at: Option<Duration>,
     wait: Duration,
@@ -42,7 +42,7 @@ pub struct Proposals<C, A> {
     table_took: Duration,
 }
 
-impl<C, A> Proposals<C, A> {
+impl<C, A> PendingProposals<C, A> {
     /// Creates an empty queue for a row at `revision`.
     pub fn new(revision: u64) -> Self {
         Self {
@@ -79,7 +79,7 @@ impl<C, A> Proposals<C, A> {
     /// Records a change that is being proposed now. `change` must carry [`Self::next_revision`].
     pub fn push(&mut self, now: Duration, change: C, on_accept: A) {
         self.revision += 1;
-        self.in_flight.push_back(InFlight {
+        self.in_flight.push_back(InFlightProposal {
             revision: self.revision,
             change,
             on_accept,
@@ -92,7 +92,7 @@ impl<C, A> Proposals<C, A> {
 
     /// Removes and returns the oldest change that the accepted `revision` covers. Call repeatedly until it
     /// returns `None`.
-    pub fn pop_accepted(&mut self, now: Duration, revision: u64) -> Option<InFlight<C, A>> {
+    pub fn pop_accepted(&mut self, now: Duration, revision: u64) -> Option<InFlightProposal<C, A>> {
         if self.in_flight.front()?.revision > revision {
             return None;
         }
@@ -105,7 +105,7 @@ impl<C, A> Proposals<C, A> {
 
     /// Returns all unanswered changes for modification, after their earlier proposals have become invalid.
     /// The caller must resubmit them now.
-    pub fn renew(&mut self, now: Duration) -> impl Iterator<Item = &mut InFlight<C, A>> {
+    pub fn renew(&mut self, now: Duration) -> impl Iterator<Item = &mut InFlightProposal<C, A>> {
         self.wait = self.resubmit_timeout();
         self.resubmit_at = (!self.in_flight.is_empty()).then(|| now + self.wait);
         self.in_flight.iter_mut()
@@ -117,7 +117,7 @@ impl<C, A> Proposals<C, A> {
     }
 
     /// All unanswered changes, in order, if it is time to send them again.
-    pub fn due(&mut self, now: Duration) -> impl Iterator<Item = &InFlight<C, A>> {
+    pub fn due(&mut self, now: Duration) -> impl Iterator<Item = &InFlightProposal<C, A>> {
         let due = self.resubmit_at.is_some_and(|at| at <= now);
         if due {
             self.wait = (self.wait * 2).min(RESUBMIT_CAP);
@@ -156,13 +156,13 @@ mod tests {
         Duration::from_millis(milliseconds)
     }
 
-    fn revisions(proposals: &mut Proposals<&'static str, ()>, now: Duration) -> Vec<u64> {
+    fn revisions(proposals: &mut PendingProposals<&'static str, ()>, now: Duration) -> Vec<u64> {
         proposals.due(now).map(|p| p.revision).collect()
     }
 
     #[test]
-    fn acceptance_releases_changes_in_order_up_to_its_revision() {
-        let mut proposals = Proposals::new(7);
+    fn accepting_a_revision_completes_pending_changes_up_to_it_in_order() {
+        let mut proposals = PendingProposals::new(7);
         proposals.push(at(0), "a", ());
         proposals.push(at(0), "b", ());
         proposals.push(at(0), "c", ());
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn unanswered_changes_are_resubmitted_in_order_with_backoff() {
-        let mut proposals = Proposals::new(0);
+        let mut proposals = PendingProposals::new(0);
         proposals.push(at(0), "a", ());
         proposals.push(at(50), "b", ());
         assert!(revisions(&mut proposals, at(99)).is_empty());
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn resubmit_timeout_follows_the_commit_latency() {
-        let mut proposals = Proposals::new(0);
+        let mut proposals = PendingProposals::new(0);
         proposals.push(at(0), "a", ());
         assert!(proposals.pop_accepted(at(400), 1).is_some());
         proposals.push(at(400), "b", ());
@@ -206,8 +206,8 @@ mod tests {
     }
 
     #[test]
-    fn duplicate_acceptance_releases_nothing() {
-        let mut proposals = Proposals::new(0);
+    fn accepting_a_revision_twice_completes_no_further_change() {
+        let mut proposals = PendingProposals::new(0);
         proposals.push(at(0), "a", ());
         assert!(proposals.pop_accepted(at(1), 1).is_some());
         assert!(proposals.pop_accepted(at(2), 1).is_none());

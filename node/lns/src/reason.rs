@@ -19,7 +19,7 @@ const USER_MAX: usize = 253;
 
 /// Why a session ended, both as an accounting code and in detail.
 #[derive(Clone, Debug, PartialEq)]
-pub struct SessionEnd {
+pub struct SessionEndCause {
     /// Acct-Terminate-Cause (RFC 2866 §5.10).
     pub terminate_cause: u32,
     /// The detailed reason for operators.
@@ -27,7 +27,7 @@ pub struct SessionEnd {
 }
 
 /// Derives a generic reason when only the Acct-Terminate-Cause is known.
-impl From<u32> for SessionEnd {
+impl From<u32> for SessionEndCause {
     fn from(terminate_cause: u32) -> Self {
         let why = match terminate_cause {
             terminate_cause::USER_REQUEST => Why::HungUp,

@@ -28,7 +28,7 @@ use holdfast_protocol::{
     CallSnapshot, CallState, CloseReason, Connection, Peer, SessionId, Snapshot, State, TunnelId,
 };
 
-use super::session::{Grant, SEQUENCE_BLOCK};
+use super::session::{AuthorizedLogin, SEQUENCE_BLOCK};
 use super::{Now, access_line, terminate_cause};
 use session_kind::L2tpCall;
 
@@ -257,7 +257,7 @@ pub fn add_iccn(row: &mut SessionRow, iccn: &Iccn) {
 /// Builds the PPP part of the row when a link opens.
 pub fn ppp_row(
     link: &OpenLink,
-    grant: Option<&Grant>,
+    grant: Option<&AuthorizedLogin>,
     before: Option<&PppRow>,
     opened: (u64, u64),
 ) -> PppRow {

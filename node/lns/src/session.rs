@@ -3,7 +3,7 @@
 //! When the link enters or leaves the open state, the session asks its tunnel to commit a new row
 //! ([`SessionRequest::Put`]). The link holds its frames until the table has accepted the row. Router
 //! Solicitations and DHCPv6 are also answered from the row ([`ipv6`]). The caller does all I/O,
-//! authentication and address allocation, and passes the result in as a [`Grant`].
+//! authentication and address allocation, and passes the result in as a [`AuthorizedLogin`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use holdfast_ppp::{
 use holdfast_protocol::SessionId;
 use holdfast_protocol::message::Proxy;
 
-use super::address_reuse::ReusedNetwork;
-use super::entropy::Entropy;
+use super::address_reuse::ReusedPrefix;
+use super::entropy::SeededRng;
 use super::ipv6::dhcp6::Duid;
 use super::ipv6::{self, Ipv6Services, PrefixDelegationClient};
-use super::line_rate::LineRate;
+use super::line_rate::LineRatePolicy;
 use super::rows::expiry::ExpiryChange;
-use super::rows::mppe::{self, DesyncDetector};
+use super::rows::mppe::{self, KeyDesyncDetector};
 use super::rows::terminating;
-use super::session_change::Change;
+use super::session_change::SessionSettingsChange;
 use super::session_timeouts::Timeouts;
 use super::token_bucket::TokenBucket;
 use super::tunnel::SessionRequest;
@@ -39,9 +39,9 @@ mod progress;
 mod site;
 mod termination;
 
-pub use authorization::{Denial, Grant};
+pub use authorization::{AuthorizedLogin, LoginDenial};
 pub use encryption::preferring_ms_chap;
-pub use progress::{Phase, Progress};
+pub use progress::{CallSetupPhase, CallSetupProgress};
 
 /// Data sequence numbers are reserved in blocks of this many, so that a successor can start after the block's end.
 pub const SEQUENCE_BLOCK: u64 = 4096;
@@ -93,7 +93,7 @@ pub enum Command {
     /// Increment a PPP counter.
     Count(holdfast_ppp::Counter),
     /// Increment an IPv6 counter.
-    CountIpv6(ipv6::Counter),
+    CountIpv6(ipv6::Ipv6Counter),
     /// A Configure-Request was dropped, because the subscriber renegotiates too often.
     RenewalHeld,
     /// The subscriber has answered a liveness check.
@@ -109,7 +109,7 @@ pub struct Session {
     row: Arc<SessionRow>,
     link: Link,
     timeouts: Timeouts,
-    grant: Option<Box<Grant>>,
+    grant: Option<Box<AuthorizedLogin>>,
     /// Router Advertisements and the DHCPv6 server, while IPV6CP is open.
     ipv6: Option<Box<Ipv6Services>>,
     /// The DHCPv6 client of a site-to-site link that requests a prefix, while IPV6CP is open.
@@ -117,7 +117,7 @@ pub struct Session {
     duid: Duid,
     /// See [`Session::set_carried`].
     carried: u16,
-    entropy: Entropy,
+    entropy: SeededRng,
     /// Whether a liveness check is in progress.
     probed: bool,
     /// The user name that the peer sent, authenticated or not.
@@ -127,7 +127,7 @@ pub struct Session {
     /// Why the login was rejected or the session is ending, if that is more specific than the link's cause.
     reason: Option<Box<Reason>>,
     renewals: TokenBucket,
-    complaints: Option<Box<DesyncDetector>>,
+    complaints: Option<Box<KeyDesyncDetector>>,
     /// Rows that are proposed but not yet accepted.
     asked: VecDeque<(ProposalOrigin, Arc<SessionRow>)>,
     next_serial: u32,
@@ -154,7 +154,7 @@ impl Session {
         proxy: Option<&Proxy>,
         seed: impl Into<Seed>,
     ) -> Self {
-        let mut entropy = Entropy::new(seed);
+        let mut entropy = SeededRng::new(seed);
         let id = row.id().expect("a row in the table has a session id");
         let ending = terminating::cause(&row);
         let name = config.calling.as_ref().map(|calling| calling.peer.clone());
@@ -388,7 +388,7 @@ impl Session {
 
     /// Proposes a change to an open session's settings. The requester reads the result from the session
     /// table.
-    pub fn change(&mut self, now: Now, change: &Change) {
+    pub fn change(&mut self, now: Now, change: &SessionSettingsChange) {
         if let Some(row) = change.applied(self.latest_row()) {
             let expiry = ExpiryChange::from_coa(change.expires_unix_s);
             self.propose_row_with(ProposalOrigin::Change, row, None, Vec::new(), expiry);
@@ -474,7 +474,7 @@ impl Session {
                 row.ppp = Some(ppp);
                 if let Some(grant) = &mut self.grant {
                     let service = &grant.profile.service;
-                    LineRate::store(&mut row, [service.line_up, service.line_down]);
+                    LineRatePolicy::store(&mut row, [service.line_up, service.line_down]);
                     replaces = grant.replaces;
                     expiry = ExpiryChange::from_login(grant.profile.expires_unix_s);
                     // Needed only for the first NCP that opens. After that, the networks are already in the
@@ -496,7 +496,7 @@ impl Session {
         who: ProposalOrigin,
         row: SessionRow,
         replaces: Option<SessionKey>,
-        inherits: Vec<ReusedNetwork>,
+        inherits: Vec<ReusedPrefix>,
         expiry: ExpiryChange,
     ) {
         let serial = self.next_serial;

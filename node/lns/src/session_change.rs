@@ -5,14 +5,14 @@ use holdfast_cluster::records::{PppRow, SessionRow};
 use serde::{Deserialize, Serialize};
 
 use super::coa_replay::{self, CoaRequestId, ReplayCheck};
-use super::line_rate::LineRate;
+use super::line_rate::LineRatePolicy;
 use super::rows::grant_row;
 
 /// New values for an open session. Fields that are `None` are left unchanged. The change is written as one
 /// row, so it is atomic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Change {
+pub struct SessionSettingsChange {
     /// The name of a configured policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
@@ -34,10 +34,10 @@ pub struct Change {
     pub burst_down: Option<u32>,
     /// Additional upstream limit, derived from the line speed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub line_up: Option<LineRate>,
+    pub line_up: Option<LineRatePolicy>,
     /// Additional downstream limit, derived from the line speed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub line_down: Option<LineRate>,
+    pub line_down: Option<LineRatePolicy>,
     /// The complete list of filter names, in the order in which the filters apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub filters: Option<Vec<String>>,
@@ -64,7 +64,7 @@ pub struct Change {
     pub order: Option<CoaRequestId>,
 }
 
-impl Change {
+impl SessionSettingsChange {
     /// Returns whether no field is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -79,7 +79,7 @@ impl Change {
         row.ppp.as_ref().is_some_and(|ppp| {
             let mut changed = ppp.clone();
             self.apply_to_ppp_row(&mut changed);
-            changed == *ppp && self.line_rates(row) == LineRate::of(row)
+            changed == *ppp && self.line_rates(row) == LineRatePolicy::of(row)
         })
     }
 
@@ -100,21 +100,21 @@ impl Change {
         }
         self.apply_to_ppp_row(row.ppp.as_mut().filter(|ppp| ppp.is_open())?);
         let line_rates = self.line_rates(&row);
-        LineRate::store(&mut row, line_rates);
+        LineRatePolicy::store(&mut row, line_rates);
         Some(row)
     }
 
     /// Drops the removal of line rates from the change if none of these sessions has a line rate. A member
     /// that runs an earlier release rejects a change that mentions line rates.
     pub fn omit_needless<'a>(&mut self, mut rows: impl Iterator<Item = &'a SessionRow>) {
-        if !rows.any(|row| LineRate::of(row).iter().any(LineRate::is_set)) {
-            self.line_up = self.line_up.filter(LineRate::is_set);
-            self.line_down = self.line_down.filter(LineRate::is_set);
+        if !rows.any(|row| LineRatePolicy::of(row).iter().any(LineRatePolicy::is_set)) {
+            self.line_up = self.line_up.filter(LineRatePolicy::is_set);
+            self.line_down = self.line_down.filter(LineRatePolicy::is_set);
         }
     }
 
-    fn line_rates(&self, row: &SessionRow) -> [LineRate; 2] {
-        let [up, down] = LineRate::of(row);
+    fn line_rates(&self, row: &SessionRow) -> [LineRatePolicy; 2] {
+        let [up, down] = LineRatePolicy::of(row);
         [self.line_up.unwrap_or(up), self.line_down.unwrap_or(down)]
     }
 
@@ -162,12 +162,12 @@ mod tests {
     }
 
     #[test]
-    fn a_new_rate_keeps_the_line_rate_and_a_new_policy_replaces_it() {
-        let half = LineRate {
+    fn line_rate_percentage_survives_a_rate_change_until_explicitly_reset() {
+        let half = LineRatePolicy {
             percent: 50,
-            ..LineRate::default()
+            ..LineRatePolicy::default()
         };
-        let line_up = |rate| Change {
+        let line_up = |rate| SessionSettingsChange {
             line_up: Some(rate),
             ..rate_up(5)
         };
@@ -175,21 +175,21 @@ mod tests {
         assert!(!line_up(half).is_in(&plain));
         let limited = line_up(half).applied(plain.clone()).expect("it is open");
         assert_eq!(
-            LineRate::of(&rate_up(6).applied(limited.clone()).expect("it is open"))[0],
+            LineRatePolicy::of(&rate_up(6).applied(limited.clone()).expect("it is open"))[0],
             half
         );
 
-        let mut removal = line_up(LineRate::default());
+        let mut removal = line_up(LineRatePolicy::default());
         removal.omit_needless([&plain, &limited].into_iter());
         assert_eq!(removal.applied(limited).as_ref(), Some(&plain));
         removal.omit_needless([&plain].into_iter());
         assert_eq!(removal, rate_up(5));
     }
 
-    fn rate_up(rate: u64) -> Change {
-        Change {
+    fn rate_up(rate: u64) -> SessionSettingsChange {
+        SessionSettingsChange {
             rate_up: Some(rate),
-            ..Change::default()
+            ..SessionSettingsChange::default()
         }
     }
 
@@ -208,13 +208,16 @@ mod tests {
             classes: vec![vec![1]],
             ..PppRow::default()
         });
-        assert_eq!(Change::default().applied(row.clone()), Some(row.clone()));
-        let change = Change {
+        assert_eq!(
+            SessionSettingsChange::default().applied(row.clone()),
+            Some(row.clone())
+        );
+        let change = SessionSettingsChange {
             rate_down: Some(60),
             filters: Some(Vec::new()),
             idle_timeout_s: Some(0),
             classes: Some(vec![vec![2], vec![3]]),
-            ..Change::default()
+            ..SessionSettingsChange::default()
         };
         assert!(!change.is_in(&row));
         let row = change.applied(row).expect("it is open");
@@ -228,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_the_last_limit_removes_the_service_from_the_row() {
+    fn removing_the_last_limit_clears_the_stored_service_settings() {
         let before = open(PppRow::default());
         let row = rate_up(9).applied(before.clone()).expect("it is open");
         assert_ne!(row, before);
@@ -243,7 +246,7 @@ mod tests {
     /// S-157: a replay of the first request after the second one has no effect.
     #[test]
     fn s_157_replayed_coa_request_is_not_applied_again() {
-        let order = |signature, rate| Change {
+        let order = |signature, rate| SessionSettingsChange {
             order: Some(CoaRequestId {
                 made_at: 100,
                 signature,

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_reports_postpone_only_the_idle_timeout() {
+    fn missing_traffic_reports_postpone_only_the_idle_timeout() {
         let mut timeouts = Timeouts::default();
         timeouts.follow(now(2_000), &row(1_200, 80, true));
         timeouts.note_reports(at(2_079));

@@ -10,15 +10,15 @@ use holdfast_ppp::mppe::{Keys, Mode};
 use holdfast_protocol::Secret;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
-use crate::dialling::endpoint::Endpoint;
+use crate::dialling::endpoint::LnsAddressOrHostname;
 
 /// The addresses, routes, limits and accounting settings authorized for a subscriber.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Profile {
+pub struct SubscriberProfile {
     /// The user name that session limits and address ownership are keyed by.
     pub user: String,
     /// The source of the IPv4 address, or `None` for no IPv4.
-    pub ipv4: Option<Assignment>,
+    pub ipv4: Option<AddressAssignment>,
     /// The prefix announced on the link, if any.
     pub link_prefix: Option<PrefixAssignment>,
     /// The prefix delegated by DHCPv6, if any.
@@ -34,7 +34,7 @@ pub struct Profile {
     /// DNS servers offered by Router Advertisements and DHCPv6. If empty, the configured servers are used.
     pub dns6: Vec<Ipv6Addr>,
     /// Rate limits, filters and MTU.
-    pub service: Service,
+    pub service: ServiceSettings,
     /// Session timeout in seconds, or 0 for none.
     pub session_timeout_s: u32,
     /// When the session ends at the latest, in seconds since 1970.
@@ -46,7 +46,7 @@ pub struct Profile {
     /// Maximum concurrent sessions of the user, or `None` for no limit.
     pub max_sessions: Option<u32>,
     /// Attributes to send back to RADIUS in later requests.
-    pub identity: Identity,
+    pub identity: RadiusIdentity,
     /// Shown to the subscriber in the PAP Ack or CHAP Success.
     pub message: Vec<u8>,
     /// The MS-CHAPv2 success message, for [`holdfast_ppp::Verdict::Accept`].
@@ -63,9 +63,9 @@ pub struct Profile {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NextLns {
     /// The LNS's address or DNS name.
-    pub endpoint: Endpoint,
+    pub endpoint: LnsAddressOrHostname,
     /// Determines the order in which LNSs are tried.
-    pub priority: Priority,
+    pub priority: LnsPriority,
     /// The tunnel secret.
     pub secret: Option<Secret>,
     /// The Tunnel-Assignment-ID. Sessions with the same ID share a tunnel.
@@ -84,7 +84,7 @@ impl NextLns {
 
 /// LNSs with a lower priority value are tried first, and those with the same value share the load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Priority {
+pub struct LnsPriority {
     /// Tunnel-Preference, or the position in a `[[forward]]`. The highest value if the server sent none.
     pub preference: u32,
     /// The group within a list of endpoints that `/` separates.
@@ -93,7 +93,7 @@ pub struct Priority {
 
 /// Where a user's address comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Assignment {
+pub enum AddressAssignment {
     /// A static address.
     Fixed(Ipv4Addr),
     /// A free address from the named pool, or from the first pool.
@@ -120,7 +120,7 @@ pub struct Route {
 
 /// A session's rate limits, filters and MTU.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Service {
+pub struct ServiceSettings {
     /// The name of a configured policy, or empty for none.
     pub policy: String,
     /// The name of a separate downstream policy. It is empty if `policy` covers both directions, and once the
@@ -135,9 +135,9 @@ pub struct Service {
     /// Downstream burst size in bytes, or 0 to derive it from the rate.
     pub burst_down: u32,
     /// Additional upstream limit, derived from the line speed.
-    pub line_up: crate::line_rate::LineRate,
+    pub line_up: crate::line_rate::LineRatePolicy,
     /// Additional downstream limit, derived from the line speed.
-    pub line_down: crate::line_rate::LineRate,
+    pub line_down: crate::line_rate::LineRatePolicy,
     /// Names of configured filters, in the order in which they apply.
     pub filters: Vec<String>,
     /// Per-subscriber rules in the syntax of [`holdfast_dataplane::filter`]. They apply after the named
@@ -149,7 +149,7 @@ pub struct Service {
 
 /// The RADIUS attributes that identify a subscriber in later requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Identity {
+pub struct RadiusIdentity {
     /// The User-Name of the Access-Accept, if it differs from the login name.
     pub accounted_user: Vec<u8>,
     /// Chargeable-User-Identity (RFC 4372).

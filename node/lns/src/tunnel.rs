@@ -25,11 +25,11 @@ use holdfast_protocol::{
     CloseReason, Connection, Event, ExtendedEvent, Progress, SessionId, Speeds, TunnelId,
 };
 
-use super::entropy::Entropy;
-use super::proposals::Proposals;
-use super::reason::{self, SessionEnd};
-use super::ride_through::gap::GapDetector;
-use super::rows::session_kind::{Leg, SessionKind};
+use super::entropy::SeededRng;
+use super::proposals::PendingProposals;
+use super::reason::{self, SessionEndCause};
+use super::ride_through::gap::SequenceGapDetector;
+use super::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use super::{Now, terminate_cause};
 
 mod calls;
@@ -49,18 +49,18 @@ mod speeds;
 #[cfg(test)]
 mod tests;
 
-pub use circuits::CircuitPolicy;
-pub use commands::{CallRefusal, Command, RefusedSession, SessionRequest, TunnelCounter};
+pub use circuits::PseudowireLookup;
+pub use commands::{CallRefusal, Command, RefusedSessionChange, SessionRequest, TunnelCounter};
 pub use extensions::ExtensionLists;
-use outbound::OutboundState;
+use outbound::OutboundTunnelState;
 pub use outbound::{OutboundCall, dialled_endpoint, first_row, store_dialled_endpoint, tie_breaker};
-pub use outgoing::NumberPolicy;
-use pending_setups::PendingSetups;
-use pseudowires::Pseudowires;
+pub use outgoing::CalledNumberFilter;
+use pending_setups::PendingCallSetups;
+use pseudowires::V3SessionStates;
 pub use pseudowires::V3Settings;
 use refused_change::RefusedChange;
 pub use restore::RestoreParams;
-pub use speeds::StoredRows;
+pub use speeds::SessionRowReader;
 
 /// The hold-down of a freed session ID. It is slightly longer than the table requires, because table time
 /// advances in steps.
@@ -68,7 +68,7 @@ const SESSION_ID_HOLD_DOWN: Duration = Duration::from_millis(ID_REST_MS + 2 * TA
 
 /// Which calls a tunnel carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
+enum TunnelPurpose {
     /// The calls of a LAC's subscribers, and our calls to sites behind that LAC.
     Access,
     /// Outbound legs of switched sessions. A site's tunnel also starts with this purpose, because its row
@@ -84,7 +84,7 @@ enum Purpose {
 
 /// The output that is held until a change is accepted.
 #[derive(Debug)]
-struct HeldOutput {
+struct OutputAwaitingCommit {
     progress: Progress,
     effects: Vec<Command>,
     /// The extension changes that were proposed with the change.
@@ -97,14 +97,14 @@ pub struct Tunnel {
     id: TunnelId,
     life: Life,
     connection: Connection,
-    gap: GapDetector,
+    gap: SequenceGapDetector,
     /// See [`Self::catch_up`].
     catch_up_until: Option<Duration>,
     state: TunnelState,
     /// The row's deadline in table time. For a closed tunnel, this is when its tombstone expires.
     deadline_ms: u64,
     proposed: Progress,
-    proposals: Proposals<Arc<ChangeTunnel>, HeldOutput>,
+    proposals: PendingProposals<Arc<ChangeTunnel>, OutputAwaitingCommit>,
     /// Set after the table has refused a change. Nothing is proposed until the tunnel has a new generation.
     interruption: Option<RefusedChange>,
     /// Sessions that must restart from their rows. Until then their proposed rows are ignored, because they
@@ -122,8 +122,8 @@ pub struct Tunnel {
     waiting: BTreeMap<SessionId, SessionRow>,
     /// Every session that the table has or is about to have.
     sessions: BTreeSet<SessionId>,
-    under_way: PendingSetups,
-    pseudowires: Pseudowires,
+    under_way: PendingCallSetups,
+    pseudowires: V3SessionStates,
     /// Session IDs in hold-down, with the time from which each may be reused.
     resting: BTreeMap<SessionId, Duration>,
     /// Whether the tunnel has ended silently, for example because the LAC has restarted. Nothing more is
@@ -131,7 +131,7 @@ pub struct Tunnel {
     abandoned: bool,
     heard: bool,
     max_sessions: usize,
-    entropy: Entropy,
+    entropy: SeededRng,
     accounting_prefix: u64,
     removal_at: Option<Duration>,
     /// Why new calls are refused, if they are.
@@ -139,13 +139,13 @@ pub struct Tunnel {
     /// The Ns after the last message that was sent.
     next_to_send: u16,
     /// The cause and reason for the sessions that end with the tunnel.
-    end: SessionEnd,
-    purpose: Purpose,
+    end: SessionEndCause,
+    purpose: TunnelPurpose,
     /// `None` if the peer has opened the tunnel.
-    dialling: Option<OutboundState>,
-    numbers: Option<Box<dyn NumberPolicy>>,
-    circuits: Option<Box<dyn CircuitPolicy>>,
-    stored_rows: Option<Box<dyn StoredRows>>,
+    dialling: Option<OutboundTunnelState>,
+    numbers: Option<Box<dyn CalledNumberFilter>>,
+    circuits: Option<Box<dyn PseudowireLookup>>,
+    stored_rows: Option<Box<dyn SessionRowReader>>,
     /// The speeds that the LAC has updated since the sessions' cores were started.
     speeds: BTreeMap<SessionId, Speeds>,
     /// The latest session of each `[[pseudowire]]`.
@@ -157,7 +157,7 @@ pub struct Tunnel {
     /// Outbound calls that wait for the tunnel to be established. They have no row yet.
     unsaid: BTreeSet<SessionId>,
     /// Sessions whose link is being ended, and why.
-    ending: BTreeMap<SessionId, SessionEnd>,
+    ending: BTreeMap<SessionId, SessionEndCause>,
     /// Sessions whose login was rejected, with the reason.
     refusals: BTreeMap<SessionId, Reason>,
     close_reason: Option<CloseReason>,
@@ -168,9 +168,9 @@ impl Tunnel {
     /// The command that starts the session of a connected call, if it needs one.
     fn start_service(&mut self, session: SessionId, row: Arc<SessionRow>) -> Option<Command> {
         match SessionKind::of(&row) {
-            SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {}
+            SessionKind::Terminated | SessionKind::Switched(SwitchedCallLeg::Inbound(_)) => {}
             // The session of the inbound leg acts for both.
-            SessionKind::Switched(Leg::Outbound(_)) => return None,
+            SessionKind::Switched(SwitchedCallLeg::Outbound(_)) => return None,
             SessionKind::Site(_) => self.mark_as_site_tunnel(),
             SessionKind::Ethernet => return None,
         }
@@ -270,7 +270,7 @@ impl Tunnel {
             }
             SessionRequest::Refused(Some(reason)) => _ = self.refusals.insert(session, reason),
             SessionRequest::Refused(None) => _ = self.refusals.remove(&session),
-            SessionRequest::End { end, .. } if self.purpose == Purpose::Static => self.end_static(end),
+            SessionRequest::End { end, .. } if self.purpose == TunnelPurpose::Static => self.end_static(end),
             SessionRequest::End { cdn, end } => {
                 // If the queue is full, no CDN is sent, and the LAC clears the call when its own timers
                 // expire.
@@ -282,14 +282,14 @@ impl Tunnel {
     }
 
     /// Clears one call from this side.
-    pub fn disconnect(&mut self, now: Now, session: SessionId, cdn: Cdn, end: impl Into<SessionEnd>) {
+    pub fn disconnect(&mut self, now: Now, session: SessionId, cdn: Cdn, end: impl Into<SessionEndCause>) {
         let end = end.into();
         self.handle_request(now, session, SessionRequest::End { cdn, end });
     }
 
     /// Closes the tunnel and with it its sessions.
-    pub fn close(&mut self, now: Now, result: ResultCode, end: impl Into<SessionEnd>) {
-        if self.purpose == Purpose::Static {
+    pub fn close(&mut self, now: Now, result: ResultCode, end: impl Into<SessionEndCause>) {
+        if self.purpose == TunnelPurpose::Static {
             self.end_static(end.into());
         } else {
             self.end = end.into();
@@ -300,7 +300,7 @@ impl Tunnel {
 
     /// Sends a HELLO, so that the peer answers.
     pub fn probe(&mut self, now: Now) {
-        if self.purpose != Purpose::Static {
+        if self.purpose != TunnelPurpose::Static {
             self.connection.probe(now.monotonic);
         }
         self.process_pending(now);
@@ -381,7 +381,7 @@ impl Tunnel {
         }
         while let Some(datagram) = self.connection.poll_transmit(now.monotonic) {
             // A restored connection begins with an acknowledgement, which a static peer does not expect.
-            if self.purpose != Purpose::Static {
+            if self.purpose != TunnelPurpose::Static {
                 self.transmit(datagram);
             }
         }
@@ -431,15 +431,17 @@ impl Tunnel {
             } => self.on_call_closed(now, session, &reason),
             Event::Closed(reason) => {
                 let own = std::mem::take(&mut self.end.reason);
-                self.end = SessionEnd {
+                self.end = SessionEndCause {
                     terminate_cause: terminate_cause::of_tunnel(&reason, self.end.terminate_cause),
                     reason: reason::of_tunnel(&reason, own),
                 };
                 self.close_reason = Some(reason.clone());
                 match self.purpose {
-                    Purpose::Access => self.report_unopened(&reason),
-                    Purpose::Switching => self.on_next_lns_closed(&reason),
-                    Purpose::Site | Purpose::Ethernet | Purpose::Static => self.on_site_closed(),
+                    TunnelPurpose::Access => self.report_unopened(&reason),
+                    TunnelPurpose::Switching => self.on_next_lns_closed(&reason),
+                    TunnelPurpose::Site | TunnelPurpose::Ethernet | TunnelPurpose::Static => {
+                        self.on_site_closed()
+                    }
                 }
                 let failed = self.failed_logins(&reason);
                 self.drop_sessions();
@@ -503,7 +505,7 @@ impl Tunnel {
         }
     }
 
-    fn forget_session(&mut self, now: Now, session: SessionId, end: impl Into<SessionEnd>) {
+    fn forget_session(&mut self, now: Now, session: SessionId, end: impl Into<SessionEndCause>) {
         self.ending.remove(&session);
         self.refusals.remove(&session);
         self.site_calls.remove(&session);
@@ -516,7 +518,7 @@ impl Tunnel {
             self.beginning_anew.remove(&session);
             self.under_way.forget(session);
             self.pseudowires.forget(session);
-            let SessionEnd {
+            let SessionEndCause {
                 terminate_cause,
                 reason,
             } = end.into();

@@ -1,7 +1,7 @@
 //! The management API on the control socket, a Unix socket whose file permissions are the access control.
 //!
-//! Both directions carry one JSON object per line. The server turns each request into a call to a [`Backend`], and the
-//! `holdfast` subcommands use the client.
+//! Both directions carry one JSON object per line. The server turns each request into a call to a
+//! [`ApiBackend`], and the `holdfast` subcommands use the client.
 
 mod address_history;
 mod aggregate;
@@ -31,17 +31,18 @@ pub use cluster::{ClusterOperation, ClusterStatus, NodeStatus, RevokedCertificat
 pub use condition::{Condition, ConditionCode};
 pub use finalization::{Finalized, PendingFinalization};
 pub use line_quality::{
-    EchoQuirk, LacInfo, LineQuality, Measurement, SeriesReport, SeriesSubject, Trouble, WorstLine,
+    EchoQuirk, LacInfo, LineQuality, Measurement, QualityQueryTarget, SeriesReport, Trouble, WorstLine,
 };
 pub use listener::{BindError, Listener};
 pub use pseudowire::EthernetInfo;
 pub use radius_attributes::AttributeCount;
-pub use server::{Backend, serve};
+pub use server::{ApiBackend, serve};
 pub use site::SiteInfo;
 pub use table_failure::TableFailure;
 pub use types::{
-    ApiError, Envelope, ErrorCode, FastPathStatus, Fault, IpsecStatus, LineLimit, Page, PoolStatus,
-    PrefixPoolStatus, RadiusStatus, ReloadReport, Reply, ReportedKind, Request, SessionInfo, ShardStatus,
-    StateCount, StatusReport, TableStatus, Target, TunStatus, TunnelInfo, TunnelIpsec, VERSION,
+    ApiError, ErrorCode, FastPathStatus, InjectedFault, IpsecStatus, LineLimit, Page, PoolStatus,
+    PrefixPoolStatus, RadiusStatus, ReloadReport, Reply, ReportedSessionKind, Request, SessionInfo,
+    ShardStatus, StateCount, StatusReport, TableStatus, TunStatus, TunnelInfo, TunnelIpsec,
+    TunnelOrSessionId, VERSION, VersionedRequest,
 };
 pub use why::{Diagnosis, DropCount, PastCall, Problem, Subscriber, TraceLine, Unserved, WhyReport};

@@ -11,10 +11,13 @@ mod trace_ppp;
 mod tracer;
 pub mod walled_garden;
 
-pub use drop_times::DropTimes;
-pub use search_index::{BlockTerms, BlockTermsBuilder, CallTerms, IndexQuery, RecordPrefilter, Term};
+pub use drop_times::SessionDropSamples;
+pub use search_index::{
+    BlockBloomFilters, BlockBloomFiltersBuilder, CallBloomFilters, IndexQuery, RecordPrefilter,
+    SearchTermHash,
+};
 pub use subscriber_match::{
-    CallIdentity, LineIds, MatchQuality, SubscriberKey, SubscriberQuery, is_same_user,
+    AccessLineIds, MatchQuality, SearchableCallFields, SubscriberKey, SubscriberQuery, is_same_user,
 };
 pub use trace_event::TraceEvent;
 pub use trace_l2tp::{TracedControlMessage, data_message};

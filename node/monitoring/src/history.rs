@@ -21,6 +21,6 @@ mod session_log;
 mod writer;
 
 pub use disk::HistoryFiles;
-pub use record::Record;
-pub use search::{Matches, Reader};
-pub use writer::{CallEvent, History, expire, prune_periodically};
+pub use record::CallRecord;
+pub use search::{HistoryReader, MatchingCalls};
+pub use writer::{CallEvent, CallHistory, expire, prune_periodically};

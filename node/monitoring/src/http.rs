@@ -34,9 +34,9 @@ use tokio::sync::Mutex;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
 
-pub use self::connection_limit::{Slot, Slots};
+pub use self::connection_limit::{ConnectionSlot, ConnectionSlots};
 use self::connections::{Stream, listen};
-pub use self::tls::Certificate;
+pub use self::tls::ReloadingCertificate;
 use holdfast_config::sections::http::HttpConfig;
 
 const LOG_TARGET: &str = "holdfast::http";
@@ -84,7 +84,7 @@ pub enum HttpError {
 /// Listening sockets that do not accept connections yet.
 pub struct Sockets {
     listeners: Vec<TcpListener>,
-    certificate: Option<Certificate>,
+    certificate: Option<ReloadingCertificate>,
 }
 
 impl std::fmt::Debug for Sockets {
@@ -104,7 +104,9 @@ impl Sockets {
             listeners.push(listen(*address).map_err(|error| HttpError::Listen(*address, error))?);
         }
         let files = config.and_then(|config| config.tls.clone());
-        let certificate = files.map(|files| Certificate::read("[http]", files)).transpose();
+        let certificate = files
+            .map(|files| ReloadingCertificate::read("[http]", files))
+            .transpose();
         Ok(Self {
             listeners,
             certificate: certificate.map_err(HttpError::Certificate)?,
@@ -115,13 +117,13 @@ impl Sockets {
     pub fn serve<P: MonitoringSource>(
         self,
         pages: &Arc<P>,
-        slots: &Arc<Slots>,
+        slots: &Arc<ConnectionSlots>,
     ) -> Vec<impl Future<Output = ()> + Send + use<P>> {
         let server = Arc::new(Server {
             pages: pages.clone(),
             next_scrape: Mutex::new(Instant::now()),
         });
-        let speak = move |stream, _, slot: Arc<Slot>| {
+        let speak = move |stream, _, slot: Arc<ConnectionSlot>| {
             let server = server.clone();
             async move {
                 tokio::select! {
@@ -146,7 +148,7 @@ struct Server<P> {
 }
 
 impl<P: MonitoringSource> Server<P> {
-    async fn serve_connection(&self, stream: Box<dyn Stream>, slot: &Slot) {
+    async fn serve_connection(&self, stream: Box<dyn Stream>, slot: &ConnectionSlot) {
         let service = service_fn(move |request: Request<Incoming>| async move {
             let mut response = self.handle_request(request.method(), request.uri(), slot).await;
             match slot.may_keep_alive() {
@@ -169,7 +171,12 @@ impl<P: MonitoringSource> Server<P> {
         }
     }
 
-    async fn handle_request(&self, method: &Method, uri: &Uri, slot: &Slot) -> Response<Full<Bytes>> {
+    async fn handle_request(
+        &self,
+        method: &Method,
+        uri: &Uri,
+        slot: &ConnectionSlot,
+    ) -> Response<Full<Bytes>> {
         if method != Method::GET && method != Method::HEAD {
             let mut refusal = page(
                 StatusCode::METHOD_NOT_ALLOWED,

@@ -36,47 +36,47 @@ use std::thread::{self, JoinHandle};
 
 use holdfast_cluster::NodeId;
 
-pub use self::bin::{Bin, BinWidth};
-pub use self::key::Key;
+pub use self::bin::{BinWidth, MeasurementBin};
+pub use self::key::SeriesKey;
 use self::messages::Message;
-use self::probe_planner::Pause;
-pub use self::query::{QueryResult, Range};
-pub use self::recorder::Totals;
-pub use self::series::{Series, of_line};
-use holdfast_runtime::members::topics::{Listener, Topic};
+use self::probe_planner::ProbingPauseReason;
+pub use self::query::{QueryResult, SeriesKeyRange};
+pub use self::recorder::LineQualityTotals;
+pub use self::series::{TimeSeries, of_line};
+use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::peers::Frame;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
 
-use self::store::Store;
+use self::store::MeasurementStore;
 
 /// The capacity of the writer's event queue. Each member has at most one chunk of a copy in flight.
 const EVENTS_MAX: usize = 256;
 
 /// The handle through which the rest of the node reaches the measurements.
 #[derive(Debug)]
-pub struct Quality {
+pub struct LineQualityHandle {
     common: RuntimeHandles,
-    store: Store,
-    claims: Mutex<prober_election::Claims>,
+    store: MeasurementStore,
+    claims: Mutex<prober_election::ReceivedProberClaims>,
     exchange: query::PendingQueries,
     /// The totals by LAC profile, since the process started.
     totals: Mutex<recorder::TotalsByLac>,
-    status: Mutex<probe_planner::Status>,
+    status: Mutex<probe_planner::ProbingStatus>,
     events: SyncSender<writer::Event>,
-    threads: Mutex<Option<Threads>>,
+    threads: Mutex<Option<RecorderAndWriterThreads>>,
 }
 
 /// Dropping the sender ends the recorder, which then ends the writer.
-type Threads = (mpsc::Sender<()>, [JoinHandle<()>; 2]);
+type RecorderAndWriterThreads = (mpsc::Sender<()>, [JoinHandle<()>; 2]);
 
-impl Quality {
+impl LineQualityHandle {
     /// Starts probing and recording. Must be called inside a tokio runtime.
     pub fn start(common: RuntimeHandles) -> io::Result<Arc<Self>> {
         let (events, inbox) = mpsc::sync_channel(EVENTS_MAX);
         let node = common.config.load().node.clone();
         let quality = Arc::new(Self {
-            store: Store::new(
+            store: MeasurementStore::new(
                 node.data_dir.join(store::QUALITY_DIR),
                 node.id,
                 common.metrics.clone(),
@@ -118,7 +118,7 @@ impl Quality {
     pub fn forget(&self, user: &[u8]) -> io::Result<()> {
         let (done, outcome) = mpsc::channel();
         let stopped = || io::Error::other("the node is stopping");
-        let event = writer::Event::Forget(Key::of_user(user), done);
+        let event = writer::Event::Forget(SeriesKey::of_user(user), done);
         self.events.send(event).map_err(|_| stopped())?;
         outcome.recv().map_err(|_| stopped())?
     }
@@ -141,8 +141,8 @@ impl Quality {
     pub fn warnings(&self) -> Vec<String> {
         let status = *lock(&self.status);
         let paused = status.pause.and_then(|pause| match pause {
-            Pause::Starting => None,
-            Pause::OlderMember(node) => Some(format!(
+            ProbingPauseReason::Starting => None,
+            ProbingPauseReason::OlderMember(node) => Some(format!(
                 "lines are not probed for loss and latency, because node {node} runs an older release; upgrade that node"
             )),
         });
@@ -178,7 +178,7 @@ impl Quality {
     }
 }
 
-impl Listener for Quality {
+impl TopicListener for LineQualityHandle {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         let is_taken = match Message::parse(message) {
             Some(Message::Claims(claims)) => {

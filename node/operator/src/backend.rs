@@ -21,19 +21,19 @@ use holdfast_aaa::Filters;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{ThreadProgressRegistry, clock};
 use holdfast_management::api::{
-    ApiError, Backend, ClusterOperation, ClusterStatus, ErrorCode, EthernetInfo, Fault, HolderReport,
-    LacInfo, Page, ReloadReport, Reply, SeriesReport, SeriesSubject, SessionInfo, SiteInfo, StatusReport,
-    Target, TraceLine, TunStatus, TunnelInfo, WhyReport,
+    ApiBackend, ApiError, ClusterOperation, ClusterStatus, ErrorCode, EthernetInfo, HolderReport,
+    InjectedFault, LacInfo, Page, QualityQueryTarget, ReloadReport, Reply, SeriesReport, SessionInfo,
+    SiteInfo, StatusReport, TraceLine, TunStatus, TunnelInfo, TunnelOrSessionId, WhyReport,
 };
-use holdfast_monitoring::history::History;
-use holdfast_monitoring::quality::Quality;
+use holdfast_monitoring::history::CallHistory;
+use holdfast_monitoring::quality::LineQualityHandle;
 use holdfast_monitoring::watchers::disk_space::DiskSpace;
 use holdfast_monitoring::watchers::reachability::RoutingStatus;
 use holdfast_monitoring::watchers::readiness::{ReadinessSources, ServiceProblem};
 use holdfast_runtime::accounting::CounterCheckpoint;
-use holdfast_runtime::keeper::Deposit;
+use holdfast_runtime::keeper::KeeperDescriptorSync;
 use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
-use holdfast_telemetry::logging::LogControl;
+use holdfast_telemetry::logging::LogLevelHandle;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 
@@ -66,15 +66,15 @@ pub struct ProcessState {
     /// Traffic counters as last written.
     pub checkpoint: Arc<CounterCheckpoint>,
     /// The descriptors deposited with the keeper, or `None` if the keeper is not used.
-    pub deposit: Option<Arc<Deposit>>,
+    pub deposit: Option<Arc<KeeperDescriptorSync>>,
     /// The history of ended calls.
-    pub history: History,
+    pub history: CallHistory,
     /// The countdown to the finalization of an upgrade.
-    pub finalization: super::cluster::finalization::Finalization,
+    pub finalization: super::cluster::finalization::UpgradeFinalizer,
     /// Exchanges shared networks with the other members until the upgrade is finalized.
     pub netmasks: super::commands::netmasks::SharedNetworkSync,
     /// The loss, latency and throughput of lines.
-    pub quality: Arc<Quality>,
+    pub quality: Arc<LineQualityHandle>,
     /// Shows whether the critical threads are making progress.
     pub pulses: Arc<ThreadProgressRegistry>,
     /// The free space on the Raft log's volume.
@@ -84,7 +84,7 @@ pub struct ProcessState {
     /// Whether a supervisor restarts this process when it exits.
     pub is_supervised: bool,
     /// Since when each problem has existed.
-    pub onsets: conditions::ConditionStartTimes,
+    pub onsets: conditions::ProblemStartTimes,
     /// Whether faults may be injected.
     pub fault_injection: bool,
 }
@@ -128,7 +128,7 @@ pub struct NodeBackend {
     counters: CounterFreshness,
     stop: mpsc::Sender<StopReason>,
     source: ConfigSource,
-    log: LogControl,
+    log: LogLevelHandle,
 }
 
 impl std::fmt::Debug for NodeBackend {
@@ -145,7 +145,7 @@ impl NodeBackend {
         process: Arc<ProcessState>,
         stop: mpsc::Sender<StopReason>,
         source: ConfigSource,
-        log: LogControl,
+        log: LogLevelHandle,
     ) -> Self {
         Self {
             shared,
@@ -243,12 +243,12 @@ impl NodeBackend {
         let last = rows.last().filter(|_| rows.len() == limit);
         Page {
             items: rows.iter().map(tell).collect(),
-            after: last.map(|((tunnel, session), _)| Target::Session(*tunnel, *session)),
+            after: last.map(|((tunnel, session), _)| TunnelOrSessionId::Session(*tunnel, *session)),
         }
     }
 }
 
-impl Backend for NodeBackend {
+impl ApiBackend for NodeBackend {
     async fn status(&self, with_counters: bool) -> Result<StatusReport, ApiError> {
         // Wait for the table's thread, so that the report includes the effect of the operator's last command.
         self.table_time().await;
@@ -310,12 +310,16 @@ impl Backend for NodeBackend {
         })
     }
 
-    async fn tunnels(&self, after: Option<Target>, limit: usize) -> Result<Page<TunnelInfo>, ApiError> {
+    async fn tunnels(
+        &self,
+        after: Option<TunnelOrSessionId>,
+        limit: usize,
+    ) -> Result<Page<TunnelInfo>, ApiError> {
         let (shared, shards) = (self.shared.clone(), self.shared.engine.shards.len());
         let of_table = self.query_table(move |table| {
             let rest = table
                 .tunnels()
-                .filter(|(id, _)| after.is_none_or(|after| Target::Tunnel(*id) > after));
+                .filter(|(id, _)| after.is_none_or(|after| TunnelOrSessionId::Tunnel(*id) > after));
             rest.take(limit)
                 .map(|(id, entry)| {
                     let owner = table.ownership(id.group()).owner;
@@ -333,7 +337,7 @@ impl Backend for NodeBackend {
         let last = items.last().filter(|_| items.len() == limit);
         let after = last
             .and_then(|info| TunnelId::new(info.tunnel_id))
-            .map(Target::Tunnel);
+            .map(TunnelOrSessionId::Tunnel);
         Ok(Page { items, after })
     }
 
@@ -354,7 +358,7 @@ impl Backend for NodeBackend {
     async fn sessions(
         &self,
         user: Option<&str>,
-        after: Option<Target>,
+        after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
         if after.is_none() {
@@ -397,7 +401,7 @@ impl Backend for NodeBackend {
         why::holder(&self.shared, &self.process, address, at_unix_s).await
     }
 
-    async fn series(&self, of: SeriesSubject, seconds: u64) -> Result<SeriesReport, ApiError> {
+    async fn series(&self, of: QualityQueryTarget, seconds: u64) -> Result<SeriesReport, ApiError> {
         quality::series(&self.shared, &self.process.quality, of, seconds).await
     }
 
@@ -418,7 +422,7 @@ impl Backend for NodeBackend {
         why::forget(&self.shared, user).await
     }
 
-    async fn disconnect(&self, id: Target) -> Result<u64, ApiError> {
+    async fn disconnect(&self, id: TunnelOrSessionId) -> Result<u64, ApiError> {
         let shared = &self.shared;
         frozen::refuse_if_frozen(shared)?;
         let missing = || {
@@ -428,11 +432,11 @@ impl Backend for NodeBackend {
             )
         };
         let sessions = match id {
-            Target::Session(tunnel, session) => {
+            TunnelOrSessionId::Session(tunnel, session) => {
                 shared.directory.session(tunnel, session).ok_or_else(missing)?;
                 1
             }
-            Target::Tunnel(tunnel) => {
+            TunnelOrSessionId::Tunnel(tunnel) => {
                 let sessions = self
                     .query_table(move |table| table.tunnel(tunnel).map(|entry| entry.session_count()))
                     .await?;
@@ -481,7 +485,7 @@ impl Backend for NodeBackend {
         commands::revoke(&self.shared, &self.process, certificate, node).await
     }
 
-    async fn inject(&self, fault: Fault) -> Result<(), ApiError> {
+    async fn inject(&self, fault: InjectedFault) -> Result<(), ApiError> {
         let shared = &self.shared;
         if !self.process.fault_injection {
             return Err(ApiError::new(
@@ -491,23 +495,23 @@ impl Backend for NodeBackend {
         }
         let missing = || ApiError::new(ErrorCode::NotFound, "no such actor");
         match fault {
-            Fault::ForgetAddress(address) => shared
+            InjectedFault::ForgetAddress(address) => shared
                 .engine
                 .subscribers
                 .pools
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .forget(address),
-            Fault::ShardPanic(index) => {
+            InjectedFault::ShardPanic(index) => {
                 let shard = shared.engine.shards.get(index as usize).ok_or_else(missing)?;
                 shard.send(ShardInput::InjectPanic);
             }
-            Fault::ActorPanic(Target::Tunnel(tunnel)) => {
+            InjectedFault::ActorPanic(TunnelOrSessionId::Tunnel(tunnel)) => {
                 shared.directory.tunnel(tunnel).ok_or_else(missing)?;
                 let order = TunnelCommand::InjectPanic;
                 shared.engine.order_tunnel(tunnel, order);
             }
-            Fault::ActorPanic(Target::Session(tunnel, session)) => {
+            InjectedFault::ActorPanic(TunnelOrSessionId::Session(tunnel, session)) => {
                 shared.directory.session(tunnel, session).ok_or_else(missing)?;
                 let order = SessionCommand::InjectPanic;
                 shared.engine.order_session((tunnel, session), order);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::Dataplane;
-use holdfast_io::xdp::{ConfiguredAddresses, FastPath, LinkSnapshot};
+use holdfast_io::xdp::{ConfiguredAddresses, FastPath, LinksBeforeReset};
 use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
 use tokio::task::spawn_blocking;
@@ -114,7 +114,7 @@ pub async fn attach(dataplane: &Dataplane, say: impl Fn(String)) {
 }
 
 /// Returns the interfaces that are still without a carrier.
-async fn wait_for_carrier(carriers: &Arc<LinkSnapshot>) -> Vec<String> {
+async fn wait_for_carrier(carriers: &Arc<LinksBeforeReset>) -> Vec<String> {
     let until = Instant::now() + CARRIER_TIMEOUT;
     loop {
         // Sleep first, because a bond and its VLANs lose their carrier slightly later than the bond's NICs.

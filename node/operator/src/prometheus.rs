@@ -12,12 +12,12 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{PoolStatus, PrefixPoolStatus};
-use holdfast_monitoring::http::exposition::Exposition;
+use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::watchers::fitness;
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::members::config_consistency::Difference;
-use holdfast_runtime::members::fitness::Deficiency;
+use holdfast_runtime::members::config_consistency::MemberMismatch;
+use holdfast_runtime::members::fitness::MissingCapability;
 use holdfast_runtime::peers::credentials;
 use holdfast_telemetry::metrics::LimitRow;
 
@@ -28,7 +28,7 @@ use crate::recovery::{hold_down, promotion};
 
 /// Renders all metrics of this node in the Prometheus text format.
 pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool) -> String {
-    let mut out = Exposition::default();
+    let mut out = MetricsPageBuilder::default();
     process_metrics(&mut out, shared, process);
     out.gauge(
         "ready",
@@ -79,7 +79,7 @@ pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool
     out.text()
 }
 
-fn aggregates(out: &mut Exposition, shared: &NodeHandles) {
+fn aggregates(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     for aggregate in shared.directory.aggregates().status(|_| true) {
         for (direction, side) in [("down", aggregate.down), ("up", aggregate.up)] {
             let labels = [("aggregate", aggregate.name.as_str()), ("direction", direction)];
@@ -105,7 +105,7 @@ fn aggregates(out: &mut Exposition, shared: &NodeHandles) {
     }
 }
 
-fn process_metrics(out: &mut Exposition, shared: &NodeHandles, process: &ProcessState) {
+fn process_metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles, process: &ProcessState) {
     let config = shared.config.load();
     let (node, id) = (config.node.name.as_str(), config.node.id.to_string());
     let labels = [
@@ -181,7 +181,7 @@ const fn reason(one: &ServiceProblem) -> &'static str {
 
 /// Exports a series for every reason, even if it is 0, so that an alert can refer to it before it first
 /// occurs.
-fn hindered_metrics(out: &mut Exposition, present: &[ServiceProblem]) {
+fn hindered_metrics(out: &mut MetricsPageBuilder, present: &[ServiceProblem]) {
     for name in REASONS {
         let value = u8::from(present.iter().any(|one| reason(one) == name));
         let help = "1 while this condition impairs the node's service; /ready gives the remedy.";
@@ -189,16 +189,16 @@ fn hindered_metrics(out: &mut Exposition, present: &[ServiceProblem]) {
     }
 }
 
-fn lacking_metrics(out: &mut Exposition, shared: &NodeHandles) {
+fn lacking_metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     let lacks = fitness::lacks(shared, shared.config.load().node.id);
-    for code in Deficiency::CODES {
+    for code in MissingCapability::CODES {
         let value = u8::from(lacks.iter().any(|lack| lack.code() == code));
         let help = "1 while this node lacks a filter, RADIUS servers or their replies.";
         out.gauge("lacking", help, &[("reason", code.name())], value);
     }
 }
 
-fn table(out: &mut Exposition, shared: &NodeHandles) {
+fn table(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     let published = shared.table.published();
     let status = published.status();
     frozen::metrics(out, status.failure.as_ref());
@@ -259,7 +259,7 @@ fn table(out: &mut Exposition, shared: &NodeHandles) {
     );
 }
 
-fn members(out: &mut Exposition, shared: &NodeHandles) {
+fn members(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     let Some(members) = &shared.members else { return };
     let config = shared.config.load();
     for member in &config.members {
@@ -270,7 +270,9 @@ fn members(out: &mut Exposition, shared: &NodeHandles) {
     }
     for member in &config.members {
         let differences = members.agreements().differences(member.id);
-        let differs = differences.iter().any(|it| !matches!(it, Difference::Clock(_)));
+        let differs = differences
+            .iter()
+            .any(|it| !matches!(it, MemberMismatch::Clock(_)));
         let help = "1 if the member's configuration differs from that of this node.";
         out.gauge(
             "member_differs",
@@ -370,7 +372,7 @@ impl LacLoad {
     }
 }
 
-fn pools(out: &mut Exposition, shared: &NodeHandles) {
+fn pools(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     let now = clock::since_boot();
     let pools = shared.engine.subscribers.pools.lock();
     let pools = pools.unwrap_or_else(PoisonError::into_inner).status(now);
@@ -382,7 +384,7 @@ fn pools(out: &mut Exposition, shared: &NodeHandles) {
 
 /// Exports a series for every configured pseudowire, so that an alert can refer to one that has never been
 /// up.
-fn pseudowires(out: &mut Exposition, shared: &NodeHandles, process: &ProcessState) {
+fn pseudowires(out: &mut MetricsPageBuilder, shared: &NodeHandles, process: &ProcessState) {
     for wire in super::queries::pseudowires::all(shared, &process.checkpoint, 0) {
         let name = ("pseudowire", wire.name.as_str());
         out.gauge(
@@ -428,7 +430,7 @@ fn pseudowires(out: &mut Exposition, shared: &NodeHandles, process: &ProcessStat
     }
 }
 
-fn sites(out: &mut Exposition, shared: &NodeHandles) {
+fn sites(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     for site in super::queries::sites::list(shared, 0) {
         let help = "1 while the site-to-site session is up, regardless of which end dialled.";
         let is_reached = super::queries::sites::is_connected(&site);
@@ -441,7 +443,7 @@ fn sites(out: &mut Exposition, shared: &NodeHandles) {
     }
 }
 
-fn pool(out: &mut Exposition, status: &PoolStatus) {
+fn pool(out: &mut MetricsPageBuilder, status: &PoolStatus) {
     let labels = [("pool", status.name.as_str())];
     let figures = [
         (
@@ -470,7 +472,7 @@ fn pool(out: &mut Exposition, status: &PoolStatus) {
     }
 }
 
-fn prefix_pool(out: &mut Exposition, status: &PrefixPoolStatus) {
+fn prefix_pool(out: &mut MetricsPageBuilder, status: &PrefixPoolStatus) {
     let purpose = if status.delegated { "delegated" } else { "link" };
     let labels = [("pool", status.pool.as_str()), ("use", purpose)];
     out.gauge(
@@ -487,7 +489,7 @@ fn prefix_pool(out: &mut Exposition, status: &PrefixPoolStatus) {
     );
 }
 
-fn radius(out: &mut Exposition, server: &ServerState) {
+fn radius(out: &mut MetricsPageBuilder, server: &ServerState) {
     let labels = [
         ("group", server.group.as_str()),
         ("server", server.address.as_str()),
@@ -551,7 +553,7 @@ fn radius(out: &mut Exposition, server: &ServerState) {
     }
 }
 
-fn limit(out: &mut Exposition, row: &LimitRow) {
+fn limit(out: &mut MetricsPageBuilder, row: &LimitRow) {
     let labels = [("limit", row.name.as_str()), ("unit", row.unit.as_str())];
     if let Some(value) = row.value {
         out.gauge(

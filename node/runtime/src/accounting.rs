@@ -21,16 +21,16 @@ pub mod shutdown;
 mod stops;
 mod table_queries;
 
-pub use client::{AccountingClient, Delivery, Outcome};
+pub use client::{AccountingClient, AccountingFuture, AccountingOutcome};
 pub use counter_checkpoint::CounterCheckpoint;
-pub use routing::RoutingClient;
-pub use servers::{DirectClient, interim_interval_s};
+pub use routing::DirectOrRelayedClient;
+pub use servers::{DirectAccountingClient, interim_interval_s};
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::accounting::sender::{Command, IgnoredRecordWarning};
-use holdfast_aaa::accounting::{RequestKey, Sender, StopFinalizer, server_group};
+use holdfast_aaa::accounting::{FinalCounterTracker, RequestKey, Sender, server_group};
 use holdfast_cluster::Epoch;
 use holdfast_cluster::commands::{Acknowledge, ExtendedCommand};
 use holdfast_cluster::limits::outbox_max;
@@ -39,16 +39,16 @@ use holdfast_cluster::table::Owed;
 use holdfast_config::values::duration;
 use holdfast_io::clock;
 use holdfast_protocol::Group;
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinError, JoinSet};
 
-use self::table_queries::{DueInterim, OutboxPage};
+use self::table_queries::{DueInterimUpdate, OutboxPage};
 use crate::members::topics::Topic;
-use crate::table::{ReplyTo, RuntimeHandles};
-use crate::traffic::Totals;
+use crate::table::{ProposalReplyTarget, RuntimeHandles};
+use crate::traffic::TrafficTotals;
 
 const LOG_TARGET: &str = "holdfast::accounting";
 
@@ -67,18 +67,18 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);
 const FINALIZING_MAX: usize = 2;
 
 /// The result of a background job of the delivery task.
-enum JobResult {
-    Sent(RequestKey, Outcome),
+enum DeliveryJobResult {
+    Sent(RequestKey, AccountingOutcome),
     Acknowledged(Vec<u64>, bool),
     /// The members were asked for the counters of these Stops; `false` if too few answered.
     Gathered(Vec<u64>, bool),
-    Finalized(Vec<(u64, FinalizeResult)>),
+    Finalized(Vec<(u64, StopRecordStatus)>),
     /// See [`CounterCheckpoint::interim_totals`].
-    Counted(Vec<DueInterim>, Option<Vec<Totals>>),
+    Counted(Vec<DueInterimUpdate>, Option<Vec<TrafficTotals>>),
 }
 
 /// The state of a Stop record in the table after its final counters were proposed.
-enum FinalizeResult {
+enum StopRecordStatus {
     Final(Arc<Owed>),
     /// The counters were not stored.
     Nothing,
@@ -86,12 +86,12 @@ enum FinalizeResult {
 }
 
 /// The state of the task that delivers accounting records.
-struct DeliveryTask {
+struct AccountingDeliveryTask {
     common: RuntimeHandles,
     checkpoint: Arc<CounterCheckpoint>,
     courier: Arc<dyn AccountingClient>,
     sender: Sender,
-    closing: StopFinalizer,
+    closing: FinalCounterTracker,
     /// See [`FINALIZING_MAX`].
     finalizing: usize,
     /// Whether a batch of Interim-Updates is waiting for its counters. Only one batch runs at a time, to keep
@@ -113,7 +113,7 @@ struct DeliveryTask {
     begun: watch::Sender<bool>,
     dropped: Option<u64>,
     silent: Vec<String>,
-    work: JoinSet<JobResult>,
+    work: JoinSet<DeliveryJobResult>,
 }
 
 /// Delivers accounting records until the node stops.
@@ -128,12 +128,12 @@ pub async fn deliver_records(
             common.table.published().accounting.stop_times.clone(),
         );
     }
-    let mut task = DeliveryTask {
+    let mut task = AccountingDeliveryTask {
         common: common.clone(),
         checkpoint,
         courier,
         sender: Sender::default(),
-        closing: StopFinalizer::default(),
+        closing: FinalCounterTracker::default(),
         finalizing: 0,
         is_counting: false,
         cursor: 0,
@@ -162,8 +162,8 @@ pub async fn deliver_records(
     }
 }
 
-impl DeliveryTask {
-    fn on_joined(&mut self, done: Result<JobResult, JoinError>) {
+impl AccountingDeliveryTask {
+    fn on_joined(&mut self, done: Result<DeliveryJobResult, JoinError>) {
         match done {
             Ok(done) => self.on_done(done),
             Err(error) => tracing::error!(
@@ -326,10 +326,10 @@ impl DeliveryTask {
                         None => delivery.await,
                         Some(mut begun) => tokio::select! {
                             outcome = delivery => outcome,
-                            _ = begun.wait_for(|begun| *begun) => Outcome::Cancelled,
+                            _ = begun.wait_for(|begun| *begun) => AccountingOutcome::Cancelled,
                         },
                     };
-                    JobResult::Sent(key, outcome)
+                    DeliveryJobResult::Sent(key, outcome)
                 });
             }
             Command::Acknowledge(sequences) => {
@@ -338,7 +338,7 @@ impl DeliveryTask {
                 };
                 let verdict = self.propose(acknowledge.into());
                 self.work
-                    .spawn(async move { JobResult::Acknowledged(sequences, verdict.await) });
+                    .spawn(async move { DeliveryJobResult::Acknowledged(sequences, verdict.await) });
             }
         }
     }
@@ -348,21 +348,21 @@ impl DeliveryTask {
         let (reply, verdict) = oneshot::channel();
         self.common
             .table
-            .propose_extended(ReplyTo::Waiter(reply), command);
+            .propose_extended(ProposalReplyTarget::Waiter(reply), command);
         async move {
             let verdict = tokio::time::timeout(PROPOSAL_TIMEOUT, verdict).await;
             matches!(verdict, Ok(Ok(verdict)) if verdict.is_accepted())
         }
     }
 
-    fn on_done(&mut self, done: JobResult) {
+    fn on_done(&mut self, done: DeliveryJobResult) {
         let now = clock::since_boot();
         match done {
-            JobResult::Sent(key, Outcome::Confirmed) => self.sender.answered(now, key),
-            JobResult::Sent(key, Outcome::Unanswered) => self.sender.unanswered(now, key),
-            JobResult::Sent(key, Outcome::Cancelled) => self.sender.cancelled(key),
-            JobResult::Sent(key, Outcome::Discarded) => self.sender.discarded(now, key),
-            JobResult::Sent(key, Outcome::Impossible(why)) => {
+            DeliveryJobResult::Sent(key, AccountingOutcome::Confirmed) => self.sender.answered(now, key),
+            DeliveryJobResult::Sent(key, AccountingOutcome::Unanswered) => self.sender.unanswered(now, key),
+            DeliveryJobResult::Sent(key, AccountingOutcome::Cancelled) => self.sender.cancelled(key),
+            DeliveryJobResult::Sent(key, AccountingOutcome::Discarded) => self.sender.discarded(now, key),
+            DeliveryJobResult::Sent(key, AccountingOutcome::Impossible(why)) => {
                 self.common.metrics.count(Counter::AccountingImpossible);
                 throttled!(
                     error,
@@ -377,17 +377,19 @@ impl DeliveryTask {
                 );
                 self.sender.answered(now, key);
             }
-            JobResult::Acknowledged(sequences, accepted) => {
+            DeliveryJobResult::Acknowledged(sequences, accepted) => {
                 self.sender.acknowledged(now, &sequences, accepted)
             }
-            JobResult::Gathered(sequences, is_complete) => self.on_gathered(now, sequences, is_complete),
-            JobResult::Counted(due, totals) => self.send_interims(due, totals),
-            JobResult::Finalized(told) => {
+            DeliveryJobResult::Gathered(sequences, is_complete) => {
+                self.on_gathered(now, sequences, is_complete)
+            }
+            DeliveryJobResult::Counted(due, totals) => self.send_interims(due, totals),
+            DeliveryJobResult::Finalized(told) => {
                 self.finalizing -= 1;
                 told.into_iter().for_each(|(sequence, told)| match told {
-                    FinalizeResult::Final(last) => self.sender.finalize_from(&last),
-                    FinalizeResult::Nothing => self.closing.request_counters(now, &self.sender, sequence),
-                    FinalizeResult::Gone => self.sender.forget(sequence),
+                    StopRecordStatus::Final(last) => self.sender.finalize_from(&last),
+                    StopRecordStatus::Nothing => self.closing.request_counters(now, &self.sender, sequence),
+                    StopRecordStatus::Gone => self.sender.forget(sequence),
                 });
             }
         }
@@ -430,7 +432,7 @@ impl DeliveryTask {
 
 fn log_unanswered_record(notice: &IgnoredRecordWarning) {
     let (session, group) = (&notice.owed.session.acct_session_id, &notice.group);
-    let user = Escaped(notice.owed.session.user().unwrap_or_default());
+    let user = EscapedText(notice.owed.session.user().unwrap_or_default());
     let kind = match notice.owed.kind {
         AccountingKind::Start => "Start",
         AccountingKind::Stop => "Stop",

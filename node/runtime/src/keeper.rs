@@ -24,5 +24,5 @@ pub mod process;
 #[cfg(test)]
 mod tests;
 
-pub use claim::{Claim, PendingClaim};
-pub use deposit::{DaemonResources, Deposit, LingerStatus};
+pub use claim::{InheritedResources, StartupKeeperConnection};
+pub use deposit::{DaemonDescriptors, ForwardingAfterExit, KeeperDescriptorSync};

@@ -45,14 +45,14 @@ use holdfast_cluster::{NodeId, Timers, replica};
 use tokio::sync::mpsc;
 
 pub use self::cluster_view::ClusterView;
-use self::config_consistency::{ConfigConsistency, ConfigDigests};
+use self::config_consistency::{ConfigConsistencyChecker, ConfigDigests};
 pub use self::failover_candidates::FailoverCandidates;
 use self::handover::HandoverRequest;
 use self::host_addresses::MemberHostNetworks;
 use self::joining::JoinRequest;
-use self::leader_commands::LeaderCommands;
-pub use self::peer_state::{FromPeer, SharedPeerState};
-pub use self::raft_transport::PeersTransport;
+use self::leader_commands::LeaderCommandQueues;
+pub use self::peer_state::{PeerNotification, SharedPeerState};
+pub use self::raft_transport::PeerRaftTransport;
 use self::remote_session_commands::RemoteCommandQueue;
 use self::restart_lock::Voter;
 use holdfast_config::{Config, MemberConfig};
@@ -96,14 +96,14 @@ pub struct Members {
     pub(crate) full: ArcSwap<BTreeSet<NodeId>>,
     /// The health of the living members, including this node.
     pub(crate) health: ArcSwap<BTreeMap<NodeId, Health>>,
-    pub(crate) timing: ArcSwap<Timing>,
+    pub(crate) timing: ArcSwap<ClusterTiming>,
     /// `[cluster] failure_timeout`.
     pub(crate) shortest_timeout: ArcSwap<Duration>,
 }
 
 /// The cluster's timers, and the measurements from which they are derived.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Timing {
+pub struct ClusterTiming {
     /// The timers currently in use.
     pub timers: Timers,
     /// The longest failure timeout that any member needs.
@@ -155,7 +155,7 @@ impl Members {
     }
 
     /// Returns the comparison of the members' configurations.
-    pub fn agreements(&self) -> &ConfigConsistency {
+    pub fn agreements(&self) -> &ConfigConsistencyChecker {
         &self.heard.agreements
     }
 
@@ -179,7 +179,7 @@ impl Members {
     }
 
     /// Returns the cluster's timers, and the measurements from which they are derived.
-    pub fn timing(&self) -> Arc<Timing> {
+    pub fn timing(&self) -> Arc<ClusterTiming> {
         self.timing.load_full()
     }
 
@@ -270,7 +270,7 @@ impl Members {
     }
 
     /// Returns the pending commands for the leader.
-    pub fn leader_orders(&self) -> &LeaderCommands {
+    pub fn leader_orders(&self) -> &LeaderCommandQueues {
         &self.heard.leader_orders
     }
 
@@ -366,7 +366,7 @@ impl Members {
     }
 
     /// Returns the listeners for message types that other crates define.
-    pub fn topics(&self) -> &topics::Listeners {
+    pub fn topics(&self) -> &topics::TopicListeners {
         &self.heard.topics
     }
 

@@ -12,6 +12,6 @@ mod commands;
 mod shard;
 mod tunnel_snapshot;
 
-pub use commands::{AccessResult, OutboundCallResult, SessionCommand, TunnelCommand};
+pub use commands::{AccessRequestResult, OutboundCallResult, SessionCommand, TunnelCommand};
 pub use shard::{ShardInput, ShardSender};
 pub use tunnel_snapshot::{TunnelSnapshot, session_row};

@@ -44,10 +44,10 @@ use holdfast_telemetry::metrics::Metrics;
 
 use self::revocation::Fingerprint;
 
-pub use frame::{AnchoredPacket, Frame, Relay};
-pub use handle::{Peers, PeersHandle};
-pub use stale_relays::StreamPauses;
-pub use tls::Identity;
+pub use frame::{Frame, RelayedControlMessage, TcpForwardedPacket};
+pub use handle::{PeerTransport, PeersHandle};
+pub use stale_relays::StreamPauseTracker;
+pub use tls::CertificateIdentity;
 
 /// The messages of proto/peers.proto.
 #[allow(missing_docs, clippy::all)]
@@ -141,7 +141,7 @@ pub struct StoredMembership {
 
 /// Callbacks for peer messages and connection changes. They are called one at a time on the peers thread, and
 /// must not block.
-pub trait PeerEvents: Send + Sync + 'static {
+pub trait PeerEventHandler: Send + Sync + 'static {
     /// Handles a frame. Frames arrive in the order in which `from` sent them, except that later frames may
     /// overtake a Raft message longer than [`limits::LONG_OCTETS_MIN`].
     fn on_frame(&self, from: NodeId, frame: Frame);

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
-use holdfast_aaa::radius::client::reachability::{Service, ServiceReachability};
+use holdfast_aaa::radius::client::reachability::{ServerGroupService, ServiceReachability};
 use holdfast_aaa::radius::client::{
     Client, DiscardedReply, EXCHANGES_MAX, EndpointId, Health, Output, RadiusRequest, SOCKETS_MAX,
     ServerState, Settings, SubmitError,
@@ -96,7 +96,7 @@ impl fmt::Debug for RadiusHandle {
 enum ThreadCommand {
     Ask(Box<RadiusRequest>, OutcomeCallback),
     Configure,
-    Check(BTreeSet<Service>),
+    Check(BTreeSet<ServerGroupService>),
     Watch(ProgressReporter),
 }
 
@@ -126,7 +126,7 @@ impl RadiusHandle {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
-        let worker = Worker::new(client.clone(), settings.clone(), metrics.clone());
+        let worker = RadiusWorker::new(client.clone(), settings.clone(), metrics.clone());
         std::thread::Builder::new()
             .name("radius".into())
             .spawn(move || runtime.block_on(worker.run(queue)))?;
@@ -176,13 +176,13 @@ impl RadiusHandle {
     }
 
     /// See [`Client::check`].
-    pub fn check(&self, wanted: BTreeSet<Service>) {
+    pub fn check(&self, wanted: BTreeSet<ServerGroupService>) {
         // If the queue is full, the check is skipped until the next call.
         let _ = self.orders.try_send(ThreadCommand::Check(wanted));
     }
 
     /// See [`Client::reachability`].
-    pub fn reachability(&self) -> BTreeMap<Service, ServiceReachability> {
+    pub fn reachability(&self) -> BTreeMap<ServerGroupService, ServiceReachability> {
         let mut client = lock(&self.client);
         // The thread applies new settings only with its next command.
         if let Some(settings) = lock(&self.settings).take() {
@@ -202,7 +202,7 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-struct Worker {
+struct RadiusWorker {
     client: Arc<Mutex<Client>>,
     settings: Arc<Mutex<Option<Settings>>>,
     metrics: Arc<Metrics>,
@@ -213,7 +213,7 @@ struct Worker {
     arrived: mpsc::Receiver<SocketEvent>,
 }
 
-impl Worker {
+impl RadiusWorker {
     fn new(
         client: Arc<Mutex<Client>>,
         settings: Arc<Mutex<Option<Settings>>>,

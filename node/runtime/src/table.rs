@@ -26,7 +26,7 @@ pub mod switching_loops;
 pub mod thread;
 
 pub use runtime_handles::RuntimeHandles;
-pub use thread::handle::{ReplyTo, TableHandle};
+pub use thread::handle::{ProposalReplyTarget, TableHandle};
 
 /// Formats node IDs for a log line, such as `1, 2, 3`.
 fn format_node_ids(nodes: &[holdfast_cluster::NodeId]) -> String {

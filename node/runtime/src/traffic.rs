@@ -17,5 +17,5 @@ mod tests;
 mod totals;
 
 pub use reports::CounterStore;
-pub use sums::{Sum, Sums};
-pub use totals::Totals;
+pub use sums::{OwnAndShownTotals, TotalsBySession};
+pub use totals::TrafficTotals;

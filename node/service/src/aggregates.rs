@@ -6,7 +6,7 @@ use super::human;
 
 /// One direction of an aggregate.
 #[derive(Debug)]
-pub struct Row {
+pub struct AggregateUsageRow {
     pub name: String,
     pub direction: &'static str,
     pub limit: String,
@@ -18,7 +18,7 @@ pub struct Row {
 }
 
 /// Returns the downstream row and the upstream row.
-pub fn rows(aggregate: &AggregateStatus) -> [Row; 2] {
+pub fn rows(aggregate: &AggregateStatus) -> [AggregateUsageRow; 2] {
     [("down", aggregate.down), ("up", aggregate.up)].map(|(direction, side)| {
         let limit = Some(side.limit_bits_per_second).filter(|limit| *limit > 0);
         let full = side
@@ -27,7 +27,7 @@ pub fn rows(aggregate: &AggregateStatus) -> [Row; 2] {
         let cut_off = aggregate
             .is_cut_off
             .then(|| "no quorum: only this node's share".to_owned());
-        Row {
+        AggregateUsageRow {
             name: aggregate.name.clone(),
             direction,
             limit: limit.map_or_else(|| "unlimited".to_owned(), human::bit_rate),

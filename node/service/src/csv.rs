@@ -17,11 +17,11 @@ const LIST_SEPARATOR: &str = " | ";
 
 /// The columns for rows of one type.
 #[derive(Clone, Copy, Debug)]
-pub struct Csv {
+pub struct CsvColumns {
     keys: &'static [&'static str],
 }
 
-impl Csv {
+impl CsvColumns {
     /// Creates one column for each field of the struct `T`, in declaration order. This includes fields that
     /// JSON omits when they are empty.
     pub fn of<T: DeserializeOwned>() -> Self {
@@ -89,7 +89,7 @@ fn is_formula(text: &str) -> bool {
 }
 
 /// Serde passes a struct's field names to the deserializer, and offers them nowhere else.
-impl<'de> Deserializer<'de> for &mut Csv {
+impl<'de> Deserializer<'de> for &mut CsvColumns {
     type Error = de::value::Error;
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -138,18 +138,18 @@ mod tests {
     #[test]
     fn every_field_has_a_column_even_if_json_omits_it() {
         #[derive(Serialize, serde::Deserialize)]
-        struct Row {
+        struct SampleRow {
             user: String,
             #[serde(skip_serializing_if = "Option::is_none")]
             age_seconds: Option<u64>,
             filters: Vec<String>,
         }
-        let row = Row {
+        let row = SampleRow {
             user: "ada".to_owned(),
             age_seconds: None,
             filters: vec!["a".to_owned(), "b".to_owned()],
         };
-        let csv = Csv::of::<Row>();
+        let csv = CsvColumns::of::<SampleRow>();
         assert_eq!(csv.header(), "user,age_seconds,filters\r\n");
         assert_eq!(csv.record(&row).expect("a struct"), "ada,,a | b\r\n");
     }

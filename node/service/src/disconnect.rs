@@ -11,14 +11,14 @@ use std::pin::{Pin, pin};
 use std::str::FromStr;
 use std::time::Duration;
 
-use holdfast_management::api::{ApiError, ErrorCode, SessionInfo, Target, TunnelInfo};
+use holdfast_management::api::{ApiError, ErrorCode, SessionInfo, TunnelInfo, TunnelOrSessionId};
 use holdfast_protocol::TunnelId;
 use holdfast_telemetry::names;
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 use utoipa::ToSchema;
 
-use super::{Node, human};
+use super::{NodeApi, human};
 
 /// The highest disconnect rate. The node needs about 10 ms for one session.
 const MAX_SESSIONS_PER_SECOND: u32 = 50;
@@ -79,7 +79,7 @@ impl DisconnectRate {
 }
 
 /// Identifies a session by its L2TP IDs and its accounting ID, which is never reused.
-type ListedSession = (Target, String);
+type ListedSession = (TunnelOrSessionId, String);
 
 /// How far the disconnection of a LAC has come.
 #[derive(Clone, Copy, Debug, Default, Serialize, ToSchema)]
@@ -96,7 +96,7 @@ pub struct Progress {
 
 /// A snapshot of the sessions and tunnels of a LAC.
 #[derive(Debug)]
-pub struct LacSelection {
+pub struct LacTunnelsAndSessions {
     name: String,
     /// Describes how the name was interpreted: as a host name, an address or a LAC profile.
     pub what: String,
@@ -105,9 +105,9 @@ pub struct LacSelection {
 }
 
 /// Ends all sessions of a user, and returns their number.
-pub async fn user(node: &mut impl Node, user: &str) -> Result<u64, ApiError> {
+pub async fn user(node: &mut impl NodeApi, user: &str) -> Result<u64, ApiError> {
     let (mut ids, mut ended) = (Vec::new(), 0);
-    let take = |info: SessionInfo| ids.extend(Target::session(info.tunnel_id, info.session_id));
+    let take = |info: SessionInfo| ids.extend(TunnelOrSessionId::session(info.tunnel_id, info.session_id));
     node.each_session(Some(user), take).await?;
     for id in ids {
         ended += u64::from(end(node, id).await?);
@@ -115,10 +115,10 @@ pub async fn user(node: &mut impl Node, user: &str) -> Result<u64, ApiError> {
     Ok(ended)
 }
 
-impl LacSelection {
+impl LacTunnelsAndSessions {
     /// Lists the tunnels and sessions of a LAC. `name` is its host name or address, or the name of a
     /// `[[lac]]`.
-    pub async fn of_lac(node: &mut impl Node, name: &str) -> Result<Self, ApiError> {
+    pub async fn of_lac(node: &mut impl NodeApi, name: &str) -> Result<Self, ApiError> {
         let (tunnels, what) = select_tunnels(name, established(node).await?)?;
         Ok(Self {
             name: name.to_owned(),
@@ -132,7 +132,7 @@ impl LacSelection {
     /// if `stop` completes.
     pub async fn disconnect(
         &self,
-        node: &mut impl Node,
+        node: &mut impl NodeApi,
         rate: DisconnectRate,
         stop: impl Future<Output = ()>,
         mut report: impl FnMut(Progress),
@@ -168,13 +168,13 @@ impl LacSelection {
         progress.returned = newcomers.len() as u64;
         let busy: BTreeSet<TunnelId> = newcomers.iter().map(|(target, _)| tunnel_of(*target)).collect();
         for tunnel in &self.tunnels - &busy {
-            progress.tunnels += u64::from(end(node, Target::Tunnel(tunnel)).await?);
+            progress.tunnels += u64::from(end(node, TunnelOrSessionId::Tunnel(tunnel)).await?);
         }
         Ok(progress)
     }
 
     /// Returns the sessions that have connected through this LAC since the snapshot.
-    async fn new_sessions(&self, node: &mut impl Node) -> Result<BTreeSet<ListedSession>, ApiError> {
+    async fn new_sessions(&self, node: &mut impl NodeApi) -> Result<BTreeSet<ListedSession>, ApiError> {
         match select_tunnels(&self.name, established(node).await?) {
             Ok((tunnels, _)) => Ok(&sessions(node, &tunnels).await? - &self.sessions),
             Err(_) => Ok(BTreeSet::new()),
@@ -190,8 +190,8 @@ async fn is_stopped(stop: Pin<&mut impl Future<Output = ()>>, until: Instant) ->
     }
 }
 
-const fn tunnel_of(target: Target) -> TunnelId {
-    let (Target::Tunnel(tunnel) | Target::Session(tunnel, _)) = target;
+const fn tunnel_of(target: TunnelOrSessionId) -> TunnelId {
+    let (TunnelOrSessionId::Tunnel(tunnel) | TunnelOrSessionId::Session(tunnel, _)) = target;
     tunnel
 }
 
@@ -209,27 +209,27 @@ fn has_new_sessions(name: &str, tunnels: Vec<TunnelInfo>, left: usize) -> bool {
 }
 
 /// Disconnects a session or tunnel. Returns `false` if it had already ended.
-async fn end(node: &mut impl Node, id: Target) -> Result<bool, ApiError> {
+async fn end(node: &mut impl NodeApi, id: TunnelOrSessionId) -> Result<bool, ApiError> {
     match node.end(id).await {
         Err(error) if error.code == ErrorCode::NotFound => Ok(false),
         outcome => outcome.map(|()| true),
     }
 }
 
-async fn established(node: &mut impl Node) -> Result<Vec<TunnelInfo>, ApiError> {
+async fn established(node: &mut impl NodeApi) -> Result<Vec<TunnelInfo>, ApiError> {
     let mut tunnels = node.all_tunnels().await?;
     tunnels.retain(|tunnel| tunnel.state == "established");
     Ok(tunnels)
 }
 
 async fn sessions(
-    node: &mut impl Node,
+    node: &mut impl NodeApi,
     tunnels: &BTreeSet<TunnelId>,
 ) -> Result<BTreeSet<ListedSession>, ApiError> {
     let mut listed = BTreeSet::new();
     let take = |info: SessionInfo| {
-        let id =
-            Target::session(info.tunnel_id, info.session_id).filter(|id| tunnels.contains(&tunnel_of(*id)));
+        let id = TunnelOrSessionId::session(info.tunnel_id, info.session_id)
+            .filter(|id| tunnels.contains(&tunnel_of(*id)));
         listed.extend(id.map(|id| (id, info.acct_session_id)));
     };
     node.each_session(None, take).await?;

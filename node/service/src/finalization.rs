@@ -3,10 +3,10 @@
 use holdfast_management::api::PendingFinalization;
 
 use super::human;
-use super::why_summary::Clock;
+use super::why_summary::LocalTimeFormatter;
 
 /// Returns one sentence each for the state, the deadline and the features that need finalization.
-pub fn lines(pending: &PendingFinalization, clock: Clock) -> Vec<String> {
+pub fn lines(pending: &PendingFinalization, clock: LocalTimeFormatter) -> Vec<String> {
     let state = format!(
         "not finalized, so a rollback is possible; \"holdfast cluster finalize\" raises the table version from {} to {}",
         pending.table_version, pending.target_version

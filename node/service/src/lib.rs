@@ -1,4 +1,4 @@
-//! Logic that the command line, the HTTP API and the console share on top of the node's [`Backend`]: the
+//! Logic that the command line, the HTTP API and the console share on top of the node's [`ApiBackend`]: the
 //! summary of `why`, sorting, paced disconnects, and number formatting.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
@@ -14,7 +14,8 @@ pub mod why_summary;
 
 use holdfast_management::api::server::ITEMS_PER_PAGE;
 use holdfast_management::api::{
-    ApiError, Backend, Client, ClientError, ErrorCode, Reply, Request, SessionInfo, Target, TunnelInfo,
+    ApiBackend, ApiError, Client, ClientError, ErrorCode, Reply, Request, SessionInfo, TunnelInfo,
+    TunnelOrSessionId,
 };
 
 /// A node, either behind its control socket or in this process.
@@ -22,7 +23,7 @@ use holdfast_management::api::{
     async_fn_in_trait,
     reason = "callers know the type, and so whether its futures are Send"
 )]
-pub trait Node {
+pub trait NodeApi {
     async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError>;
 
     /// Calls `take` with each session of `user`, or with every session if `user` is `None`.
@@ -33,14 +34,14 @@ pub trait Node {
     ) -> Result<(), ApiError>;
 
     /// Disconnects a session or a tunnel.
-    async fn end(&mut self, id: Target) -> Result<(), ApiError>;
+    async fn end(&mut self, id: TunnelOrSessionId) -> Result<(), ApiError>;
 }
 
 /// The node in this process.
 #[derive(Debug)]
 pub struct LocalNode<B>(pub std::sync::Arc<B>);
 
-impl<B: Backend> Node for LocalNode<B> {
+impl<B: ApiBackend> NodeApi for LocalNode<B> {
     async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError> {
         let (mut tunnels, mut after) = (Vec::new(), None);
         loop {
@@ -67,13 +68,13 @@ impl<B: Backend> Node for LocalNode<B> {
         }
     }
 
-    async fn end(&mut self, id: Target) -> Result<(), ApiError> {
+    async fn end(&mut self, id: TunnelOrSessionId) -> Result<(), ApiError> {
         self.0.disconnect(id).await.map(drop)
     }
 }
 
 /// The methods block, which is harmless in a command that does nothing else.
-impl Node for Client {
+impl NodeApi for Client {
     async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError> {
         let mut tunnels = Vec::new();
         send_request(self, Request::Tunnels, |reply| {
@@ -97,7 +98,7 @@ impl Node for Client {
         })
     }
 
-    async fn end(&mut self, id: Target) -> Result<(), ApiError> {
+    async fn end(&mut self, id: TunnelOrSessionId) -> Result<(), ApiError> {
         send_request(self, Request::Disconnect { id }, drop)
     }
 }

@@ -1,14 +1,14 @@
 //! Formats the details of one session as labelled lines of text.
 
-use holdfast_management::api::{Diagnosis, LineLimit, ReportedKind, SessionAggregate, SessionInfo};
+use holdfast_management::api::{Diagnosis, LineLimit, ReportedSessionKind, SessionAggregate, SessionInfo};
 
 use super::human::{self, bit_rate};
 use super::why_summary::{drops, findings, quality};
 
-type Lines = Vec<(&'static str, String)>;
+type LabelledLines = Vec<(&'static str, String)>;
 
 /// Returns a label and a value for each line. Lines with an empty value are not printed.
-pub fn lines(info: &SessionInfo) -> Lines {
+pub fn lines(info: &SessionInfo) -> LabelledLines {
     let diagnosis = info.diagnosis.clone().unwrap_or_default();
     [
         service(info, &diagnosis),
@@ -18,7 +18,7 @@ pub fn lines(info: &SessionInfo) -> Lines {
     .concat()
 }
 
-fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
+fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
     let optional = |value: &Option<String>| value.clone().unwrap_or_default();
     let filters: Vec<&str> = info
         .filters
@@ -27,10 +27,10 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
         .map(String::as_str)
         .collect();
     let (expects_dns, mtu) = match info.kind() {
-        ReportedKind::Terminated => (info.state == "open", info.mru),
+        ReportedSessionKind::Terminated => (info.state == "open", info.mru),
         // The next LNS negotiates the MTU of a switched session.
-        ReportedKind::Switched => (false, 0),
-        ReportedKind::Site => (false, info.mru),
+        ReportedSessionKind::Switched => (false, 0),
+        ReportedSessionKind::Site => (false, info.mru),
     };
     let dns = match info.dns_servers.join(", ") {
         none if none.is_empty() && expects_dns => "none".to_owned(),
@@ -91,7 +91,7 @@ fn pseudowire(wire: &holdfast_management::api::types::PseudowireInfo) -> String 
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
-fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
+fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
     let limit = |limit| {
         if limit == 0 {
             "unlimited".to_owned()
@@ -179,7 +179,7 @@ fn aggregates(info: &SessionInfo) -> String {
     Vec::from_iter(info.aggregates.iter().map(text).chain(weight)).join(", ")
 }
 
-fn access(info: &SessionInfo, diagnosis: &Diagnosis) -> Lines {
+fn access(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
     let speed = |speed| match speed {
         0 => "unknown".to_owned(),
         _ if holdfast_lns::access_line::is_plausible(speed) => bit_rate(speed),

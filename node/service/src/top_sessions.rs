@@ -29,13 +29,13 @@ impl Order {
 
 /// Collects the top `wanted` sessions. It stores at most twice that number.
 #[derive(Debug)]
-pub struct Ranking {
+pub struct TopSessionsCollector {
     order: Order,
     wanted: usize,
     best: Vec<SessionInfo>,
 }
 
-impl Ranking {
+impl TopSessionsCollector {
     pub fn new(order: Order, wanted: usize) -> Self {
         let best = Vec::new();
         Self { order, wanted, best }

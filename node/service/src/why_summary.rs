@@ -5,7 +5,7 @@ use holdfast_management::api::{LineQuality, PastCall, SessionInfo, SiteInfo, Sub
 use time::{OffsetDateTime, UtcOffset};
 
 use self::drops::{CARRIER, PROVIDER};
-use self::findings::Finding;
+use self::findings::DiagnosisFinding;
 use super::human;
 
 pub mod drops;
@@ -28,12 +28,12 @@ const STUCK_S: u64 = 5;
 
 /// Formats timestamps in the user's time zone.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock {
+pub struct LocalTimeFormatter {
     pub now_unix_s: u64,
     pub offset: UtcOffset,
 }
 
-impl Clock {
+impl LocalTimeFormatter {
     /// Uses the time zone of this process.
     pub fn local(now_unix_s: u64) -> Self {
         let offset = UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC);
@@ -86,7 +86,7 @@ pub struct Explanation {
 
 impl Explanation {
     /// Summarizes a node's report for the search text `who`.
-    pub fn new(who: &str, report: WhyReport, clock: Clock) -> Self {
+    pub fn new(who: &str, report: WhyReport, clock: LocalTimeFormatter) -> Self {
         let story = summarize(who, &report, clock);
         Self { story, report }
     }
@@ -95,10 +95,10 @@ impl Explanation {
 impl Story {
     /// Builds a summary. The first finding that is a fault gives the fault's location; if there is none,
     /// `otherwise` is used.
-    fn new(headline: String, findings: Vec<Finding>, otherwise: &str) -> Self {
+    fn new(headline: String, findings: Vec<DiagnosisFinding>, otherwise: &str) -> Self {
         let first = findings.iter().find(|finding| !finding.fault.is_empty());
         let (fault, remedy) = first.map_or((otherwise, ""), |first| (&first.fault, &first.remedy));
-        let note = |finding: &Finding| match finding.remedy.as_str() {
+        let note = |finding: &DiagnosisFinding| match finding.remedy.as_str() {
             own if own.is_empty() || own == remedy => finding.text.clone(),
             own => format!("{} {own}", finding.text),
         };
@@ -117,7 +117,7 @@ impl Story {
 }
 
 /// Summarizes a node's report for the search text `who`.
-fn summarize(who: &str, report: &WhyReport, clock: Clock) -> Story {
+fn summarize(who: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     // Check for a pseudowire first, because its calls can look like several subscribers. An online subscriber
     // with the same name takes precedence.
     let is_pseudowire =
@@ -158,7 +158,7 @@ pub fn is_online(session: &SessionInfo) -> bool {
     matches!(session.state.as_str(), "open" | "forwarded")
 }
 
-fn summarize_several_matches(who: &str, report: &WhyReport, clock: Clock) -> Story {
+fn summarize_several_matches(who: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     let at_least = if report.subscribers_more { "At least " } else { "" };
     let headline = format!(
         "{at_least}{} subscribers match \"{who}\":",
@@ -172,7 +172,7 @@ fn summarize_several_matches(who: &str, report: &WhyReport, clock: Clock) -> Sto
         .subscribers_total
         .saturating_sub(report.subscribers.len() as u64);
     let more = (more > 0).then(|| format!("  and {more} more"));
-    let mut findings: Vec<Finding> = listed.chain(more).map(Finding::caveat).collect();
+    let mut findings: Vec<DiagnosisFinding> = listed.chain(more).map(DiagnosisFinding::caveat).collect();
     findings.extend(node_problems(report));
     findings.extend(
         report
@@ -185,7 +185,7 @@ fn summarize_several_matches(who: &str, report: &WhyReport, clock: Clock) -> Sto
             .diagnosis
             .iter()
             .flat_map(|known| findings::check_tunnels(session, known));
-        let new: Vec<Finding> = of_tunnels.filter(|finding| !findings.contains(finding)).collect();
+        let new: Vec<DiagnosisFinding> = of_tunnels.filter(|finding| !findings.contains(finding)).collect();
         findings.extend(new);
     }
     Story::new(
@@ -195,7 +195,7 @@ fn summarize_several_matches(who: &str, report: &WhyReport, clock: Clock) -> Sto
     )
 }
 
-fn subscriber_list_entry(subscriber: &Subscriber, clock: Clock) -> String {
+fn subscriber_list_entry(subscriber: &Subscriber, clock: LocalTimeFormatter) -> String {
     let Subscriber {
         user,
         site,
@@ -218,7 +218,7 @@ fn subscriber_list_entry(subscriber: &Subscriber, clock: Clock) -> String {
     format!("  {}{from} is {state}", name(site, user, line))
 }
 
-fn summarize_online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
+fn summarize_online(session: &SessionInfo, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     let since = report
         .now_unix_s
         .saturating_sub(session.connected_seconds.unwrap_or_default());
@@ -235,7 +235,7 @@ fn summarize_online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> 
         ),
         count => format!("{} is online and has {count} sessions.", session_name(session)),
     };
-    let mut findings: Vec<Finding> = node_problems(report).collect();
+    let mut findings: Vec<DiagnosisFinding> = node_problems(report).collect();
     findings.extend(
         report
             .sessions
@@ -248,7 +248,7 @@ fn summarize_online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> 
         .first()
         .filter(|call| call.online_seconds.is_none() && call.over_unix_s > since);
     findings.extend(failed.map(|call| {
-        Finding::caveat(format!(
+        DiagnosisFinding::caveat(format!(
             "Another call failed at {}: {}.",
             clock.at(call.over_unix_s),
             call.cause
@@ -281,10 +281,14 @@ fn summarize_online(session: &SessionInfo, report: &WhyReport, clock: Clock) -> 
 }
 
 /// Returns the findings for one of a subscriber's sessions.
-fn session_findings(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Vec<Finding> {
+fn session_findings(
+    session: &SessionInfo,
+    report: &WhyReport,
+    clock: LocalTimeFormatter,
+) -> Vec<DiagnosisFinding> {
     let mut findings = match is_online(session) {
         true => findings::check_session(session),
-        false => vec![Finding::caveat(format!(
+        false => vec![DiagnosisFinding::caveat(format!(
             "The call is still negotiating; phase: {}.",
             phase(session).0
         ))],
@@ -304,9 +308,9 @@ fn line_quality(session: &SessionInfo) -> Option<&LineQuality> {
     session.diagnosis.as_ref()?.quality.as_deref()
 }
 
-fn node_problems(report: &WhyReport) -> impl Iterator<Item = Finding> {
+fn node_problems(report: &WhyReport) -> impl Iterator<Item = DiagnosisFinding> {
     let finding = |text| {
-        Finding::fault(
+        DiagnosisFinding::fault(
             format!("The LNS has a problem: {text}."),
             PROVIDER,
             "See \"holdfast status\".",
@@ -316,7 +320,7 @@ fn node_problems(report: &WhyReport) -> impl Iterator<Item = Finding> {
 }
 
 /// Reports a line that has disconnected repeatedly within the last day.
-fn repeated_disconnects(report: &WhyReport) -> Option<Finding> {
+fn repeated_disconnects(report: &WhyReport) -> Option<DiagnosisFinding> {
     let is_recent =
         |call: &&PastCall| call.online_seconds.is_some() && call.over_unix_s + DAY_S >= report.now_unix_s;
     let lost: Vec<&PastCall> = report
@@ -334,7 +338,7 @@ fn repeated_disconnects(report: &WhyReport) -> Option<Finding> {
         lost.len(),
         worst.cause
     );
-    (lost.len() >= DISCONNECTS_MIN).then(|| Finding::fault(text, &worst.side_text, &worst.remedy))
+    (lost.len() >= DISCONNECTS_MIN).then(|| DiagnosisFinding::fault(text, &worst.side_text, &worst.remedy))
 }
 
 fn phase(session: &SessionInfo) -> (&'static str, &'static str) {
@@ -346,7 +350,7 @@ fn phase(session: &SessionInfo) -> (&'static str, &'static str) {
     )
 }
 
-fn summarize_connecting(session: &SessionInfo, report: &WhyReport, clock: Clock) -> Story {
+fn summarize_connecting(session: &SessionInfo, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     let (phase, if_stuck) = phase(session);
     let headline = format!(
         "{} is not online yet: the call has been negotiating for {}; phase: {phase}.",
@@ -356,13 +360,13 @@ fn summarize_connecting(session: &SessionInfo, report: &WhyReport, clock: Clock)
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let problem = diagnosis.problem.iter();
     let problem = problem.map(|it| {
-        Finding::fault(
+        DiagnosisFinding::fault(
             format!("Problem so far: {}.", it.cause),
             &it.side_text,
             &it.remedy,
         )
     });
-    let mut findings: Vec<Finding> = problem
+    let mut findings: Vec<DiagnosisFinding> = problem
         .chain(findings::check_tunnels(session, &diagnosis))
         .collect();
     let last = report
@@ -377,8 +381,8 @@ fn summarize_connecting(session: &SessionInfo, report: &WhyReport, clock: Clock)
         );
         // The disconnect cause of an established session does not explain this attempt.
         match last.online_seconds {
-            Some(_) => Finding::caveat(text),
-            None => Finding::fault(text, &last.side_text, &last.remedy),
+            Some(_) => DiagnosisFinding::caveat(text),
+            None => DiagnosisFinding::fault(text, &last.side_text, &last.remedy),
         }
     }));
     findings.extend(findings::missing_nodes(&diagnosis));
@@ -414,20 +418,20 @@ fn summarize_site_down(site: &SiteInfo, report: &WhyReport) -> Story {
             site.endpoint
         ),
     };
-    let mut findings: Vec<Finding> = node_problems(report).collect();
+    let mut findings: Vec<DiagnosisFinding> = node_problems(report).collect();
     let connecting = report.sessions.first().map(|session| {
         format!(
             "Phase: {}.",
             phase(session).0.replace("the CPE", "the remote site")
         )
     });
-    findings.extend(connecting.map(Finding::caveat));
+    findings.extend(connecting.map(DiagnosisFinding::caveat));
     if !site.last_end.is_empty() {
         let text = format!("Last failure: {}.", site.last_end);
         findings.push(
             match report.past.first().filter(|call| call.cause == site.last_end) {
-                Some(call) => Finding::fault(text, &call.side_text, &call.remedy),
-                None => Finding::caveat(text),
+                Some(call) => DiagnosisFinding::fault(text, &call.side_text, &call.remedy),
+                None => DiagnosisFinding::caveat(text),
             },
         );
     }
@@ -435,7 +439,7 @@ fn summarize_site_down(site: &SiteInfo, report: &WhyReport) -> Story {
 }
 
 /// Reports an outage if the call ended together with many other calls of its LAC.
-fn outage(newest: &PastCall, report: &WhyReport, clock: Clock) -> Option<Finding> {
+fn outage(newest: &PastCall, report: &WhyReport, clock: LocalTimeFormatter) -> Option<DiagnosisFinding> {
     let is_of_lac = matches!(newest.side.as_str(), "carrier" | "line" | "provider");
     let is_recent = newest.over_unix_s + OUTAGE_S > report.now_unix_s;
     if !is_of_lac || !is_recent || report.together < OUTAGE_LINES || newest.online_seconds.is_none() {
@@ -452,19 +456,23 @@ fn outage(newest: &PastCall, report: &WhyReport, clock: Clock) -> Option<Finding
         newest.cause
     );
     Some(match newest.side.as_str() {
-        "line" => Finding::fault(text, CARRIER, "Ask the carrier."),
-        _ => Finding::fault(text, &newest.side_text, &newest.remedy),
+        "line" => DiagnosisFinding::fault(text, CARRIER, "Ask the carrier."),
+        _ => DiagnosisFinding::fault(text, &newest.side_text, &newest.remedy),
     })
 }
 
-fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Story {
+fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     let (who, when, cause) = (call_name(newest), clock.since(newest.over_unix_s), &newest.cause);
     let mut findings = unnamed_calls(report, clock);
     let is_quiet = findings.is_empty() && newest.over_unix_s + REDIAL_S <= report.now_unix_s;
     let is_recent = newest.over_unix_s + OUTAGE_S > report.now_unix_s;
     let is_explained = is_recent && matches!(newest.side.as_str(), "provider" | "carrier");
     let headline = if let Some(outage) = outage(newest, report, clock) {
-        findings.push(Finding::fault(String::new(), &outage.fault, &outage.remedy));
+        findings.push(DiagnosisFinding::fault(
+            String::new(),
+            &outage.fault,
+            &outage.remedy,
+        ));
         format!("{who} is offline: {}", outage.text)
     } else if newest.online_seconds.is_none() {
         let is_same = |call: &&PastCall| call.why == newest.why && call.online_seconds.is_none();
@@ -478,7 +486,7 @@ fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Sto
         let is_subscriber = newest.site.is_empty() && report.elsewhere.is_empty();
         findings.extend(
             (is_subscriber && !is_explained)
-                .then(|| Finding::fault(String::new(), "router, line or carrier", remedy)),
+                .then(|| DiagnosisFinding::fault(String::new(), "router, line or carrier", remedy)),
         );
         format!("No call from {who} since {when}, when the last session ended: {cause}.")
     } else {
@@ -491,7 +499,7 @@ fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Sto
     } else {
         &newest.side_text
     };
-    findings.push(Finding::fault(String::new(), fault, &newest.remedy));
+    findings.push(DiagnosisFinding::fault(String::new(), fault, &newest.remedy));
     Story::new(
         headline,
         findings,
@@ -501,9 +509,9 @@ fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: Clock) -> Sto
 
 /// Reports newer calls from the subscriber's line that have no user name, so that a search by name misses
 /// them.
-fn unnamed_calls(report: &WhyReport, clock: Clock) -> Vec<Finding> {
+fn unnamed_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Vec<DiagnosisFinding> {
     let current = report.unnamed_session.iter().map(|session| {
-        Finding::caveat(format!(
+        DiagnosisFinding::caveat(format!(
             "A call from the same line is negotiating now; phase: {}.",
             phase(session).0
         ))
@@ -514,12 +522,12 @@ fn unnamed_calls(report: &WhyReport, clock: Clock) -> Vec<Finding> {
             "A later call from the same line ended at {when} without a user name: {}.",
             call.cause
         );
-        Finding::fault(text, &call.side_text, &call.remedy)
+        DiagnosisFinding::fault(text, &call.side_text, &call.remedy)
     });
     current.chain(past).collect()
 }
 
-fn summarize_no_match(who: &str, report: &WhyReport, clock: Clock) -> Story {
+fn summarize_no_match(who: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     let since = report.since_unix_s.map_or_else(
         || "this node has no records".to_owned(),
         |since| format!("records begin at {}", clock.at(since)),
@@ -536,7 +544,7 @@ fn summarize_no_match(who: &str, report: &WhyReport, clock: Clock) -> Story {
     }
 }
 
-fn refused_lac_note(lac: &PastCall, clock: Clock) -> String {
+fn refused_lac_note(lac: &PastCall, clock: LocalTimeFormatter) -> String {
     format!(
         "LAC {} ({}) was refused at {}: {}. {} Until this is fixed, its subscribers cannot connect.",
         if lac.lac.is_empty() {

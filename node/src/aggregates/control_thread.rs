@@ -12,10 +12,10 @@ use holdfast_cluster::NodeId;
 use holdfast_config::AggregateConfig;
 use holdfast_dataplane::rate::{AGGREGATES_MAX, AggregateBytes, Direction, XdpAggregates};
 use holdfast_management::api::{AggregateStatus, AggregateUse};
-use holdfast_runtime::members::topics::{Listener, Topic};
+use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::table::RuntimeHandles;
 
-use super::level_controller::{LevelController, Load, PeerLoad};
+use super::level_controller::{FairShareController, MeasuredLoad, PeerLoad};
 
 /// The time between two adjustments.
 const STEP_INTERVAL: Duration = Duration::from_millis(25);
@@ -25,16 +25,16 @@ const IDLE_STEP_INTERVAL: Duration = Duration::from_millis(100);
 const REPORT_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// A member's traffic by the name of the aggregate, upstream and downstream. Idle aggregates are left out.
-type LoadReport = HashMap<String, [Load; 2]>;
+type LoadReport = HashMap<String, [MeasuredLoad; 2]>;
 
 /// The arrival time of a report, and the encoded report.
 type ReceivedReport = (Instant, Arc<[u8]>);
 
 /// The last report of each member.
 #[derive(Debug, Default)]
-struct PeerReports(Mutex<BTreeMap<NodeId, ReceivedReport>>);
+struct PeerLoadReports(Mutex<BTreeMap<NodeId, ReceivedReport>>);
 
-impl Listener for PeerReports {
+impl TopicListener for PeerLoadReports {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         let mut heard = self.0.lock().expect("nothing panics with the reports locked");
         heard.insert(from, (Instant::now(), message.into()));
@@ -44,13 +44,13 @@ impl Listener for PeerReports {
 /// One direction of an aggregate.
 #[derive(Debug)]
 struct DirectionState {
-    governor: LevelController,
+    governor: FairShareController,
     bytes: u64,
 }
 
 struct AggregateController {
     common: RuntimeHandles,
-    heard: Arc<PeerReports>,
+    heard: Arc<PeerLoadReports>,
     fast: Option<XdpAggregates>,
     /// The state of both directions, keyed by the aggregate's name and number.
     sides: HashMap<(String, u8), [DirectionState; 2]>,
@@ -67,7 +67,7 @@ pub struct ControlThread {
 /// Starts the thread. It must run before the node forwards packets, and until the node has stopped.
 pub fn start(common: RuntimeHandles) -> ControlThread {
     let (keep, kept) = mpsc::channel();
-    let heard = Arc::<PeerReports>::default();
+    let heard = Arc::<PeerLoadReports>::default();
     if let Some(members) = &common.members {
         members.topics().listen(Topic::Aggregates, heard.clone());
     }
@@ -161,7 +161,7 @@ impl AggregateController {
             // Discard the bytes that an earlier aggregate with this number has counted.
             self.take_forwarded_bytes(number, direction);
             DirectionState {
-                governor: LevelController::new(nodes),
+                governor: FairShareController::new(nodes),
                 bytes: 0,
             }
         })
@@ -175,7 +175,7 @@ impl AggregateController {
         side: &mut DirectionState,
         elapsed: Duration,
         others: PeerLoad,
-    ) -> Load {
+    ) -> MeasuredLoad {
         let AggregateBytes { all, held } = self.take_forwarded_bytes(number, direction);
         side.bytes += all;
         let (own, rate) = (

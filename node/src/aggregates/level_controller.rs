@@ -35,7 +35,7 @@ const SATURATION_THRESHOLD: f64 = 0.8;
 
 /// The traffic measured in one step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Load {
+pub struct MeasuredLoad {
     /// The rate of all sessions, in bit/s.
     pub used: f64,
     /// The rate of the sessions that are below their share, in bit/s.
@@ -48,7 +48,7 @@ pub struct Load {
     pub nodes: f64,
 }
 
-impl Sum for Load {
+impl Sum for MeasuredLoad {
     fn sum<I: Iterator<Item = Self>>(loads: I) -> Self {
         loads.fold(Self::default(), |sum, load| Self {
             used: sum.used + load.used,
@@ -64,14 +64,14 @@ impl Sum for Load {
 #[derive(Clone, Copy, Debug)]
 pub enum PeerLoad {
     /// The total traffic of the other members, and the number of nodes including this one.
-    Heard(Load, usize),
+    Heard(MeasuredLoad, usize),
     /// The node cannot reach a majority.
     CutOff,
 }
 
 /// Computes the level for one direction of one aggregate.
 #[derive(Debug)]
-pub struct LevelController {
+pub struct FairShareController {
     /// In bit/s per unit of weight.
     level: f64,
     /// The bits forwarded in excess of the rate limit.
@@ -85,7 +85,7 @@ pub struct LevelController {
     limit: f64,
 }
 
-impl LevelController {
+impl FairShareController {
     /// Creates the controller for one node of a cluster with `nodes` members.
     pub fn new(nodes: usize) -> Self {
         Self {
@@ -101,10 +101,10 @@ impl LevelController {
 
     /// Computes this node's load. `bytes` were forwarded at the current level, and `held` of them were
     /// throttled.
-    pub fn load(&self, elapsed: Duration, bytes: u64, held: u64) -> Load {
+    pub fn load(&self, elapsed: Duration, bytes: u64, held: u64) -> MeasuredLoad {
         let [used, held] =
             [bytes, held.min(bytes)].map(|bytes| bytes as f64 * 8.0 / elapsed.as_secs_f64().max(1e-6));
-        Load {
+        MeasuredLoad {
             used,
             free: used - held,
             weight: held / self.level,
@@ -115,7 +115,7 @@ impl LevelController {
 
     /// Returns the new level for an aggregate that is limited to `rate` bit/s. Rate and level are 0 if the
     /// aggregate only counts traffic.
-    pub fn step(&mut self, elapsed: Duration, rate: u64, own: Load, others: PeerLoad) -> u64 {
+    pub fn step(&mut self, elapsed: Duration, rate: u64, own: MeasuredLoad, others: PeerLoad) -> u64 {
         let (seconds, rate) = (elapsed.as_secs_f64(), rate as f64);
         let all = match others {
             PeerLoad::Heard(load, _) => [own, load].into_iter().sum(),
@@ -158,7 +158,7 @@ impl LevelController {
         (self.limit > 0.0 && is_full).then_some(self.level as u64)
     }
 
-    fn adjust(&mut self, seconds: f64, all: Load) {
+    fn adjust(&mut self, seconds: f64, all: MeasuredLoad) {
         let (limit, level) = (self.limit, self.level.min(self.limit));
         let debt = self.debt + (all.debt / all.nodes - self.debt) * (seconds / DEBT_CONVERGENCE_S).min(1.0);
         let debt = debt + (all.used - limit - debt / DEBT_DECAY_S) * seconds;
@@ -188,7 +188,7 @@ mod tests {
 
     /// A number of identical sessions on one node.
     #[derive(Clone, Copy)]
-    struct SessionGroup {
+    struct SimulatedSessions {
         node: usize,
         sessions: f64,
         weight: f64,
@@ -196,18 +196,18 @@ mod tests {
     }
 
     /// Three nodes, whose reports take `delay` steps.
-    struct Cluster {
-        governors: [LevelController; 3],
+    struct SimulatedCluster {
+        governors: [FairShareController; 3],
         levels: [f64; 3],
-        reports: VecDeque<[Load; 3]>,
+        reports: VecDeque<[MeasuredLoad; 3]>,
         cut_off: Option<usize>,
         rate: u64,
     }
 
-    impl Cluster {
+    impl SimulatedCluster {
         fn new(delay: usize) -> Self {
             Self {
-                governors: [3; 3].map(LevelController::new),
+                governors: [3; 3].map(FairShareController::new),
                 levels: [f64::MAX; 3],
                 reports: vec![Default::default(); delay].into(),
                 cut_off: None,
@@ -217,7 +217,7 @@ mod tests {
 
         /// Simulates `seconds` of traffic, and returns each group's average rate as a fraction of the
         /// aggregate's limit.
-        fn run(&mut self, seconds: usize, groups: &[SessionGroup]) -> Vec<f64> {
+        fn run(&mut self, seconds: usize, groups: &[SimulatedSessions]) -> Vec<f64> {
             let steps = seconds * STEPS_A_SECOND;
             let mut parts = vec![0.0; groups.len()];
             for _ in 0..steps {
@@ -250,8 +250,8 @@ mod tests {
         }
     }
 
-    fn groups(nodes: [usize; 3]) -> Vec<SessionGroup> {
-        let group = |node, sessions, weight, demand| SessionGroup {
+    fn groups(nodes: [usize; 3]) -> Vec<SimulatedSessions> {
+        let group = |node, sessions, weight, demand| SimulatedSessions {
             node,
             sessions,
             weight,
@@ -275,7 +275,7 @@ mod tests {
     #[test]
     fn total_meets_limit_and_is_shared_by_weight_across_nodes() {
         for delay in [1, 6] {
-            let mut cluster = Cluster::new(delay);
+            let mut cluster = SimulatedCluster::new(delay);
             cluster.run(5, &[]);
             assert_eq!(cluster.governors[0].share(), None);
             // The first ten seconds include the step from an idle aggregate to twice its rate.
@@ -296,9 +296,9 @@ mod tests {
 
     #[test]
     fn burst_of_five_times_the_limit_is_compensated() {
-        let mut cluster = Cluster::new(1);
+        let mut cluster = SimulatedCluster::new(1);
         cluster.run(5, &[]);
-        let burst = SessionGroup {
+        let burst = SimulatedSessions {
             node: 0,
             sessions: 500.0,
             weight: 1.0,
@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn a_new_rate_applies_within_a_second_and_spare_capacity_limits_no_session() {
-        let mut cluster = Cluster::new(1);
+        let mut cluster = SimulatedCluster::new(1);
         let groups = groups([0, 1, 2]);
         cluster.run(5, &groups);
         for rate in [RATE / 4, RATE] {
@@ -324,14 +324,14 @@ mod tests {
     }
 
     #[test]
-    fn isolated_node_keeps_its_last_share_and_others_use_the_full_rate() {
-        let mut cluster = Cluster::new(1);
+    fn isolated_node_keeps_its_last_rate_and_others_use_the_full_limit() {
+        let mut cluster = SimulatedCluster::new(1);
         cluster.run(10, &groups([0, 1, 2]));
         cluster.cut_off = Some(0);
         assert_near(cluster.run(10, &groups([0, 1, 2]))[0], 0.2, 0.03);
         assert_near(cluster.run(10, &groups([1, 1, 2])).iter().sum(), 1.0, 0.03);
 
-        let mut idle = Cluster::new(1);
+        let mut idle = SimulatedCluster::new(1);
         idle.run(1, &[]);
         idle.cut_off = Some(0);
         idle.run(2, &groups([0, 0, 0]));

@@ -9,19 +9,23 @@ use tokio::net::UdpSocket;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
-use super::{Call, CallOptions, CompletedStep, Failure, Output, Reason, Step};
+use super::{CallOptions, CompletedStep, FailureReason, Output, TestCall, TestCallFailure, TestCallStep};
 
 /// The largest possible datagram.
 const DATAGRAM_MAX: usize = 65_535;
 
 /// Places a call to `lns` from an ephemeral port, and hangs up again. Returns at most a few seconds after the
 /// timeout, SIGINT or SIGTERM. `tell` is called for each completed step. Returns `None` on success.
-pub async fn dial(lns: SocketAddr, plan: CallOptions, tell: impl FnMut(CompletedStep)) -> Option<Failure> {
+pub async fn dial(
+    lns: SocketAddr,
+    plan: CallOptions,
+    tell: impl FnMut(CompletedStep),
+) -> Option<TestCallFailure> {
     let called = call(lns, plan, tell).await;
     called.unwrap_or_else(|error| {
-        Some(Failure {
-            step: Step::Tunnel,
-            reason: Reason::Unreachable(describe_socket_error(lns, &error)),
+        Some(TestCallFailure {
+            step: TestCallStep::Tunnel,
+            reason: FailureReason::Unreachable(describe_socket_error(lns, &error)),
         })
     })
 }
@@ -31,7 +35,7 @@ async fn call(
     lns: SocketAddr,
     plan: CallOptions,
     mut tell: impl FnMut(CompletedStep),
-) -> io::Result<Option<Failure>> {
+) -> io::Result<Option<TestCallFailure>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let is_over_ip = plan
@@ -44,7 +48,7 @@ async fn call(
         connect(lns).await?
     };
     let started = Instant::now();
-    let mut call = Call::dial(Duration::ZERO, plan, rand::random::<[u8; 16]>());
+    let mut call = TestCall::dial(Duration::ZERO, plan, rand::random::<[u8; 16]>());
     let mut buffer = vec![0; DATAGRAM_MAX];
     loop {
         while let Some(output) = call.poll_output() {

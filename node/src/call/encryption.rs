@@ -2,25 +2,25 @@
 
 use std::time::Duration;
 
-use holdfast_dataplane::mppe::{HEADER, KeyChain, Receiver, SearchBudget};
+use holdfast_dataplane::mppe::{HEADER, KeyChain, KeySearchBudget, Receiver};
 use holdfast_ppp::frame::{self, Frame};
 use holdfast_ppp::iana::protocol;
 use holdfast_ppp::mppe::Keys;
 
 /// The keys of both directions.
 #[derive(Debug)]
-pub(super) struct Encryption {
+pub(super) struct MppeCipherState {
     send: KeyChain,
     receiver: Receiver,
-    debt: SearchBudget,
+    debt: KeySearchBudget,
 }
 
-impl Encryption {
+impl MppeCipherState {
     pub(super) fn new(keys: &Keys) -> Self {
         Self {
             send: KeyChain::new(keys.send()),
             receiver: Receiver::new(KeyChain::new(keys.receive())),
-            debt: SearchBudget::default(),
+            debt: KeySearchBudget::default(),
         }
     }
 

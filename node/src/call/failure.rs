@@ -1,6 +1,6 @@
 //! Describes why a test call failed: the step, the peer's response, and what to check.
 //!
-//! Text from the peer is printed only through [`Escaped`].
+//! Text from the peer is printed only through [`EscapedText`].
 
 use std::fmt::{self, Write};
 use std::net::Ipv4Addr;
@@ -11,20 +11,20 @@ use holdfast_protocol::avp::{DisconnectCause, ResultCode};
 use holdfast_protocol::iana::{call_result, disconnect, error_code, stop_result};
 use holdfast_protocol::v3::iana::call_result as v3;
 use holdfast_protocol::{CallEnd, CloseReason};
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 
-use super::{ECHOES_PER_TARGET, Step};
+use super::{ECHOES_PER_TARGET, TestCallStep};
 
 /// The first error of a test call, and the step in which it occurred.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
-    pub step: Step,
-    pub reason: Reason,
+pub struct TestCallFailure {
+    pub step: TestCallStep,
+    pub reason: FailureReason,
 }
 
 /// Why a step has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum FailureReason {
     /// The LNS's host name does not resolve.
     Unknown(String),
     /// The LNS is unreachable. Contains the error message.
@@ -47,7 +47,7 @@ pub enum Reason {
     Lost { target: Ipv4Addr, answered: u16 },
 }
 
-impl Step {
+impl TestCallStep {
     /// Returns the name of the step for use in messages.
     pub fn name(self) -> &'static str {
         match self {
@@ -62,7 +62,7 @@ impl Step {
 }
 
 /// Formats the failure and the troubleshooting advice as one sentence.
-impl fmt::Display for Failure {
+impl fmt::Display for TestCallFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} failed: {}", self.step.name(), self.reason)?;
         match self.look_at() {
@@ -72,28 +72,28 @@ impl fmt::Display for Failure {
     }
 }
 
-impl Failure {
+impl TestCallFailure {
     /// Returns whether the LNS has terminated PPP. PPP carries no reason code, so the cause is still unknown.
     pub(super) fn is_unexplained(&self) -> bool {
         matches!(
             self.reason,
-            Reason::Link(ClientFailure::Link(Cause::Terminated(_)))
+            FailureReason::Link(ClientFailure::Link(Cause::Terminated(_)))
         )
     }
 
     /// Returns troubleshooting advice for the user, or an empty string if there is none.
     pub fn look_at(&self) -> &'static str {
         match (&self.reason, self.step) {
-            (Reason::Interrupted, _) => "",
-            (Reason::Unknown(_), _) => "check the DNS name and the DNS servers of this host",
-            (Reason::Unreachable(_), _) => {
+            (FailureReason::Interrupted, _) => "",
+            (FailureReason::Unknown(_), _) => "check the DNS name and the DNS servers of this host",
+            (FailureReason::Unreachable(_), _) => {
                 "check that the LNS is running and listens on this address and port"
             }
-            (Reason::Silence(_), Step::Tunnel) => {
+            (FailureReason::Silence(_), TestCallStep::Tunnel) => {
                 "check that the LNS is running, that it is configured to accept this LAC, and that no \
                  firewall blocks L2TP; in L2TPv3, a wrong tunnel secret gets no answer either"
             }
-            (Reason::Tunnel { end, has_secret }, Step::Tunnel) => match (end, has_secret) {
+            (FailureReason::Tunnel { end, has_secret }, TestCallStep::Tunnel) => match (end, has_secret) {
                 (CloseReason::Local(ours), true) if is_unauthorized(ours) => {
                     "check that the tunnel secret matches the one configured on the LNS for this LAC"
                 }
@@ -105,22 +105,24 @@ impl Failure {
                 }
                 _ => "check the LNS's log for this call",
             },
-            (Reason::Call(CallEnd::Peer(Some(cdn))), Step::Session)
+            (FailureReason::Call(CallEnd::Peer(Some(cdn))), TestCallStep::Session)
                 if cdn.result.result == call_result::INVALID_DESTINATION =>
             {
                 "check the number, and which numbers the peer lets this LAC call"
             }
-            (Reason::Link(ClientFailure::Refused(_)), _) => {
+            (FailureReason::Link(ClientFailure::Refused(_)), _) => {
                 "check the user name and password, and the logs of the LNS and its RADIUS server"
             }
-            (Reason::Lost { .. }, _) => "check the routes and filters between the LNS and this address",
-            (_, Step::Authentication) => {
+            (FailureReason::Lost { .. }, _) => {
+                "check the routes and filters between the LNS and this address"
+            }
+            (_, TestCallStep::Authentication) => {
                 "check the LNS's log for this user, and whether its RADIUS servers answer"
             }
-            (_, Step::Address) => {
+            (_, TestCallStep::Address) => {
                 "check the LNS's address pools, and the address or pool that RADIUS assigns to this user"
             }
-            (_, Step::Tunnel | Step::Session | Step::Link | Step::Ping) => {
+            (_, TestCallStep::Tunnel | TestCallStep::Session | TestCallStep::Link | TestCallStep::Ping) => {
                 "check the LNS's log for this call"
             }
         }
@@ -131,7 +133,7 @@ fn is_unauthorized(result: &ResultCode) -> bool {
     result.result == stop_result::NOT_AUTHORIZED
 }
 
-impl fmt::Display for Reason {
+impl fmt::Display for FailureReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unknown(text) | Self::Unreachable(text) => f.write_str(text),
@@ -147,7 +149,7 @@ impl fmt::Display for Reason {
                     .try_for_each(|cause| write_ppp_cause(f, cause))
             }
             Self::Call(CallEnd::Local(ours)) if ours.result == v3::UNSUPPORTED_TYPE => {
-                write!(f, "{}", Escaped(&ours.text))
+                write!(f, "{}", EscapedText(&ours.text))
             }
             Self::Call(CallEnd::Local(ours)) => {
                 write!(f, "protocol error in a message from the LNS: ")?;
@@ -176,7 +178,7 @@ fn write_tunnel_close(f: &mut fmt::Formatter<'_>, end: &CloseReason, has_secret:
             write!(
                 f,
                 "the LNS did not prove that it knows the tunnel secret ({})",
-                Escaped(&ours.text)
+                EscapedText(&ours.text)
             )
         }
         CloseReason::Local(ours) if is_unauthorized(ours) => {
@@ -215,7 +217,7 @@ fn write_quoted(f: &mut fmt::Formatter<'_>, text: &[u8]) -> fmt::Result {
     if text.is_empty() {
         return Ok(());
     }
-    write!(f, " \"{}\"", Escaped(text))
+    write!(f, " \"{}\"", EscapedText(text))
 }
 
 fn write_link_failure(f: &mut fmt::Formatter<'_>, failure: &ClientFailure) -> fmt::Result {
@@ -358,8 +360,8 @@ mod tests {
 
     use super::*;
 
-    fn format_failure(step: Step, reason: Reason) -> String {
-        Failure { step, reason }.to_string()
+    fn format_failure(step: TestCallStep, reason: FailureReason) -> String {
+        TestCallFailure { step, reason }.to_string()
     }
 
     #[test]
@@ -372,7 +374,10 @@ mod tests {
             text: Vec::new(),
         });
         assert_eq!(
-            format_failure(Step::Session, Reason::Call(CallEnd::Peer(Some(Box::new(cdn))))),
+            format_failure(
+                TestCallStep::Session,
+                FailureReason::Call(CallEnd::Peer(Some(Box::new(cdn))))
+            ),
             "session failed: the LNS ended the session: general error, not enough resources (result 2, error 4) \"full\", \
              authentication failed (PPP cause 16); check the LNS's log for this call"
         );
@@ -380,13 +385,13 @@ mod tests {
 
     #[test]
     fn text_from_the_peer_is_escaped() {
-        let refused = |text: &[u8]| Reason::Link(ClientFailure::Refused(text.to_vec())).to_string();
+        let refused = |text: &[u8]| FailureReason::Link(ClientFailure::Refused(text.to_vec())).to_string();
         assert_eq!(
             refused(b"no\x1b[2J\n"),
             "the LNS rejected the login: \"no\\x{1b}[2J\\x{0a}\""
         );
         assert_eq!(refused(b""), "the LNS rejected the login without giving a reason");
-        let stop = Reason::Tunnel {
+        let stop = FailureReason::Tunnel {
             end: CloseReason::Peer(Some(ResultCode::with_error(4, 0, "\r"))),
             has_secret: true,
         };
@@ -398,7 +403,7 @@ mod tests {
 
     #[test]
     fn ms_chap_failure_codes_are_decoded() {
-        let refused = |text: &[u8]| Reason::Link(ClientFailure::Refused(text.to_vec())).to_string();
+        let refused = |text: &[u8]| FailureReason::Link(ClientFailure::Refused(text.to_vec())).to_string();
         assert_eq!(
             refused(b"E=648 R=0 C=00 V=3 M=ask ada"),
             "the LNS rejected the login: the password has expired \"ask ada\""

@@ -28,7 +28,7 @@ pub(super) enum PingAction {
 
 /// Pings all targets of one call in sequence.
 #[derive(Debug)]
-pub(super) struct Pings {
+pub(super) struct Pinger {
     own: Ipv4Addr,
     /// The ICMP identifier of our echo requests.
     id: u16,
@@ -42,7 +42,7 @@ pub(super) struct Pings {
     due: Duration,
 }
 
-impl Pings {
+impl Pinger {
     pub(super) fn new(
         now: Duration,
         own: Ipv4Addr,
@@ -132,7 +132,7 @@ pub(super) mod tests {
     /// Runs the pings to completion. `GATEWAY` replies after 5 ms, and other targets do not reply.
     fn run_pings(targets: &[Ipv4Addr]) -> (Vec<StepOutcome>, Duration) {
         let mut now = Duration::ZERO;
-        let mut pings = Pings::new(now, OWN, 7, targets.iter().copied());
+        let mut pings = Pinger::new(now, OWN, 7, targets.iter().copied());
         let mut done = Vec::new();
         while let Some(due) = pings.poll_timeout() {
             now = now.max(due);
@@ -183,7 +183,7 @@ pub(super) mod tests {
 
     #[test]
     fn reply_to_another_echo_request_is_ignored() {
-        let mut pings = Pings::new(Duration::ZERO, OWN, 7, [GATEWAY]);
+        let mut pings = Pinger::new(Duration::ZERO, OWN, 7, [GATEWAY]);
         let Some(PingAction::Send(packet)) = pings.poll(START_DELAY) else {
             panic!("nothing is sent");
         };

@@ -18,9 +18,11 @@ use holdfast_protocol::{
     Connection, Dial, Event, ExtendedEvent, Secret, SessionId, Settings, State, TunnelId,
 };
 
-use super::encryption::Encryption;
-use super::ping::{PingAction, Pings};
-use super::{CallOptions, CompletedStep, ECHOES_PER_TARGET, Failure, Reason, Step, StepOutcome};
+use super::encryption::MppeCipherState;
+use super::ping::{PingAction, Pinger};
+use super::{
+    CallOptions, CompletedStep, ECHOES_PER_TARGET, FailureReason, StepOutcome, TestCallFailure, TestCallStep,
+};
 
 /// How long to wait for the LNS during PPP termination, and again during tunnel teardown.
 const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,7 +37,7 @@ pub enum Output {
     /// A step has completed.
     Done(CompletedStep),
     /// The call has ended. `None` means success.
-    Over(Option<Failure>),
+    Over(Option<TestCallFailure>),
 }
 
 /// The progress of the teardown.
@@ -50,7 +52,7 @@ enum TeardownPhase {
 
 /// The state machine of one test call.
 #[derive(Debug)]
-pub struct Call {
+pub struct TestCall {
     plan: CallOptions,
     random: Random,
     connection: Connection,
@@ -62,19 +64,19 @@ pub struct Call {
     data_ns: Option<u32>,
     client: Option<Client>,
     /// Set if the LNS has negotiated MPPE.
-    encryption: Option<Encryption>,
-    pings: Option<Pings>,
+    encryption: Option<MppeCipherState>,
+    pings: Option<Pinger>,
     /// The current step. `since` is its start time.
-    step: Step,
+    step: TestCallStep,
     since: Duration,
     has_ipv6: bool,
     deadline: Duration,
     ending: Option<TeardownPhase>,
-    failure: Option<Failure>,
+    failure: Option<TestCallFailure>,
     outputs: VecDeque<Output>,
 }
 
-impl Call {
+impl TestCall {
     /// Starts the call. `seed` must come from the system's random number generator.
     pub fn dial(now: Duration, plan: CallOptions, seed: impl Into<Seed>) -> Self {
         let mut random = Random::new(seed);
@@ -114,7 +116,7 @@ impl Call {
             client: None,
             encryption: None,
             pings: None,
-            step: Step::Tunnel,
+            step: TestCallStep::Tunnel,
             since: now,
             has_ipv6: false,
             deadline,
@@ -136,7 +138,7 @@ impl Call {
         let timers = [
             self.connection.poll_timeout(),
             self.client.as_ref().and_then(Client::poll_timeout),
-            self.pings.as_ref().and_then(Pings::poll_timeout),
+            self.pings.as_ref().and_then(Pinger::poll_timeout),
         ];
         timers.into_iter().flatten().fold(self.deadline, Duration::min)
     }
@@ -149,7 +151,7 @@ impl Call {
         }
         if now >= self.deadline {
             match self.ending {
-                None => self.fail(now, Reason::Silence(self.plan.timeout)),
+                None => self.fail(now, FailureReason::Silence(self.plan.timeout)),
                 Some(TeardownPhase::Link) => self.end_tunnel(now),
                 Some(TeardownPhase::Tunnel | TeardownPhase::Over) => self.finish(),
             }
@@ -215,15 +217,15 @@ impl Call {
     /// Handles a network error such as ICMP Unreachable. Once the tunnel is up, the error is ignored because
     /// it may be transient.
     pub fn handle_unreachable(&mut self, now: Duration, text: String) {
-        if self.step == Step::Tunnel {
-            self.fail(now, Reason::Unreachable(text));
+        if self.step == TestCallStep::Tunnel {
+            self.fail(now, FailureReason::Unreachable(text));
             self.process_events(now);
         }
     }
 
     /// Ends the call at the user's request.
     pub fn hang_up(&mut self, now: Duration) {
-        self.fail(now, Reason::Interrupted);
+        self.fail(now, FailureReason::Interrupted);
         self.process_events(now);
     }
 
@@ -255,10 +257,10 @@ impl Call {
                         self.data_ns = occn.sequencing_required.then_some(0);
                         self.handle_tunnel_event(now, Event::CallAnswered { local, peer });
                     }
-                    ExtendedEvent::DigestRefused(error) if self.step == Step::Tunnel => {
+                    ExtendedEvent::DigestRefused(error) if self.step == TestCallStep::Tunnel => {
                         self.fail(
                             now,
-                            Reason::Unreachable(format!(
+                            FailureReason::Unreachable(format!(
                                 "the LNS has answered, but {error}; check the tunnel secret"
                             )),
                         );
@@ -306,7 +308,7 @@ impl Call {
                 let lns = self.connection.peer().host_name.clone();
                 self.advance(
                     now,
-                    Step::Session,
+                    TestCallStep::Session,
                     Some(StepOutcome::Tunnel {
                         lns,
                         is_v3: self.connection.control().is_some(),
@@ -348,14 +350,14 @@ impl Call {
                         .map(|tunnel| (tunnel.get().into(), peer.get().into())),
                 };
                 let ids = ids.map(|(tunnel, session)| StepOutcome::Session { tunnel, session });
-                self.advance(now, Step::Link, ids);
+                self.advance(now, TestCallStep::Link, ids);
                 let client = Client::dial(now, self.plan.login.clone(), self.random.block());
                 self.client.insert(client).accept_mppe();
             }
-            Event::CallClosed { reason, .. } => self.handle_session_closed(now, Reason::Call(reason)),
+            Event::CallClosed { reason, .. } => self.handle_session_closed(now, FailureReason::Call(reason)),
             Event::Closed(end) => {
                 let has_secret = self.plan.secret.is_some();
-                self.handle_session_closed(now, Reason::Tunnel { end, has_secret });
+                self.handle_session_closed(now, FailureReason::Tunnel { end, has_secret });
             }
             Event::Finished
             | Event::CallRequested { .. }
@@ -404,7 +406,7 @@ impl Call {
 
     /// Handles the end of the session on the LNS. PPP stops without a Terminate-Request, because it has no
     /// peer any more.
-    fn handle_session_closed(&mut self, now: Duration, reason: Reason) {
+    fn handle_session_closed(&mut self, now: Duration, reason: FailureReason) {
         (self.peer, self.client, self.pings) = (None, None, None);
         if self.ending != Some(TeardownPhase::Link) {
             return self.fail(now, reason);
@@ -418,18 +420,24 @@ impl Call {
     fn handle_client_event(&mut self, now: Duration, event: ClientEvent) {
         match event {
             ClientEvent::Frame(frame) => self.send_frame(frame.expose()),
-            ClientEvent::LinkUp if self.step == Step::Link => self.advance(now, Step::Authentication, None),
-            ClientEvent::Authenticated(method) if self.step == Step::Authentication => {
-                self.advance(now, Step::Address, Some(StepOutcome::Authentication(method)));
+            ClientEvent::LinkUp if self.step == TestCallStep::Link => {
+                self.advance(now, TestCallStep::Authentication, None)
             }
-            ClientEvent::Ipv4 { own, server } if self.step == Step::Address => {
+            ClientEvent::Authenticated(method) if self.step == TestCallStep::Authentication => {
+                self.advance(
+                    now,
+                    TestCallStep::Address,
+                    Some(StepOutcome::Authentication(method)),
+                );
+            }
+            ClientEvent::Ipv4 { own, server } if self.step == TestCallStep::Address => {
                 self.encryption = self
                     .client
                     .as_ref()
                     .and_then(Client::mppe_keys)
-                    .map(|keys| Encryption::new(&keys));
+                    .map(|keys| MppeCipherState::new(&keys));
                 let reached = StepOutcome::Address { own, gateway: server };
-                self.advance(now, Step::Ping, Some(reached));
+                self.advance(now, TestCallStep::Ping, Some(reached));
                 self.start_pings(now, own, server);
             }
             ClientEvent::Ipv6(id) if !self.has_ipv6 && self.ending.is_none() => {
@@ -443,9 +451,9 @@ impl Call {
             | ClientEvent::Authenticated(_)
             | ClientEvent::Ipv4 { .. }
             | ClientEvent::Ipv6(_) => {}
-            ClientEvent::Failed(failure) => self.fail(now, Reason::Link(failure)),
+            ClientEvent::Failed(failure) => self.fail(now, FailureReason::Link(failure)),
             // Wait for the LNS's CDN, which contains the reason.
-            ClientEvent::Closed if self.failure.as_ref().is_some_and(Failure::is_unexplained) => {
+            ClientEvent::Closed if self.failure.as_ref().is_some_and(TestCallFailure::is_unexplained) => {
                 self.client = None;
             }
             ClientEvent::Closed => self.end_tunnel(now),
@@ -484,7 +492,7 @@ impl Call {
         if targets.is_empty() {
             return self.start_teardown(now);
         }
-        self.pings = Some(Pings::new(now, own, u16::from_be_bytes([a, b]), targets));
+        self.pings = Some(Pinger::new(now, own, u16::from_be_bytes([a, b]), targets));
     }
 
     fn handle_ping(&mut self, now: Duration, next: PingAction) {
@@ -501,20 +509,20 @@ impl Call {
                     && answered < ECHOES_PER_TARGET
                 {
                     // The remaining targets are still pinged, because their results help to locate the fault.
-                    self.failure.get_or_insert(Failure {
-                        step: Step::Ping,
-                        reason: Reason::Lost { target, answered },
+                    self.failure.get_or_insert(TestCallFailure {
+                        step: TestCallStep::Ping,
+                        reason: FailureReason::Lost { target, answered },
                     });
                 }
                 self.report(now, result);
-                if self.pings.as_ref().is_some_and(Pings::is_finished) {
+                if self.pings.as_ref().is_some_and(Pinger::is_finished) {
                     self.start_teardown(now);
                 }
             }
         }
     }
 
-    fn advance(&mut self, now: Duration, next: Step, reached: Option<StepOutcome>) {
+    fn advance(&mut self, now: Duration, next: TestCallStep, reached: Option<StepOutcome>) {
         self.step = next;
         if let Some(what) = reached {
             self.report(now, what);
@@ -528,10 +536,10 @@ impl Call {
 
     /// Records the first failure and starts the teardown. Later failures, and failures during the teardown,
     /// are ignored.
-    fn fail(&mut self, now: Duration, reason: Reason) {
+    fn fail(&mut self, now: Duration, reason: FailureReason) {
         if self.ending.is_none() {
             let step = self.step;
-            self.failure.get_or_insert(Failure { step, reason });
+            self.failure.get_or_insert(TestCallFailure { step, reason });
             self.start_teardown(now);
         }
     }

@@ -212,10 +212,10 @@ impl MockLns {
 /// A test call and its LNS, connected without packet loss.
 struct Fixture {
     now: Duration,
-    call: Call,
+    call: TestCall,
     lns: MockLns,
     done: Vec<StepOutcome>,
-    over: Option<Option<Failure>>,
+    over: Option<Option<TestCallFailure>>,
     /// The datagrams that the call has received from the LNS.
     heard: Vec<Vec<u8>>,
 }
@@ -225,7 +225,7 @@ impl Fixture {
         let now = Duration::from_secs(1);
         Self {
             now,
-            call: Call::dial(now, plan, 1),
+            call: TestCall::dial(now, plan, 1),
             lns: MockLns::new(manner),
             done: Vec::new(),
             over: None,
@@ -257,7 +257,7 @@ impl Fixture {
         loop {
             self.exchange();
             if let Some(failure) = &self.over {
-                return failure.as_ref().map(Failure::to_string);
+                return failure.as_ref().map(TestCallFailure::to_string);
             }
             self.now = self.now.max(self.call.poll_timeout());
             self.call.handle_timeout(self.now);

@@ -7,7 +7,7 @@ use holdfast_telemetry::dates::{local_offset, parse_clock, parse_date, parse_off
 use holdfast_telemetry::names;
 use time::{Duration, OffsetDateTime, PrimitiveDateTime, UtcOffset};
 
-use super::output::{self, Output};
+use super::output::{self, BufferedStdout};
 use super::{CliError, NodeArgs, query};
 
 /// Asks the node and prints the answer.
@@ -24,7 +24,7 @@ pub fn show(node: &NodeArgs, address: &str, at_unix_s: u64, json: bool) -> Resul
     if json {
         return output::print_json(&report);
     }
-    let mut output = Output::new();
+    let mut output = BufferedStdout::new();
     lines(address, &report, local_offset)
         .iter()
         .try_for_each(|line| output.line(names::printable(line)))?;

@@ -13,14 +13,15 @@ use holdfast_config::values::duration;
 use holdfast_ppp::{AuthMethod, Login};
 use holdfast_protocol::Secret;
 use holdfast_protocol::iana::UDP_PORT;
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::names;
 use serde_json::{Value, json};
 use tokio::runtime::Builder;
 
 use super::{CliError, output, password};
 use crate::call::{
-    self, CallOptions, CompletedStep, ECHOES_PER_TARGET, Failure, MAX_TARGETS, Reason, Step, StepOutcome,
+    self, CallOptions, CompletedStep, ECHOES_PER_TARGET, FailureReason, MAX_TARGETS, StepOutcome,
+    TestCallFailure, TestCallStep,
 };
 
 /// The largest value of `--timeout`.
@@ -57,7 +58,7 @@ pub struct CallArgs {
     #[arg(long, value_name = "NUMBER", value_parser = parse_name, conflicts_with = "calling_number")]
     outgoing: Option<String>,
     #[command(flatten)]
-    v3: v3::V3Args,
+    v3: v3::L2tpv3Args,
     /// Give up after this time, from 1s to 10m
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_timeout)]
     timeout: Duration,
@@ -168,7 +169,9 @@ fn build_call_options(args: CallArgs) -> Result<CallOptions, CliError> {
     let password = match password::from_file_or_env(args.password_file.as_deref(), "HOLDFAST_CALL_PASSWORD")?
     {
         Some(password) => Some(password),
-        None => password::read_from_terminal(&format!("Password for {}: ", Escaped(args.user.as_bytes())))?,
+        None => {
+            password::read_from_terminal(&format!("Password for {}: ", EscapedText(args.user.as_bytes())))?
+        }
     };
     let password = password.ok_or_else(|| {
         let text = "no password given; use --password-file, or set HOLDFAST_CALL_PASSWORD";
@@ -189,7 +192,7 @@ fn build_call_options(args: CallArgs) -> Result<CallOptions, CliError> {
 }
 
 /// Resolves the LNS's name. Prefers the first IPv4 address, because most LNSs listen on IPv4.
-async fn resolve_lns(lns: &LnsEndpoint, timeout: Duration) -> Result<SocketAddr, Failure> {
+async fn resolve_lns(lns: &LnsEndpoint, timeout: Duration) -> Result<SocketAddr, TestCallFailure> {
     let found = tokio::time::timeout(timeout, tokio::net::lookup_host((lns.host.as_str(), lns.port))).await;
     let found = found.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let found = found.map(|addresses| {
@@ -197,9 +200,9 @@ async fn resolve_lns(lns: &LnsEndpoint, timeout: Duration) -> Result<SocketAddr,
         let ipv4 = addresses.iter().find(|address| address.is_ipv4());
         ipv4.or(addresses.first()).copied()
     });
-    let unknown = |text: String| Failure {
-        step: Step::Tunnel,
-        reason: Reason::Unknown(format!("cannot resolve \"{}\": {text}", lns.host)),
+    let unknown = |text: String| TestCallFailure {
+        step: TestCallStep::Tunnel,
+        reason: FailureReason::Unknown(format!("cannot resolve \"{}\": {text}", lns.host)),
     };
     match found {
         Ok(Some(address)) => Ok(address),
@@ -223,7 +226,7 @@ fn as_line(done: &CompletedStep) -> String {
             let version = if *is_v3 { " in L2TPv3" } else { "" };
             (
                 "tunnel",
-                format!("established with \"{}\"{version}", Escaped(lns)),
+                format!("established with \"{}\"{version}", EscapedText(lns)),
             )
         }
         StepOutcome::Session { tunnel, session } => ("session", format!("{tunnel}/{session} at the LNS")),
@@ -291,7 +294,7 @@ fn as_json(done: &CompletedStep) -> Value {
     step
 }
 
-fn failure_as_json(failure: &Failure) -> Value {
+fn failure_as_json(failure: &TestCallFailure) -> Value {
     json!({
         "step": failure.step.name(),
         "reason": failure.reason.to_string(),

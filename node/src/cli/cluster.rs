@@ -26,8 +26,8 @@ use holdfast_runtime::peers::revocation::Fingerprint;
 use rand::RngExt;
 use time::OffsetDateTime;
 
-use super::kubernetes::{self, LostArgs, SecretsArgs};
-use super::output::list::Format;
+use super::kubernetes::{self, LostNodesArgs, SecretsArgs};
+use super::output::list::ListFormat;
 use super::{CliError, NodeArgs, output};
 use certificate::CertificateArgs;
 use promote::PromoteArgs;
@@ -48,13 +48,13 @@ pub enum ClusterCommand {
     ///
     /// Run this command in a pod. It deletes the members' pods and the claims for volumes on the lost nodes,
     /// so that Kubernetes starts the members on other nodes.
-    Lost(LostArgs),
+    Lost(LostNodesArgs),
     /// Show the members, the leader, and each member's tunnels and sessions
     Status {
         #[command(flatten)]
         node: NodeArgs,
         #[command(flatten)]
-        format: Format,
+        format: ListFormat,
     },
     /// Move all tunnels of a node to the other nodes
     ///
@@ -85,17 +85,17 @@ pub enum ClusterCommand {
     /// subscribers while it waits. To wait and then stop the node, use `holdfast shutdown --in-turn`.
     Turn {
         #[command(flatten)]
-        patience: restart_lock::WaitTimeoutArgs,
+        patience: restart_lock::LockTimeoutArgs,
         #[command(flatten)]
         node: NodeArgs,
     },
     /// Redistribute the tunnel groups over all running nodes, in roughly equal shares
-    Rebalance(RequestArgs),
+    Rebalance(NodeRequestArgs),
     /// Finalize an upgrade, which enables its new features and rules out a rollback
     ///
     /// Run this command on any member, or on a standalone node. Every member must be running the new release.
     /// It cannot be undone. Without it, the upgrade is finalized when [node] auto_finalize has passed.
-    Finalize(RequestArgs),
+    Finalize(NodeRequestArgs),
     /// Restore full service on a running node whose other members have failed
     ///
     /// Power off the other members first. This node cannot tell a dead member from an unreachable one, and
@@ -122,7 +122,7 @@ pub enum ClusterCommand {
 
 /// The arguments of every command that is sent to a running node: which node, and the output format.
 #[derive(Debug, Args)]
-pub struct RequestArgs {
+pub struct NodeRequestArgs {
     #[command(flatten)]
     node: NodeArgs,
     /// Print JSON
@@ -137,7 +137,7 @@ pub struct MemberCommandArgs {
     #[arg(value_name = "NODE")]
     id: NodeId,
     #[command(flatten)]
-    asked: RequestArgs,
+    asked: NodeRequestArgs,
 }
 
 /// The arguments of `holdfast cluster revoke`.
@@ -148,7 +148,7 @@ pub struct RevokeArgs {
     /// `openssl x509 -fingerprint -sha256` and `holdfast cluster status --json` show the fingerprint.
     certificate: String,
     #[command(flatten)]
-    asked: RequestArgs,
+    asked: NodeRequestArgs,
 }
 
 fn revoke(RevokeArgs { certificate, asked }: RevokeArgs) -> Result<(), CliError> {
@@ -217,7 +217,7 @@ struct MemberArg {
 }
 
 /// A file to be written.
-struct PlannedFile {
+struct FileToWrite {
     name: String,
     text: zeroize::Zeroizing<String>,
     mode: u32,
@@ -275,8 +275,8 @@ fn random_id() -> String {
     format!("{:016x}", rand::rng().random::<u64>())
 }
 
-fn plan_files(args: &InitArgs, id: &str, validity: Validity) -> Result<Vec<PlannedFile>, rcgen::Error> {
-    let file = |name: String, text: zeroize::Zeroizing<String>, mode| PlannedFile { name, text, mode };
+fn plan_files(args: &InitArgs, id: &str, validity: Validity) -> Result<Vec<FileToWrite>, rcgen::Error> {
+    let file = |name: String, text: zeroize::Zeroizing<String>, mode| FileToWrite { name, text, mode };
     let authority = CertificateAuthority::new(id, validity)?;
     let ca = authority.issued();
     let mut files = vec![
@@ -333,7 +333,7 @@ fn quoted(text: &str) -> String {
     toml_edit::Value::from(text).to_string()
 }
 
-fn write(dir: &Path, files: &[PlannedFile]) -> Result<(), CliError> {
+fn write(dir: &Path, files: &[FileToWrite]) -> Result<(), CliError> {
     if let Some(existing) = files
         .iter()
         .map(|file| dir.join(&file.name))

@@ -1,7 +1,7 @@
 //! `holdfast disconnect --lac` and `--user`.
 
 use holdfast_management::api::{ApiError, ClientError, ErrorCode};
-use holdfast_service::disconnect::{self, DisconnectRate, LacSelection, Progress};
+use holdfast_service::disconnect::{self, DisconnectRate, LacTunnelsAndSessions, Progress};
 use holdfast_service::human;
 use holdfast_telemetry::names;
 use tokio::runtime::{Builder, Runtime};
@@ -30,7 +30,7 @@ pub fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
 pub fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool) -> Result<(), CliError> {
     let (mut client, runtime) = (connect::connect(node)?, runtime()?);
     let selection = runtime
-        .block_on(LacSelection::of_lac(&mut client, name))
+        .block_on(LacTunnelsAndSessions::of_lac(&mut client, name))
         .map_err(failure)?;
     let say = |text: String| if json { Ok(()) } else { output::print(text) };
     let total = selection.sessions.len() as u64;

@@ -5,7 +5,7 @@ mod lost_nodes;
 mod secrets;
 
 use api::KubernetesClient;
-pub use lost_nodes::{LostArgs, lost};
+pub use lost_nodes::{LostNodesArgs, lost};
 pub use secrets::{SecretsArgs, secrets};
 
 use super::{CliError, output};

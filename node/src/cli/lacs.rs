@@ -1,17 +1,17 @@
 //! `holdfast lacs` and `holdfast lac`: the loss, latency and throughput of LACs.
 
-use holdfast_management::api::{LacInfo, Reply, Request, SeriesSubject};
+use holdfast_management::api::{LacInfo, QualityQueryTarget, Reply, Request};
 use holdfast_service::human;
 
-use super::output::graph::{self, Period};
-use super::output::list::{Format, List};
+use super::output::graph::{self, GraphPeriod};
+use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
-use super::output::{self, Output};
+use super::output::{self, BufferedStdout};
 use super::{CliError, NodeArgs, query};
 
 /// Lists the connected LACs.
-pub fn list(node: &NodeArgs, format: Format) -> Result<(), CliError> {
+pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     let table = TextTable::new([
         ("LAC", Left),
         ("ADDRESS", Left),
@@ -27,16 +27,21 @@ pub fn list(node: &NodeArgs, format: Format) -> Result<(), CliError> {
         Reply::Lac(info) => Some(*info),
         _ => None,
     };
-    query::list(node, Request::Lacs, List::new(format, "LAC", table, row), pick)
+    query::list(
+        node,
+        Request::Lacs,
+        ListPrinter::new(format, "LAC", table, row),
+        pick,
+    )
 }
 
 /// Draws the graph of a LAC or of a `[[lac]]`.
-pub fn show(node: &NodeArgs, name: String, period: Period, json: bool) -> Result<(), CliError> {
-    let report = graph::fetch(node, SeriesSubject::Lac(name), period)?;
+pub fn show(node: &NodeArgs, name: String, period: GraphPeriod, json: bool) -> Result<(), CliError> {
+    let report = graph::fetch(node, QualityQueryTarget::Lac(name), period)?;
     if json {
         return output::print_json(&report);
     }
-    let mut output = Output::new();
+    let mut output = BufferedStdout::new();
     graph::rows(&report).iter().try_for_each(|row| output.line(row))?;
     output.finish()
 }

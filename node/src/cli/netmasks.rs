@@ -3,7 +3,7 @@
 use holdfast_management::api::{Reply, Request};
 use ipnet::Ipv4Net;
 
-use super::output::{self, Output};
+use super::output::{self, BufferedStdout};
 use super::query::{request_reply, unexpected_reply};
 use super::{CliError, NodeArgs};
 
@@ -20,7 +20,7 @@ pub fn clear(node: &NodeArgs, network: Ipv4Net, json: bool) -> Result<(), CliErr
 }
 
 /// Prints the shared networks, or nothing if there are none.
-pub fn print_shared(networks: &[String], output: &mut Output) -> Result<(), CliError> {
+pub fn print_shared(networks: &[String], output: &mut BufferedStdout) -> Result<(), CliError> {
     let list = match networks.len() {
         0 => return Ok(()),
         1..=SHOWN_MAX => networks.join(", "),

@@ -14,9 +14,9 @@ use serde::Serialize;
 use super::CliError;
 
 /// Buffered lines to standard output.
-pub struct Output(BufWriter<StdoutLock<'static>>);
+pub struct BufferedStdout(BufWriter<StdoutLock<'static>>);
 
-impl Output {
+impl BufferedStdout {
     /// Locks standard output.
     pub fn new() -> Self {
         Self(BufWriter::with_capacity(64 * 1024, io::stdout().lock()))
@@ -45,7 +45,7 @@ pub fn print_stderr(text: impl Display) {
 
 /// Prints `text` and a newline to standard output.
 pub fn print(text: impl Display) -> Result<(), CliError> {
-    let mut output = Output::new();
+    let mut output = BufferedStdout::new();
     output.line(text)?;
     output.finish()
 }

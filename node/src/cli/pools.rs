@@ -3,14 +3,14 @@
 use holdfast_management::api::{PoolStatus, PrefixPoolStatus, Reply, Request};
 use serde::{Deserialize, Serialize};
 
-use super::output::list::{Format, List};
+use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
 use super::{CliError, NodeArgs, query};
 
 /// The utilisation of one pool for one kind of address or prefix.
 #[derive(Debug, Serialize, Deserialize)]
-struct Row {
+struct PoolUsageRow {
     pool: String,
     /// `ipv4`, `link_prefix` or `delegated_prefix`.
     kind: String,
@@ -23,12 +23,12 @@ struct Row {
 }
 
 /// Prints the list of pools.
-pub fn pools(node: &NodeArgs, format: Format) -> Result<(), CliError> {
+pub fn pools(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     let Reply::Status(status) = query::request_reply(node, Request::Status { counters: false })? else {
         return Err(query::unexpected_reply());
     };
     let ipv6 = status.prefix_pools.into_iter().map(prefix_pool_row);
-    let rows: Vec<Row> = status
+    let rows: Vec<PoolUsageRow> = status
         .pools
         .into_iter()
         .map(address_pool_row)
@@ -43,11 +43,11 @@ pub fn pools(node: &NodeArgs, format: Format) -> Result<(), CliError> {
         ("EXHAUSTED", Right),
         ("PREFIXES", Left),
     ]);
-    List::new(format, "pool", table, cells).all(&rows)
+    ListPrinter::new(format, "pool", table, cells).all(&rows)
 }
 
-fn address_pool_row(pool: PoolStatus) -> Row {
-    Row {
+fn address_pool_row(pool: PoolStatus) -> PoolUsageRow {
+    PoolUsageRow {
         pool: pool.name,
         kind: "ipv4".to_owned(),
         prefixes: pool.prefixes,
@@ -58,13 +58,13 @@ fn address_pool_row(pool: PoolStatus) -> Row {
     }
 }
 
-fn prefix_pool_row(pool: PrefixPoolStatus) -> Row {
+fn prefix_pool_row(pool: PrefixPoolStatus) -> PoolUsageRow {
     let kind = if pool.delegated {
         "delegated_prefix"
     } else {
         "link_prefix"
     };
-    Row {
+    PoolUsageRow {
         pool: pool.pool,
         kind: kind.to_owned(),
         prefixes: pool.prefixes,
@@ -75,7 +75,7 @@ fn prefix_pool_row(pool: PrefixPoolStatus) -> Row {
     }
 }
 
-fn cells(row: &Row) -> [String; 7] {
+fn cells(row: &PoolUsageRow) -> [String; 7] {
     [
         row.pool.clone(),
         row.kind.clone(),

@@ -3,13 +3,13 @@
 use holdfast_management::api::{EthernetInfo, Reply, Request};
 use holdfast_service::human;
 
-use super::output::list::{Format, List};
+use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
 use super::{CliError, NodeArgs, query};
 
 /// Lists the Ethernet pseudowires.
-pub fn list(node: &NodeArgs, format: Format) -> Result<(), CliError> {
+pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     let table = TextTable::new([
         ("PSEUDOWIRE", Left),
         ("STATE", Left),
@@ -29,7 +29,7 @@ pub fn list(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     query::list(
         node,
         Request::Pseudowires,
-        List::new(format, "pseudowire", table, row),
+        ListPrinter::new(format, "pseudowire", table, row),
         pick,
     )
 }

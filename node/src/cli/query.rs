@@ -3,22 +3,22 @@
 
 use std::time::Duration;
 
-use holdfast_management::api::{ReloadReport, Reply, Request, SiteInfo, Target, TunnelInfo};
+use holdfast_management::api::{ReloadReport, Reply, Request, SiteInfo, TunnelInfo, TunnelOrSessionId};
 use holdfast_service::human;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::output::list::{Format, List};
+use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
-use super::output::{self, Output};
+use super::output::{self, BufferedStdout};
 use super::{CliError, NodeArgs, connect};
 
 /// How long `shutdown` waits for the process to exit. Disconnecting 100,000 sessions cleanly takes a while.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// `holdfast tunnels`
-pub fn tunnels(node: &NodeArgs, format: Format) -> Result<(), CliError> {
+pub fn tunnels(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     let table = TextTable::new([
         ("TUNNEL", Right),
         ("PEER", Left),
@@ -42,7 +42,7 @@ pub fn tunnels(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     list(
         node,
         Request::Tunnels,
-        List::new(format, "tunnel", table, tunnel_row),
+        ListPrinter::new(format, "tunnel", table, tunnel_row),
         pick,
     )
 }
@@ -72,7 +72,7 @@ fn tunnel_row(info: &TunnelInfo) -> [String; 14] {
 }
 
 /// `holdfast sites`
-pub fn sites(node: &NodeArgs, format: Format) -> Result<(), CliError> {
+pub fn sites(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     let table = TextTable::new([
         ("SITE", Left),
         ("STATE", Left),
@@ -90,7 +90,7 @@ pub fn sites(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     list(
         node,
         Request::Sites,
-        List::new(format, "site", table, site_row),
+        ListPrinter::new(format, "site", table, site_row),
         pick,
     )
 }
@@ -122,7 +122,7 @@ fn site_row(info: &SiteInfo) -> [String; 8] {
 pub fn list<T: Serialize + DeserializeOwned, const N: usize>(
     node: &NodeArgs,
     request: Request,
-    mut list: List<T, N>,
+    mut list: ListPrinter<T, N>,
     pick: impl Fn(Reply) -> Option<T>,
 ) -> Result<(), CliError> {
     connect::connect(node)?.request(request, |reply| {
@@ -132,14 +132,14 @@ pub fn list<T: Serialize + DeserializeOwned, const N: usize>(
 }
 
 /// `holdfast disconnect`
-pub fn disconnect(node: &NodeArgs, id: Target, json: bool) -> Result<(), CliError> {
+pub fn disconnect(node: &NodeArgs, id: TunnelOrSessionId, json: bool) -> Result<(), CliError> {
     let Reply::Disconnected { sessions } = request_reply(node, Request::Disconnect { id })? else {
         return Err(unexpected_reply());
     };
     match (json, id) {
         (true, _) => output::print_json(&serde_json::json!({ "sessions": sessions })),
-        (false, Target::Session(..)) => output::print(format_args!("disconnecting session {id}")),
-        (false, Target::Tunnel(_)) => output::print(format_args!(
+        (false, TunnelOrSessionId::Session(..)) => output::print(format_args!("disconnecting session {id}")),
+        (false, TunnelOrSessionId::Tunnel(_)) => output::print(format_args!(
             "closing tunnel {id} and disconnecting {}",
             human::count(sessions, "session")
         )),
@@ -159,7 +159,7 @@ pub fn reload(node: &NodeArgs, json: bool) -> Result<(), CliError> {
         needs_restart,
         warnings,
     } = report;
-    let mut output = Output::new();
+    let mut output = BufferedStdout::new();
     if applied.is_empty() && needs_restart.is_empty() {
         output.line("nothing has changed")?;
     }

@@ -9,11 +9,11 @@ use std::sync::{Arc, mpsc};
 
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_aaa::radius::Packet;
-use holdfast_aaa::radius::client::{Purpose, RadiusRequest, Settings};
-use holdfast_aaa::radius::dry_run::{self, Granted, Report, Verdict};
+use holdfast_aaa::radius::client::{AuthOrAccounting, RadiusRequest, Settings};
+use holdfast_aaa::radius::dry_run::{self, GrantedSettings, Report, Verdict};
 use holdfast_aaa::radius::reply::AccessRequestInfo;
-use holdfast_aaa::radius::request::{NasIdentity, RequestContent, SessionFacts};
-use holdfast_aaa::radius::service::Context;
+use holdfast_aaa::radius::request::{NasIdentity, ReportedSessionInfo, RequestContent};
+use holdfast_aaa::radius::service::AttributeContext;
 use holdfast_aaa::{LocalUsers, Policies};
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::{Config, LocalUse, STANDARD_FILE};
@@ -30,7 +30,7 @@ use md5::{Digest, Md5};
 
 use super::output::text_table::Align::Left;
 use super::output::text_table::TextTable;
-use super::output::{self, Output};
+use super::output::{self, BufferedStdout};
 use super::{CliError, password};
 
 const PASSWORD_VARIABLE: &str = "HOLDFAST_RADIUS_PASSWORD";
@@ -52,19 +52,19 @@ enum RadiusCommand {
     ///
     /// The test opens no session and sends no accounting. The exit code is 0 if the login would be accepted
     /// or the session would be switched to another LNS, and 1 otherwise.
-    Test(TestArgs),
+    Test(RadiusTestArgs),
 }
 
 #[derive(Debug, Args)]
-struct TestArgs {
+struct RadiusTestArgs {
     /// User name, as the subscriber's router (CPE) sends it
     user: String,
     /// Read the password from this file [default: HOLDFAST_RADIUS_PASSWORD, else prompt]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// Authentication method
-    #[arg(long, value_name = "METHOD", value_enum, default_value_t = Method::Pap)]
-    auth: Method,
+    #[arg(long, value_name = "METHOD", value_enum, default_value_t = AuthMethodArg::Pap)]
+    auth: AuthMethodArg,
     /// Use the RADIUS server groups of this [[lac]] section
     #[arg(long, value_name = "NAME")]
     lac: Option<String>,
@@ -80,7 +80,7 @@ struct TestArgs {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Method {
+enum AuthMethodArg {
     /// PAP (RFC 1334)
     Pap,
     /// CHAP with MD5 (RFC 1994)
@@ -122,10 +122,10 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
     let asked = AccessRequestInfo {
         name: &request.name,
         user: &test.user,
-        ms_chap: test.auth == Method::Mschapv2,
+        ms_chap: test.auth == AuthMethodArg::Mschapv2,
         group: &group,
         passes_on: config.aaa.forward,
-        context: Context {
+        context: AttributeContext {
             policies: &Policies::of(&config),
             settings: &config.aaa.attributes,
             time: WallTime {
@@ -137,7 +137,7 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
     let packet = Packet::parse(&bytes).expect("the client has parsed it");
     let report = dry_run::report(&packet, &asked, &config, test.lac.as_deref().unwrap_or_default());
     match test.json {
-        true => output::print_json(&ReportWithServer {
+        true => output::print_json(&RadiusTestOutput {
             server: &server,
             report: &report,
         })?,
@@ -153,14 +153,14 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
 }
 
 #[derive(serde::Serialize)]
-struct ReportWithServer<'a> {
+struct RadiusTestOutput<'a> {
     server: &'a str,
     #[serde(flatten)]
     report: &'a Report,
 }
 
 /// Returns the RADIUS server groups that a real login would use.
-fn groups<'c>(config: &'c Config, test: &TestArgs, name: &[u8]) -> Result<&'c [String], CliError> {
+fn groups<'c>(config: &'c Config, test: &RadiusTestArgs, name: &[u8]) -> Result<&'c [String], CliError> {
     if let Some(lac) = test.lac.as_ref().filter(|name| config.lac_named(name).is_none()) {
         return Err(CliError::Usage(format!(
             "the configuration has no [[lac]] section named {lac:?}"
@@ -177,7 +177,7 @@ fn groups<'c>(config: &'c Config, test: &TestArgs, name: &[u8]) -> Result<&'c [S
 }
 
 /// Returns the configuration section that would handle this login instead of RADIUS, if any.
-fn overriding_section(config: &Config, test: &TestArgs, name: &[u8]) -> Option<String> {
+fn overriding_section(config: &Config, test: &RadiusTestArgs, name: &[u8]) -> Option<String> {
     if let Some(forward) = config.forward(test.lac.as_deref().unwrap_or_default(), Some(name)) {
         return Some(format!("[[forward]] {:?}", forward.name));
     }
@@ -185,7 +185,7 @@ fn overriding_section(config: &Config, test: &TestArgs, name: &[u8]) -> Option<S
     is_local.then(|| "the user's [[user]] section".to_owned())
 }
 
-fn credential(test: &TestArgs, name: &[u8]) -> Result<Credential, CliError> {
+fn credential(test: &RadiusTestArgs, name: &[u8]) -> Result<Credential, CliError> {
     let password = match password::from_file_or_env(test.password_file.as_deref(), PASSWORD_VARIABLE)? {
         Some(password) => Some(password),
         None => password::read_from_terminal(&format!("Password for {}: ", names::escape_for_display(name)))?,
@@ -199,15 +199,15 @@ fn credential(test: &TestArgs, name: &[u8]) -> Result<Credential, CliError> {
     });
     let challenge: [u8; 16] = rand::random();
     Ok(match test.auth {
-        Method::Pap => Credential::Pap {
+        AuthMethodArg::Pap => Credential::Pap {
             password: Secret::new(password),
         },
-        Method::Chap => Credential::ChapMd5 {
+        AuthMethodArg::Chap => Credential::ChapMd5 {
             id: CHAP_ID,
             challenge: challenge.to_vec(),
             response: Md5::digest([&[CHAP_ID], &password[..], &challenge].concat()).into(),
         },
-        Method::Mschapv2 => Credential::MsChapV2 {
+        AuthMethodArg::Mschapv2 => Credential::MsChapV2 {
             id: CHAP_ID,
             challenge,
             response: ms_chap::response(&challenge, &rand::random(), name, &password)
@@ -220,7 +220,7 @@ fn credential(test: &TestArgs, name: &[u8]) -> Result<Credential, CliError> {
 /// with an active session.
 fn build_access_request(
     config: &Config,
-    test: &TestArgs,
+    test: &RadiusTestArgs,
     request: &AuthRequest,
 ) -> Result<RequestContent, CliError> {
     let row = SessionRow {
@@ -232,7 +232,7 @@ fn build_access_request(
             .unwrap_or_default(),
         ..SessionRow::default()
     };
-    let facts = SessionFacts {
+    let facts = ReportedSessionInfo {
         tunnel: TunnelId::new(1).expect("1 is not zero"),
         row: &row,
         lac: test.lac_address.map(|address| SocketAddr::new(address, UDP_PORT)),
@@ -260,7 +260,7 @@ fn send_access_request(
     let ask = RadiusRequest {
         token: 0,
         groups: groups.iter().map(|group| group.as_str().into()).collect(),
-        purpose: Purpose::Access,
+        purpose: AuthOrAccounting::Access,
         content,
         patience: config.aaa.patience,
         wanted: None,
@@ -272,7 +272,7 @@ fn send_access_request(
 }
 
 fn print(server: &str, report: &Report) -> Result<(), CliError> {
-    let mut output = Output::new();
+    let mut output = BufferedStdout::new();
     output.line(format!("{} from {server}\n", report.reply))?;
     let mut table = TextTable::new([
         ("ATTRIBUTE", Left),
@@ -298,7 +298,7 @@ fn print(server: &str, report: &Report) -> Result<(), CliError> {
     output.finish()
 }
 
-fn settings(session: &Granted) -> Vec<(&'static str, String)> {
+fn settings(session: &GrantedSettings) -> Vec<(&'static str, String)> {
     let rate = |bits| match bits {
         _ if !session.switched_to.is_empty() => String::new(),
         0 => "unlimited".to_owned(),

@@ -4,9 +4,9 @@ use clap::Args;
 use holdfast_management::api::{Reply, Request, SessionInfo};
 use holdfast_service::human;
 use holdfast_service::human::{dash, or_dash};
-use holdfast_service::top_sessions::{Order, Ranking};
+use holdfast_service::top_sessions::{Order, TopSessionsCollector};
 
-use super::output::list::{Format, List};
+use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
 use super::{CliError, NodeArgs, connect, name_argument, query};
@@ -36,7 +36,7 @@ pub struct SessionListArgs {
 }
 
 /// Prints the list of sessions.
-pub fn sessions(node: &NodeArgs, which: SessionListArgs, format: Format) -> Result<(), CliError> {
+pub fn sessions(node: &NodeArgs, which: SessionListArgs, format: ListFormat) -> Result<(), CliError> {
     let request = match which.find {
         Some(who) => Request::Find { who },
         None => Request::Sessions { user: which.user },
@@ -45,7 +45,7 @@ pub fn sessions(node: &NodeArgs, which: SessionListArgs, format: Format) -> Resu
         None => query::list(
             node,
             request,
-            List::new(format, "session", columns(), row),
+            ListPrinter::new(format, "session", columns(), row),
             session,
         ),
         Some(order) => print_sorted(node, request, order, which.top.unwrap_or(20), format),
@@ -57,14 +57,14 @@ fn print_sorted(
     request: Request,
     order: Order,
     top: usize,
-    format: Format,
+    format: ListFormat,
 ) -> Result<(), CliError> {
-    let mut ranking = Ranking::new(order, top);
+    let mut ranking = TopSessionsCollector::new(order, top);
     connect::connect(node)?.request::<CliError>(request, |reply| {
         ranking.add(session(reply).ok_or_else(query::unexpected_reply)?);
         Ok(())
     })?;
-    List::new(format, "session", columns(), row)
+    ListPrinter::new(format, "session", columns(), row)
         .without_count()
         .all(&ranking.finish())
 }

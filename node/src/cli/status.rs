@@ -6,7 +6,7 @@ use holdfast_telemetry::metrics::{CounterRow, Limit};
 
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
-use super::output::{self, Output};
+use super::output::{self, BufferedStdout};
 use super::query::{request_reply, unexpected_reply};
 use super::{CliError, NodeArgs};
 
@@ -18,7 +18,7 @@ pub fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliErro
     if json {
         return output::print_json(&report);
     }
-    let mut output = Output::new();
+    let mut output = BufferedStdout::new();
     print_header(&report, &mut output)?;
     pools(&report, &mut output)?;
     radius(&report, &mut output)?;
@@ -33,7 +33,7 @@ pub fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliErro
     output.finish()
 }
 
-fn print_header(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
+fn print_header(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
     let table = &report.table;
     let uptime = human::duration(report.uptime_seconds);
     let leadership = match (table.role.as_str(), table.leader_id.get()) {
@@ -97,7 +97,7 @@ fn states(counts: &[StateCount]) -> String {
     }
 }
 
-fn pools(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
+fn pools(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
     output.line("")?;
     let mut table = TextTable::new([
         ("POOL", Left),
@@ -131,7 +131,7 @@ fn pools(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     }
 }
 
-fn aggregates(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
+fn aggregates(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
     if report.aggregates.is_empty() {
         return Ok(());
     }
@@ -164,7 +164,7 @@ fn pool_notes(pool: &PoolStatus) -> String {
     notes.join(", ")
 }
 
-fn radius_attributes(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
+fn radius_attributes(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
     if report.radius_attributes.is_empty() {
         return Ok(());
     }
@@ -188,7 +188,7 @@ fn radius_attributes(report: &StatusReport, output: &mut Output) -> Result<(), C
     table.finish(output)
 }
 
-fn radius(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
+fn radius(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
     if report.radius.is_empty() {
         return Ok(());
     }
@@ -225,7 +225,7 @@ fn radius(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
     table.finish(output)
 }
 
-fn prefix_pools(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
+fn prefix_pools(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
     if report.prefix_pools.is_empty() {
         return Ok(());
     }
@@ -256,7 +256,7 @@ fn prefix_pools(report: &StatusReport, output: &mut Output) -> Result<(), CliErr
     table.finish(output)
 }
 
-fn shards(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
+fn shards(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
     output.line("")?;
     let mut table = TextTable::new([
         ("SHARD", Right),
@@ -291,7 +291,7 @@ const CAPACITIES: [Limit; 6] = [
 ];
 
 /// Prints all limits if `all` is set, and otherwise only the [`CAPACITIES`] and the limits that were hit.
-fn limits(report: &StatusReport, all: bool, output: &mut Output) -> Result<(), CliError> {
+fn limits(report: &StatusReport, all: bool, output: &mut BufferedStdout) -> Result<(), CliError> {
     let shown: Vec<_> = report
         .limits
         .iter()
@@ -331,7 +331,7 @@ fn limits(report: &StatusReport, all: bool, output: &mut Output) -> Result<(), C
     table.finish(output)
 }
 
-fn counter_table(report: &StatusReport, output: &mut Output) -> Result<(), CliError> {
+fn counter_table(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
     output.line("")?;
     let mut table = TextTable::new([("COUNTER", Left), ("VALUE", Right), ("", Left)]);
     for counter in &report.counters {
@@ -365,7 +365,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_are_summed() {
+    fn state_counts_are_shown_with_their_total() {
         let state = |state: &str, count| StateCount {
             state: state.to_owned(),
             count,
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_are_shown() {
+    fn counter_name_is_shown_with_its_labels() {
         assert_eq!(counter_name(&CounterRow::new("a_total", &[], 1, "")), "a_total");
         let labelled = CounterRow::new("a_total", &[("shard", "3".to_owned())], 1, "");
         assert_eq!(counter_name(&labelled), "a_total{shard=\"3\"}");

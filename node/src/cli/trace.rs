@@ -13,7 +13,7 @@ use holdfast_management::api::{Reply, Request, TraceLine};
 use holdfast_telemetry::names;
 use time::{OffsetDateTime, UtcOffset};
 
-use super::output::{self, Output};
+use super::output::{self, BufferedStdout};
 use super::{CliError, NodeArgs, connect, name_argument, query};
 
 /// The arguments of `holdfast trace`.
@@ -97,7 +97,7 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
             capture.add(&line).map_err(failed)?;
         }
         // Flush each line, because the user is watching live.
-        let mut output = Output::new();
+        let mut output = BufferedStdout::new();
         match json {
             true => output.line(output::json_line(&line)?)?,
             false => output.line(format_line(&line, offset))?,

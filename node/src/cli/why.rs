@@ -5,13 +5,13 @@ use std::io::{self, IsTerminal};
 use holdfast_management::api::{PastCall, Reply, Request, SessionInfo, WhyReport};
 use holdfast_service::human;
 use holdfast_service::human::{dash, or_dash};
-use holdfast_service::why_summary::{Clock, Explanation, is_online};
+use holdfast_service::why_summary::{Explanation, LocalTimeFormatter, is_online};
 use holdfast_telemetry::names;
 use serde_json::json;
 
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
-use super::output::{self, Output};
+use super::output::{self, BufferedStdout};
 use super::{CliError, NodeArgs, query};
 
 /// The maximum length of a name and of a cause in the table, in characters.
@@ -30,13 +30,13 @@ pub fn why(node: &NodeArgs, who: String, json: bool) -> Result<(), CliError> {
     else {
         return Err(query::unexpected_reply());
     };
-    let clock = Clock::local(report.now_unix_s);
+    let clock = LocalTimeFormatter::local(report.now_unix_s);
     let explanation = Explanation::new(&who, *report, clock);
     if json {
         return output::print_json(&explanation);
     }
     let Explanation { story, report } = explanation;
-    let mut output = Output::new();
+    let mut output = BufferedStdout::new();
     for line in std::iter::once(&story.headline).chain(&story.notes) {
         output.line(names::printable(line))?;
     }
@@ -131,7 +131,7 @@ fn check_erased(missing: &[impl ToString]) -> Result<(), CliError> {
     }
 }
 
-fn table(report: &WhyReport, clock: Clock, output: &mut Output) -> Result<(), CliError> {
+fn table(report: &WhyReport, clock: LocalTimeFormatter, output: &mut BufferedStdout) -> Result<(), CliError> {
     let mut table = TextTable::new([
         ("ENDED", Left),
         ("ONLINE", Right),
@@ -179,7 +179,7 @@ fn active_session_row(session: &SessionInfo) -> [String; 9] {
 }
 
 /// Returns the table row for a past call. `times` is the number of consecutive identical attempts.
-fn past_call_row(call: &PastCall, times: usize, clock: Clock) -> [String; 9] {
+fn past_call_row(call: &PastCall, times: usize, clock: LocalTimeFormatter) -> [String; 9] {
     let lac = if call.lac.is_empty() {
         &call.lac_address
     } else {

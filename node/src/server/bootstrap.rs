@@ -17,7 +17,7 @@ use holdfast_runtime::members::Members;
 use holdfast_runtime::members::config_consistency::ConfigDigests;
 use holdfast_runtime::members::joining::JoinRequest;
 use holdfast_runtime::peers::{
-    Frame, Hello, PeerEvents, Peers, PeersConfig, PeersHandle, StartError, StoredMembership,
+    Frame, Hello, PeerEventHandler, PeerTransport, PeersConfig, PeersHandle, StartError, StoredMembership,
 };
 use holdfast_telemetry::metrics::Metrics;
 use tokio::time::{Instant, sleep};
@@ -66,8 +66,8 @@ pub async fn should_join(
         let Some(peers) = PeersConfig::of(config, boot, ours, fresh, metrics.clone()) else {
             return Ok(false);
         };
-        let heard = PeerHistories::default();
-        let peers = Peers::start(peers, heard.clone())?;
+        let heard = PeerMembershipHistories::default();
+        let peers = PeerTransport::start(peers, heard.clone())?;
         let finding = wait_for_decision(me, boot, &others, &peers, &heard, waits).await;
         // `stop` blocks until the transport's thread has exited.
         let _ = tokio::task::spawn_blocking(move || peers.stop()).await;
@@ -86,7 +86,7 @@ async fn wait_for_decision(
     boot: u64,
     others: &BTreeSet<NodeId>,
     peers: &PeersHandle,
-    heard: &PeerHistories,
+    heard: &PeerMembershipHistories,
     waits: &StartupStatus,
 ) -> BootstrapDecision {
     let until = Instant::now() + RECONNECT_INTERVAL;
@@ -175,16 +175,16 @@ pub async fn send_join_requests(config: &Config, members: Option<&Arc<Members>>)
 
 /// The membership history that each node reported when it connected.
 #[derive(Clone, Debug, Default)]
-struct PeerHistories(Arc<Mutex<BTreeMap<NodeId, StoredMembership>>>);
+struct PeerMembershipHistories(Arc<Mutex<BTreeMap<NodeId, StoredMembership>>>);
 
-impl PeerHistories {
+impl PeerMembershipHistories {
     fn snapshot(&self) -> BTreeMap<NodeId, StoredMembership> {
         self.0.lock().expect("nothing panics with the map locked").clone()
     }
 }
 
 /// Only the Hello of each connection is used.
-impl PeerEvents for PeerHistories {
+impl PeerEventHandler for PeerMembershipHistories {
     fn on_frame(&self, _from: NodeId, _frame: Frame) {}
 
     fn on_datagram(&self, _from: NodeId, _octets: Vec<u8>) {}
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_member_that_has_run_before_has_lost_its_disk() {
+    fn known_member_without_data_is_detected_as_having_lost_its_disk() {
         assert_eq!(
             decision(&[(1, &[1, 2, 3], &[1, 2, 3])]),
             BootstrapDecision::HasLost

@@ -79,7 +79,7 @@ fn write_cluster_id(file: &Path, id: &str) {
 /// contradicts this node's log.
 pub async fn check_against_members(
     config: &Config,
-    memory: LocalLogState<'_>,
+    memory: LocalRaftLogState<'_>,
     members: &Members,
 ) -> Result<(), String> {
     let me = config.node.id;
@@ -90,16 +90,16 @@ pub async fn check_against_members(
         let is_over = started.elapsed() >= HELLO_TIMEOUT || theirs.len() >= others;
         // After a promotion, the first report may come from a node with obsolete data. A joining node
         // therefore waits for the promoted node's report, which overrules it.
-        let is_certain = is_over || memory != LocalLogState::Joins;
+        let is_certain = is_over || memory != LocalRaftLogState::Joins;
         if let Some(why) = find_mismatch(me, memory, &theirs).filter(|_| is_certain) {
             return Err(format!("{}: {why}", config.node.data_dir.display()));
         }
         let goes_on = match memory {
             // Wait for a majority, because the node could do nothing without a quorum anyway.
-            LocalLogState::None => (theirs.len() + 1) * 2 > others + 1 && is_over,
+            LocalRaftLogState::None => (theirs.len() + 1) * 2 > others + 1 && is_over,
             // A joining node is harmless, because it cannot vote until the members add it.
-            LocalLogState::Joins => is_over,
-            LocalLogState::Of(past) => past.group != [me] || is_over,
+            LocalRaftLogState::Joins => is_over,
+            LocalRaftLogState::Of(past) => past.group != [me] || is_over,
         };
         if goes_on {
             return Ok(());
@@ -119,7 +119,7 @@ pub async fn check_against_members(
 
 /// The state of a starting node's Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LocalLogState<'a> {
+pub enum LocalRaftLogState<'a> {
     /// The log is empty, and the node will join a running cluster.
     Joins,
     /// The log is empty, and the node is an initial member.
@@ -128,7 +128,7 @@ pub enum LocalLogState<'a> {
     Of(&'a StoredMembership),
 }
 
-impl<'a> LocalLogState<'a> {
+impl<'a> LocalRaftLogState<'a> {
     pub fn of(past: &'a StoredMembership, is_empty: bool, joins: bool) -> Self {
         match () {
             () if is_empty && joins => Self::Joins,
@@ -142,15 +142,15 @@ impl<'a> LocalLogState<'a> {
 /// cluster's log.
 fn find_mismatch(
     me: NodeId,
-    memory: LocalLogState<'_>,
+    memory: LocalRaftLogState<'_>,
     theirs: &BTreeMap<NodeId, StoredMembership>,
 ) -> Option<String> {
     match memory {
-        LocalLogState::None | LocalLogState::Joins => theirs
+        LocalRaftLogState::None | LocalRaftLogState::Joins => theirs
             .iter()
             // A removed node may join again.
             .find(|(_, past)| {
-                past.known.contains(&me) && (memory == LocalLogState::None || past.group.contains(&me))
+                past.known.contains(&me) && (memory == LocalRaftLogState::None || past.group.contains(&me))
             })
             .map(|(node, _)| {
                 format!(
@@ -162,7 +162,7 @@ fn find_mismatch(
                      \"holdfast cluster add ID\" and \"holdfast cluster undrain ID\" on the other member"
                 )
             }),
-        LocalLogState::Of(StoredMembership { group, known, .. }) => theirs
+        LocalRaftLogState::Of(StoredMembership { group, known, .. }) => theirs
             .iter()
             .find(|(node, past)| {
                 let shares = |member: &NodeId| *member != me && group.contains(member);
@@ -216,21 +216,21 @@ mod tests {
     }
 
     #[test]
-    fn empty_directory_of_a_node_that_has_run_is_a_lost_disk() {
+    fn empty_data_dir_after_an_earlier_run_is_detected_as_a_lost_disk() {
         let first_start = reports(&[(1, &[1, 2, 3], &[1, 2]), (2, &[1, 2, 3], &[])]);
         assert_eq!(
-            find_mismatch(NodeId::new(3), LocalLogState::None, &first_start),
+            find_mismatch(NodeId::new(3), LocalRaftLogState::None, &first_start),
             None
         );
         let later = reports(&[(1, &[1, 2, 3], &[]), (2, &[1, 2, 3], &[1, 2, 3])]);
-        let text = find_mismatch(NodeId::new(3), LocalLogState::None, &later).expect("lost");
+        let text = find_mismatch(NodeId::new(3), LocalRaftLogState::None, &later).expect("lost");
         assert!(
             text.contains("node 2 reports that node 3 has run before"),
             "{text}"
         );
         let behind = history(&[1, 2, 3], &[1, 2]);
         assert_eq!(
-            find_mismatch(NodeId::new(3), LocalLogState::Of(&behind), &later),
+            find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&behind), &later),
             None
         );
     }
@@ -238,21 +238,25 @@ mod tests {
     #[test]
     fn join_is_refused_only_for_a_member_that_lost_its_disk() {
         let member = reports(&[(1, &[1, 2, 4], &[1, 2, 4])]);
-        assert!(find_mismatch(NodeId::new(4), LocalLogState::Joins, &member).is_some());
+        assert!(find_mismatch(NodeId::new(4), LocalRaftLogState::Joins, &member).is_some());
         let removed = reports(&[(1, &[1, 2], &[1, 2, 4])]);
         assert_eq!(
-            find_mismatch(NodeId::new(4), LocalLogState::Joins, &removed),
+            find_mismatch(NodeId::new(4), LocalRaftLogState::Joins, &removed),
             None
         );
         let new = reports(&[(1, &[1, 2, 4], &[1, 2])]);
-        assert_eq!(find_mismatch(NodeId::new(4), LocalLogState::Joins, &new), None);
+        assert_eq!(
+            find_mismatch(NodeId::new(4), LocalRaftLogState::Joins, &new),
+            None
+        );
     }
 
     #[test]
     fn log_of_another_cluster_is_refused_but_lagging_log_is_accepted() {
         let theirs = reports(&[(1, &[1, 2, 3], &[1, 2, 3])]);
         let alone = history(&[3], &[3]);
-        let text = find_mismatch(NodeId::new(3), LocalLogState::Of(&alone), &theirs).expect("two clusters");
+        let text =
+            find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&alone), &theirs).expect("two clusters");
         assert!(
             text.contains("only node 3") && text.contains("nodes 1, 2, 3"),
             "{text}"
@@ -261,19 +265,19 @@ mod tests {
         let three = history(&[1, 2, 3], &[1, 2, 3]);
         let added = reports(&[(4, &[1, 2, 3, 4], &[])]);
         assert_eq!(
-            find_mismatch(NodeId::new(3), LocalLogState::Of(&three), &added),
+            find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&three), &added),
             None
         );
         let removed = reports(&[(1, &[1, 2], &[])]);
         assert_eq!(
-            find_mismatch(NodeId::new(3), LocalLogState::Of(&three), &removed),
+            find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&three), &removed),
             None
         );
         // A standalone node grows into a cluster by adding empty nodes.
         assert_eq!(
             find_mismatch(
                 NodeId::new(3),
-                LocalLogState::Of(&alone),
+                LocalRaftLogState::Of(&alone),
                 &reports(&[(1, &[], &[])])
             ),
             None
@@ -282,7 +286,7 @@ mod tests {
         let last = history(&[3], &[1, 2, 3]);
         let unaware = reports(&[(1, &[1, 3], &[1, 2, 3])]);
         assert_eq!(
-            find_mismatch(NodeId::new(3), LocalLogState::Of(&last), &unaware),
+            find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&last), &unaware),
             None
         );
     }

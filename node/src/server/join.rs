@@ -5,11 +5,11 @@ use std::sync::Arc;
 use holdfast_cluster::limits::{COMMAND_VERSION, OLDEST_COMMAND_VERSION};
 use holdfast_cluster::replica::{Lineage, Replica};
 use holdfast_config::Config;
-use holdfast_io::Inbound;
-use holdfast_operator::recovery::obsolete::MarkWhenSuperseded;
-use holdfast_runtime::members::config_consistency::{ConfigConsistency, ConfigDigests};
+use holdfast_io::InboundMessage;
+use holdfast_operator::recovery::obsolete::SupersededMarkerWriter;
+use holdfast_runtime::members::config_consistency::{ConfigConsistencyChecker, ConfigDigests};
 use holdfast_runtime::members::{Members, SharedPeerState, witnesses};
-use holdfast_runtime::peers::{self, Peers, PeersConfig, StoredMembership};
+use holdfast_runtime::peers::{self, PeerTransport, PeersConfig, StoredMembership};
 use holdfast_runtime::table::TableHandle;
 use holdfast_runtime::table::thread::failure_detector::FailureDetector;
 use holdfast_runtime::table::thread::incoming::PeerDispatcher;
@@ -23,7 +23,7 @@ pub fn connect_to_members(
     boot: u64,
     past: StoredMembership,
     table: &TableHandle,
-    shards: &[mpsc::Sender<Inbound>],
+    shards: &[mpsc::Sender<InboundMessage>],
     lineage: Lineage,
     metrics: &Arc<Metrics>,
 ) -> Result<Option<Arc<Members>>, peers::StartError> {
@@ -35,15 +35,15 @@ pub fn connect_to_members(
         return Ok(None);
     };
     peers.hello.past = past;
-    let agreements = ConfigConsistency::new(ours, (OLDEST_COMMAND_VERSION, COMMAND_VERSION));
+    let agreements = ConfigConsistencyChecker::new(ours, (OLDEST_COMMAND_VERSION, COMMAND_VERSION));
     let heard = Arc::new(SharedPeerState::new(agreements));
     let incoming = PeerDispatcher::new(table.clone(), shards.to_vec(), heard.clone(), metrics.clone());
-    let incoming = MarkWhenSuperseded {
+    let incoming = SupersededMarkerWriter {
         events: incoming,
         data_dir: config.node.data_dir.clone(),
     };
     Ok(Some(Arc::new(Members::new(
-        Peers::start(peers, incoming)?,
+        PeerTransport::start(peers, incoming)?,
         witnesses(&config.members),
         cluster.isolation_limit,
         heard,

@@ -9,7 +9,7 @@ use holdfast_config::{Config, TunMode};
 use holdfast_io::anycast::{AnycastService, ParentConnection};
 use holdfast_io::netlink::NotrackTable;
 use holdfast_io::process::host;
-use holdfast_io::xdp::{self, ConfiguredAddresses, FastPathConfig, RestartHandover};
+use holdfast_io::xdp::{self, ConfiguredAddresses, FastPathConfig, XdpRestartState};
 use holdfast_io::{
     Dataplane, InheritedTun, KernelRoutes, ThreadProgressRegistry, Tun, TunConfig, TunError, clock,
 };
@@ -179,7 +179,7 @@ fn fast_interfaces(config: &Config) -> Option<&[String]> {
 
 /// Starts the fast path if it is enabled. Otherwise the inherited hooks are closed, which detaches the
 /// previous XDP program.
-pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, succession: RestartHandover) {
+pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, succession: XdpRestartState) {
     let Some(interfaces) = fast_interfaces(config).filter(|_| has_tun) else {
         return;
     };

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use holdfast_config::Config;
 use holdfast_management::api::Listener;
-use holdfast_monitoring::http::exposition::Exposition;
+use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::http::{self, MonitoringSource};
 use holdfast_operator::NodeHealth;
 use holdfast_operator::cluster::frozen;
@@ -22,7 +22,7 @@ pub struct ManagementEndpoints {
     /// The HTTP API and the console, if they are configured.
     pub web: Option<holdfast_web::Server>,
     pages: Arc<HealthPages>,
-    slots: Arc<http::Slots>,
+    slots: Arc<http::ConnectionSlots>,
     metrics: Arc<Metrics>,
 }
 
@@ -56,7 +56,7 @@ impl ManagementEndpoints {
             waits,
             listener,
             pages,
-            slots: http::Slots::new(metrics.clone(), Limit::HttpConnections),
+            slots: http::ConnectionSlots::new(metrics.clone(), Limit::HttpConnections),
             metrics: metrics.clone(),
         };
         front.serve_http(config, false).await?;
@@ -135,7 +135,7 @@ impl MonitoringSource for HealthPages {
         if let Some(watched) = self.watched.get() {
             return watched.metrics().await;
         }
-        let mut out = Exposition::default();
+        let mut out = MetricsPageBuilder::default();
         out.gauge("ready", "1 if this node is ready to accept calls.", &[], 0);
         frozen::metrics(&mut out, self.waits.failure());
         out.text()

@@ -7,7 +7,7 @@ use holdfast_cluster::{NodeId, Refusal, Verdict};
 use holdfast_config::Config;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::thread::handle::take_command;
-use holdfast_runtime::table::{ReplyTo, TableHandle};
+use holdfast_runtime::table::{ProposalReplyTarget, TableHandle};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -30,7 +30,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An error in taking ownership of the node's groups.
 #[derive(Debug)]
-pub enum TakeGroupsError {
+pub enum GroupOwnershipError {
     /// The session table does not answer, or rejects the proposal.
     NotReady(String),
     /// This node's configuration conflicts with the cluster's.
@@ -43,19 +43,19 @@ pub async fn take(
     table: &TableHandle,
     config: &Config,
     members: Option<&Members>,
-) -> Result<u64, TakeGroupsError> {
+) -> Result<u64, GroupOwnershipError> {
     let (node, in_cluster) = (config.node.id, members.is_some());
     let (started, mut said) = (Instant::now(), Instant::now());
     loop {
         if table.published().stopped() || table.published().failure().is_some() {
             let why = table.published().failure();
-            return Err(TakeGroupsError::NotReady(
+            return Err(GroupOwnershipError::NotReady(
                 why.unwrap_or("the session table thread has exited").into(),
             ));
         }
         if !in_cluster && started.elapsed() > STANDALONE_TIMEOUT {
             let text = format!("no answer within {} s", STANDALONE_TIMEOUT.as_secs());
-            return Err(TakeGroupsError::NotReady(text));
+            return Err(GroupOwnershipError::NotReady(text));
         }
         if said.elapsed() > WARNING_INTERVAL {
             said = Instant::now();
@@ -66,10 +66,10 @@ pub async fn take(
             // The leader's Hello is available here, because it arrives before the leader confirms that this
             // node has caught up.
             if let Some(why) = members.and_then(|members| members.agreements().refusal(leader)) {
-                return Err(TakeGroupsError::Disagrees(why));
+                return Err(GroupOwnershipError::Disagrees(why));
             }
             let taken = take_once(table, node, in_cluster).await;
-            if let Some(incarnation) = taken.map_err(TakeGroupsError::NotReady)? {
+            if let Some(incarnation) = taken.map_err(GroupOwnershipError::NotReady)? {
                 return Ok(incarnation);
             }
         }
@@ -91,7 +91,7 @@ async fn take_once(table: &TableHandle, node: NodeId, in_cluster: bool) -> Resul
     };
     table.published().set_generation(generation);
     let (incarnation, (waiter, verdict)) = (take.incarnation, oneshot::channel());
-    table.propose(ReplyTo::Waiter(waiter), take);
+    table.propose(ProposalReplyTarget::Waiter(waiter), take);
     match timeout(PROPOSAL_TIMEOUT, verdict).await {
         Ok(Ok(Verdict::Accepted { .. })) => Ok(Some(incarnation)),
         // The local copy of the table was out of date.

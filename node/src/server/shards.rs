@@ -9,7 +9,7 @@ use std::time::Duration;
 use actix::prelude::*;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::actors::shard::{Inbox, ShardActor};
-use holdfast_control::engine::{Restore, restore_tunnels};
+use holdfast_control::engine::{RestoreReason, restore_tunnels};
 use holdfast_io::{ThreadProgressRegistry, clock};
 use holdfast_telemetry::metrics::Counter;
 use tokio::sync::{Mutex, oneshot};
@@ -22,12 +22,12 @@ const HANG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs one Arbiter per shard, and restarts it if it dies.
 #[derive(Debug)]
-pub struct Supervisor {
+pub struct ShardSupervisor {
     stopping: Arc<AtomicBool>,
     watchers: Vec<tokio::task::JoinHandle<()>>,
 }
 
-impl Supervisor {
+impl ShardSupervisor {
     /// Starts all shards.
     pub fn start(
         shared: &Arc<NodeHandles>,
@@ -64,7 +64,7 @@ async fn supervise_shard(
     stopping: Arc<AtomicBool>,
     pulses: Arc<ThreadProgressRegistry>,
 ) {
-    let mut why = Restore::AtStart;
+    let mut why = RestoreReason::AtStart;
     while !stopping.load(Relaxed) {
         if shared
             .table
@@ -102,6 +102,6 @@ async fn supervise_shard(
         arbiter.stop();
         // The old Arbiter's actors must be gone before their replacements start.
         let _ = tokio::task::spawn_blocking(move || arbiter.join()).await;
-        why = Restore::AfterCrash;
+        why = RestoreReason::AfterCrash;
     }
 }

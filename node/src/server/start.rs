@@ -20,43 +20,45 @@ use holdfast_io::netlink::NotrackTable;
 use holdfast_io::process::supervisor::is_supervised;
 use holdfast_io::xdp::FastPath;
 use holdfast_io::{
-    Dataplane, Inbound, InterNodeTransport, SocketError, SocketGroup, ThreadProgressRegistry, Tun, TunError,
-    clock, inbound, ipsec,
+    Dataplane, InboundMessage, InterNodeTransport, SocketError, SocketGroup, ThreadProgressRegistry, Tun,
+    TunError, clock, inbound, ipsec,
 };
 use holdfast_management::api::BindError;
-use holdfast_monitoring::history::{self, History};
+use holdfast_monitoring::history::{self, CallHistory};
 use holdfast_monitoring::http::HttpError;
-use holdfast_monitoring::quality::Quality;
+use holdfast_monitoring::quality::LineQualityHandle;
 use holdfast_monitoring::watchers::protected_addresses;
-use holdfast_operator::cluster::finalization::Finalization;
+use holdfast_operator::cluster::finalization::UpgradeFinalizer;
 use holdfast_operator::cluster::rolling_restart;
 use holdfast_operator::recovery::{hold_down, obsolete, promotion};
 use holdfast_operator::{ProcessState, StopReason, link_resets};
 use holdfast_runtime::accounting::{CounterCheckpoint, interim_interval_s};
-use holdfast_runtime::keeper::{Claim, DaemonResources, Deposit, PendingClaim};
-use holdfast_runtime::members::{Members, PeersTransport};
+use holdfast_runtime::keeper::{
+    DaemonDescriptors, InheritedResources, KeeperDescriptorSync, StartupKeeperConnection,
+};
+use holdfast_runtime::members::{Members, PeerRaftTransport};
 use holdfast_runtime::messages::ShardSender;
 use holdfast_runtime::peers;
 use holdfast_runtime::radius_sockets::RadiusHandle;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::engine::TableEngine;
-use holdfast_runtime::table::forwarding::inter_node::OwnerForwarder;
-use holdfast_runtime::table::forwarding::packet_path::PacketThreads;
+use holdfast_runtime::table::forwarding::inter_node::TransportToGroupOwner;
+use holdfast_runtime::table::forwarding::packet_path::ThreadedDataplane;
 use holdfast_runtime::table::forwarding::path_mtu::PathMtuLookup;
 use holdfast_runtime::table::forwarding::route_sync::{PoolNetworks, RouteSync};
-use holdfast_runtime::table::indexes::directory::Directory;
+use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_runtime::table::thread::TableThread;
 use holdfast_runtime::table::thread::failure_detector::stored_membership;
 use holdfast_runtime::table::thread::handle::{self, TableHandle};
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::mpsc;
 
-use super::data_dir_check::LocalLogState;
+use super::data_dir_check::LocalRaftLogState;
 use super::kernel_setup::{
     self, describe_tun, exempt_from_conntrack, is_loopback_only, open_tun, start_anycast, start_routes,
 };
 use super::management_endpoints::ManagementEndpoints;
-use super::ownership::{self, TakeGroupsError};
+use super::ownership::{self, GroupOwnershipError};
 use super::{bootstrap, data_dir_check, join, shards};
 
 const LOG_TARGET: &str = "holdfast::server::start";
@@ -112,11 +114,11 @@ pub enum StartError {
 }
 
 /// A running node.
-pub struct Node {
+pub struct RunningNode {
     pub(super) shared: Arc<NodeHandles>,
     pub(super) process: Arc<ProcessState>,
     pub(super) table_thread: Option<JoinHandle<()>>,
-    pub(super) shards: shards::Supervisor,
+    pub(super) shards: shards::ShardSupervisor,
     pub(super) presence: Option<Arc<AnycastService>>,
     /// The sockets for CoA and Disconnect requests, held here until their tasks start.
     pub(super) coa: Vec<CoaSocket>,
@@ -131,7 +133,7 @@ pub struct Node {
     _aggregates: crate::aggregates::ControlThread,
 }
 
-impl Node {
+impl RunningNode {
     /// Starts all parts of the node. Until the node is ready, the control socket reports what it is waiting
     /// for. `stop` receives a message if the table's thread ends or a packet thread panics.
     ///
@@ -147,7 +149,7 @@ impl Node {
         let (table, table_end) = handle::channel(config.node.id, metrics.clone());
         let (senders, mut receivers) = inbound::channels(count);
         let call = (!is_loopback_only(&config))
-            .then(PendingClaim::place)
+            .then(StartupKeeperConnection::place)
             .unwrap_or_default();
         let promoted = promotion::complete(&config).map_err(StartError::Recovery)?;
         obsolete::move_to_backup(&config).map_err(StartError::Recovery)?;
@@ -157,7 +159,7 @@ impl Node {
         let stored = (log, promoted.is_some());
         let entering = enter_cluster(&config, boot, stored, &table, &senders, &metrics, &front);
         let (mut replica, members) = front.serve_during(entering).await?;
-        let finalization = Finalization::open(&config, &mut replica);
+        let finalization = UpgradeFinalizer::open(&config, &mut replica);
         let is_alone = members.is_none() || replica.members().all().into_iter().eq([config.node.id]);
         let mut claim = call.claim(&config, kernel_setup::fast_path_lingers(&config), is_alone);
         // Open the TUN device first, because a socket may be bound to its anycast address. A successful bind
@@ -175,7 +177,7 @@ impl Node {
         let routes = start_routes(&config, tun.as_ref().ok(), presence.as_deref())?;
         let gateway = config.gateway();
         let passage = members.clone().map(|members| {
-            Arc::new(OwnerForwarder::new(table.clone(), members)) as Arc<dyn InterNodeTransport>
+            Arc::new(TransportToGroupOwner::new(table.clone(), members)) as Arc<dyn InterNodeTransport>
         });
         let dataplane = Dataplane::start(gateway, sockets, tun.ok(), senders, passage, &pulses)?;
         let dataplane = Arc::new(dataplane);
@@ -203,7 +205,7 @@ impl Node {
             ipsec,
             config: Arc::new(ArcSwap::from_pointee(config.clone())),
             table,
-            directory: Arc::new(Directory::new(count)),
+            directory: Arc::new(TunnelSessionIndex::new(count)),
             dataplane: dataplane.clone(),
             members: members.clone(),
             metrics: metrics.clone(),
@@ -213,7 +215,7 @@ impl Node {
         let engine = engine_state(&common, inputs.clone(), &replica, has_tun);
         let filters = Arc::new(Filters::new(&config.filters, &Filters::default()));
         let mut forwarding = engine.forwarding(
-            Box::new(PacketThreads::new(
+            Box::new(ThreadedDataplane::new(
                 dataplane.clone(),
                 PathMtuLookup::new(common.config.clone()),
                 common.ipsec.clone(),
@@ -233,7 +235,7 @@ impl Node {
         let rebuild = || forwarding.rebuild(clock::since_boot(), replica.table());
         front.serve_during(report_panic(&front, rebuild)).await?;
         promoted.unwrap_or_default().restore(&common.directory);
-        let deposit = own.map(|own| Deposit::start(own, claim, dataplane.clone()));
+        let deposit = own.map(|own| KeeperDescriptorSync::start(own, claim, dataplane.clone()));
         let deposit = deposit.transpose().map_err(StartError::Keeper)?;
         // Before the table's thread runs: until then this node does not vote, own groups or announce routes.
         attach_at_start(&dataplane, &front).await;
@@ -263,7 +265,7 @@ impl Node {
         front.serve_during(take_over_fast_path(deposit.clone())).await?;
         tokio::task::spawn_blocking(move || dataplane.fast().map(FastPath::catch_up));
         let checkpoint = Arc::new(CounterCheckpoint::load(common.clone()));
-        let quality = Quality::start(common.clone())?;
+        let quality = LineQualityHandle::start(common.clone())?;
         let process = Arc::new(ProcessState {
             started: clock::since_boot(),
             has_tun,
@@ -272,7 +274,7 @@ impl Node {
             finalization,
             netmasks: Default::default(),
             filters: ArcSwap::from(filters),
-            history: History::start(common.clone(), checkpoint.clone(), quality.clone())?,
+            history: CallHistory::start(common.clone(), checkpoint.clone(), quality.clone())?,
             quality,
             checkpoint,
             pulses: pulses.clone(),
@@ -291,7 +293,7 @@ impl Node {
         hold_down::start(&shared).await;
         shared.engine.publish_limits();
         shared.table.published().bear();
-        let shards = shards::Supervisor::start(&shared, inboxes, &pulses);
+        let shards = shards::ShardSupervisor::start(&shared, inboxes, &pulses);
         tracing::info!(
             target: LOG_TARGET,
             tunnels = shared.directory.tunnels(),
@@ -321,10 +323,10 @@ fn resources_for_keeper(
     config: &Config,
     sockets: &SocketGroup,
     tun: Option<&Tun>,
-    claim: &mut Claim,
-) -> Option<DaemonResources> {
+    claim: &mut InheritedResources,
+) -> Option<DaemonDescriptors> {
     let own = tun.filter(|_| kernel_setup::fast_path_lingers(config)).and_then(|tun| {
-        let own = DaemonResources::new(config, sockets, tun);
+        let own = DaemonDescriptors::new(config, sockets, tun);
         own.inspect_err(|error| tracing::warn!(target: LOG_TARGET, "keeper: the fast path stops if the daemon exits: {error}"))
             .ok()
     });
@@ -340,7 +342,9 @@ fn resources_for_keeper(
 async fn attach_at_start(dataplane: &Dataplane, front: &ManagementEndpoints) {
     if dataplane.fast().is_some_and(FastPath::may_reset_at_start) {
         front
-            .serve_during(link_resets::attach(dataplane, |text| front.waits.set_wait_reason(Some(text))))
+            .serve_during(link_resets::attach(dataplane, |text| {
+                front.waits.set_wait_reason(Some(text))
+            }))
             .await;
         front.waits.set_wait_reason(None);
     }
@@ -358,7 +362,7 @@ fn attach_later(
     tokio::spawn(link_resets::schedule(shared, withdraw))
 }
 
-async fn take_over_fast_path(deposit: Option<Arc<Deposit>>) -> Result<(), StartError> {
+async fn take_over_fast_path(deposit: Option<Arc<KeeperDescriptorSync>>) -> Result<(), StartError> {
     let Some(deposit) = deposit else { return Ok(()) };
     let taken = tokio::task::spawn_blocking(move || deposit.take_over()).await;
     taken
@@ -381,10 +385,10 @@ async fn take_groups(
         return Err(front.waits.fail(failure.clone()).await);
     }
     let incarnation = taken.map_err(|error| match error {
-        TakeGroupsError::NotReady(why) => {
+        GroupOwnershipError::NotReady(why) => {
             StartError::NotReady(config.node.data_dir.display().to_string(), why)
         }
-        TakeGroupsError::Disagrees(why) => StartError::Disagrees(why),
+        GroupOwnershipError::Disagrees(why) => StartError::Disagrees(why),
     })?;
     table.published().set_incarnation(incarnation);
     Ok(())
@@ -427,7 +431,7 @@ async fn enter_cluster(
     boot: u64,
     (log, is_promoted): (DiskLog, bool),
     table: &TableHandle,
-    shards: &[mpsc::Sender<Inbound>],
+    shards: &[mpsc::Sender<InboundMessage>],
     metrics: &Arc<Metrics>,
     front: &ManagementEndpoints,
 ) -> Result<(Replica, Option<Arc<Members>>), StartError> {
@@ -440,7 +444,7 @@ async fn enter_cluster(
     };
     // The lineage is the first thing that this node sends to the other members.
     let lineage = Lineage::of(&log, joins)?;
-    let transport = PeersTransport::default();
+    let transport = PeerRaftTransport::default();
     let replica = report_panic(front, || open_table(config, boot, joins, log, transport.clone())).await??;
     let remembered = stored_membership(&replica);
     data_dir_check::check_against_config(config, &remembered).map_err(StartError::WrongFolder)?;
@@ -449,7 +453,7 @@ async fn enter_cluster(
     if let Some(members) = &members {
         front.waits.set_members(members.clone());
         transport.connect(members.peers().clone());
-        let memory = LocalLogState::of(&remembered, replica.last_index() == 0, joins);
+        let memory = LocalRaftLogState::of(&remembered, replica.last_index() == 0, joins);
         // Skip the check after a promotion: the other members were just found to be down, and traffic pauses
         // until this node is ready.
         if !is_promoted {
@@ -474,7 +478,7 @@ fn open_table(
     boot: u64,
     joins: bool,
     log: DiskLog,
-    transport: PeersTransport,
+    transport: PeerRaftTransport,
 ) -> Result<Replica, StartError> {
     let node = config.node.id;
     let (replica, recovery) = match &config.cluster {

@@ -11,10 +11,11 @@ use holdfast_cluster::NodeId;
 use holdfast_config::Config;
 use holdfast_io::process::service_manager;
 use holdfast_management::api::{
-    self, ApiError, Backend, ClusterOperation, ClusterStatus, ErrorCode, Fault, Listener, Page, ReloadReport,
-    Reply, SessionInfo, SiteInfo, StatusReport, TableFailure, Target, TraceLine, TunnelInfo, WhyReport,
+    self, ApiBackend, ApiError, ClusterOperation, ClusterStatus, ErrorCode, InjectedFault, Listener, Page,
+    ReloadReport, Reply, SessionInfo, SiteInfo, StatusReport, TableFailure, TraceLine, TunnelInfo,
+    TunnelOrSessionId, WhyReport,
 };
-use holdfast_operator::recovery::promotion::{self, Candidate};
+use holdfast_operator::recovery::promotion::{self, PromotionCandidate};
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::TableHandle;
 use holdfast_telemetry::metrics::Metrics;
@@ -116,7 +117,7 @@ impl StartupStatus {
 }
 
 /// The control socket's backend during startup. It refuses every command except a promotion.
-struct StartupBackend(Arc<StartupStatus>);
+struct StartupCommandHandler(Arc<StartupStatus>);
 
 /// Serves the control socket until the future is dropped.
 pub async fn serve_control_socket(
@@ -124,7 +125,7 @@ pub async fn serve_control_socket(
     waits: Arc<StartupStatus>,
     metrics: Arc<Metrics>,
 ) -> Infallible {
-    let backend = Arc::new(StartupBackend(waits));
+    let backend = Arc::new(StartupCommandHandler(waits));
     let ended = api::serve(listener, backend, metrics).await;
     tracing::warn!(
         target: LOG_TARGET,
@@ -182,18 +183,22 @@ pub fn describe_wait_reason(node: NodeId, members: Option<&Members>) -> String {
     }
 }
 
-impl StartupBackend {
+impl StartupCommandHandler {
     fn refusal<T>(&self) -> Result<T, ApiError> {
         Err(ApiError::new(ErrorCode::Unavailable, self.0.text()))
     }
 }
 
-impl Backend for StartupBackend {
+impl ApiBackend for StartupCommandHandler {
     async fn status(&self, _counters: bool) -> Result<StatusReport, ApiError> {
         self.refusal()
     }
 
-    async fn tunnels(&self, _after: Option<Target>, _limit: usize) -> Result<Page<TunnelInfo>, ApiError> {
+    async fn tunnels(
+        &self,
+        _after: Option<TunnelOrSessionId>,
+        _limit: usize,
+    ) -> Result<Page<TunnelInfo>, ApiError> {
         self.refusal()
     }
 
@@ -211,7 +216,7 @@ impl Backend for StartupBackend {
 
     async fn series(
         &self,
-        _: holdfast_management::api::SeriesSubject,
+        _: holdfast_management::api::QualityQueryTarget,
         _: u64,
     ) -> Result<holdfast_management::api::SeriesReport, ApiError> {
         self.refusal()
@@ -228,7 +233,7 @@ impl Backend for StartupBackend {
     async fn sessions(
         &self,
         _user: Option<&str>,
-        _after: Option<Target>,
+        _after: Option<TunnelOrSessionId>,
         _limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
         self.refusal()
@@ -255,7 +260,7 @@ impl Backend for StartupBackend {
         self.refusal()
     }
 
-    async fn disconnect(&self, _id: Target) -> Result<u64, ApiError> {
+    async fn disconnect(&self, _id: TunnelOrSessionId) -> Result<u64, ApiError> {
         self.refusal()
     }
 
@@ -270,7 +275,7 @@ impl Backend for StartupBackend {
     async fn cluster(&self, order: ClusterOperation) -> Result<ClusterStatus, ApiError> {
         match (order, self.0.loaded.get(), self.0.members.get()) {
             (ClusterOperation::Promote { force }, Some((config, table)), Some(members)) => {
-                Candidate {
+                PromotionCandidate {
                     config,
                     members,
                     table,
@@ -286,7 +291,7 @@ impl Backend for StartupBackend {
         self.refusal()
     }
 
-    async fn inject(&self, _fault: Fault) -> Result<(), ApiError> {
+    async fn inject(&self, _fault: InjectedFault) -> Result<(), ApiError> {
         self.refusal()
     }
 }

@@ -15,7 +15,7 @@ use holdfast_runtime::messages::TunnelCommand;
 use tokio::time::Instant;
 
 use super::DISCONNECT_TIMEOUT;
-use super::start::Node;
+use super::start::RunningNode;
 
 const LOG_TARGET: &str = "holdfast::server::stop";
 
@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// first command.
 const CLOSE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-impl Node {
+impl RunningNode {
     /// Stops all parts of the node, and returns the exit code of the process.
     pub async fn stop(mut self, why: StopReason) -> ExitCode {
         self.attaching.abort();

@@ -3,10 +3,10 @@
 use time::{Date, Duration, Month, OffsetDateTime, Time, UtcOffset};
 
 /// A time zone: its offset from UTC at each moment.
-pub type Zone = fn(OffsetDateTime) -> UtcOffset;
+pub type TimeZoneFn = fn(OffsetDateTime) -> UtcOffset;
 
 /// The UTC time zone.
-pub const UTC: Zone = |_| UtcOffset::UTC;
+pub const UTC: TimeZoneFn = |_| UtcOffset::UTC;
 
 /// The current wall-clock time and time zone, for code that may not read a clock.
 #[derive(Clone, Copy, Debug)]
@@ -14,7 +14,7 @@ pub struct WallTime {
     /// Seconds since 1970.
     pub unix_s: u64,
     /// The time zone for timestamps without an explicit offset.
-    pub zone: Zone,
+    pub zone: TimeZoneFn,
 }
 
 impl Default for WallTime {
@@ -29,7 +29,7 @@ pub fn local_offset(time: OffsetDateTime) -> UtcOffset {
 }
 
 /// Converts `DATE[THH:MM[:SS][OFFSET]]` to seconds since 1970. A space may replace the `T`.
-pub fn parse_unix_s(text: &str, zone: Zone) -> Option<i64> {
+pub fn parse_unix_s(text: &str, zone: TimeZoneFn) -> Option<i64> {
     let text = text.trim().to_ascii_uppercase();
     let (date, rest) = text.split_once(['T', ' ']).unwrap_or((&text, "00:00"));
     let (time, offset) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));

@@ -2,7 +2,7 @@
 //! untrusted input.
 //!
 //! Log anything that a peer can trigger with [`throttled!`], which limits the lines per second of each call
-//! site. Wrap a peer's text in [`Escaped`], so that it cannot forge log lines or control the reader's
+//! site. Wrap a peer's text in [`EscapedText`], so that it cannot forge log lines or control the reader's
 //! terminal.
 
 pub mod stderr;
@@ -32,7 +32,7 @@ const LINES_PER_SECOND: usize = 5;
 /// Additional lines per second for LACs that had no line in that second, so that one flapping LAC does not
 /// hide the others.
 const OTHER_LAC_LINES_PER_SECOND: usize = 5;
-/// Bytes of a peer's text that [`Escaped`] shows: enough for the longest user name of PAP and RADIUS.
+/// Bytes of a peer's text that [`EscapedText`] shows: enough for the longest user name of PAP and RADIUS.
 const SHOWN_BYTES: usize = 255;
 
 /// Number of lines suppressed by all rate limiters since the process started.
@@ -49,10 +49,10 @@ pub enum LogFormat {
 
 /// A handle for changing the log level at run time.
 #[derive(Clone, Debug)]
-pub struct LogControl(reload::Handle<Targets, Registry>);
+pub struct LogLevelHandle(reload::Handle<Targets, Registry>);
 
 /// Sets up logging for the process, with `level` as in `[log] level`; fails if that has been done before.
-pub fn init(level: &str, format: LogFormat) -> Result<LogControl, TryInitError> {
+pub fn init(level: &str, format: LogFormat) -> Result<LogLevelHandle, TryInitError> {
     stderr::detach();
     let colours = std::io::stderr().is_terminal();
     let (subscriber, control) = subscriber(level, format, colours, || stderr::Stderr);
@@ -60,7 +60,7 @@ pub fn init(level: &str, format: LogFormat) -> Result<LogControl, TryInitError> 
     Ok(control)
 }
 
-impl LogControl {
+impl LogLevelHandle {
     /// Sets the log level. `level` must be a validated `[log] level` value. Fails only if the `tracing`
     /// subscriber no longer exists.
     pub fn set_level(&self, level: &str) -> Result<(), reload::Error> {
@@ -68,7 +68,7 @@ impl LogControl {
     }
 }
 
-fn subscriber<W>(level: &str, format: LogFormat, colours: bool, writer: W) -> (Dispatch, LogControl)
+fn subscriber<W>(level: &str, format: LogFormat, colours: bool, writer: W) -> (Dispatch, LogLevelHandle)
 where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
@@ -79,7 +79,7 @@ where
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
     let subscriber = tracing_subscriber::registry().with(filter).with(output);
-    (subscriber.into(), LogControl(handle))
+    (subscriber.into(), LogLevelHandle(handle))
 }
 
 /// The rate limiter of one log statement. Use [`throttled!`], which creates one per call site.
@@ -87,11 +87,11 @@ where
 pub struct Throttle {
     /// Maximum number of lines per second.
     lines: usize,
-    window: Mutex<Window>,
+    window: Mutex<ThrottleWindow>,
 }
 
 #[derive(Debug)]
-struct Window {
+struct ThrottleWindow {
     /// The start of the current one-second window, since an arbitrary origin.
     start: Duration,
     /// The LAC of each line logged in this window.
@@ -113,7 +113,7 @@ impl Throttle {
     pub const fn allowing(lines: usize) -> Self {
         Self {
             lines,
-            window: Mutex::new(Window {
+            window: Mutex::new(ThrottleWindow {
                 start: Duration::ZERO,
                 lines: Vec::new(),
                 suppressed: 0,
@@ -195,9 +195,9 @@ pub fn counters() -> Vec<CounterRow> {
 /// A peer's text for a log line: [`names::escape_for_display`], truncated after 255 bytes. JSON and search
 /// keys use [`names::text`] instead.
 #[derive(Clone, Copy, Debug)]
-pub struct Escaped<'a>(pub &'a [u8]);
+pub struct EscapedText<'a>(pub &'a [u8]);
 
-impl fmt::Display for Escaped<'_> {
+impl fmt::Display for EscapedText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = &self.0[..self.0.len().min(SHOWN_BYTES)];
         f.write_str(&names::escape_for_display(shown))?;
@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn untrusted_text_is_escaped_and_truncated() {
-        let shown = |octets: &[u8]| Escaped(octets).to_string();
+        let shown = |octets: &[u8]| EscapedText(octets).to_string();
         assert_eq!(shown(b"lac1.example"), "lac1.example");
         assert_eq!(
             shown(b"a\nINFO forged\x1b[2J\xff\\"),

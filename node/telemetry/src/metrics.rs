@@ -19,11 +19,11 @@ pub use self::limits::Limit;
 /// The counters and limits of one process. It is not a global, so that each test can have its own.
 pub struct Metrics {
     counters: [AtomicU64; Counter::ALL.len()],
-    limits: [LimitCell; Limit::ALL.len()],
+    limits: [LimitMetrics; Limit::ALL.len()],
 }
 
 #[derive(Default)]
-struct LimitCell {
+struct LimitMetrics {
     value: AtomicU64,
     current: AtomicU64,
     hits: AtomicU64,
@@ -62,12 +62,12 @@ pub struct LimitRow {
     pub help: String,
 }
 
-/// Marks a value in a [`LimitCell`] as not set.
+/// Marks a value in a [`LimitMetrics`] as not set.
 const UNSET: u64 = u64::MAX;
 
 impl Default for Metrics {
     fn default() -> Self {
-        let limits = std::array::from_fn(|_| LimitCell {
+        let limits = std::array::from_fn(|_| LimitMetrics {
             value: AtomicU64::new(UNSET),
             current: AtomicU64::new(UNSET),
             hits: AtomicU64::new(0),
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn limit_report_has_values_only_where_they_were_set() {
+    fn limit_report_leaves_unset_values_empty() {
         let metrics = Metrics::default();
         metrics.set_limit(Limit::HalfOpen, 1000);
         metrics.set_current(Limit::HalfOpen, 7);

@@ -5,7 +5,7 @@ use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
 use crate::fixture::{POOL, TestCluster};
-use crate::mock_radius::{INTERIM, MockRadius, OFF, ON, ReceivedRecord, SECRET, START, STOP};
+use crate::mock_radius::{INTERIM, MockRadius, OFF, ON, ReceivedAccountingRequest, SECRET, START, STOP};
 use crate::subscriber_traffic::{PingingLac, l2tp_address};
 
 /// The size of an IP packet with an ICMP echo of four payload bytes.
@@ -41,7 +41,7 @@ pub fn wait_for_records(
     server: &MockRadius,
     status: u32,
     times: usize,
-) -> Vec<ReceivedRecord> {
+) -> Vec<ReceivedAccountingRequest> {
     site.until("the server hears of it", || {
         line.poll();
         server.records(status).len() >= times
@@ -50,7 +50,7 @@ pub fn wait_for_records(
 }
 
 /// Asserts that all copies of a record are equal, and returns one.
-fn single_record(heard: &[ReceivedRecord]) -> &ReceivedRecord {
+fn single_record(heard: &[ReceivedAccountingRequest]) -> &ReceivedAccountingRequest {
     assert!(heard.windows(2).all(|pair| pair[0] == pair[1]), "{heard:?}");
     &heard[0]
 }

@@ -11,7 +11,7 @@ use crate::mock_radius::{MockRadius, SECRET};
 use crate::test_lac::connect_lac;
 
 /// Three nodes, and a LAC at each of the first two.
-struct Fixture {
+struct TwoLacFixture {
     lacs: [ConnectedLac; 2],
     calls: u16,
     _daemons: [Process; 3],
@@ -22,7 +22,7 @@ struct Fixture {
 /// The index of a LAC, and the ID of one of its calls.
 type CallRef = (usize, SessionId);
 
-impl Fixture {
+impl TwoLacFixture {
     fn new(policy: &str) -> Self {
         let site = TestCluster::new();
         let radius = MockRadius::start(&site.address(0));
@@ -113,7 +113,7 @@ impl Fixture {
 
 #[test]
 fn prefix_conflict_keeps_the_session_up_and_logs_the_user() {
-    let mut bed = Fixture::new("replace-same-user");
+    let mut bed = TwoLacFixture::new("replace-same-user");
     let pairs = [
         ("a+2001:db8:1::/64", "same-link+2001:db8:1::/64"),
         ("b+2001:db8:2::/56", "same-delegated+2001:db8:2::/56"),
@@ -132,8 +132,8 @@ fn prefix_conflict_keeps_the_session_up_and_logs_the_user() {
 }
 
 #[test]
-fn a_name_in_another_letter_case_is_the_same_user() {
-    let mut bed = Fixture::new("replace-same-user");
+fn user_names_differing_only_in_case_are_the_same_user() {
+    let mut bed = TwoLacFixture::new("replace-same-user");
     for (one, other) in [
         ("bob+192.0.2.9", "BOB+192.0.2.9"),
         ("jürgen+2001:db8:1::/56", "JÜRGEN+2001:db8:1::/56"),
@@ -157,14 +157,14 @@ fn a_name_in_another_letter_case_is_the_same_user() {
 
 #[test]
 fn replace_and_refuse_policies_apply_to_prefixes() {
-    let mut bed = Fixture::new("replace");
+    let mut bed = TwoLacFixture::new("replace");
     let old = bed.dial(0, "ada+2001:db8:1::/56");
     let new = bed.dial(0, "bob+2001:db8:1::/56");
     bed.until_cleared(old);
     assert!(bed.is_up(new));
     bed.assert_no_login_was_repeated();
 
-    let mut bed = Fixture::new("refuse");
+    let mut bed = TwoLacFixture::new("refuse");
     let lines = [(); 2].map(|()| bed.dial(0, "ada+2001:db8:1::/56"));
     assert!(lines.iter().all(|line| bed.is_up(*line)));
     assert_eq!(bed.counter_sum("prefix_pool_exhausted_total"), 1);
@@ -174,7 +174,7 @@ fn replace_and_refuse_policies_apply_to_prefixes() {
 
 #[test]
 fn concurrent_conflicting_logins_are_retried_at_most_once() {
-    let mut bed = Fixture::new("replace-same-user");
+    let mut bed = TwoLacFixture::new("replace-same-user");
     for second_lac in [0, 1] {
         let twice = format!("twice+192.0.2.{}", 10 + second_lac);
         let lines = [

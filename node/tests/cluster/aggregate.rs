@@ -38,7 +38,7 @@ fn flood_until(caller: &mut ConnectedLac, what: &str, mut happens: impl FnMut() 
 }
 
 #[test]
-fn new_aggregate_limits_existing_sessions_and_shows_on_every_node() {
+fn new_aggregate_rate_limit_covers_existing_sessions_on_every_node() {
     let site = TestCluster::new();
     let daemons = site.start_three();
     let mut caller = connect_lac(&site.address(1), 1);

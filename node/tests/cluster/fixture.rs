@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use holdfast_host::process::{Process, WAIT_TIMEOUT};
-use holdfast_management::api::{Client, ClientError, Fault, Request};
+use holdfast_management::api::{Client, ClientError, InjectedFault, Request};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -188,7 +188,7 @@ impl TestCluster {
 
     /// Injects a fault that makes a node treat a used address as free.
     pub fn forget_address(&self, node: u8, address: Ipv4Addr) {
-        let fault = Fault::ForgetAddress(address);
+        let fault = InjectedFault::ForgetAddress(address);
         let mut api = Client::connect(&self.path(&format!("{node}.sock"))).expect("the node runs");
         let asked = api.request::<ClientError>(Request::Inject { fault }, |_| Ok(()));
         asked.expect("faults may be injected");

@@ -18,7 +18,7 @@ const ECHO_REQUEST: [u8; 5] = [0xff, 3, 0xc0, 0x21, 9];
 const DELAY: Duration = Duration::from_millis(150);
 
 /// For each call, the nodes that sent its probes, in order.
-type Probes = Arc<Mutex<BTreeMap<u16, Vec<u8>>>>;
+type ProbeSendersByCall = Arc<Mutex<BTreeMap<u16, Vec<u8>>>>;
 
 /// Connects calls 1 to `calls`, which are the users 257 and so on. `cpe` gets the call and the number of each
 /// probe. The CPEs answer no keepalives.
@@ -26,8 +26,8 @@ fn dial(
     mut caller: ConnectedLac,
     calls: u16,
     cpe: fn(u16, usize) -> Option<Duration>,
-) -> (ConnectedLac, Probes) {
-    let probes = Probes::default();
+) -> (ConnectedLac, ProbeSendersByCall) {
+    let probes = ProbeSendersByCall::default();
     let seen = probes.clone();
     caller.impair = Box::new(move |call, frame| match frame.strip_prefix(&ECHO_REQUEST) {
         Some([_, 0, 12, .., b'H', b'F', 0, node]) => {
@@ -50,7 +50,12 @@ fn place(caller: &mut ConnectedLac, call: u16) {
 }
 
 /// Runs the LAC until a call has received `more` further probes from a node.
-fn wait_for_probes(caller: &mut ConnectedLac, probes: &Probes, (call, node): (u16, u8), more: usize) {
+fn wait_for_probes(
+    caller: &mut ConnectedLac,
+    probes: &ProbeSendersByCall,
+    (call, node): (u16, u8),
+    more: usize,
+) {
     let count = || {
         probes
             .lock()
@@ -112,7 +117,7 @@ fn a_reload_turns_probing_on_for_sessions_that_opened_without_it() {
 }
 
 #[test]
-fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
+fn loss_and_delay_are_measured_at_the_ingress_node_and_survive_disk_loss() {
     let site = TestCluster::new();
     let [_first, second, _third] = site.start_three();
     let cpe = |call, probe: usize| match call {
@@ -205,7 +210,7 @@ fn loss_and_delay_are_measured_where_packets_arrive_and_survive_a_lost_disk() {
 }
 
 #[test]
-fn replies_to_a_dead_member_are_not_counted_as_line_loss() {
+fn probe_replies_sent_to_a_dead_member_do_not_count_as_loss() {
     let site = TestCluster::new();
     let [_first, second, _third] = site.start_three();
     let cpe = |call, probe: usize| (call == 1 || !probe.is_multiple_of(8)).then_some(Duration::ZERO);
@@ -231,7 +236,7 @@ fn replies_to_a_dead_member_are_not_counted_as_line_loss() {
 
 /// Places a call whose packets arrive at a node that is not its owner. The last two results are the owner and
 /// that node.
-fn dial_via_non_owner(site: &TestCluster, sequencing: bool) -> (ConnectedLac, Probes, u8, u8) {
+fn dial_via_non_owner(site: &TestCluster, sequencing: bool) -> (ConnectedLac, ProbeSendersByCall, u8, u8) {
     let mut caller = connect_lac(&site.address(1), 1);
     caller.lac.line.sequencing = sequencing;
     let (mut caller, probes) = dial(caller, 1, |_, _| Some(Duration::ZERO));
@@ -257,7 +262,7 @@ fn only_the_owner_probes_a_sequenced_session() {
 }
 
 #[test]
-fn replies_to_probes_keep_a_session_whose_cpe_drops_the_keepalives() {
+fn probe_replies_keep_a_session_up_if_the_cpe_drops_keepalives() {
     let site = TestCluster::new();
     for node in 1..=3 {
         let file = site.path(&format!("{node}.toml"));
@@ -275,7 +280,7 @@ fn replies_to_probes_keep_a_session_whose_cpe_drops_the_keepalives() {
 }
 
 #[test]
-fn quota_evicts_the_oldest_series_and_why_finds_past_address_holders() {
+fn disk_quota_evicts_oldest_series_and_past_address_user_is_found() {
     let site = TestCluster::new();
     let now = || SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
     site.configure(1, &[1], POOL, "");

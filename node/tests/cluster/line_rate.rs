@@ -29,7 +29,7 @@ fn until_rates(caller: &mut ConnectedLac, site: &TestCluster, node: u8, on_line:
 }
 
 #[test]
-fn the_lower_rate_applies_and_follows_updates_through_a_failover() {
+fn rate_limit_follows_the_lacs_speed_updates_across_a_failover() {
     let site = TestCluster::new();
     let daemons = site.start_three();
     for node in 1..=3 {

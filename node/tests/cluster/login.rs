@@ -12,7 +12,8 @@ use crate::test_lac::connect_lac;
 
 const CALL: SessionId = SessionId::new(1).expect("not zero");
 
-/// Dials as user 257, and returns once the subscriber is online or rejected. `online` keeps answering meanwhile.
+/// Dials as user 257, and returns once the subscriber is online or rejected. Meanwhile, it keeps polling
+/// `online`, a LAC that is already connected.
 fn dial(site: &TestCluster, node: u8, mut online: Option<&mut ConnectedLac>) -> ConnectedLac {
     let mut caller = connect_lac(&site.address(node), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);

@@ -26,7 +26,7 @@ pub const OFF: u32 = 8;
 
 /// An Accounting-Request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReceivedRecord {
+pub struct ReceivedAccountingRequest {
     pub status: u32,
     /// Acct-Session-Id.
     pub name: Vec<u8>,
@@ -34,7 +34,7 @@ pub struct ReceivedRecord {
     pub attributes: Vec<(u8, Vec<u8>)>,
 }
 
-impl ReceivedRecord {
+impl ReceivedAccountingRequest {
     fn of(packet: &Packet) -> Self {
         let attributes: Vec<_> = packet.attributes().map(|a| (a.kind, a.value.to_vec())).collect();
         let status = packet.first(attribute::ACCT_STATUS_TYPE).expect("always there");
@@ -61,7 +61,7 @@ impl ReceivedRecord {
 
 #[derive(Debug, Default)]
 struct ServerState {
-    heard: Mutex<Vec<ReceivedRecord>>,
+    heard: Mutex<Vec<ReceivedAccountingRequest>>,
     /// The user names of Access-Requests.
     asked: Mutex<Vec<Vec<u8>>>,
     /// If set, accounting requests are recorded but not answered.
@@ -111,7 +111,7 @@ impl MockRadius {
     }
 
     /// Returns the accounting records with this Acct-Status-Type, including retransmissions.
-    pub fn records(&self, status: u32) -> Vec<ReceivedRecord> {
+    pub fn records(&self, status: u32) -> Vec<ReceivedAccountingRequest> {
         let heard = self.shared.heard.lock().expect("nothing panics with it");
         heard
             .iter()
@@ -157,7 +157,7 @@ fn serve(socket: &UdpSocket, shared: &ServerState) {
             }
             Code::ACCOUNTING_REQUEST => {
                 let mut heard = shared.heard.lock().expect("nothing panics with it");
-                heard.push(ReceivedRecord::of(&packet));
+                heard.push(ReceivedAccountingRequest::of(&packet));
                 if shared.silent.load(SeqCst) {
                     continue;
                 }

@@ -143,7 +143,7 @@ impl<'a> Fixture<'a> {
 }
 
 #[test]
-fn second_user_withdraws_only_the_route_of_a_wide_netmask() {
+fn second_user_in_a_wide_subnet_withdraws_only_its_netmask_route() {
     let site = TestCluster::new();
     let _radius = configure(&site, &[]);
     let _daemons = site.start_three();
@@ -174,7 +174,7 @@ fn second_user_withdraws_only_the_route_of_a_wide_netmask() {
 }
 
 #[test]
-fn shared_network_survives_restarts_before_and_after_finalization() {
+fn subnet_stays_marked_shared_across_restarts_and_finalization() {
     let site = TestCluster::new();
     let _radius = configure(&site, &[2, 3]);
     run_previous_release(&site);

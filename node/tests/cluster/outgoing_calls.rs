@@ -20,7 +20,7 @@ use crate::fixture::{POOL, SECRET, TestCluster, others, stop_all};
 const SITE: &str = "[[site]]\nname = \"shop\"\nlac = \"any\"\ncall_number = \"0800\"\nuser = \"us\"\npassword = \"pw\"\nipv6 = false\n";
 
 /// A LAC that accepts outgoing calls, with a PPP server behind the called number.
-struct DiallingLac {
+struct OutgoingCallLac {
     socket: UdpSocket,
     target: String,
     connection: Connection,
@@ -32,7 +32,7 @@ struct DiallingLac {
     started: Instant,
 }
 
-impl DiallingLac {
+impl OutgoingCallLac {
     fn new(target: String) -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
         socket
@@ -179,7 +179,7 @@ fn outgoing_call_survives_a_failover_and_its_end_keeps_the_tunnel() {
     site.until("the missing tunnel is named", || {
         says("no LAC of [[lac]] any has a tunnel")
     });
-    let mut lac = DiallingLac::new(site.address(1));
+    let mut lac = OutgoingCallLac::new(site.address(1));
     for (result, text) in [
         (call_result::BUSY, "the number is busy"),
         (call_result::NO_CARRIER, "no answer"),

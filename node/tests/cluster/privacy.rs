@@ -49,7 +49,7 @@ fn has_name(path: &Path) -> bool {
 }
 
 #[test]
-fn forget_erases_the_name_from_all_members_files_despite_a_restart() {
+fn forget_command_erases_a_user_on_all_members_despite_a_restart() {
     let site = TestCluster::new();
     let [_first, _second, third] = site.start_three();
     assert!(!call(&site, NAME), "the user is unknown");
@@ -78,7 +78,7 @@ fn forget_erases_the_name_from_all_members_files_despite_a_restart() {
 }
 
 #[test]
-fn forget_with_json_fails_while_a_member_is_down() {
+fn forget_command_with_json_output_fails_while_a_member_is_down() {
     let site = TestCluster::new();
     let [_first, _second, third] = site.start_three();
     let forget = || {

@@ -44,7 +44,7 @@ fn ping_until(caller: &mut ConnectedLac, site: &TestCluster, are_dropped: bool) 
 }
 
 #[test]
-fn a_reload_changes_the_mode_of_an_existing_session() {
+fn reload_changes_the_rate_limit_mode_of_an_existing_session() {
     let site = TestCluster::new();
     let _daemons = site.start_three();
     let edit = |change: &dyn Fn(&str) -> String| (1..=3).for_each(|node| site.edit(node, change));

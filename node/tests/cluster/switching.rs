@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use crate::fixture::{POOL, SECRET, TestCluster, stop_all, text};
-use crate::mock_radius::{MockRadius, ReceivedRecord, SECRET as RADIUS_SECRET, START, STOP};
+use crate::mock_radius::{MockRadius, ReceivedAccountingRequest, SECRET as RADIUS_SECRET, START, STOP};
 use crate::subscriber_traffic::PingingLac;
 use crate::test_lac::connect_lac;
 
@@ -165,10 +165,10 @@ fn s_207_sessions_are_switched_by_realm_and_by_radius() {
     // The switching cluster sends accounting records for both sessions.
     site.until("Start and Stop of each, with what he has moved", || {
         let stops = server.records(STOP);
-        let has_moved = |stop: &ReceivedRecord| {
+        let has_moved = |stop: &ReceivedAccountingRequest| {
             stop.octets(attribute::ACCT_INPUT_OCTETS, attribute::ACCT_INPUT_GIGAWORDS) > 0
         };
-        let is_remote = |stop: &ReceivedRecord| stop.number(attribute::ACCT_AUTHENTIC) == Some(3);
+        let is_remote = |stop: &ReceivedAccountingRequest| stop.number(attribute::ACCT_AUTHENTIC) == Some(3);
         server.records(START).len() >= 2
             && stops.len() >= 2
             && stops.iter().all(|stop| has_moved(stop) && is_remote(stop))

@@ -48,7 +48,7 @@ fn configure(site: &TestCluster, nodes: &[u8], more: &str) {
 
 /// An HTTP client of one node, which sends the same headers with each request.
 #[derive(Clone)]
-struct Client {
+struct HttpClient {
     origin: String,
     headers: Vec<(&'static str, String)>,
 }
@@ -60,7 +60,7 @@ struct HttpResponse {
     text: String,
 }
 
-impl Client {
+impl HttpClient {
     fn anonymous(site: &TestCluster, node: u8) -> Self {
         let client = Self {
             origin: format!("http://{}:9702", site.address(node)),
@@ -177,14 +177,16 @@ fn ids(session: &Value) -> String {
 }
 
 /// A LAC that runs on its own thread until it is dropped.
-struct Lac(mpsc::Sender<Step>);
+struct LacThread(mpsc::Sender<LacTask>);
 
-type Step = Box<dyn FnOnce(&mut ConnectedLac) + Send>;
+type LacTask = Box<dyn FnOnce(&mut ConnectedLac) + Send>;
 
-impl Lac {
+impl LacThread {
     fn new(site: &TestCluster, node: u8, tunnel: u16) -> Self {
-        let (mut caller, (sender, steps)) =
-            (connect_lac(&site.address(node), tunnel), mpsc::channel::<Step>());
+        let (mut caller, (sender, steps)) = (
+            connect_lac(&site.address(node), tunnel),
+            mpsc::channel::<LacTask>(),
+        );
         caller.until("the tunnel is up", |caller| caller.lac.established);
         thread::spawn(move || {
             loop {

@@ -50,11 +50,11 @@ fn sections(server: &MockRadius, site: &TestCluster) -> String {
     )
 }
 
-struct SupportDesk {
+struct WhyCommandFixture {
     site: TestCluster,
 }
 
-impl SupportDesk {
+impl WhyCommandFixture {
     fn call(&self, user: &str, password: &str, secret: &str, host_name: &str) -> Output {
         let target = self.site.address(1);
         let args = [
@@ -141,7 +141,7 @@ fn every_node_explains_why_a_subscriber_is_offline() {
     let check = site.holdfast(&["check", "--config", "1.toml"]);
     assert!(check.status.success(), "{}", text(&check.stderr));
     let [first, _second, _third] = site.start_three();
-    let desk = SupportDesk { site };
+    let desk = WhyCommandFixture { site };
 
     let refused =
         |user: &str, password: &str| assert!(!desk.call(user, password, SECRET, "bng-1").status.success());
@@ -334,7 +334,7 @@ fn answer_unsigned(server: &UdpSocket) -> bool {
 
 /// Node 1 owns the sessions, node 3 drops a packet, and the command runs on node 2.
 #[test]
-fn why_includes_diagnostics_from_other_nodes() {
+fn why_command_includes_diagnostics_from_other_nodes() {
     let site = TestCluster::new();
     let server = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
     server
@@ -349,7 +349,7 @@ fn why_includes_diagnostics_from_other_nodes() {
     );
     (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, &sections));
     let _nodes = site.start_three();
-    let desk = SupportDesk { site };
+    let desk = WhyCommandFixture { site };
     let mut caller = connect_lac(&desk.site.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let [ann, ..] = [(1, "ann@a"), (2, "ann@b"), (3, "joanna@a")].map(|(call, user)| {

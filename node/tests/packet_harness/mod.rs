@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 use etherparse::PacketBuilder;
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::{
-    DropReason, MagicNumbers, SessionEntry, SessionShared, ShardTotals, TableUpdate, TunnelEntry,
-    TunnelShared,
+    DropReason, MagicNumbers, SessionEntry, ShardTotals, SharedSessionState, SharedTunnelState, TableUpdate,
+    TunnelEntry,
 };
 use holdfast_io::{
-    Dataplane, Inbound, InterNodeTransport, PppRoute, SendError, SocketGroup, ThreadProgressRegistry, Tun,
-    inbound,
+    Dataplane, InboundMessage, InterNodeTransport, PppFrameAddressing, SendError, SocketGroup,
+    ThreadProgressRegistry, Tun, inbound,
 };
 use holdfast_protocol::{SessionId, TunnelId};
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg};
@@ -41,7 +41,7 @@ pub fn session_id(id: u16) -> SessionId {
 
 pub struct Lns {
     pub dataplane: Dataplane,
-    pub inbound: Vec<mpsc::Receiver<Inbound>>,
+    pub inbound: Vec<mpsc::Receiver<InboundMessage>>,
 }
 
 impl Lns {
@@ -76,7 +76,7 @@ impl Lns {
 
     pub fn send_ppp(
         &self,
-        route: PppRoute,
+        route: PppFrameAddressing,
         frame: Vec<u8>,
         fresh_until: Option<Duration>,
     ) -> Result<(), SendError> {
@@ -94,7 +94,7 @@ impl Lns {
             peer,
             local: Some(local),
             is_v3: false,
-            shared: Arc::new(TunnelShared::default()),
+            shared: Arc::new(SharedTunnelState::default()),
         };
         self.update(TableUpdate::Tunnel(entry));
     }
@@ -119,14 +119,14 @@ impl Lns {
             filters: 0,
             limits: holdfast_dataplane::rate::Limits::default(),
             magics: MAGICS,
-            shared: Arc::new(SessionShared::new(
+            shared: Arc::new(SharedSessionState::new(
                 self.dataplane.shards(),
                 SendSequence::default(),
             )),
         }
     }
 
-    pub fn add_session(&self, tunnel: u16, session: u16, address: [u8; 4]) -> Arc<SessionShared> {
+    pub fn add_session(&self, tunnel: u16, session: u16, address: [u8; 4]) -> Arc<SharedSessionState> {
         let entry = self.session(tunnel, session, address);
         let shared = Arc::clone(&entry.shared);
         self.update(TableUpdate::Session(entry));
@@ -161,7 +161,7 @@ impl Lns {
     }
 
     /// Waits for the next message from `shard` to the control plane.
-    pub fn next(&mut self, shard: usize) -> Inbound {
+    pub fn next(&mut self, shard: usize) -> InboundMessage {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             if let Ok(message) = self.inbound[shard].try_recv() {

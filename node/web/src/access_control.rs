@@ -16,7 +16,7 @@ use holdfast_config::{AccountConfig, Role};
 use holdfast_io::clock;
 use holdfast_management::api::ErrorCode;
 use holdfast_monitoring::http::connections::CLIENT_TIMEOUT;
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use holdfast_telemetry::throttled;
 use serde::{Deserialize, Serialize};
@@ -24,8 +24,8 @@ use subtle::ConstantTimeEq;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::error::{Failure, Result};
-use super::keyring::Claim;
+use super::error::{RequestFailure, Result};
+use super::keyring::SignableClaim;
 use super::server::Connection;
 use super::throttle::{Rate, Throttle};
 use super::{WebState, audit, credentials};
@@ -56,7 +56,7 @@ const TOTAL_FAILED_LOGIN_RATE: Rate = Rate {
 
 /// The rate limiters and concurrency limits for HTTP requests.
 #[derive(Debug)]
-pub struct Limits {
+pub struct RequestLimits {
     /// The limiters are separate, so that unauthenticated clients cannot use up an account's quota.
     accounts: Throttle,
     links: Throttle,
@@ -71,7 +71,7 @@ pub struct Limits {
 
 /// The access rule of a route.
 #[derive(Clone, Copy, Debug)]
-pub struct Access {
+pub struct AccessRule {
     /// The minimum role. `None` if the route needs no account.
     pub role: Option<Role>,
     /// Whether each request is written to the audit log.
@@ -92,26 +92,26 @@ pub enum ClientKind {
 
 /// The authenticated account of a request. Handlers read it from the request's extensions.
 #[derive(Clone, Debug)]
-pub struct Caller {
+pub struct AuthenticatedAccount {
     pub account: AccountConfig,
     /// The console login. `None` if the request used an API token.
-    pub login: Option<Login>,
+    pub login: Option<LoginCookie>,
     /// The value of [`CSRF_FIELD`].
     pub csrf_token: String,
 }
 
 /// The content of [`LOGIN_COOKIE`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Login {
+pub struct LoginCookie {
     /// The account's logout count at the time of this login. A later logout invalidates the login.
     pub logouts: u64,
 }
 
-impl Claim for Login {
+impl SignableClaim for LoginCookie {
     const PURPOSE: &str = "login";
 }
 
-impl Limits {
+impl RequestLimits {
     pub fn new(metrics: &Metrics) -> Self {
         metrics.set_limit(Limit::WebRequestSize, BODY_BYTES_MAX as u64);
         metrics.set_limit(Limit::WebLoginFailures, FAILED_LOGIN_RATE.burst.into());
@@ -132,7 +132,7 @@ impl Limits {
 
 impl WebState {
     /// Runs the handler of a request that `access` permits.
-    pub async fn admit(&self, access: Access, request: Request, next: Next) -> Result<Response> {
+    pub async fn admit(&self, access: AccessRule, request: Request, next: Next) -> Result<Response> {
         let (mut parts, body) = request.into_parts();
         let connection = connection(&parts);
         let caller = self.authenticate(&parts.headers);
@@ -154,7 +154,7 @@ impl WebState {
             };
         };
         let caller = caller.inspect_err(|_| self.note_wrong_token(&parts))?;
-        let entry = audit::Entry::of(&caller, &parts, &body);
+        let entry = audit::AuditRecord::of(&caller, &parts, &body);
         let verdict = self.check_csrf(access, &parts, &caller, &body);
         let verdict = verdict.and_then(|()| self.require(&caller, role, &entry.request));
         verdict.inspect_err(|failure| entry.refused(&failure.error.message))?;
@@ -175,10 +175,10 @@ impl WebState {
     }
 
     /// Authenticates a request by its bearer token, or else by its login cookie.
-    pub fn authenticate(&self, headers: &HeaderMap) -> Result<Caller> {
+    pub fn authenticate(&self, headers: &HeaderMap) -> Result<AuthenticatedAccount> {
         let config = self.config();
-        let refusal = |text| Failure::new(ErrorCode::Unauthenticated, text);
-        let caller = |account: &AccountConfig, login, csrf_token| Caller {
+        let refusal = |text| RequestFailure::new(ErrorCode::Unauthenticated, text);
+        let caller = |account: &AccountConfig, login, csrf_token| AuthenticatedAccount {
             account: account.clone(),
             login,
             csrf_token,
@@ -196,7 +196,7 @@ impl WebState {
             ));
         }
         let cookie = cookie(headers, LOGIN_COOKIE).unwrap_or_default();
-        match self.keyring.verify::<Login>(&config, cookie) {
+        match self.keyring.verify::<LoginCookie>(&config, cookie) {
             Some((account, login)) if login.logouts >= self.keyring.logouts(&account.name) => {
                 Ok(caller(account, Some(login), credentials::sha256(cookie)))
             }
@@ -207,7 +207,7 @@ impl WebState {
     }
 
     /// Returns an error that names `action` if the caller's role is below `role`.
-    pub fn require(&self, caller: &Caller, role: Role, action: &str) -> Result<()> {
+    pub fn require(&self, caller: &AuthenticatedAccount, role: Role, action: &str) -> Result<()> {
         let AccountConfig { name, role: own, .. } = &caller.account;
         if *own >= role {
             return Ok(());
@@ -218,7 +218,7 @@ impl WebState {
             role.name(),
             own.name()
         );
-        Err(Failure::new(ErrorCode::NotAllowed, text))
+        Err(RequestFailure::new(ErrorCode::NotAllowed, text))
     }
 
     /// Rate-limits a request through a signed link. All links of an account share one limit, which is
@@ -245,7 +245,7 @@ impl WebState {
         };
         throttle.take(clock::since_boot(), key, rate).map_err(|wait| {
             self.metrics().hit(Limit::WebRequestRate);
-            Failure::rate_limited(
+            RequestFailure::rate_limited(
                 &format!("the limit is {per_second} requests per second ([web] requests_per_second)"),
                 wait,
             )
@@ -271,7 +271,10 @@ impl WebState {
             if let Err(wait) = failures.take(clock::since_boot(), key, *rate) {
                 refund(&keys[..taken]);
                 self.metrics().hit(Limit::WebLoginFailures);
-                return Err(Failure::rate_limited("there were too many failed logins", wait));
+                return Err(RequestFailure::rate_limited(
+                    "there were too many failed logins",
+                    wait,
+                ));
             }
         }
         let account = self.config().account(name).cloned();
@@ -282,7 +285,7 @@ impl WebState {
         });
         let is_right = is_right.await?.unwrap_or(false);
         // Do not log an unknown name, because it may be a password typed into the wrong field.
-        let operator = Escaped(if account.is_some() {
+        let operator = EscapedText(if account.is_some() {
             name.as_bytes()
         } else {
             b"(unknown)"
@@ -290,7 +293,7 @@ impl WebState {
         let Some(account) = account.filter(|_| is_right) else {
             self.metrics().count(Counter::WebLoginsFailed);
             throttled!(warn, target: LOG_TARGET, %operator, %client, "a login to the console failed");
-            return Err(Failure::new(
+            return Err(RequestFailure::new(
                 ErrorCode::Unauthenticated,
                 "the name or the password is wrong",
             ));
@@ -304,7 +307,7 @@ impl WebState {
     pub fn acquire_stream_permit(&self) -> Result<OwnedSemaphorePermit> {
         self.limits.streams.clone().try_acquire_owned().map_err(|_| {
             self.metrics().hit(Limit::WebStreams);
-            Failure::new(
+            RequestFailure::new(
                 ErrorCode::Unavailable,
                 format!("{STREAMS_MAX} streams are open on this node; close one, or use another node"),
             )
@@ -324,7 +327,13 @@ impl WebState {
 
     /// Protects against CSRF. A browser adds the login cookie automatically, so a command must prove that it
     /// comes from the console. A request with an API token needs no proof.
-    fn check_csrf(&self, access: Access, parts: &Parts, caller: &Caller, body: &[u8]) -> Result<()> {
+    fn check_csrf(
+        &self,
+        access: AccessRule,
+        parts: &Parts,
+        caller: &AuthenticatedAccount,
+        body: &[u8],
+    ) -> Result<()> {
         let is_query = parts.method.is_safe();
         // Another site may link to a page.
         if caller.login.is_none() || (is_query && access.client == ClientKind::Browser) {
@@ -339,11 +348,11 @@ impl WebState {
         self.check_same_origin(&parts.headers)
     }
 
-    fn csrf_error(&self) -> Failure {
+    fn csrf_error(&self) -> RequestFailure {
         self.metrics().count(Counter::WebForbidden);
         let text =
             "the request did not come from a current page of the console; reload the page, or use a token";
-        Failure::new(ErrorCode::NotAllowed, text)
+        RequestFailure::new(ErrorCode::NotAllowed, text)
     }
 
     async fn read_body(&self, body: body::Body) -> Result<Bytes> {
@@ -351,12 +360,12 @@ impl WebState {
             Ok(Ok(bytes)) => Ok(bytes),
             Ok(Err(_)) => {
                 self.metrics().hit(Limit::WebRequestSize);
-                Err(Failure::new(
+                Err(RequestFailure::new(
                     ErrorCode::TooLarge,
                     format!("the body of a request can have at most {BODY_BYTES_MAX} bytes"),
                 ))
             }
-            Err(_) => Err(Failure::bad_request(
+            Err(_) => Err(RequestFailure::bad_request(
                 "the body of the request did not arrive in time",
             )),
         }
@@ -411,7 +420,7 @@ async fn run_to_completion<T: Send + 'static>(
     let turn = turns.clone().acquire_owned().await;
     let done = tokio::spawn(async move { (work.await, turn).0 }).await;
     done.map_err(|_| {
-        Failure::new(
+        RequestFailure::new(
             ErrorCode::Internal,
             "the request failed because of a bug; see the node's log",
         )

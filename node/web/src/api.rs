@@ -26,15 +26,15 @@ use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 
 use super::WebState;
-use super::access_control::{Access, ClientKind};
-use super::error::Failure;
+use super::access_control::{AccessRule, ClientKind};
+use super::error::RequestFailure;
 
 const PREFIX: &str = "/api/v1";
 /// The tag of the routes that show personal data.
 const SUBSCRIBERS: &str = "subscribers";
 
-type State = axum::extract::State<Arc<WebState>>;
-type Routes = OpenApiRouter<Arc<WebState>>;
+type WebStateExtractor = axum::extract::State<Arc<WebState>>;
+type ApiRouter = OpenApiRouter<Arc<WebState>>;
 
 #[derive(OpenApi)]
 #[openapi(
@@ -50,7 +50,7 @@ type Routes = OpenApiRouter<Arc<WebState>>;
     ),
     components(schemas(ApiError, holdfast_service::top_sessions::Order, graphs::Format))
 )]
-struct Description;
+struct OpenApiDocument;
 
 pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
     let routes = [
@@ -60,8 +60,8 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         graphs::routes(),
         streams::routes(),
     ];
-    let routes = routes.into_iter().fold(Routes::new(), Routes::merge);
-    let (router, description) = Routes::with_openapi(Description::openapi())
+    let routes = routes.into_iter().fold(ApiRouter::new(), ApiRouter::merge);
+    let (router, description) = ApiRouter::with_openapi(OpenApiDocument::openapi())
         .nest(PREFIX, routes)
         .split_for_parts();
     let mut description = json!(description);
@@ -70,7 +70,7 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         format!("{PREFIX}/openapi.json"),
         axum::body::Bytes::from(description.to_string()),
     );
-    let public = Access {
+    let public = AccessRule {
         role: None,
         is_logged: false,
         client: ClientKind::Program,
@@ -95,7 +95,7 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
             };
             // Reject unexpected parameters, because the caller may rely on them as a filter.
             if !takes_query && request.uri().query().is_some_and(|query| !query.is_empty()) {
-                return Err(Failure::bad_request(
+                return Err(RequestFailure::bad_request(
                     "this route takes no parameters in its query",
                 ));
             }
@@ -110,7 +110,7 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         (StatusCode::METHOD_NOT_ALLOWED, Json(error))
     };
     let unknown = async || {
-        Failure::new(
+        RequestFailure::new(
             ErrorCode::NotFound,
             format!("there is no such route; see {PREFIX}/openapi.json"),
         )
@@ -127,7 +127,7 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
 
 /// Adds the security scheme and the error response to the OpenAPI description. Returns each operation's
 /// access rule, and whether it accepts query parameters.
-fn complete_description(description: &mut Value) -> HashMap<(Method, String), (Access, bool)> {
+fn complete_description(description: &mut Value) -> HashMap<(Method, String), (AccessRule, bool)> {
     description["components"]["securitySchemes"] = json!({ "token": { "type": "http", "scheme": "bearer" } });
     let error = json!({
         "description": "The request has failed.",
@@ -162,7 +162,7 @@ fn complete_description(description: &mut Value) -> HashMap<(Method, String), (A
             rules.insert(
                 (method, path.clone()),
                 (
-                    Access {
+                    AccessRule {
                         role,
                         is_logged,
                         client,

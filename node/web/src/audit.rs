@@ -5,14 +5,14 @@ use std::net::IpAddr;
 use axum::http::request::Parts;
 use holdfast_telemetry::names::printable;
 
-use super::access_control::{self, CSRF_FIELD, Caller};
+use super::access_control::{self, AuthenticatedAccount, CSRF_FIELD};
 
 const LOG_TARGET: &str = "holdfast::web::audit";
 
 /// The audit record of one request. It is never truncated, because padding could otherwise hide which
 /// subscriber it concerns.
 #[derive(Debug)]
-pub struct Entry<'a> {
+pub struct AuditRecord<'a> {
     pub operator: &'a str,
     pub client: IpAddr,
     /// The method and the path.
@@ -21,8 +21,8 @@ pub struct Entry<'a> {
     pub parameters: String,
 }
 
-impl<'a> Entry<'a> {
-    pub fn of(caller: &'a Caller, parts: &Parts, body: &[u8]) -> Self {
+impl<'a> AuditRecord<'a> {
+    pub fn of(caller: &'a AuthenticatedAccount, parts: &Parts, body: &[u8]) -> Self {
         let json = serde_json::from_slice::<serde_json::Value>(body).ok();
         let mut fields = access_control::fields(parts.uri.query().unwrap_or_default().as_bytes());
         fields.extend(access_control::fields(if json.is_none() { body } else { &[] }));

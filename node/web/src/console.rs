@@ -25,10 +25,10 @@ use holdfast_management::api::ErrorCode;
 
 use self::layout::PageLayout;
 use super::WebState;
-use super::access_control::{Access, ClientKind};
-use super::error::Failure;
+use super::access_control::{AccessRule, ClientKind};
+use super::error::RequestFailure;
 
-type State = axum::extract::State<Arc<WebState>>;
+type WebStateExtractor = axum::extract::State<Arc<WebState>>;
 
 /// The path, the media type and the content of each static file.
 const ASSETS: [(&str, &str, &str); 3] = [
@@ -53,7 +53,7 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
     let guarded = |role, is_logged, route: MethodRouter<Arc<WebState>>| {
         let (web, access) = (
             web.clone(),
-            Access {
+            AccessRule {
                 role,
                 is_logged,
                 client: ClientKind::Browser,
@@ -64,7 +64,7 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         }))
     };
     let (read, support) = (Some(Role::Read), Some(Role::Support));
-    let unknown = async || Failure::new(ErrorCode::NotFound, "there is no such page");
+    let unknown = async || RequestFailure::new(ErrorCode::NotFound, "there is no such page");
     let pages = Router::new()
         .route("/", guarded(read, false, get(overview::page)))
         .route("/search", guarded(read, true, get(search::page)))
@@ -87,7 +87,7 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
 
 /// Applies access control. Redirects an unauthenticated visitor to the login page, and renders any other
 /// error as a page.
-async fn admit(web: Arc<WebState>, access: Access, request: Request, next: Next) -> Response {
+async fn admit(web: Arc<WebState>, access: AccessRule, request: Request, next: Next) -> Response {
     let frame = PageLayout::new(&web, request.headers(), web.authenticate(request.headers()).ok());
     let wanted = match *request.method() {
         Method::GET => request
@@ -98,7 +98,7 @@ async fn admit(web: Arc<WebState>, access: Access, request: Request, next: Next)
         _ => "/".to_owned(),
     };
     let response = web.admit(access, request, next).await.into_response();
-    match response.extensions().get::<Failure>() {
+    match response.extensions().get::<RequestFailure>() {
         Some(failure) if failure.error.code == ErrorCode::Unauthenticated => {
             Redirect::to(&url("/login", &[("next", &wanted)])).into_response()
         }

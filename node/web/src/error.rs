@@ -10,16 +10,16 @@ use axum::response::{IntoResponse, Response};
 use holdfast_management::api::{ApiError, ErrorCode};
 use serde::de::DeserializeOwned;
 
-pub type Result<T> = std::result::Result<T, Failure>;
+pub type Result<T> = std::result::Result<T, RequestFailure>;
 
 /// Why a request has failed.
 #[derive(Clone, Debug)]
-pub struct Failure {
+pub struct RequestFailure {
     pub error: ApiError,
     retry_after: Option<Duration>,
 }
 
-impl Failure {
+impl RequestFailure {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         ApiError::new(code, message).into()
     }
@@ -67,14 +67,14 @@ impl Failure {
     }
 }
 
-impl From<ApiError> for Failure {
+impl From<ApiError> for RequestFailure {
     fn from(error: ApiError) -> Self {
         let retry_after = None;
         Self { error, retry_after }
     }
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for RequestFailure {
     /// Builds a JSON response. The error is also stored in its extensions, so that the console can render a
     /// page instead.
     fn into_response(self) -> Response {
@@ -101,7 +101,7 @@ pub struct Body<T>(pub T);
 pub struct Form<T>(pub T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
-    type Rejection = Failure;
+    type Rejection = RequestFailure;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self> {
         let query = extract::Query::try_from_uri(&parts.uri).map_err(invalid)?;
@@ -110,7 +110,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
 }
 
 impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {
-    type Rejection = Failure;
+    type Rejection = RequestFailure;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self> {
         let path = extract::Path::from_request_parts(parts, state)
@@ -121,7 +121,7 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T>
 }
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
-    type Rejection = Failure;
+    type Rejection = RequestFailure;
 
     /// The content type is not checked: `curl -d` sends another one, and a request with a token cannot be forged.
     async fn from_request(request: Request, state: &S) -> Result<Self> {
@@ -134,7 +134,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
 }
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Form<T> {
-    type Rejection = Failure;
+    type Rejection = RequestFailure;
 
     async fn from_request(request: Request, state: &S) -> Result<Self> {
         Ok(Self(
@@ -146,6 +146,6 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Form<T> {
     }
 }
 
-fn invalid(rejection: impl ToString) -> Failure {
-    Failure::bad_request(format!("invalid request: {}", rejection.to_string()))
+fn invalid(rejection: impl ToString) -> RequestFailure {
+    RequestFailure::bad_request(format!("invalid request: {}", rejection.to_string()))
 }

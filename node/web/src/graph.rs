@@ -9,11 +9,11 @@ use std::fmt::Write;
 
 use holdfast_management::api::{Measurement, SeriesReport};
 use holdfast_service::human;
-use holdfast_service::why_summary::Clock;
+use holdfast_service::why_summary::LocalTimeFormatter;
 use holdfast_telemetry::names;
 use maud::{Markup, PreEscaped, html};
 
-use self::axis::{Timeline, round_up};
+use self::axis::{TimeAxis, round_up};
 
 /// Heights in pixels: a panel's title, its plot, the row of login marks, and the time axis.
 const TITLE: u32 = 30;
@@ -42,14 +42,14 @@ struct Colour(&'static str, &'static str);
 
 /// Marks a login or a disconnect on the time axis.
 #[derive(Clone, Debug)]
-pub struct Mark {
+pub struct SessionEventMarker {
     pub at_unix_s: u64,
     pub is_login: bool,
     pub text: String,
 }
 
 /// One value per column; `None` where nothing was measured.
-type Values = Vec<Option<f64>>;
+type ColumnValues = Vec<Option<f64>>;
 
 struct Panel {
     /// The legend's entries. The first entry is the panel's title.
@@ -62,15 +62,20 @@ struct Panel {
 
 /// Draws the graph of a line or a LAC as inline SVG. It covers the last `seconds`, or the part of them that
 /// was measured.
-pub fn quality(report: &SeriesReport, clock: Clock, seconds: u64, marks: &[Mark]) -> Markup {
+pub fn quality(
+    report: &SeriesReport,
+    clock: LocalTimeFormatter,
+    seconds: u64,
+    marks: &[SessionEventMarker],
+) -> Markup {
     let times = report
         .bins
         .iter()
         .map(|bin| bin.from_unix_s)
         .chain(marks.iter().map(|mark| mark.at_unix_s));
-    let timeline = Timeline::new(clock, seconds, report.bin_seconds, times);
+    let timeline = TimeAxis::new(clock, seconds, report.bin_seconds, times);
     let columns = timeline.group(&report.bins, |bin| bin.from_unix_s, Measurement::sum);
-    let values = |of: fn(&Measurement) -> Option<f64>| -> Values {
+    let values = |of: fn(&Measurement) -> Option<f64>| -> ColumnValues {
         columns.iter().map(|it| of(it.as_ref()?)).collect()
     };
     let panels = [loss(&values), latency(&values), throughput(&values)];
@@ -87,7 +92,7 @@ pub fn quality(report: &SeriesReport, clock: Clock, seconds: u64, marks: &[Mark]
 }
 
 /// Draws the graph of a line or a LAC as a standalone SVG document.
-pub fn image(report: &SeriesReport, clock: Clock, seconds: u64) -> String {
+pub fn image(report: &SeriesReport, clock: LocalTimeFormatter, seconds: u64) -> String {
     let (width, height) = (SCALES + IMAGE_WIDTH + 2 * IMAGE_MARGIN, height(3, 0));
     let image = html! {
         svg xmlns="http://www.w3.org/2000/svg" width=(width) height=(height) viewBox={ "0 0 " (width) " " (height) } {
@@ -100,14 +105,14 @@ pub fn image(report: &SeriesReport, clock: Clock, seconds: u64) -> String {
 
 /// Draws the number of sessions over time. A column shows its lowest count, so that a short outage stays
 /// visible.
-pub fn sessions(counts: &[(u64, u64)], clock: Clock, seconds: u64) -> Markup {
-    let timeline = Timeline::new(clock, seconds, 10, counts.iter().map(|(at, _)| *at));
+pub fn sessions(counts: &[(u64, u64)], clock: LocalTimeFormatter, seconds: u64) -> Markup {
+    let timeline = TimeAxis::new(clock, seconds, 10, counts.iter().map(|(at, _)| *at));
     let lowest = timeline.group(
         counts,
         |(at, _)| *at,
         |counts| counts.iter().map(|(_, count)| *count).min().unwrap_or(0),
     );
-    let values: Values = lowest
+    let values: ColumnValues = lowest
         .iter()
         .map(|count| count.map(|count| count as f64))
         .collect();
@@ -132,13 +137,13 @@ pub fn sessions(counts: &[(u64, u64)], clock: Clock, seconds: u64) -> Markup {
     draw(&timeline, &[panel], tips, &[], &label)
 }
 
-type SeriesSelector<'a> = &'a dyn Fn(fn(&Measurement) -> Option<f64>) -> Values;
+type SeriesSelector<'a> = &'a dyn Fn(fn(&Measurement) -> Option<f64>) -> ColumnValues;
 
 fn loss(values: SeriesSelector<'_>) -> Panel {
     let loss = values(Measurement::loss_percent);
     let top = round_up(highest(&loss).max(2.0)).min(100.0);
     // The line along the bottom distinguishes "no loss" from "not measured".
-    let measured: Values = loss.iter().map(|loss| loss.map(|_| 0.0)).collect();
+    let measured: ColumnValues = loss.iter().map(|loss| loss.map(|_| 0.0)).collect();
     Panel {
         legend: vec![("Loss", RED)],
         top,
@@ -208,10 +213,10 @@ const fn height(panels: usize, marks: u32) -> u32 {
 }
 
 fn draw(
-    timeline: &Timeline,
+    timeline: &TimeAxis,
     panels: &[Panel],
     tips: Vec<Option<String>>,
-    marks: &[Mark],
+    marks: &[SessionEventMarker],
     label: &str,
 ) -> Markup {
     let marks: Vec<_> = marks
@@ -262,7 +267,7 @@ fn draw_panel(panel: &Panel, columns: usize, ticks: &[(String, String)]) -> Mark
     }
 }
 
-fn draw_mark(mark: &Mark, x: &str, panels: usize) -> Markup {
+fn draw_mark(mark: &SessionEventMarker, x: &str, panels: usize) -> Markup {
     let (Colour(class, colour), shape) = match mark.is_login {
         true => (GREEN, "m0 2l5 9h-10z"),
         false => (RED, "m0 12l5 -9h-10z"),
@@ -339,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_breaks_the_line_and_is_not_drawn_as_loss() {
+    fn missing_measurements_are_drawn_as_a_gap_not_as_loss() {
         let bin = |from_unix_s, lost| Measurement {
             from_unix_s,
             seconds: 100,
@@ -352,7 +357,7 @@ mod tests {
             bins: vec![bin(9_000, 0), bin(9_100, 10), bin(9_900, 5)],
             ..SeriesReport::default()
         };
-        let clock = Clock {
+        let clock = LocalTimeFormatter {
             now_unix_s: 9_950,
             offset: UtcOffset::UTC,
         };

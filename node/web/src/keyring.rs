@@ -14,7 +14,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use holdfast_cluster::NodeId;
 use holdfast_config::{AccountConfig, Config, Secret};
-use holdfast_runtime::members::topics::{Listener, Topic};
+use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::throttled;
 use ring::hmac;
@@ -32,7 +32,7 @@ const VERSION: u32 = 1;
 const SHARE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Something that can be signed. A signature for one purpose is invalid for any other.
-pub trait Claim: Serialize + DeserializeOwned {
+pub trait SignableClaim: Serialize + DeserializeOwned {
     const PURPOSE: &str;
 }
 
@@ -40,13 +40,13 @@ pub trait Claim: Serialize + DeserializeOwned {
 #[derive(Debug)]
 pub struct Keyring {
     common: RuntimeHandles,
-    keys: Mutex<Keys>,
+    keys: Mutex<KeyringContents>,
     changed: Notify,
 }
 
 /// The content of the file, and of a message to the other members.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-struct Keys {
+struct KeyringContents {
     version: u32,
     keys: BTreeMap<u64, [u8; 32]>,
     /// The logout count of each account. A login with a lower count is invalid.
@@ -54,14 +54,14 @@ struct Keys {
 }
 
 /// The signer, the account, the expiry in seconds since 1970, and the claim.
-type Payload<T> = (u64, String, u64, T);
+type SignedPayload<T> = (u64, String, u64, T);
 
 impl Keyring {
     /// Loads or creates this node's key. Must be called inside a tokio runtime.
     pub fn start(common: RuntimeHandles) -> Arc<Self> {
         let node = common.config.load().node.clone();
         let stored = load(&node.data_dir.join(FILE));
-        let mut keys = Keys {
+        let mut keys = KeyringContents {
             version: VERSION,
             ..stored.clone()
         };
@@ -80,13 +80,17 @@ impl Keyring {
 
     /// Signs a claim for use in a URL or a cookie. The signature becomes invalid when the account's password
     /// or token changes.
-    pub fn sign<T: Claim>(&self, account: &AccountConfig, expires_unix_s: u64, claim: &T) -> String {
+    pub fn sign<T: SignableClaim>(&self, account: &AccountConfig, expires_unix_s: u64, claim: &T) -> String {
         let signer = self.common.config.load().node.id.get();
         self.keys().sign(signer, account, expires_unix_s, claim)
     }
 
     /// Returns the account and the claim in `text`, if a member has signed it and it has not expired.
-    pub fn verify<'c, T: Claim>(&self, config: &'c Config, text: &str) -> Option<(&'c AccountConfig, T)> {
+    pub fn verify<'c, T: SignableClaim>(
+        &self,
+        config: &'c Config,
+        text: &str,
+    ) -> Option<(&'c AccountConfig, T)> {
         self.keys().verify(config, super::now_unix_s(), text)
     }
 
@@ -100,7 +104,7 @@ impl Keyring {
         self.changed.notify_one();
     }
 
-    async fn share_and_store(self: Arc<Self>, mut stored: Keys) {
+    async fn share_and_store(self: Arc<Self>, mut stored: KeyringContents) {
         loop {
             let config = self.common.config.load_full();
             let keys = {
@@ -129,12 +133,12 @@ impl Keyring {
         }
     }
 
-    fn keys(&self) -> MutexGuard<'_, Keys> {
+    fn keys(&self) -> MutexGuard<'_, KeyringContents> {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Listener for Keyring {
+impl TopicListener for Keyring {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         if let Ok(theirs) = serde_json::from_slice(message) {
             self.keys().merge(from.get(), theirs);
@@ -142,22 +146,28 @@ impl Listener for Keyring {
     }
 }
 
-impl Keys {
-    fn sign<T: Claim>(&self, signer: u64, account: &AccountConfig, expires_unix_s: u64, claim: &T) -> String {
+impl KeyringContents {
+    fn sign<T: SignableClaim>(
+        &self,
+        signer: u64,
+        account: &AccountConfig,
+        expires_unix_s: u64,
+        claim: &T,
+    ) -> String {
         let payload = BASE64.encode(json!((signer, &account.name, expires_unix_s, claim)).to_string());
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.keys[&signer]);
         let signature = hmac::sign(&key, &bytes_to_sign::<T>(account, &payload));
         format!("{payload}.{}", BASE64.encode(signature))
     }
 
-    fn verify<'c, T: Claim>(
+    fn verify<'c, T: SignableClaim>(
         &self,
         config: &'c Config,
         now_s: u64,
         text: &str,
     ) -> Option<(&'c AccountConfig, T)> {
         let (payload, signature) = text.split_once('.')?;
-        let (signer, name, expires_unix_s, claim): Payload<T> =
+        let (signer, name, expires_unix_s, claim): SignedPayload<T> =
             serde_json::from_slice(&BASE64.decode(payload).ok()?).ok()?;
         let is_member = config.node.id.get() == signer || config.has_member(NodeId::new(signer));
         let (account, key) = (
@@ -193,19 +203,19 @@ impl Keys {
     }
 }
 
-impl std::fmt::Debug for Keys {
+impl std::fmt::Debug for KeyringContents {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.keys.keys()).finish()
     }
 }
 
-fn bytes_to_sign<T: Claim>(account: &AccountConfig, payload: &str) -> Vec<u8> {
+fn bytes_to_sign<T: SignableClaim>(account: &AccountConfig, payload: &str) -> Vec<u8> {
     let [password, token] = [&account.password_hash, &account.token_hash]
         .map(|hash| hash.as_ref().map_or(&[][..], Secret::expose));
     [T::PURPOSE.as_bytes(), password, token, payload.as_bytes()].join(&b'\n')
 }
 
-fn load(file: &Path) -> Keys {
+fn load(file: &Path) -> KeyringContents {
     let parse =
         |text: Vec<u8>| serde_json::from_slice(&text).map_err(|_| io::Error::other("the file is damaged"));
     fs::read(file).and_then(parse).unwrap_or_else(|error| {
@@ -216,7 +226,7 @@ fn load(file: &Path) -> Keys {
                 file.display()
             );
         }
-        Keys::default()
+        KeyringContents::default()
     })
 }
 
@@ -237,7 +247,7 @@ mod tests {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct TestClaim<const IS_LOGIN: bool>(u8);
 
-    impl<const IS_LOGIN: bool> Claim for TestClaim<IS_LOGIN> {
+    impl<const IS_LOGIN: bool> SignableClaim for TestClaim<IS_LOGIN> {
         const PURPOSE: &str = if IS_LOGIN { "login" } else { "link" };
     }
 
@@ -248,15 +258,15 @@ mod tests {
         ))
     }
 
-    fn keys(of: &[(u64, u8)]) -> Keys {
-        Keys {
+    fn keys(of: &[(u64, u8)]) -> KeyringContents {
+        KeyringContents {
             keys: of.iter().map(|(node, byte)| (*node, [*byte; 32])).collect(),
-            ..Keys::default()
+            ..KeyringContents::default()
         }
     }
 
     #[test]
-    fn signature_is_bound_to_text_purpose_expiry_credentials_and_member() {
+    fn token_is_rejected_if_altered_expired_or_used_in_another_context() {
         let (keys, same) = (keys(&[(1, 1), (2, 2)]), config("a"));
         let text = keys.sign(1, &same.accounts[0], 100, &TestClaim::<true>(7));
         let claim = |config: &Config, now_s, text: &str| {

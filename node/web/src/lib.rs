@@ -40,8 +40,8 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 struct WebState {
     members: Arc<MemberRpc>,
     keyring: Arc<keyring::Keyring>,
-    limits: access_control::Limits,
-    monitor: monitor::Monitor,
+    limits: access_control::RequestLimits,
+    monitor: monitor::StatusMonitor,
 }
 
 impl WebState {
@@ -49,8 +49,8 @@ impl WebState {
     fn start(members: Arc<MemberRpc>) -> Router {
         let web = Arc::new(Self {
             keyring: keyring::Keyring::start(members.common().clone()),
-            limits: access_control::Limits::new(&members.common().metrics),
-            monitor: monitor::Monitor::default(),
+            limits: access_control::RequestLimits::new(&members.common().metrics),
+            monitor: monitor::StatusMonitor::default(),
             members,
         });
         tokio::spawn(monitor::run(web.clone()));

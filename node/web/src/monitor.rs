@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use holdfast_management::api::{Backend, Condition};
+use holdfast_management::api::{ApiBackend, Condition};
 use tokio::sync::watch;
 
 use super::{WebState, now_unix_s};
@@ -20,13 +20,13 @@ pub type Problems = BTreeMap<(u64, String, String), Condition>;
 
 /// The history of the session count, and the current problems.
 #[derive(Debug, Default)]
-pub struct Monitor {
+pub struct StatusMonitor {
     /// Samples of the cluster's session count, each preceded by its Unix time in seconds.
     sessions: Mutex<VecDeque<(u64, u64)>>,
     pub problems: watch::Sender<Problems>,
 }
 
-impl Monitor {
+impl StatusMonitor {
     /// Returns the samples of the session count, the oldest first.
     pub fn session_counts(&self) -> Vec<(u64, u64)> {
         self.sessions().iter().copied().collect()

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use holdfast_config::WebConfig;
 use holdfast_management::api::ErrorCode;
 use holdfast_monitoring::http::connections::{self, Stream};
-use holdfast_monitoring::http::{Certificate, Slot, Slots};
+use holdfast_monitoring::http::{ConnectionSlot, ConnectionSlots, ReloadingCertificate};
 use holdfast_operator::cluster::member_rpc::MemberRpc;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use hyper::Request;
@@ -21,7 +21,7 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use tokio::runtime::{Builder, Handle};
 
-use super::error::Failure;
+use super::error::RequestFailure;
 use super::{WebState, with_security_headers};
 
 const LOG_TARGET: &str = "holdfast::web::server";
@@ -44,8 +44,8 @@ pub enum StartError {
 #[derive(Debug)]
 pub struct Server {
     runtime: Handle,
-    certificate: Option<Arc<Certificate>>,
-    slots: Arc<Slots>,
+    certificate: Option<Arc<ReloadingCertificate>>,
+    slots: Arc<ConnectionSlots>,
     site: Arc<RequestHandler>,
 }
 
@@ -53,7 +53,7 @@ pub struct Server {
 #[derive(Clone, Debug)]
 pub(super) struct Connection {
     pub client: IpAddr,
-    pub slot: Arc<Slot>,
+    pub slot: Arc<ConnectionSlot>,
 }
 
 struct RequestHandler {
@@ -71,7 +71,10 @@ impl Server {
         metrics: Arc<Metrics>,
         starting: impl Fn() -> String + Send + Sync + 'static,
     ) -> Result<Self, StartError> {
-        let certificate = config.tls.clone().map(|files| Certificate::read("[web]", files));
+        let certificate = config
+            .tls
+            .clone()
+            .map(|files| ReloadingCertificate::read("[web]", files));
         let certificate = certificate.transpose().map_err(StartError::Certificate)?;
         let runtime = Builder::new_current_thread()
             .enable_all()
@@ -84,7 +87,7 @@ impl Server {
         Ok(Self {
             runtime: handle,
             certificate: certificate.map(Arc::new),
-            slots: Slots::new(metrics.clone(), Limit::WebConnections),
+            slots: ConnectionSlots::new(metrics.clone(), Limit::WebConnections),
             site: Arc::new(RequestHandler {
                 router: OnceLock::new(),
                 starting: Box::new(starting),
@@ -139,7 +142,7 @@ impl RequestHandler {
         // Yield, so that pipelined requests cannot starve other connections.
         tokio::task::yield_now().await;
         let Some(router) = self.router.get() else {
-            return Failure::new(ErrorCode::Unavailable, (self.starting)()).into_response();
+            return RequestFailure::new(ErrorCode::Unavailable, (self.starting)()).into_response();
         };
         let Ok(response) = TowerToHyperService::new(router.clone()).call(request).await;
         let is_bad = response.status() == hyper::StatusCode::BAD_REQUEST;

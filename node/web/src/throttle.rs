@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_passes_and_then_one_event_per_interval() {
+    fn throttle_allows_a_burst_and_then_one_event_per_interval() {
         let (throttle, at) = (Throttle::default(), Duration::from_secs);
         let rate = Rate {
             interval: at(10),

@@ -142,7 +142,7 @@ fn client_opens_ipv4_and_ipv6_without_authentication() {
 }
 
 #[test]
-fn a_wrong_password_is_a_failure_with_the_servers_text() {
+fn wrong_password_fails_and_reports_the_server_message() {
     let mut line = ClientServerPair::new(&[AuthMethod::Pap], "hunter3", false);
     let refused = ClientEvent::Failed(ClientFailure::Refused(b"no".to_vec()));
     let events = line.run_until_idle();

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_seed_spreads_the_first_echo_over_the_interval() {
+    fn first_echo_is_jittered_within_the_interval() {
         let mut quarters = [0; 4];
         for seed in 0..400 {
             let mut keepalive = Keepalive::default();

@@ -3,16 +3,16 @@
 
 use std::time::Duration;
 
-use super::phases::{Phase, PhaseMachine};
-use super::{Counter, LinkState, Output};
+use super::phases::{Phase, PhaseStateMachine};
+use super::{BaseLinkState, Counter, Output};
 use crate::auth::{AuthMethod, Supplicant, SupplicantOutcome};
 use crate::disconnect_cause::Cause;
 use crate::frame::Frame;
 use crate::packet::Packet;
 
-impl PhaseMachine {
+impl PhaseStateMachine {
     /// Starts authenticating to the peer after LCP has opened, if the peer requires it.
-    pub(super) fn start_client_auth(&mut self, now: Duration, shared: &mut LinkState) {
+    pub(super) fn start_client_auth(&mut self, now: Duration, shared: &mut BaseLinkState) {
         match self.options.peer().auth {
             Some(method) => {
                 self.supplicant = new_supplicant(method, now, shared);
@@ -23,13 +23,18 @@ impl PhaseMachine {
     }
 
     /// Asks the application for the link's network configuration, once the peer has accepted the login.
-    fn finish_client_auth(&mut self, shared: &mut LinkState) {
+    fn finish_client_auth(&mut self, shared: &mut BaseLinkState) {
         let calling = shared.config.calling.as_ref();
         let peer = calling.map(|calling| calling.peer.clone());
         self.submit_without_credential(peer.unwrap_or_default(), shared);
     }
 
-    pub(super) fn handle_client_auth(&mut self, now: Duration, frame: &Frame<'_>, shared: &mut LinkState) {
+    pub(super) fn handle_client_auth(
+        &mut self,
+        now: Duration,
+        frame: &Frame<'_>,
+        shared: &mut BaseLinkState,
+    ) {
         let Ok(packet) = Packet::parse(frame.information) else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
@@ -52,7 +57,7 @@ impl PhaseMachine {
         );
     }
 
-    pub(super) fn client_auth_timeout(&mut self, now: Duration, shared: &mut LinkState) {
+    pub(super) fn client_auth_timeout(&mut self, now: Duration, shared: &mut BaseLinkState) {
         if let Some(supplicant) = &mut self.supplicant {
             let (method, progress) = (supplicant.method(), supplicant.handle_timeout(now));
             self.handle_auth_outcome(now, method, progress, shared);
@@ -64,13 +69,15 @@ impl PhaseMachine {
         now: Duration,
         method: AuthMethod,
         progress: SupplicantOutcome,
-        shared: &mut LinkState,
+        shared: &mut BaseLinkState,
     ) {
         let refused = match progress {
             SupplicantOutcome::Nothing => return,
             SupplicantOutcome::Say => return self.send_credentials(shared),
             // Ignore a duplicate success reply, which some servers send, and a success reply on an open link.
-            SupplicantOutcome::Accepted if self.phase != Phase::Authenticate || self.pending_auth.is_some() => {
+            SupplicantOutcome::Accepted
+                if self.phase != Phase::Authenticate || self.pending_auth.is_some() =>
+            {
                 return;
             }
             SupplicantOutcome::Accepted => return self.finish_client_auth(shared),
@@ -87,7 +94,7 @@ impl PhaseMachine {
     }
 
     /// Sends or retransmits the PAP request or CHAP response.
-    fn send_credentials(&self, shared: &mut LinkState) {
+    fn send_credentials(&self, shared: &mut BaseLinkState) {
         let Some(supplicant) = &self.supplicant else {
             return;
         };
@@ -97,7 +104,7 @@ impl PhaseMachine {
     }
 }
 
-fn new_supplicant(method: AuthMethod, now: Duration, shared: &mut LinkState) -> Option<Supplicant> {
+fn new_supplicant(method: AuthMethod, now: Duration, shared: &mut BaseLinkState) -> Option<Supplicant> {
     let login = shared.config.calling.as_ref()?.login.clone();
     let periods = shared.config.max_configure;
     Some(Supplicant::start(

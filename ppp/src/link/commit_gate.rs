@@ -13,8 +13,8 @@
 use std::time::Duration;
 
 use super::network::NcpLayer;
-use super::phases::{Phase, PhaseMachine};
-use super::{LinkState, OpenLink, Output, Transition};
+use super::phases::{Phase, PhaseStateMachine};
+use super::{BaseLinkState, OpenLink, Output, Transition};
 use crate::automaton::State;
 
 /// A commit that is not yet accepted.
@@ -26,7 +26,7 @@ pub(super) struct PendingCommit {
 
 /// Whether the first commit waits for a second network protocol. See [`super::Link::open_together`].
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) enum CommitDelay {
+pub(super) enum FirstCommitDelay {
     #[default]
     No,
     /// The commit may wait for this long. The wait has not started yet.
@@ -35,7 +35,7 @@ pub(super) enum CommitDelay {
     Until(Duration),
 }
 
-impl CommitDelay {
+impl FirstCommitDelay {
     pub(super) fn deadline(self) -> Option<Duration> {
         match self {
             Self::No | Self::Within(_) => None,
@@ -44,9 +44,9 @@ impl CommitDelay {
     }
 }
 
-impl PhaseMachine {
+impl PhaseStateMachine {
     /// Records that the pending row is committed. [`Self::reconcile_row`] then releases the held events.
-    pub(super) fn handle_accepted(&mut self, serial: u32, shared: &mut LinkState) {
+    pub(super) fn handle_accepted(&mut self, serial: u32, shared: &mut BaseLinkState) {
         let Some(in_flight) = self.in_flight.take_if(|in_flight| in_flight.serial == serial) else {
             return;
         };
@@ -55,9 +55,9 @@ impl PhaseMachine {
 
     /// Releases held events, and requests a commit if the desired row differs from the committed one. The
     /// loop ends because each iteration consumes a held event.
-    pub(super) fn reconcile_row(&mut self, now: Duration, shared: &mut LinkState) {
+    pub(super) fn reconcile_row(&mut self, now: Duration, shared: &mut BaseLinkState) {
         if self.together.deadline().is_some_and(|until| now >= until) {
-            self.together = CommitDelay::No;
+            self.together = FirstCommitDelay::No;
         }
         while !shared.finished && self.in_flight.is_none() {
             let desired = self.desired_row(shared);
@@ -87,14 +87,14 @@ impl PhaseMachine {
         if !self.ncps.iter().filter(is_missing).any(NcpLayer::is_half_agreed) {
             return false;
         }
-        if let CommitDelay::Within(patience) = self.together {
-            self.together = CommitDelay::Until(now + patience);
+        if let FirstCommitDelay::Within(patience) = self.together {
+            self.together = FirstCommitDelay::Until(now + patience);
         }
         self.together.deadline().is_some()
     }
 
-    fn commit(&mut self, row: Option<Box<OpenLink>>, shared: &mut LinkState) {
-        self.together = CommitDelay::No;
+    fn commit(&mut self, row: Option<Box<OpenLink>>, shared: &mut BaseLinkState) {
+        self.together = FirstCommitDelay::No;
         let serial = shared.next_serial();
         let leave = Transition::Leave {
             ending: self
@@ -108,7 +108,7 @@ impl PhaseMachine {
     }
 
     /// Returns the row that the session table should hold for the current state.
-    fn desired_row(&self, shared: &LinkState) -> Option<OpenLink> {
+    fn desired_row(&self, shared: &BaseLinkState) -> Option<OpenLink> {
         if self.leaving.is_some() || self.phase != Phase::Network || self.lcp.state() != State::Opened {
             return None;
         }
@@ -139,7 +139,7 @@ impl PhaseMachine {
     }
 
     /// Processes one held event that the committed row allows. Returns whether there was one.
-    fn release_held_event(&mut self, now: Duration, shared: &mut LinkState) -> bool {
+    fn release_held_event(&mut self, now: Duration, shared: &mut BaseLinkState) -> bool {
         if let Some(leaving) = self.leaving.take() {
             self.apply_held_lcp_event(now, &leaving, shared);
             return true;

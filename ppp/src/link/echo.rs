@@ -14,7 +14,7 @@ use crate::packet::{HEADER, Packet};
 const MAGIC_LEN: usize = 4;
 
 /// A parsed Echo-Request.
-struct Echo<'a> {
+struct EchoRequest<'a> {
     id: u8,
     magic: u32,
     data: &'a [u8],
@@ -32,7 +32,7 @@ impl Link {
         match packet.code {
             code::ECHO_REQUEST => self.answer_echo(
                 now,
-                Echo {
+                EchoRequest {
                     id: packet.id,
                     magic,
                     data,
@@ -54,8 +54,8 @@ impl Link {
 
     /// Replies to an Echo-Request. A request with the local magic number is dropped as looped back. A request
     /// with a nonzero number other than the peer's is dropped as belonging to another link.
-    fn answer_echo(&mut self, now: Duration, echo: Echo<'_>, ours: LcpParams, peer: LcpParams) {
-        let Echo { id, magic, data } = echo;
+    fn answer_echo(&mut self, now: Duration, echo: EchoRequest<'_>, ours: LcpParams, peer: LcpParams) {
+        let EchoRequest { id, magic, data } = echo;
         if magic != 0 && magic == ours.magic {
             return self.shared.outputs.count(Counter::LoopedEcho);
         }

@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use super::phases::PhaseMachine;
-use super::{Counter, Link, LinkConfig, LinkState};
+use super::phases::PhaseStateMachine;
+use super::{BaseLinkState, Counter, Link, LinkConfig};
 use crate::auth::Supplicant;
 use crate::automaton::State;
 use crate::ccp::{MPPE_FAILURE_CAUSE, MppeOptions};
@@ -16,7 +16,7 @@ use crate::iana::{code, protocol};
 use crate::mppe::{Keys, Mode, Status};
 use crate::ncp::{Ncp, NcpConfig};
 use crate::negotiator::{
-    Effect, MAX_RESTART_PERIOD, NegotiationContext, NegotiationError, Negotiator, OptionHandling,
+    MAX_RESTART_PERIOD, NegotiationContext, NegotiationError, Negotiator, NegotiatorOutput, OptionHandling,
 };
 use crate::packet::{Packet, encode_options};
 
@@ -85,7 +85,7 @@ impl Link {
     }
 }
 
-impl LinkState {
+impl BaseLinkState {
     pub(super) fn mppe_status(&self) -> Status {
         self.encryption
             .as_ref()
@@ -122,9 +122,9 @@ impl CcpNegotiation {
     }
 }
 
-impl PhaseMachine {
+impl PhaseStateMachine {
     /// Starts CCP if MPPE is wanted, and otherwise the network protocols.
-    pub(super) fn start_encryption(&mut self, now: Duration, ncps: &[NcpConfig], shared: &mut LinkState) {
+    pub(super) fn start_encryption(&mut self, now: Duration, ncps: &[NcpConfig], shared: &mut BaseLinkState) {
         self.ccp = Some(CcpNegotiation {
             negotiator: Negotiator::new(0),
             ncps: ncps.to_vec(),
@@ -148,7 +148,7 @@ impl PhaseMachine {
         });
     }
 
-    pub(super) fn handle_ccp(&mut self, now: Duration, octets: &[u8], shared: &mut LinkState) {
+    pub(super) fn handle_ccp(&mut self, now: Duration, octets: &[u8], shared: &mut BaseLinkState) {
         let Ok(packet) = Packet::parse_control(octets) else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
@@ -173,7 +173,7 @@ impl PhaseMachine {
     }
 
     /// Handles the peer's Protocol-Reject for CCP.
-    pub(super) fn ccp_rejected(&mut self, now: Duration, shared: &mut LinkState) {
+    pub(super) fn ccp_rejected(&mut self, now: Duration, shared: &mut BaseLinkState) {
         if self.ccp.is_some() {
             self.give_up_mppe(now, Status::Refused, shared);
         } else if shared.mppe_status() == Status::On {
@@ -181,7 +181,7 @@ impl PhaseMachine {
         }
     }
 
-    pub(super) fn ccp_timeout(&mut self, now: Duration, shared: &mut LinkState) {
+    pub(super) fn ccp_timeout(&mut self, now: Duration, shared: &mut BaseLinkState) {
         let is_due = |ccp: &&mut CcpNegotiation| ccp.deadline().is_some_and(|deadline| now >= deadline);
         let Some(ccp) = self.ccp.as_mut().filter(is_due) else {
             return;
@@ -198,7 +198,7 @@ impl PhaseMachine {
         });
     }
 
-    fn handle_open_ccp(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut LinkState) {
+    fn handle_open_ccp(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut BaseLinkState) {
         let is_recent = shared
             .encryption
             .as_ref()
@@ -226,13 +226,13 @@ impl PhaseMachine {
         }
     }
 
-    fn interrupt_mppe(&mut self, now: Duration, shared: &mut LinkState) {
+    fn interrupt_mppe(&mut self, now: Duration, shared: &mut BaseLinkState) {
         shared.set_mppe_status(Status::Interrupted);
         self.close(now, MPPE_FAILURE_CAUSE, shared);
     }
 
     /// Ends the link if MPPE is required, and otherwise continues without it.
-    fn give_up_mppe(&mut self, now: Duration, why: Status, shared: &mut LinkState) {
+    fn give_up_mppe(&mut self, now: Duration, why: Status, shared: &mut BaseLinkState) {
         if shared.requires_mppe() {
             self.ccp = None;
             shared.set_mppe_status(why);
@@ -243,7 +243,7 @@ impl PhaseMachine {
         }
     }
 
-    fn leave_ccp(&mut self, now: Duration, shared: &mut LinkState) {
+    fn leave_ccp(&mut self, now: Duration, shared: &mut BaseLinkState) {
         let Some(ccp) = self.ccp.take() else { return };
         self.start_ncps(now, &ccp.ncps, shared);
         for (ncp, request) in &ccp.early {
@@ -254,7 +254,7 @@ impl PhaseMachine {
     fn run_ccp(
         &mut self,
         now: Duration,
-        shared: &mut LinkState,
+        shared: &mut BaseLinkState,
         act: impl FnOnce(&mut Negotiator, &mut NegotiationContext<'_>) -> Result<(), NegotiationError>,
     ) {
         let Some(ccp) = &mut self.ccp else { return };
@@ -272,7 +272,7 @@ impl PhaseMachine {
         let result = act(&mut ccp.negotiator, &mut run);
         let state = ccp.negotiator.state();
         for effect in run.effects {
-            if let Effect::Send(packet) = effect {
+            if let NegotiatorOutput::Send(packet) = effect {
                 if packet.first() == Some(&code::CONFIGURE_REQUEST) {
                     self.resend_auth_reply(shared);
                 }

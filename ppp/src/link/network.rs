@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use super::duplicate_requests::RefusedRequests;
 use super::output::request_hash;
-use super::phases::{Phase, PhaseMachine};
-use super::{Counter, LinkConfig, LinkState, OpenNcp, Output};
+use super::phases::{Phase, PhaseStateMachine};
+use super::{BaseLinkState, Counter, LinkConfig, OpenNcp, Output};
 use crate::automaton::{Event, State};
 use crate::disconnect_cause::Cause;
 use crate::iana::code;
 use crate::ncp::{Ncp, NcpConfig, NcpOptions};
 use crate::negotiator::{
-    ConfigureReply, Effect, MAX_RESTART_PERIOD, NegotiationContext, NegotiationError, Negotiator,
+    ConfigureReply, MAX_RESTART_PERIOD, NegotiationContext, NegotiationError, Negotiator, NegotiatorOutput,
 };
 use crate::packet::Packet;
 use crate::random::Random;
@@ -30,7 +30,7 @@ const WITHHOLD_TIMEOUT: Duration = MAX_RESTART_PERIOD;
 
 /// An event that takes an NCP out of Opened. It is held until the committed row no longer has that protocol.
 #[derive(Debug)]
-pub(super) enum HeldNcpEvent {
+pub(super) enum DeferredNcpEvent {
     /// The peer's latest packet that takes the protocol out of Opened.
     Packet(Vec<u8>),
     /// The peer sent a Protocol-Reject for the protocol.
@@ -41,7 +41,7 @@ pub(super) enum HeldNcpEvent {
 
 /// The peer's latest acceptable Configure-Request, whose Ack waits for a commit.
 #[derive(Debug)]
-struct WithheldRequest {
+struct RequestAwaitingCommit {
     octets: Vec<u8>,
     open: OpenNcp,
     until: Duration,
@@ -56,12 +56,12 @@ pub(super) struct NcpLayer {
     granted: NcpConfig,
     negotiator: Negotiator,
     options: NcpOptions,
-    withheld: Option<WithheldRequest>,
+    withheld: Option<RequestAwaitingCommit>,
     /// In the client role, the identifier and hash of the peer's acknowledged request.
     acknowledged: Option<(u8, u64)>,
     /// The peer's requests that this negotiation has refused.
     refused: RefusedRequests,
-    held: Option<HeldNcpEvent>,
+    held: Option<DeferredNcpEvent>,
     /// The reason why the protocol ended.
     failure: Option<Cause>,
 }
@@ -165,7 +165,7 @@ impl NcpLayer {
 impl NcpLayer {
     /// Returns the row entry that applies once `withheld` is acknowledged. The local options may have changed
     /// since the request arrived.
-    fn entry_after_ack(&self, withheld: &WithheldRequest) -> OpenNcp {
+    fn entry_after_ack(&self, withheld: &RequestAwaitingCommit) -> OpenNcp {
         OpenNcp {
             config: self.options.agreed(),
             ..withheld.open
@@ -174,7 +174,7 @@ impl NcpLayer {
 
     /// Removes and returns the withheld request, if it matches the committed entry `accepted` and may be
     /// acknowledged.
-    fn take_released(&mut self, accepted: Option<OpenNcp>) -> Option<WithheldRequest> {
+    fn take_released(&mut self, accepted: Option<OpenNcp>) -> Option<RequestAwaitingCommit> {
         let opening = self
             .withheld
             .as_ref()
@@ -186,10 +186,10 @@ impl NcpLayer {
     }
 }
 
-impl PhaseMachine {
+impl PhaseStateMachine {
     /// Enters the network phase after successful authentication, and negotiates the protocols that the peer
     /// may use.
-    pub(super) fn start_network(&mut self, now: Duration, configs: &[NcpConfig], shared: &mut LinkState) {
+    pub(super) fn start_network(&mut self, now: Duration, configs: &[NcpConfig], shared: &mut BaseLinkState) {
         self.phase = Phase::Network;
         if configs.is_empty() {
             return self.close(now, Cause::NoNcp(None), shared);
@@ -198,7 +198,7 @@ impl PhaseMachine {
         self.answer_unconfirmed = true;
     }
 
-    pub(super) fn start_ncps(&mut self, now: Duration, configs: &[NcpConfig], shared: &mut LinkState) {
+    pub(super) fn start_ncps(&mut self, now: Duration, configs: &[NcpConfig], shared: &mut BaseLinkState) {
         for config in configs {
             let negotiator = Negotiator::new(shared.random.octet());
             self.ncps.push(NcpLayer::new(config, negotiator, &shared.config));
@@ -212,14 +212,14 @@ impl PhaseMachine {
 
     /// Sends the authentication reply again, before each retransmitted Configure-Request. A peer that missed
     /// the reply drops these requests, and would never recover unless it retransmits its CHAP Response.
-    pub(super) fn resend_auth_reply(&self, shared: &mut LinkState) {
+    pub(super) fn resend_auth_reply(&self, shared: &mut BaseLinkState) {
         let auth = self.auth.as_ref().filter(|_| self.answer_unconfirmed);
         if let Some((method, answer)) = auth.and_then(|auth| Some((auth.method(), auth.repeat_answer()?))) {
             shared.outputs.send(method.protocol(), &answer);
         }
     }
 
-    pub(super) fn take_ncps_down(&mut self, now: Duration, shared: &mut LinkState) {
+    pub(super) fn take_ncps_down(&mut self, now: Duration, shared: &mut BaseLinkState) {
         for at in 0..self.ncps.len() {
             self.run_ncp(now, at, shared, |layer, run| {
                 layer.negotiator.handle_event(Event::Down, &layer.options, run)
@@ -232,14 +232,14 @@ impl PhaseMachine {
         self.ncps.iter().position(|layer| layer.ncp == ncp)
     }
 
-    pub(super) fn handle_ncp(&mut self, now: Duration, ncp: Ncp, octets: &[u8], shared: &mut LinkState) {
+    pub(super) fn handle_ncp(&mut self, now: Duration, ncp: Ncp, octets: &[u8], shared: &mut BaseLinkState) {
         let Some(at) = self.position(ncp) else {
             return;
         };
         let Ok(packet) = Packet::parse_control(octets) else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
-        if matches!(self.ncps[at].held, Some(HeldNcpEvent::GivenUp(_))) {
+        if matches!(self.ncps[at].held, Some(DeferredNcpEvent::GivenUp(_))) {
             return shared.outputs.count(Counter::WrongPhase);
         }
         if self.ncps[at].negotiator.would_leave_opened(&packet) {
@@ -256,7 +256,7 @@ impl PhaseMachine {
     /// A retransmission of the acknowledged request means that the Configure-Ack was lost or crossed it. The
     /// automaton would take the peer's interface down, so the request is only acknowledged again. If user
     /// data has flowed, the peer was already up and is really renegotiating.
-    fn handle_packet_leaving_opened(&mut self, at: usize, packet: &Packet<'_>, shared: &mut LinkState) {
+    fn handle_packet_leaving_opened(&mut self, at: usize, packet: &Packet<'_>, shared: &mut BaseLinkState) {
         let layer = &mut self.ncps[at];
         if packet.code == code::CONFIGURE_REQUEST && layer.refused.contains(packet) {
             return shared.outputs.count(Counter::RequestRepeated);
@@ -275,11 +275,11 @@ impl PhaseMachine {
             };
             shared.outputs.send(layer.ncp.protocol(), &ack.encode());
         } else {
-            layer.held = Some(HeldNcpEvent::Packet(packet.encode()));
+            layer.held = Some(DeferredNcpEvent::Packet(packet.encode()));
         }
     }
 
-    fn handle_request(&mut self, now: Duration, at: usize, packet: &Packet<'_>, shared: &mut LinkState) {
+    fn handle_request(&mut self, now: Duration, at: usize, packet: &Packet<'_>, shared: &mut BaseLinkState) {
         if self.ncps[at].state() == State::Stopped {
             // In Stopped, the automaton would acknowledge immediately. A restart makes it send its own
             // request first.
@@ -308,7 +308,7 @@ impl PhaseMachine {
                     request_id: packet.id,
                     request_hash,
                 };
-                layer.withheld = Some(WithheldRequest {
+                layer.withheld = Some(RequestAwaitingCommit {
                     octets: packet.encode(),
                     open,
                     until: now + WITHHOLD_TIMEOUT,
@@ -327,7 +327,7 @@ impl PhaseMachine {
         }
     }
 
-    fn feed_ncp(&mut self, now: Duration, at: usize, packet: &Packet<'_>, shared: &mut LinkState) {
+    fn feed_ncp(&mut self, now: Duration, at: usize, packet: &Packet<'_>, shared: &mut BaseLinkState) {
         let mut fed = Ok(());
         self.run_ncp(now, at, shared, |layer, run| {
             fed = layer.negotiator.handle_packet(packet, &mut layer.options, run);
@@ -337,20 +337,20 @@ impl PhaseMachine {
         }
     }
 
-    fn handle_ncp_error(&mut self, at: usize, trouble: NegotiationError, shared: &mut LinkState) {
+    fn handle_ncp_error(&mut self, at: usize, trouble: NegotiationError, shared: &mut BaseLinkState) {
         match trouble {
             NegotiationError::Discard => shared.outputs.count(Counter::Discarded),
-            NegotiationError::Fatal(cause) => self.ncps[at].held = Some(HeldNcpEvent::GivenUp(cause)),
+            NegotiationError::Fatal(cause) => self.ncps[at].held = Some(DeferredNcpEvent::GivenUp(cause)),
         }
     }
 
     /// Handles a Protocol-Reject for one network control protocol. The other protocols are not affected.
-    pub(super) fn ncp_rejected(&mut self, now: Duration, ncp: Ncp, shared: &mut LinkState) {
+    pub(super) fn ncp_rejected(&mut self, now: Duration, ncp: Ncp, shared: &mut BaseLinkState) {
         let Some(at) = self.position(ncp) else {
             return;
         };
         if self.ncps[at].state() == State::Opened {
-            self.ncps[at].held = Some(HeldNcpEvent::Rejected);
+            self.ncps[at].held = Some(DeferredNcpEvent::Rejected);
             return;
         }
         self.run_ncp(now, at, shared, |layer, run| {
@@ -360,7 +360,7 @@ impl PhaseMachine {
         });
     }
 
-    pub(super) fn ncp_timeouts(&mut self, now: Duration, shared: &mut LinkState) {
+    pub(super) fn ncp_timeouts(&mut self, now: Duration, shared: &mut BaseLinkState) {
         for at in 0..self.ncps.len() {
             self.ncps[at].refused.handle_timeout(now);
             if self.ncps[at]
@@ -379,7 +379,7 @@ impl PhaseMachine {
 
     /// Processes one held NCP event or withheld request that the committed row allows. Returns whether there
     /// was one.
-    pub(super) fn release_ncp(&mut self, now: Duration, shared: &mut LinkState) -> bool {
+    pub(super) fn release_ncp(&mut self, now: Duration, shared: &mut BaseLinkState) -> bool {
         for at in 0..self.ncps.len() {
             let accepted = shared.open_ncp(self.ncps[at].ncp).copied();
             let layer = &mut self.ncps[at];
@@ -407,28 +407,28 @@ impl PhaseMachine {
         &mut self,
         now: Duration,
         at: usize,
-        held: &HeldNcpEvent,
-        shared: &mut LinkState,
+        held: &DeferredNcpEvent,
+        shared: &mut BaseLinkState,
     ) {
         if shared.row.is_none() {
             self.setup_deadline = Some(now + shared.config.setup_timeout);
         }
         match held {
-            HeldNcpEvent::GivenUp(cause) => {
+            DeferredNcpEvent::GivenUp(cause) => {
                 self.ncps[at].failure = Some(*cause);
                 self.run_ncp(now, at, shared, |layer, run| {
                     layer.negotiator.handle_event(Event::Close, &layer.options, run);
                 });
                 self.close_if_no_active_ncp(now, shared);
             }
-            HeldNcpEvent::Rejected => {
+            DeferredNcpEvent::Rejected => {
                 self.run_ncp(now, at, shared, |layer, run| {
                     layer
                         .negotiator
                         .handle_event(Event::FatalReject, &layer.options, run);
                 });
             }
-            HeldNcpEvent::Packet(octets) => {
+            DeferredNcpEvent::Packet(octets) => {
                 let packet = Packet::parse(octets).expect("it was parsed when it came");
                 if packet.code == code::CONFIGURE_REQUEST {
                     // Renegotiate as the automaton does in Opened, except that the Configure-Ack waits for a
@@ -443,7 +443,7 @@ impl PhaseMachine {
     }
 
     /// Resets the option state, and restarts the negotiation with a Down and an Up event.
-    fn restart_ncp(&mut self, now: Duration, at: usize, shared: &mut LinkState) {
+    fn restart_ncp(&mut self, now: Duration, at: usize, shared: &mut BaseLinkState) {
         let layer = &mut self.ncps[at];
         layer.options = NcpOptions::new(&layer.options.agreed(), shared.config.calling.as_ref());
         layer.failure = None;
@@ -457,7 +457,7 @@ impl PhaseMachine {
         &mut self,
         now: Duration,
         at: usize,
-        shared: &mut LinkState,
+        shared: &mut BaseLinkState,
         act: impl FnOnce(&mut NcpLayer, &mut NegotiationContext<'_>),
     ) {
         let config = shared.config.clone();
@@ -472,21 +472,21 @@ impl PhaseMachine {
         let ncp = layer.ncp;
         for effect in run.effects {
             match effect {
-                Effect::Send(packet) => {
+                NegotiatorOutput::Send(packet) => {
                     if packet.first() == Some(&code::CONFIGURE_REQUEST) {
                         self.resend_auth_reply(shared);
                     }
                     shared.send_packet(now, ncp.protocol(), &packet);
                 }
-                Effect::Up => {
+                NegotiatorOutput::Up => {
                     self.ncps[at].refused.start_expiry(now);
                     shared.outputs.push(Output::Up(ncp));
                     shared.data_seen = false;
                     shared.keepalive.start(now, &config, &mut shared.random);
                     self.setup_deadline = None;
                 }
-                Effect::Down => shared.outputs.push(Output::Down(ncp)),
-                Effect::Finished { timed_out } => {
+                NegotiatorOutput::Down => shared.outputs.push(Output::Down(ncp)),
+                NegotiatorOutput::Finished { timed_out } => {
                     let cause = if timed_out {
                         Cause::NcpTimeout(ncp)
                     } else {
@@ -501,7 +501,7 @@ impl PhaseMachine {
     }
 
     /// Closes the link if no network protocol is open or being negotiated.
-    fn close_if_no_active_ncp(&mut self, now: Duration, shared: &mut LinkState) {
+    fn close_if_no_active_ncp(&mut self, now: Duration, shared: &mut BaseLinkState) {
         if self.ncps.iter().any(NcpLayer::is_active) {
             return;
         }

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use super::commit_gate::{CommitDelay, PendingCommit};
+use super::commit_gate::{FirstCommitDelay, PendingCommit};
 use super::encryption::CcpNegotiation;
 use super::network::NcpLayer;
-use super::{Counter, LinkState, Output};
+use super::{BaseLinkState, Counter, Output};
 use crate::auth::{Authenticator, Supplicant};
 use crate::automaton::{Event, State};
 use crate::disconnect_cause::{Cause, Direction};
@@ -15,7 +15,7 @@ use crate::iana::{code, protocol};
 use crate::lcp::options::{LcpOptions, LcpParams};
 use crate::mppe::Status;
 use crate::ncp::Ncp;
-use crate::negotiator::{Effect, NegotiationContext, NegotiationError, Negotiator};
+use crate::negotiator::{NegotiationContext, NegotiationError, Negotiator, NegotiatorOutput};
 use crate::packet::{HEADER, Packet};
 use crate::proxy::Proxy;
 
@@ -34,7 +34,7 @@ pub(super) enum Phase {
 
 /// An event that takes LCP out of Opened. It is held until the removal of the row is committed.
 #[derive(Debug)]
-pub(super) enum HeldLcpEvent {
+pub(super) enum DeferredLcpEvent {
     /// The peer's latest packet that takes LCP out of Opened.
     Packet(Vec<u8>),
     /// The peer sent a Protocol-Reject for LCP.
@@ -44,7 +44,7 @@ pub(super) enum HeldLcpEvent {
 }
 
 #[derive(Debug)]
-pub(super) struct PhaseMachine {
+pub(super) struct PhaseStateMachine {
     pub(super) phase: Phase,
     pub(super) lcp: Negotiator,
     pub(super) options: LcpOptions,
@@ -59,9 +59,9 @@ pub(super) struct PhaseMachine {
     /// Present while MPPE is being negotiated. `ncps` stays empty during that time.
     pub(super) ccp: Option<CcpNegotiation>,
     pub(super) ncps: Vec<NcpLayer>,
-    pub(super) leaving: Option<HeldLcpEvent>,
+    pub(super) leaving: Option<DeferredLcpEvent>,
     pub(super) in_flight: Option<PendingCommit>,
-    pub(super) together: CommitDelay,
+    pub(super) together: FirstCommitDelay,
     pub(super) setup_deadline: Option<Duration>,
     close_deadline: Option<Duration>,
     /// Why the link is ending.
@@ -72,7 +72,7 @@ pub(super) struct PhaseMachine {
     peer_gave_up: bool,
 }
 
-impl PhaseMachine {
+impl PhaseStateMachine {
     fn new(phase: Phase, lcp: Negotiator, options: LcpOptions) -> Self {
         Self {
             phase,
@@ -87,7 +87,7 @@ impl PhaseMachine {
             ncps: Vec::new(),
             leaving: None,
             in_flight: None,
-            together: CommitDelay::No,
+            together: FirstCommitDelay::No,
             setup_deadline: None,
             close_deadline: None,
             ending: None,
@@ -97,7 +97,7 @@ impl PhaseMachine {
     }
 
     /// Starts LCP negotiation, or skips it if the LAC's proxy LCP is acceptable.
-    pub(super) fn start(now: Duration, proxy: Option<&Proxy>, shared: &mut LinkState) -> Self {
+    pub(super) fn start(now: Duration, proxy: Option<&Proxy>, shared: &mut BaseLinkState) -> Self {
         let id = shared.random.octet();
         let random = shared.random.fork();
         let config = shared.config.clone();
@@ -126,7 +126,7 @@ impl PhaseMachine {
     }
 
     /// Rebuilds the state machine of an open link from its row.
-    pub(super) fn from_row(shared: &mut LinkState) -> Self {
+    pub(super) fn from_row(shared: &mut BaseLinkState) -> Self {
         let row = shared
             .row
             .as_ref()
@@ -158,7 +158,7 @@ impl PhaseMachine {
     }
 
     /// Returns whether the link is open, with no negotiation or commit in progress.
-    pub(super) fn is_idle(&self, shared: &LinkState) -> bool {
+    pub(super) fn is_idle(&self, shared: &BaseLinkState) -> bool {
         self.phase == Phase::Network
             && self.lcp.state() == State::Opened
             && self.leaving.is_none()
@@ -191,7 +191,7 @@ impl PhaseMachine {
             .min()
     }
 
-    pub(super) fn handle_timeout(&mut self, now: Duration, shared: &mut LinkState) {
+    pub(super) fn handle_timeout(&mut self, now: Duration, shared: &mut BaseLinkState) {
         let due = |deadline: Option<Duration>| deadline.is_some_and(|deadline| now >= deadline);
         if due(self.close_deadline) {
             return self.abandon(self.ending.unwrap_or(Cause::Administrative), shared);
@@ -208,7 +208,7 @@ impl PhaseMachine {
 
     /// Ends a link that did not open in time. If a row exists or a commit is pending, the link ends silently,
     /// because a Terminate-Request would have to wait for the row's removal.
-    fn setup_timed_out(&mut self, now: Duration, shared: &mut LinkState) {
+    fn setup_timed_out(&mut self, now: Duration, shared: &mut BaseLinkState) {
         self.setup_deadline = None;
         let cause = match self.phase {
             Phase::Establish | Phase::Terminate => self.lcp_timeout_cause(),
@@ -233,7 +233,7 @@ impl PhaseMachine {
         }
     }
 
-    pub(super) fn handle_frame(&mut self, now: Duration, frame: &Frame<'_>, shared: &mut LinkState) {
+    pub(super) fn handle_frame(&mut self, now: Duration, frame: &Frame<'_>, shared: &mut BaseLinkState) {
         if frame.protocol == protocol::LCP {
             return self.handle_lcp(now, frame.information, shared);
         }
@@ -267,7 +267,7 @@ impl PhaseMachine {
     }
 
     /// Sends a Protocol-Reject (RFC 1661 §5.7), truncated to the peer's MRU.
-    fn reject_protocol(&self, now: Duration, frame: &Frame<'_>, shared: &mut LinkState) {
+    fn reject_protocol(&self, now: Duration, frame: &Frame<'_>, shared: &mut BaseLinkState) {
         shared.outputs.count(Counter::UnknownProtocol);
         if !shared.rejections.allow(now) {
             return shared.outputs.count(Counter::Discarded);
@@ -277,7 +277,7 @@ impl PhaseMachine {
         shared.send_lcp(code::PROTOCOL_REJECT, &data);
     }
 
-    fn handle_lcp(&mut self, now: Duration, octets: &[u8], shared: &mut LinkState) {
+    fn handle_lcp(&mut self, now: Duration, octets: &[u8], shared: &mut BaseLinkState) {
         let Ok(packet) = Packet::parse_control(octets) else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
@@ -291,7 +291,7 @@ impl PhaseMachine {
             _ => {}
         }
         if self.lcp.would_leave_opened(&packet) {
-            return self.hold_lcp_event(HeldLcpEvent::Packet(packet.encode()));
+            return self.hold_lcp_event(DeferredLcpEvent::Packet(packet.encode()));
         }
         self.peer_gave_up = packet.code == code::TERMINATE_REQUEST;
         self.feed_lcp(now, &packet, shared);
@@ -299,10 +299,10 @@ impl PhaseMachine {
 
     /// Holds an event that takes LCP out of Opened until the row is removed. A held local close is never
     /// replaced. A held termination by the peer is not replaced by a renegotiation (RFC 1661 §4.1, Stopping).
-    fn hold_lcp_event(&mut self, reason: HeldLcpEvent) {
+    fn hold_lcp_event(&mut self, reason: DeferredLcpEvent) {
         let stays = match &self.leaving {
             None => false,
-            Some(HeldLcpEvent::Close) => true,
+            Some(DeferredLcpEvent::Close) => true,
             Some(before) => {
                 self.termination_cause(before).is_some() && self.termination_cause(&reason).is_none()
             }
@@ -313,30 +313,30 @@ impl PhaseMachine {
     }
 
     /// Returns the cause with which this event ends the link, or `None` if it starts a renegotiation.
-    pub(super) fn termination_cause(&self, leaving: &HeldLcpEvent) -> Option<Cause> {
+    pub(super) fn termination_cause(&self, leaving: &DeferredLcpEvent) -> Option<Cause> {
         match leaving {
-            HeldLcpEvent::Packet(octets) => {
+            DeferredLcpEvent::Packet(octets) => {
                 let terminates = octets.first() == Some(&code::TERMINATE_REQUEST);
                 terminates.then_some(Cause::Terminated(Direction::Peer))
             }
-            HeldLcpEvent::Rejected => Some(Cause::NoLcp),
-            HeldLcpEvent::Close => self.ending,
+            DeferredLcpEvent::Rejected => Some(Cause::NoLcp),
+            DeferredLcpEvent::Close => self.ending,
         }
     }
 
     /// Ends the link from our side.
-    pub(super) fn close(&mut self, now: Duration, cause: Cause, shared: &mut LinkState) {
+    pub(super) fn close(&mut self, now: Duration, cause: Cause, shared: &mut BaseLinkState) {
         if self.ending.is_some() || shared.finished {
             return;
         }
         self.ending = Some(cause);
         self.setup_deadline = None;
         self.close_deadline = Some(now + CLOSE_TIMEOUT);
-        self.leaving = Some(HeldLcpEvent::Close);
+        self.leaving = Some(DeferredLcpEvent::Close);
     }
 
     /// Ends the link without notifying the peer.
-    pub(super) fn abandon(&mut self, cause: Cause, shared: &mut LinkState) {
+    pub(super) fn abandon(&mut self, cause: Cause, shared: &mut BaseLinkState) {
         for layer in &self.ncps {
             if layer.state() == State::Opened {
                 shared.outputs.push(Output::Down(layer.ncp()));
@@ -349,25 +349,25 @@ impl PhaseMachine {
     pub(super) fn apply_held_lcp_event(
         &mut self,
         now: Duration,
-        leaving: &HeldLcpEvent,
-        shared: &mut LinkState,
+        leaving: &DeferredLcpEvent,
+        shared: &mut BaseLinkState,
     ) {
-        if self.lcp.state() == State::Opened && !matches!(leaving, HeldLcpEvent::Close) {
+        if self.lcp.state() == State::Opened && !matches!(leaving, DeferredLcpEvent::Close) {
             let config = shared.config.clone();
             self.options.reset(&config);
         }
         self.ending = self.termination_cause(leaving).or(self.ending);
         match leaving {
-            HeldLcpEvent::Packet(octets) => {
+            DeferredLcpEvent::Packet(octets) => {
                 let packet = Packet::parse(octets).expect("it was parsed when it came");
                 self.feed_lcp(now, &packet, shared);
             }
-            HeldLcpEvent::Rejected => {
+            DeferredLcpEvent::Rejected => {
                 self.run_lcp(now, shared, |lcp, options, run| {
                     lcp.handle_event(Event::FatalReject, options, run)
                 });
             }
-            HeldLcpEvent::Close => {
+            DeferredLcpEvent::Close => {
                 self.phase = Phase::Terminate;
                 self.run_lcp(now, shared, |lcp, options, run| {
                     lcp.handle_event(Event::Close, options, run)
@@ -376,7 +376,7 @@ impl PhaseMachine {
         }
     }
 
-    fn feed_lcp(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut LinkState) {
+    fn feed_lcp(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut BaseLinkState) {
         let fed = self.run_lcp(now, shared, |lcp, options, run| {
             lcp.handle_packet(packet, options, run)
         });
@@ -387,7 +387,7 @@ impl PhaseMachine {
         }
     }
 
-    fn handle_protocol_reject(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut LinkState) {
+    fn handle_protocol_reject(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut BaseLinkState) {
         let Some((protocol, _)) = packet.data.split_first_chunk::<2>() else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
@@ -398,7 +398,7 @@ impl PhaseMachine {
         let protocol = u16::from_be_bytes(*protocol);
         let auth = self.options.auth().filter(|method| method.protocol() == protocol);
         match (protocol, Ncp::from_protocol(protocol), auth) {
-            (protocol::LCP, _, _) => self.hold_lcp_event(HeldLcpEvent::Rejected),
+            (protocol::LCP, _, _) => self.hold_lcp_event(DeferredLcpEvent::Rejected),
             (protocol::CCP, _, _) => self.ccp_rejected(now, shared),
             (_, Some(ncp), _) => self.ncp_rejected(now, ncp, shared),
             (_, None, Some(method)) if self.phase == Phase::Authenticate => {
@@ -411,7 +411,7 @@ impl PhaseMachine {
     fn run_lcp<R>(
         &mut self,
         now: Duration,
-        shared: &mut LinkState,
+        shared: &mut BaseLinkState,
         act: impl FnOnce(&mut Negotiator, &mut LcpOptions, &mut NegotiationContext<'_>) -> R,
     ) -> R {
         let config = shared.config.clone();
@@ -425,10 +425,10 @@ impl PhaseMachine {
         let result = act(&mut self.lcp, &mut self.options, &mut run);
         for effect in run.effects {
             match effect {
-                Effect::Send(packet) => shared.send_packet(now, protocol::LCP, &packet),
-                Effect::Up => self.authenticate(now, shared),
-                Effect::Down => self.lcp_down(now, shared),
-                Effect::Finished { timed_out } => {
+                NegotiatorOutput::Send(packet) => shared.send_packet(now, protocol::LCP, &packet),
+                NegotiatorOutput::Up => self.authenticate(now, shared),
+                NegotiatorOutput::Down => self.lcp_down(now, shared),
+                NegotiatorOutput::Finished { timed_out } => {
                     let cause = if timed_out {
                         self.lcp_timeout_cause()
                     } else {
@@ -442,7 +442,7 @@ impl PhaseMachine {
     }
 
     /// Resets authentication, CCP and the network protocols after LCP has left Opened.
-    fn lcp_down(&mut self, now: Duration, shared: &mut LinkState) {
+    fn lcp_down(&mut self, now: Duration, shared: &mut BaseLinkState) {
         self.take_ncps_down(now, shared);
         self.ccp = None;
         self.auth = None;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use super::phases::{Phase, PhaseMachine};
-use super::{Counter, LinkState, Output};
+use super::phases::{Phase, PhaseStateMachine};
+use super::{BaseLinkState, Counter, Output};
 use crate::auth::{AuthPacketOutcome, AuthRequest, AuthTimeoutAction, Authenticator, Credential, Verdict};
 use crate::disconnect_cause::Cause;
 use crate::frame::Frame;
@@ -12,10 +12,10 @@ use crate::ncp::NcpConfig;
 use crate::packet::Packet;
 use crate::proxy::Proxy;
 
-impl PhaseMachine {
+impl PhaseStateMachine {
     /// Starts authentication after LCP has opened. If no method was negotiated, the application gets a
     /// request without a name or credential.
-    pub(super) fn authenticate(&mut self, now: Duration, shared: &mut LinkState) {
+    pub(super) fn authenticate(&mut self, now: Duration, shared: &mut BaseLinkState) {
         self.phase = Phase::Authenticate;
         if shared.config.calling.is_some() {
             return self.start_client_auth(now, shared);
@@ -33,7 +33,7 @@ impl PhaseMachine {
 
     /// Starts authentication after proxy LCP was accepted. Uses the LAC's proxy authentication if it is
     /// complete.
-    pub(super) fn authenticate_by_proxy(&mut self, now: Duration, proxy: &Proxy, shared: &mut LinkState) {
+    pub(super) fn authenticate_by_proxy(&mut self, now: Duration, proxy: &Proxy, shared: &mut BaseLinkState) {
         let method = self.options.auth();
         match method.and_then(|method| proxy.authentication(method).map(|heard| (method, heard))) {
             Some((method, (id, request))) => {
@@ -51,19 +51,19 @@ impl PhaseMachine {
     }
 
     /// Asks the application to authorize a peer that presents no credential.
-    pub(super) fn submit_without_credential(&mut self, name: Vec<u8>, shared: &mut LinkState) {
+    pub(super) fn submit_without_credential(&mut self, name: Vec<u8>, shared: &mut BaseLinkState) {
         let credential = Credential::None;
         self.submit_auth_request(Box::new(AuthRequest { name, credential }), shared);
     }
 
-    fn submit_auth_request(&mut self, request: Box<AuthRequest>, shared: &mut LinkState) {
+    fn submit_auth_request(&mut self, request: Box<AuthRequest>, shared: &mut BaseLinkState) {
         let serial = shared.next_serial();
         self.pending_auth = Some(serial);
         self.user.clone_from(&request.name);
         shared.outputs.push(Output::Authenticate { serial, request });
     }
 
-    pub(super) fn handle_auth(&mut self, frame: &Frame<'_>, shared: &mut LinkState) {
+    pub(super) fn handle_auth(&mut self, frame: &Frame<'_>, shared: &mut BaseLinkState) {
         let Ok(packet) = Packet::parse(frame.information) else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
@@ -94,7 +94,7 @@ impl PhaseMachine {
         now: Duration,
         serial: u32,
         verdict: &Verdict,
-        shared: &mut LinkState,
+        shared: &mut BaseLinkState,
     ) {
         if !self.awaits_verdict(serial) {
             return;
@@ -123,7 +123,7 @@ impl PhaseMachine {
         }
     }
 
-    pub(super) fn auth_timeout(&mut self, now: Duration, shared: &mut LinkState) {
+    pub(super) fn auth_timeout(&mut self, now: Duration, shared: &mut BaseLinkState) {
         let Some(auth) = &mut self.auth else {
             return;
         };

@@ -166,7 +166,7 @@ fn link_after_chap_success() -> (LinkFixture, Vec<LinkOutput>) {
 }
 
 #[test]
-fn auth_reply_is_resent_with_ncp_requests_until_the_peer_starts_an_ncp() {
+fn auth_success_is_resent_until_the_peer_starts_an_ncp() {
     let (mut bench, said) = link_after_chap_success();
     assert!(matches!(
         said[..],

@@ -14,7 +14,7 @@ use crate::fixture::{LOCAL, PEER, PEER_ID, encode, ipv6cp_config, seconds};
 const METHODS: [AuthMethod; 3] = [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2];
 
 /// One link, with the state that its application keeps.
-struct Endpoint {
+struct LinkEndpoint {
     link: Link,
     row: Option<OpenLink>,
     finished: Option<Cause>,
@@ -26,7 +26,7 @@ struct Endpoint {
     opened: usize,
 }
 
-impl Endpoint {
+impl LinkEndpoint {
     fn new(link: Link, grant: Verdict) -> Self {
         Self {
             link,
@@ -92,8 +92,8 @@ impl Endpoint {
 /// A client link and a server link, with optional frame loss between them.
 struct LinkPair {
     now: Duration,
-    caller: Endpoint,
-    server: Endpoint,
+    caller: LinkEndpoint,
+    server: LinkEndpoint,
     lose: Box<dyn FnMut() -> bool>,
 }
 
@@ -152,10 +152,10 @@ impl LinkPair {
         let server = Link::start(Duration::ZERO, server, None, 1);
         Self {
             now: Duration::ZERO,
-            caller: Endpoint::new(Link::start(Duration::ZERO, caller, None, 2), client_verdict()),
-            server: Endpoint {
+            caller: LinkEndpoint::new(Link::start(Duration::ZERO, caller, None, 2), client_verdict()),
+            server: LinkEndpoint {
                 password: (!auth.is_empty()).then_some("open sesame"),
-                ..Endpoint::new(server, server_verdict())
+                ..LinkEndpoint::new(server, server_verdict())
             },
             lose: Box::new(|| false),
         }
@@ -305,7 +305,7 @@ fn s_210_client_accepts_a_new_address_when_the_server_renegotiates() {
         peer: other,
         dns: [None; 2],
     };
-    world.server = Endpoint::new(
+    world.server = LinkEndpoint::new(
         Link::start(world.now, server, None, 7),
         accept_verdict(grant, ipv6cp_config()),
     );

@@ -5,7 +5,7 @@ use holdfast_ppp::{Cause, Counter, Direction, Ncp, NcpConfig};
 use crate::fixture::*;
 
 #[test]
-fn row_contains_the_negotiated_parameters() {
+fn stored_link_state_contains_the_negotiated_parameters() {
     let (_, row) = LinkFixture::open(config_without_auth());
     assert_eq!(
         (row.peer_magic, row.peer_mru, row.local_mru),
@@ -39,7 +39,7 @@ fn configure_ack_waits_for_the_peer_ack_and_the_commit() {
 }
 
 #[test]
-fn withheld_request_expires_without_being_answered() {
+fn deferred_configure_request_expires_unanswered() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     let said = bench.run_until(seconds(3));
@@ -53,7 +53,7 @@ fn withheld_request_expires_without_being_answered() {
 }
 
 #[test]
-fn latest_configure_request_replaces_the_withheld_one() {
+fn latest_configure_request_replaces_the_deferred_one() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     bench.input(IPCP, REQUEST, 8, &GOOD_IPCP);
@@ -91,7 +91,7 @@ fn duplicate_request_after_open_is_acknowledged_and_link_stays_up() {
 }
 
 #[test]
-fn the_same_request_after_data_is_a_new_negotiation() {
+fn configure_request_repeated_after_data_traffic_renegotiates_ipcp() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     bench.link.set_data_seen();
     let said = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
@@ -172,7 +172,7 @@ fn late_duplicate_of_a_refused_request_is_ignored_on_an_open_link() {
 }
 
 #[test]
-fn refused_request_after_the_duplicate_window_renegotiates() {
+fn refused_request_repeated_much_later_starts_a_renegotiation() {
     let mut bench = open_at_the_second_attempt();
     // A peer that really renegotiates retransmits after 3 s, when duplicates are no longer expected.
     assert_eq!(bench.run_until(seconds(3)), []);
@@ -180,7 +180,7 @@ fn refused_request_after_the_duplicate_window_renegotiates() {
 }
 
 #[test]
-fn duplicate_of_a_refused_request_does_not_replace_the_withheld_one() {
+fn duplicate_of_a_refused_request_does_not_replace_the_deferred_one() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     let nak = packet(IPCP, NAK, 6, &GOOD_IPCP);
     // The Nak may have been lost, so a retransmission gets it again.
@@ -315,7 +315,7 @@ fn local_close_waits_for_the_commit() {
 }
 
 #[test]
-fn leave_commit_has_a_cause_only_if_the_link_ends() {
+fn leaving_the_open_state_records_a_cause_only_if_the_link_ends() {
     let left = |act: fn(&mut LinkFixture) -> Vec<LinkOutput>| {
         let (mut bench, _) = LinkFixture::open(config_without_auth());
         match act(&mut bench)[..] {
@@ -363,7 +363,7 @@ fn close_times_out_silently_without_a_commit() {
 }
 
 #[test]
-fn terminate_during_a_pending_open_commit_waits_for_both_commits() {
+fn terminate_while_opening_waits_for_the_open_and_close_commits() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     let said = bench.input(IPCP, ACK, id, &options);

@@ -260,7 +260,7 @@ fn ipv4_comes_up_if_only_one_side_enables_ipv6() {
 }
 
 #[test]
-fn s_124_client_hangup_ends_the_link_and_removes_the_row() {
+fn s_124_client_hangup_ends_the_link_and_removes_its_stored_state() {
     let mut world = Simulation::new(config(AuthMethod::Pap));
     world.commit_delay = Some(Duration::from_millis(500));
     world.dial_in();

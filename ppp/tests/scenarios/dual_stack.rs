@@ -103,7 +103,7 @@ fn waiting_for_second(first: usize) -> LinkFixture {
 }
 
 #[test]
-fn open_together_opens_both_ncps_with_one_commit() {
+fn both_ncps_can_open_with_a_single_commit() {
     for (first, second) in [(0, 1), (1, 0)] {
         let mut bench = waiting_for_second(first);
         let (serial, row) =
@@ -133,7 +133,7 @@ fn wait_for_second_ncp_ends_on_timeout_or_protocol_reject() {
 }
 
 #[test]
-fn a_protocol_that_the_peer_ignores_is_not_waited_for() {
+fn ipcp_opens_without_waiting_if_the_peer_ignores_ipv6cp() {
     let (mut bench, requests) = authorized_link();
     bench.link.open_together(SECOND_NCP_TIMEOUT);
     let (serial, _) = negotiate_ncp(&mut bench, 0, &requests[0]);

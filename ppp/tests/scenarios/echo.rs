@@ -15,7 +15,7 @@ fn next_echo(bench: &mut LinkFixture) -> Vec<LinkOutput> {
 }
 
 #[test]
-fn an_open_link_answers_echoes_from_its_row() {
+fn open_link_answers_echo_requests_from_its_stored_state() {
     let (bench, row) = LinkFixture::open(config_without_auth());
     let mut resumed = LinkFixture::resume(config_without_auth(), &row, seconds(5), 99);
     for mut bench in [
@@ -53,7 +53,7 @@ fn s_121_code_reject_of_our_echo_stops_echoes() {
 }
 
 #[test]
-fn s_125_echo_with_our_magic_or_a_foreign_one_is_not_answered() {
+fn s_125_echo_request_with_a_looped_or_wrong_magic_is_not_answered() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     let own = our_magic(&bench);
     assert_eq!(bench.input(LCP, ECHO, 3, &own), []);

@@ -37,7 +37,7 @@ fn negotiated_config(row: &holdfast_ppp::OpenLink) -> Ipv6cpConfig {
 }
 
 #[test]
-fn our_request_has_our_identifier() {
+fn configure_request_carries_the_local_interface_id() {
     let (_, _, options) = ipv6_only_link(ipv6cp_config());
     assert_eq!(options, option(LOCAL_ID));
 }
@@ -63,7 +63,7 @@ fn identifier_chosen_by_the_peer_is_accepted_and_stored() {
 }
 
 #[test]
-fn s_131_zero_or_colliding_id_gets_a_nak_and_two_zero_ids_a_reject() {
+fn s_131_zero_or_colliding_id_gets_a_nak_or_a_reject_if_both_are_zero() {
     let kept = (NAK, option(PEER_ID));
     assert_eq!(reply_to_options(ipv6cp_config(), &option(ZERO)), kept);
     assert_eq!(reply_to_options(ipv6cp_config(), &option(LOCAL_ID)), kept);
@@ -76,7 +76,7 @@ fn s_131_zero_or_colliding_id_gets_a_nak_and_two_zero_ids_a_reject() {
 }
 
 #[test]
-fn s_131_suggested_identifier_is_nonzero_distinct_and_not_universal() {
+fn s_131_suggested_id_is_nonzero_distinct_and_has_the_u_bit_clear() {
     for peer in [ZERO, LOCAL_ID] {
         let config = Ipv6cpConfig {
             peer,
@@ -90,7 +90,7 @@ fn s_131_suggested_identifier_is_nonzero_distinct_and_not_universal() {
 }
 
 #[test]
-fn peer_must_use_a_fixed_identifier() {
+fn peer_gets_a_nak_until_it_uses_its_configured_interface_id() {
     let config = Ipv6cpConfig {
         fixed: true,
         ..ipv6cp_config()
@@ -139,7 +139,7 @@ fn missing_identifier_gets_two_naks_and_then_ends_the_protocol() {
 }
 
 #[test]
-fn s_117_s_131_a_peer_that_insists_on_zero_is_refused() {
+fn s_117_s_131_peer_that_insists_on_a_zero_interface_id_is_refused() {
     let (mut bench, _, _) = ipv6_only_link(ipv6cp_config());
     for id in 0..5 {
         assert_eq!(
@@ -174,7 +174,7 @@ fn identifier_from_a_nak_is_adopted_unless_zero_or_colliding() {
 }
 
 #[test]
-fn row_stores_the_final_local_identifier() {
+fn negotiated_local_interface_id_is_stored() {
     let wanted = [0x40, 0, 0, 0, 0, 0, 0, 4];
     let (mut bench, id, _) = ipv6_only_link(ipv6cp_config());
     // The peer's request is accepted first, and withheld.
@@ -240,7 +240,7 @@ fn unauthorized_ncp_gets_a_protocol_reject_and_the_link_stays_up() {
 }
 
 #[test]
-fn ipv6_only_link_is_restored_from_its_row() {
+fn ipv6_only_link_is_restored_from_its_stored_state() {
     let (mut bench, id, options) = ipv6_only_link(ipv6cp_config());
     bench.input(IPV6CP, ACK, id, &options);
     let said = bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP);

@@ -233,7 +233,7 @@ fn s_116_pap_is_not_offered_when_only_chap_is_allowed() {
 }
 
 #[test]
-fn s_117_naks_become_rejects() {
+fn s_117_unacceptable_option_is_rejected_after_five_naks() {
     let (mut bench, _) = LinkFixture::start(config_without_auth());
     let tiny = [1, 4, 0, 64];
     for id in 0..5 {

@@ -72,7 +72,7 @@ fn weaker_modes_get_a_nak_and_compression_gets_a_reject() {
 }
 
 #[test]
-fn a_refusal_ends_the_link_if_mppe_is_required_and_otherwise_starts_ipcp() {
+fn peer_refusing_mppe_ends_the_link_only_if_mppe_is_required() {
     let refusals: [fn(&mut LinkFixture, u8) -> Vec<LinkOutput>; 8] = [
         |bench, id| bench.input(CCP, TERMINATE_ACK, id, &[]),
         |bench, id| bench.input(CCP, REJECT, id, &[18, 6, 0, 0, 0, 0]),
@@ -136,7 +136,7 @@ fn without_keys_ccp_does_not_start() {
 }
 
 #[test]
-fn a_reset_and_a_repeated_request_are_answered_and_change_nothing() {
+fn ccp_reset_and_duplicate_request_are_acked_and_mppe_stays_on() {
     let mut bench = open();
     assert_eq!(
         bench.input(CCP, RESET_REQUEST, 9, &[]),

@@ -12,7 +12,7 @@ use crate::fixture::*;
 
 /// A random action of the peer or the application.
 #[derive(Clone, Debug)]
-enum Step {
+enum RandomAction {
     /// Arbitrary bytes.
     Raw(Vec<u8>),
     /// A packet with a valid header and arbitrary data.
@@ -32,7 +32,7 @@ enum Step {
     Close,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = RandomAction> {
     let protocol = prop_oneof![
         Just(LCP),
         Just(IPCP),
@@ -42,23 +42,23 @@ fn step() -> impl Strategy<Value = Step> {
         Just(0x80fd)
     ];
     prop_oneof![
-        1 => vec(any::<u8>(), 0..40).prop_map(Step::Raw),
+        1 => vec(any::<u8>(), 0..40).prop_map(RandomAction::Raw),
         3 => (protocol, 0..16u8, any::<u8>(), vec(any::<u8>(), 0..20))
-            .prop_map(|(protocol, code, id, data)| Step::Packet(protocol, code, id, data)),
-        6 => prop_oneof![Just(LCP), Just(IPCP), Just(IPV6CP)].prop_map(Step::AckOurs),
-        5 => (0..4u8).prop_map(Step::GoodIpcp),
-        5 => (0..4u8).prop_map(Step::GoodIpv6cp),
-        4 => (0..4u8).prop_map(Step::GoodLcp),
-        5 => Just(Step::Accept),
-        4 => any::<bool>().prop_map(Step::Verdict),
-        3 => (0..4000u16).prop_map(Step::Wait),
-        1 => Just(Step::DataSeen),
-        1 => Just(Step::Close),
+            .prop_map(|(protocol, code, id, data)| RandomAction::Packet(protocol, code, id, data)),
+        6 => prop_oneof![Just(LCP), Just(IPCP), Just(IPV6CP)].prop_map(RandomAction::AckOurs),
+        5 => (0..4u8).prop_map(RandomAction::GoodIpcp),
+        5 => (0..4u8).prop_map(RandomAction::GoodIpv6cp),
+        4 => (0..4u8).prop_map(RandomAction::GoodLcp),
+        5 => Just(RandomAction::Accept),
+        4 => any::<bool>().prop_map(RandomAction::Verdict),
+        3 => (0..4000u16).prop_map(RandomAction::Wait),
+        1 => Just(RandomAction::DataSeen),
+        1 => Just(RandomAction::Close),
     ]
 }
 
 /// A link with a model of the session table, against which every output is checked.
-struct CheckedLink {
+struct ModelCheckedLink {
     bench: LinkFixture,
     /// The committed row.
     row: Option<OpenLink>,
@@ -71,7 +71,7 @@ struct CheckedLink {
     finished: bool,
 }
 
-impl CheckedLink {
+impl ModelCheckedLink {
     fn start(config: LinkConfig) -> Self {
         let (bench, said) = LinkFixture::start(config);
         let mut watched = Self {
@@ -87,39 +87,39 @@ impl CheckedLink {
         watched
     }
 
-    fn apply_step(&mut self, step: Step) {
+    fn apply_step(&mut self, step: RandomAction) {
         let said = match step {
-            Step::Raw(octets) => self.bench.input_raw(&octets),
-            Step::Packet(protocol, code, id, data) => self.bench.input(protocol, code, id, &data),
-            Step::AckOurs(protocol) => {
+            RandomAction::Raw(octets) => self.bench.input_raw(&octets),
+            RandomAction::Packet(protocol, code, id, data) => self.bench.input(protocol, code, id, &data),
+            RandomAction::AckOurs(protocol) => {
                 let (id, options) = self.ours.get(&protocol).cloned().unwrap_or_default();
                 self.bench.input(protocol, ACK, id, &options)
             }
-            Step::GoodIpcp(id) => self.bench.input(IPCP, REQUEST, id, &GOOD_IPCP),
-            Step::GoodIpv6cp(id) => self.bench.input(IPV6CP, REQUEST, id, &GOOD_IPV6CP),
-            Step::GoodLcp(id) => self.bench.input(LCP, REQUEST, id, &PEER_OPTIONS),
-            Step::Accept => match self.pending.take() {
+            RandomAction::GoodIpcp(id) => self.bench.input(IPCP, REQUEST, id, &GOOD_IPCP),
+            RandomAction::GoodIpv6cp(id) => self.bench.input(IPV6CP, REQUEST, id, &GOOD_IPV6CP),
+            RandomAction::GoodLcp(id) => self.bench.input(LCP, REQUEST, id, &PEER_OPTIONS),
+            RandomAction::Accept => match self.pending.take() {
                 Some((serial, row)) => {
                     self.row = row;
                     self.bench.accept_commit(serial)
                 }
                 None => Vec::new(),
             },
-            Step::Verdict(good) => match self.authentication.take() {
+            RandomAction::Verdict(good) => match self.authentication.take() {
                 Some(serial) => self
                     .bench
                     .verdict(serial, if good { accept_dual_stack() } else { reject(b"") }),
                 None => Vec::new(),
             },
-            Step::Wait(millis) => {
+            RandomAction::Wait(millis) => {
                 let until = self.bench.now + Duration::from_millis(millis.into());
                 self.bench.run_until(until)
             }
-            Step::DataSeen => {
+            RandomAction::DataSeen => {
                 self.bench.link.set_data_seen();
                 Vec::new()
             }
-            Step::Close => self.bench.close(holdfast_ppp::Cause::Administrative),
+            RandomAction::Close => self.bench.close(holdfast_ppp::Cause::Administrative),
         };
         self.check_outputs(said);
     }
@@ -183,18 +183,18 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn commit_gate_holds_for_any_peer_input(steps in vec(step(), 0..80)) {
-        let mut watched = CheckedLink::start(config_without_auth());
+    fn no_peer_input_opens_or_closes_a_protocol_before_the_commit(steps in vec(step(), 0..80)) {
+        let mut watched = ModelCheckedLink::start(config_without_auth());
         for step in steps {
             watched.apply_step(step);
         }
     }
 
     #[test]
-    fn commit_gate_holds_on_a_restored_link(steps in vec(step(), 0..40), seed in any::<u64>()) {
+    fn restored_link_never_opens_or_closes_a_protocol_before_the_commit(steps in vec(step(), 0..40), seed in any::<u64>()) {
         let (_, row) = LinkFixture::open_with(config_without_auth(), accept_dual_stack());
         let bench = LinkFixture::resume(config_without_auth(), &row, seconds(1), seed);
-        let mut watched = CheckedLink {
+        let mut watched = ModelCheckedLink {
             bench,
             row: Some(row),
             pending: None,

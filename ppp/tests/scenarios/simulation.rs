@@ -18,7 +18,7 @@ const LINE_DELAY: Duration = Duration::from_millis(10);
 const RADIUS_DELAY: Duration = Duration::from_millis(50);
 
 /// Decides whether a frame is lost.
-pub type Loss = Box<dyn FnMut(&[u8]) -> bool>;
+pub type FrameLossFn = Box<dyn FnMut(&[u8]) -> bool>;
 
 enum ScheduledEvent {
     ToServer(Vec<u8>),
@@ -33,7 +33,7 @@ pub struct Simulation {
     pub now: Duration,
     /// How long a commit takes. With `None`, commits never complete.
     pub commit_delay: Option<Duration>,
-    pub lose: Loss,
+    pub lose: FrameLossFn,
     /// The committed row in the simulated session table.
     pub row: Option<Box<OpenLink>>,
     pub authentications: u32,

@@ -48,7 +48,13 @@ pub fn hide(attribute: u16, value: &[u8], padding: usize, secret: &Secret, rando
     octets.extend_from_slice(&(value.len() as u16).to_be_bytes());
     octets.extend_from_slice(value);
     octets.resize(2 + value.len() + padding, 0);
-    cipher(&mut octets, attribute, secret, random_vector, Direction::Hide);
+    cipher(
+        &mut octets,
+        attribute,
+        secret,
+        random_vector,
+        HidingOperation::Hide,
+    );
     octets
 }
 
@@ -60,7 +66,13 @@ pub fn unhide(
     random_vector: &[u8],
 ) -> Result<Vec<u8>, HidingError> {
     let mut octets = hidden.to_vec();
-    cipher(&mut octets, attribute, secret, random_vector, Direction::Unhide);
+    cipher(
+        &mut octets,
+        attribute,
+        secret,
+        random_vector,
+        HidingOperation::Unhide,
+    );
     let (length, padded) = octets.split_first_chunk::<2>().ok_or(HidingError::Length)?;
     let length = usize::from(u16::from_be_bytes(*length));
     padded
@@ -70,12 +82,18 @@ pub fn unhide(
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Direction {
+enum HidingOperation {
     Hide,
     Unhide,
 }
 
-fn cipher(octets: &mut [u8], attribute: u16, secret: &Secret, random_vector: &[u8], direction: Direction) {
+fn cipher(
+    octets: &mut [u8],
+    attribute: u16,
+    secret: &Secret,
+    random_vector: &[u8],
+    direction: HidingOperation,
+) {
     let mut digest = Md5::new();
     digest.update(attribute.to_be_bytes());
     digest.update(secret.expose());
@@ -87,7 +105,7 @@ fn cipher(octets: &mut [u8], attribute: u16, secret: &Secret, random_vector: &[u
         for (octet, key) in block.iter_mut().zip(key) {
             *octet ^= key;
         }
-        if direction == Direction::Hide {
+        if direction == HidingOperation::Hide {
             hidden[..block.len()].copy_from_slice(block);
         }
         let mut digest = Md5::new();

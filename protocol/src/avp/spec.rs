@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_sorted_and_complete() {
+    fn avp_table_is_sorted_and_complete() {
         assert!(TABLE.is_sorted_by_key(|spec| spec.attribute));
         let known = (0..=39)
             .filter(|attribute| *attribute != 20)
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn s_64_attributes_that_must_not_be_hidden() {
+    fn s_64_avp_table_marks_the_attributes_that_must_not_be_hidden() {
         let open: Vec<_> = TABLE
             .iter()
             .filter(|spec| !spec.hideable)

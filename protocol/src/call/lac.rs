@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn lns_only_state_always_cleans_up() {
+    fn any_event_in_an_lns_only_state_clears_the_call() {
         assert_eq!(row(WaitConnect), [(CleanUp, Idle); 10]);
     }
 }

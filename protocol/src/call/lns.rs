@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn lac_only_states_always_clean_up() {
+    fn any_event_in_a_lac_only_state_clears_the_call() {
         for state in [WaitTunnel, WaitReply] {
             assert_eq!(row(state), [(CleanUp, Idle); 10]);
         }

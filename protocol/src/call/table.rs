@@ -11,14 +11,14 @@ use crate::ids::SessionId;
 
 /// All calls of a tunnel, and the peer's requests that the application has not answered yet.
 #[derive(Debug, Default)]
-pub(crate) struct Calls {
+pub(crate) struct CallTable {
     by_local: BTreeMap<SessionId, Call>,
     by_peer: BTreeMap<SessionId, SessionId>,
     deadlines: BTreeSet<(Duration, SessionId)>,
     requests: BTreeMap<SessionId, Direction>,
 }
 
-impl Calls {
+impl CallTable {
     pub(crate) fn insert(&mut self, local: SessionId, call: Call) {
         self.remove(local);
         if let Some(peer) = call.peer {

@@ -2,7 +2,7 @@
 
 /// The congestion window, which limits the number of unacknowledged messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Congestion {
+pub(super) struct CongestionWindow {
     /// The window in messages, between 1 and `limit`.
     window: u16,
     /// The slow start threshold. Below it, the window grows by one per acknowledgement, and above it by one
@@ -14,7 +14,7 @@ pub(super) struct Congestion {
     credit: u16,
 }
 
-impl Congestion {
+impl CongestionWindow {
     /// Begins slow start, up to the peer's window of `limit` messages.
     pub(super) fn new(limit: u16) -> Self {
         let limit = limit.max(1);
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn window_follows_slow_start_and_avoidance_up_to_the_peer_limit() {
-        let mut congestion = Congestion::new(8);
+        let mut congestion = CongestionWindow::new(8);
         congestion.acknowledged(7);
         assert_eq!(congestion.window(), 8);
         congestion.acknowledged(100);
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn window_never_falls_below_one() {
-        let mut congestion = Congestion::new(1);
+        let mut congestion = CongestionWindow::new(1);
         congestion.lost();
         assert_eq!((congestion.window(), congestion.threshold), (1, 1));
     }

@@ -5,7 +5,7 @@
 //! may be acknowledged. The commit gate advances `accepted` up to `received`. Only `accepted` is ever sent as
 //! Nr.
 
-use super::{Delivery, DropReason};
+use super::{ArrivalOrder, DropReason};
 use crate::ids::SessionId;
 use crate::sequence::{distance, is_before};
 
@@ -58,10 +58,10 @@ impl Receiver {
         ns: u16,
         session: Option<SessionId>,
         body: &[u8],
-    ) -> Result<Delivery, DropReason> {
+    ) -> Result<ArrivalOrder, DropReason> {
         if is_before(ns, self.received) {
             self.repeat = true;
-            return Ok(Delivery::Duplicate);
+            return Ok(ArrivalOrder::Duplicate);
         }
         let ahead = distance(ns, self.received);
         // A correct peer stays within the window, which starts at the highest Nr that it can have seen.
@@ -73,7 +73,7 @@ impl Receiver {
         }
         if ahead == 0 {
             self.received = self.received.wrapping_add(1);
-            return Ok(Delivery::Deliver);
+            return Ok(ArrivalOrder::Deliver);
         }
         if self.early.iter().all(|early| early.ns != ns) {
             self.early.push(OutOfOrderMessage {
@@ -82,7 +82,7 @@ impl Receiver {
                 body: body.into(),
             });
         }
-        Ok(Delivery::Early)
+        Ok(ArrivalOrder::Early)
     }
 
     /// Removes the buffered message that is now next in sequence, and advances the expected Ns.
@@ -131,13 +131,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_skip_moves_the_window_at_once_and_the_acknowledgement_after_the_commit() {
+    fn skipped_sequence_numbers_are_acknowledged_only_after_the_commit() {
         let mut receiver = Receiver::new(4, 65_530);
-        assert_eq!(receiver.receive(65_531, None, &[1]), Ok(Delivery::Early));
+        assert_eq!(receiver.receive(65_531, None, &[1]), Ok(ArrivalOrder::Early));
         receiver.skip_to(100);
         receiver.accept(65_530);
-        assert_eq!(receiver.receive(100, None, &[2]), Ok(Delivery::Deliver));
-        assert_eq!(receiver.receive(65_531, None, &[1]), Ok(Delivery::Duplicate));
+        assert_eq!(receiver.receive(100, None, &[2]), Ok(ArrivalOrder::Deliver));
+        assert_eq!(receiver.receive(65_531, None, &[1]), Ok(ArrivalOrder::Duplicate));
         assert_eq!((receiver.accepted(), receiver.early.len()), (65_530, 0));
         receiver.accept(101);
         receiver.skip_to(99);
@@ -149,11 +149,11 @@ mod tests {
         let mut receiver = Receiver::new(4, 0);
         for _ in 0..100 {
             for ns in 1..4 {
-                assert_eq!(receiver.receive(ns, None, &[1]), Ok(Delivery::Early));
+                assert_eq!(receiver.receive(ns, None, &[1]), Ok(ArrivalOrder::Early));
             }
         }
         assert_eq!(receiver.early.len(), 3);
-        assert_eq!(receiver.receive(0, None, &[0]), Ok(Delivery::Deliver));
+        assert_eq!(receiver.receive(0, None, &[0]), Ok(ArrivalOrder::Deliver));
         while receiver.next_buffered().is_some() {}
         assert_eq!((receiver.received(), receiver.early.len()), (4, 0));
     }

@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::RetransmitTiming;
-use super::congestion::Congestion;
+use super::congestion::CongestionWindow;
 use crate::avp::message_type;
 use crate::header::{CONTROL_HEADER_LEN, ControlHeader};
 use crate::iana::MessageType;
@@ -33,7 +33,7 @@ pub(super) struct Sender {
     highest: u16,
     released: u16,
     queue: VecDeque<Box<[u8]>>,
-    congestion: Congestion,
+    congestion: CongestionWindow,
     due: Option<Duration>,
     retransmissions: u32,
 }
@@ -46,7 +46,7 @@ impl Sender {
             highest: 0,
             released: 0,
             queue: VecDeque::new(),
-            congestion: Congestion::new(peer_window),
+            congestion: CongestionWindow::new(peer_window),
             due: None,
             retransmissions: 0,
         }

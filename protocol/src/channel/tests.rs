@@ -66,7 +66,7 @@ fn sent(channel: &mut Channel, now: Duration) -> Vec<(u16, u16, bool)> {
     out
 }
 
-fn receive(channel: &mut Channel, ns: u16) -> Result<Delivery, DropReason> {
+fn receive(channel: &mut Channel, ns: u16) -> Result<ArrivalOrder, DropReason> {
     channel.receive(ns, None, &[0x80, 8, 0, 0, 0, 0, 0, 6])
 }
 
@@ -75,7 +75,7 @@ fn s_30_old_ns_is_acknowledged_not_processed() {
     let mut channel = channel_after_receiving(16);
     // The RFC's example: the last received Ns was 15, so 0..=15 and 32784..=65535 are duplicates.
     for ns in [15, 0, 65535, 32784] {
-        assert_eq!(receive(&mut channel, ns), Ok(Delivery::Duplicate), "{ns}");
+        assert_eq!(receive(&mut channel, ns), Ok(ArrivalOrder::Duplicate), "{ns}");
         assert_eq!(sent(&mut channel, START), [(0, 16, true)], "{ns}");
     }
     assert!(receive(&mut channel, 32783).is_err());
@@ -86,14 +86,14 @@ fn s_30_old_ns_is_acknowledged_not_processed() {
 fn s_31_out_of_order_messages_within_the_window_are_reordered() {
     let mut channel = channel_after_receiving(0);
     for ns in [3, 1, 3] {
-        assert_eq!(receive(&mut channel, ns), Ok(Delivery::Early));
+        assert_eq!(receive(&mut channel, ns), Ok(ArrivalOrder::Early));
     }
     assert!(channel.next_buffered().is_none());
-    assert_eq!(receive(&mut channel, 0), Ok(Delivery::Deliver));
+    assert_eq!(receive(&mut channel, 0), Ok(ArrivalOrder::Deliver));
     assert!(channel.next_buffered().is_some());
     assert!(channel.next_buffered().is_none());
     assert_eq!(channel.progress().received, 2);
-    assert_eq!(receive(&mut channel, 2), Ok(Delivery::Deliver));
+    assert_eq!(receive(&mut channel, 2), Ok(ArrivalOrder::Deliver));
     assert!(channel.next_buffered().is_some());
     assert_eq!(channel.progress().received, 4);
 }
@@ -114,10 +114,10 @@ fn s_32_ns_beyond_the_window_is_dropped_unacknowledged() {
 fn s_33_ns_and_nr_wrap() {
     let mut channel = channel_after_receiving(65534);
     for ns in [65534, 65535, 0, 1] {
-        assert_eq!(receive(&mut channel, ns), Ok(Delivery::Deliver), "{ns}");
+        assert_eq!(receive(&mut channel, ns), Ok(ArrivalOrder::Deliver), "{ns}");
         commit_progress(&mut channel);
     }
-    assert_eq!(receive(&mut channel, 65535), Ok(Delivery::Duplicate));
+    assert_eq!(receive(&mut channel, 65535), Ok(ArrivalOrder::Duplicate));
     assert_eq!(channel.progress().received, 2);
 
     let progress = Progress {
@@ -195,7 +195,7 @@ fn s_38_full_send_queue_accepts_only_the_closing_message() {
 }
 
 #[test]
-fn s_40_retransmission_doubles_to_the_cap_and_ends_after_31_seconds() {
+fn s_40_retransmission_backs_off_and_gives_up_after_31_seconds() {
     let mut channel = channel(4, 4);
     queue(&mut channel, 1);
     commit_progress(&mut channel);
@@ -234,7 +234,7 @@ fn an_acknowledgement_resets_the_backoff_and_stops_the_timer() {
 }
 
 #[test]
-fn after_a_loss_sending_goes_back_to_the_oldest_in_slow_start() {
+fn timeout_resends_the_oldest_message_and_restarts_slow_start() {
     let mut channel = channel(4, 8);
     queue(&mut channel, 8);
     commit_progress(&mut channel);
@@ -280,7 +280,7 @@ fn acknowledgement_and_message_are_held_until_committed() {
 fn duplicate_is_acknowledged_only_up_to_the_committed_nr() {
     let mut channel = channel_after_receiving(0);
     receive(&mut channel, 0).expect("in order");
-    assert_eq!(receive(&mut channel, 0), Ok(Delivery::Duplicate));
+    assert_eq!(receive(&mut channel, 0), Ok(ArrivalOrder::Duplicate));
     assert_eq!(sent(&mut channel, START), [(0, 0, true)]);
     commit_progress(&mut channel);
     assert_eq!(sent(&mut channel, START), [(0, 1, true)]);
@@ -290,11 +290,11 @@ fn duplicate_is_acknowledged_only_up_to_the_committed_nr() {
 fn receive_window_limits_uncommitted_messages() {
     let mut channel = channel_after_receiving(0);
     for ns in 0..4 {
-        assert_eq!(receive(&mut channel, ns), Ok(Delivery::Deliver));
+        assert_eq!(receive(&mut channel, ns), Ok(ArrivalOrder::Deliver));
     }
     assert!(receive(&mut channel, 4).is_err(), "our window of 4 is used up");
     commit_progress(&mut channel);
-    assert_eq!(receive(&mut channel, 4), Ok(Delivery::Deliver));
+    assert_eq!(receive(&mut channel, 4), Ok(ArrivalOrder::Deliver));
 }
 
 #[test]
@@ -327,7 +327,7 @@ fn commit_ignores_invalid_or_outdated_sequence_numbers() {
 }
 
 #[test]
-fn messages_from_lists_queued_messages_from_an_ns() {
+fn queued_messages_can_be_listed_starting_at_a_given_ns() {
     let mut channel = channel(4, 4);
     queue(&mut channel, 3);
     let from = |ns| channel.messages_from(ns).map(|(ns, _)| ns).collect::<Vec<_>>();

@@ -7,7 +7,9 @@ use super::event::{CallEnd, CallError};
 use super::state::State;
 use super::{Connection, Event};
 use crate::avp::{Accm, CallErrors, Fault, Hiding, ResultCode};
-use crate::call::{Call, CallAction, CallInput, CallRole, CallState, Dial, Direction, Request, transition};
+use crate::call::{
+    Call, CallAction, CallInput, CallRequest, CallRole, CallState, Dial, Direction, transition,
+};
 use crate::iana::{MessageType, attribute, call_result, error_code};
 use crate::ids::SessionId;
 use crate::message::{Cdn, Iccn, Icrp, Icrq, Message, Proxy, Sli, Wen};
@@ -94,7 +96,7 @@ impl Connection {
         &mut self,
         now: Duration,
         local: SessionId,
-        request: Request,
+        request: CallRequest,
     ) -> Result<(), CallError> {
         match self.state {
             State::Idle | State::Closing | State::Closed => return Err(CallError::NotOpen),
@@ -104,9 +106,9 @@ impl Connection {
             return Err(CallError::InUse);
         }
         let machine = match request {
-            Request::Incoming(_) => (Direction::Incoming, CallRole::Lac),
-            Request::Outgoing(_) if self.v3.is_some() => return Err(CallError::NotOpen),
-            Request::Outgoing(_) => (Direction::Outgoing, CallRole::Lns),
+            CallRequest::Incoming(_) => (Direction::Incoming, CallRole::Lac),
+            CallRequest::Outgoing(_) if self.v3.is_some() => return Err(CallError::NotOpen),
+            CallRequest::Outgoing(_) => (Direction::Outgoing, CallRole::Lns),
         };
         let call = Call {
             request: Some(Box::new(request)),
@@ -356,11 +358,11 @@ impl Connection {
             return self.report_call_closed(Some(local), None, CallEnd::Local(result));
         }
         let request = match call.request.as_deref_mut() {
-            Some(Request::Incoming(dial)) => {
+            Some(CallRequest::Incoming(dial)) => {
                 dial.icrq.assigned_session_id = local;
                 Message::Icrq(dial.icrq.clone())
             }
-            Some(Request::Outgoing(ocrq)) => {
+            Some(CallRequest::Outgoing(ocrq)) => {
                 let ocrq = self.restrict_to_peer_capabilities(local, ocrq.clone());
                 call.request = None;
                 Message::Ocrq(ocrq)
@@ -378,7 +380,7 @@ impl Connection {
 
     fn send_iccn(&mut self, now: Duration, local: SessionId, mut call: Call) {
         let request = call.request.take().map(|request| *request);
-        let (Some(Request::Incoming(mut dial)), Some(peer)) = (request, call.peer) else {
+        let (Some(CallRequest::Incoming(mut dial)), Some(peer)) = (request, call.peer) else {
             return;
         };
         call.deadline = None;

@@ -17,8 +17,8 @@ pub enum Event {
     Closed(CloseReason),
     /// The connection no longer sends or receives anything, and can be dropped.
     Finished,
-    /// LNS: the peer requests a call. Answer with `accept_call` or `reject_call` before proposing the
-    /// progress, because unanswered requests do not survive a restore.
+    /// LNS: the peer requests a call. Answer with `accept_call` or `reject_call` before persisting the
+    /// connection's state, because unanswered requests do not survive a restore.
     CallRequested {
         /// The peer's session id.
         peer: SessionId,
@@ -74,7 +74,7 @@ pub enum ExtendedEvent {
     /// An event of the tunnel, of an incoming call, or of any call.
     Basic(Event),
     /// LAC: the peer requests an outgoing call. Answer with `accept_outgoing_call` or `reject_call` before
-    /// proposing the progress, because unanswered requests do not survive a restore.
+    /// persisting the connection's state, because unanswered requests do not survive a restore.
     OutgoingCallRequested {
         /// The peer's session id.
         peer: SessionId,

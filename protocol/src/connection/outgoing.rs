@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::calls::general_call_error;
 use super::{CallError, Connection, ExtendedEvent};
-use crate::call::{CallAction, CallInput, CallRole, Direction, Request};
+use crate::call::{CallAction, CallInput, CallRequest, CallRole, Direction};
 use crate::iana::{MessageType, error_code};
 use crate::ids::SessionId;
 use crate::message::{Message, Occn, Ocrp, Ocrq};
@@ -25,7 +25,7 @@ impl Connection {
         local: SessionId,
         ocrq: Ocrq,
     ) -> Result<(), CallError> {
-        self.request_call(now, local, Request::Outgoing(ocrq))
+        self.request_call(now, local, CallRequest::Outgoing(ocrq))
     }
 
     /// LAC: reports each OCRQ as [`ExtendedEvent::OutgoingCallRequested`] from now on, instead of refusing

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::settings::{Peer, Settings};
 use super::state::State;
 use super::{Connection, VecDeque};
-use crate::call::{CallSnapshot, Calls};
+use crate::call::{CallSnapshot, CallTable};
 use crate::channel::{Channel, Progress};
 use crate::ids::TunnelId;
 
@@ -77,7 +77,7 @@ impl Connection {
                 .iter()
                 .map(|(_, octets)| octets.as_slice().into()),
         );
-        let mut calls = Calls::default();
+        let mut calls = CallTable::default();
         for call in &snapshot.calls {
             calls.restore(call);
         }

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s_22_lower_or_only_tie_breaker_wins() {
+    fn s_22_lower_tie_breaker_wins_and_a_missing_one_loses() {
         assert_eq!(resolve(Some(1), Some(0x8000_0000_0000_0000)), Tie::Won);
         assert_eq!(resolve(Some(2), Some(1)), Tie::Lost);
         assert_eq!(resolve(Some(2), Some(2)), Tie::BothLost);

@@ -206,7 +206,7 @@ impl Connection {
             v3.wires.sweep(&self.calls);
             v3.wires.place(local, wire);
         }
-        self.request_call(now, local, crate::call::Request::Incoming(Box::new(dial)))
+        self.request_call(now, local, crate::call::CallRequest::Incoming(Box::new(dial)))
     }
 
     /// Reports the [`circuit_status`](iana::circuit_status) of a connected call to the peer, in an SLI.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::Pseudowire;
-use crate::call::Calls;
+use crate::call::CallTable;
 use crate::ids::SessionId;
 
 /// Number of entries added to the sweep threshold, so that a small table is not swept constantly.
@@ -71,7 +71,7 @@ impl PseudowireTable {
     }
 
     /// Deletes the entries of ended calls, if the table has reached the sweep threshold.
-    pub(crate) fn sweep(&mut self, calls: &Calls) {
+    pub(crate) fn sweep(&mut self, calls: &CallTable) {
         if self.by_handle.len() + self.placed.len() < self.sweep_at {
             return;
         }

@@ -190,7 +190,7 @@ fn v_10_v_12_a_message_without_the_right_digest_has_no_effect() {
 }
 
 #[test]
-fn v_11_without_a_secret_a_digest_is_a_checksum() {
+fn v_11_digest_uses_an_empty_secret_if_none_is_configured() {
     for nonce in [None, Some(avp(73, local_params(0, 0xa0).nonce))] {
         let first: Vec<_> = [avp(59, [0; 17])].into_iter().chain(nonce.clone()).collect();
         let mut peer = Peer::open(&signed(message(0, (0, 0), 1, &setup_avps(&first)), "", &[]), None)

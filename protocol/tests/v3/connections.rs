@@ -138,7 +138,7 @@ fn v_23_unknown_mandatory_avp_ends_the_affected_tunnel_or_session() {
 }
 
 #[test]
-fn v_24_an_id_of_0_is_invalid() {
+fn v_24_assigned_connection_or_session_id_0_is_refused() {
     let sccrq = message(0, (0, 0), 1, &setup_avps(&[avp(61, [0; 4])]));
     assert_eq!(Peer::open(&sccrq, None).err(), Some(Rejection::Unreadable));
     assert_eq!(

@@ -181,7 +181,7 @@ fn v_31_an_icrq_needs_only_its_id_and_type() {
 }
 
 #[test]
-fn v_33_the_lower_tie_breaker_keeps_its_call() {
+fn v_33_call_with_the_lower_tie_breaker_wins_a_collision() {
     let cases = [
         (Some(1), Some(2), 14, true),
         (Some(2), Some(1), 11, false),
@@ -260,7 +260,7 @@ fn v_40_v_41_the_most_recent_circuit_status_applies() {
 }
 
 #[test]
-fn ended_calls_do_not_use_up_the_handles() {
+fn refused_calls_do_not_exhaust_the_16_bit_session_handles() {
     let mut peer = Peer::established();
     for (ns, id) in (2..=u16::MAX).chain(0..5000).zip(1_u32..) {
         let refused = message(

@@ -5,10 +5,10 @@
 use std::collections::VecDeque;
 use std::io::{IsTerminal, Write};
 
-use holdfast_lab::cluster::ClusterView;
-use holdfast_lab::load_generator::Report;
+use holdfast_lab::cluster::ParsedClusterStatus;
+use holdfast_lab::load_generator::SimulatorReport;
 
-use super::screen::Screen;
+use super::screen::TimestampedPrinter;
 
 /// Number of bars in the chart.
 const WIDTH: usize = 72;
@@ -25,8 +25,8 @@ const GROUPS_PER_CHARACTER: u32 = 8;
 
 /// The live chart of the cluster demo.
 #[derive(Debug)]
-pub struct Canvas {
-    screen: Screen,
+pub struct LiveChart {
+    screen: TimestampedPrinter,
     /// Whether the output is a terminal that supports redrawing.
     live: bool,
     /// Ping replies per second without any loss.
@@ -35,8 +35,8 @@ pub struct Canvas {
     /// The marker for the next bar.
     mark: Option<char>,
     /// Time and reply count at the end of the last bar. `sample_end` has them for the last sample.
-    bar_end: Count,
-    sample_end: Count,
+    bar_end: PingReplyCount,
+    sample_end: PingReplyCount,
     /// Samples since the last bar. `unsaid` counts the bars since the last plain line.
     undrawn: u32,
     unsaid: usize,
@@ -56,12 +56,12 @@ struct Bar {
 
 /// The number of ping replies up to a point in time.
 #[derive(Clone, Copy, Debug, Default)]
-struct Count {
+struct PingReplyCount {
     at_ms: u64,
     answered: u64,
 }
 
-impl Count {
+impl PingReplyCount {
     /// Returns the replies per second since `earlier`.
     fn rate_since(self, earlier: Self) -> f64 {
         let milliseconds = self.at_ms.saturating_sub(earlier.at_ms).max(1);
@@ -69,8 +69,8 @@ impl Count {
     }
 }
 
-impl Canvas {
-    pub fn new(screen: Screen, full_rate: f64) -> Self {
+impl LiveChart {
+    pub fn new(screen: TimestampedPrinter, full_rate: f64) -> Self {
         let dumb = std::env::var_os("TERM").is_none_or(|terminal| terminal == "dumb");
         Self {
             screen,
@@ -78,8 +78,8 @@ impl Canvas {
             full_rate,
             bars: VecDeque::new(),
             mark: None,
-            bar_end: Count::default(),
-            sample_end: Count::default(),
+            bar_end: PingReplyCount::default(),
+            sample_end: PingReplyCount::default(),
             undrawn: 0,
             unsaid: 0,
             recent: VecDeque::new(),
@@ -107,13 +107,13 @@ impl Canvas {
     }
 
     /// Starts the chart at this report.
-    pub fn begin(&mut self, report: &Report) {
+    pub fn begin(&mut self, report: &SimulatorReport) {
         self.sample_end = count(report);
         self.bar_end = self.sample_end;
     }
 
     /// Draws what the subscribers have seen since the last sample.
-    pub fn sample(&mut self, report: &Report, view: &ClusterView) {
+    pub fn sample(&mut self, report: &SimulatorReport, view: &ParsedClusterStatus) {
         let now = count(report);
         let height = bar(now.rate_since(self.sample_end) / self.full_rate);
         self.sample_end = now;
@@ -148,7 +148,7 @@ impl Canvas {
         (heights, bars().map(|bar| bar.mark).collect())
     }
 
-    fn plain_line(&self, report: &Report, view: &ClusterView) -> String {
+    fn plain_line(&self, report: &SimulatorReport, view: &ParsedClusterStatus) -> String {
         let (bars, _) = self.bars(PLAIN_WIDTH);
         let groups: Vec<_> = view
             .nodes
@@ -164,7 +164,7 @@ impl Canvas {
         )
     }
 
-    fn draw(&mut self, report: &Report, view: &ClusterView) {
+    fn draw(&mut self, report: &SimulatorReport, view: &ParsedClusterStatus) {
         let (bars, marks) = self.bars(WIDTH);
         let mut lines = vec![
             String::new(),
@@ -209,8 +209,8 @@ fn write(text: &str) {
     let _ = output.write_all(text.as_bytes()).and_then(|()| output.flush());
 }
 
-fn count(report: &Report) -> Count {
-    Count {
+fn count(report: &SimulatorReport) -> PingReplyCount {
+    PingReplyCount {
         at_ms: report.at_ms,
         answered: report.pings_answered,
     }
@@ -236,30 +236,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_zero_replies_give_an_empty_bar() {
+    fn bar_is_empty_only_if_no_replies_arrived() {
         assert_eq!(bar(0.0), '.');
         assert_eq!(bar(0.001), '▁');
         assert_eq!(bar(0.5), '▄');
         assert_eq!(bar(1.2), '█');
     }
 
-    fn canvas() -> Canvas {
-        let mut canvas = Canvas::new(Screen::new(), 1000.0);
+    fn canvas() -> LiveChart {
+        let mut canvas = LiveChart::new(TimestampedPrinter::new(), 1000.0);
         canvas.live = false;
         canvas
     }
 
     /// Feeds a sample every 20 ms, with one ping per millisecond that is answered except during `silence`.
-    fn feed_samples(canvas: &mut Canvas, samples: std::ops::Range<u64>, silence: std::ops::Range<u64>) {
+    fn feed_samples(canvas: &mut LiveChart, samples: std::ops::Range<u64>, silence: std::ops::Range<u64>) {
         for sample in samples {
             let at_ms = (sample + 1) * 20;
             let answered = (1..=at_ms).filter(|at| !silence.contains(at)).count() as u64;
-            let report = Report {
+            let report = SimulatorReport {
                 at_ms,
                 pings_answered: answered,
-                ..Report::default()
+                ..SimulatorReport::default()
             };
-            canvas.sample(&report, &ClusterView::default());
+            canvas.sample(&report, &ParsedClusterStatus::default());
         }
     }
 
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_motion_shows_a_short_gap_and_the_preceding_samples() {
+    fn slow_motion_chart_makes_a_short_outage_visible() {
         let mut canvas = canvas();
         feed_samples(&mut canvas, 0..10, 0..0);
         canvas.event('K', "killed");

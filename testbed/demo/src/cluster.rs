@@ -10,13 +10,14 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::{
-    self, ANYCAST, CORE, ChaosFixture, ChaosLab, ClusterView, Error, Result, ScenarioResult, Spread,
+    self, ANYCAST, CORE, ChaosFixture, ChaosLab, Error, MedianAndMax, ParsedClusterStatus, Result,
+    ScenarioResult,
 };
-use holdfast_lab::load_generator::{Command, Report, SinceMark};
+use holdfast_lab::load_generator::{Command, OutageReport, SimulatorReport};
 
 use super::DemoParams;
-use super::canvas::Canvas;
-use super::screen::Screen;
+use super::canvas::LiveChart;
+use super::screen::TimestampedPrinter;
 
 const NODES: u8 = 3;
 const TUNNELS: u32 = 20;
@@ -37,7 +38,7 @@ const LAC_TIMEOUT: Duration = Duration::from_secs(31);
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs the demo. Returns whether the subscribers saw nothing worse than traffic gaps.
-pub fn run_demo(setting: &DemoParams, program: &Path, screen: Screen) -> Result<bool> {
+pub fn run_demo(setting: &DemoParams, program: &Path, screen: TimestampedPrinter) -> Result<bool> {
     let sessions = setting.sessions.unwrap_or(SESSIONS);
     let mut show = ClusterDemo::open(sessions, program, screen)?;
     let mut seen = Vec::new();
@@ -51,27 +52,27 @@ pub fn run_demo(setting: &DemoParams, program: &Path, screen: Screen) -> Result<
 /// The lab and its chart.
 struct ClusterDemo {
     stage: ChaosFixture,
-    canvas: Canvas,
+    canvas: LiveChart,
     /// The most recent cluster status.
-    view: Mutex<ClusterView>,
+    view: Mutex<ParsedClusterStatus>,
     ping_interval_ms: u32,
 }
 
 /// The gaps that one demo step caused.
-struct StepResult {
+struct DemoStepResult {
     what: &'static str,
     node: u8,
-    since: SinceMark,
+    since: OutageReport,
     /// One bar per sample, starting just before the event. `None` if the ping interval is longer than a
     /// sample.
     slow_motion: Option<String>,
 }
 
 impl ClusterDemo {
-    fn open(sessions: u32, program: &Path, screen: Screen) -> Result<Self> {
+    fn open(sessions: u32, program: &Path, screen: TimestampedPrinter) -> Result<Self> {
         let interval_ms = PING_INTERVAL_MS.max(sessions / MAX_PINGS_PER_MS);
         let full_rate = f64::from(sessions) * 1000.0 / f64::from(interval_ms);
-        let mut canvas = Canvas::new(screen, full_rate);
+        let mut canvas = LiveChart::new(screen, full_rate);
         canvas.print_message(&format!(
             "building the lab: {NODES} nodes with anycast address {ANYCAST}, two BIRD routers, LACs and \
              a core host"
@@ -83,7 +84,7 @@ impl ClusterDemo {
             sabotage: false,
             sequencing: false,
         };
-        let bed = ChaosLab::build(&cluster::Settings {
+        let bed = ChaosLab::build(&cluster::ChaosLabSettings {
             program: program.to_owned(),
             nodes: NODES,
             bfd_ms: BFD_MS,
@@ -122,7 +123,7 @@ impl ClusterDemo {
     }
 
     /// Runs all steps and appends their results to `seen`.
-    fn run_steps(&mut self, setting: &DemoParams, seen: &mut Vec<StepResult>) -> Result<()> {
+    fn run_steps(&mut self, setting: &DemoParams, seen: &mut Vec<DemoStepResult>) -> Result<()> {
         self.watch(setting.watched)?;
         let victim = self.stage.owner()?;
         seen.push(self.kill(victim, setting.dead)?);
@@ -134,7 +135,7 @@ impl ClusterDemo {
     }
 
     /// Leaves one node without a quorum.
-    fn kill_second(&mut self, first: u8, outage: Duration) -> Result<StepResult> {
+    fn kill_second(&mut self, first: u8, outage: Duration) -> Result<DemoStepResult> {
         let (second, last) = (first % NODES + 1, (first + 1) % NODES + 1);
         let pid = self.stage.bed.node(second)?.pid().unwrap_or_default();
         let news = format!(
@@ -161,7 +162,7 @@ impl ClusterDemo {
     }
 
     /// Kills the owner of most groups.
-    fn kill(&mut self, node: u8, dead: Duration) -> Result<StepResult> {
+    fn kill(&mut self, node: u8, dead: Duration) -> Result<DemoStepResult> {
         let groups = groups(&self.stage.bed.cluster_view()?, node);
         let pid = self.stage.bed.node(node)?.pid().unwrap_or_default();
         let news = format!("kill -9 {pid}: node {node}, which owns {groups} tunnel groups, is down");
@@ -176,7 +177,7 @@ impl ClusterDemo {
     }
 
     /// Starts the node again and waits until it has caught up.
-    fn start(&mut self, node: u8) -> Result<StepResult> {
+    fn start(&mut self, node: u8) -> Result<DemoStepResult> {
         let news = format!("restarting node {node}");
         self.event('S', &news, |bed, view| {
             bed.node(node)?.start()?;
@@ -188,7 +189,7 @@ impl ClusterDemo {
     }
 
     /// Undrains the node, so that it gets its groups back.
-    fn undrain(&mut self, node: u8, watched: Duration) -> Result<StepResult> {
+    fn undrain(&mut self, node: u8, watched: Duration) -> Result<DemoStepResult> {
         let id = node.to_string();
         let news = format!("holdfast cluster undrain {id}: node {id} gets its share of the groups back");
         self.event('U', &news, |bed, view| {
@@ -204,7 +205,7 @@ impl ClusterDemo {
         &mut self,
         mark: char,
         news: &str,
-        work: impl FnOnce(&mut ChaosLab, &Mutex<ClusterView>) -> Result<()> + Send,
+        work: impl FnOnce(&mut ChaosLab, &Mutex<ParsedClusterStatus>) -> Result<()> + Send,
     ) -> Result<()> {
         self.canvas.event(mark, news);
         self.stage.simulator.request(&Command::Mark)?;
@@ -221,9 +222,9 @@ impl ClusterDemo {
     }
 
     /// Prints and returns the gaps since the last mark.
-    fn report_gaps(&mut self, what: &'static str, node: u8) -> Result<StepResult> {
+    fn report_gaps(&mut self, what: &'static str, node: u8) -> Result<DemoStepResult> {
         let report = self.stage.simulator.report()?;
-        let seen = StepResult {
+        let seen = DemoStepResult {
             what,
             node,
             since: since_mark(&report)?,
@@ -236,7 +237,7 @@ impl ClusterDemo {
     /// Updates the chart while `work` runs on another thread.
     fn draw_while(
         &mut self,
-        work: impl FnOnce(&mut ChaosLab, &Mutex<ClusterView>) -> Result<()> + Send,
+        work: impl FnOnce(&mut ChaosLab, &Mutex<ParsedClusterStatus>) -> Result<()> + Send,
     ) -> Result<()> {
         let Self {
             stage, canvas, view, ..
@@ -257,16 +258,16 @@ impl ClusterDemo {
         })
     }
 
-    fn view(&self) -> ClusterView {
+    fn view(&self) -> ParsedClusterStatus {
         lock(&self.view).clone()
     }
 }
 
-impl StepResult {
+impl DemoStepResult {
     fn gaps(&self) -> String {
-        let data = Spread::of(&self.since.slow_gaps_ms);
+        let data = MedianAndMax::of(&self.since.slow_gaps_ms);
         let answered: Vec<f64> = self.since.control_gaps_ms.iter().flatten().copied().collect();
-        let control = Spread::of(&answered);
+        let control = MedianAndMax::of(&answered);
         let mut text = format!(
             "{} of node {}: data gap {:.0} / {:.0} ms, control gap {:.0} / {:.0} ms (median / longest)",
             self.what, self.node, data.median, data.longest, control.median, control.longest
@@ -280,7 +281,7 @@ impl StepResult {
 }
 
 /// Polls the cluster status for `time`.
-fn poll_status(bed: &ChaosLab, view: &Mutex<ClusterView>, time: Duration) -> Result<()> {
+fn poll_status(bed: &ChaosLab, view: &Mutex<ParsedClusterStatus>, time: Duration) -> Result<()> {
     let end = Instant::now() + time;
     while Instant::now() < end {
         refresh(bed, view);
@@ -292,8 +293,8 @@ fn poll_status(bed: &ChaosLab, view: &Mutex<ClusterView>, time: Duration) -> Res
 /// Waits until the cluster has settled and its status satisfies `wanted`.
 fn wait_settled(
     bed: &ChaosLab,
-    view: &Mutex<ClusterView>,
-    wanted: impl Fn(&ClusterView) -> bool,
+    view: &Mutex<ParsedClusterStatus>,
+    wanted: impl Fn(&ParsedClusterStatus) -> bool,
 ) -> Result<()> {
     let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     while !(refresh(bed, view) && wanted(&lock(view))) {
@@ -311,23 +312,23 @@ fn wait_settled(
 
 /// Updates the cluster status and returns whether the cluster has settled. Without a quorum, the old status
 /// is kept.
-fn refresh(bed: &ChaosLab, view: &Mutex<ClusterView>) -> bool {
+fn refresh(bed: &ChaosLab, view: &Mutex<ParsedClusterStatus>) -> bool {
     let Ok(new) = bed.cluster_view() else { return false };
     let settled = new.is_settled();
     *lock(view) = new;
     settled
 }
 
-fn lock(view: &Mutex<ClusterView>) -> std::sync::MutexGuard<'_, ClusterView> {
+fn lock(view: &Mutex<ParsedClusterStatus>) -> std::sync::MutexGuard<'_, ParsedClusterStatus> {
     view.lock().expect("no thread panics with the lock held")
 }
 
-fn since_mark(report: &Report) -> Result<SinceMark> {
+fn since_mark(report: &SimulatorReport) -> Result<OutageReport> {
     let since = report.since_mark.clone();
     since.ok_or_else(|| Error::Unmet("the simulator has no mark".into()))
 }
 
-fn groups(view: &ClusterView, node: u8) -> u32 {
+fn groups(view: &ParsedClusterStatus, node: u8) -> u32 {
     let members = view.nodes.iter();
     members
         .filter(|member| member.id == node)
@@ -335,12 +336,12 @@ fn groups(view: &ClusterView, node: u8) -> u32 {
         .sum()
 }
 
-fn owned(member: &cluster::Member) -> String {
+fn owned(member: &cluster::MemberStatus) -> String {
     format!("node {} owns {}", member.id, member.groups)
 }
 
 /// Prints the final results.
-fn summary(sessions: u32, report: &Report, verdict: &ScenarioResult, seen: &[StepResult]) {
+fn summary(sessions: u32, report: &SimulatorReport, verdict: &ScenarioResult, seen: &[DemoStepResult]) {
     println!();
     println!("Results for {sessions} subscribers");
     println!("  data gap: longest time without a ping reply, per session");

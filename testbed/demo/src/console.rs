@@ -18,8 +18,8 @@ use holdfast_lab::daemon::Daemon;
 use holdfast_web::credentials;
 use rand::distr::{Alphanumeric, SampleString};
 
-use self::subscribers::{FLAPPING, LACS, LOSSY, REFUSED, Routes, SLOW};
-use super::screen::Screen;
+use self::subscribers::{AnycastNextHops, FLAPPING, LACS, LOSSY, REFUSED, SLOW};
+use super::screen::TimestampedPrinter;
 
 const NODES: [u8; 3] = [1, 2, 3];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,7 +35,7 @@ struct Ports {
 
 /// Runs for `time`, or until interrupted. Returns whether the API then lists all subscribers that should be
 /// online.
-pub fn run_demo(program: &Path, time: Option<Duration>, screen: &Screen) -> Result<bool> {
+pub fn run_demo(program: &Path, time: Option<Duration>, screen: &TimestampedPrinter) -> Result<bool> {
     let folder = cleanup::temporary_dir("holdfast-demo-")?;
     let ports: Vec<Ports> = NODES.into_iter().map(Ports::of).collect::<io::Result<_>>()?;
     let (password, token) = (
@@ -46,7 +46,7 @@ pub fn run_demo(program: &Path, time: Option<Duration>, screen: &Screen) -> Resu
     nodes.iter_mut().try_for_each(Daemon::spawn)?;
     nodes.iter_mut().try_for_each(Daemon::wait_listening)?;
     let url = format!("http://127.0.0.1:{}", ports[0].web);
-    let routes = Routes::new(Vec::from_iter(nodes.iter().map(Daemon::address)).into());
+    let routes = AnycastNextHops::new(Vec::from_iter(nodes.iter().map(Daemon::address)).into());
     for (index, lac) in LACS.iter().enumerate() {
         subscribers::start(index, lac, routes.clone())?;
     }

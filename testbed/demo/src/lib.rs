@@ -18,7 +18,7 @@ use holdfast_host::daemon::{build, build_command};
 use holdfast_host::toolchain::current_profile;
 use holdfast_lab::cleanup;
 
-use screen::Screen;
+use screen::TimestampedPrinter;
 
 /// Run a demo: kill a node while simulated subscribers are online
 ///
@@ -72,7 +72,7 @@ impl Options {
     /// `packages` selects the packages for the build of the daemon. It must give the features that the
     /// calling program was built with, or cargo compiles the dependencies again.
     pub fn run(self, packages: &[&str]) -> Result<ExitCode, Box<dyn std::error::Error>> {
-        let screen = Screen::new();
+        let screen = TimestampedPrinter::new();
         let setting = DemoParams {
             sessions: self.sessions,
             watched: Duration::from_secs(self.seconds),

@@ -2,15 +2,15 @@
 
 use std::time::Instant;
 
-use holdfast_lab::load_generator::{LivenessResult, Report};
+use holdfast_lab::load_generator::{LivenessResult, SimulatorReport};
 
 /// Prints timestamped lines.
 #[derive(Debug)]
-pub struct Screen {
+pub struct TimestampedPrinter {
     start: Instant,
 }
 
-impl Screen {
+impl TimestampedPrinter {
     pub fn new() -> Self {
         Self {
             start: Instant::now(),
@@ -22,7 +22,7 @@ impl Screen {
     }
 
     /// Prints one line with the session and ping counts.
-    pub fn print_status(&self, report: &Report) {
+    pub fn print_status(&self, report: &SimulatorReport) {
         let missing = report.pings_sent - report.pings_answered;
         self.print_message(&format!(
             "{:>4} sessions up, {} lost, {} renegotiated; {:>6} pings answered, {missing:>4} unanswered, \
@@ -36,7 +36,7 @@ impl Screen {
     }
 
     /// Prints the final results.
-    pub fn summary(&self, sessions: u32, report: &Report, checked: &LivenessResult) {
+    pub fn summary(&self, sessions: u32, report: &SimulatorReport, checked: &LivenessResult) {
         println!();
         println!("Results for {sessions} subscribers");
         println!("  sessions up            {}", report.sessions_open);

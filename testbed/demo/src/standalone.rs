@@ -8,10 +8,10 @@ use holdfast_host::port::unused_port;
 use holdfast_lab::cleanup;
 use holdfast_lab::cluster::Error;
 use holdfast_lab::daemon::Daemon;
-use holdfast_lab::load_generator::{LivenessResult, Plan, Report, Simulator};
+use holdfast_lab::load_generator::{LivenessResult, LoadGeneratorConfig, Simulator, SimulatorReport};
 
 use super::DemoParams;
-use super::screen::Screen;
+use super::screen::TimestampedPrinter;
 
 const PING_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between status lines.
@@ -28,11 +28,16 @@ struct Demo {
     node: Daemon,
     folder: tempfile::TempDir,
     simulator: Simulator,
-    screen: Screen,
+    screen: TimestampedPrinter,
 }
 
 /// Runs the demo. Returns whether the subscribers saw nothing worse than a traffic gap.
-pub fn run_demo(setting: &DemoParams, program: &Path, keep: bool, screen: Screen) -> Result<bool, Error> {
+pub fn run_demo(
+    setting: &DemoParams,
+    program: &Path,
+    keep: bool,
+    screen: TimestampedPrinter,
+) -> Result<bool, Error> {
     let sessions = setting.sessions.unwrap_or(SESSIONS);
     let mut demo = Demo::start(sessions, program, screen)?;
     demo.dial(sessions)?;
@@ -49,7 +54,7 @@ pub fn run_demo(setting: &DemoParams, program: &Path, keep: bool, screen: Screen
 }
 
 impl Demo {
-    fn start(sessions: u32, program: &Path, screen: Screen) -> Result<Self, Error> {
+    fn start(sessions: u32, program: &Path, screen: TimestampedPrinter) -> Result<Self, Error> {
         let folder = cleanup::temporary_dir("holdfast-demo-")?;
         let port = unused_port()?;
         let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
@@ -70,12 +75,12 @@ impl Demo {
             node.pid().unwrap_or_default(),
             data.display()
         ));
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             target: address,
             lacs: LACS,
             tunnels: u32::from(LACS),
             sessions,
-            ..Plan::default()
+            ..LoadGeneratorConfig::default()
         };
         let testbed = std::env::current_exe()?;
         let simulator = Simulator::spawn(&testbed, &plan)?;
@@ -146,7 +151,7 @@ impl Demo {
     }
 
     /// Prints the results. Returns whether all sessions survived undisturbed.
-    fn conclude(&self, sessions: u32, report: &Report, checked: &LivenessResult) -> bool {
+    fn conclude(&self, sessions: u32, report: &SimulatorReport, checked: &LivenessResult) -> bool {
         self.screen.summary(sessions, report, checked);
         let up = report.sessions_open == u64::from(sessions);
         let lost = report.sessions_lost + checked.sessions_silent();
@@ -191,7 +196,7 @@ mod tests {
         2026-01-01 INFO holdfast: listening\n";
 
     #[test]
-    fn instructions_come_from_the_last_start() {
+    fn dial_in_instructions_are_taken_from_the_latest_startup_output() {
         assert_eq!(dial_in_instructions(PRINTED).count(), 2);
     }
 }

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn only_package_variables_are_removed_from_the_environment() {
+    fn only_cargo_package_variables_are_removed_from_the_environment() {
         assert!(is_package_variable(OsStr::new("CARGO_PKG_NAME")));
         assert!(is_package_variable(OsStr::new("CARGO_MANIFEST_DIR")));
         assert!(!is_package_variable(OsStr::new("CARGO_TARGET_DIR")));

@@ -23,10 +23,10 @@ pub mod topology;
 
 pub use error::{Error, Result};
 pub use fixture::{ChaosFixture, ScenarioParams};
-pub use node::{ClusterView, Member, Node};
+pub use node::{MemberStatus, Node, ParsedClusterStatus};
 pub use router::{RouterSetup, RoutingDaemon};
-pub use scenario_result::{ScenarioResult, Spread, Summary};
-pub use topology::{ANYCAST, CORE, ChaosLab, Settings};
+pub use scenario_result::{MedianAndMax, ScenarioResult, Summary};
+pub use topology::{ANYCAST, CORE, ChaosLab, ChaosLabSettings};
 
 /// Required programs and their Debian packages.
 pub const CHAOS_PROGRAMS: &[(&str, &str)] = &[

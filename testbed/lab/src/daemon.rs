@@ -47,13 +47,13 @@ pub enum Error {
 
 /// Memory use of a process, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
-pub struct Memory {
+pub struct MemoryUsage {
     pub rss: u64,
     /// Proportional set size: shared pages are divided among their users.
     pub pss: u64,
 }
 
-impl Memory {
+impl MemoryUsage {
     /// Reads the current memory use of a process.
     pub fn of(pid: u32) -> io::Result<Self> {
         let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
@@ -219,11 +219,11 @@ impl Daemon {
     }
 
     /// Returns the current memory use of the process.
-    pub fn memory(&self) -> io::Result<Memory> {
+    pub fn memory(&self) -> io::Result<MemoryUsage> {
         let pid = self
             .pid()
             .ok_or_else(|| io::Error::other("the node does not run"))?;
-        Memory::of(pid)
+        MemoryUsage::of(pid)
     }
 
     fn running(&self) -> Result<&Process, Error> {
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_killed_process_is_gone_and_starts_again() {
+    fn killed_daemon_can_be_restarted() {
         let folder = tempfile::tempdir().unwrap();
         let address = SocketAddr::from(([127, 0, 0, 1], unused_port().unwrap()));
         let arguments = vec!["60".into()];

@@ -41,11 +41,11 @@ const MASKED_UNITS: &[&str] = &[
 
 /// The disk of a fresh system.
 #[derive(Debug, Clone)]
-pub struct Debian {
+pub struct DebianDiskImage {
     disk: PathBuf,
 }
 
-impl Debian {
+impl DebianDiskImage {
     /// Returns the disk, making it first if the cache lacks it (a minute, and a 60 MB download).
     pub fn prepare(image: &Image) -> Result<Self> {
         let cache = cache_dir();

@@ -15,7 +15,7 @@ const HANG_UP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The settings of xl2tpd and pppd.
 #[derive(Debug, Clone)]
-pub struct Dialup {
+pub struct DialupSettings {
     pub lns: Ipv4Addr,
     pub user: String,
     pub password: String,
@@ -33,7 +33,7 @@ pub struct Dialup {
     pub ppp_options: Vec<String>,
 }
 
-impl Dialup {
+impl DialupSettings {
     /// A client with the usual options.
     pub fn new(lns: Ipv4Addr, user: &str, password: &str) -> Self {
         Self {
@@ -52,7 +52,7 @@ impl Dialup {
 
 /// An interface that pppd has brought up.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Interface {
+pub struct PppInterface {
     pub name: String,
     pub local: Ipv4Addr,
     pub peer: Ipv4Addr,
@@ -60,15 +60,15 @@ pub struct Interface {
 
 /// The client software in a guest.
 #[derive(Debug)]
-pub struct Client<'a> {
+pub struct Xl2tpdClient<'a> {
     pub guest: &'a Guest,
     /// The journal's length at the last dial. Earlier events are ignored.
     since: usize,
 }
 
-impl<'a> Client<'a> {
+impl<'a> Xl2tpdClient<'a> {
     /// Writes the configuration and starts xl2tpd, which does not dial yet.
-    pub fn start(guest: &'a Guest, dialup: &Dialup) -> Result<Self> {
+    pub fn start(guest: &'a Guest, dialup: &DialupSettings) -> Result<Self> {
         guest.write("xl2tpd.conf", &tunnel_configuration(guest.address, dialup))?;
         guest.write("ppp.options", &ppp_options(dialup))?;
         guest.write(
@@ -86,7 +86,7 @@ impl<'a> Client<'a> {
     }
 
     /// Starts a client and dials; returns once its interface is up.
-    pub fn connect(guest: &'a Guest, dialup: &Dialup) -> Result<(Self, Interface)> {
+    pub fn connect(guest: &'a Guest, dialup: &DialupSettings) -> Result<(Self, PppInterface)> {
         let mut client = Self::start(guest, dialup)?;
         client.dial()?;
         let interface = client.wait_up()?;
@@ -113,7 +113,7 @@ impl<'a> Client<'a> {
     }
 
     /// Waits until the interface of the last call is up.
-    pub fn wait_up(&self) -> Result<Interface> {
+    pub fn wait_up(&self) -> Result<PppInterface> {
         self.guest
             .wait_for(
                 "the client's PPP interface",
@@ -177,7 +177,7 @@ impl<'a> Client<'a> {
     }
 
     /// Returns the interface index, which changes if the interface is recreated.
-    pub fn interface_index(&self, interface: &Interface) -> Result<u32> {
+    pub fn interface_index(&self, interface: &PppInterface) -> Result<u32> {
         let text = self
             .guest
             .check(&format!("cat /sys/class/net/{}/ifindex", interface.name))?;
@@ -202,17 +202,17 @@ impl<'a> Client<'a> {
 }
 
 /// Reads a line that `ip-up` or `ip-down` has written.
-fn parse_interface_event(line: &str, event: &str) -> Option<Interface> {
+fn parse_interface_event(line: &str, event: &str) -> Option<PppInterface> {
     let mut words = line.strip_prefix("ppp ")?.strip_prefix(event)?.split_whitespace();
     let name = words.next()?.to_owned();
-    Some(Interface {
+    Some(PppInterface {
         name,
         local: words.next()?.parse().ok()?,
         peer: words.next()?.parse().ok()?,
     })
 }
 
-fn tunnel_configuration(own: Ipv4Addr, dialup: &Dialup) -> String {
+fn tunnel_configuration(own: Ipv4Addr, dialup: &DialupSettings) -> String {
     let retries = match dialup.is_patient {
         true => "max retries = 200\ncap backoff = 2\n",
         false => "",
@@ -230,8 +230,8 @@ fn tunnel_configuration(own: Ipv4Addr, dialup: &Dialup) -> String {
     text
 }
 
-fn ppp_options(dialup: &Dialup) -> String {
-    let Dialup {
+fn ppp_options(dialup: &DialupSettings) -> String {
+    let DialupSettings {
         user, password, mru, ..
     } = dialup;
     let mut text = format!(
@@ -252,7 +252,7 @@ mod tests {
     #[test]
     fn pppd_events_are_parsed() {
         let line = "ppp up ppp0 100.64.0.2 100.64.0.1 client";
-        let interface = Interface {
+        let interface = PppInterface {
             name: "ppp0".into(),
             local: Ipv4Addr::new(100, 64, 0, 2),
             peer: Ipv4Addr::new(100, 64, 0, 1),

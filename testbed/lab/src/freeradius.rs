@@ -49,7 +49,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// An accounting record as attribute names and values. A repeated attribute keeps its last value.
-pub type Record = BTreeMap<String, String>;
+pub type AccountingRecord = BTreeMap<String, String>;
 
 /// A running server; killed when dropped.
 #[derive(Debug)]
@@ -228,7 +228,7 @@ impl FreeRadius {
     }
 
     /// Returns all accounting records received, including retransmissions.
-    pub fn accounting(&self) -> Vec<Record> {
+    pub fn accounting(&self) -> Vec<AccountingRecord> {
         let text = self.records();
         // The server may be in the middle of writing the last record.
         let complete = text.rsplit_once("\n\n").map_or("", |(complete, _)| complete);
@@ -236,7 +236,7 @@ impl FreeRadius {
             let pairs = block.lines().filter_map(|line| line.trim().split_once(" = "));
             pairs
                 .map(|(name, value)| (name.to_owned(), value.trim_matches('"').to_owned()))
-                .collect::<Record>()
+                .collect::<AccountingRecord>()
         });
         blocks
             .filter(|record| record.contains_key("Acct-Status-Type"))

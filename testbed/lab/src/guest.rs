@@ -28,7 +28,7 @@ pub struct Output {
 
 /// A command that runs in the guest.
 #[derive(Debug, Clone, Copy)]
-pub struct Job {
+pub struct RunningCommand {
     number: u32,
 }
 
@@ -39,7 +39,7 @@ pub struct Guest {
     share: PathBuf,
     machine: ProcessGroup,
     serial: UnixStream,
-    journal: Arc<Journal>,
+    journal: Arc<SerialConsoleLog>,
     jobs: AtomicU32,
     /// See [`BootSettings::patience`].
     patience: Duration,
@@ -87,7 +87,7 @@ impl Guest {
         let machine = ProcessGroup::spawn(&mut command)?;
         drop(command); // it holds the guest's end of the serial line
 
-        let journal = Arc::new(Journal::default());
+        let journal = Arc::new(SerialConsoleLog::default());
         let lines = BufReader::new(
             serial
                 .try_clone()
@@ -135,15 +135,15 @@ impl Guest {
     }
 
     /// Starts a shell script.
-    pub fn start(&self, script: &str) -> Result<Job> {
+    pub fn start(&self, script: &str) -> Result<RunningCommand> {
         let number = self.jobs.fetch_add(1, Ordering::Relaxed);
         self.write(&format!("run/{number}.sh"), script)?;
         writeln!(&self.serial, "{number}").map_err(|source| Error::io("serial line", source))?;
-        Ok(Job { number })
+        Ok(RunningCommand { number })
     }
 
     /// Waits for a script's end.
-    pub fn finish(&self, job: Job, limit: Duration) -> Result<Output> {
+    pub fn finish(&self, job: RunningCommand, limit: Duration) -> Result<Output> {
         let prefix = format!("done {} ", job.number);
         let what = || {
             format!(
@@ -258,12 +258,12 @@ fn memory_dir(folder: &Path) -> PathBuf {
 
 /// All lines from the guest's serial line, and whether it has ended.
 #[derive(Debug, Default)]
-struct Journal {
+struct SerialConsoleLog {
     lines: Mutex<(Vec<String>, bool)>,
     changed: Condvar,
 }
 
-impl Journal {
+impl SerialConsoleLog {
     fn fill_from(&self, lines: impl BufRead) {
         for line in lines.lines().map_while(std::io::Result::ok) {
             let mut journal = self.lines.lock().expect("no panic while the journal is locked");

@@ -9,7 +9,7 @@ use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 
 /// The conda environments to install: name, packages, and the programs to take from each.
-const ENVIRONMENTS: [(&str, &[&str], Programs); 2] = [
+const ENVIRONMENTS: [(&str, &[&str], CachedProgramNames); 2] = [
     (
         "current",
         &["kubernetes-helm ==4.2.0", "kubernetes-client ==1.34.3"],
@@ -19,7 +19,7 @@ const ENVIRONMENTS: [(&str, &[&str], Programs); 2] = [
 ];
 
 /// Pairs of a program's original name and its name in the cache.
-type Programs = &'static [(&'static str, &'static str)];
+type CachedProgramNames = &'static [(&'static str, &'static str)];
 
 /// The official Python module for installing conda packages, so that users need no conda program.
 const INSTALLER: &str = "py-rattler==0.28.0";

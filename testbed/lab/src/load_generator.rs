@@ -21,15 +21,15 @@ mod timers;
 mod tiny_lns;
 mod tunnel;
 
-pub use driver::ControlPort;
-pub use fleet::{Fleet, Transmit};
+pub use driver::CommandStreams;
+pub use fleet::{DatagramToSend, LacFleet};
 pub use handle::{Error, Simulator, serve};
-pub use impairment::{Impairment, Link};
-pub use label::Label;
-pub use plan::Plan;
-pub use ppp::Authentication;
+pub use impairment::{ImpairedLink, Impairment};
+pub use label::CallAccountingKey;
+pub use plan::LoadGeneratorConfig;
+pub use ppp::AllowedAuthMethods;
 pub use protocol::{
-    Answer, CallIds, Command, Event, HangUp, LivenessResult, Milestone, OutputLine, Report, Session,
-    SessionState, SinceMark,
+    CallIds, Command, CommandReply, Event, HangUpMethod, LivenessResult, OutageReport, OutputLine,
+    ProtocolMilestone, SessionReport, SessionState, SimulatorReport,
 };
 pub use tunnel::UNANSWERED;

@@ -163,7 +163,7 @@ mod tests {
     use super::owner_of;
 
     #[test]
-    fn owner_pid_is_parsed_from_the_name() {
+    fn owner_pid_is_parsed_from_the_namespace_name() {
         assert_eq!(owner_of("hf-4711-0-lns"), Some(4711));
         assert_eq!(owner_of("hf-lns"), None);
         assert_eq!(owner_of("other-4711-0-lns"), None);

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use holdfast_management::api::{
-    Client, ClientError, Fault, Reply, Request, SessionInfo, StatusReport, Target, TunnelInfo,
+    Client, ClientError, InjectedFault, Reply, Request, SessionInfo, StatusReport, TunnelInfo,
+    TunnelOrSessionId,
 };
 use holdfast_protocol::{SessionId, TunnelId};
 
@@ -47,19 +48,19 @@ pub fn sessions(socket: &Path) -> Result<Vec<SessionInfo>, ClientError> {
 }
 
 /// Injects a fault into the node.
-pub fn inject(socket: &Path, fault: Fault) -> Result<(), ClientError> {
+pub fn inject(socket: &Path, fault: InjectedFault) -> Result<(), ClientError> {
     send_request(socket, Request::Inject { fault }).map(drop)
 }
 
 /// Returns a fault that makes a tunnel's actor panic.
-pub fn tunnel_panic(tunnel: u16) -> Fault {
-    Fault::ActorPanic(Target::Tunnel(tunnel_id(tunnel)))
+pub fn tunnel_panic(tunnel: u16) -> InjectedFault {
+    InjectedFault::ActorPanic(TunnelOrSessionId::Tunnel(tunnel_id(tunnel)))
 }
 
 /// Returns a fault that makes a session's actor panic.
-pub fn session_panic(session: &SessionInfo) -> Fault {
+pub fn session_panic(session: &SessionInfo) -> InjectedFault {
     let id = SessionId::new(session.session_id).expect("a session's id is not zero");
-    Fault::ActorPanic(Target::Session(tunnel_id(session.tunnel_id), id))
+    InjectedFault::ActorPanic(TunnelOrSessionId::Session(tunnel_id(session.tunnel_id), id))
 }
 
 fn tunnel_id(tunnel: u16) -> TunnelId {

@@ -112,7 +112,7 @@ pub struct Machine {
     kernel: PathBuf,
     modules: PathBuf,
     root: PathBuf,
-    igb: Option<Igb>,
+    igb: Option<EmulatedIgbNics>,
     /// Further programs, by their names in `/bin`.
     programs: Vec<(&'static str, PathBuf)>,
     /// Loaded after [`MODULES`].
@@ -121,13 +121,13 @@ pub struct Machine {
 
 /// Emulated igb NICs.
 #[derive(Debug)]
-struct Igb {
+struct EmulatedIgbNics {
     /// The unpacked [`BACKPORTS`].
     qemu: PathBuf,
     cables: u8,
 }
 
-impl Igb {
+impl EmulatedIgbNics {
     /// With `-icount`, the machine's time depends on the instructions that it executes and not on the host's
     /// load, so timeouts of milliseconds work.
     fn emulator(&self) -> Command {
@@ -167,7 +167,7 @@ impl Machine {
     pub fn with_igb(cables: u8) -> Result<Self> {
         let machine = Self::with_kernel(FULL_KERNEL)?;
         let qemu = apt::unpacked_backports("qemu-backports", BACKPORTS)?;
-        let igb = Some(Igb { qemu, cables });
+        let igb = Some(EmulatedIgbNics { qemu, cables });
         Ok(Self { igb, ..machine })
     }
 
@@ -221,7 +221,7 @@ impl Machine {
         let mut plain = Command::new("qemu-system-x86_64");
         // The kernel frees the maps of a finished test only some time later.
         plain.args(["-smp", "2", "-m", "4G"]);
-        let mut command = self.igb.as_ref().map_or(plain, Igb::emulator);
+        let mut command = self.igb.as_ref().map_or(plain, EmulatedIgbNics::emulator);
         command
             .args(["-accel", "tcg"])
             .args(["-nodefaults", "-no-user-config", "-no-reboot"])

@@ -2,11 +2,11 @@
 
 /// Durations in microseconds. All samples are stored, so percentiles are exact; 100,000 samples take 400 KB.
 #[derive(Clone, Debug, Default)]
-pub struct Samples {
+pub struct DurationSamples {
     micros: Vec<u32>,
 }
 
-impl Samples {
+impl DurationSamples {
     /// Adds a duration, capped at 71 minutes.
     pub fn record(&mut self, duration: std::time::Duration) {
         self.micros
@@ -47,13 +47,13 @@ mod tests {
 
     #[test]
     fn percentiles_are_nearest_rank() {
-        let mut samples = Samples::default();
+        let mut samples = DurationSamples::default();
         for millis in (1..=100).rev() {
             samples.record(Duration::from_millis(millis));
         }
         assert_eq!(samples.percentile_ms(50.0), 50.0);
         assert_eq!(samples.percentile_ms(99.0), 99.0);
         assert_eq!(samples.percentile_ms(100.0), 100.0);
-        assert_eq!(Samples::default().percentile_ms(50.0), 0.0);
+        assert_eq!(DurationSamples::default().percentile_ms(50.0), 0.0);
     }
 }

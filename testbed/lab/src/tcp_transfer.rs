@@ -17,12 +17,12 @@ const BLOCK: usize = 64 * 1024;
 
 /// A server that handles one connection and returns the MD5 sum of the transferred data.
 #[derive(Debug)]
-pub struct Transfer {
+pub struct TransferServer {
     pub port: u16,
     thread: JoinHandle<std::io::Result<String>>,
 }
 
-impl Transfer {
+impl TransferServer {
     /// Sends `length` pseudo-random bytes to the first client.
     pub fn source(lab: &Lab, length: usize) -> Result<Self> {
         Self::serve(lab, move |mut stream| {

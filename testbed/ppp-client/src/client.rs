@@ -42,13 +42,13 @@ struct PendingRequest {
 }
 
 #[derive(Debug, Default)]
-struct Layer {
+struct NegotiationState {
     id: u8,
     acked: bool,
     acking: bool,
 }
 
-impl Layer {
+impl NegotiationState {
     fn is_open(&self) -> bool {
         self.acked && self.acking
     }
@@ -85,9 +85,9 @@ pub struct Client {
     pub magic: u32,
     /// Whether it was created by [`Self::full`].
     is_full: bool,
-    lcp: Layer,
-    ipcp: Layer,
-    ipv6cp: Layer,
+    lcp: NegotiationState,
+    ipcp: NegotiationState,
+    ipv6cp: NegotiationState,
     ipv6cp_again_at: Option<Duration>,
     /// Whether it negotiates IPV6CP too. That does not count for [`Self::is_up`].
     pub wants_ipv6: bool,
@@ -124,9 +124,9 @@ impl Client {
             password: "pw",
             magic,
             is_full: false,
-            lcp: Layer::default(),
-            ipcp: Layer::default(),
-            ipv6cp: Layer::default(),
+            lcp: NegotiationState::default(),
+            ipcp: NegotiationState::default(),
+            ipv6cp: NegotiationState::default(),
             ipv6cp_again_at: None,
             wants_ipv6: false,
             method: Vec::new(),
@@ -201,9 +201,9 @@ impl Client {
     pub fn dial(&mut self, now: Duration) {
         self.take_down(DownReason::Wanted);
         self.encrypted = None;
-        self.lcp = Layer {
+        self.lcp = NegotiationState {
             id: self.lcp.id.wrapping_add(1),
-            ..Layer::default()
+            ..NegotiationState::default()
         };
         let compression: &[u8] = if self.is_full { &[7, 2, 8, 2] } else { &[] };
         let options = [&[1, 4, 5, 0xd4, 5, 6][..], &self.magic.to_be_bytes(), compression].concat();
@@ -444,9 +444,9 @@ impl Client {
             return;
         }
         self.authenticated = false;
-        self.ipcp = Layer {
+        self.ipcp = NegotiationState {
             id: self.ipcp.id,
-            ..Layer::default()
+            ..NegotiationState::default()
         };
         (self.ipv6cp.acked, self.ipv6cp.acking, self.ipv6cp_again_at) = (false, false, None);
         match self.method.first_chunk().copied().map(u16::from_be_bytes) {
@@ -485,9 +485,9 @@ impl Client {
         } else {
             self.ipcp.id
         };
-        self.ipv6cp = Layer {
+        self.ipv6cp = NegotiationState {
             id,
-            ..Layer::default()
+            ..NegotiationState::default()
         };
         self.send_ipv6cp_request(now);
     }

@@ -19,8 +19,8 @@ const COHERENCY_COUNT_MODULUS: u64 = 4_096;
 /// MPPE keys of both directions and the state of CCP, which the server initiates.
 #[derive(Debug)]
 pub struct Mppe {
-    send: Direction,
-    receive: Direction,
+    send: OneWayKeyState,
+    receive: OneWayKeyState,
     ours_acknowledged: bool,
     theirs_acknowledged: bool,
     /// Digests of recent packets, by packet number.
@@ -29,7 +29,7 @@ pub struct Mppe {
 
 /// An MPPE violation by the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum MppeViolation {
     #[error("an IP packet in clear text, although MPPE was negotiated")]
     ClearText,
     #[error("two MPPE packets with the same key")]
@@ -39,7 +39,7 @@ pub enum Fault {
 }
 
 #[derive(Debug)]
-struct Direction {
+struct OneWayKeyState {
     start: [u8; 16],
     key: [u8; 16],
     packets: u64,
@@ -56,7 +56,7 @@ impl Mppe {
                 "On the client side, this is the {client} key; on the server side, it is the {server} key."
             );
             let start = padded_sha(&master, text.as_bytes());
-            Direction {
+            OneWayKeyState {
                 start,
                 key: padded_sha(&start, &start),
                 packets: 0,
@@ -128,11 +128,11 @@ impl Mppe {
     }
 
     /// Decrypts a data frame and returns its IPv4 packet. Returns `None` for IPv6 packets and late packets.
-    pub fn decrypt(&mut self, frame: Frame<'_>) -> Result<Option<Vec<u8>>, Fault> {
+    pub fn decrypt(&mut self, frame: Frame<'_>) -> Result<Option<Vec<u8>>, MppeViolation> {
         let (packet::PROTOCOL_MPPE, [high @ 0x90..=0x9f, low, encrypted @ ..]) =
             (frame.protocol, frame.information)
         else {
-            return Err(Fault::ClearText);
+            return Err(MppeViolation::ClearText);
         };
         let count = u64::from(u16::from_be_bytes([high & 0xf, *low]));
         let ahead = count.wrapping_sub(self.receive.packets) % COHERENCY_COUNT_MODULUS;
@@ -141,7 +141,7 @@ impl Mppe {
             let number = (self.receive.packets + ahead).wrapping_sub(COHERENCY_COUNT_MODULUS);
             let is_reused = self.seen.get(&number).is_some_and(|seen| *seen != digest);
             return if is_reused {
-                Err(Fault::KeyReused)
+                Err(MppeViolation::KeyReused)
             } else {
                 Ok(None)
             };
@@ -156,12 +156,12 @@ impl Mppe {
         match clear[..] {
             [0, 0x21, 0x45, ..] => Ok(Some(clear.split_off(2))),
             [0, 0x57, 0x60..=0x6f, ..] => Ok(None),
-            _ => Err(Fault::Garbled),
+            _ => Err(MppeViolation::Garbled),
         }
     }
 }
 
-impl Direction {
+impl OneWayKeyState {
     /// Advances the key and returns the cipher for the next packet.
     fn step(&mut self) -> Rc4 {
         let rc4 = |key: &[u8; 16]| Rc4::new_from_slice(key).expect("a valid length");

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use crate::mppe::{Fault, Mppe};
+use crate::mppe::{Mppe, MppeViolation};
 use crate::{mschap, packet};
 
 const PING_INTERVAL: Duration = Duration::from_secs(4);
@@ -47,10 +47,10 @@ impl MppeClient {
         self.mppe.encrypt(&echo_request(own))
     }
 
-    pub(super) fn handle_data(&mut self, frame: &[u8]) -> Result<(), Fault> {
+    pub(super) fn handle_data(&mut self, frame: &[u8]) -> Result<(), MppeViolation> {
         if self
             .mppe
-            .decrypt(packet::split(frame).ok_or(Fault::Garbled)?)?
+            .decrypt(packet::split(frame).ok_or(MppeViolation::Garbled)?)?
             .is_some()
         {
             (self.unanswered, self.received) = (0, self.received + 1);

@@ -10,7 +10,7 @@ const MAGIC_2: &[u8] = b"Pad to make it do more than one iteration";
 
 /// The client's response to a challenge, and the authenticator response that it expects from the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct ChallengeResponse {
     /// The response value: peer challenge, eight zero octets, NT response, a zero flag.
     pub response: [u8; 49],
     /// The expected first 42 octets of the Success message: `S=` and 40 hex digits.
@@ -18,7 +18,12 @@ pub struct Answer {
 }
 
 /// Answers `challenge` for `user`; `peer_challenge` must not be used twice.
-pub fn answer(challenge: &[u8; 16], peer_challenge: &[u8; 16], user: &[u8], password: &str) -> Answer {
+pub fn answer(
+    challenge: &[u8; 16],
+    peer_challenge: &[u8; 16],
+    user: &[u8],
+    password: &str,
+) -> ChallengeResponse {
     let name = user.rsplit(|&octet| octet == b'\\').next().unwrap_or(user);
     let hash = Sha1::new()
         .chain_update(peer_challenge)
@@ -45,7 +50,7 @@ pub fn answer(challenge: &[u8; 16], peer_challenge: &[u8; 16], user: &[u8], pass
         .chain_update(MAGIC_2)
         .finalize();
     let digits: String = second.iter().map(|octet| format!("{octet:02X}")).collect();
-    Answer {
+    ChallengeResponse {
         response,
         proof: format!("S={digits}"),
     }

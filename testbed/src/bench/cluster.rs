@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use holdfast_lab::cluster::{self, ChaosLab};
-use holdfast_lab::daemon::Memory;
-use holdfast_lab::load_generator::{Plan, Simulator};
+use holdfast_lab::daemon::MemoryUsage;
+use holdfast_lab::load_generator::{LoadGeneratorConfig, Simulator};
 use serde::Serialize;
 
 use super::session_memory::{BASELINE_SESSIONS, CHECK_TIMEOUT, dial_up_to};
-use super::setup::{self, SetupResult};
+use super::setup::{self, SessionSetupResult};
 use super::{BenchParams, hang_up_all, open_tunnels};
 use crate::chaos;
 
@@ -19,9 +19,9 @@ const BFD_MS: u32 = 100;
 
 /// Result of `bench --cluster`.
 #[derive(Clone, Debug, Serialize)]
-pub struct ClusterResult {
+pub struct ClusterBenchResult {
     pub nodes: u8,
-    pub setup: SetupResult,
+    pub setup: SessionSetupResult,
     /// Number of sessions held after the setup measurement.
     pub sessions: u32,
     pub sessions_lost: u64,
@@ -33,20 +33,20 @@ pub struct ClusterResult {
 /// Memory use of one node, with few sessions and with all sessions.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct NodeMemory {
-    pub few: Memory,
-    pub all: Memory,
+    pub few: MemoryUsage,
+    pub all: MemoryUsage,
     /// Growth of the proportional set size from `few` to `all`, in bytes per session of the cluster.
     pub bytes_per_session: f64,
 }
 
-impl ClusterResult {
+impl ClusterBenchResult {
     /// Whether every session came up, stayed and answered.
     pub fn is_complete(&self) -> bool {
         self.setup.is_complete() && self.sessions_lost == 0 && self.sessions_silent == 0
     }
 }
 
-impl fmt::Display for ClusterResult {
+impl fmt::Display for ClusterBenchResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "cluster of {} nodes", self.nodes)?;
         writeln!(f, "  {}", self.setup)?;
@@ -55,7 +55,7 @@ impl fmt::Display for ClusterResult {
             "  hold: {} sessions, {} lost, {} unresponsive",
             self.sessions, self.sessions_lost, self.sessions_silent
         )?;
-        let mebibytes = |memory: Memory| memory.pss as f64 / f64::from(1 << 20);
+        let mebibytes = |memory: MemoryUsage| memory.pss as f64 / f64::from(1 << 20);
         for (node, memory) in &self.memory {
             write!(
                 f,
@@ -72,15 +72,15 @@ impl fmt::Display for ClusterResult {
 }
 
 /// Sets up `setting.sessions` sessions at full speed, then holds `all` sessions and measures memory.
-pub fn cluster(setting: &BenchParams, all: u32) -> Result<ClusterResult, Box<dyn std::error::Error>> {
+pub fn cluster(setting: &BenchParams, all: u32) -> Result<ClusterBenchResult, Box<dyn std::error::Error>> {
     chaos::prepare()?;
-    let bed = ChaosLab::build(&cluster::Settings {
+    let bed = ChaosLab::build(&cluster::ChaosLabSettings {
         program: setting.program.clone(),
         nodes: NODES,
         bfd_ms: BFD_MS,
         ..Default::default()
     })?;
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         tunnels: setting.tunnels,
         sessions: setting.sessions.max(all),
         ..bed.plan()
@@ -95,7 +95,7 @@ pub fn cluster(setting: &BenchParams, all: u32) -> Result<ClusterResult, Box<dyn
     let held = memory(&bed)?;
     let before = simulator.report()?;
     let checked = simulator.check(CHECK_TIMEOUT)?;
-    let of_node = |(node, at_all): (u8, Memory)| {
+    let of_node = |(node, at_all): (u8, MemoryUsage)| {
         let at_few = few[&node];
         let growth = at_all.pss as f64 - at_few.pss as f64;
         let memory = NodeMemory {
@@ -105,7 +105,7 @@ pub fn cluster(setting: &BenchParams, all: u32) -> Result<ClusterResult, Box<dyn
         };
         (node, memory)
     };
-    Ok(ClusterResult {
+    Ok(ClusterBenchResult {
         nodes: NODES,
         setup,
         sessions: all,
@@ -116,7 +116,7 @@ pub fn cluster(setting: &BenchParams, all: u32) -> Result<ClusterResult, Box<dyn
 }
 
 /// Returns the memory use of each running node.
-fn memory(bed: &ChaosLab) -> std::io::Result<BTreeMap<u8, Memory>> {
+fn memory(bed: &ChaosLab) -> std::io::Result<BTreeMap<u8, MemoryUsage>> {
     let pids = bed.nodes.iter().filter_map(|(id, node)| Some((*id, node.pid()?)));
-    pids.map(|(id, pid)| Ok((id, Memory::of(pid)?))).collect()
+    pids.map(|(id, pid)| Ok((id, MemoryUsage::of(pid)?))).collect()
 }

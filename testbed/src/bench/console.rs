@@ -8,9 +8,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{io, thread};
 
 use holdfast_host::port::unused_port;
-use holdfast_lab::load_generator::{Plan, Simulator};
+use holdfast_lab::load_generator::{LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
-use holdfast_monitoring::history::{HistoryFiles, Record};
+use holdfast_monitoring::history::{CallRecord, HistoryFiles};
 use holdfast_web::credentials;
 use serde::Serialize;
 
@@ -45,9 +45,9 @@ const FLOOD_CLIENTS: usize = 16;
 /// Result for a standalone node with line probing on. Each subscriber has a week of earlier calls in the
 /// history.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct ConsoleResult {
+pub struct ConsoleBenchResult {
     pub sessions: u32,
-    pub pages: Vec<PageTime>,
+    pub pages: Vec<PageLoadTime>,
     /// Pages served while many clients request all pages continuously.
     pub flood_pages_per_second: f64,
     /// CPU use of the whole process in percent of one core, without and with the flood.
@@ -56,20 +56,20 @@ pub struct ConsoleResult {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct PageTime {
+pub struct PageLoadTime {
     pub page: &'static str,
     pub median_ms: f64,
     pub longest_ms: f64,
 }
 
-impl fmt::Display for ConsoleResult {
+impl fmt::Display for ConsoleBenchResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
             "console: {} lines on one node; median and longest of {ROUNDS} requests",
             self.sessions
         )?;
-        for PageTime {
+        for PageLoadTime {
             page,
             median_ms,
             longest_ms,
@@ -86,7 +86,7 @@ impl fmt::Display for ConsoleResult {
     }
 }
 
-pub fn console(setting: &BenchParams, sessions: u32) -> Result<ConsoleResult, Error> {
+pub fn console(setting: &BenchParams, sessions: u32) -> Result<ConsoleBenchResult, Error> {
     let (port, token) = (unused_port()?, credentials::new_token());
     let (node, mut simulator) = start(setting, sessions, port, &token)?;
     let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).max_redirects(0).build());
@@ -120,7 +120,7 @@ pub fn console(setting: &BenchParams, sessions: u32) -> Result<ConsoleResult, Er
     };
     let flooded =
         cpu_percent(&|| thread::scope(|scope| (0..FLOOD_CLIENTS).for_each(|_| _ = scope.spawn(flood))))?;
-    Ok(ConsoleResult {
+    Ok(ConsoleBenchResult {
         sessions,
         pages,
         flood_pages_per_second: answered.into_inner() as f64 / FLOOD.as_secs_f64(),
@@ -152,14 +152,14 @@ fn start(
     let mut node = NodeUnderTest::with(&setting.program, &settings)?;
     write_history(&node.data_dir().join("history"), sessions)?;
     node.daemon.start()?;
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         target: node.daemon.address(),
         lacs: LACS,
         tunnels: setting.tunnels,
         sessions,
         user: "user%@isp.example".into(),
         password: "pw".into(),
-        ..Plan::default()
+        ..LoadGeneratorConfig::default()
     };
     let mut simulator = Simulator::spawn(&setting.testbed, &plan)?;
     open_tunnels(&mut simulator, setting.tunnels)?;
@@ -176,7 +176,7 @@ fn write_history(folder: &Path, subscribers: u32) -> io::Result<()> {
     let mut disk = HistoryFiles::open(folder)?;
     for age in (1..=PAST_CALLS).rev() {
         let start_ms = now.as_millis() as u64 - age * PAST_CALL_MS;
-        let call = |number: u32| Record {
+        let call = |number: u32| CallRecord {
             over_ms: start_ms + PAST_CALL_MS * u64::from(number) / u64::from(subscribers),
             lasted_ms: PAST_CALL_MS,
             online_ms: PAST_CALL_MS,
@@ -192,7 +192,7 @@ fn write_history(folder: &Path, subscribers: u32) -> io::Result<()> {
             tx_octets: 1 << 32,
             session: format!("{age:08x}{number:08x}"),
             mru: 1492,
-            ..Record::default()
+            ..CallRecord::default()
         };
         for calls in Vec::from_iter((0..subscribers).map(call)).chunks(1_000) {
             disk.append(calls)?;
@@ -201,7 +201,7 @@ fn write_history(folder: &Path, subscribers: u32) -> io::Result<()> {
     Ok(())
 }
 
-fn time_page(page: &'static str, get: impl Fn() -> io::Result<Vec<u8>>) -> io::Result<PageTime> {
+fn time_page(page: &'static str, get: impl Fn() -> io::Result<Vec<u8>>) -> io::Result<PageLoadTime> {
     let mut times = Vec::new();
     for _ in 0..ROUNDS {
         let begun = Instant::now();
@@ -210,7 +210,7 @@ fn time_page(page: &'static str, get: impl Fn() -> io::Result<Vec<u8>>) -> io::R
         thread::sleep(Duration::from_millis(100));
     }
     times.sort_by(f64::total_cmp);
-    Ok(PageTime {
+    Ok(PageLoadTime {
         page,
         median_ms: times[ROUNDS / 2],
         longest_ms: times[ROUNDS - 1],

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use holdfast_lab::load_generator::{Command, Plan, Report, Simulator};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator, SimulatorReport};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use serde::Serialize;
@@ -71,12 +71,12 @@ pub struct ReconnectResult {
     pub retransmitted: u64,
     /// The node's non-zero counters of drops, rejections, retransmissions and reached limits.
     pub troubles: BTreeMap<String, u64>,
-    pub old: ExistingSessions,
+    pub old: ExistingSessionsResult,
 }
 
 /// Results for the sessions that were up before the mass reconnect.
 #[derive(Clone, Debug, Serialize)]
-pub struct ExistingSessions {
+pub struct ExistingSessionsResult {
     pub sessions: u32,
     pub lost: u64,
     pub renegotiated: u64,
@@ -90,7 +90,7 @@ pub struct ExistingSessions {
     pub longest_fast_gap_ms: f64,
 }
 
-impl ExistingSessions {
+impl ExistingSessionsResult {
     fn is_undisturbed(&self) -> bool {
         self.lost == 0 && self.renegotiated == 0 && self.silent == 0 && self.control_channels_stuck == 0
     }
@@ -208,8 +208,8 @@ fn measure_reconnect(
     }
     let old = check_existing(&mut old)?;
     let troubles = error_counters(&node)?;
-    let longest = |figure: fn(&Report) -> f64| reports.iter().map(figure).fold(0.0, f64::max);
-    let sum = |figure: fn(&Report) -> u64| reports.iter().map(figure).sum();
+    let longest = |figure: fn(&SimulatorReport) -> f64| reports.iter().map(figure).fold(0.0, f64::max);
+    let sum = |figure: fn(&SimulatorReport) -> u64| reports.iter().map(figure).sum();
     let seconds = longest(|report| report.bring_up_ms) / 1000.0;
     let open = sum(|report| report.sessions_open);
     Ok(ReconnectResult {
@@ -232,7 +232,7 @@ fn measure_reconnect(
 
 /// Starts the sessions that are up and pinging before the mass reconnect.
 fn dial_existing(setting: &BenchParams, node: &NodeUnderTest) -> Result<Simulator, Error> {
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         lacs: EXISTING_LACS,
         source: Ipv4Addr::new(127, 8, 0, 1).into(),
         tunnels: EXISTING_TUNNELS,
@@ -253,12 +253,12 @@ fn dial_existing(setting: &BenchParams, node: &NodeUnderTest) -> Result<Simulato
     Ok(old)
 }
 
-fn check_existing(old: &mut Simulator) -> Result<ExistingSessions, Error> {
+fn check_existing(old: &mut Simulator) -> Result<ExistingSessionsResult, Error> {
     let report = old.report()?;
     let checked = old.check(CHECK_TIMEOUT)?;
     let since = report.since_mark.clone().unwrap_or_default();
     let longest = |gaps: &[f64]| gaps.iter().copied().fold(0.0, f64::max);
-    Ok(ExistingSessions {
+    Ok(ExistingSessionsResult {
         sessions: EXISTING_SESSIONS,
         lost: report.sessions_lost,
         renegotiated: report.sessions_renegotiated,
@@ -271,13 +271,13 @@ fn check_existing(old: &mut Simulator) -> Result<ExistingSessions, Error> {
     })
 }
 
-fn plan(node: &NodeUnderTest) -> Plan {
-    Plan {
+fn plan(node: &NodeUnderTest) -> LoadGeneratorConfig {
+    LoadGeneratorConfig {
         target: node.daemon.address(),
         many_sources: true,
         user: USER.into(),
         password: USER.into(),
-        ..Plan::default()
+        ..LoadGeneratorConfig::default()
     }
 }
 
@@ -292,7 +292,7 @@ fn simulators(
     let processes = SIMULATORS.min(lacs);
     let share = |all: u32, number: u32| all / processes + u32::from(number < all % processes);
     let start = |number: u32| {
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             lacs: u16::try_from(share(lacs, number)).unwrap_or(u16::MAX),
             source: Ipv4Addr::from(0x7f10_0001 + (number << 16)).into(),
             tunnels: share(tunnels, number),
@@ -306,7 +306,7 @@ fn simulators(
 }
 
 /// Waits until every call has come up or failed, and returns the simulators' reports.
-fn wait(simulators: &mut [Simulator]) -> Result<Vec<Report>, Error> {
+fn wait(simulators: &mut [Simulator]) -> Result<Vec<SimulatorReport>, Error> {
     let deadline = Instant::now() + SETUP_TIMEOUT;
     loop {
         sleep(POLL_INTERVAL);
@@ -314,7 +314,7 @@ fn wait(simulators: &mut [Simulator]) -> Result<Vec<Report>, Error> {
             .iter_mut()
             .map(Simulator::report)
             .collect::<Result<Vec<_>, _>>()?;
-        let over = |report: &Report| report.sessions_pending == 0 && report.calls_to_place == 0;
+        let over = |report: &SimulatorReport| report.sessions_pending == 0 && report.calls_to_place == 0;
         // Sessions that are not up by the deadline are missing from the total.
         if reports.iter().all(over) || Instant::now() >= deadline {
             return Ok(reports);
@@ -322,7 +322,7 @@ fn wait(simulators: &mut [Simulator]) -> Result<Vec<Report>, Error> {
     }
 }
 
-fn failures(reports: &[Report]) -> BTreeMap<String, u64> {
+fn failures(reports: &[SimulatorReport]) -> BTreeMap<String, u64> {
     let mut all = BTreeMap::new();
     for (reason, calls) in reports.iter().flat_map(|report| &report.failures) {
         *all.entry(reason.clone()).or_default() += calls;

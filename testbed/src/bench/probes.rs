@@ -24,19 +24,19 @@ const TIME_OFF: Duration = Duration::from_secs(30);
 
 /// Result for a standalone node whose idle subscribers answer every probe.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct ProbesResult {
+pub struct ProbeBenchResult {
     pub sessions: u32,
     /// With probing and time series disabled.
-    pub off: Phase,
+    pub off: ProbeCostMeasurement,
     /// With a probe per line and second.
-    pub on: Phase,
+    pub on: ProbeCostMeasurement,
     pub loss_percent: f64,
     /// Size of the newest file, which has one bin per line.
     pub part_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct Phase {
+pub struct ProbeCostMeasurement {
     pub probes_per_second: f64,
     /// CPU use of the whole process, in percent of one core.
     pub cpu_percent: f64,
@@ -44,7 +44,7 @@ pub struct Phase {
     pub memory_bytes: u64,
 }
 
-impl fmt::Display for ProbesResult {
+impl fmt::Display for ProbeBenchResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let per_line = |bytes: u64| bytes / u64::from(self.sessions.max(1));
         writeln!(f, "probes: {} idle lines on one node", self.sessions)?;
@@ -68,7 +68,7 @@ impl fmt::Display for ProbesResult {
     }
 }
 
-pub fn probes(setting: &BenchParams, sessions: u32) -> Result<ProbesResult, Error> {
+pub fn probes(setting: &BenchParams, sessions: u32) -> Result<ProbeBenchResult, Error> {
     let settings = Settings {
         sections: OFF.to_owned(),
         ..Settings::default()
@@ -94,7 +94,7 @@ pub fn probes(setting: &BenchParams, sessions: u32) -> Result<ProbesResult, Erro
         }
     }));
     let parts = fs::read_dir(node.data_dir().join("quality"))?.flatten();
-    Ok(ProbesResult {
+    Ok(ProbeBenchResult {
         sessions,
         off,
         on,
@@ -105,7 +105,7 @@ pub fn probes(setting: &BenchParams, sessions: u32) -> Result<ProbesResult, Erro
     })
 }
 
-fn measure(node: &NodeUnderTest, time: Duration) -> Result<Phase, Error> {
+fn measure(node: &NodeUnderTest, time: Duration) -> Result<ProbeCostMeasurement, Error> {
     let ran = || cpu::process_cpu_time(node.daemon.pid().unwrap_or_default()).map_err(io::Error::other);
     let (sent_before, ran_before, began, mut memory_bytes) = (probes_sent(node)?, ran()?, Instant::now(), 0);
     while began.elapsed() < time {
@@ -113,7 +113,7 @@ fn measure(node: &NodeUnderTest, time: Duration) -> Result<Phase, Error> {
         memory_bytes = memory_bytes.max(node.daemon.memory()?.pss);
     }
     let (used, seconds) = (ran()?.saturating_sub(ran_before), began.elapsed().as_secs_f64());
-    Ok(Phase {
+    Ok(ProbeCostMeasurement {
         probes_per_second: (probes_sent(node)? - sent_before) as f64 / seconds,
         cpu_percent: 100.0 * used.as_secs_f64() / seconds,
         memory_bytes,

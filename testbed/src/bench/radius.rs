@@ -32,7 +32,7 @@ const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A running server; it ends when dropped.
 #[derive(Debug)]
-pub struct Radius {
+pub struct MockRadiusServer {
     shared: Arc<ServerState>,
     threads: Vec<JoinHandle<()>>,
     ports: [u16; 2],
@@ -44,7 +44,7 @@ struct ServerState {
     starts: AtomicUsize,
 }
 
-impl Radius {
+impl MockRadiusServer {
     /// Starts the server on free loopback ports. It leaves address assignment to the LNS.
     pub fn start() -> Result<Self> {
         let bind = || UdpSocket::bind((Ipv4Addr::LOCALHOST, 0));
@@ -95,7 +95,7 @@ impl Radius {
     }
 }
 
-impl Drop for Radius {
+impl Drop for MockRadiusServer {
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {

@@ -12,12 +12,12 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::{self, ANYCAST, ChaosFixture, ChaosLab};
-use holdfast_lab::load_generator::{Command, Plan, Simulator, SinceMark};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, OutageReport, Simulator};
 use holdfast_web::credentials;
 use serde::Serialize;
 
 use super::BenchParams;
-use super::radius::{self, FIXED_BLOCKS, FIXED_USER, Radius};
+use super::radius::{self, FIXED_BLOCKS, FIXED_USER, MockRadiusServer};
 use crate::chaos;
 
 pub use self::many_sessions::hold;
@@ -80,15 +80,15 @@ impl fmt::Display for ScaleResult {
 }
 
 /// The cluster with its subscribers. The fields are dropped in this order.
-struct Run {
+struct ScaleFixture {
     crowd: Simulator,
-    _radius: Vec<Radius>,
+    _radius: Vec<MockRadiusServer>,
     stage: ChaosFixture,
     token: String,
     result: ScaleResult,
 }
 
-impl Run {
+impl ScaleFixture {
     /// Starts the cluster and both simulators. `room` is the maximum number of simultaneous bulk sessions.
     fn start(
         setting: &BenchParams,
@@ -98,7 +98,7 @@ impl Run {
     ) -> Result<Self> {
         chaos::prepare()?;
         let token = credentials::new_token();
-        let bed = ChaosLab::build(&cluster::Settings {
+        let bed = ChaosLab::build(&cluster::ChaosLabSettings {
             program: setting.program.clone(),
             nodes: 3,
             // The routers share the overloaded cores, and a killed process withdraws its routes without BFD.
@@ -117,13 +117,13 @@ impl Run {
         let servers = bed
             .nodes
             .values()
-            .map(|node| Radius::start_in(&node.namespace, None));
+            .map(|node| MockRadiusServer::start_in(&node.namespace, None));
         let servers = servers.collect::<std::result::Result<_, _>>()?;
         bed.lac.ip(&format!(
             "route add local {}/24 dev lo",
             Ipv4Addr::from(FIRST_LAC.to_bits() - 1)
         ))?;
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             lacs: LACS,
             source: FIRST_LAC.into(),
             host_name: "crowd%".into(),
@@ -175,7 +175,7 @@ impl Run {
     }
 
     /// Measures the small simulator's gaps for at least `time`. An unanswered HELLO is a violation.
-    fn observe(&mut self, time: Duration) -> Result<SinceMark> {
+    fn observe(&mut self, time: Duration) -> Result<OutageReport> {
         let seen = self.stage.observe(time, HELLO_TIMEOUT)?;
         let unanswered = seen.control_gaps_ms.iter().filter(|gap| gap.is_none()).count();
         self.expect_none(unanswered as u64, "watched tunnels did not answer a HELLO");

@@ -4,13 +4,13 @@
 use std::fmt;
 use std::time::Duration;
 
-use holdfast_lab::daemon::Memory;
+use holdfast_lab::daemon::MemoryUsage;
 use holdfast_lab::load_generator::Simulator;
 use holdfast_lab::node_config::NodeUnderTest;
 use serde::Serialize;
 
 use super::forwarding::cpu::CpuTime;
-use super::setup::{self, SetupResult};
+use super::setup::{self, SessionSetupResult};
 use super::{BenchParams, hang_up_all, open_tunnels, start};
 use crate::restart::Error;
 
@@ -27,12 +27,12 @@ const ROUNDS: usize = 6;
 
 /// Result of `bench --hold`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct HoldResult {
+pub struct SessionMemoryResult {
     pub sessions: u32,
     pub tunnels: u32,
     pub few: u32,
-    pub memory_at_few: Memory,
-    pub memory_at_all: Memory,
+    pub memory_at_few: MemoryUsage,
+    pub memory_at_all: MemoryUsage,
     /// Growth of the proportional set size from `memory_at_few` to `memory_at_all`, in bytes per session.
     pub bytes_per_session: f64,
     pub held_seconds: u64,
@@ -42,21 +42,21 @@ pub struct HoldResult {
     pub sessions_lost: u64,
     pub sessions_silent: u64,
     pub control_channels_stuck: u64,
-    pub memory_after_release: Memory,
-    pub rounds: Vec<Round>,
+    pub memory_after_release: MemoryUsage,
+    pub rounds: Vec<SetupRateComparison>,
     /// Setup rate of the used node divided by that of a new node, over all rounds.
-    pub rate_ratio: Spread,
+    pub rate_ratio: MinMedianMax,
 }
 
 /// Two consecutive setup measurements: on the node that has held and released all sessions, and on a new
 /// node.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Round {
-    pub after_release: SetupResult,
-    pub fresh: SetupResult,
+pub struct SetupRateComparison {
+    pub after_release: SessionSetupResult,
+    pub fresh: SessionSetupResult,
 }
 
-impl Round {
+impl SetupRateComparison {
     fn is_complete(&self) -> bool {
         self.after_release.is_complete() && self.fresh.is_complete()
     }
@@ -68,13 +68,13 @@ impl Round {
 
 /// Minimum, median and maximum over several rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct Spread {
+pub struct MinMedianMax {
     pub minimum: f64,
     pub median: f64,
     pub maximum: f64,
 }
 
-impl Spread {
+impl MinMedianMax {
     /// Summarizes `values`, which must not be empty.
     fn of(values: impl Iterator<Item = f64>) -> Self {
         let mut values: Vec<f64> = values.collect();
@@ -93,7 +93,7 @@ impl Spread {
     }
 }
 
-impl fmt::Display for Spread {
+impl fmt::Display for MinMedianMax {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -103,16 +103,16 @@ impl fmt::Display for Spread {
     }
 }
 
-impl HoldResult {
+impl SessionMemoryResult {
     /// Whether every session came up, stayed and answered.
     pub fn is_complete(&self) -> bool {
         let all = u64::from(self.sessions);
         let stayed = self.sessions_open == all && self.sessions_lost == 0 && self.sessions_silent == 0;
-        stayed && self.rounds.iter().all(Round::is_complete)
+        stayed && self.rounds.iter().all(SetupRateComparison::is_complete)
     }
 }
 
-impl fmt::Display for HoldResult {
+impl fmt::Display for SessionMemoryResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mebibytes = |octets: u64| octets as f64 / f64::from(1 << 20);
         writeln!(
@@ -158,7 +158,7 @@ impl fmt::Display for HoldResult {
 }
 
 /// Holds `sessions` sessions for `time`, releases them, and compares the node with a fresh one.
-pub fn hold(setting: &BenchParams, sessions: u32, time: Duration) -> Result<HoldResult, Error> {
+pub fn hold(setting: &BenchParams, sessions: u32, time: Duration) -> Result<SessionMemoryResult, Error> {
     let few = BASELINE_SESSIONS.min(sessions);
     let (node, mut simulator) = start(setting, sessions.max(setting.sessions))?;
     open_tunnels(&mut simulator, setting.tunnels)?;
@@ -180,7 +180,7 @@ pub fn hold(setting: &BenchParams, sessions: u32, time: Duration) -> Result<Hold
     let rounds = compare(setting, &node)?;
 
     let growth = memory_at_all.pss as f64 - memory_at_few.pss as f64;
-    Ok(HoldResult {
+    Ok(SessionMemoryResult {
         sessions,
         tunnels: setting.tunnels,
         few,
@@ -194,7 +194,7 @@ pub fn hold(setting: &BenchParams, sessions: u32, time: Duration) -> Result<Hold
         sessions_silent: checked.sessions_silent(),
         control_channels_stuck: checked.control_channels_stuck(&report),
         memory_after_release,
-        rate_ratio: Spread::of(rounds.iter().map(Round::rate_ratio)),
+        rate_ratio: MinMedianMax::of(rounds.iter().map(SetupRateComparison::rate_ratio)),
         rounds,
     })
 }
@@ -207,7 +207,7 @@ fn node_cpu_seconds(node: &NodeUnderTest) -> Result<f64, Error> {
 }
 
 /// Measures the setup rate on `released` and on a new node, in alternating order.
-fn compare(setting: &BenchParams, released: &NodeUnderTest) -> Result<Vec<Round>, Error> {
+fn compare(setting: &BenchParams, released: &NodeUnderTest) -> Result<Vec<SetupRateComparison>, Error> {
     let round = |number: usize| {
         let early = if number.is_multiple_of(2) {
             None
@@ -216,7 +216,7 @@ fn compare(setting: &BenchParams, released: &NodeUnderTest) -> Result<Vec<Round>
         };
         let after_release = setup::measure_on_node(setting, released)?;
         let fresh = early.map_or_else(|| setup::setup(setting, false), Ok)?;
-        Ok(Round { after_release, fresh })
+        Ok(SetupRateComparison { after_release, fresh })
     };
     (0..ROUNDS).map(round).collect()
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use holdfast_lab::load_generator::{Report, Simulator};
+use holdfast_lab::load_generator::{Simulator, SimulatorReport};
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use serde::Serialize;
 
-use super::radius::Radius;
+use super::radius::MockRadiusServer;
 use super::{BenchParams, hang_up_all, open_tunnels, start_simulator};
 use crate::restart::Error;
 
@@ -18,7 +18,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Result of one setup measurement.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct SetupResult {
+pub struct SessionSetupResult {
     pub sessions: u32,
     pub tunnels: u32,
     pub concurrency: u32,
@@ -37,14 +37,14 @@ pub struct SetupResult {
     pub retransmitted: u64,
 }
 
-impl SetupResult {
+impl SessionSetupResult {
     /// Whether every session came up and responds.
     pub fn is_complete(&self) -> bool {
         self.sessions_open == u64::from(self.sessions) && self.sessions_silent == 0
     }
 }
 
-impl fmt::Display for SetupResult {
+impl fmt::Display for SessionSetupResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -70,14 +70,14 @@ impl fmt::Display for SetupResult {
 }
 
 /// Measures the setup of `setting.sessions` sessions on a new node, optionally with RADIUS.
-pub fn setup(setting: &BenchParams, with_radius: bool) -> Result<SetupResult, Error> {
+pub fn setup(setting: &BenchParams, with_radius: bool) -> Result<SessionSetupResult, Error> {
     let radius = if with_radius {
-        Some(Radius::start().map_err(std::io::Error::other)?)
+        Some(MockRadiusServer::start().map_err(std::io::Error::other)?)
     } else {
         None
     };
     let settings = Settings {
-        sections: radius.as_ref().map(Radius::section).unwrap_or_default(),
+        sections: radius.as_ref().map(MockRadiusServer::section).unwrap_or_default(),
         ..Settings::default()
     };
     let mut node = NodeUnderTest::with(&setting.program, &settings)?;
@@ -86,7 +86,10 @@ pub fn setup(setting: &BenchParams, with_radius: bool) -> Result<SetupResult, Er
 }
 
 /// Measures session setup on a running node with a new simulator, then ends the sessions.
-pub(super) fn measure_on_node(setting: &BenchParams, node: &NodeUnderTest) -> Result<SetupResult, Error> {
+pub(super) fn measure_on_node(
+    setting: &BenchParams,
+    node: &NodeUnderTest,
+) -> Result<SessionSetupResult, Error> {
     let mut simulator = start_simulator(setting, node, setting.sessions.max(setting.tunnels))?;
     open_tunnels(&mut simulator, setting.tunnels)?;
     let result = measure(&mut simulator, setting)?;
@@ -95,7 +98,7 @@ pub(super) fn measure_on_node(setting: &BenchParams, node: &NodeUnderTest) -> Re
 }
 
 /// Measures session setup with a simulator that has open tunnels and no calls.
-pub(super) fn measure(simulator: &mut Simulator, setting: &BenchParams) -> Result<SetupResult, Error> {
+pub(super) fn measure(simulator: &mut Simulator, setting: &BenchParams) -> Result<SessionSetupResult, Error> {
     let before = simulator.report()?;
     simulator.dial(setting.sessions, Some(setting.concurrency))?;
     let all = u64::from(setting.sessions);
@@ -103,7 +106,7 @@ pub(super) fn measure(simulator: &mut Simulator, setting: &BenchParams) -> Resul
         is_over(report, &before, all)
     })?;
     let checked = simulator.check(CHECK_TIMEOUT)?;
-    Ok(SetupResult {
+    Ok(SessionSetupResult {
         sessions: setting.sessions,
         tunnels: setting.tunnels,
         concurrency: setting.concurrency,
@@ -118,7 +121,7 @@ pub(super) fn measure(simulator: &mut Simulator, setting: &BenchParams) -> Resul
     })
 }
 
-fn failures_since(before: &Report, report: &Report) -> BTreeMap<String, u64> {
+fn failures_since(before: &SimulatorReport, report: &SimulatorReport) -> BTreeMap<String, u64> {
     let since = |(reason, calls): (&String, &u64)| {
         let earlier = before.failures.get(reason).copied().unwrap_or_default();
         (*calls > earlier).then(|| (reason.clone(), calls - earlier))
@@ -126,6 +129,6 @@ fn failures_since(before: &Report, report: &Report) -> BTreeMap<String, u64> {
     report.failures.iter().filter_map(since).collect()
 }
 
-fn is_over(report: &Report, before: &Report, all: u64) -> bool {
+fn is_over(report: &SimulatorReport, before: &SimulatorReport, all: u64) -> bool {
     report.sessions_asked == before.sessions_asked + all && report.sessions_pending == 0
 }

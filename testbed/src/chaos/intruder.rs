@@ -20,11 +20,11 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An unauthorized TLS client.
 #[derive(Clone, Debug)]
-pub struct Intruder {
+pub struct UnauthorizedTlsClient {
     config: Arc<ClientConfig>,
 }
 
-impl Intruder {
+impl UnauthorizedTlsClient {
     pub fn without_certificate() -> io::Result<Self> {
         let config = builder()?.with_no_client_auth();
         Ok(Self {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_host::command::current_executable;
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::topology::{ChaosLab, FIRST_LAC, LACS};
-use holdfast_lab::load_generator::{Command, Plan, Simulator};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 
 const COUNT: u16 = 40;
 /// Calls per second.
@@ -16,7 +16,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// A batch of new LACs. Dropping it stops them without closing their tunnels.
 #[derive(Debug)]
-pub struct NewLacs {
+pub struct NewLacBatch {
     simulator: Simulator,
 }
 
@@ -28,11 +28,11 @@ pub struct NewLacReport {
     pub wrong: Vec<String>,
 }
 
-impl NewLacs {
+impl NewLacBatch {
     /// Starts dialling, spread over a few seconds. `batch` numbers the batches within a scenario.
     pub fn dial(bed: &ChaosLab, batch: u8) -> Result<Self> {
         let first = u32::from(FIRST_LAC) + u32::from(LACS) + u32::from(batch) * u32::from(COUNT);
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             lacs: COUNT,
             source: Ipv4Addr::from(first).into(),
             tunnels: COUNT.into(),

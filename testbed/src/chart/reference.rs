@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_references_of_metrics_and_alerts_are_current() {
+    fn metric_and_alert_reference_pages_are_up_to_date() {
         for (path, text) in pages().expect("the sources are readable") {
             let written = fs::read_to_string(workspace().join(path)).expect("the page exists");
             assert!(written == text, "regenerate {path}: cargo testbed chart-schema");

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_charts_schema_is_current() {
+    fn helm_chart_schema_is_up_to_date() {
         let file = include_str!("../../../helm/values.schema.json");
         assert_eq!(file, text(), "regenerate it: cargo testbed chart-schema");
     }

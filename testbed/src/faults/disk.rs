@@ -6,12 +6,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cleanup;
-use holdfast_lab::load_generator::{Command, Plan, Simulator};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_config::Settings;
 use holdfast_management::api::StatusReport;
 
 use super::FaultParams;
-use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 use super::private_mount::{SmallDisk, in_mount_namespace};
 
@@ -25,7 +25,7 @@ const DISK_MIB: u32 = 90;
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Fills the disk under load, restarts the node on the full disk, and then frees space.
-pub fn full(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn full(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     in_mount_namespace(|| {
         let folder = cleanup::temporary_dir("holdfast-testbed-disk-")?;
         let _disk = SmallDisk::mount(folder.path(), DISK_MIB)?;
@@ -55,7 +55,7 @@ pub fn full(setting: &FaultParams) -> Result<Outcome, Error> {
             report.sessions_open == u64::from(SESSIONS + 20)
         })?;
         ensure_undisturbed(&mut simulator, SESSIONS + 20)?;
-        Ok(Outcome::Held(format!(
+        Ok(ScenarioOutcome::Held(format!(
             "{SESSIONS} sessions stayed up, also across a restart; new calls refused by {refusals}, and \
              accepted again after space was freed"
         )))
@@ -87,7 +87,7 @@ fn fill(ballast: &Path) -> Result<(), Error> {
 
 /// Sets up and clears calls until the log needs its reserve.
 fn churn(site: &mut NodeFixture) -> Result<(), Error> {
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         ping_interval_ms: 0,
         ..site.plan(TUNNELS, CHURN)
     };
@@ -139,7 +139,7 @@ fn new_tunnel_refused(site: &mut NodeFixture) -> Result<(), Error> {
 
 /// The node must refuse to start on a read-only data directory, and restore its sessions once that is
 /// writable again.
-pub fn read_only(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn read_only(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     in_mount_namespace(|| {
         let folder = cleanup::temporary_dir("holdfast-testbed-disk-")?;
         let disk = SmallDisk::mount(folder.path(), DISK_MIB)?;
@@ -165,6 +165,6 @@ pub fn read_only(setting: &FaultParams) -> Result<Outcome, Error> {
         disk.set_read_only(false)?;
         site.node().daemon.start()?;
         ensure_undisturbed(&mut simulator, SESSIONS)?;
-        Ok(Outcome::Held(said.trim().replace('\n', " ")))
+        Ok(ScenarioOutcome::Held(said.trim().replace('\n', " ")))
     })
 }

@@ -5,7 +5,7 @@ use holdfast_management::api::ClientError;
 
 /// The result of a scenario that did not fail.
 #[derive(Debug)]
-pub enum Outcome {
+pub enum ScenarioOutcome {
     /// The scenario passed, with a one-sentence summary.
     Held(String),
     /// The scenario cannot run on this host.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use holdfast_lab::load_generator::{Plan, Simulator};
+use holdfast_lab::load_generator::{LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use holdfast_management::api::StatusReport;
@@ -62,8 +62,8 @@ impl NodeFixture {
     }
 
     /// Returns a simulator plan for this node, with one LAC and one ping per second.
-    pub fn plan(&mut self, tunnels: u32, sessions: u32) -> Plan {
-        Plan {
+    pub fn plan(&mut self, tunnels: u32, sessions: u32) -> LoadGeneratorConfig {
+        LoadGeneratorConfig {
             target: self.node().daemon.address(),
             tunnels,
             sessions,
@@ -71,17 +71,17 @@ impl NodeFixture {
             password: USER.into(),
             ping_interval_ms: 1000,
             seed: self.setting.seed,
-            ..Plan::default()
+            ..LoadGeneratorConfig::default()
         }
     }
 
     /// Starts a simulator without dialling.
-    pub fn simulate(&self, plan: &Plan) -> Result<Simulator, Error> {
+    pub fn simulate(&self, plan: &LoadGeneratorConfig) -> Result<Simulator, Error> {
         Ok(Simulator::spawn(&self.setting.testbed, plan)?)
     }
 
     /// As [`Self::simulate`], and establishes the first `sessions` sessions.
-    pub fn dial(&self, plan: &Plan, sessions: u32) -> Result<Simulator, Error> {
+    pub fn dial(&self, plan: &LoadGeneratorConfig, sessions: u32) -> Result<Simulator, Error> {
         let mut simulator = self.simulate(plan)?;
         simulator.dial(sessions, Some(200))?;
         simulator.wait_until("all sessions up", DIAL_TIMEOUT, |report| {

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use holdfast_lab::load_generator::Plan;
+use holdfast_lab::load_generator::LoadGeneratorConfig;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
 use holdfast_protocol::TunnelId;
 
-use super::error::{Error, Outcome, ensure};
+use super::error::{Error, ScenarioOutcome, ensure};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 use super::{FaultParams, datagrams};
 
@@ -31,13 +31,13 @@ const FLOOD_TIME: Duration = Duration::from_millis(500);
 const HALF_OPEN: Duration = Duration::from_secs(14);
 
 /// A thread that sends SCCRQs until this is dropped.
-struct Flood {
+struct SccrqFlood {
     stop: Arc<AtomicBool>,
     sent: Arc<AtomicU64>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Flood {
+impl SccrqFlood {
     /// Starts the flood, round-robin from one socket per loopback address in `sources`.
     fn start(target: SocketAddr, sources: impl Iterator<Item = Ipv4Addr>) -> Result<Self, Error> {
         let sockets: Vec<_> = sources
@@ -81,20 +81,20 @@ impl Flood {
     }
 }
 
-impl Drop for Flood {
+impl Drop for SccrqFlood {
     fn drop(&mut self) {
         self.end();
     }
 }
 
 /// One source floods; another one opens new tunnels.
-pub fn one_source(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn one_source(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut site = NodeFixture::start(setting, &Settings::with_default_admission())?;
     let plan = site.plan(TUNNELS, SESSIONS + CALLS);
     let mut established = site.dial(&plan, SESSIONS)?;
-    let flood = Flood::start(plan.target, [Ipv4Addr::new(127, 0, 0, 2)].into_iter())?;
+    let flood = SccrqFlood::start(plan.target, [Ipv4Addr::new(127, 0, 0, 2)].into_iter())?;
     std::thread::sleep(FLOOD_TIME);
-    let newcomer = Plan {
+    let newcomer = LoadGeneratorConfig {
         source: Ipv4Addr::new(127, 0, 0, 3).into(),
         ..site.plan(5, CALLS)
     };
@@ -107,14 +107,14 @@ pub fn one_source(setting: &FaultParams) -> Result<Outcome, Error> {
     let sent = flood.stop();
     ensure_undisturbed(&mut newcomers, CALLS)?;
     let (p99, dropped) = (newcomers.report()?.setup_p99_ms, dropped(&site)?);
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{sent} SCCRQs, {dropped} dropped or waiting; {SESSIONS} sessions undisturbed, {CALLS} new calls on 5 new tunnels (p99 {p99:.0} ms)"
     )))
 }
 
 /// 100 sources flood, which reaches the global half-open limit. Calls must succeed on existing tunnels, and
 /// new tunnels once the half-open ones have expired.
-pub fn many_sources(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn many_sources(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut settings = Settings::with_default_admission();
     // A busy machine opens tunnels so slowly that they would time out before the default cap is reached.
     settings.half_open.0 = 200;
@@ -122,7 +122,7 @@ pub fn many_sources(setting: &FaultParams) -> Result<Outcome, Error> {
     let plan = site.plan(TUNNELS, SESSIONS + CALLS);
     let mut established = site.dial(&plan, SESSIONS)?;
     let sources = (1..=100).map(|last| Ipv4Addr::new(127, 0, 2, last));
-    let flood = Flood::start(plan.target, sources)?;
+    let flood = SccrqFlood::start(plan.target, sources)?;
     site.wait("the cap of half-open tunnels", |status| {
         status
             .limits
@@ -130,7 +130,7 @@ pub fn many_sources(setting: &FaultParams) -> Result<Outcome, Error> {
             .any(|limit| limit.name == "half_open" && limit.hits > 0)
     })?;
     std::thread::sleep(FLOOD_TIME);
-    let newcomer = Plan {
+    let newcomer = LoadGeneratorConfig {
         source: Ipv4Addr::new(127, 0, 0, 3).into(),
         ..site.plan(1, CALLS)
     };
@@ -150,20 +150,20 @@ pub fn many_sources(setting: &FaultParams) -> Result<Outcome, Error> {
     ensure_undisturbed(&mut newcomers, CALLS)?;
     ensure_undisturbed(&mut established, SESSIONS + CALLS)?;
     let dropped = dropped(&site)?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{sent} SCCRQs from 100 sources, {dropped} dropped or waiting; {SESSIONS} sessions undisturbed, \
          {CALLS} calls during it, {CALLS} on a new tunnel afterwards"
     )))
 }
 
 /// The flood spoofs the address of a LAC, which must still be able to open a tunnel.
-pub fn forged_lac(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn forged_lac(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut site = NodeFixture::start(setting, &Settings::with_default_admission())?;
-    let lac = Plan {
+    let lac = LoadGeneratorConfig {
         source: Ipv4Addr::new(127, 0, 0, 2).into(),
         ..site.plan(1, CALLS)
     };
-    let flood = Flood::start(lac.target, [Ipv4Addr::new(127, 0, 0, 2)].into_iter())?;
+    let flood = SccrqFlood::start(lac.target, [Ipv4Addr::new(127, 0, 0, 2)].into_iter())?;
     // Wait until the first half-open tunnels have been evicted and replaced.
     site.wait("eviction of half-open tunnels", |status| {
         node_api::counter(status, "half_open_gave_way_total") > 0
@@ -182,7 +182,7 @@ pub fn forged_lac(setting: &FaultParams) -> Result<Outcome, Error> {
     ensure_undisturbed(&mut calls, CALLS)?;
     let gave_way = site.counter("half_open_gave_way_total")?;
     let sent = flood.stop();
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{sent} SCCRQs with the address of a LAC, {gave_way} half-open tunnels evicted; the LAC had its \
          tunnel and {CALLS} calls after {:.1} s and {} retransmissions",
         report.bring_up_ms / 1_000.0,

@@ -13,7 +13,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::FaultParams;
-use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT};
 
 const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
@@ -24,9 +24,11 @@ const ROUNDS: usize = 2;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Freezes and resumes both processes twice, then restarts the daemon, then stops the watch process.
-pub fn with_its_parent(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn with_its_parent(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     if !nix::unistd::geteuid().is_root() {
-        return Ok(Outcome::Skipped("creating a network namespace needs root"));
+        return Ok(ScenarioOutcome::Skipped(
+            "creating a network namespace needs root",
+        ));
     }
     // Only this thread and its child processes use the namespace, which disappears with them.
     std::thread::scope(|scope| {
@@ -39,7 +41,7 @@ pub fn with_its_parent(setting: &FaultParams) -> Result<Outcome, Error> {
     })
 }
 
-fn run_in_namespace(setting: &FaultParams) -> Result<Outcome, Error> {
+fn run_in_namespace(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let settings = Settings {
         tun: "always",
         listen: Some((ANYCAST, 1701).into()),
@@ -96,7 +98,7 @@ fn run_in_namespace(setting: &FaultParams) -> Result<Outcome, Error> {
         &watch.printed()?,
         &["waiting for heartbeats", "silent for", DEVICE],
     )?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "the link went down and came back {ROUNDS} times; the next server's heartbeats arrived too"
     )))
 }

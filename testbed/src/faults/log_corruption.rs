@@ -8,7 +8,7 @@ use holdfast_lab::load_generator::Simulator;
 use holdfast_lab::node_config::Settings;
 
 use super::FaultParams;
-use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, ensure_undisturbed};
 
 const SESSIONS: u32 = 200;
@@ -71,7 +71,7 @@ fn refuses_until_repaired(
     place: impl Fn(u64) -> u64,
     change: impl Fn(u8) -> u8,
     wanted: &[&str],
-) -> Result<Outcome, Error> {
+) -> Result<ScenarioOutcome, Error> {
     let (mut site, mut simulator, segment, used) = killed_node(setting)?;
     let offset = place(used);
     let original = replace_byte(&segment, offset, change)?;
@@ -83,14 +83,14 @@ fn refuses_until_repaired(
     replace_byte(&segment, offset, |_| original)?;
     site.node().daemon.start()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{SESSIONS} sessions are restored after the repair; {}",
         said.trim().replace('\n', " ")
     )))
 }
 
 /// Flips a bit in the middle of the synced part of the log.
-pub fn damaged(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn damaged(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     refuses_until_repaired(
         setting,
         |used| FRAMES_OFFSET + (used - FRAMES_OFFSET) / 3,
@@ -100,7 +100,7 @@ pub fn damaged(setting: &FaultParams) -> Result<Outcome, Error> {
 }
 
 /// Gives the log the format version of a future release.
-pub fn newer(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn newer(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     refuses_until_repaired(
         setting,
         |_| VERSION_OFFSET,
@@ -110,7 +110,7 @@ pub fn newer(setting: &FaultParams) -> Result<Outcome, Error> {
 }
 
 /// Appends a partial write to the log, as a power failure would.
-pub fn torn(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn torn(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let (mut site, mut simulator, segment, used) = killed_node(setting)?;
     let garbage: Vec<u8> = (1..=200).collect();
     let file = OpenOptions::new().write(true).open(&segment)?;
@@ -132,7 +132,7 @@ pub fn torn(setting: &FaultParams) -> Result<Outcome, Error> {
     ensure_undisturbed(&mut simulator, SESSIONS)?;
     let cuts = site.printed()?.matches("incomplete, unsynced write").count();
     ensure(cuts == 1, || format!("truncated {cuts} times"))?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "truncation at offset {used} was logged; {SESSIONS} sessions stayed up"
     )))
 }

@@ -10,12 +10,12 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
 use holdfast_management::api::StatusReport;
 
-use super::error::{Outcome, ensure};
+use super::error::{ScenarioOutcome, ensure};
 use super::fixture::NodeFixture;
 use super::{Error, FaultParams};
 
 /// An archived data directory and its expected contents.
-struct StoredFixture {
+struct ArchivedDataDir {
     /// The session table version.
     version: u32,
     /// The directory as a gzipped tar archive.
@@ -25,50 +25,50 @@ struct StoredFixture {
     records: u64,
 }
 
-const STORED: &[StoredFixture] = &[
-    StoredFixture {
+const STORED: &[ArchivedDataDir] = &[
+    ArchivedDataDir {
         version: 5,
         archive: include_bytes!("../../stored/5.tgz"),
         sessions: 61,
         records: 0,
     },
-    StoredFixture {
+    ArchivedDataDir {
         version: 6,
         archive: include_bytes!("../../stored/6.tgz"),
         sessions: 20,
         records: 40,
     },
-    StoredFixture {
+    ArchivedDataDir {
         version: 7,
         archive: include_bytes!("../../stored/7.tgz"),
         sessions: 20,
         records: 50,
     },
-    StoredFixture {
+    ArchivedDataDir {
         version: 8,
         archive: include_bytes!("../../stored/8.tgz"),
         sessions: 20,
         records: 50,
     },
-    StoredFixture {
+    ArchivedDataDir {
         version: 9,
         archive: include_bytes!("../../stored/9.tgz"),
         sessions: 20,
         records: 50,
     },
-    StoredFixture {
+    ArchivedDataDir {
         version: 10,
         archive: include_bytes!("../../stored/10.tgz"),
         sessions: 20,
         records: 50,
     },
-    StoredFixture {
+    ArchivedDataDir {
         version: 11,
         archive: include_bytes!("../../stored/11.tgz"),
         sessions: 20,
         records: 50,
     },
-    StoredFixture {
+    ArchivedDataDir {
         version: 12,
         archive: include_bytes!("../../stored/12.tgz"),
         sessions: 20,
@@ -84,17 +84,17 @@ acct_port = 9
 secret = "of nobody"
 "#;
 
-pub fn earlier_releases(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn earlier_releases(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     for stored in STORED {
         expect_loads(setting, stored)?;
     }
     let versions: Vec<u32> = STORED.iter().map(|stored| stored.version).collect();
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "sessions and accounting records of table versions {versions:?} are all there"
     )))
 }
 
-fn expect_loads(setting: &FaultParams, stored: &StoredFixture) -> Result<(), Error> {
+fn expect_loads(setting: &FaultParams, stored: &ArchivedDataDir) -> Result<(), Error> {
     let settings = Settings {
         sections: RADIUS.to_owned(),
         ..Settings::default()

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
-use holdfast_management::api::Fault;
+use holdfast_management::api::InjectedFault;
 
 use super::FaultParams;
-use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 
 const SESSIONS: u32 = 1000;
@@ -29,7 +29,7 @@ fn start(setting: &FaultParams) -> Result<NodeFixture, Error> {
 }
 
 /// Injects `count` panics one at a time, waiting for the restart counter `counter` after each.
-fn inject(site: &NodeFixture, target: Fault, counter: &str, count: u64) -> Result<(), Error> {
+fn inject(site: &NodeFixture, target: InjectedFault, counter: &str, count: u64) -> Result<(), Error> {
     let before = site.counter(counter)?;
     for done in 1..=count {
         // An actor that is waiting to be restored cannot panic, so repeat the injection.
@@ -46,7 +46,7 @@ fn inject(site: &NodeFixture, target: Fault, counter: &str, count: u64) -> Resul
 }
 
 /// 20 panics each in one session, one tunnel and one shard of a node with 1,000 sessions.
-pub fn twenty_each(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn twenty_each(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut site = start(setting)?;
     let plan = site.plan(TUNNELS, SESSIONS + 20);
     let mut simulator = site.dial(&plan, SESSIONS)?;
@@ -67,7 +67,12 @@ pub fn twenty_each(setting: &FaultParams) -> Result<Outcome, Error> {
         PANICS,
     )?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
-    inject(&site, Fault::ShardPanic(0), "arbiter_restarts_total", PANICS)?;
+    inject(
+        &site,
+        InjectedFault::ShardPanic(0),
+        "arbiter_restarts_total",
+        PANICS,
+    )?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
 
     simulator.dial(20, None)?;
@@ -90,7 +95,7 @@ pub fn twenty_each(setting: &FaultParams) -> Result<Outcome, Error> {
         std::thread::sleep(Duration::from_millis(200));
     }
     let gap = simulator.report()?.longest_gap_ms;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{SESSIONS} sessions were unaffected by {} panics; longest gap {:.1} s",
         3 * PANICS,
         gap as f64 / 1000.0
@@ -98,7 +103,7 @@ pub fn twenty_each(setting: &FaultParams) -> Result<Outcome, Error> {
 }
 
 /// Makes a session and a tunnel panic repeatedly. The node must close only those.
-pub fn panic_loop(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn panic_loop(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut site = start(setting)?;
     let plan = site.plan(10, 100);
     let mut simulator = site.dial(&plan, 100)?;
@@ -126,14 +131,14 @@ pub fn panic_loop(setting: &FaultParams) -> Result<Outcome, Error> {
     ensure(checked.sessions_silent() == 0, || {
         format!("{} other sessions are unresponsive", checked.sessions_silent())
     })?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "the session ended by LCP and a CDN, the tunnel by StopCCN, {} other sessions stayed",
         report.sessions_open
     )))
 }
 
 /// Injects panics until the node has detected `loops` panic loops.
-fn inject_until_closed(site: &NodeFixture, target: Fault, loops: u64) -> Result<(), Error> {
+fn inject_until_closed(site: &NodeFixture, target: InjectedFault, loops: u64) -> Result<(), Error> {
     for _ in 0..PANIC_LOOP_COUNT * 10 {
         if site.counter("panic_loops_total")? >= loops {
             return Ok(());

@@ -1,12 +1,12 @@
 //! Fault scenarios with a wrong tunnel secret, an unknown LAC, malformed packets, an exhausted pool and
 //! address conflicts.
 
-use holdfast_lab::load_generator::{Command, Plan};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
-use holdfast_management::api::Fault;
+use holdfast_management::api::InjectedFault;
 
-use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 use super::{FaultParams, datagrams};
 
@@ -18,20 +18,20 @@ const GARBAGE: u32 = 5_000;
 const WITH_SECRET: &str = "host_name = \"*\"\nsecret = \"right\"\nrequire_challenge = true";
 
 /// The LAC's secret differs from its profile's.
-pub fn wrong_secret(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn wrong_secret(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let settings = Settings {
         lac: WITH_SECRET,
         ..Settings::default()
     };
     let mut site = NodeFixture::start(setting, &settings)?;
-    let right = Plan {
+    let right = LoadGeneratorConfig {
         secret: Some("right".into()),
         ..site.plan(1, 20)
     };
     let mut good = site.dial(&right, 20)?;
     // Three cases: the node detects the mismatch, the LAC detects it, and the LAC has no secret.
     for (secret, trusting) in [(Some("wrong"), true), (Some("wrong"), false), (None, false)] {
-        let wrong = Plan {
+        let wrong = LoadGeneratorConfig {
             secret: secret.map(str::to_owned),
             trusting,
             ..site.plan(1, 1)
@@ -48,13 +48,13 @@ pub fn wrong_secret(setting: &FaultParams) -> Result<Outcome, Error> {
     let counted = site.counter("tunnel_secret_wrong_total")?;
     ensure(counted == 1, || format!("tunnel_secret_wrong_total is {counted}"))?;
     ensure_undisturbed(&mut good, 20)?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "refused, logged and counted ({counted}); the LAC with the correct secret is unaffected"
     )))
 }
 
 /// No profile matches the LAC's host name.
-pub fn unknown_lac(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn unknown_lac(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let settings = Settings {
         lac: r#"host_name = "lac0""#,
         ..Settings::default()
@@ -62,7 +62,7 @@ pub fn unknown_lac(setting: &FaultParams) -> Result<Outcome, Error> {
     let mut site = NodeFixture::start(setting, &settings)?;
     let known = site.plan(1, 20);
     let mut good = site.dial(&known, 20)?;
-    let stranger = Plan {
+    let stranger = LoadGeneratorConfig {
         host_name: "stranger".into(),
         ..site.plan(1, 1)
     };
@@ -80,13 +80,13 @@ pub fn unknown_lac(setting: &FaultParams) -> Result<Outcome, Error> {
     let counted = site.counter("lac_refused_total")?;
     ensure(counted == 1, || format!("lac_refused_total is {counted}"))?;
     ensure_undisturbed(&mut good, 20)?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "refused by {reason}; the log names it and the remedy"
     )))
 }
 
 /// Sends malformed packets from the address and port of established tunnels, some with valid IDs.
-pub fn garbage(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn garbage(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut site = NodeFixture::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS + 20);
     let mut simulator = site.dial(&plan, SESSIONS)?;
@@ -125,14 +125,14 @@ pub fn garbage(setting: &FaultParams) -> Result<Outcome, Error> {
     ensure(lines < 2_000, || {
         format!("the malformed packets caused {lines} log lines")
     })?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{SESSIONS} sessions were unaffected by {} datagrams; {lines} log lines",
         sent + GARBAGE
     )))
 }
 
 /// More subscribers than addresses.
-pub fn full_pool(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn full_pool(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let settings = Settings {
         pool: "100.64.0.0/28",
         ..Settings::default()
@@ -159,7 +159,7 @@ pub fn full_pool(setting: &FaultParams) -> Result<Outcome, Error> {
 
     let shown = site.status()?.pools.first().map_or(0, |pool| pool.exhausted);
     ensure(shown >= 10, || "status does not show the exhausted pool".into())?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{size} sessions stay, 10 were refused: {}",
         reasons.join(", ")
     )))
@@ -167,7 +167,7 @@ pub fn full_pool(setting: &FaultParams) -> Result<Outcome, Error> {
 
 /// Makes the pools treat used addresses as free. The session table must reject those, and the new subscribers
 /// must get other addresses.
-pub fn address_in_use(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn address_in_use(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     const BEFORE: u32 = 8;
     const FORGOTTEN: usize = 3;
     let settings = Settings {
@@ -186,7 +186,7 @@ pub fn address_in_use(setting: &FaultParams) -> Result<Outcome, Error> {
     for session in node_api::sessions(&site.socket())?.iter().take(FORGOTTEN) {
         let address = session.address.as_ref().and_then(|address| address.parse().ok());
         let address = address.ok_or_else(|| Error::Violation("an open session shows no address".into()))?;
-        node_api::inject(&site.socket(), Fault::ForgetAddress(address))?;
+        node_api::inject(&site.socket(), InjectedFault::ForgetAddress(address))?;
     }
     simulator.dial(size - BEFORE, None)?;
     simulator.wait_until("the newcomers", REACTION_TIMEOUT, |report| {
@@ -211,7 +211,7 @@ pub fn address_in_use(setting: &FaultParams) -> Result<Outcome, Error> {
     ensure(addresses.len() == size as usize, || {
         format!("{} addresses for {size} sessions", addresses.len())
     })?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{refused} conflicting addresses were refused, {size} sessions have an address each"
     )))
 }

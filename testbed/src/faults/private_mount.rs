@@ -6,15 +6,17 @@ use std::path::Path;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 
-use super::error::{Error, Outcome};
+use super::error::{Error, ScenarioOutcome};
 
 /// The reason for skipping a scenario without root.
 const NOT_ROOT: &str = "mounts need root";
 
 /// Runs `work` on a thread with a mount namespace of its own; skips it without root.
-pub fn in_mount_namespace(work: impl FnOnce() -> Result<Outcome, Error> + Send) -> Result<Outcome, Error> {
+pub fn in_mount_namespace(
+    work: impl FnOnce() -> Result<ScenarioOutcome, Error> + Send,
+) -> Result<ScenarioOutcome, Error> {
     if !nix::unistd::geteuid().is_root() {
-        return Ok(Outcome::Skipped(NOT_ROOT));
+        return Ok(ScenarioOutcome::Skipped(NOT_ROOT));
     }
     std::thread::scope(|scope| {
         let thread = scope.spawn(|| {

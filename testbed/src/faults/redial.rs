@@ -4,11 +4,11 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use holdfast_lab::load_generator::{Command, Plan};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig};
 use holdfast_lab::node_config::Settings;
 use holdfast_lns::admission::login_throttle::{LOGIN_BURST, LOGIN_INTERVAL};
 
-use super::error::{Outcome, ensure};
+use super::error::{ScenarioOutcome, ensure};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 use super::{Error, FaultParams};
 
@@ -33,10 +33,10 @@ const OTHER_SUBSCRIBERS: u32 = 50;
 
 /// A CPE with a wrong user name redials as soon as it is rejected. Its logins must be throttled, and other
 /// subscribers must still get in.
-pub fn endless(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn endless(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut site = NodeFixture::start(setting, &Settings::default())?;
     let others = site.plan(5, OTHER_SUBSCRIBERS);
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         user: "mistyped".into(),
         ..site.plan(1, 1)
     };
@@ -66,7 +66,7 @@ pub fn endless(setting: &FaultParams) -> Result<Outcome, Error> {
         format!("{held} of the CPE's {calls} calls were delayed, or calls of other subscribers were")
     })?;
     ensure_undisturbed(&mut neighbours, OTHER_SUBSCRIBERS)?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "a CPE with a wrong user name caused {judged} authentication attempts in {} s, and \
          {OTHER_SUBSCRIBERS} other subscribers logged in",
         begun.elapsed().as_secs()
@@ -74,7 +74,7 @@ pub fn endless(setting: &FaultParams) -> Result<Outcome, Error> {
 }
 
 /// Checks that no new tunnel is assigned an ID in hold-down, which would make its LAC retry.
-pub fn waves(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn waves(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut site = NodeFixture::start(setting, &Settings::default())?;
     let mut plan = site.plan(TUNNELS, TUNNELS);
     (plan.lacs, plan.source, plan.many_sources) = (LACS, FIRST_LAC.into(), true);
@@ -104,7 +104,7 @@ pub fn waves(setting: &FaultParams) -> Result<Outcome, Error> {
         }
         sent_again = lacs.report()?.retransmitted;
     }
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{TUNNELS} tunnels of {LACS} LACs connected {WAVES} times while the previous IDs were in hold-down; \
          the table refused none, and the LACs retransmitted {repeated:?} messages"
     )))

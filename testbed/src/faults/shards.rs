@@ -7,7 +7,7 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
 
 use super::FaultParams;
-use super::error::{Error, Outcome, ensure};
+use super::error::{Error, ScenarioOutcome, ensure};
 use super::fixture::{NodeFixture, ensure_undisturbed};
 
 const SHARDS: usize = 4;
@@ -16,13 +16,13 @@ const SESSIONS: u32 = 400;
 const TRAFFIC_DURATION: Duration = Duration::from_secs(4);
 
 /// Checks that 100 tunnels with traffic in both directions spread evenly over 4 shards.
-pub fn spread(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn spread(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let settings = Settings {
         shards: SHARDS,
         ..Settings::default()
     };
     let mut site = NodeFixture::start(setting, &settings)?;
-    let plan = holdfast_lab::load_generator::Plan {
+    let plan = holdfast_lab::load_generator::LoadGeneratorConfig {
         lacs: 10,
         ..site.plan(TUNNELS, SESSIONS)
     };
@@ -60,7 +60,7 @@ pub fn spread(setting: &FaultParams) -> Result<Outcome, Error> {
             format!("shard {index} received {of_shard} datagrams of {all}, its sessions sent about {fair}")
         })?;
     }
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{TUNNELS} tunnels as {tunnels:?}; {all} datagrams, each at its tunnel's shard, none handed over"
     )))
 }

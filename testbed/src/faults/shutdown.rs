@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::FaultParams;
-use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 
 const SESSIONS: u32 = 1000;
@@ -24,7 +24,7 @@ const CALL_RATE: f64 = 40.0;
 const SETTLE: Duration = Duration::from_secs(70);
 
 /// SIGTERM at random moments while calls arrive.
-pub fn sigterm_storm(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn sigterm_storm(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut random = StdRng::seed_from_u64(setting.seed);
     let mut site = NodeFixture::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS + ROUNDS * CALLS);
@@ -50,7 +50,7 @@ pub fn sigterm_storm(setting: &FaultParams) -> Result<Outcome, Error> {
         format!("only {open} sessions are open: {:?}", report.losses)
     })?;
     ensure_undisturbed(&mut simulator, open)?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{ROUNDS} times, {SESSIONS} sessions lost nothing, {} calls failed meanwhile; slowest stop {:.2} s",
         report.sessions_failed,
         slowest.as_secs_f64()
@@ -75,7 +75,7 @@ fn expect_command(setting: &FaultParams, socket: &Path, order: &[&str], says: &s
 }
 
 /// `holdfast disconnect TUNNEL` and `holdfast shutdown --disconnect`.
-pub fn disconnect(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn disconnect(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut site = NodeFixture::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS);
     let mut simulator = site.dial(&plan, SESSIONS)?;
@@ -129,7 +129,7 @@ pub fn disconnect(setting: &FaultParams) -> Result<Outcome, Error> {
     simulator.wait_until("all sessions up again", Duration::from_secs(30), |report| {
         report.sessions_open == all
     })?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{SESSIONS} subscribers notified by LCP, no session left in the data directory; all redialled"
     )))
 }

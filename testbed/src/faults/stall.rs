@@ -8,7 +8,7 @@ use holdfast_lab::node_api::{self, drops};
 use holdfast_lab::node_config::Settings;
 
 use super::FaultParams;
-use super::error::{Error, Outcome, ensure};
+use super::error::{Error, ScenarioOutcome, ensure};
 use super::fixture::{NodeFixture, ensure_undisturbed};
 
 const SESSIONS: u32 = 200;
@@ -23,7 +23,7 @@ const UNKNOWN: [u8; 8] = [0, 2, 0x12, 0x34, 0, 1, 0xff, 3];
 
 /// Freezes the node, sends datagrams and resumes it, three times. HELLOs sent during a stall are answered
 /// only when retransmitted.
-pub fn discards_backlog(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn discards_backlog(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut site = NodeFixture::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS);
     let mut simulator = site.dial(&plan, SESSIONS)?;
@@ -48,7 +48,7 @@ pub fn discards_backlog(setting: &FaultParams) -> Result<Outcome, Error> {
     ensure(looked_at == 0, || {
         format!("{looked_at} datagrams were handled that had waited through a stall")
     })?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "{ROUNDS} times, {} datagrams discarded in {} stalls of packet threads; {SESSIONS} sessions \
          undisturbed",
         drops(&status, "backlog"),

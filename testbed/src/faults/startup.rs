@@ -6,11 +6,11 @@ use std::path::Path;
 use holdfast_lab::node_config::Settings;
 
 use super::FaultParams;
-use super::error::{Error, Outcome, ensure, ensure_contains};
+use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 
 /// Another process has bound the L2TP port.
-pub fn port_in_use(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn port_in_use(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let taken = UdpSocket::bind("127.0.0.1:0")?;
     let address = taken.local_addr()?;
     let settings = Settings {
@@ -20,11 +20,11 @@ pub fn port_in_use(setting: &FaultParams) -> Result<Outcome, Error> {
     let mut site = NodeFixture::new(setting, &settings)?;
     let said = site.expect_start_failure()?;
     ensure_contains(&said, &[&address.to_string(), "in use", "listen"])?;
-    Ok(Outcome::Held(said.trim().replace('\n', " ")))
+    Ok(ScenarioOutcome::Held(said.trim().replace('\n', " ")))
 }
 
 /// Checks that core dumps are disabled, because the daemon's memory holds secrets.
-pub fn without_core_dumps(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn without_core_dumps(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut site = NodeFixture::start(setting, &Settings::default())?;
     let pid = site.node().daemon.pid().unwrap_or_default();
     let limits = std::fs::read_to_string(format!("/proc/{pid}/limits"))?;
@@ -33,14 +33,14 @@ pub fn without_core_dumps(setting: &FaultParams) -> Result<Outcome, Error> {
     ensure(matches!(core[..], [.., "0" | "1", "0" | "1", "bytes"]), || {
         format!("a core dump is possible: {core:?}")
     })?;
-    Ok(Outcome::Held(
+    Ok(ScenarioOutcome::Held(
         "the kernel writes no core dump, nor pipes one".into(),
     ))
 }
 
 /// Starts a second node on the same data directory, then on the same port. Both must fail without disturbing
 /// the first.
-pub fn second_daemon(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn second_daemon(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut first = NodeFixture::start(setting, &Settings::default())?;
     let plan = first.plan(2, 20);
     let mut simulator = first.dial(&plan, 20)?;
@@ -63,11 +63,11 @@ pub fn second_daemon(setting: &FaultParams) -> Result<Outcome, Error> {
     let other = NodeFixture::new(setting, &same_port)?.expect_start_failure()?;
     ensure_contains(&other, &[&address.to_string(), "in use"])?;
     ensure_undisturbed(&mut simulator, 20)?;
-    Ok(Outcome::Held(said.trim().replace('\n', " ")))
+    Ok(ScenarioOutcome::Held(said.trim().replace('\n', " ")))
 }
 
 /// The process lacks the capability to create a TUN device.
-pub fn tun_denied(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn tun_denied(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let launcher: &[&str] = if nix::unistd::geteuid().is_root() {
         &[
             "setpriv",
@@ -83,7 +83,7 @@ pub fn tun_denied(setting: &FaultParams) -> Result<Outcome, Error> {
 }
 
 /// `/dev/net/tun` does not exist.
-pub fn tun_missing(setting: &FaultParams) -> Result<Outcome, Error> {
+pub fn tun_missing(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let hide = [
         "unshare",
         "--mount",
@@ -96,14 +96,14 @@ pub fn tun_missing(setting: &FaultParams) -> Result<Outcome, Error> {
         return without_tun(setting, &[], "/dev/net/tun is missing");
     }
     if !nix::unistd::geteuid().is_root() {
-        return Ok(Outcome::Skipped("hiding /dev/net/tun needs root"));
+        return Ok(ScenarioOutcome::Skipped("hiding /dev/net/tun needs root"));
     }
     without_tun(setting, &hide, "/dev/net/tun is missing")
 }
 
 /// Checks each TUN mode: with "always" the node refuses to start, with "auto" it logs one line and refuses
 /// calls, and with "optional" it accepts calls.
-fn without_tun(setting: &FaultParams, launcher: &[&str], why: &str) -> Result<Outcome, Error> {
+fn without_tun(setting: &FaultParams, launcher: &[&str], why: &str) -> Result<ScenarioOutcome, Error> {
     let settings = |tun| Settings {
         tun,
         launcher: launcher.iter().map(ToString::to_string).collect(),
@@ -134,7 +134,7 @@ fn without_tun(setting: &FaultParams, launcher: &[&str], why: &str) -> Result<Ou
     let mut site = NodeFixture::start(setting, &settings("optional"))?;
     let plan = site.plan(2, 20);
     ensure_undisturbed(&mut site.dial(&plan, 20)?, 20)?;
-    Ok(Outcome::Held(format!(
+    Ok(ScenarioOutcome::Held(format!(
         "always: {}; auto: 20 calls refused: {}; optional: 20 sessions, pings answered",
         said.trim(),
         reasons.join(", ")

@@ -11,15 +11,15 @@ use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::{Invariant, Violation};
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 /// Identifies a session uniquely, although tunnel and session IDs are reused.
-type Identity = (TunnelId, SessionId, u64, u32);
+type UniqueSessionKey = (TunnelId, SessionId, u64, u32);
 
 #[derive(Debug, Default)]
-pub(super) struct Accounting {
+pub(super) struct AccountingInvariant {
     /// The Acct-Session-Id of every session that has been open.
-    opened: BTreeMap<Identity, String>,
+    opened: BTreeMap<UniqueSessionKey, String>,
     /// The sequence number of each record, keyed by whether it is a Start and by Acct-Session-Id.
     owed: BTreeMap<(bool, String), u64>,
     received: BTreeSet<u64>,
@@ -29,12 +29,12 @@ pub(super) struct Accounting {
     outstanding: BTreeSet<(u64, u64, u64)>,
 }
 
-impl Invariant for Accounting {
+impl Invariant for AccountingInvariant {
     const NAME: &'static str = "accounting";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::Effect {
+            ObservedEvent::Effect {
                 effect:
                     Effect::SessionChanged {
                         tunnel,
@@ -45,11 +45,11 @@ impl Invariant for Accounting {
                     },
                 ..
             } => self.check_opened(identity(*tunnel, *session, row), row),
-            Fact::Effect {
+            ObservedEvent::Effect {
                 node,
                 effect: Effect::AccountingOwed { sequence },
             } => self.check_pending(world, *node, *sequence),
-            Fact::Accounted {
+            ObservedEvent::Accounted {
                 sequence,
                 kind,
                 id,
@@ -61,14 +61,14 @@ impl Invariant for Accounting {
                     AccountingKind::Stop => self.check_stop(id, *octets),
                 }
             }
-            Fact::Turn { node } => self.check_removed_were_received(world, *node),
+            ObservedEvent::Turn { node } => self.check_removed_were_received(world, *node),
             _ => Ok(()),
         }
     }
 }
 
-impl Accounting {
-    fn check_opened(&mut self, session: Identity, row: &SessionRow) -> Result<(), String> {
+impl AccountingInvariant {
+    fn check_opened(&mut self, session: UniqueSessionKey, row: &SessionRow) -> Result<(), String> {
         let id = self
             .opened
             .entry(session)
@@ -146,7 +146,7 @@ impl Accounting {
     /// # Errors
     /// A missing record.
     pub(super) fn finish(&self, world: &World) -> Result<(), Violation> {
-        let online: BTreeSet<Identity> = world
+        let online: BTreeSet<UniqueSessionKey> = world
             .machines()
             .filter_map(|machine| machine.process())
             .flat_map(|process| process.replica().table().tunnels())
@@ -178,6 +178,6 @@ impl Accounting {
     }
 }
 
-fn identity(tunnel: TunnelId, session: SessionId, row: &SessionRow) -> Identity {
+fn identity(tunnel: TunnelId, session: SessionId, row: &SessionRow) -> UniqueSessionKey {
     (tunnel, session, row.created_ms, row.call_serial)
 }

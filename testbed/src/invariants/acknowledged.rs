@@ -5,16 +5,16 @@ use holdfast_protocol::header::{self, Packet};
 
 use super::Invariant;
 use super::payload::NR;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 #[derive(Debug, Default)]
-pub(super) struct Acknowledged;
+pub(super) struct StoredBeforeSentInvariant;
 
-impl Invariant for Acknowledged {
+impl Invariant for StoredBeforeSentInvariant {
     const NAME: &'static str = "acknowledged";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
-        let Fact::Control {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
+        let ObservedEvent::Control {
             node, tunnel, octets, ..
         } = fact
         else {

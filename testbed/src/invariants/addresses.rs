@@ -12,11 +12,11 @@ use holdfast_protocol::SessionIds;
 use holdfast_runtime::table::forwarding::address;
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 /// The current or most recent holder of an address.
 #[derive(Debug)]
-struct Holder {
+struct AddressHolder {
     key: SessionIds,
     /// The session's start in table time. It distinguishes sessions with reused IDs.
     created_ms: u64,
@@ -24,17 +24,17 @@ struct Holder {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Addresses {
-    holders: BTreeMap<Ipv4Addr, Holder>,
+pub(super) struct AddressReuseInvariant {
+    holders: BTreeMap<Ipv4Addr, AddressHolder>,
     /// The assignments already checked, as (address, session, start time).
     seen: BTreeSet<(Ipv4Addr, SessionIds, u64)>,
 }
 
-impl Invariant for Addresses {
+impl Invariant for AddressReuseInvariant {
     const NAME: &'static str = "addresses";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
-        let Fact::Effect {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
+        let ObservedEvent::Effect {
             node,
             effect: Effect::SessionChanged {
                 tunnel, session, row, ..
@@ -61,7 +61,7 @@ impl Invariant for Addresses {
     }
 }
 
-impl Addresses {
+impl AddressReuseInvariant {
     fn check_assignment(
         &mut self,
         world: &World,
@@ -69,7 +69,7 @@ impl Addresses {
         row: &SessionRow,
         address: Ipv4Addr,
     ) -> Result<(), String> {
-        let holder = Holder {
+        let holder = AddressHolder {
             key,
             created_ms: row.created_ms,
             user: row.user().unwrap_or_default().to_vec(),

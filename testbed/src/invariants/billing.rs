@@ -5,65 +5,65 @@
 use std::collections::BTreeMap;
 
 use super::Invariant;
-use crate::sim::{BillingEvent, Fact, World};
+use crate::sim::{BillingEvent, ObservedEvent, World};
 
 /// For each node, the boot number of the process that is counting traffic.
-type Processes = BTreeMap<u64, u64>;
+type BootNumbersByNode = BTreeMap<u64, u64>;
 
 #[derive(Debug, Default)]
-pub(super) struct Bills {
-    accounts: BTreeMap<String, Account>,
-    processes: Processes,
+pub(super) struct BillingInvariant {
+    accounts: BTreeMap<String, SessionByteCounts>,
+    processes: BootNumbersByNode,
     /// Log index of the last membership change.
     members_since: u64,
     /// The state at the start of each counter query, keyed by node, session and whether it is for a Stop.
-    queries: BTreeMap<(u64, String, bool), QuerySnapshot>,
+    queries: BTreeMap<(u64, String, bool), CounterQuerySnapshot>,
     /// The check result of each proposed Stop, by session and byte count. It applies only if the table
     /// accepts that Stop.
     stops: BTreeMap<(String, u64), Result<(), String>>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Account {
+struct SessionByteCounts {
     forwarded: u64,
     /// Bytes forwarded by each node's latest process.
     running: BTreeMap<u64, u64>,
     /// Stored byte counts, keyed by forwarding node and storing node.
-    stored: BTreeMap<(u64, u64), Stored>,
-    last: Option<Record>,
+    stored: BTreeMap<(u64, u64), StoredByteCount>,
+    last: Option<LastAccountingRecord>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Stored {
+struct StoredByteCount {
     now: u64,
     /// The stored count when the forwarding node's latest process started.
     before: u64,
 }
 
 #[derive(Clone, Debug)]
-struct Record {
+struct LastAccountingRecord {
     octets: u64,
     /// The processes that answered the query for this record. `processes` has all that were counting.
-    heard: Processes,
-    processes: Processes,
+    heard: BootNumbersByNode,
+    processes: BootNumbersByNode,
     members_since: u64,
 }
 
 #[derive(Debug)]
-struct QuerySnapshot {
-    account: Account,
-    processes: Processes,
+struct CounterQuerySnapshot {
+    account: SessionByteCounts,
+    processes: BootNumbersByNode,
     members_since: u64,
 }
 
-impl Invariant for Bills {
+impl Invariant for BillingInvariant {
     const NAME: &'static str = "bills";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::Billing { node, what } => self.handle_event(world, *node, what)?,
-            Fact::Members { applied, .. } => self.members_since = self.members_since.max(*applied),
-            Fact::Accounted {
+            ObservedEvent::Billing { node, what } => self.handle_event(world, *node, what)?,
+            ObservedEvent::Members { applied, .. } => self.members_since = self.members_since.max(*applied),
+            ObservedEvent::Accounted {
                 id,
                 octets: Some(octets),
                 ..
@@ -74,7 +74,7 @@ impl Invariant for Bills {
     }
 }
 
-impl Bills {
+impl BillingInvariant {
     fn handle_event(&mut self, world: &World, node: u64, what: &BillingEvent) -> Result<(), String> {
         match what {
             BillingEvent::Began => {
@@ -97,7 +97,7 @@ impl Bills {
             }
             BillingEvent::Asked { ids, is_for_stop } => {
                 for id in ids {
-                    let asked = QuerySnapshot {
+                    let asked = CounterQuerySnapshot {
                         account: self.account(id).clone(),
                         processes: self.processes.clone(),
                         members_since: self.members_since,
@@ -140,7 +140,7 @@ impl Bills {
         key: (u64, String, bool),
         octets: u64,
         heard: &[u64],
-    ) -> Result<Record, String> {
+    ) -> Result<LastAccountingRecord, String> {
         let (asked, (node, id, _)) = (&self.queries[&key], &key);
         let forwarded = self.accounts[id].forwarded;
         if octets > forwarded {
@@ -148,7 +148,7 @@ impl Bills {
                 "node {node} bills {octets} bytes for {id}, which has sent {forwarded}"
             ));
         }
-        let mut record = Record {
+        let mut record = LastAccountingRecord {
             octets,
             heard: asked.processes.clone(),
             processes: asked.processes.clone(),
@@ -161,7 +161,7 @@ impl Bills {
                     .is_some_and(|process| process.boot() == *boot)
         });
         // Two majorities overlap, but their common member may have restarted and lost its in-memory counters.
-        let is_remembered = |last: &Record| {
+        let is_remembered = |last: &LastAccountingRecord| {
             (&last.processes, last.members_since) == (&self.processes, self.members_since)
                 || last
                     .heard
@@ -182,12 +182,12 @@ impl Bills {
         }
     }
 
-    fn account(&mut self, id: &str) -> &mut Account {
+    fn account(&mut self, id: &str) -> &mut SessionByteCounts {
         self.accounts.entry(id.to_owned()).or_default()
     }
 }
 
-impl Account {
+impl SessionByteCounts {
     fn restart(&mut self, node: u64) {
         self.running.remove(&node);
         for (_, stored) in self.stored.range_mut((node, 0)..(node + 1, 0)) {
@@ -197,7 +197,7 @@ impl Account {
 
     /// Returns the minimum bytes of a Stop, if the processes in `heard` answered and the nodes in `closed`
     /// had closed the session.
-    fn minimum_for_stop(&self, heard: &Processes, closed: &[u64]) -> u64 {
+    fn minimum_for_stop(&self, heard: &BootNumbersByNode, closed: &[u64]) -> u64 {
         let mut running = self.running.clone();
         running.retain(|node, _| heard.contains_key(node) && closed.contains(node));
         let mut due = running.clone();

@@ -10,26 +10,26 @@ use std::collections::BTreeMap;
 use holdfast_cluster::Effect;
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 #[derive(Debug, Default)]
-pub(super) struct Counters {
+pub(super) struct MonotonicCountersInvariant {
     /// The last reported bytes, by node and Acct-Session-Id.
     shown: BTreeMap<(u64, String), u64>,
 }
 
-impl Invariant for Counters {
+impl Invariant for MonotonicCountersInvariant {
     const NAME: &'static str = "counters";
 
-    fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
-        if let Fact::Effect {
+    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
+        if let ObservedEvent::Effect {
             node,
             effect: Effect::SessionRemoved { row, .. },
         } = fact
         {
             self.shown.remove(&(*node, row.acct_session_id.clone()));
         }
-        let Fact::Counted { node, id, octets } = fact else {
+        let ObservedEvent::Counted { node, id, octets } = fact else {
             return Ok(());
         };
         let before = self.shown.insert((*node, id.clone()), *octets);

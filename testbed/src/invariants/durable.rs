@@ -7,13 +7,13 @@ use std::time::Duration;
 use holdfast_cluster::replica::Members;
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 /// How long after a membership change a node may still act on entries that the previous members committed.
 const MEMBERSHIP_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(super) struct Durable {
+pub(super) struct DurabilityInvariant {
     /// The highest index that was found on a quorum's disks.
     checked: u64,
     /// Recent memberships, oldest first. An entry may have been committed under an earlier one.
@@ -31,14 +31,14 @@ struct MembershipRecord {
     members: Members,
 }
 
-impl Invariant for Durable {
+impl Invariant for DurabilityInvariant {
     const NAME: &'static str = "durable";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
-        if let Fact::Members { applied, members } = fact {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
+        if let ObservedEvent::Members { applied, members } = fact {
             self.record_membership(world.now(), *applied, members);
         }
-        let (Fact::Control { node, .. } | Fact::Frame { node, .. }) = fact else {
+        let (ObservedEvent::Control { node, .. } | ObservedEvent::Frame { node, .. }) = fact else {
             return Ok(());
         };
         let Some(replica) = world.process(*node).map(|process| process.replica()) else {
@@ -75,7 +75,7 @@ impl Invariant for Durable {
     }
 }
 
-impl Durable {
+impl DurabilityInvariant {
     /// Records a membership change. Ignores outdated reports from lagging nodes.
     fn record_membership(&mut self, now: Duration, applied: u64, members: &Members) {
         let is_new = self.members.back().is_none_or(|known| known.members != *members);

@@ -1,17 +1,17 @@
 //! Invariant: a frame is delivered only to the call that it was built for, never to another subscriber.
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 #[derive(Debug, Default)]
-pub(super) struct FrameDelivery;
+pub(super) struct FrameDeliveryInvariant;
 
-impl Invariant for FrameDelivery {
+impl Invariant for FrameDeliveryInvariant {
     const NAME: &'static str = "subscriber";
 
-    fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::FrameAtLac {
+            ObservedEvent::FrameAtLac {
                 lac,
                 serial,
                 meant_for,

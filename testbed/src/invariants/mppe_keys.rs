@@ -7,27 +7,27 @@ use std::ops::Range;
 use holdfast_dataplane::mppe::KeyChain;
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 /// Linux treats a packet that is further ahead as a late one.
 const JUMP_MAX: u64 = 2_048;
 
 /// The used ranges of packet numbers, by start key.
 #[derive(Debug, Default)]
-pub(super) struct MppeKeyUse(BTreeMap<Vec<u8>, Vec<Range<u64>>>);
+pub(super) struct MppeKeyUseInvariant(BTreeMap<Vec<u8>, Vec<Range<u64>>>);
 
-impl Invariant for MppeKeyUse {
+impl Invariant for MppeKeyUseInvariant {
     const NAME: &'static str = "keys";
 
-    fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::KeysUsed { from, until } => self.add(from, *until),
+            ObservedEvent::KeysUsed { from, until } => self.add(from, *until),
             _ => Ok(()),
         }
     }
 }
 
-impl MppeKeyUse {
+impl MppeKeyUseInvariant {
     fn add(&mut self, from: &KeyChain, until: u64) -> Result<(), String> {
         let (used, new) = (
             self.0.entry(from.to_bytes()[..16].to_vec()).or_default(),
@@ -53,8 +53,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reused_key_and_a_long_jump_are_violations() {
-        let mut keys = MppeKeyUse::default();
+    fn reusing_a_key_or_skipping_too_many_keys_is_a_violation() {
+        let mut keys = MppeKeyUseInvariant::default();
         let mut add = |start, from, until| {
             let mut chain = KeyChain::new(&[start; 16]);
             chain.advance_to(from);

@@ -1,7 +1,7 @@
 //! Invariant: no node process exits unexpectedly.
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 #[derive(Debug, Default)]
 pub(super) struct NoUnexpectedExit;
@@ -9,9 +9,9 @@ pub(super) struct NoUnexpectedExit;
 impl Invariant for NoUnexpectedExit {
     const NAME: &'static str = "alive";
 
-    fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::Died { node, why } => Err(format!("the process of node {node} ended: {why}")),
+            ObservedEvent::Died { node, why } => Err(format!("the process of node {node} ended: {why}")),
             _ => Ok(()),
         }
     }

@@ -12,7 +12,7 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::SessionIds;
 
 use super::{AUDIT_DURATION, Invariant};
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 /// A LAC whose StopCCN was lost keeps acknowledging for 31 s. The next HELLO follows within 20 s, and times
 /// out after another 31 s.
@@ -21,18 +21,18 @@ const MAX_ONE_SIDED_TIME: Duration = Duration::from_secs(95);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct OneSidedSessions {
+pub(super) struct NoOneSidedSessionInvariant {
     looked: Duration,
     /// The sessions that exist on only one side, with the tunnel's generation and the accumulated time.
     halves: BTreeMap<SessionIds, (Life, Duration)>,
 }
 
-impl Invariant for OneSidedSessions {
+impl Invariant for NoOneSidedSessionInvariant {
     const NAME: &'static str = "half-dead";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
         let passed = world.now().saturating_sub(self.looked);
-        if !matches!(fact, Fact::Turn { .. }) || passed < CHECK_INTERVAL {
+        if !matches!(fact, ObservedEvent::Turn { .. }) || passed < CHECK_INTERVAL {
             return Ok(());
         }
         self.looked = world.now();

@@ -10,21 +10,21 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::SessionIds;
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 #[derive(Debug, Default)]
-pub(super) struct OpenRows {
+pub(super) struct OpenSessionStoredInvariant {
     /// The address of every row that has been open. IDs are reused only after a hold-down.
     opened: BTreeMap<SessionIds, Ipv4Addr>,
     granted: BTreeSet<(SessionIds, Ipv4Addr)>,
 }
 
-impl Invariant for OpenRows {
+impl Invariant for OpenSessionStoredInvariant {
     const NAME: &'static str = "opened";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::Granted {
+            ObservedEvent::Granted {
                 tunnel,
                 session,
                 address,
@@ -32,7 +32,7 @@ impl Invariant for OpenRows {
                 self.granted.insert(((*tunnel, *session), *address));
                 Ok(())
             }
-            Fact::Effect {
+            ObservedEvent::Effect {
                 effect:
                     Effect::SessionChanged {
                         tunnel,
@@ -47,8 +47,8 @@ impl Invariant for OpenRows {
                 SessionKind::Switched(_) | SessionKind::Site(_) | SessionKind::Ethernet => Ok(()),
             },
             // A switched session gets its address from the next LNS.
-            Fact::ClientUp { lac, .. } if world.next_lns(*lac).is_some() => Ok(()),
-            Fact::ClientUp {
+            ObservedEvent::ClientUp { lac, .. } if world.next_lns(*lac).is_some() => Ok(()),
+            ObservedEvent::ClientUp {
                 tunnel,
                 session,
                 address,
@@ -65,7 +65,7 @@ impl Invariant for OpenRows {
     }
 }
 
-impl OpenRows {
+impl OpenSessionStoredInvariant {
     fn check_open_row(&mut self, key: SessionIds, row: &SessionRow) -> Result<(), String> {
         let address = row
             .ppp

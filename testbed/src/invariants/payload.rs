@@ -9,22 +9,22 @@ use holdfast_protocol::TunnelId;
 use holdfast_protocol::header::{self, Packet};
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 /// Offsets of Nr in a control message: the one part that may differ.
 pub(super) const NR: std::ops::Range<usize> = 10..12;
 
 #[derive(Debug, Default)]
-pub(super) struct Payload {
+pub(super) struct IdenticalRetransmitInvariant {
     said: HashMap<(TunnelId, SocketAddr, u16), Vec<u8>>,
 }
 
-impl Invariant for Payload {
+impl Invariant for IdenticalRetransmitInvariant {
     const NAME: &'static str = "payload";
 
-    fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::Control {
+            ObservedEvent::Control {
                 node,
                 tunnel,
                 to,
@@ -50,7 +50,7 @@ impl Invariant for Payload {
                     )),
                 }
             }
-            Fact::Effect {
+            ObservedEvent::Effect {
                 effect: Effect::TunnelRemoved { tunnel, .. },
                 ..
             } => {

@@ -15,7 +15,7 @@ use holdfast_ppp::frame::Frame;
 use holdfast_protocol::SessionIds;
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 const LCP: u16 = 0xc021;
 const IPCP: u16 = 0x8021;
@@ -23,21 +23,21 @@ const CONFIGURE_ACK: u8 = 2;
 const TERMINATE_ACK: u8 = 6;
 
 #[derive(Debug, Default)]
-pub(super) struct PppNegotiation {
+pub(super) struct PppNegotiationInvariant {
     /// All versions of each session's row.
     past: BTreeMap<SessionIds, Vec<Arc<SessionRow>>>,
 }
 
-impl Invariant for PppNegotiation {
+impl Invariant for PppNegotiationInvariant {
     const NAME: &'static str = "negotiated";
 
-    fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::Effect { effect, .. } => {
+            ObservedEvent::Effect { effect, .. } => {
                 self.record_row(effect);
                 Ok(())
             }
-            Fact::Frame {
+            ObservedEvent::Frame {
                 node,
                 tunnel,
                 session,
@@ -73,7 +73,7 @@ impl Invariant for PppNegotiation {
     }
 }
 
-impl PppNegotiation {
+impl PppNegotiationInvariant {
     fn record_row(&mut self, effect: &Effect) {
         match effect {
             Effect::SessionChanged {

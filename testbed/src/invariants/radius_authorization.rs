@@ -9,27 +9,27 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::Invariant;
-use crate::sim::{Fact, World, is_radius_user};
+use crate::sim::{ObservedEvent, World, is_radius_user};
 
 /// Identifies a session uniquely, although tunnel and session IDs are reused.
-type Identity = (TunnelId, SessionId, u64, u32);
+type UniqueSessionKey = (TunnelId, SessionId, u64, u32);
 
 #[derive(Debug, Default)]
-pub(super) struct RadiusAuthorization {
+pub(super) struct RadiusAuthorizationInvariant {
     /// For each Accept, by Class: its user and the session that it authorized.
-    accepts: BTreeMap<Vec<u8>, (Vec<u8>, Option<Identity>)>,
+    accepts: BTreeMap<Vec<u8>, (Vec<u8>, Option<UniqueSessionKey>)>,
 }
 
-impl Invariant for RadiusAuthorization {
+impl Invariant for RadiusAuthorizationInvariant {
     const NAME: &'static str = "judged";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::Accepted { user, class } => {
+            ObservedEvent::Accepted { user, class } => {
                 self.accepts.insert(class.clone(), (user.clone(), None));
                 Ok(())
             }
-            Fact::Effect {
+            ObservedEvent::Effect {
                 effect:
                     Effect::SessionChanged {
                         tunnel, session, row, ..
@@ -44,11 +44,11 @@ impl Invariant for RadiusAuthorization {
     }
 }
 
-impl RadiusAuthorization {
+impl RadiusAuthorizationInvariant {
     fn check_open_session(
         &mut self,
         world: &World,
-        session: Identity,
+        session: UniqueSessionKey,
         row: &SessionRow,
     ) -> Result<(), String> {
         let Some(ppp) = &row.ppp else { return Ok(()) };

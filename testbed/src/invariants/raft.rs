@@ -3,25 +3,27 @@
 use std::collections::BTreeMap;
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 /// Digests are compared at indexes that are multiples of this: a digest reads the whole table.
 const DIGEST_INTERVAL: u64 = 16;
 const MAX_STORED_DIGESTS: usize = 256;
 
 #[derive(Debug, Default)]
-pub(super) struct Raft {
+pub(super) struct RaftSafetyInvariant {
     leaders: BTreeMap<u64, u64>,
     digests: BTreeMap<u64, (u64, u64)>,
     /// For each node, the boot number and index of its last digest.
     read: BTreeMap<u64, (u64, u64)>,
 }
 
-impl Invariant for Raft {
+impl Invariant for RaftSafetyInvariant {
     const NAME: &'static str = "raft";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
-        let Fact::Turn { node } = fact else { return Ok(()) };
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
+        let ObservedEvent::Turn { node } = fact else {
+            return Ok(());
+        };
         let Some(process) = world.process(*node) else {
             return Ok(());
         };

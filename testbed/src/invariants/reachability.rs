@@ -12,7 +12,7 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::Group;
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a degraded node may keep its groups and traffic.
@@ -31,7 +31,7 @@ const ROUTE_LOST_AFTER: Duration = Duration::from_millis(1_100);
 const ROUTE_HOLD_DOWN: Duration = Duration::from_millis(5_700);
 
 #[derive(Debug, Default)]
-pub(super) struct DegradedHandover {
+pub(super) struct DegradedNodeHandoverInvariant {
     looked: Duration,
     /// The leader, its term, and when it was first seen.
     leader: Option<(u64, u64, Duration)>,
@@ -41,13 +41,15 @@ pub(super) struct DegradedHandover {
     overdue: BTreeMap<u64, Duration>,
 }
 
-impl Invariant for DegradedHandover {
+impl Invariant for DegradedNodeHandoverInvariant {
     const NAME: &'static str = "ways";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::StepsAside { node, from, heirs } => self.check_handover_targets(world, *node, *from, heirs),
-            Fact::Turn { .. } if self.looked + CHECK_INTERVAL <= world.now() => {
+            ObservedEvent::StepsAside { node, from, heirs } => {
+                self.check_handover_targets(world, *node, *from, heirs)
+            }
+            ObservedEvent::Turn { .. } if self.looked + CHECK_INTERVAL <= world.now() => {
                 self.check_degraded_nodes(world)
             }
             _ => Ok(()),
@@ -55,7 +57,7 @@ impl Invariant for DegradedHandover {
     }
 }
 
-impl DegradedHandover {
+impl DegradedNodeHandoverInvariant {
     fn check_degraded_nodes(&mut self, world: &World) -> Result<(), String> {
         let (now, passed) = (world.now(), world.now().saturating_sub(self.looked));
         self.looked = now;

@@ -7,22 +7,22 @@ use holdfast_cluster::Effect;
 use holdfast_protocol::TunnelId;
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 #[derive(Debug, Default)]
-pub(super) struct ReceiveState {
+pub(super) struct AckNeverUndoneInvariant {
     /// For each tunnel: the LAC, its connection attempt, and the highest Nr that it received.
     seen: BTreeMap<TunnelId, (usize, u64, u16)>,
     /// The highest applied index of any table. Lagging tables are not checked.
     furthest: u64,
 }
 
-impl Invariant for ReceiveState {
+impl Invariant for AckNeverUndoneInvariant {
     const NAME: &'static str = "receive-state";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::ControlAtLac {
+            ObservedEvent::ControlAtLac {
                 lac,
                 attempt,
                 tunnel,
@@ -36,14 +36,14 @@ impl Invariant for ReceiveState {
                 }
                 Ok(())
             }
-            Fact::Effect {
+            ObservedEvent::Effect {
                 effect: Effect::TunnelRemoved { tunnel, .. },
                 ..
             } => {
                 self.seen.remove(tunnel);
                 Ok(())
             }
-            Fact::Turn { node } => {
+            ObservedEvent::Turn { node } => {
                 let Some(replica) = world.process(*node).map(|process| process.replica()) else {
                     return Ok(());
                 };
@@ -58,7 +58,7 @@ impl Invariant for ReceiveState {
     }
 }
 
-impl ReceiveState {
+impl AckNeverUndoneInvariant {
     fn compare(&self, table: &holdfast_cluster::Table) -> Result<(), String> {
         for (tunnel, (lac, _, nr)) in &self.seen {
             let Some(found) = table.tunnel(*tunnel) else {

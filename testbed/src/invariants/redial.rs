@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_telemetry::metrics::Counter;
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 /// The stale session is probed once per call, and a panic can lose that probe. This many refusals without a
 /// fault are a violation.
@@ -15,15 +15,15 @@ const REFUSALS_MAX: u64 = 3;
 const FAULT_GRACE: Duration = Duration::from_secs(6);
 
 #[derive(Debug, Default)]
-pub(super) struct Redial {
+pub(super) struct NoRedialLockoutInvariant {
     /// The refusal count at the start of the current fault-free period.
     before: u64,
 }
 
-impl Invariant for Redial {
+impl Invariant for NoRedialLockoutInvariant {
     const NAME: &'static str = "redial";
 
-    fn check(&mut self, world: &World, _: &Fact) -> Result<(), String> {
+    fn check(&mut self, world: &World, _: &ObservedEvent) -> Result<(), String> {
         let refused = world.metrics.get(Counter::AuthSessionLimit);
         if refused > self.before && !world.was_calm(world.now().saturating_sub(FAULT_GRACE), world.now()) {
             self.before = refused;

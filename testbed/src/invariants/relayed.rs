@@ -1,17 +1,17 @@
 //! Invariant: a datagram is relayed between nodes at most once.
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 #[derive(Debug, Default)]
-pub(super) struct Relayed;
+pub(super) struct RelayedAtMostOnceInvariant;
 
-impl Invariant for Relayed {
+impl Invariant for RelayedAtMostOnceInvariant {
     const NAME: &'static str = "relayed";
 
-    fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::Relayed { node, before: 1.. } => {
+            ObservedEvent::Relayed { node, before: 1.. } => {
                 Err(format!("node {node} relays a packet that was already relayed"))
             }
             _ => Ok(()),

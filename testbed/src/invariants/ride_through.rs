@@ -13,7 +13,7 @@ use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{SessionIds, TunnelId};
 
 use super::Invariant;
-use crate::sim::{CallNumber, Fact, World};
+use crate::sim::{CallNumber, ObservedEvent, World};
 
 /// Time by which the echo audit has ended every unresponsive session: up to one interval, then five echoes 30
 /// seconds apart.
@@ -23,14 +23,14 @@ pub const AUDIT_DURATION: Duration = Duration::from_secs(200);
 const FIRST_RETRANSMISSION: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct RideThrough {
+pub(super) struct RideThroughInvariant {
     /// The session that each call request has created.
     calls: BTreeMap<CallNumber, SessionIds>,
-    tunnels: BTreeMap<TunnelId, Tunnel>,
+    tunnels: BTreeMap<TunnelId, ObservedTunnel>,
 }
 
 #[derive(Debug, Default)]
-struct Tunnel {
+struct ObservedTunnel {
     /// The creation time and the revision of the newest row.
     newest: (u64, u64),
     life: u64,
@@ -39,12 +39,12 @@ struct Tunnel {
     in_order_at: Duration,
 }
 
-impl Invariant for RideThrough {
+impl Invariant for RideThroughInvariant {
     const NAME: &'static str = "ride-through";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::RideThroughReply {
+            ObservedEvent::RideThroughReply {
                 node,
                 octets,
                 is_in_time,
@@ -55,24 +55,24 @@ impl Invariant for RideThrough {
                 )),
             },
             // Its Nr would undo an acknowledgement at xl2tpd.
-            Fact::Control { node, tunnel, .. }
+            ObservedEvent::Control { node, tunnel, .. }
                 if world.process(*node).is_some_and(|process| process.is_riding()) =>
             {
                 Err(format!(
                     "tunnel {tunnel} sends while its node {node} rides through"
                 ))
             }
-            Fact::Skipped { tunnel } if !world.discarded().contains(tunnel) => {
+            ObservedEvent::Skipped { tunnel } if !world.discarded().contains(tunnel) => {
                 self.check_false_skip(world, *tunnel)
             }
-            Fact::Effect {
+            ObservedEvent::Effect {
                 effect:
                     Effect::SessionChanged {
                         tunnel, session, row, ..
                     },
                 ..
             } => self.check_once((*tunnel, *session), row),
-            Fact::Effect {
+            ObservedEvent::Effect {
                 effect: Effect::TunnelChanged { tunnel, row },
                 ..
             } => {
@@ -87,7 +87,7 @@ impl Invariant for RideThrough {
     }
 }
 
-impl RideThrough {
+impl RideThroughInvariant {
     fn check_once(&mut self, ids: SessionIds, row: &SessionRow) -> Result<(), String> {
         if SessionKind::of(row).has_subscriber()
             && SessionKind::of(row).is_listed()
@@ -127,7 +127,7 @@ impl RideThrough {
     }
 }
 
-impl Tunnel {
+impl ObservedTunnel {
     /// Tracks a tunnel's row. Every node reports each revision, so older ones are ignored.
     fn track_row(&mut self, now: Duration, row: &TunnelRow) {
         if (row.created_ms, row.revision) < self.newest {

@@ -10,7 +10,7 @@ use holdfast_cluster::Effect;
 use holdfast_cluster::records::{TunnelRow, TunnelState};
 
 use super::Invariant;
-use crate::sim::{CallNumber, Fact, LossReason, World, remote_lns};
+use crate::sim::{CallNumber, LossReason, ObservedEvent, World, remote_lns};
 
 /// How long a LAC retransmits before it gives up: 1, 2, 4, 8, 8 and 8 s.
 const RETRANSMIT_CYCLE: Duration = Duration::from_secs(31);
@@ -24,7 +24,7 @@ const LONGEST_HELLO: Duration = Duration::from_secs(20);
 const ROUND_TRIP: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct SessionSurvival {
+pub(super) struct SessionSurvivalInvariant {
     /// For each peer, when one side last gave up a tunnel or link legitimately. The other side detects that
     /// later.
     given_up: BTreeMap<usize, Duration>,
@@ -34,7 +34,7 @@ pub(super) struct SessionSurvival {
     discarded_at: Option<Duration>,
 }
 
-impl SessionSurvival {
+impl SessionSurvivalInvariant {
     fn may_give_up(&self, world: &World) -> bool {
         // A skip over discarded messages needs three copies of a message, and a fault may have left the peer
         // fewer retransmissions.
@@ -55,16 +55,16 @@ impl SessionSurvival {
     }
 }
 
-impl Invariant for SessionSurvival {
+impl Invariant for SessionSurvivalInvariant {
     const NAME: &'static str = "kept";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
         let knew = |lac: &usize| {
             let given_up = self.given_up.get(lac);
             given_up.is_some_and(|at| may_be_unnoticed(*at, world))
         };
         match fact {
-            Fact::Effect {
+            ObservedEvent::Effect {
                 effect: Effect::TunnelChanged { row, .. },
                 ..
             } if row.state() != TunnelState::Established && self.may_give_up(world) => {
@@ -73,20 +73,20 @@ impl Invariant for SessionSurvival {
                     .for_each(|lac| self.note_given_up(lac, world.now()));
                 Ok(())
             }
-            Fact::EchoesLost { line } if each_echo_met_a_fault(world) => {
+            ObservedEvent::EchoesLost { line } if each_echo_met_a_fault(world) => {
                 self.note_given_up(remote_lns_index(*line), world.now());
                 Ok(())
             }
             // The remote LNS keeps acknowledging for a while, so the cluster detects the loss that much
             // later.
-            Fact::FarGaveUp { line } if self.may_give_up(world) => {
+            ObservedEvent::FarGaveUp { line } if self.may_give_up(world) => {
                 self.note_given_up(
                     remote_lns_index(*line),
                     world.now() + remote_lns::CLOSED_TUNNEL_LINGER,
                 );
                 Ok(())
             }
-            Fact::TunnelLost {
+            ObservedEvent::TunnelLost {
                 lac,
                 loss: LossReason::GaveUp,
                 ..
@@ -98,7 +98,7 @@ impl Invariant for SessionSurvival {
                     "LAC {lac} gave up a tunnel that ride-through must keep alive"
                 ))
             }
-            Fact::RideThroughReply { .. } => {
+            ObservedEvent::RideThroughReply { .. } => {
                 self.discarded_at = Some(world.now());
                 // A partitioned minority keeps answering for a tunnel that the majority has given up.
                 for at in self
@@ -110,11 +110,11 @@ impl Invariant for SessionSurvival {
                 }
                 Ok(())
             }
-            Fact::DisconnectOrdered { serial } => {
+            ObservedEvent::DisconnectOrdered { serial } => {
                 self.disconnected.insert(*serial);
                 Ok(())
             }
-            Fact::ClientDown { lac, serial, loss } => match loss {
+            ObservedEvent::ClientDown { lac, serial, loss } => match loss {
                 LossReason::Terminated | LossReason::Cleared(_) if self.disconnected.contains(serial) => {
                     Ok(())
                 }
@@ -131,10 +131,12 @@ impl Invariant for SessionSurvival {
                 _ => Err(format!("call {serial} of LAC {lac} is lost: {loss:?}")),
             },
             // Either end may have given up first.
-            Fact::LineDown { line, loss } if !self.may_give_up(world) && !knew(&remote_lns_index(*line)) => {
+            ObservedEvent::LineDown { line, loss }
+                if !self.may_give_up(world) && !knew(&remote_lns_index(*line)) =>
+            {
                 Err(format!("site-to-site tunnel {line} is lost: {loss:?}"))
             }
-            Fact::TunnelLost {
+            ObservedEvent::TunnelLost {
                 lac,
                 loss: LossReason::GaveUp,
                 ..

@@ -9,7 +9,7 @@ use holdfast_cluster::records::Why;
 use holdfast_dataplane::ethernet::Vlan;
 
 use super::Invariant;
-use crate::sim::{Fact, World};
+use crate::sim::{ObservedEvent, World};
 
 const GAP_MAX: Duration = Duration::from_secs(1);
 
@@ -18,18 +18,18 @@ const RECOVERY: Duration = Duration::from_secs(30);
 
 /// When a node with a working trunk has last served each VLAN.
 #[derive(Debug, Default)]
-pub(super) struct Trunk(BTreeMap<Vlan, Duration>);
+pub(super) struct TrunkOwnershipInvariant(BTreeMap<Vlan, Duration>);
 
-impl Invariant for Trunk {
+impl Invariant for TrunkOwnershipInvariant {
     const NAME: &'static str = "trunk";
 
-    fn check(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::Turn { .. } => (1..=world.trunk_schedule().pseudowires)
+            ObservedEvent::Turn { .. } => (1..=world.trunk_schedule().pseudowires)
                 .filter_map(Vlan::new)
                 .try_for_each(|vlan| self.check_vlan(world, vlan)),
             // Two nodes can each create a session before either sees the other's.
-            Fact::Effect {
+            ObservedEvent::Effect {
                 effect: Effect::SessionRemoved { row, reason, .. },
                 ..
             } if row.ethernet().is_some()
@@ -42,7 +42,7 @@ impl Invariant for Trunk {
     }
 }
 
-impl Trunk {
+impl TrunkOwnershipInvariant {
     fn check_vlan(&mut self, world: &World, vlan: Vlan) -> Result<(), String> {
         let now = world.now();
         let mut users = world

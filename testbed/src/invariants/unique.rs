@@ -6,20 +6,20 @@ use std::net::Ipv4Addr;
 use holdfast_protocol::SessionIds;
 
 use super::Invariant;
-use crate::sim::{CallNumber, Fact, World};
+use crate::sim::{CallNumber, ObservedEvent, World};
 
 #[derive(Debug, Default)]
-pub(super) struct Unique {
+pub(super) struct UniqueAddressAndIdInvariant {
     addresses: BTreeMap<Ipv4Addr, CallNumber>,
     sessions: BTreeMap<SessionIds, CallNumber>,
 }
 
-impl Invariant for Unique {
+impl Invariant for UniqueAddressAndIdInvariant {
     const NAME: &'static str = "unique";
 
-    fn check(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
+    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
         match fact {
-            Fact::ClientUp {
+            ObservedEvent::ClientUp {
                 serial,
                 tunnel,
                 session,
@@ -36,7 +36,7 @@ impl Invariant for Unique {
                 }
                 Ok(())
             }
-            Fact::ClientDown { serial, .. } => {
+            ObservedEvent::ClientDown { serial, .. } => {
                 self.addresses.retain(|_, holder| holder != serial);
                 self.sessions.retain(|_, holder| holder != serial);
                 Ok(())

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::command::current_executable;
 use holdfast_host::{Error, Result};
-use holdfast_lab::load_generator::{Command, Plan, Simulator};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 
-use super::ClusterAccess;
+use super::KubernetesAccessOptions;
 use super::isp_network::{ANYCAST, CORE, IspNetwork, LAC, LACS};
 use super::release::{HelmRelease, PASSWORD, SECRET};
 
@@ -21,7 +21,7 @@ const PING_MS: u64 = 20;
 
 /// An installed chart with its network and subscribers.
 #[derive(Debug)]
-pub struct ChartFixture {
+pub struct HelmChartFixture {
     simulator: Simulator,
     pub release: HelmRelease,
     pub destroy: Option<String>,
@@ -50,15 +50,15 @@ impl OperationResult {
     }
 }
 
-impl ChartFixture {
+impl HelmChartFixture {
     /// Installs the chart and has all subscribers dial in.
-    pub fn open(mut release: HelmRelease, place: &ClusterAccess, sessions: u32) -> Result<Self> {
+    pub fn open(mut release: HelmRelease, place: &KubernetesAccessOptions, sessions: u32) -> Result<Self> {
         let nodes: Vec<_> = release.nodes.values().copied().collect();
         let outside = IspNetwork::build(&place.router, &nodes)?;
         let begun = Instant::now();
         release.install(outside.router)?;
         release.settle(3)?;
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             target: (ANYCAST, 1701).into(),
             lacs: LACS,
             source: LAC.into(),
@@ -68,7 +68,7 @@ impl ChartFixture {
             user: "subscriber".to_owned(),
             password: PASSWORD.to_owned(),
             secret: Some(SECRET.to_owned()),
-            ..Plan::default()
+            ..LoadGeneratorConfig::default()
         };
         let mut simulator =
             Simulator::spawn_by(outside.lac.command(current_executable()), &plan).map_err(Error::unmet)?;

@@ -33,7 +33,8 @@ pub struct IspNetwork {
 }
 
 impl IspNetwork {
-    /// Sets up the network. For `router`, see [`super::ClusterAccess`]. `nodes` are the members' BGP addresses.
+    /// Sets up the network. For `router`, see [`super::KubernetesAccessOptions`]. `nodes` are the members'
+    /// BGP addresses.
     pub fn build(router: &str, nodes: &[Ipv4Addr]) -> Result<Self> {
         let own = own_address(router, nodes)?;
         let lac = Namespace::create("lac")?;

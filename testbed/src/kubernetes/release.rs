@@ -17,7 +17,7 @@ use holdfast_lab::node_program::PREVIOUS_RELEASE;
 use serde_json::{Value, json};
 
 use super::isp_network::{ANYCAST, CORE};
-use super::{ClusterAccess, LABEL};
+use super::{KubernetesAccessOptions, LABEL};
 
 /// Each run uses its own namespace, because Kubernetes takes minutes to delete one.
 const NAMESPACE_PREFIX: &str = "holdfast-test-";
@@ -57,7 +57,7 @@ impl HelmRelease {
     /// namespace. With `previous`, the binary of the previous release, that release is installed first.
     pub fn prepare(
         context: &str,
-        place: &ClusterAccess,
+        place: &KubernetesAccessOptions,
         program: &Path,
         previous: Option<&Path>,
     ) -> Result<Self> {

@@ -8,7 +8,7 @@ use holdfast_host::command::run;
 use holdfast_lab::error::expect_that;
 use serde_json::{Value, json};
 
-use super::fixture::ChartFixture;
+use super::fixture::HelmChartFixture;
 use super::isp_network;
 use super::release::{HelmRelease, pod};
 
@@ -17,7 +17,7 @@ use super::release::{HelmRelease, pod};
 pub struct Scenario {
     pub name: &'static str,
     pub about: &'static str,
-    pub play: fn(&mut ChartFixture) -> Result<()>,
+    pub play: fn(&mut HelmChartFixture) -> Result<()>,
 }
 
 /// All scenarios, in an order in which they can run on one installation.
@@ -91,8 +91,8 @@ pub fn named(names: &[String]) -> std::result::Result<Vec<&'static Scenario>, St
 }
 
 /// Upgrades an installation of the previous release, rolls it back, upgrades it again and finalizes the upgrade.
-pub fn upgrade_from_previous_release(stage: &mut ChartFixture) -> Result<()> {
-    let upgrade = |stage: &mut ChartFixture| {
+pub fn upgrade_from_previous_release(stage: &mut HelmChartFixture) -> Result<()> {
+    let upgrade = |stage: &mut HelmChartFixture| {
         stage
             .release
             .upgrade(|values| values["image"]["tag"] = "test-1".into())?;
@@ -114,7 +114,7 @@ pub fn upgrade_from_previous_release(stage: &mut ChartFixture) -> Result<()> {
     })
 }
 
-fn image(stage: &mut ChartFixture) -> Result<()> {
+fn image(stage: &mut HelmChartFixture) -> Result<()> {
     stage.measure("upgrade to another image", |stage| {
         stage
             .release
@@ -123,7 +123,7 @@ fn image(stage: &mut ChartFixture) -> Result<()> {
     })
 }
 
-fn pods(stage: &mut ChartFixture) -> Result<()> {
+fn pods(stage: &mut HelmChartFixture) -> Result<()> {
     stage.measure("a pod is deleted", |stage| {
         stage.release.kubectl(&["delete", "pod", &pod(2)])?;
         stage.release.settle(3)
@@ -136,7 +136,7 @@ fn pods(stage: &mut ChartFixture) -> Result<()> {
     })
 }
 
-fn configuration(stage: &mut ChartFixture) -> Result<()> {
+fn configuration(stage: &mut HelmChartFixture) -> Result<()> {
     let started = |release: &HelmRelease| {
         release.kubectl(&[
             "get",
@@ -175,7 +175,7 @@ fn configuration(stage: &mut ChartFixture) -> Result<()> {
 
 /// Changes the password. `helm test` uses the new one at once, and succeeds when the members have received it
 /// too.
-fn secret(stage: &mut ChartFixture) -> Result<()> {
+fn secret(stage: &mut HelmChartFixture) -> Result<()> {
     stage.measure("another password in the Secret", |stage| {
         let patch = json!({ "stringData": { "password": "another one" } }).to_string();
         stage
@@ -191,7 +191,7 @@ fn secret(stage: &mut ChartFixture) -> Result<()> {
     })
 }
 
-fn witness(stage: &mut ChartFixture) -> Result<()> {
+fn witness(stage: &mut HelmChartFixture) -> Result<()> {
     stage.measure("a member becomes a witness", |stage| {
         stage.release.upgrade(|values| values["witnesses"] = json!([3]))?;
         stage.release.settle_with(3, Some(3))
@@ -202,7 +202,7 @@ fn witness(stage: &mut ChartFixture) -> Result<()> {
     })
 }
 
-fn drain(stage: &mut ChartFixture) -> Result<()> {
+fn drain(stage: &mut HelmChartFixture) -> Result<()> {
     for member in 1..=3 {
         stage.measure(&format!("the node of member {member} is drained"), |stage| {
             let release = &stage.release;
@@ -215,7 +215,7 @@ fn drain(stage: &mut ChartFixture) -> Result<()> {
     Ok(())
 }
 
-fn grow(stage: &mut ChartFixture) -> Result<()> {
+fn grow(stage: &mut HelmChartFixture) -> Result<()> {
     for members in [5, 3] {
         stage.measure(&format!("{members} members"), |stage| {
             stage
@@ -227,7 +227,7 @@ fn grow(stage: &mut ChartFixture) -> Result<()> {
     Ok(())
 }
 
-fn node(stage: &mut ChartFixture) -> Result<()> {
+fn node(stage: &mut HelmChartFixture) -> Result<()> {
     let Some(destroy) = stage.destroy.clone() else {
         println!("  skipped: --destroy COMMAND is missing");
         return Ok(());

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::daemon;
-use holdfast_lab::load_generator::{self, Command, Plan, Simulator};
+use holdfast_lab::load_generator::{self, Command, LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_config::{NodeUnderTest, USER};
-use holdfast_lab::stats::Samples;
+use holdfast_lab::stats::DurationSamples;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -61,7 +61,7 @@ pub struct RestartFixture {
     pub rng: StdRng,
     kills: u32,
     missed: u32,
-    starts: Samples,
+    starts: DurationSamples,
     sabotage: bool,
 }
 
@@ -70,7 +70,7 @@ impl RestartFixture {
     pub fn open(setting: &RestartParams, extra: u32) -> Result<Self, Error> {
         let mut node = NodeUnderTest::new(&setting.program)?;
         node.daemon.start()?;
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             target: node.daemon.address(),
             lacs: LACS,
             tunnels: setting.tunnels,
@@ -79,7 +79,7 @@ impl RestartFixture {
             password: USER.into(),
             ping_interval_ms: 1000,
             seed: setting.seed,
-            ..Plan::default()
+            ..LoadGeneratorConfig::default()
         };
         let mut simulator = match &setting.testbed {
             Some(testbed) => Simulator::spawn(testbed, &plan)?,
@@ -97,7 +97,7 @@ impl RestartFixture {
             rng,
             kills: 0,
             missed: 0,
-            starts: Samples::default(),
+            starts: DurationSamples::default(),
             sabotage: setting.sabotage,
         })
     }

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_lost_session_is_a_violation_and_failed_calls_are_not() {
+    fn lost_session_fails_the_scenario_but_failed_call_setups_do_not() {
         let mut verdict = RestartResult {
             calls_failed: 3,
             ..RestartResult::default()

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdfast_lab::load_generator::{Command, HangUp};
+use holdfast_lab::load_generator::{Command, HangUpMethod};
 use rand::RngExt;
 
 use super::fixture::{Error, RestartFixture, RestartParams};
@@ -38,7 +38,7 @@ pub fn restart_storm(setting: &RestartParams) -> Result<RestartResult, Error> {
             stage.simulator.request(&Command::HangUp {
                 from: setting.sessions,
                 sessions: Some(HANG_UPS),
-                by: HangUp::Disconnect,
+                by: HangUpMethod::Disconnect,
             })?;
         }
         stage.spawn()?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_lab::load_generator::{Command, HangUp, Milestone};
+use holdfast_lab::load_generator::{Command, HangUpMethod, ProtocolMilestone};
 use rand::RngExt;
 
 use super::fixture::{Error, RestartFixture, RestartParams};
@@ -63,7 +63,7 @@ pub fn run_timed_kills(moment: KillPoint, setting: &RestartParams) -> Result<Res
         stage.simulator.request(&Command::HangUp {
             from: setting.sessions,
             sessions: None,
-            by: HangUp::Disconnect,
+            by: HangUpMethod::Disconnect,
         })?;
         stage.wait_for_acknowledgements()?;
     }
@@ -75,7 +75,7 @@ fn kill_unacknowledged(stage: &mut RestartFixture) -> Result<(), Error> {
         stage.rng.random_range(1..=u64::from(FEW_CALLS)),
         random_micros(stage, 1500),
     );
-    arm(stage, Milestone::ControlSent, count, delay)?;
+    arm(stage, ProtocolMilestone::ControlSent, count, delay)?;
     stage.simulator.dial(FEW_CALLS, None)?;
     stage.await_kill(TRIGGER_TIMEOUT)
 }
@@ -85,7 +85,7 @@ fn kill_after_hello(stage: &mut RestartFixture, tunnels: u32) -> Result<(), Erro
         stage.rng.random_range(1..=u64::from(tunnels)),
         random_micros(stage, 300),
     );
-    arm(stage, Milestone::HelloAcknowledged, count, delay)?;
+    arm(stage, ProtocolMilestone::HelloAcknowledged, count, delay)?;
     stage.simulator.request(&Command::Hello)?;
     stage.await_kill(TRIGGER_TIMEOUT)
 }
@@ -95,7 +95,7 @@ fn kill_in_burst(stage: &mut RestartFixture) -> Result<(), Error> {
         stage.rng.random_range(1..=u64::from(EXTRA_SUBSCRIBERS)),
         random_micros(stage, 30_000),
     );
-    arm(stage, Milestone::ControlSent, count, delay)?;
+    arm(stage, ProtocolMilestone::ControlSent, count, delay)?;
     stage
         .simulator
         .dial_paced(EXTRA_SUBSCRIBERS, f64::from(EXTRA_SUBSCRIBERS) / 0.1)?;
@@ -104,7 +104,12 @@ fn kill_in_burst(stage: &mut RestartFixture) -> Result<(), Error> {
 
 fn kill_while_client_holds(stage: &mut RestartFixture) -> Result<(), Error> {
     stage.simulator.request(&Command::Hold { on: true })?;
-    arm(stage, Milestone::Held, u64::from(FEW_CALLS), Duration::ZERO)?;
+    arm(
+        stage,
+        ProtocolMilestone::Held,
+        u64::from(FEW_CALLS),
+        Duration::ZERO,
+    )?;
     stage.simulator.dial(FEW_CALLS, None)?;
     stage.await_kill(TRIGGER_TIMEOUT)
 }
@@ -114,20 +119,25 @@ fn kill_while_node_holds(stage: &mut RestartFixture) -> Result<(), Error> {
         stage.rng.random_range(1..=u64::from(FEW_CALLS)),
         random_micros(stage, 1000),
     );
-    arm(stage, Milestone::AddressAcknowledged, count, delay)?;
+    arm(stage, ProtocolMilestone::AddressAcknowledged, count, delay)?;
     stage.simulator.dial(FEW_CALLS, None)?;
     stage.await_kill(TRIGGER_TIMEOUT)
 }
 
 fn kill_after_opening(stage: &mut RestartFixture) -> Result<(), Error> {
     let count = stage.rng.random_range(1..=u64::from(FEW_CALLS));
-    arm(stage, Milestone::Opened, count, Duration::ZERO)?;
+    arm(stage, ProtocolMilestone::Opened, count, Duration::ZERO)?;
     stage.simulator.dial(FEW_CALLS, None)?;
     stage.await_kill(TRIGGER_TIMEOUT)
 }
 
 /// Arms a kill trigger. The simulator sends the signal itself, to avoid any delay.
-fn arm(stage: &mut RestartFixture, moment: Milestone, count: u64, delay: Duration) -> Result<(), Error> {
+fn arm(
+    stage: &mut RestartFixture,
+    moment: ProtocolMilestone,
+    count: u64,
+    delay: Duration,
+) -> Result<(), Error> {
     let pid = stage.pid();
     stage.simulator.request(&Command::Disarm)?;
     Ok(stage.simulator.arm(moment, count, delay, Some(pid))?)

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::Bug;
 use super::run::{RunResult, run};
-use super::setup::Setup;
+use super::setup::SimulationParams;
 
 /// Options of `sim`.
 #[derive(Clone, Debug, clap::Args)]
@@ -82,9 +82,9 @@ impl Options {
                 return;
             }
             let seed = first.wrapping_add(number);
-            let setup = Setup {
+            let setup = SimulationParams {
                 trace: self.trace.clone(),
-                ..Setup::of_seed(seed, self.nodes, self.minutes, self.bug)
+                ..SimulationParams::of_seed(seed, self.nodes, self.minutes, self.bug)
             };
             let run = run(&setup);
             if run.failure.is_some() {

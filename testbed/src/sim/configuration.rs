@@ -7,7 +7,7 @@ use std::path::Path;
 use holdfast_config::Config;
 
 use super::node::trunks::TRUNK;
-use super::setup::Setup;
+use super::setup::SimulationParams;
 use super::{lac, remote_lns};
 
 /// The secret of both RADIUS servers.
@@ -21,7 +21,7 @@ pub fn is_radius_user(user: &[u8]) -> bool {
     user.last().is_some_and(|last| last % 2 == 1)
 }
 
-pub fn for_setup(setup: &Setup) -> Config {
+pub fn for_setup(setup: &SimulationParams) -> Config {
     let prefixes: Vec<String> = setup.pool.iter().map(ToString::to_string).collect();
     let mut text = format!(
         r#"

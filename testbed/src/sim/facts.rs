@@ -88,7 +88,7 @@ pub enum BillingEvent {
 
 /// An event for the invariant checkers. Its time is that of the step that reports it.
 #[derive(Debug)]
-pub enum Fact {
+pub enum ObservedEvent {
     /// A node sends a control message of a tunnel.
     Control {
         node: u64,

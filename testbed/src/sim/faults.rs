@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::links::{LossDirection, Side};
+use super::links::{LossDirection, UplinkNetwork};
 use super::network::NetworkHost;
 use super::node::CrashKind;
 use super::rng::SimRng;
@@ -66,7 +66,7 @@ pub enum Fault {
     /// Links to the router of one side fail. A router restart affects all nodes.
     Links {
         nodes: Vec<u64>,
-        side: Side,
+        side: UplinkNetwork,
         lost: LossDirection,
         lasts: Duration,
     },
@@ -239,7 +239,11 @@ fn draw_link_fault(dice: &mut SimRng, node: u64, nodes: &[u64]) -> Fault {
     };
     Fault::Links {
         nodes,
-        side: if dice.happens(600) { Side::Lacs } else { Side::Core },
+        side: if dice.happens(600) {
+            UplinkNetwork::Lacs
+        } else {
+            UplinkNetwork::Core
+        },
         lost: match dice.below(4) {
             0 => LossDirection::ToNode,
             1 => LossDirection::FromNode,
@@ -312,7 +316,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::sim::Setup;
+    use crate::sim::SimulationParams;
 
     /// Names the kind of a fault, ignoring its parameters.
     fn kind(fault: &Fault) -> &'static str {
@@ -346,10 +350,10 @@ mod tests {
                 "a link that fails in one direction"
             }
             Fault::Links { nodes, side, .. } => match (nodes.len(), side) {
-                (0..=2, Side::Lacs) => "no route to the LACs",
-                (0..=2, Side::Core) => "no route to the core",
-                (_, Side::Lacs) => "restart of the LACs' router",
-                (_, Side::Core) => "restart of the core's router",
+                (0..=2, UplinkNetwork::Lacs) => "no route to the LACs",
+                (0..=2, UplinkNetwork::Core) => "no route to the core",
+                (_, UplinkNetwork::Lacs) => "restart of the LACs' router",
+                (_, UplinkNetwork::Core) => "restart of the core's router",
             },
             Fault::SlowDisk { .. } => "slow disk",
             Fault::Shuffle => "ECMP reshuffle",
@@ -371,11 +375,11 @@ mod tests {
     }
 
     fn drawn(nodes: u64) -> BTreeSet<&'static str> {
-        let setup = Setup {
+        let setup = SimulationParams {
             reconfigured: true,
             hasty: false,
             wayward: true,
-            ..Setup::of_seed(1, Some(nodes), 1, None)
+            ..SimulationParams::of_seed(1, Some(nodes), 1, None)
         };
         let mut world = World::new(setup);
         while world.step(Duration::from_secs(4)).is_some() {}
@@ -386,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_fault_is_drawn() {
+    fn random_selection_produces_every_kind_of_fault() {
         let of_three = drawn(3);
         let of_five = drawn(5);
         let all: BTreeSet<_> = of_three.union(&of_five).collect();

@@ -17,7 +17,7 @@ use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Event, SessionId, Settings, TunnelId};
 
 use super::configuration::TUNNEL_SECRET;
-use super::facts::{CallNumber, DatagramOrigin, Fact, LossReason, TunnelSerial};
+use super::facts::{CallNumber, DatagramOrigin, LossReason, ObservedEvent, TunnelSerial};
 use super::rng::SimRng;
 
 /// The subscriber of each LAC that requests outgoing calls.
@@ -38,7 +38,7 @@ const NO_REDIAL_PER_MILLE: u64 = 200;
 
 /// Dialling state of a subscriber.
 #[derive(Clone, Copy, Debug)]
-enum Subscriber {
+enum SubscriberDialState {
     Waiting {
         until: Duration,
     },
@@ -56,10 +56,10 @@ pub struct Lac {
     pub is_like_xl2tpd: bool,
     /// Whether the last control message came from a node that rides through.
     is_ridden_through: bool,
-    first_copies: sequence::FirstCopies,
+    first_copies: sequence::FirstTransmissions,
     line: caller::Lac,
     /// Set if the LAC uses L2TPv3.
-    v3: Option<v3::Translator>,
+    v3: Option<v3::V2ToV3Translator>,
     attempt: TunnelSerial,
     established: bool,
     has_left: bool,
@@ -67,7 +67,7 @@ pub struct Lac {
     reopen_at: Option<Duration>,
     /// Closed tunnels that still acknowledge retransmissions, with their expiry times.
     mourned: Vec<(Duration, Connection)>,
-    subscribers: Vec<Subscriber>,
+    subscribers: Vec<SubscriberDialState>,
     /// Subscriber index of each call.
     of_call: BTreeMap<SessionId, usize>,
     settings: Settings,
@@ -77,7 +77,7 @@ pub struct Lac {
     whim_every: Duration,
     dice: SimRng,
     out: Vec<Vec<u8>>,
-    facts: Vec<Fact>,
+    facts: Vec<ObservedEvent>,
 }
 
 /// Returns the source address of a LAC.
@@ -94,7 +94,9 @@ impl Lac {
             cookie: COOKIE,
             ..v3::Options::default()
         };
-        let v3 = dice.happens(WITH_L2TPV3).then(|| v3::Translator::new(options));
+        let v3 = dice
+            .happens(WITH_L2TPV3)
+            .then(|| v3::V2ToV3Translator::new(options));
         let name = if v3.is_some() && number > 0 {
             "signed"
         } else {
@@ -121,7 +123,7 @@ impl Lac {
             reopen_at: None,
             mourned: Vec::new(),
             of_call: BTreeMap::new(),
-            subscribers: vec![Subscriber::Waiting { until: now }; subscribers],
+            subscribers: vec![SubscriberDialState::Waiting { until: now }; subscribers],
             settings,
             // Call serial numbers are unique across LACs.
             next_serial: (number as CallNumber) << 24,
@@ -129,7 +131,7 @@ impl Lac {
             whim_every,
             dice,
             out: Vec::new(),
-            facts: vec![Fact::TunnelWanted { lac: number }],
+            facts: vec![ObservedEvent::TunnelWanted { lac: number }],
         }
     }
 
@@ -156,7 +158,7 @@ impl Lac {
 
     pub fn all_up(&self) -> bool {
         let wanting = self.subscribers.iter();
-        let wanting = wanting.filter(|subscriber| !matches!(subscriber, Subscriber::Away));
+        let wanting = wanting.filter(|subscriber| !matches!(subscriber, SubscriberDialState::Away));
         let are_answered = self.line.calls.values().all(|call| call.client.is_answered());
         self.established && self.subscribers_up() == wanting.count() && are_answered
     }
@@ -219,7 +221,7 @@ impl Lac {
                     .and_then(|session| self.line.calls.get_mut(&session));
                 let Some(call) = call else { return };
                 if let DatagramOrigin::Call(meant_for) = about {
-                    self.facts.push(Fact::FrameAtLac {
+                    self.facts.push(ObservedEvent::FrameAtLac {
                         lac: self.number,
                         serial: call.serial,
                         meant_for,
@@ -250,7 +252,7 @@ impl Lac {
         if let DatagramOrigin::Tunnel(tunnel) = about
             && self.line.connection.peer().tunnel == Some(tunnel)
         {
-            self.facts.push(Fact::ControlAtLac {
+            self.facts.push(ObservedEvent::ControlAtLac {
                 lac: self.number,
                 attempt: self.attempt,
                 tunnel,
@@ -280,7 +282,7 @@ impl Lac {
 
     pub fn poll_timeout(&self) -> Option<Duration> {
         let waiting = self.subscribers.iter().filter_map(|subscriber| match subscriber {
-            Subscriber::Waiting { until } if self.established => Some(*until),
+            SubscriberDialState::Waiting { until } if self.established => Some(*until),
             _ => None,
         });
         let clients = self
@@ -310,7 +312,7 @@ impl Lac {
         }
     }
 
-    pub fn take_facts(&mut self) -> Vec<Fact> {
+    pub fn take_facts(&mut self) -> Vec<ObservedEvent> {
         std::mem::take(&mut self.facts)
     }
 
@@ -319,7 +321,7 @@ impl Lac {
     pub fn restart(&mut self, now: Duration) {
         self.end_calls(now, &LossReason::Wanted);
         if self.dice.happens(NO_REDIAL_PER_MILLE) {
-            self.subscribers.fill(Subscriber::Away);
+            self.subscribers.fill(SubscriberDialState::Away);
         }
         let same = self.dice.happens(500);
         self.open_tunnel(now, same);
@@ -343,7 +345,7 @@ impl Lac {
         self.attempt += 1;
         self.first_copies.clear();
         (self.established, self.reopen_at) = (false, None);
-        self.facts.push(Fact::TunnelWanted { lac: self.number });
+        self.facts.push(ObservedEvent::TunnelWanted { lac: self.number });
     }
 
     /// Sends an LCP echo for every subscriber, and performs one random action.
@@ -402,7 +404,7 @@ impl Lac {
         match event {
             Event::Established => {
                 self.established = true;
-                self.facts.push(Fact::TunnelUp { lac: self.number });
+                self.facts.push(ObservedEvent::TunnelUp { lac: self.number });
             }
             Event::CallAnswered { local, peer } => {
                 if let Some(call) = self.line.calls.get_mut(&local) {
@@ -440,7 +442,7 @@ impl Lac {
             for event in std::mem::take(&mut call.client.events) {
                 match (event, self.line.connection.peer().tunnel, call.peer) {
                     (ClientEvent::Up(address), Some(tunnel), Some(session)) => {
-                        self.facts.push(Fact::ClientUp {
+                        self.facts.push(ObservedEvent::ClientUp {
                             lac: self.number,
                             serial: call.serial,
                             tunnel,
@@ -449,7 +451,7 @@ impl Lac {
                         });
                     }
                     (ClientEvent::Up(_), _, _) => {}
-                    (ClientEvent::Down(why), _, _) => self.facts.push(Fact::ClientDown {
+                    (ClientEvent::Down(why), _, _) => self.facts.push(ObservedEvent::ClientDown {
                         lac: self.number,
                         serial: call.serial,
                         loss: why.into(),
@@ -476,7 +478,8 @@ impl Lac {
             return;
         }
         for subscriber in 0..self.subscribers.len() {
-            if matches!(self.subscribers[subscriber], Subscriber::Waiting { until } if until <= now) {
+            if matches!(self.subscribers[subscriber], SubscriberDialState::Waiting { until } if until <= now)
+            {
                 self.place_call(now, subscriber);
             }
         }
@@ -492,12 +495,12 @@ impl Lac {
         self.line.calling_number = Some(format!("030{user}").into_bytes());
         self.line.called_number = (subscriber == OUTGOING && self.v3.is_none()).then(|| b"0800".to_vec());
         if !self.line.place_call(now, local, serial, client) {
-            self.subscribers[subscriber] = Subscriber::Waiting {
+            self.subscribers[subscriber] = SubscriberDialState::Waiting {
                 until: now + Duration::from_secs(1),
             };
             return;
         }
-        self.subscribers[subscriber] = Subscriber::Calling;
+        self.subscribers[subscriber] = SubscriberDialState::Calling;
         self.of_call.insert(local, subscriber);
     }
 
@@ -511,7 +514,7 @@ impl Lac {
             ClientEvent::Up(_) | ClientEvent::Over => None,
         });
         for loss in before.chain(is_up.then_some(loss)) {
-            self.facts.push(Fact::ClientDown {
+            self.facts.push(ObservedEvent::ClientDown {
                 lac: self.number,
                 serial: call.serial,
                 loss,
@@ -521,8 +524,8 @@ impl Lac {
             // A redial would replace the stale session, and hide a missing audit.
             self.subscribers[subscriber] =
                 match is_up && self.is_ridden_through && self.dice.happens(NO_REDIAL_PER_MILLE) {
-                    true => Subscriber::Away,
-                    false => Subscriber::Waiting {
+                    true => SubscriberDialState::Away,
+                    false => SubscriberDialState::Waiting {
                         until: now + self.dice.millis(500, 4_000),
                     },
                 };
@@ -539,7 +542,7 @@ impl Lac {
     fn end_tunnel(&mut self, now: Duration, loss: LossReason) {
         self.end_calls(now, &loss);
         if loss != LossReason::Wanted {
-            self.facts.push(Fact::TunnelLost {
+            self.facts.push(ObservedEvent::TunnelLost {
                 lac: self.number,
                 attempt: self.attempt,
                 loss,

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// The network that a link leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Side {
+pub enum UplinkNetwork {
     Lacs,
     Core,
 }
@@ -39,7 +39,7 @@ pub struct LinkFailure {
 }
 
 #[derive(Debug, Default)]
-struct Link {
+struct LinkFailureState {
     /// Packets to the node are dropped until this time.
     deaf_until: Duration,
     /// Packets from the node are dropped until this time.
@@ -63,10 +63,10 @@ impl RouteOutage {
 
 /// Failure state of all router links, by node and side.
 #[derive(Debug, Default)]
-pub struct Links(BTreeMap<(u64, Side), Link>);
+pub struct RouterLinks(BTreeMap<(u64, UplinkNetwork), LinkFailureState>);
 
-impl Links {
-    pub fn fail(&mut self, now: Duration, node: u64, side: Side, failure: LinkFailure) {
+impl RouterLinks {
+    pub fn fail(&mut self, now: Duration, node: u64, side: UplinkNetwork, failure: LinkFailure) {
         let link = self.0.entry((node, side)).or_default();
         let end = now + failure.lasts;
         if failure.lost != LossDirection::FromNode {
@@ -96,14 +96,20 @@ impl Links {
     }
 
     /// Returns the current or most recent period without routes.
-    pub fn last_gap(&self, now: Duration, node: u64, side: Side) -> Option<RouteOutage> {
+    pub fn last_gap(&self, now: Duration, node: u64, side: UplinkNetwork) -> Option<RouteOutage> {
         let gaps = &self.0.get(&(node, side))?.gaps;
         gaps.iter().rev().find(|gap| gap.from <= now).copied()
     }
 
     /// Returns the start of the latest route outage. Outages that are at most `pause` apart are treated as
     /// one.
-    pub fn outage_start(&self, now: Duration, node: u64, side: Side, pause: Duration) -> Option<Duration> {
+    pub fn outage_start(
+        &self,
+        now: Duration,
+        node: u64,
+        side: UplinkNetwork,
+        pause: Duration,
+    ) -> Option<Duration> {
         let gaps = &self.0.get(&(node, side))?.gaps;
         let mut begun = gaps.iter().rev().filter(|gap| gap.from <= now);
         let last = begun.next()?.from;
@@ -114,16 +120,16 @@ impl Links {
     }
 
     /// Whether the node and the router have routes to each other.
-    pub fn has_routes(&self, now: Duration, node: u64, side: Side) -> bool {
+    pub fn has_routes(&self, now: Duration, node: u64, side: UplinkNetwork) -> bool {
         self.last_gap(now, node, side).is_none_or(|gap| gap.is_over(now))
     }
 
-    pub fn carries_to_node(&self, now: Duration, node: u64, side: Side) -> bool {
+    pub fn carries_to_node(&self, now: Duration, node: u64, side: UplinkNetwork) -> bool {
         let link = self.0.get(&(node, side));
         link.is_none_or(|link| link.deaf_until <= now && self.has_routes(now, node, side))
     }
 
-    pub fn carries_from_node(&self, now: Duration, node: u64, side: Side) -> bool {
+    pub fn carries_from_node(&self, now: Duration, node: u64, side: UplinkNetwork) -> bool {
         let link = self.0.get(&(node, side));
         link.is_none_or(|link| link.mute_until <= now && self.has_routes(now, node, side))
     }
@@ -135,7 +141,7 @@ impl Links {
     }
 }
 
-impl Link {
+impl LinkFailureState {
     fn add(&mut self, gap: RouteOutage) {
         self.gaps.push(gap);
         self.gaps.sort_by_key(|gap| gap.from);
@@ -167,42 +173,60 @@ mod tests {
     }
 
     #[test]
-    fn packets_are_lost_first_and_routes_return_last() {
-        let mut links = Links::default();
-        links.fail(ms(0), 1, Side::Lacs, failure(LossDirection::ToNode, 3_000));
+    fn failed_link_drops_packets_before_its_routes_are_withdrawn() {
+        let mut links = RouterLinks::default();
+        links.fail(
+            ms(0),
+            1,
+            UplinkNetwork::Lacs,
+            failure(LossDirection::ToNode, 3_000),
+        );
         let of = |now| {
             (
-                links.carries_to_node(ms(now), 1, Side::Lacs),
-                links.carries_from_node(ms(now), 1, Side::Lacs),
-                links.has_routes(ms(now), 1, Side::Lacs),
+                links.carries_to_node(ms(now), 1, UplinkNetwork::Lacs),
+                links.carries_from_node(ms(now), 1, UplinkNetwork::Lacs),
+                links.has_routes(ms(now), 1, UplinkNetwork::Lacs),
             )
         };
         assert_eq!(of(100), (false, true, true));
         assert_eq!(of(200), (false, false, false));
         assert_eq!(of(3_999), (false, false, false));
         assert_eq!(of(4_000), (true, true, true));
-        assert!(links.has_routes(ms(300), 1, Side::Core) && links.has_routes(ms(300), 2, Side::Lacs));
+        assert!(
+            links.has_routes(ms(300), 1, UplinkNetwork::Core)
+                && links.has_routes(ms(300), 2, UplinkNetwork::Lacs)
+        );
         assert_eq!(links.restored_at(), ms(4_000));
     }
 
     #[test]
     fn short_failures_keep_routes_and_overlapping_ones_merge() {
-        let mut links = Links::default();
-        links.fail(ms(0), 1, Side::Core, failure(LossDirection::Everything, 150));
-        assert_eq!(links.last_gap(ms(10_000), 1, Side::Core), None);
+        let mut links = RouterLinks::default();
+        links.fail(
+            ms(0),
+            1,
+            UplinkNetwork::Core,
+            failure(LossDirection::Everything, 150),
+        );
+        assert_eq!(links.last_gap(ms(10_000), 1, UplinkNetwork::Core), None);
         links.fail(
             ms(1_000),
             1,
-            Side::Core,
+            UplinkNetwork::Core,
             failure(LossDirection::Everything, 3_000),
         );
-        links.fail(ms(2_000), 1, Side::Core, failure(LossDirection::FromNode, 5_000));
+        links.fail(
+            ms(2_000),
+            1,
+            UplinkNetwork::Core,
+            failure(LossDirection::FromNode, 5_000),
+        );
         let gap = RouteOutage {
             from: ms(1_200),
             until: ms(8_000),
         };
-        assert_eq!(links.last_gap(ms(2_500), 1, Side::Core), Some(gap));
+        assert_eq!(links.last_gap(ms(2_500), 1, UplinkNetwork::Core), Some(gap));
         links.heal(ms(3_000));
-        assert!(links.has_routes(ms(3_000), 1, Side::Core));
+        assert!(links.has_routes(ms(3_000), 1, UplinkNetwork::Core));
     }
 }

@@ -19,5 +19,5 @@ mod wire;
 
 pub use machine::{CrashKind, Machine, ProcessInput};
 pub use process::{Process, ProcessOutput};
-pub use reachability::Routes;
+pub use reachability::SimulatedRoutingState;
 pub use wire::NodeMessage;

@@ -13,7 +13,7 @@ use holdfast_protocol::iana::call_result;
 use holdfast_protocol::message::{Cdn, Message, Occn, Sccrq};
 use holdfast_protocol::{CloseReason, Connection, Event, ExtendedEvent, SessionId, Settings, TunnelId};
 
-use super::facts::{Fact, LossReason};
+use super::facts::{LossReason, ObservedEvent};
 use super::rng::SimRng;
 
 /// Last address octet of the first remote LNS. This octet distinguishes remote LNSs from LACs.
@@ -60,7 +60,7 @@ pub struct RemoteLns {
     echoes: bool,
     dice: SimRng,
     out: Vec<Vec<u8>>,
-    facts: Vec<Fact>,
+    facts: Vec<ObservedEvent>,
 }
 
 impl RemoteLns {
@@ -173,7 +173,7 @@ impl RemoteLns {
         std::mem::take(&mut self.out)
     }
 
-    pub fn take_facts(&mut self) -> Vec<Fact> {
+    pub fn take_facts(&mut self) -> Vec<ObservedEvent> {
         std::mem::take(&mut self.facts)
     }
 
@@ -199,7 +199,7 @@ impl RemoteLns {
                 match event {
                     ExtendedEvent::Basic(event) => {
                         if matches!(event, Event::Closed(CloseReason::NoAnswer)) {
-                            self.facts.push(Fact::FarGaveUp { line: self.line });
+                            self.facts.push(ObservedEvent::FarGaveUp { line: self.line });
                         }
                         self.taken += u32::from(matches!(event, Event::CallRequested { .. }));
                         lost.extend(tunnel.on_event(now, event, &link, (seed, self.taken)));
@@ -217,11 +217,12 @@ impl RemoteLns {
             }
             let (links, line) = (tunnel.poll_links(now, self.serves, &mut self.out), self.line);
             if links.contains(&LossReason::GaveUp) {
-                self.facts.push(Fact::EchoesLost { line });
+                self.facts.push(ObservedEvent::EchoesLost { line });
             }
             // The LACs report losses of switched sessions, so the next LNS does not.
             let told = lost.into_iter().chain(links).filter(|_| !self.serves);
-            self.facts.extend(told.map(|loss| Fact::LineDown { line, loss }));
+            self.facts
+                .extend(told.map(|loss| ObservedEvent::LineDown { line, loss }));
             tunnel.connection.accept(now, tunnel.connection.progress());
             while let Some(datagram) = tunnel.connection.poll_transmit(now) {
                 self.out.push(datagram);

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use holdfast_telemetry::metrics::Metrics;
 
-use super::facts::Fact;
+use super::facts::ObservedEvent;
 use super::panics;
-use super::setup::Setup;
+use super::setup::SimulationParams;
 use super::world::World;
 use crate::invariants::{Invariants, Violation};
 
@@ -35,12 +35,12 @@ pub struct RunResult {
     pub digest: u64,
     /// The sum over all nodes.
     pub metrics: Arc<Metrics>,
-    pub failure: Option<Failure>,
+    pub failure: Option<InvariantFailure>,
 }
 
 /// An invariant violation.
 #[derive(Debug)]
-pub struct Failure {
+pub struct InvariantFailure {
     pub invariant: &'static str,
     pub at: Duration,
     pub what: String,
@@ -49,12 +49,12 @@ pub struct Failure {
 }
 
 /// Runs a seed.
-pub fn run(setup: &Setup) -> RunResult {
+pub fn run(setup: &SimulationParams) -> RunResult {
     let mut world = World::new(setup.clone());
     // Report a panic like any other violation. Afterwards the world is only read.
     let outcome = catch_unwind(AssertUnwindSafe(|| run_phases(&mut world, setup)));
     let violation = outcome.unwrap_or_else(|_| panics::check()).err();
-    let failure = violation.map(|Violation { invariant, what }| Failure {
+    let failure = violation.map(|Violation { invariant, what }| InvariantFailure {
         invariant,
         at: world.now(),
         what,
@@ -78,14 +78,17 @@ pub fn run(setup: &Setup) -> RunResult {
     }
 }
 
-/// Prints all facts except the very frequent `Fact::Turn`.
-fn print_facts(now: Duration, facts: &[Fact]) {
-    for fact in facts.iter().filter(|fact| !matches!(fact, Fact::Turn { .. })) {
+/// Prints all facts except the very frequent `ObservedEvent::Turn`.
+fn print_facts(now: Duration, facts: &[ObservedEvent]) {
+    for fact in facts
+        .iter()
+        .filter(|fact| !matches!(fact, ObservedEvent::Turn { .. }))
+    {
         println!("{:.6} {fact:?}", now.as_secs_f64());
     }
 }
 
-fn run_phases(world: &mut World, setup: &Setup) -> Result<(), Violation> {
+fn run_phases(world: &mut World, setup: &SimulationParams) -> Result<(), Violation> {
     let mut invariants = Invariants::default();
     let mut until = |world: &mut World, end| -> Result<(), Violation> {
         while let Some(facts) = world.step(end) {

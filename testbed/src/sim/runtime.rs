@@ -24,28 +24,28 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_cluster::{NodeId, Refusal, Replica, Verdict};
 use holdfast_config::Config;
 use holdfast_control::engine::{
-    Clock, ControlPlaneState, EngineHandles, Restore, SessionEngine, TunnelEngine,
+    Clock, ControlPlaneState, EngineHandles, RestoreReason, SessionEngine, TunnelEngine,
 };
 use holdfast_dataplane::ethernet::Vlan;
 use holdfast_dataplane::ethernet::frame::Tag;
 use holdfast_dataplane::mppe::KeyChain;
-use holdfast_io::Inbound;
-use holdfast_lns::entropy::Entropy;
+use holdfast_io::InboundMessage;
+use holdfast_lns::entropy::SeededRng;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::members::{ClusterView, relay_codec};
 use holdfast_runtime::messages::ShardSender;
-use holdfast_runtime::peers::AnchoredPacket;
+use holdfast_runtime::peers::TcpForwardedPacket;
 use holdfast_runtime::radius_sockets::OutcomeCallback;
-use holdfast_runtime::table::ReplyTo;
+use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_runtime::table::engine::TableEngine;
 use holdfast_runtime::table::forwarding::route_sync::RouteSync;
-use holdfast_runtime::table::indexes::directory::Directory;
-use holdfast_runtime::table::thread::handle::{self, Request, TableReceiver, take_command};
+use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
+use holdfast_runtime::table::thread::handle::{self, TableReceiver, TableRequest, take_command};
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::oneshot;
 
 use self::actors::Shard;
-use self::packets::Packets;
+use self::packets::SimulatedPacketPath;
 
 /// How long a process waits for the result of its `Take` before it proposes another.
 const TAKE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -128,7 +128,7 @@ impl Clock for VirtualClock {
 
 /// A proposed `Take` whose result is pending.
 #[derive(Debug)]
-struct PendingTake {
+struct PendingOwnershipProposal {
     until: Duration,
     incarnation: u64,
     verdict: oneshot::Receiver<Verdict>,
@@ -142,9 +142,9 @@ pub struct Runtime {
     pub table: TableEngine,
     requests: TableReceiver,
     clock: Arc<VirtualClock>,
-    packets: Packets,
+    packets: SimulatedPacketPath,
     shards: Vec<Shard>,
-    taking: Option<PendingTake>,
+    taking: Option<PendingOwnershipProposal>,
     events: Vec<Event>,
 }
 
@@ -160,20 +160,20 @@ impl Runtime {
         let surroundings = EngineHandles {
             config: Arc::new(ArcSwap::new(config.clone())),
             table,
-            directory: Arc::new(Directory::new(senders.len())),
+            directory: Arc::new(TunnelSessionIndex::new(senders.len())),
             shards: senders.clone(),
             cluster: start.cluster,
             clock: clock.clone(),
             metrics: start.metrics,
         };
         let shared = Arc::new(ControlPlaneState::new(surroundings, replica.table(), true));
-        let packets = Packets::new(&config);
+        let packets = SimulatedPacketPath::new(&config);
         let reach = RouteSync::default();
         let filters = Arc::new(Filters::new(&config.filters, &Filters::default()));
         let mut forwarding = shared.forwarding(Box::new(packets.clone()), reach, filters);
         forwarding.rebuild(start.now, replica.table());
-        let mut entropy = Entropy::new(start.seed);
-        let shard = |(index, inbox)| Shard::new(shared.clone(), index, inbox, Entropy::new(entropy.seed()));
+        let mut entropy = SeededRng::new(start.seed);
+        let shard = |(index, inbox)| Shard::new(shared.clone(), index, inbox, SeededRng::new(entropy.seed()));
         Self {
             table: TableEngine::new(&requests, replica, forwarding, senders),
             shards: inboxes.into_iter().enumerate().map(shard).collect(),
@@ -217,7 +217,7 @@ impl Runtime {
                     published.bear();
                     self.shards
                         .iter_mut()
-                        .for_each(|shard| shard.restore(Restore::AtStart));
+                        .for_each(|shard| shard.restore(RestoreReason::AtStart));
                 }
                 Err(oneshot::error::TryRecvError::Empty) if now < taking.until => {}
                 Ok(_) | Err(_) => self.taking = None,
@@ -229,12 +229,13 @@ impl Runtime {
                     self.shared.cluster.is_some(),
                 );
                 let (waiter, verdict) = oneshot::channel();
-                self.taking = Some(PendingTake {
+                self.taking = Some(PendingOwnershipProposal {
                     until: now + TAKE_TIMEOUT,
                     incarnation: take.incarnation,
                     verdict,
                 });
-                self.table.propose(ReplyTo::Waiter(waiter), take.into());
+                self.table
+                    .propose(ProposalReplyTarget::Waiter(waiter), take.into());
             }
             None => {}
         }
@@ -246,7 +247,7 @@ impl Runtime {
     }
 
     /// The next request for the table.
-    pub fn poll_request(&self) -> Option<Request> {
+    pub fn poll_request(&self) -> Option<TableRequest> {
         self.requests.poll_request()
     }
 
@@ -261,7 +262,7 @@ impl Runtime {
     }
 
     /// Processes an anchored session's packet that another node has forwarded.
-    pub fn handle_passed(&mut self, passed: AnchoredPacket) {
+    pub fn handle_passed(&mut self, passed: TcpForwardedPacket) {
         if let Some(packet) = self
             .packets
             .handle_inter_node_packet(&self.shared, passed, &mut self.events)
@@ -271,7 +272,7 @@ impl Runtime {
     }
 
     /// Queues a packet for the control plane of its shard.
-    pub fn handle_packet(&mut self, packet: Inbound) {
+    pub fn handle_packet(&mut self, packet: InboundMessage) {
         let shard = relay_codec::tunnel_of(&packet).map_or(0, |tunnel| tunnel.shard(self.shards.len()));
         self.shards[shard].packets.push_back(packet);
     }

@@ -23,7 +23,7 @@ pub struct NetworkConditions {
 
 /// Parameters of one simulation run.
 #[derive(Clone, Debug)]
-pub struct Setup {
+pub struct SimulationParams {
     pub seed: u64,
     /// Number of initial members, with IDs from 1. Nodes added later get higher IDs.
     pub nodes: u64,
@@ -86,7 +86,7 @@ pub struct Setup {
     pub trace: Option<Range<Duration>>,
 }
 
-impl Setup {
+impl SimulationParams {
     /// Derives a run with `minutes` of faults. If `nodes` is `None`, the seed chooses: usually three nodes,
     /// otherwise two and a witness, or five.
     pub fn of_seed(seed: u64, nodes: Option<u64>, minutes: u64, bug: Option<Bug>) -> Self {

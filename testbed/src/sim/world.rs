@@ -27,15 +27,15 @@ use holdfast_telemetry::metrics::Metrics;
 
 use crate::sim::configuration;
 use crate::sim::event_queue::EventQueue;
-use crate::sim::facts::{DatagramOrigin, Fact};
+use crate::sim::facts::{DatagramOrigin, ObservedEvent};
 use crate::sim::faults::Fault;
 use crate::sim::lac::Lac;
-use crate::sim::links::{Links, Side};
+use crate::sim::links::{RouterLinks, UplinkNetwork};
 use crate::sim::network::{Network, NetworkHost};
 use crate::sim::node::{CrashKind, Machine, NodeMessage, Process, ProcessInput, ProcessOutput};
 use crate::sim::remote_lns::RemoteLns;
 use crate::sim::rng::SimRng;
-use crate::sim::setup::Setup;
+use crate::sim::setup::SimulationParams;
 pub use operator::{MembershipCommand, OperatorCommand};
 pub use slow_nodes::{ThrottleCycle, TimingFault};
 
@@ -93,8 +93,8 @@ enum ScheduledEvent {
     /// Periodic check, while links are down, of whether the failure still affects service.
     Links,
     Trouble,
-    Sickness(slow_nodes::Step),
-    Outage(outages::Step),
+    Sickness(slow_nodes::TimingFaultStep),
+    Outage(outages::OutageStep),
     /// An actor panics, or a CoA or Disconnect request arrives.
     Meddling(SimRng),
 }
@@ -102,7 +102,7 @@ enum ScheduledEvent {
 /// The complete state of one simulation run.
 #[derive(Debug)]
 pub struct World {
-    setup: Setup,
+    setup: SimulationParams,
     config: Arc<Config>,
     /// Metrics shared by all nodes.
     pub metrics: Arc<Metrics>,
@@ -119,8 +119,8 @@ pub struct World {
     far: Vec<RemoteLns>,
     far_timers: Vec<Option<Duration>>,
     network: Network,
-    links: Links,
-    outages: outages::Outages,
+    links: RouterLinks,
+    outages: outages::OutageState,
     /// When the last message of each connection between nodes arrives, and the last one that is not skipped. The key is
     /// the sender, its process and the receiver.
     streams: BTreeMap<(u64, u64, u64), (Duration, Duration)>,
@@ -133,14 +133,14 @@ pub struct World {
     orders_done: u64,
     /// Periods affected by faults, sorted and non-overlapping.
     disturbances: Vec<(Duration, Duration)>,
-    facts: Vec<Fact>,
+    facts: Vec<ObservedEvent>,
     steps: u64,
     /// Log of injected faults, for failure reports.
     pub trail: Vec<(Duration, String)>,
 }
 
 impl World {
-    pub fn new(setup: Setup) -> Self {
+    pub fn new(setup: SimulationParams) -> Self {
         let seed = setup.seed;
         super::panics::install_hook();
         plant(
@@ -170,8 +170,8 @@ impl World {
                 .collect(),
             far_timers: vec![None; setup.lines + usize::from(setup.onward)],
             network: Network::new(setup.inside, setup.outside, SimRng::new(seed, 2)),
-            links: Links::default(),
-            outages: outages::Outages::default(),
+            links: RouterLinks::default(),
+            outages: outages::OutageState::default(),
             streams: BTreeMap::new(),
             sooner: None,
             dice: SimRng::new(seed, 3),
@@ -198,7 +198,7 @@ impl World {
         match world.setup.outages {
             true => world.agenda.schedule(
                 first + 5 * LAC_START_DELAY,
-                ScheduledEvent::Outage(outages::Step::Draw),
+                ScheduledEvent::Outage(outages::OutageStep::Draw),
             ),
             false => world.agenda.schedule(first, ScheduledEvent::Trouble),
         }
@@ -210,7 +210,7 @@ impl World {
             );
         }
         if world.setup.sick {
-            let draw = slow_nodes::Step::Draw(SimRng::new(seed, 10));
+            let draw = slow_nodes::TimingFaultStep::Draw(SimRng::new(seed, 10));
             world
                 .agenda
                 .schedule(2 * LAC_START_DELAY, ScheduledEvent::Sickness(draw));
@@ -299,8 +299,8 @@ impl World {
         longest.max(calm_until.saturating_sub(begin))
     }
 
-    pub fn trunk_schedule(&self) -> super::node::trunks::TrunkSchedule {
-        super::node::trunks::TrunkSchedule::of(&self.setup)
+    pub fn trunk_schedule(&self) -> super::node::trunks::TrunkFailureSchedule {
+        super::node::trunks::TrunkFailureSchedule::of(&self.setup)
     }
 
     /// Returns whether RADIUS authenticates some of the subscribers.
@@ -362,7 +362,7 @@ impl World {
 
     /// Handles the next event up to time `end` and returns its facts. Returns `None` if there is no such
     /// event.
-    pub fn step(&mut self, end: Duration) -> Option<Vec<Fact>> {
+    pub fn step(&mut self, end: Duration) -> Option<Vec<ObservedEvent>> {
         let Some((at, happening)) = self.agenda.pop_until(end) else {
             self.now = end;
             return None;
@@ -484,7 +484,7 @@ impl World {
                     let Some(lac) = self.lacs.iter().position(|lac| lac.address == to) else {
                         continue;
                     };
-                    if !self.links.carries_from_node(self.now, node, Side::Lacs) {
+                    if !self.links.carries_from_node(self.now, node, UplinkNetwork::Lacs) {
                         continue;
                     }
                     let copies = self.network.send(
@@ -597,7 +597,7 @@ impl World {
     }
 
     fn send_to_remote_lns(&mut self, node: u64, line: usize, octets: &[u8]) {
-        if !self.links.carries_from_node(self.now, node, Side::Lacs) {
+        if !self.links.carries_from_node(self.now, node, UplinkNetwork::Lacs) {
             return;
         }
         let to = NetworkHost::Lac(REMOTE_LNS_BASE_INDEX + line);
@@ -624,7 +624,7 @@ impl World {
         let Some(node) = self.outages.forced_route.or(self.network.route(lac, &announcing)) else {
             return;
         };
-        if !self.links.carries_to_node(self.now, node, Side::Lacs) {
+        if !self.links.carries_to_node(self.now, node, UplinkNetwork::Lacs) {
             return;
         }
         let control = octets[0] & 0x80 != 0;
@@ -648,7 +648,7 @@ impl World {
 
     /// Returns the next hops of the LACs' router, including failed nodes whose routes are not yet withdrawn.
     pub fn announcing(&self) -> Vec<u64> {
-        let is_heard = |id| self.links.has_routes(self.now, id, Side::Lacs);
+        let is_heard = |id| self.links.has_routes(self.now, id, UplinkNetwork::Lacs);
         let standing = |machine: &Machine| {
             let process = machine.process().filter(|_| is_heard(machine.id()));
             process.and_then(Process::route_preference)

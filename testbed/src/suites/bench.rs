@@ -10,8 +10,8 @@ use holdfast_host::toolchain::current_profile;
 
 use super::cargo::run_captured;
 use super::commands::testbed_command;
-use super::{Context, Outcome};
-use crate::bench::forwarding::results::{Document, FORMAT};
+use super::{SuiteOutcome, TestRunContext};
+use crate::bench::forwarding::results::{FORMAT, JsonReport};
 use crate::bench::{FAST_PATH_SHARE, ServerKind, quick_case_names};
 
 /// Allows for two minutes of measurements on a slow machine.
@@ -20,27 +20,27 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// Number of sessions that reconnect at once.
 const OUTAGE_SESSIONS: &str = "500";
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(measure)
 }
 
-fn measure(node: &Path) -> Outcome {
+fn measure(node: &Path) -> SuiteOutcome {
     let Ok(folder) = tempfile::tempdir() else {
-        return Outcome::single("bench --quick", Err("cannot create a temporary directory".into()));
+        return SuiteOutcome::single("bench --quick", Err("cannot create a temporary directory".into()));
     };
     let file = folder.path().join("bench.json");
     let mut command = testbed_command(node, &["bench", "--quick"]);
     command.arg("--json").arg(&file);
     let (succeeded, transcript) = run_captured(&mut command, TIMEOUT);
     if !succeeded {
-        return Outcome::single("bench --quick", Err(transcript));
+        return SuiteOutcome::single("bench --quick", Err(transcript));
     }
     if current_profile() != "release" {
         println!("built for tests; to measure: cargo run --release -p holdfast-testbed -- bench");
     }
     println!("{transcript}");
     let text = fs::read_to_string(&file).unwrap_or_default();
-    let mut outcome = Outcome::single("bench --quick", Ok(()));
+    let mut outcome = SuiteOutcome::single("bench --quick", Ok(()));
     outcome.add("its JSON", check_results(&text));
     outcome.add(
         "bench --outage",
@@ -76,7 +76,7 @@ const MIN_FAST_PATH_PERCENT: f64 = 90.0;
 /// Checks that the results have the documented format, that each server forwarded packets in every case, and
 /// that the fast path cases used the fast path.
 fn check_results(text: &str) -> Result<(), String> {
-    let document: Document = serde_json::from_str(text).map_err(|error| format!("{error}: {text}"))?;
+    let document: JsonReport = serde_json::from_str(text).map_err(|error| format!("{error}: {text}"))?;
     if document.format != FORMAT {
         return Err(format!("format {} instead of {FORMAT}", document.format));
     }
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn low_fast_path_share_fails() {
+    fn benchmark_fails_if_too_few_packets_take_the_fast_path() {
         let slow = check_results(&document(1.0, 1.0, 12.0)).unwrap_err();
         assert!(slow.starts_with("12.0 % of the packets of fast/"), "{slow}");
     }

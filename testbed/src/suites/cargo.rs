@@ -10,14 +10,14 @@ use holdfast_host::command::describe;
 use holdfast_host::toolchain::{self, current_profile};
 use holdfast_lab::process::ProcessGroup;
 
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 /// A build that takes longer is assumed to hang.
 pub const CARGO_TIMEOUT: Duration = Duration::from_secs(1500);
 
-pub fn fmt(context: &Context) -> Outcome {
+pub fn fmt(context: &TestRunContext) -> SuiteOutcome {
     let check = ["fmt", "--all", "--", "--check", "--color=never"];
-    let mut outcome = Outcome::default();
+    let mut outcome = SuiteOutcome::default();
     outcome.add("cargo fmt", succeed(&context.workspace, &check));
     outcome.add(
         "cargo fmt of the fuzz targets",
@@ -26,7 +26,7 @@ pub fn fmt(context: &Context) -> Outcome {
     outcome
 }
 
-pub fn clippy(context: &Context) -> Outcome {
+pub fn clippy(context: &TestRunContext) -> SuiteOutcome {
     let arguments = [
         "clippy",
         "--profile",
@@ -37,7 +37,7 @@ pub fn clippy(context: &Context) -> Outcome {
         "-D",
         "warnings",
     ];
-    Outcome::single("cargo clippy", succeed(&context.workspace, &arguments))
+    SuiteOutcome::single("cargo clippy", succeed(&context.workspace, &arguments))
 }
 
 /// Runs cargo. On failure, the error is cargo's output.

@@ -11,18 +11,18 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::helm;
 use serde_json::{Value, json};
 
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 /// The oldest and newest Kubernetes versions that the validator supports.
 const VERSIONS: [&str; 2] = ["1.25", "1.37"];
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     let programs = match helm::programs() {
         Ok(programs) => programs,
-        Err(error) => return Outcome::single("helm", Err(error.to_string())),
+        Err(error) => return SuiteOutcome::single("helm", Err(error.to_string())),
     };
     context.with_node(|node| {
-        let chart = Chart {
+        let chart = HelmChart {
             chart: context.workspace.join("helm"),
             programs: programs.clone(),
         };
@@ -47,7 +47,7 @@ pub fn run(context: &Context) -> Outcome {
                 chart.renders_manual_example()
             }),
         ];
-        let mut outcome = Outcome::default();
+        let mut outcome = SuiteOutcome::default();
         for (name, test) in tests {
             outcome.add(name, test().map_err(|error| error.to_string()));
         }
@@ -88,12 +88,12 @@ fn values() -> Value {
     })
 }
 
-struct Chart {
+struct HelmChart {
     chart: PathBuf,
     programs: PathBuf,
 }
 
-impl Chart {
+impl HelmChart {
     fn render(&self, helm: &str, values: &Value, more: &[&str]) -> Result<String> {
         let file = tempfile::NamedTempFile::new().map_err(|source| Error::io("values", source))?;
         fs::write(file.path(), values.to_string()).map_err(|source| Error::io(file.path(), source))?;

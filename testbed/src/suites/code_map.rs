@@ -13,11 +13,11 @@ use super::purity::relative;
 const PAGE: &str = "ARCHITECTURE.md";
 
 /// For the directory of each crate, the last path components of the crates that it uses.
-type Map = BTreeMap<String, BTreeSet<String>>;
+type CrateDependencyMap = BTreeMap<String, BTreeSet<String>>;
 
 /// The output of `cargo metadata`.
 #[derive(Deserialize)]
-struct Metadata {
+struct CargoMetadata {
     packages: Vec<Package>,
 }
 
@@ -42,7 +42,7 @@ pub fn differences(workspace: &Path) -> Result<Vec<String>, String> {
     Ok(compare(&documented(&page), &actual(workspace)?))
 }
 
-fn compare(documented: &Map, actual: &Map) -> Vec<String> {
+fn compare(documented: &CrateDependencyMap, actual: &CrateDependencyMap) -> Vec<String> {
     let directories: BTreeSet<&String> = documented.keys().chain(actual.keys()).collect();
     let difference = |directory: &String| match (documented.get(directory), actual.get(directory)) {
         (None, _) => Some(format!("{PAGE} has no row for the crate {directory}")),
@@ -54,7 +54,7 @@ fn compare(documented: &Map, actual: &Map) -> Vec<String> {
     directories.into_iter().filter_map(difference).collect()
 }
 
-fn documented(page: &str) -> Map {
+fn documented(page: &str) -> CrateDependencyMap {
     let quoted =
         |cell: &str| -> BTreeSet<String> { cell.split('`').skip(1).step_by(2).map(str::to_owned).collect() };
     let row = |line: &str| match line.split(" | ").collect::<Vec<_>>()[..] {
@@ -67,8 +67,8 @@ fn documented(page: &str) -> Map {
     section.into_iter().flat_map(str::lines).filter_map(row).collect()
 }
 
-fn actual(workspace: &Path) -> Result<Map, String> {
-    let Metadata { packages } = toolchain::metadata(workspace)?;
+fn actual(workspace: &Path) -> Result<CrateDependencyMap, String> {
+    let CargoMetadata { packages } = toolchain::metadata(workspace)?;
     let name = |dependency: &Dependency| {
         let path = dependency.path.as_ref().filter(|_| dependency.kind.is_none())?;
         Some(path.file_name()?.to_string_lossy().into_owned())
@@ -90,7 +90,7 @@ mod tests {
     const TEXT: &str = "# A\n## Code map\n\n| Crate | Contents | Uses |\n|---|---|---|\n| `ppp` | frames | nothing |\n\
                         | `node/lns` | tunnels, `pure` | `ppp` |\n\n## Next\n| `a` | b | `c` |\n";
 
-    fn map(rows: &[(&str, &[&str])]) -> Map {
+    fn map(rows: &[(&str, &[&str])]) -> CrateDependencyMap {
         let names = |uses: &[&str]| uses.iter().map(|name| (*name).to_owned()).collect();
         rows.iter()
             .map(|(directory, uses)| ((*directory).to_owned(), names(uses)))
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn every_difference_from_the_table_is_reported() {
+    fn undocumented_or_stale_crates_and_dependencies_are_reported() {
         let count = |actual: &[(&str, &[&str])]| compare(&documented(TEXT), &map(actual)).len();
         assert_eq!(count(&[("ppp", &[]), ("node/lns", &["ppp"])]), 0);
         assert_eq!(count(&[("ppp", &["lns"]), ("node/lns", &[])]), 2);

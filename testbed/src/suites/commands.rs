@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_host::command::current_executable;
 
 use super::cargo::run_captured;
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 const DEMO_TIMEOUT: Duration = Duration::from_secs(120);
 /// The simulation keeps two cores busy for this long.
@@ -36,10 +36,10 @@ const NO_QUORUM_L2TPV3: &[&str] = &["chaos", "no-quorum", "--l2tpv3", "udp"];
 const FAULTS_TIMEOUT: Duration = Duration::from_secs(400);
 
 /// Runs each variant of the demo, whether it needs root or not.
-pub fn demo(context: &Context) -> Outcome {
+pub fn demo(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let play = |arguments: &[&str]| succeed(&mut testbed_command(node, arguments), DEMO_TIMEOUT);
-        let mut outcome = Outcome::single("demo --one", play(&["demo", "--one"]));
+        let mut outcome = SuiteOutcome::single("demo --one", play(&["demo", "--one"]));
         outcome.add("demo", play(&["demo", "--outage", "10"]));
         outcome.add(
             "demo --console",
@@ -51,7 +51,7 @@ pub fn demo(context: &Context) -> Outcome {
 
 /// Runs the simulation with new random seeds. It prints the first seed, and the command that reproduces a
 /// failure.
-pub fn sim(context: &Context) -> Outcome {
+pub fn sim(context: &TestRunContext) -> SuiteOutcome {
     let (seeds, seconds, limit) = if context.long {
         ("10000", "900", LONG_SIM_TIMEOUT)
     } else {
@@ -59,17 +59,17 @@ pub fn sim(context: &Context) -> Outcome {
     };
     let mut command = Command::new(current_executable());
     command.args(["sim", "--seeds", seeds, "--threads", "2", "--seconds", seconds]);
-    Outcome::single("sim", succeed(&mut command, limit))
+    SuiteOutcome::single("sim", succeed(&mut command, limit))
 }
 
 /// Runs the restart storm in parallel with the timed kills, because both mostly wait for timers.
-pub fn restart(context: &Context) -> Outcome {
+pub fn restart(context: &TestRunContext) -> SuiteOutcome {
     let others = ["unacknowledged", "hello", "burst", "held", "opened"];
     context.with_node(|node| {
         let play = |scenario| scenarios(node, &["restart", "--scenario", scenario], RESTART_TIMEOUT);
         std::thread::scope(|scope| {
             let storm = scope.spawn(|| play("storm"));
-            let mut outcome = Outcome::default();
+            let mut outcome = SuiteOutcome::default();
             others.iter().for_each(|moment| outcome.merge(play(moment)));
             outcome.merge(
                 storm
@@ -83,7 +83,7 @@ pub fn restart(context: &Context) -> Outcome {
 
 /// By default: kills, a power cut, a partition, a lost link, a lost quorum, and one scenario each for RADIUS,
 /// IPsec, MPPE and Ethernet.
-pub fn chaos(context: &Context) -> Outcome {
+pub fn chaos(context: &TestRunContext) -> SuiteOutcome {
     if context.long {
         return context.with_node(|node| {
             let play = |arguments: &[&str]| {
@@ -124,7 +124,7 @@ pub fn chaos(context: &Context) -> Outcome {
     context.with_node(|node| scenarios(node, &arguments, CHAOS_TIMEOUT))
 }
 
-pub fn faults(context: &Context) -> Outcome {
+pub fn faults(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| scenarios(node, &["faults"], FAULTS_TIMEOUT))
 }
 
@@ -136,9 +136,9 @@ pub fn testbed_command(node: &Path, arguments: &[&str]) -> Command {
 }
 
 /// Runs a testbed command, and collects the `ok NAME: ...` or `FAIL NAME: ...` line of each scenario.
-fn scenarios(node: &Path, arguments: &[&str], limit: Duration) -> Outcome {
+fn scenarios(node: &Path, arguments: &[&str], limit: Duration) -> SuiteOutcome {
     let (succeeded, transcript) = run_captured(&mut testbed_command(node, arguments), limit);
-    let mut outcome = Outcome::default();
+    let mut outcome = SuiteOutcome::default();
     for (at, line) in transcript.lines().enumerate() {
         if line.starts_with("ok  ") {
             outcome.add(line.trim(), Ok(()));

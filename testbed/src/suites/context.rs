@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::Outcome;
-use crate::kubernetes::ClusterAccess;
+use super::SuiteOutcome;
+use crate::kubernetes::KubernetesAccessOptions;
 use crate::test_command::Progress;
 
 /// Options of the current test run.
 #[derive(Debug)]
-pub struct Context {
+pub struct TestRunContext {
     /// The directory of the workspace's `Cargo.toml`.
     pub workspace: PathBuf,
     /// Only lab tests whose name contains this string run.
@@ -20,14 +20,14 @@ pub struct Context {
     /// All scenarios and more seeds, instead of one scenario of each kind.
     pub long: bool,
     /// The Kubernetes cluster on which the chart may be installed.
-    pub kubernetes: ClusterAccess,
+    pub kubernetes: KubernetesAccessOptions,
     /// The steps that an earlier run with `--long` has passed.
     pub progress: Progress,
     /// A directory that all suites of this run share. Each suite is a process of its own.
     pub scratch: PathBuf,
 }
 
-impl Context {
+impl TestRunContext {
     /// The result of work that is done once in a run, by the first suite that needs it.
     pub fn once<T: Serialize + DeserializeOwned>(&self, name: &str, work: impl FnOnce() -> T) -> T {
         let path = self.scratch.join(format!("once-{name}.json"));
@@ -51,10 +51,10 @@ impl Context {
     }
 
     /// Calls `suite` with the path of the `holdfast` binary, or reports that its build failed.
-    pub fn with_node(&self, suite: impl FnOnce(&Path) -> Outcome) -> Outcome {
+    pub fn with_node(&self, suite: impl FnOnce(&Path) -> SuiteOutcome) -> SuiteOutcome {
         match self.node() {
             Ok(program) => suite(&program),
-            Err(error) => Outcome::single("build of holdfast", Err(error)),
+            Err(error) => SuiteOutcome::single("build of holdfast", Err(error)),
         }
     }
 }

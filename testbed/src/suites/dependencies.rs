@@ -7,7 +7,7 @@ use holdfast_host::toolchain;
 use serde::Deserialize;
 use spdx::{Expression, LicenseReq, ParseMode};
 
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 /// Allowed licences. Users of Holdfast must keep all rights that Apache-2.0 grants.
 const LICENCES: &[&str] = &[
@@ -44,7 +44,7 @@ const ALLOWED_DUPLICATES: &[(&str, &str, &str)] = &[
 
 /// The output of `cargo metadata`.
 #[derive(Deserialize)]
-struct Metadata {
+struct CargoMetadata {
     packages: Vec<Package>,
 }
 
@@ -57,17 +57,17 @@ struct Package {
     source: Option<String>,
 }
 
-pub fn run(context: &Context) -> Outcome {
-    let packages = toolchain::metadata::<Metadata>(&context.workspace).map(|metadata| {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
+    let packages = toolchain::metadata::<CargoMetadata>(&context.workspace).map(|metadata| {
         let others = metadata.packages.into_iter();
         others
             .filter(|package| package.source.is_some())
             .collect::<Vec<_>>()
     });
     match packages {
-        Err(error) => Outcome::single("cargo metadata", Err(error)),
+        Err(error) => SuiteOutcome::single("cargo metadata", Err(error)),
         Ok(packages) => {
-            let mut outcome = Outcome::default();
+            let mut outcome = SuiteOutcome::default();
             outcome.add("licences", licences(&packages));
             outcome.add("one version of each crate", versions(&packages));
             outcome
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn licence_expressions_respect_and_and_or() {
+    fn licence_expression_operators_are_evaluated() {
         for (licence, is_fine) in [
             (Some("MIT/Apache-2.0"), true),
             (Some("GPL-3.0-only OR MIT"), true),

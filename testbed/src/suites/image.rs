@@ -16,7 +16,7 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::process::ProcessGroup;
 use serde_json::{Value, json};
 
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -24,17 +24,17 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const NOT_LOADED: &str = "off: no interface has been tested yet";
 
 /// A container's capabilities, and the expected fast path status.
-struct Case {
+struct CapabilityCase {
     capabilities: &'static [&'static str],
     /// The reason in the status must start with one of these.
     fast_path: &'static [&'static str],
 }
 
-const MINIMAL_CAPABILITIES: Case = Case {
+const MINIMAL_CAPABILITIES: CapabilityCase = CapabilityCase {
     capabilities: &["CAP_NET_ADMIN"],
     fast_path: &["CAP_BPF and CAP_PERFMON are missing"],
 };
-const CHART_CAPABILITIES: Case = Case {
+const CHART_CAPABILITIES: CapabilityCase = CapabilityCase {
     capabilities: &["CAP_NET_ADMIN", "CAP_BPF", "CAP_PERFMON"],
     // The second applies if the host has loaded the iptables module. Both show that the kernel has accepted
     // the program.
@@ -44,10 +44,10 @@ const CHART_CAPABILITIES: Case = Case {
     ],
 };
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let serves = |case| serves(node, case).map_err(|error| error.to_string());
-        let mut outcome = Outcome::single(
+        let mut outcome = SuiteOutcome::single(
             "the container serves subscribers without root",
             serves(&MINIMAL_CAPABILITIES),
         );
@@ -56,7 +56,7 @@ pub fn run(context: &Context) -> Outcome {
     })
 }
 
-fn serves(program: &Path, case: &Case) -> Result<()> {
+fn serves(program: &Path, case: &CapabilityCase) -> Result<()> {
     install_missing(&[("runc", "runc"), ("umoci", "umoci")])?;
     let folder = holdfast_lab::cleanup::temporary_dir("holdfast-image-")
         .map_err(|source| Error::io("temporary directory", source))?;
@@ -96,7 +96,7 @@ fn serves(program: &Path, case: &Case) -> Result<()> {
 }
 
 /// Edits the runc configuration to resemble a pod, with the configuration and data mounted from the host.
-fn prepare(folder: &Path, config: &Path, case: &Case) -> Result<()> {
+fn prepare(folder: &Path, config: &Path, case: &CapabilityCase) -> Result<()> {
     let text = fs::read(config).map_err(|source| Error::io(config, source))?;
     let mut all: Value = serde_json::from_slice(&text).map_err(Error::unmet)?;
     let mounts = all["mounts"].as_array().into_iter().flatten();
@@ -134,7 +134,7 @@ fn prepare(folder: &Path, config: &Path, case: &Case) -> Result<()> {
 }
 
 /// Checks the TUN interface and the fast path status, and that BIRD finds its libraries.
-fn check_container(name: &str, case: &Case) -> Result<()> {
+fn check_container(name: &str, case: &CapabilityCase) -> Result<()> {
     let inside = |program: &[&str]| finish(Command::new("runc").args(["exec", name]).args(program));
     let until = Instant::now() + TIMEOUT;
     let ask = || {

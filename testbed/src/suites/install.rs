@@ -11,19 +11,19 @@ use holdfast_host::toolchain::{cargo, current_profile, target_dir};
 use holdfast_lab::node_program;
 
 use super::commands::succeed;
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
 const DEMO_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub fn run_all(context: &Context) -> Outcome {
+pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
     let folder = target_dir().join("install");
     let repository = match snapshot_repository(&context.workspace, &folder.join("repository")) {
         Ok(repository) => repository,
-        Err(error) => return Outcome::single("a repository of the sources", Err(error)),
+        Err(error) => return SuiteOutcome::single("a repository of the sources", Err(error)),
     };
     let mut outcome = context.with_node(|node| {
-        Outcome::single(
+        SuiteOutcome::single(
             "a clone has all that a build needs",
             is_complete(&context.workspace, &repository, node),
         )

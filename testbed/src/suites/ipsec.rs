@@ -14,7 +14,7 @@ use holdfast_host::apt::install_missing;
 use holdfast_lab::image::Image;
 
 use super::parallel::{LabTest, run_all};
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 const TESTS: &[LabTest] = &[
     LabTest {
@@ -57,7 +57,7 @@ const LONG_TESTS: &[LabTest] = &[
     },
 ];
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     let tests = [TESTS, if context.long { LONG_TESTS } else { &[] }].concat();
     let prepare = || {
         install_missing(&[("nft", "nftables"), ("ping", "iputils-ping")])?;
@@ -65,6 +65,6 @@ pub fn run(context: &Context) -> Outcome {
     };
     context.with_node(|_| match prepare() {
         Ok(image) => run_all(&image, &tests, &context.filter),
-        Err(error) => Outcome::single("image", Err(error.to_string())),
+        Err(error) => SuiteOutcome::single("image", Err(error.to_string())),
     })
 }

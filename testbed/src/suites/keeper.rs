@@ -13,12 +13,12 @@ pub(super) use self::fixture::{wait_for, wait_within};
 use holdfast_host::{Error, Result};
 use holdfast_lab::node_program;
 
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 /// Number of sessions in tests where scale does not matter.
 const FEW_SESSIONS: u32 = 100;
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let restarts = || match context.long {
             true => standalone::restarts(node, &node_program::build_next().map_err(Error::unmet)?, 100_000),
@@ -52,7 +52,7 @@ pub fn run(context: &Context) -> Outcome {
                 member::removed(node)
             }),
         ];
-        let mut outcome = Outcome::default();
+        let mut outcome = SuiteOutcome::default();
         for (name, test) in all.into_iter().filter(|(name, _)| name.contains(&context.filter)) {
             outcome.add(name, test().map_err(|error| error.to_string()));
         }

@@ -12,7 +12,7 @@ use holdfast_lab::qemu_machine::Machine;
 
 use super::cargo::run_captured;
 use super::unit::{self, TestRun};
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 const OBJECT: &str = "fast.bpf.o";
 const COMPILER: &[(&str, &str)] = &[
@@ -34,10 +34,10 @@ const QUICK_TESTS: &[&str] = &[
 /// The tests take a few minutes, and several times as long on a busy host.
 const TIMEOUT: Duration = Duration::from_secs(900);
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     let run = run_tests(context);
     let mut outcome = run.map_or_else(
-        |error| Outcome::single("an emulated machine", Err(error)),
+        |error| SuiteOutcome::single("an emulated machine", Err(error)),
         |run| run.outcome(),
     );
     let compared = check_committed_object(&context.workspace.join("node/bpf"));
@@ -60,7 +60,7 @@ fn check_committed_object(folder: &Path) -> Result<(), Box<dyn Error>> {
     }
 }
 
-fn run_tests(context: &Context) -> Result<TestRun, String> {
+fn run_tests(context: &TestRunContext) -> Result<TestRun, String> {
     let (built, programs) = unit::built(context);
     if !built.success {
         return Ok(built);

@@ -3,14 +3,14 @@
 use holdfast_host::Error;
 use holdfast_lab::node_program::{PREVIOUS_RELEASE, build_release};
 
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 use crate::kubernetes;
 
 /// The scenarios that run without `--long`.
 const SHORT: [&str; 3] = ["call", "image", "pod"];
 const SESSIONS: u32 = 200;
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let names = match context.long {
             true => Vec::new(),
@@ -22,10 +22,10 @@ pub fn run(context: &Context) -> Outcome {
         });
         let seen = match played {
             Ok(seen) => seen,
-            Err(error) => return Outcome::single("kubernetes", Err(error.to_string())),
+            Err(error) => return SuiteOutcome::single("kubernetes", Err(error.to_string())),
         };
         print!("{}", kubernetes::table(&seen));
-        let mut outcome = Outcome::default();
+        let mut outcome = SuiteOutcome::default();
         for one in &seen {
             let result = match one.is_undisturbed() {
                 true => Ok(()),

@@ -15,7 +15,7 @@ use holdfast_host::Result;
 use holdfast_host::apt::install_missing;
 
 use super::parallel::parallel_map;
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 type Test = (&'static str, fn(&Path) -> Result<()>);
 
@@ -66,9 +66,9 @@ const PACKAGES: &[(&str, &str)] = &[
     ("qemu-system-x86_64", "qemu-system-x86"),
 ];
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     if let Err(error) = install_missing(PACKAGES) {
-        return Outcome::single("packages", Err(error.to_string()));
+        return SuiteOutcome::single("packages", Err(error.to_string()));
     }
     let tests: Vec<_> = TESTS
         .iter()
@@ -76,8 +76,9 @@ pub fn run(context: &Context) -> Outcome {
         .filter(|(name, _)| name.contains(&context.filter))
         .collect();
     context.with_node(|program| {
-        let run =
-            |(name, test): &&Test| Outcome::single(name, test(program).map_err(|error| error.to_string()));
+        let run = |(name, test): &&Test| {
+            SuiteOutcome::single(name, test(program).map_err(|error| error.to_string()))
+        };
         parallel_map(&tests, 3, run).into_iter().collect()
     })
 }

@@ -4,15 +4,15 @@ use std::thread;
 use std::time::Duration;
 
 use holdfast_host::{Error, Result};
-use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::dialup::{DialupSettings, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
-use holdfast_lab::tcp_transfer::Transfer;
+use holdfast_lab::tcp_transfer::TransferServer;
 use holdfast_lab::{CORE_HOST_ADDRESS, LNS_ADDRESS, Lab};
 
 use super::parallel::{LabTest, run_all};
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 const TESTS: &[LabTest] = &[
     LabTest {
@@ -32,10 +32,10 @@ const TESTS: &[LabTest] = &[
     },
 ];
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     match Image::prepare() {
         Ok(image) => run_all(&image, TESTS, &context.filter),
-        Err(error) => Outcome::single("image", Err(error.to_string())),
+        Err(error) => SuiteOutcome::single("image", Err(error.to_string())),
     }
 }
 
@@ -43,7 +43,8 @@ fn dial_and_redial(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let lns = start_lns(&lab)?;
     let guest = lab.boot_guest()?;
-    let (mut client, interface) = Client::connect(&guest, &Dialup::new(lns.address, "alice", "right"))?;
+    let (mut client, interface) =
+        Xl2tpdClient::connect(&guest, &DialupSettings::new(lns.address, "alice", "right"))?;
     expect_that(interface.local.octets()[..3] == [100, 64, 0], || {
         format!("an address of the pool: {interface:?}")
     })?;
@@ -58,9 +59,9 @@ fn loss_is_seen(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let mut lns = start_lns(&lab)?;
     let guest = lab.boot_guest()?;
-    let mut dialup = Dialup::new(lns.address, "alice", "right");
+    let mut dialup = DialupSettings::new(lns.address, "alice", "right");
     dialup.ppp_options = vec!["lcp-echo-interval 1".into(), "lcp-echo-failure 2".into()];
-    let (client, _) = Client::connect(&guest, &dialup)?;
+    let (client, _) = Xl2tpdClient::connect(&guest, &dialup)?;
     lns.cut_power();
     thread::sleep(Duration::from_secs(5));
     expect_that(client.expect_undisturbed().is_err(), || {
@@ -73,7 +74,7 @@ fn transfers(image: &Image) -> Result<()> {
     let guest = lab.boot_guest()?;
     guest.check(&format!("ip route add default via {LNS_ADDRESS}"))?;
     let length = 5_000_000;
-    let source = Transfer::source(&lab, length)?;
+    let source = TransferServer::source(&lab, length)?;
     let seen = guest.check(&format!(
         "nc {CORE_HOST_ADDRESS} {} </dev/null | md5sum",
         source.port
@@ -82,7 +83,7 @@ fn transfers(image: &Image) -> Result<()> {
     expect_that(seen.starts_with(&sent), || {
         format!("sent {sent}, the guest saw {seen}")
     })?;
-    let sink = Transfer::sink(&lab)?;
+    let sink = TransferServer::sink(&lab)?;
     let script = format!(
         "head -c {length} /dev/urandom >/tmp/up; md5sum </tmp/up; nc {CORE_HOST_ADDRESS} {} </tmp/up",
         sink.port

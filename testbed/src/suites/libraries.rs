@@ -14,7 +14,7 @@ use std::process::Command;
 use holdfast_host::toolchain::{cargo, target_dir};
 
 use super::cargo::{CARGO_TIMEOUT, run_captured};
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 /// The suite's name. It runs only with `--long` or `--only`.
 pub const NAME: &str = "libraries";
@@ -26,12 +26,12 @@ const LIBRARIES: [&str; 3] = ["protocol", "ppp", "cluster"];
 /// The directories in a library whose programs use only its public API.
 const PROGRAMS: [&str; 3] = ["tests", "benches", "examples"];
 
-pub fn run(context: &Context) -> Outcome {
-    let scratch = Scratch {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
+    let scratch = ScratchWorkspace {
         workspace: &context.workspace,
         directory: target_dir().join("libraries"),
     };
-    let mut outcome = Outcome::default();
+    let mut outcome = SuiteOutcome::default();
     let current = scratch.copy_working_tree().and_then(|()| scratch.api());
     for release in RELEASES {
         outcome.add(
@@ -49,7 +49,10 @@ pub fn run(context: &Context) -> Outcome {
 }
 
 /// Fails with the facts of a release that no longer hold.
-fn compare(released: &BTreeSet<api::Fact>, current: &BTreeSet<api::Fact>) -> Result<(), String> {
+fn compare(
+    released: &BTreeSet<api::PublicApiProperty>,
+    current: &BTreeSet<api::PublicApiProperty>,
+) -> Result<(), String> {
     let mut broken: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for fact in released.difference(current) {
         broken.entry(&fact.path).or_default().push(&fact.claim);
@@ -72,12 +75,12 @@ fn compare(released: &BTreeSet<api::Fact>, current: &BTreeSet<api::Fact>) -> Res
 /// Cargo recognizes a workspace member by its relative path and rebuilds it only if a file is newer than the
 /// last build. Every source file therefore gets the current time, and the workspace's target directory is not
 /// shared.
-struct Scratch<'a> {
+struct ScratchWorkspace<'a> {
     workspace: &'a Path,
     directory: PathBuf,
 }
 
-impl Scratch<'_> {
+impl ScratchWorkspace<'_> {
     fn sources(&self) -> PathBuf {
         self.directory.join("sources")
     }
@@ -145,7 +148,7 @@ impl Scratch<'_> {
     }
 
     /// The public API of the libraries in the sources.
-    fn api(&self) -> Result<BTreeSet<api::Fact>, String> {
+    fn api(&self) -> Result<BTreeSet<api::PublicApiProperty>, String> {
         let output = self.directory.join("target/doc");
         remove(&output)?;
         let mut doc = self.cargo("doc");

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_statement_without_a_target_is_found() {
+    fn log_statement_without_a_target_is_reported() {
         assert!(lacks_target(
             "A => tracing::warn!(%peer), B => info!(target: LOG_TARGET)"
         ));

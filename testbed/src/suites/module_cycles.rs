@@ -15,7 +15,7 @@ const CRATES: [&str; 5] = [
 ];
 
 /// For each top-level module, the names at the root of the crate that it uses.
-type Graph = BTreeMap<String, BTreeSet<String>>;
+type ModuleDependencyGraph = BTreeMap<String, BTreeSet<String>>;
 
 /// One finding for each crate that has a cycle.
 pub fn find(workspace: &Path) -> Vec<String> {
@@ -30,8 +30,8 @@ pub fn find(workspace: &Path) -> Vec<String> {
     CRATES.iter().filter_map(finding).collect()
 }
 
-fn graph(directory: &Path) -> Graph {
-    let mut graph = Graph::new();
+fn graph(directory: &Path) -> ModuleDependencyGraph {
+    let mut graph = ModuleDependencyGraph::new();
     for path in sources(directory) {
         let file = relative(directory, &path);
         let module = file.split(['/', '.']).next().unwrap_or_default();
@@ -43,7 +43,7 @@ fn graph(directory: &Path) -> Graph {
 }
 
 /// What remains of the graph without the modules that use no other module, or that no other module uses.
-fn cycles(mut graph: Graph) -> Graph {
+fn cycles(mut graph: ModuleDependencyGraph) -> ModuleDependencyGraph {
     loop {
         let before = graph.clone();
         graph.retain(|module, uses| {
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_of_path_to_the_root_is_seen() {
+    fn module_dependencies_are_found_in_crate_and_super_paths() {
         let code = "use crate::a::A;\nuse crate::{\n  b::{x, y},\n  c,\n};\nsuper::super::d::f(z, w);\nuse super::e;";
         assert_eq!(
             Vec::from_iter(used_names(code, "io/tun.rs")),

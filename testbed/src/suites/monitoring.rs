@@ -13,10 +13,10 @@ use holdfast_host::command::{current_executable, run};
 use holdfast_host::port::unused_port;
 use holdfast_lab::apt;
 use holdfast_lab::http::get;
-use holdfast_lab::load_generator::{Plan, Simulator};
+use holdfast_lab::load_generator::{LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 const SESSIONS: u32 = 20;
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -34,13 +34,13 @@ const CLUSTER_ONLY_METRICS: &[&str] = &[
 /// Metrics that only a node with RADIUS servers exports.
 const RADIUS_ONLY_METRICS: &[&str] = &["holdfast_radius_up", "holdfast_radius_response_seconds"];
 
-pub fn run_all(context: &Context) -> Outcome {
+pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
     let folder = context.workspace.join("helm/monitoring");
     let promtool = match apt::unpacked("prometheus", &["prometheus"]) {
         Ok(tree) => tree.join("usr/bin/promtool"),
-        Err(error) => return Outcome::single("promtool", Err(error.to_string())),
+        Err(error) => return SuiteOutcome::single("promtool", Err(error.to_string())),
     };
-    let mut outcome = Outcome::default();
+    let mut outcome = SuiteOutcome::default();
     for (name, arguments) in [
         ("the alert rules are valid", ["check", "rules", "alerts.yml"]),
         (
@@ -58,7 +58,7 @@ pub fn run_all(context: &Context) -> Outcome {
         check_scrape_config(&promtool, &page),
     );
     outcome.merge(context.with_node(|node| {
-        Outcome::single(
+        SuiteOutcome::single(
             "a node exports every metric that the alerts and the dashboard use",
             check_exported_metrics(node, &promtool, &folder),
         )
@@ -95,12 +95,12 @@ fn check_exported_metrics(program: &Path, promtool: &Path, folder: &Path) -> Res
     };
     let mut node = NodeUnderTest::with(program, &settings).map_err(|error| text(&error))?;
     node.daemon.start().map_err(|error| text(&error))?;
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         target: node.daemon.address(),
         sessions: SESSIONS,
         user: USER.into(),
         password: USER.into(),
-        ..Plan::default()
+        ..LoadGeneratorConfig::default()
     };
     let mut lac = Simulator::spawn(&current_executable(), &plan).map_err(|error| text(&error))?;
     lac.dial(SESSIONS, None).map_err(|error| text(&error))?;

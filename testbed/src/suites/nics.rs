@@ -16,24 +16,24 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::qemu_machine::Machine;
 
-use self::topology::Wiring;
+use self::topology::NicKind;
 use super::cargo::run_captured;
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 /// The emulated machine takes about ten minutes of CPU time, and several times as long on a busy host.
 const TIMEOUT: Duration = Duration::from_secs(3600);
 /// The machine's exit code says nothing about the test, so the test prints this line.
 const PASSED: &str = "the scenario on igb has passed";
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
-        let mut outcome = Outcome::default();
+        let mut outcome = SuiteOutcome::default();
         let mut test = |name: &str, scenario: &dyn Fn() -> Result<()>| {
             if name.contains(&context.filter) {
                 outcome.add(name, scenario().map_err(|error| error.to_string()));
             }
         };
-        test("a cluster on veth", &|| scenarios::cluster(node, Wiring::Veth));
+        test("a cluster on veth", &|| scenarios::cluster(node, NicKind::Veth));
         test("a standalone node on veth", &|| scenarios::standalone(node));
         if context.long {
             test("a cluster on igb", &|| on_igb(node));
@@ -44,7 +44,7 @@ pub fn run(context: &Context) -> Outcome {
 
 /// The part of [`on_igb`] that runs inside the emulated machine.
 pub fn in_emulated_machine(node: &Path) {
-    match scenarios::cluster(node, Wiring::Igb) {
+    match scenarios::cluster(node, NicKind::Igb) {
         Ok(()) => println!("{PASSED}"),
         Err(error) => println!("{error}"),
     }

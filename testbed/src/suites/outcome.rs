@@ -4,19 +4,19 @@ use serde::{Deserialize, Serialize};
 
 /// The number of passed tests of a suite, and its failures.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Outcome {
+pub struct SuiteOutcome {
     pub passed: usize,
-    pub failures: Vec<Failure>,
+    pub failures: Vec<FailedTest>,
 }
 
 /// A failed test and its diagnostic output.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Failure {
+pub struct FailedTest {
     pub name: String,
     pub output: String,
 }
 
-impl Outcome {
+impl SuiteOutcome {
     /// The outcome of a suite that is one test.
     pub fn single(name: &str, result: Result<(), String>) -> Self {
         let mut outcome = Self::default();
@@ -25,7 +25,7 @@ impl Outcome {
     }
 
     /// Adds the results of another part of the suite.
-    pub fn merge(&mut self, other: Outcome) {
+    pub fn merge(&mut self, other: SuiteOutcome) {
         self.passed += other.passed;
         self.failures.extend(other.failures);
     }
@@ -34,7 +34,7 @@ impl Outcome {
     pub fn add(&mut self, name: &str, result: Result<(), String>) {
         match result {
             Ok(()) => self.passed += 1,
-            Err(output) => self.failures.push(Failure {
+            Err(output) => self.failures.push(FailedTest {
                 name: name.to_owned(),
                 output,
             }),
@@ -42,7 +42,7 @@ impl Outcome {
     }
 }
 
-impl FromIterator<Self> for Outcome {
+impl FromIterator<Self> for SuiteOutcome {
     fn from_iter<I: IntoIterator<Item = Self>>(parts: I) -> Self {
         let mut all = Self::default();
         parts.into_iter().for_each(|part| all.merge(part));

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accesses_literals_and_patterns_are_found() {
+    fn scan_finds_fields_in_accesses_struct_literals_and_patterns() {
         let code = "fn f() { facts.row\n.line.len(); output.line(x); call.line; x()?.peer_window = 1;
             let PppRow { user: (a, b), ncps, .. } = ppp; Route { opened_ms: 1 };
             TunnelRow { host_name }; TunnelUpdate { host_name: None }; }";

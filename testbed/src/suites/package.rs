@@ -16,7 +16,7 @@ use holdfast_lab::debian::GUEST_COMMAND_TIMEOUT;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::{cleanup, node_program};
 
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 const PREVIOUS: &str = "0.9";
 const FIRST: &str = "1.0";
@@ -25,9 +25,9 @@ const ROLLBACK: &str = "an upgrade is rolled back, repeated and finalized";
 const LATER_RELEASE: &str = "an upgrade to a later release";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
-        let mut outcome = Outcome::single(
+        let mut outcome = SuiteOutcome::single(
             "its contents",
             contents::check(node).map_err(|error| error.to_string()),
         );
@@ -37,10 +37,9 @@ pub fn run(context: &Context) -> Outcome {
         if context.long && LATER_RELEASE.contains(&context.filter) {
             let next = node_program::build_next().map_err(Error::unmet);
             let played = next.and_then(|next| run_upgrade_tests(node, &next));
-            outcome
-                .merge(played.unwrap_or_else(|error| {
-                    Outcome::single("build of the packages", Err(error.to_string()))
-                }));
+            outcome.merge(played.unwrap_or_else(|error| {
+                SuiteOutcome::single("build of the packages", Err(error.to_string()))
+            }));
         }
         outcome
     })
@@ -56,7 +55,7 @@ fn roll_back(node: &Path) -> Result<()> {
 }
 
 /// Runs the two upgrade tests in parallel, because their guests mostly wait.
-fn run_upgrade_tests(node: &Path, next: &Path) -> Result<Outcome> {
+fn run_upgrade_tests(node: &Path, next: &Path) -> Result<SuiteOutcome> {
     let folder = cleanup::temporary_dir("holdfast-packages-");
     let folder = folder.map_err(|source| Error::io("a directory for packages", source))?;
     let packages = [
@@ -66,7 +65,7 @@ fn run_upgrade_tests(node: &Path, next: &Path) -> Result<Outcome> {
     let text = |result: Result<()>| result.map_err(|error| error.to_string());
     scope(|scope| {
         let turn = scope.spawn(|| text(rolling_restart::restart_waits_for_missing_member(&packages)));
-        let mut outcome = Outcome::single(
+        let mut outcome = SuiteOutcome::single(
             "from install to purge",
             text(lifecycle::install_to_purge(&packages)),
         );

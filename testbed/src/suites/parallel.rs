@@ -9,7 +9,7 @@ use std::time::Instant;
 use holdfast_host::Result;
 use holdfast_lab::image::Image;
 
-use super::Outcome;
+use super::SuiteOutcome;
 
 /// Maximum number of concurrent guests on two cores. A larger host runs one more.
 const GUESTS_AT_ONCE: usize = 3;
@@ -24,7 +24,7 @@ pub struct LabTest {
 }
 
 /// Runs the tests whose name contains `filter` and prints a line for each as it ends.
-pub fn run_all(image: &Image, tests: &[LabTest], filter: &str) -> Outcome {
+pub fn run_all(image: &Image, tests: &[LabTest], filter: &str) -> SuiteOutcome {
     let cores = thread::available_parallelism().map_or(2, std::num::NonZero::get);
     let room = if cores > 2 {
         GUESTS_AT_ONCE + 1
@@ -37,14 +37,14 @@ pub fn run_all(image: &Image, tests: &[LabTest], filter: &str) -> Outcome {
         .copied()
         .collect();
     largest_first.sort_by_key(|test| std::cmp::Reverse(test.guests));
-    let slots = Slots {
+    let slots = Semaphore {
         free: Mutex::new(room),
         freed: Condvar::new(),
         all: room,
     };
     let run = |test: &LabTest| {
         let _taken = slots.take(test.guests);
-        Outcome::single(test.name, run_one(image, test))
+        SuiteOutcome::single(test.name, run_one(image, test))
     };
     parallel_map(&largest_first, room, run).into_iter().collect()
 }
@@ -80,20 +80,20 @@ fn run_one(image: &Image, test: &LabTest) -> std::result::Result<(), String> {
 }
 
 /// A counting semaphore.
-struct Slots {
+struct Semaphore {
     free: Mutex<usize>,
     freed: Condvar,
     all: usize,
 }
 
-struct SlotGuard<'a> {
-    slots: &'a Slots,
+struct SemaphorePermit<'a> {
+    slots: &'a Semaphore,
     count: usize,
 }
 
-impl Slots {
+impl Semaphore {
     /// Takes `count` slots, or all there are if that is less.
-    fn take(&self, count: usize) -> SlotGuard<'_> {
+    fn take(&self, count: usize) -> SemaphorePermit<'_> {
         let count = count.min(self.all);
         let free = self.free.lock().expect("no panic while the slots are locked");
         let mut free = self
@@ -101,11 +101,11 @@ impl Slots {
             .wait_while(free, |free| *free < count)
             .expect("no panic while the slots are locked");
         *free -= count;
-        SlotGuard { slots: self, count }
+        SemaphorePermit { slots: self, count }
     }
 }
 
-impl Drop for SlotGuard<'_> {
+impl Drop for SemaphorePermit<'_> {
     fn drop(&mut self) {
         *self
             .slots

@@ -9,18 +9,18 @@ use holdfast_host::command::on_path;
 use holdfast_host::toolchain::cargo;
 
 use super::cargo::run_captured;
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 const BUILD_TIMEOUT: Duration = Duration::from_secs(600);
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     if !on_path("protoc") {
-        return Outcome::single("built without protoc", Ok(()));
+        return SuiteOutcome::single("built without protoc", Ok(()));
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
     let without = std::env::split_paths(&path).filter(|folder| !folder.join("protoc").exists());
     let Ok(path) = std::env::join_paths(without) else {
-        return Outcome::single("build without protoc", Err("PATH cannot be split".to_owned()));
+        return SuiteOutcome::single("build without protoc", Err("PATH cannot be split".to_owned()));
     };
     let mut command = cargo();
     command.args([
@@ -36,7 +36,7 @@ pub fn run(context: &Context) -> Outcome {
         .env("PROTOC", "/nonexistent/protoc")
         .current_dir(&context.workspace);
     let (success, transcript) = run_captured(&mut command, BUILD_TIMEOUT);
-    Outcome::single(
+    SuiteOutcome::single(
         "build without protoc",
         if success { Ok(()) } else { Err(transcript) },
     )

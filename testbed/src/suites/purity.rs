@@ -7,7 +7,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::{Context, Outcome, code_map, log_targets, module_cycles, overloaded_fields};
+use super::{SuiteOutcome, TestRunContext, code_map, log_targets, module_cycles, overloaded_fields};
 
 /// Identifiers that indicate sockets, clocks, tasks, entropy or other I/O.
 const IMPURE: &[&str] = &[
@@ -60,8 +60,8 @@ const PURE: &[(&str, &[&str])] = &[
 const UNSAFE_ALLOWED: &[&str] = &["node/io/src"];
 const MEMBERS: &[&str] = &["protocol", "ppp", "cluster", "node", "testbed"];
 
-pub fn run(context: &Context) -> Outcome {
-    let mut outcome = Outcome::default();
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
+    let mut outcome = SuiteOutcome::default();
     for (directory, except) in PURE {
         outcome.add(
             directory,

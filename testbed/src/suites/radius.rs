@@ -19,7 +19,7 @@ use std::time::Instant;
 
 use holdfast_host::{Error, Result};
 
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 /// A named test, which takes the path of the `holdfast` binary.
 struct Test {
@@ -28,12 +28,12 @@ struct Test {
 }
 
 /// Runs all tests whose name contains the filter, one after the other.
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|program| run_all(program, context))
 }
 
-fn run_all(program: &Path, context: &Context) -> Outcome {
-    let mut outcome = Outcome::default();
+fn run_all(program: &Path, context: &TestRunContext) -> SuiteOutcome {
+    let mut outcome = SuiteOutcome::default();
     let tests = freeradius::TESTS
         .iter()
         .chain(accounting::TESTS)

@@ -16,14 +16,14 @@ mod tunnel_switching;
 mod walled_garden;
 
 use holdfast_host::{Error, Result};
-use holdfast_lab::dialup::{Client, Dialup, Interface};
+use holdfast_lab::dialup::{DialupSettings, PppInterface, Xl2tpdClient};
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{PASSWORD, Server, USERS};
 use holdfast_lab::{CORE_HOST_ADDRESS, LNS_ADDRESS};
 
 use super::parallel::{LabTest, run_all};
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 
 const TESTS: &[LabTest] = &[
     LabTest {
@@ -226,23 +226,27 @@ const LONG_TESTS: &[LabTest] = &[
     },
 ];
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     let tests = [TESTS, if context.long { LONG_TESTS } else { &[] }].concat();
     // The lab starts the program that is built beside this one.
     context.with_node(|_| match Image::prepare() {
         Ok(image) => run_all(&image, &tests, &context.filter),
-        Err(error) => Outcome::single("image", Err(error.to_string())),
+        Err(error) => SuiteOutcome::single("image", Err(error.to_string())),
     })
 }
 
 /// Returns the client settings of one of the configured users.
-fn subscriber(number: usize) -> Dialup {
-    Dialup::new(LNS_ADDRESS, USERS[number], PASSWORD)
+fn subscriber(number: usize) -> DialupSettings {
+    DialupSettings::new(LNS_ADDRESS, USERS[number], PASSWORD)
 }
 
 /// Connects a client. Errors include the daemon's log.
-fn connect<'g>(guest: &'g Guest, server: &Server, dialup: &Dialup) -> Result<(Client<'g>, Interface)> {
-    with_daemon_log(server, Client::connect(guest, dialup))
+fn connect<'g>(
+    guest: &'g Guest,
+    server: &Server,
+    dialup: &DialupSettings,
+) -> Result<(Xl2tpdClient<'g>, PppInterface)> {
+    with_daemon_log(server, Xl2tpdClient::connect(guest, dialup))
 }
 
 /// Adds the daemon's log to a failure.

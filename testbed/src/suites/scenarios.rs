@@ -15,7 +15,7 @@ use holdfast_host::toolchain;
 
 use super::purity::{relative, sources};
 use super::unit::{self, TestRun};
-use super::{Context, Outcome};
+use super::{SuiteOutcome, TestRunContext};
 use catalogue::{case_id, cases};
 
 const HEAD: &str = "# Which test proves which case\n\n\
@@ -39,9 +39,9 @@ struct NumberedTest {
     numbers: Vec<String>,
 }
 
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     let tests = numbered_tests(&context.workspace);
-    let (mut outcome, run) = (Outcome::default(), unit::test_run(context));
+    let (mut outcome, run) = (SuiteOutcome::default(), unit::test_run(context));
     outcome.add("the table is up to date", check_table(&context.workspace, &tests));
     outcome.add("every number exists", check_numbers(&tests));
     for (id, _) in cases().filter(|(_, scenario)| scenario.not_due.is_none()) {
@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_read_from_names() {
+    fn case_numbers_are_parsed_from_test_names() {
         let numbers = |line: &str| numbered_test(line, "x.rs").map(|test| test.numbers.join(" "));
         assert_eq!(numbers("    fn s_30_old_ns() {"), Some("S-30".into()));
         assert_eq!(numbers("fn v_08_v_25_avps() {"), Some("V-08 V-25".into()));

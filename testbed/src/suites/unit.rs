@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::cargo::{CARGO_TIMEOUT, cargo, run_captured};
 use super::parallel::parallel_map;
-use super::{Context, Failure, Outcome};
+use super::{FailedTest, SuiteOutcome, TestRunContext};
 
 /// The crates whose tests use real time. A low priority would make them miss their deadlines.
 const REAL_TIME: [&str; 5] = [
@@ -29,7 +29,7 @@ const WAITING_THREADS: usize = 4;
 const SLOW_SECONDS: u64 = 10;
 
 /// The suite `build`.
-pub fn build_suite(context: &Context) -> Outcome {
+pub fn build_suite(context: &TestRunContext) -> SuiteOutcome {
     let (mut run, _) = built(context);
     let compiled = built_once(&run.transcript);
     if run.success {
@@ -42,7 +42,7 @@ pub fn build_suite(context: &Context) -> Outcome {
 }
 
 /// The suite `unit`.
-pub fn run(context: &Context) -> Outcome {
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
     test_run(context).outcome()
 }
 
@@ -76,7 +76,7 @@ pub struct TestRun {
 }
 
 /// Runs the tests of all crates, including those that need root, once in a run of the test command.
-pub fn test_run(context: &Context) -> TestRun {
+pub fn test_run(context: &TestRunContext) -> TestRun {
     context.once("test-run", || {
         let (mut run, programs) = built(context);
         if !run.success {
@@ -99,7 +99,7 @@ pub fn test_run(context: &Context) -> TestRun {
 }
 
 /// The test programs of the workspace, built once in a run of the test command.
-pub fn built(context: &Context) -> (TestRun, Vec<TestBinary>) {
+pub fn built(context: &TestRunContext) -> (TestRun, Vec<TestBinary>) {
     context.once("test-programs", || build(&context.workspace))
 }
 
@@ -181,8 +181,8 @@ fn program_of(message: &str) -> Option<TestBinary> {
 
 impl TestRun {
     /// One failure for each test that failed.
-    pub fn outcome(&self) -> Outcome {
-        let mut outcome = Outcome {
+    pub fn outcome(&self) -> SuiteOutcome {
+        let mut outcome = SuiteOutcome {
             passed: self.passed,
             failures: Vec::new(),
         };
@@ -196,7 +196,7 @@ impl TestRun {
         }
         // Report each failed test, but attach the transcript only to the first.
         let outputs = iter::once(self.transcript.as_str()).chain(iter::repeat("see above"));
-        let failures = names.into_iter().zip(outputs).map(|(name, output)| Failure {
+        let failures = names.into_iter().zip(outputs).map(|(name, output)| FailedTest {
             name,
             output: output.to_owned(),
         });

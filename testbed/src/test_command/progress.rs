@@ -6,7 +6,7 @@ use std::{fs, io};
 use holdfast_host::toolchain::{target_dir, workspace};
 use md5::{Digest, Md5};
 
-use crate::suites::Outcome;
+use crate::suites::SuiteOutcome;
 
 /// The steps that have passed. Each is a file with the number of its tests.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,7 @@ impl Progress {
     }
 
     /// Runs a step, unless it has passed before.
-    pub fn step(&self, name: &str, run: impl FnOnce() -> Outcome) -> Outcome {
+    pub fn step(&self, name: &str, run: impl FnOnce() -> SuiteOutcome) -> SuiteOutcome {
         let Some(file) = self.directory.as_ref().map(|directory| directory.join(name)) else {
             return run();
         };
@@ -41,7 +41,7 @@ impl Progress {
             println!(
                 "    {name} has passed in an earlier run with the same sources; --restart runs it again"
             );
-            return Outcome {
+            return SuiteOutcome {
                 passed,
                 failures: Vec::new(),
             };
@@ -92,7 +92,7 @@ mod tests {
         };
         let passed = |result| {
             progress
-                .step("chaos power", || Outcome::single("test", result))
+                .step("chaos power", || SuiteOutcome::single("test", result))
                 .passed
         };
         assert_eq!(passed(Err(String::new())), 0);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_follows_the_sources_and_not_the_build() {
+    fn source_hash_ignores_build_output_and_git_files() {
         let root = tempfile::tempdir().unwrap();
         let hash_after = |name: &str, text: &str| {
             let path = root.path().join(name);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::suites::Outcome;
+use crate::suites::SuiteOutcome;
 
 /// Number of lines from the start and from the end of a failure's output that the summary shows.
 const EXCERPT_LINES: usize = 10;
@@ -14,7 +14,7 @@ const EXCERPT_LINES: usize = 10;
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SuiteResult {
     pub name: String,
-    pub outcome: Outcome,
+    pub outcome: SuiteOutcome,
     pub elapsed: Duration,
     /// CPU time of the suite's process and its reaped children.
     pub cpu: Duration,
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_summary_has_both_ends_of_a_long_failure() {
+    fn summary_shows_the_first_and_last_lines_of_long_failure_output() {
         assert_eq!(excerpt("cause\nlog\n"), ["cause", "log"]);
         let long = format!("cause\n{}verdict\n", "log\n".repeat(500));
         let short = excerpt(&long);

@@ -3,7 +3,7 @@
 //! CPU-bound suites run one at a time, because each can use all cores and because cargo locks its target
 //! directory. They get the CPU time that the waiting suites leave unused.
 
-use crate::suites::{Load, Suite};
+use crate::suites::{MachineUsage, Suite};
 
 /// The queued and the running suites.
 #[derive(Debug)]
@@ -43,9 +43,11 @@ impl Schedule {
         }
         match suite.load {
             _ if self.jobs == 1 => self.running.is_empty(),
-            Load::Computes => running(Load::Computes) == 0,
-            Load::Waits => running(Load::Waits) < self.jobs && running(Load::Measures) == 0,
-            Load::Measures => running(Load::Waits) + running(Load::Measures) == 0,
+            MachineUsage::Computes => running(MachineUsage::Computes) == 0,
+            MachineUsage::Waits => {
+                running(MachineUsage::Waits) < self.jobs && running(MachineUsage::Measures) == 0
+            }
+            MachineUsage::Measures => running(MachineUsage::Waits) + running(MachineUsage::Measures) == 0,
         }
     }
 }
@@ -68,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_suites_overlap_cpu_bound_ones_but_not_benchmarks() {
+    fn mostly_idle_suites_run_beside_cpu_bound_ones_but_not_benchmarks() {
         let mut schedule = schedule(
             &["build", "clippy", "unit", "radius", "chaos", "demo", "bench"],
             2,

@@ -15,13 +15,13 @@ use nix::sys::time::TimeValLike;
 use super::report::SuiteResult;
 use super::schedule::Schedule;
 use crate::suites::cargo::run_captured;
-use crate::suites::{Context, Load, Outcome, Suite};
+use crate::suites::{MachineUsage, Suite, SuiteOutcome, TestRunContext};
 
 /// A last resort: each suite has its own, shorter timeouts.
 const SUITE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Runs the suites. With more than one job, a suite's output is printed when the suite ends.
-pub fn run_all(suites: Vec<&'static Suite>, jobs: usize, context: &Context) -> Vec<SuiteResult> {
+pub fn run_all(suites: Vec<&'static Suite>, jobs: usize, context: &TestRunContext) -> Vec<SuiteResult> {
     let (count, mut schedule) = (suites.len(), Schedule::new(suites, jobs));
     let (sender, receiver) = mpsc::channel();
     let mut results = Vec::new();
@@ -42,7 +42,7 @@ pub fn run_all(suites: Vec<&'static Suite>, jobs: usize, context: &Context) -> V
 }
 
 /// Runs a suite in the worker process, and writes its result file.
-pub fn run_here(suite: &Suite, context: &Context) -> ExitCode {
+pub fn run_here(suite: &Suite, context: &TestRunContext) -> ExitCode {
     let start = Instant::now();
     let outcome = context.progress.step(suite.name, || (suite.run)(context));
     let finished = SuiteResult {
@@ -62,8 +62,8 @@ pub fn run_here(suite: &Suite, context: &Context) -> ExitCode {
 }
 
 /// Runs a suite in a child process. Returns its captured output and its result.
-fn run_process(suite: &Suite, context: &Context, is_shared: bool) -> (String, SuiteResult) {
-    let niceness = if is_shared && suite.load == Load::Computes {
+fn run_process(suite: &Suite, context: &TestRunContext, is_shared: bool) -> (String, SuiteResult) {
+    let niceness = if is_shared && suite.load == MachineUsage::Computes {
         "19"
     } else {
         "0"
@@ -91,7 +91,7 @@ fn run_process(suite: &Suite, context: &Context, is_shared: bool) -> (String, Su
     let json = fs::read(result_file(&context.scratch, suite)).unwrap_or_default();
     let finished = serde_json::from_slice(&json).unwrap_or_else(|_| SuiteResult {
         name: suite.name.to_owned(),
-        outcome: Outcome::single("the suite ended without a result", Err(output.clone())),
+        outcome: SuiteOutcome::single("the suite ended without a result", Err(output.clone())),
         elapsed: start.elapsed(),
         cpu: Duration::ZERO,
     });

@@ -41,7 +41,7 @@ struct Session {
 }
 
 /// The stored state from which a tunnel is restored.
-struct Row {
+struct StoredTunnel {
     lac: u16,
     snapshot: Snapshot,
     sessions: BTreeMap<SessionId, Session>,
@@ -49,7 +49,7 @@ struct Row {
 
 pub struct Lns {
     tunnels: BTreeMap<TunnelId, Tunnel>,
-    rows: Vec<(TunnelId, Row)>,
+    rows: Vec<(TunnelId, StoredTunnel)>,
     /// The tunnel that each SCCRQ created, so that retransmissions reach it.
     requests: HashMap<(u16, TunnelId), TunnelId>,
     settings: Settings,
@@ -109,7 +109,7 @@ impl Lns {
             let snapshot = tunnel.connection.snapshot();
             self.rows.push((
                 id,
-                Row {
+                StoredTunnel {
                     lac: tunnel.lac,
                     snapshot,
                     sessions: tunnel.sessions,

@@ -6,7 +6,7 @@ mod world;
 
 use std::time::Duration;
 
-use holdfast_lab::load_generator::{Authentication, HangUp, Impairment, Plan};
+use holdfast_lab::load_generator::{AllowedAuthMethods, HangUpMethod, Impairment, LoadGeneratorConfig};
 
 use world::World;
 
@@ -17,23 +17,23 @@ const BAD_NETWORK: Impairment = Impairment {
     delay_ms: 20,
 };
 
-fn plan(sessions: u32, tunnels: u32) -> Plan {
-    Plan {
+fn plan(sessions: u32, tunnels: u32) -> LoadGeneratorConfig {
+    LoadGeneratorConfig {
         lacs: 4,
         sessions,
         tunnels,
         ping_interval_ms: 1000,
-        ..Plan::default()
+        ..LoadGeneratorConfig::default()
     }
 }
 
 #[test]
 fn all_auth_methods_work_with_and_without_proxy_and_sequencing() {
     for authentication in [
-        Authentication::Any,
-        Authentication::Pap,
-        Authentication::Chap,
-        Authentication::MsChapV2,
+        AllowedAuthMethods::Any,
+        AllowedAuthMethods::Pap,
+        AllowedAuthMethods::Chap,
+        AllowedAuthMethods::MsChapV2,
     ] {
         for (proxy, eager, sequencing) in [
             (false, false, false),
@@ -41,7 +41,7 @@ fn all_auth_methods_work_with_and_without_proxy_and_sequencing() {
             (true, false, false),
             (true, true, true),
         ] {
-            let plan = Plan {
+            let plan = LoadGeneratorConfig {
                 authentication,
                 proxy,
                 eager,
@@ -72,7 +72,7 @@ fn tunnel_needs_the_same_secret_on_both_sides() {
         (Some("wrong"), Some("right"), 0),
         (None, Some("right"), 0),
     ] {
-        let mut world = World::new(Plan {
+        let mut world = World::new(LoadGeneratorConfig {
             secret: ours.map(str::to_owned),
             ..plan(4, 2)
         });
@@ -88,7 +88,7 @@ fn tunnel_needs_the_same_secret_on_both_sides() {
 #[test]
 fn impaired_network_loses_no_sessions() {
     for seed in 1..=3 {
-        let mut world = World::new(Plan {
+        let mut world = World::new(LoadGeneratorConfig {
             impairment: BAD_NETWORK,
             seed,
             ..plan(500, 20)
@@ -110,7 +110,7 @@ fn impaired_network_loses_no_sessions() {
             (report.control_channels_stuck, report.addresses_duplicated),
             (0, 0)
         );
-        world.fleet.hang_up(world.now, 0, None, HangUp::Disconnect);
+        world.fleet.hang_up(world.now, 0, None, HangUpMethod::Disconnect);
         world.run(Duration::from_secs(40));
         assert_eq!(world.report().sessions_open, 0);
         assert_eq!(

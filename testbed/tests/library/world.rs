@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use holdfast_lab::load_generator::{Event, Fleet, Link, LivenessResult, Plan, Report, Transmit};
+use holdfast_lab::load_generator::{
+    DatagramToSend, Event, ImpairedLink, LacFleet, LivenessResult, LoadGeneratorConfig, SimulatorReport,
+};
 
 use crate::lns::{Lns, Reply};
 
@@ -12,20 +14,20 @@ const STEP: Duration = Duration::from_millis(5);
 const LATENCY: Duration = Duration::from_millis(1);
 
 pub struct World {
-    pub fleet: Fleet,
+    pub fleet: LacFleet,
     pub lns: Lns,
     pub now: Duration,
-    up: Link<Transmit>,
-    down: Link<Reply>,
+    up: ImpairedLink<DatagramToSend>,
+    down: ImpairedLink<Reply>,
 }
 
 impl World {
-    pub fn new(plan: Plan) -> Self {
+    pub fn new(plan: LoadGeneratorConfig) -> Self {
         Self {
-            up: Link::new(plan.impairment, plan.seed),
-            down: Link::new(plan.impairment, plan.seed + 1000),
+            up: ImpairedLink::new(plan.impairment, plan.seed),
+            down: ImpairedLink::new(plan.impairment, plan.seed + 1000),
             lns: Lns::new(plan.seed),
-            fleet: Fleet::new(plan),
+            fleet: LacFleet::new(plan),
             now: Duration::from_secs(1000),
         }
     }
@@ -35,7 +37,7 @@ impl World {
         self.fleet.dial(self.now, sessions, None, Some(100));
     }
 
-    pub fn report(&self) -> Report {
+    pub fn report(&self) -> SimulatorReport {
         self.fleet.report(self.now)
     }
 

@@ -10,7 +10,7 @@ use holdfast_telemetry::metrics::{Counter, Limit};
 
 use crate::commit_before_reply::online;
 use crate::seconds;
-use crate::world::{InFlight, ProposalDelivery, World};
+use crate::world::{InFlightProposalFate, ProposalDelivery, World};
 
 fn session(id: u16) -> SessionId {
     SessionId::new(id).expect("not zero")
@@ -97,7 +97,7 @@ fn s_77_iccn_timeout_survives_a_restart() {
     let mut world = online();
     world.inject_message(0, None, icrq(9));
     world.run_for(seconds(40));
-    world.restart(InFlight::Lost);
+    world.restart(InFlightProposalFate::Lost);
     world.run_for(seconds(18));
     assert_eq!(world.table().session_count(), 2);
     world.run_for(seconds(5));
@@ -144,7 +144,7 @@ fn s_127_repeated_pap_request_causes_one_access_request() {
 }
 
 #[test]
-fn call_cleared_during_its_open_commit_leaves_no_state() {
+fn call_cleared_while_its_setup_is_being_committed_leaves_no_state() {
     let mut world = World::new(1);
     world.add_lac(0x1001, 1);
     world.run_until(seconds(60), |world| world.authentications == 1);
@@ -202,7 +202,7 @@ fn sequence_numbers_are_reserved_at_iccn_and_once_after_a_restart() {
     assert_eq!(reserved(&world), 4096, "a block with the ICCN");
     // The new process starts after the reserved block, and both packet threads request the next block at
     // once.
-    world.restart(InFlight::Lost);
+    world.restart(InFlightProposalFate::Lost);
     let (tunnel, id) = *world.sessions().first().expect("restored from its row");
     world.at_session(tunnel, id, |core, now| core.reserve_sequence(now));
     world.at_session(tunnel, id, |core, now| core.reserve_sequence(now));

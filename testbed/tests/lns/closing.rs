@@ -11,7 +11,7 @@ use holdfast_telemetry::metrics::Counter;
 
 use crate::commit_before_reply::online;
 use crate::seconds;
-use crate::world::{Impairment, InFlight};
+use crate::world::{Impairment, InFlightProposalFate};
 
 const TOTAL_LOSS: Impairment = Impairment {
     loss: 100,
@@ -31,7 +31,7 @@ fn s_27_closed_tunnel_acknowledges_for_31_s_across_a_restart() {
     assert_eq!(world.state(tunnel), TunnelState::Closed);
     assert_eq!(world.table().session_count(), 0);
     // Anything that the LNS sends during the restart is lost too.
-    world.restart(InFlight::Lost);
+    world.restart(InFlightProposalFate::Lost);
     world.impairment = Impairment::default();
     let said = world.control_messages_sent();
     world.run_for(seconds(5));
@@ -47,7 +47,7 @@ fn s_27_closed_tunnel_acknowledges_for_31_s_across_a_restart() {
 }
 
 #[test]
-fn tombstone_removal_is_retried_if_proposed_too_early() {
+fn removal_of_a_closed_tunnel_is_retried_if_proposed_too_early() {
     let mut world = online();
     let tunnel = world.tunnel();
     world.at_lac(0, |lac, now| lac.line.connection.close(now, ResultCode::new(6)));
@@ -88,7 +88,7 @@ fn stopccn_is_retransmitted_across_a_restart() {
     world.run_for(seconds(2));
     assert_eq!(world.state(tunnel), TunnelState::Closing);
     world.impairment = Impairment::default();
-    world.restart(InFlight::Lost);
+    world.restart(InFlightProposalFate::Lost);
     world.run_for(seconds(2));
     assert!(matches!(world.lacs[0].closed, Some(CloseReason::Peer(_))));
     world.run_for(seconds(60));
@@ -110,7 +110,7 @@ fn abandoned_tunnel_sends_nothing_even_after_a_restart() {
     let said = world.said.len();
     world.at_tunnel(tunnel, |core, now| core.abandon(now));
     world.run_until(seconds(1), |world| world.state(tunnel) == TunnelState::Closed);
-    world.restart(InFlight::Lost);
+    world.restart(InFlightProposalFate::Lost);
     world.run_for(seconds(60));
     assert_eq!(world.said.len(), said, "nothing is sent");
     assert_eq!(

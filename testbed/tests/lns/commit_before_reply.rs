@@ -120,7 +120,7 @@ fn lost_proposal_is_resent_after_100_ms_and_applied_once() {
 }
 
 #[test]
-fn rejected_change_restores_the_tunnel_from_its_row() {
+fn tunnel_is_reloaded_from_the_table_after_a_rejected_change() {
     let mut world = online();
     let tunnel = world.tunnel();
     // Another actor has reclaimed the tunnel, so the table rejects the next change.

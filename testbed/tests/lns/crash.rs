@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use holdfast_lns::entropy::Entropy;
+use holdfast_lns::entropy::SeededRng;
 use holdfast_lns::terminate_cause;
 use holdfast_ppp::Cause;
 use holdfast_protocol::avp::ResultCode;
 
 use crate::seconds;
-use crate::world::{Crash, Impairment, InFlight, World};
+use crate::world::{Impairment, InFlightProposalFate, ScheduledCrash, World};
 
-fn dial_in(crash: Option<Crash>) -> World {
+fn dial_in(crash: Option<ScheduledCrash>) -> World {
     let mut world = World::new(1);
     world.crash = crash;
     let lac = world.add_lac(0x1001, 1);
@@ -42,7 +42,7 @@ fn after_a_large_failover_active_sessions_are_restored_first() {
     let lacs = Vec::from_iter((1..=40).map(|tunnel| world.add_lac(0x1000 + tunnel, 60)));
     world.run_for(seconds(10));
     assert_eq!(world.table().session_count(), 2_400);
-    world.restart(InFlight::Lost);
+    world.restart(InFlightProposalFate::Lost);
     for lac in lacs {
         let session = world.lacs[lac].line.calls.keys().next().expect("a call").get();
         world.at_client(lac, session, |client, now| client.hang_up(now));
@@ -53,7 +53,7 @@ fn after_a_large_failover_active_sessions_are_restored_first() {
     assert_eq!(rows.filter(|(_, row)| row.is_open()).count(), 2_360);
 
     world.run_for(seconds(10));
-    world.restart(InFlight::Lost);
+    world.restart(InFlightProposalFate::Lost);
     world.run_for(seconds(1));
     assert_eq!(world.sessions().len(), 2_360, "silent tunnels are restored too");
 }
@@ -67,9 +67,13 @@ fn a_crash_after_any_input_loses_no_session() {
     };
     assert!(inputs > 30, "{inputs}");
     for after in 0..inputs {
-        for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
+        for in_flight in [
+            InFlightProposalFate::Lost,
+            InFlightProposalFate::Judged,
+            InFlightProposalFate::Late,
+        ] {
             for says_it in [false, true] {
-                let crash = Crash {
+                let crash = ScheduledCrash {
                     after,
                     says_it,
                     in_flight,
@@ -82,7 +86,7 @@ fn a_crash_after_any_input_loses_no_session() {
 
 /// Checks that, despite the crash, the subscriber comes online exactly once and stays online, and that its
 /// row is open.
-fn survives(crash: Crash) {
+fn survives(crash: ScheduledCrash) {
     let mut world = dial_in(Some(crash));
     let (asked, up_at) = (world.lacs[0].first().client.lcp_requests, world.now);
     world.run_for(seconds(150));
@@ -114,11 +118,15 @@ fn survives(crash: Crash) {
 #[test]
 fn crash_during_hang_up_leaves_no_state() {
     for after in 0..40 {
-        for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
+        for in_flight in [
+            InFlightProposalFate::Lost,
+            InFlightProposalFate::Judged,
+            InFlightProposalFate::Late,
+        ] {
             for says_it in [false, true] {
                 let mut world = dial_in(None);
                 world.run_for(seconds(2));
-                world.crash = Some(Crash {
+                world.crash = Some(ScheduledCrash {
                     after: world.steps + after,
                     says_it,
                     in_flight,
@@ -141,11 +149,15 @@ fn crash_during_hang_up_leaves_no_state() {
 fn crash_does_not_undo_a_committed_disconnect() {
     let (mut ended, mut undecided) = (0, 0);
     for after in 0..40 {
-        for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
+        for in_flight in [
+            InFlightProposalFate::Lost,
+            InFlightProposalFate::Judged,
+            InFlightProposalFate::Late,
+        ] {
             for says_it in [false, true] {
                 let mut world = dial_in(None);
                 world.run_for(seconds(2));
-                let crash = Crash {
+                let crash = ScheduledCrash {
                     after: world.steps + after,
                     says_it,
                     in_flight,
@@ -161,7 +173,7 @@ fn crash_does_not_undo_a_committed_disconnect() {
 }
 
 /// Closes the session, crashes, and checks the outcome. Returns whether the disconnect was committed.
-fn disconnect_with_crash(world: &mut World, crash: Crash) -> bool {
+fn disconnect_with_crash(world: &mut World, crash: ScheduledCrash) -> bool {
     let (tunnel, session) = *world.sessions().first().expect("a session");
     world.crash = Some(crash);
     world.at_session(tunnel, session, |core, now| {
@@ -189,10 +201,14 @@ fn disconnect_with_crash(world: &mut World, crash: Crash) -> bool {
 #[test]
 fn crash_during_tunnel_teardown_leaves_no_state() {
     for after in 0..24 {
-        for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
+        for in_flight in [
+            InFlightProposalFate::Lost,
+            InFlightProposalFate::Judged,
+            InFlightProposalFate::Late,
+        ] {
             let mut world = dial_in(None);
             world.run_for(seconds(2));
-            world.crash = Some(Crash {
+            world.crash = Some(ScheduledCrash {
                 after: world.steps + after,
                 says_it: after % 2 == 0,
                 in_flight,
@@ -221,10 +237,14 @@ fn repeated_crashes_lose_no_established_session() {
         for tunnel in 1..=10 {
             world.add_lac(0x1000 + tunnel, 10);
         }
-        let mut dice = Entropy::new(seed);
+        let mut dice = SeededRng::new(seed);
         for _ in 0..40 {
-            let in_flight = [InFlight::Lost, InFlight::Judged, InFlight::Late][dice.next_u64() as usize % 3];
-            world.crash = Some(Crash {
+            let in_flight = [
+                InFlightProposalFate::Lost,
+                InFlightProposalFate::Judged,
+                InFlightProposalFate::Late,
+            ][dice.next_u64() as usize % 3];
+            world.crash = Some(ScheduledCrash {
                 after: world.steps + dice.next_u64() as usize % 200,
                 says_it: dice.next_u64().is_multiple_of(2),
                 in_flight,

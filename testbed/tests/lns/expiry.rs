@@ -1,23 +1,23 @@
 //! A session ends at its expiry date by the wall clock, independently of its session timeout.
 
-use holdfast_lns::session_change::Change;
+use holdfast_lns::session_change::SessionSettingsChange;
 
 use crate::commit_before_reply::online;
 use crate::seconds;
-use crate::world::{InFlight, World};
+use crate::world::{InFlightProposalFate, World};
 
 /// A session that has been online for 100 s when a CoA-Request sets its timeout, and another one a date 50 s ahead.
 fn expiring(timeout_s: u32) -> World {
     let mut world = online();
     world.run_for(seconds(100));
     let (tunnel, session) = world.sessions()[0];
-    let timeout = Change {
+    let timeout = SessionSettingsChange {
         session_timeout_s: Some(timeout_s),
-        ..Change::default()
+        ..SessionSettingsChange::default()
     };
-    let date = Change {
+    let date = SessionSettingsChange {
         expires_unix_s: Some(world.lns.shared.wall_time().unix_s + 50),
-        ..Change::default()
+        ..SessionSettingsChange::default()
     };
     for change in [timeout, date] {
         world.at_session(tunnel, session, |core, now| core.change(now, &change));
@@ -32,11 +32,11 @@ fn is_over_after(world: &mut World, duration_s: u64) -> bool {
 }
 
 #[test]
-fn expiry_date_survives_a_restart_and_a_stopped_table_clock() {
+fn session_expires_on_time_despite_a_restart_and_a_stalled_leader() {
     let mut world = expiring(0);
     world.stop_table_time();
     world.run_for(seconds(30));
-    world.restart(InFlight::Lost);
+    world.restart(InFlightProposalFate::Lost);
     assert!(!is_over_after(&mut world, 17));
     assert!(is_over_after(&mut world, 3));
 }
@@ -47,7 +47,7 @@ fn expiry_date_does_not_extend_a_shorter_session_timeout() {
 }
 
 #[test]
-fn new_login_without_an_expiry_date_clears_it() {
+fn new_login_without_an_expiry_date_clears_the_previous_date() {
     let mut world = expiring(0);
     world.at_client(0, 1, |client, now| client.renegotiate(now));
     assert!(!is_over_after(&mut world, 100));

@@ -9,7 +9,7 @@ use holdfast_telemetry::metrics::Counter;
 
 use crate::commit_before_reply::online;
 use crate::seconds;
-use crate::world::{InFlight, ProposalDelivery, World};
+use crate::world::{InFlightProposalFate, ProposalDelivery, World};
 
 const UNKNOWN: u32 = 9_000;
 
@@ -29,13 +29,13 @@ fn taken_over(mandatory: bool) -> (World, SessionIds) {
         &mut world,
         ExtensionChange::set_encoded(UNKNOWN, mandatory, vec![7]).of_session(ids.1),
     );
-    world.restart(InFlight::Lost);
+    world.restart(InFlightProposalFate::Lost);
     world.run_for(seconds(1));
     (world, ids)
 }
 
 fn mark_after_restart(world: &mut World) -> Option<AuditDue> {
-    world.restart(InFlight::Lost);
+    world.restart(InFlightProposalFate::Lost);
     let mut mark = None;
     world.at_tunnel(world.tunnel(), |core, _| mark = Some(core.extension(None)));
     mark.expect("the tunnel is restored")
@@ -106,7 +106,7 @@ fn a_tunnel_with_an_unknown_mandatory_extension_ends_without_a_message() {
         ExtensionChange::set_encoded(UNKNOWN, true, Vec::new()),
     );
     let said = world.said.len();
-    world.restart(InFlight::Lost);
+    world.restart(InFlightProposalFate::Lost);
     world.run_for(seconds(10));
     assert_eq!(
         (

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use holdfast_lns::handover::Phase;
+use holdfast_lns::handover::HandoverPhase;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use holdfast_telemetry::metrics::Counter;
 
 use crate::commit_before_reply::online;
 use crate::seconds;
-use crate::world::{InFlight, World};
+use crate::world::{InFlightProposalFate, World};
 
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 
@@ -25,7 +25,7 @@ fn has_setup_in_progress(world: &World) -> bool {
 
 fn hold(world: &mut World, holds_calls: bool) {
     let departures = &world.lns.shared.gate.departures;
-    departures.set_phase(world.tunnel().group(), Phase::Finishing { holds_calls });
+    departures.set_phase(world.tunnel().group(), HandoverPhase::Finishing { holds_calls });
 }
 
 fn client(world: &World, call: u16) -> &Client {
@@ -39,7 +39,7 @@ fn is_answered(world: &World, call: u16) -> bool {
 }
 
 #[test]
-fn held_call_is_answered_within_a_second() {
+fn call_deferred_for_a_handover_is_answered_within_a_second() {
     let mut world = online();
     hold(&mut world, true);
     world.at_lac(0, |lac, now| lac.place_call(now, 2));
@@ -58,13 +58,13 @@ fn held_call_is_answered_within_a_second() {
 }
 
 #[test]
-fn held_call_is_answered_at_once_by_the_next_owner() {
+fn call_deferred_for_a_handover_is_answered_at_once_by_the_new_owner() {
     let mut world = online();
     hold(&mut world, true);
     world.at_lac(0, |lac, now| lac.place_call(now, 2));
     world.run_for(SHORT_WAIT);
     assert!(!is_answered(&world, 2));
-    world.restart(InFlight::Lost);
+    world.restart(InFlightProposalFate::Lost);
     world.run_for(SHORT_WAIT);
     assert!(is_answered(&world, 2));
     world.run_for(seconds(5));
@@ -74,7 +74,7 @@ fn held_call_is_answered_at_once_by_the_next_owner() {
 }
 
 #[test]
-fn held_call_does_not_delay_later_messages() {
+fn call_deferred_for_a_handover_does_not_delay_later_messages() {
     let mut world = online();
     hold(&mut world, true);
     world.at_lac(0, |lac, now| lac.place_call(now, 2));

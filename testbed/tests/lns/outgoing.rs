@@ -6,7 +6,7 @@ use holdfast_config::Config;
 
 use crate::calls::cdn_codes;
 use crate::seconds;
-use crate::world::{Crash, InFlight, World};
+use crate::world::{InFlightProposalFate, ScheduledCrash, World};
 
 /// Has a LAC request an outgoing call to each number, and gives them time to come online.
 fn call(world: &mut World, numbers: &[&str]) {
@@ -45,8 +45,12 @@ fn s_81_outgoing_call_survives_a_crash_after_any_input() {
             .all(|(_, row)| (row.tx_speed, row.rx_speed) == (0, 0))
     );
     for after in 0..calm.steps {
-        for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
-            let crash = Crash {
+        for in_flight in [
+            InFlightProposalFate::Lost,
+            InFlightProposalFate::Judged,
+            InFlightProposalFate::Late,
+        ] {
+            let crash = ScheduledCrash {
                 after,
                 says_it: true,
                 in_flight,

@@ -6,7 +6,7 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::avp::ResultCode;
 
 use crate::seconds;
-use crate::world::{Impairment, InFlight, ProposalDelivery, World};
+use crate::world::{Impairment, InFlightProposalFate, ProposalDelivery, World};
 
 const TOTAL_LOSS: Impairment = Impairment {
     loss: 100,
@@ -95,7 +95,7 @@ fn restarted_lac(crash: bool) {
     };
     world.run_until(seconds(10), up);
     if crash {
-        world.restart(InFlight::Lost);
+        world.restart(InFlightProposalFate::Lost);
     }
     let before = world.said.len();
     world.run_for(seconds(20));
@@ -128,7 +128,7 @@ fn s_11_an_old_tunnel_stays_until_the_new_one_is_established() {
 }
 
 #[test]
-fn s_12_s_13_a_lac_may_have_many_tunnels_and_two_lacs_the_same_id() {
+fn s_12_s_13_tunnels_may_have_the_same_lac_or_the_same_peer_tunnel_id() {
     let mut world = World::new(1);
     let first = world.add_lac(0x1001, 1);
     let second = world.add_lac_at(first, 0x1002);

@@ -6,7 +6,7 @@ use holdfast_protocol::{SessionId, Speeds};
 
 use crate::commit_before_reply::online;
 use crate::seconds;
-use crate::world::{Crash, InFlight, ProposalDelivery, World};
+use crate::world::{InFlightProposalFate, ProposalDelivery, ScheduledCrash, World};
 
 const CALL: SessionId = SessionId::new(1).expect("not zero");
 
@@ -27,11 +27,15 @@ fn stored(world: &World) -> (u64, u64, bool) {
 }
 
 #[test]
-fn an_update_survives_a_crash_after_any_input() {
+fn speed_update_survives_a_crash_after_any_input() {
     for after in 0..8 {
-        for in_flight in [InFlight::Lost, InFlight::Judged, InFlight::Late] {
+        for in_flight in [
+            InFlightProposalFate::Lost,
+            InFlightProposalFate::Judged,
+            InFlightProposalFate::Late,
+        ] {
             let mut world = online();
-            world.crash = Some(Crash {
+            world.crash = Some(ScheduledCrash {
                 after: world.steps + after,
                 says_it: true,
                 in_flight,
@@ -48,7 +52,7 @@ fn an_update_survives_a_crash_after_any_input() {
 }
 
 #[test]
-fn an_update_and_the_sessions_own_changes_do_not_undo_each_other() {
+fn speed_updates_and_login_commits_do_not_overwrite_each_other() {
     let mut world = World::new(1);
     world.way = ProposalDelivery::Held;
     world.add_lac(0x1001, 1);

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use holdfast_cluster::Refusal;
 use holdfast_cluster::records::{AccountingKind, Prefix};
-use holdfast_lns::address_reuse::ReusedNetwork;
-use holdfast_lns::entropy::Entropy;
-use holdfast_lns::session::Grant;
+use holdfast_lns::address_reuse::ReusedPrefix;
+use holdfast_lns::entropy::SeededRng;
+use holdfast_lns::session::AuthorizedLogin;
 use holdfast_protocol::SessionId;
 
 use crate::commit_before_reply::online;
@@ -17,13 +17,13 @@ const GOOD: u16 = 12;
 const STEP: Duration = Duration::from_millis(150);
 
 /// A subscriber's counts of received LCP Configure-Requests, link ups and link downs.
-type LinkCounts = (u32, u32, u32);
+type LinkEventCounts = (u32, u32, u32);
 
 /// Dials the good subscribers one after another. If `is_careless`, subscribers with bad RADIUS records dial
 /// in between.
-fn dial_in(seed: u64, is_careless: bool) -> (Vec<LinkCounts>, World) {
+fn dial_in(seed: u64, is_careless: bool) -> (Vec<LinkEventCounts>, World) {
     let mut world = World::new(seed);
-    let mut whims = Entropy::new(seed);
+    let mut whims = SeededRng::new(seed);
     world.is_careless = is_careless;
     world.add_lac(0x1001, 0);
     world.run_for(seconds(1));
@@ -45,7 +45,7 @@ fn dial_in(seed: u64, is_careless: bool) -> (Vec<LinkCounts>, World) {
 }
 
 /// Dials one more subscriber with a bad record, and has one such subscriber perform a random action.
-fn disturb(world: &mut World, call: u16, whims: &mut Entropy) {
+fn disturb(world: &mut World, call: u16, whims: &mut SeededRng) {
     world.at_lac(0, |lac, now| lac.place_call(now, call));
     let of_them = u64::from(call - FIRST_BAD_CALL) + 1;
     let one = FIRST_BAD_CALL + (whims.next_u64() % of_them) as u16;
@@ -92,7 +92,7 @@ const fn user(call: u16) -> u32 {
 const FIRST: [u8; 4] = [10, 16, 1, 1];
 
 /// Hangs up the first subscriber, and then dials a second one whose `record` assigns the same address.
-fn reassign_address(record: fn(&mut Grant)) -> World {
+fn reassign_address(record: fn(&mut AuthorizedLogin)) -> World {
     let mut world = online();
     assert_eq!(world.lacs[0].first().client.address().octets(), FIRST);
     world.at_lac(0, |lac, now| lac.hang_up(now, id(1)));
@@ -104,10 +104,10 @@ fn reassign_address(record: fn(&mut Grant)) -> World {
 }
 
 #[test]
-fn inherited_address_passes_to_the_next_user_without_hold_down() {
+fn explicitly_reassigned_address_skips_the_hold_down() {
     let world = reassign_address(|grant| {
         grant.address = Some(FIRST.into());
-        grant.inherits = vec![ReusedNetwork {
+        grant.inherits = vec![ReusedPrefix {
             network: Prefix::host(std::net::Ipv4Addr::from(FIRST).into()),
             from: user(1).to_string().into_bytes(),
         }];

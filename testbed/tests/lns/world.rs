@@ -22,17 +22,17 @@ use holdfast_cluster::log::SimulatedDisk;
 use holdfast_cluster::records::TunnelState;
 use holdfast_cluster::{Refusal, Table};
 use holdfast_config::{Config, test_config};
-use holdfast_io::Inbound;
+use holdfast_io::InboundMessage;
 use holdfast_lab::caller::{ScriptedLac as Lac, data_message};
 use holdfast_lns::Now;
-use holdfast_lns::entropy::Entropy;
-use holdfast_lns::session::{Grant, Session};
+use holdfast_lns::entropy::SeededRng;
+use holdfast_lns::session::{AuthorizedLogin, Session};
 use holdfast_lns::timers::TimerTable;
 use holdfast_lns::tunnel::Tunnel;
 use holdfast_protocol::header::{self, ControlHeader, Packet};
 use holdfast_protocol::message::Message;
 use holdfast_protocol::{Connection, SessionId, SessionIds, Settings, TunnelId};
-use holdfast_runtime::table::thread::handle::Request;
+use holdfast_runtime::table::thread::handle::TableRequest;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use holdfast_testbed::sim::runtime::Runtime;
 
@@ -77,7 +77,7 @@ pub enum ProposalDelivery {
 
 /// What happens to the proposals that are in flight when the LNS crashes.
 #[derive(Clone, Copy, Debug)]
-pub enum InFlight {
+pub enum InFlightProposalFate {
     /// The proposals never reach the table.
     Lost,
     /// The proposals are applied, but their results are lost.
@@ -88,23 +88,23 @@ pub enum InFlight {
 
 /// A scheduled crash of the LNS.
 #[derive(Clone, Copy, Debug)]
-pub struct Crash {
+pub struct ScheduledCrash {
     /// Zero-based index of the input after which the LNS crashes.
     pub after: usize,
     /// Whether the outputs of the last input are sent before the crash.
     pub says_it: bool,
-    pub in_flight: InFlight,
+    pub in_flight: InFlightProposalFate,
 }
 
-struct Proposal {
-    request: Request,
+struct TableProposal {
+    request: TableRequest,
     process: u64,
 }
 
-enum Arrival {
+enum ArrivingMessage {
     Lns { lac: usize, datagram: Vec<u8> },
     Lac { lac: usize, datagram: Vec<u8> },
-    Table(Box<Proposal>),
+    Table(Box<TableProposal>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -123,7 +123,7 @@ pub struct World {
     pub metrics: Arc<Metrics>,
     pub lacs: Vec<Lac>,
     pub way: ProposalDelivery,
-    pub crash: Option<Crash>,
+    pub crash: Option<ScheduledCrash>,
     pub impairment: Impairment,
     /// Whether the LACs require sequenced data messages.
     pub sequencing: bool,
@@ -137,17 +137,17 @@ pub struct World {
     pub refused: Vec<(Vec<u8>, Refusal)>,
     pub authentications: usize,
     /// Overrides of the default authorization, by subscriber number.
-    pub records: BTreeMap<u32, fn(&mut Grant)>,
+    pub records: BTreeMap<u32, fn(&mut AuthorizedLogin)>,
     /// Whether some subscribers get conflicting or invalid authorizations.
     pub is_careless: bool,
     /// Whether the RADIUS server ignores Access-Requests.
     pub radius_silent: bool,
-    held: Vec<Proposal>,
-    arrivals: BTreeMap<u64, Arrival>,
+    held: Vec<TableProposal>,
+    arrivals: BTreeMap<u64, ArrivingMessage>,
     order: BinaryHeap<Reverse<(Duration, u64)>>,
     next_arrival: u64,
     timers: TimerTable<Timer>,
-    entropy: Entropy,
+    entropy: SeededRng,
     disk: SimulatedDisk,
     process: u64,
     table_time_runs: bool,
@@ -183,7 +183,7 @@ impl World {
             order: BinaryHeap::new(),
             next_arrival: 0,
             timers: TimerTable::default(),
-            entropy: Entropy::new(seed),
+            entropy: SeededRng::new(seed),
             disk,
             process: 0,
             table_time_runs: true,
@@ -306,7 +306,7 @@ impl World {
 
     /// Sends a raw datagram from the LAC's address, bypassing its control connection.
     pub fn inject(&mut self, lac: usize, datagram: Vec<u8>) {
-        self.schedule(NETWORK_DELAY, Arrival::Lns { lac, datagram });
+        self.schedule(NETWORK_DELAY, ArrivingMessage::Lns { lac, datagram });
     }
 
     /// Sends an exact copy of the LAC's SCCRQ.
@@ -350,7 +350,10 @@ impl World {
             .shared
             .new_life(tunnel)
             .expect("the node owns all groups");
-        let (tunnel_id, reply) = (tunnel.get().into(), holdfast_runtime::table::ReplyTo::Nobody);
+        let (tunnel_id, reply) = (
+            tunnel.get().into(),
+            holdfast_runtime::table::ProposalReplyTarget::Nobody,
+        );
         self.lns.table.propose(
             reply,
             Reclaim {
@@ -432,19 +435,19 @@ impl World {
         self.lns.set_time(now, now);
     }
 
-    fn on_arrival(&mut self, arrival: Arrival) {
+    fn on_arrival(&mut self, arrival: ArrivingMessage) {
         match arrival {
-            Arrival::Table(proposal) => self.at_table(*proposal),
-            Arrival::Lns { lac, datagram } => match header::decode(&datagram) {
+            ArrivingMessage::Table(proposal) => self.at_table(*proposal),
+            ArrivingMessage::Lns { lac, datagram } => match header::decode(&datagram) {
                 // The LAC does not number its own data messages, so the classifier would drop them.
-                Ok(Packet::Data(packet)) if self.sequencing => self.lns.handle_packet(Inbound::Ppp {
+                Ok(Packet::Data(packet)) if self.sequencing => self.lns.handle_packet(InboundMessage::Ppp {
                     tunnel: packet.tunnel.expect("not zero"),
                     session: packet.session.expect("not zero"),
                     frame: packet.payload.to_vec(),
                 }),
                 _ => self.lns.handle_datagram(self.lacs[lac].address, datagram),
             },
-            Arrival::Lac { lac, datagram } => match header::decode(&datagram) {
+            ArrivingMessage::Lac { lac, datagram } => match header::decode(&datagram) {
                 Ok(Packet::Data(packet)) => {
                     let session = packet.session.expect("not zero");
                     if self.lacs[lac]
@@ -480,13 +483,13 @@ impl World {
         }
     }
 
-    fn schedule(&mut self, after: Duration, arrival: Arrival) {
+    fn schedule(&mut self, after: Duration, arrival: ArrivingMessage) {
         self.next_arrival += 1;
         self.arrivals.insert(self.next_arrival, arrival);
         self.order.push(Reverse((self.now + after, self.next_arrival)));
     }
 
-    fn send(&mut self, arrival: impl Fn() -> Arrival) {
+    fn send(&mut self, arrival: impl Fn() -> ArrivingMessage) {
         let Impairment {
             loss,
             duplication,
@@ -507,7 +510,7 @@ impl World {
         let now = self.now;
         let started = self.lacs[lac].process_events(now);
         while let Some(datagram) = self.lacs[lac].line.connection.poll_transmit(now) {
-            self.send(|| Arrival::Lns {
+            self.send(|| ArrivingMessage::Lns {
                 lac,
                 datagram: datagram.clone(),
             });
@@ -528,7 +531,7 @@ impl World {
         self.timers.set(Timer::Client(lac, session), deadline);
         if let (Some(tunnel), Some(session), false) = (tunnel, peer, over) {
             for frame in frames {
-                self.send(|| Arrival::Lns {
+                self.send(|| ArrivingMessage::Lns {
                     lac,
                     datagram: data_message(tunnel, session, &frame),
                 });

@@ -1,9 +1,9 @@
 //! Tests that the simulation detects planted billing bugs, and state left over after the last session.
 
-use holdfast_testbed::sim::{Bug, Failure, Setup, run};
+use holdfast_testbed::sim::{Bug, InvariantFailure, SimulationParams, run};
 
-fn first_failure(bug: Bug) -> Failure {
-    let failure = (1..=10).find_map(|seed| run(&Setup::of_seed(seed, None, 3, Some(bug))).failure);
+fn first_failure(bug: Bug) -> InvariantFailure {
+    let failure = (1..=10).find_map(|seed| run(&SimulationParams::of_seed(seed, None, 3, Some(bug))).failure);
     failure.unwrap_or_else(|| panic!("{bug:?} is not found within ten seeds"))
 }
 
@@ -16,12 +16,12 @@ fn assert_found(bug: Bug, invariant: &str, words: &str) {
 }
 
 #[test]
-fn bytes_that_are_billed_twice_are_found() {
+fn simulation_detects_bytes_billed_twice() {
     assert_found(Bug::CountedTwice, "bills", "which has sent");
 }
 
 #[test]
-fn counters_that_decrease_after_a_failover_are_found() {
+fn simulation_detects_counters_that_decrease_after_a_failover() {
     assert_found(Bug::BilledNotShared, "bills", "after a record with");
 }
 
@@ -30,7 +30,7 @@ mod long {
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn lost_bytes_and_leftovers_are_found() {
+    fn simulation_detects_unbilled_bytes_and_leaked_accounting_records() {
         assert_found(Bug::CountersNotPassedOn, "bills", "bytes for");
         assert_found(Bug::RecordsKept, "leftovers", "record");
     }

@@ -1,14 +1,14 @@
 //! Runs with long losses of the quorum.
 
 use holdfast_telemetry::metrics::Counter;
-use holdfast_testbed::sim::{Bug, RunResult, Setup, run};
+use holdfast_testbed::sim::{Bug, RunResult, SimulationParams, run};
 
 fn run_outages(seed: u64, bug: Option<Bug>) -> RunResult {
-    run(&Setup::of_seed(seed, None, 3, bug).with_outages())
+    run(&SimulationParams::of_seed(seed, None, 3, bug).with_outages())
 }
 
 #[test]
-fn tunnels_survive_and_are_resynchronized() {
+fn tunnels_survive_a_long_quorum_loss_and_are_resynchronized() {
     // In most runs, a redial or a keepalive ends a lost session first. Seed 6 has one that only the audit finds.
     let runs = [1, 6].map(|seed| run_outages(seed, None));
     for run in &runs {
@@ -24,7 +24,7 @@ fn tunnels_survive_and_are_resynchronized() {
 }
 
 #[test]
-fn survivor_that_missed_a_failover_keeps_a_strict_lac_connected() {
+fn node_with_outdated_state_keeps_a_lac_connected_during_quorum_loss() {
     let failure = run_outages(319, None).failure;
     assert!(failure.is_none(), "{failure:?}");
 }
@@ -34,7 +34,7 @@ mod long {
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn each_planted_bug_is_found_in_thirty_seeds() {
+    fn simulation_detects_every_injected_quorum_loss_bug() {
         for (bug, invariant) in [
             (Bug::NsOnlyFromRow, "kept"),
             (Bug::TunnelsNotPaused, "ride-through"),

@@ -10,7 +10,7 @@ use holdfast_testbed::sim::*;
 const MINUTES: u64 = 3;
 
 fn run_seed(seed: u64, bug: Option<Bug>) -> RunResult {
-    run(&Setup::of_seed(seed, None, MINUTES, bug))
+    run(&SimulationParams::of_seed(seed, None, MINUTES, bug))
 }
 
 /// Returns the invariant that detects a planted bug within `seeds` seeds.
@@ -24,7 +24,7 @@ fn found_by(bug: Bug, seeds: u64) -> &'static str {
 
 #[test]
 fn same_seed_produces_identical_traffic() {
-    let [first, second, other] = [1, 1, 2].map(|seed| run(&Setup::of_seed(seed, None, 1, None)));
+    let [first, second, other] = [1, 1, 2].map(|seed| run(&SimulationParams::of_seed(seed, None, 1, None)));
     assert_eq!((first.steps, first.digest), (second.steps, second.digest));
     assert_ne!(first.digest, other.digest);
 }
@@ -58,11 +58,11 @@ fn runs_without_planted_bugs_violate_no_invariant() {
 /// Regression seeds: an isolated node got a new lease before its session actors were notified that their
 /// group had moved.
 #[test]
-fn renewed_lease_does_not_revive_sessions_of_moved_groups() {
+fn rejoining_node_does_not_revive_sessions_moved_to_another_node() {
     for seed in [25_132, 41_422] {
-        let run = run(&Setup {
+        let run = run(&SimulationParams {
             wayward: false,
-            ..Setup::of_seed(seed, None, MINUTES, None)
+            ..SimulationParams::of_seed(seed, None, MINUTES, None)
         });
         assert!(run.failure.is_none(), "{:?}", run.failure);
     }
@@ -70,7 +70,7 @@ fn renewed_lease_does_not_revive_sessions_of_moved_groups() {
 
 /// Regression seeds: the node started while a router was down, and was the first to get its routes back.
 #[test]
-fn node_started_without_routes_does_not_get_all_groups() {
+fn node_started_without_routes_does_not_get_all_tunnel_groups() {
     for seed in [16, 44] {
         let run = run_seed(seed, None);
         assert!(run.failure.is_none(), "{:?}", run.failure);
@@ -86,21 +86,21 @@ fn node_that_never_had_a_core_route_is_not_degraded() {
 
 /// Regression seed: three consecutive LCP echoes were each lost to a different fault.
 #[test]
-fn site_is_redialled_after_the_remote_echo_timeout() {
+fn remote_site_is_redialled_after_its_lcp_echoes_time_out() {
     let run = run_seed(420_038_323_557, None);
     assert!(run.failure.is_none(), "{:?}", run.failure);
 }
 
 /// With so short a log, a node that falls behind gets a snapshot before it loses its groups.
 #[test]
-fn snapshot_gives_a_running_owners_tunnels_a_new_generation() {
+fn tunnels_restored_from_a_snapshot_never_reuse_a_generation_number() {
     let failure = |bug, seed| {
-        let setup = Setup {
+        let setup = SimulationParams {
             bug,
             sick: true,
             wayward: false,
             snapshot_entries: 2,
-            ..Setup::of_seed(seed, None, 1, None)
+            ..SimulationParams::of_seed(seed, None, 1, None)
         };
         run(&setup).failure
     };
@@ -114,9 +114,9 @@ fn snapshot_gives_a_running_owners_tunnels_a_new_generation() {
 /// Runs three nodes with only this fault, until just before it ends. A new LAC dials meanwhile, and no
 /// session may be lost. Returns the world, and whether all of the new LAC's calls came up.
 fn run_with_timing_fault(sickness: TimingFault, lasts: Duration) -> (World, bool) {
-    let mut calm = Setup::of_seed(1, Some(3), 0, None);
+    let mut calm = SimulationParams::of_seed(1, Some(3), 0, None);
     calm.reclaims = true;
-    let mut world = World::new(Setup {
+    let mut world = World::new(SimulationParams {
         fault_every: Duration::from_secs(1_000_000),
         sick: false,
         meddled: false,
@@ -140,8 +140,8 @@ fn run_with_timing_fault(sickness: TimingFault, lasts: Duration) -> (World, bool
     while let Some(facts) = world.step(start + lasts - Duration::from_millis(1)) {
         for fact in facts {
             match fact {
-                Fact::ClientDown { loss, .. } => assert_eq!(loss, LossReason::Wanted),
-                Fact::ClientUp { lac: of, serial, .. } if of == lac => drop(online.insert(serial)),
+                ObservedEvent::ClientDown { loss, .. } => assert_eq!(loss, LossReason::Wanted),
+                ObservedEvent::ClientUp { lac: of, serial, .. } if of == lac => drop(online.insert(serial)),
                 _ => {}
             }
         }
@@ -157,7 +157,7 @@ fn owners(world: &World) -> usize {
 }
 
 #[test]
-fn a_throttled_node_gives_up_its_groups_unless_all_are_throttled() {
+fn cpu_throttled_node_hands_over_its_tunnels_unless_all_are_throttled() {
     let cycle = ThrottleCycle {
         stopped: Duration::from_millis(180),
         running: Duration::from_millis(30),
@@ -170,7 +170,7 @@ fn a_throttled_node_gives_up_its_groups_unless_all_are_throttled() {
 }
 
 #[test]
-fn a_recovered_node_takes_its_groups_back() {
+fn recovered_node_takes_its_tunnel_groups_back() {
     let cycle = ThrottleCycle {
         stopped: Duration::from_millis(180),
         running: Duration::from_millis(30),
@@ -184,7 +184,7 @@ fn a_recovered_node_takes_its_groups_back() {
 }
 
 #[test]
-fn members_150_ms_apart_set_up_calls() {
+fn calls_connect_with_150_ms_latency_between_nodes() {
     let round_trip = Duration::from_millis(150);
     let (world, has_calls) =
         run_with_timing_fault(TimingFault::FarApart { round_trip }, Duration::from_secs(60));
@@ -196,7 +196,7 @@ fn members_150_ms_apart_set_up_calls() {
 }
 
 #[test]
-fn all_nodes_stay_announced_while_their_disks_stall() {
+fn all_nodes_keep_announcing_routes_while_their_disks_stall() {
     let (world, has_calls) = run_with_timing_fault(TimingFault::StalledDisks, Duration::from_secs(15));
     assert_eq!((world.announcing(), has_calls), (vec![1, 2, 3], false));
 }
@@ -207,20 +207,22 @@ fn all_nodes_stay_announced_while_their_disks_stall() {
 fn rejected_address_affects_only_its_own_session() {
     let mut refusals = 0;
     for seed in 1..=10 {
-        let mut world = World::new(Setup {
+        let mut world = World::new(SimulationParams {
             crowded: true,
             tight: false,
             lacs: 6,
             subscribers: 10,
-            ..Setup::of_seed(seed, Some(3), 0, None)
+            ..SimulationParams::of_seed(seed, Some(3), 0, None)
         });
         world.end_faults();
         let mut sessions: BTreeMap<_, (u32, u32)> = BTreeMap::new();
         while let Some(facts) = world.step(Duration::from_secs(30)) {
             for fact in facts {
                 match fact {
-                    Fact::Begun { tunnel, session } => sessions.entry((tunnel, session)).or_default().0 += 1,
-                    Fact::Refused { tunnel, session } => {
+                    ObservedEvent::Begun { tunnel, session } => {
+                        sessions.entry((tunnel, session)).or_default().0 += 1
+                    }
+                    ObservedEvent::Refused { tunnel, session } => {
                         sessions.entry((tunnel, session)).or_default().1 += 1
                     }
                     _ => {}
@@ -237,100 +239,100 @@ fn rejected_address_affects_only_its_own_session() {
 }
 
 #[test]
-fn output_before_acceptance_is_found_in_one_seed() {
+fn simulation_detects_packets_sent_before_the_commit() {
     assert_eq!(found_by(Bug::OutputBeforeAcceptance, 1), "acknowledged");
 }
 
 #[test]
-fn an_nr_that_is_not_replicated_is_found_in_one_seed() {
+fn simulation_detects_an_unreplicated_nr() {
     assert_eq!(found_by(Bug::NrNotReplicated, 1), "acknowledged");
 }
 
 #[test]
-fn a_configure_ack_before_acceptance_is_found_in_one_seed() {
+fn simulation_detects_a_configure_ack_sent_before_the_commit() {
     found_by(Bug::ConfigureAckEarly, 1);
 }
 
 #[test]
-fn a_disk_that_does_not_sync_is_found_in_one_seed() {
+fn simulation_detects_a_skipped_fsync() {
     assert_eq!(found_by(Bug::FsyncSkipped, 1), "durable");
 }
 
 #[test]
-fn an_unchecked_revision_is_found_in_one_seed() {
+fn simulation_detects_a_change_accepted_with_the_wrong_revision() {
     assert_eq!(found_by(Bug::RevisionUnchecked, 1), "acknowledged");
 }
 
 #[test]
-fn uncommitted_link_down_is_found_in_one_seed() {
+fn simulation_detects_a_link_going_down_before_the_commit() {
     assert_eq!(found_by(Bug::LeavingOpenNotCommitted, 1), "negotiated");
 }
 
 #[test]
-fn losing_unacknowledged_messages_is_found_in_two_seeds() {
+fn simulation_detects_unacknowledged_messages_lost_in_a_failover() {
     found_by(Bug::UnacknowledgedForgotten, 2);
 }
 
 #[test]
-fn a_shared_trunk_is_found_in_ten_seeds() {
+fn simulation_detects_two_nodes_bridging_the_same_pseudowire() {
     assert_eq!(found_by(Bug::TrunkShared, 10), "trunk");
 }
 
 /// The invariant allows a gap of one second.
 #[test]
 fn unplugged_trunk_interrupts_a_pseudowire_for_under_a_second() {
-    let run = run(&Setup {
+    let run = run(&SimulationParams {
         pseudowires: 2,
         fault_every: Duration::from_secs(100_000),
         inside: Default::default(),
         sick: false,
         wayward: false,
         reconfigured: false,
-        ..Setup::of_seed(1, Some(3), MINUTES, None)
+        ..SimulationParams::of_seed(1, Some(3), MINUTES, None)
     });
     assert!(run.failure.is_none(), "{:?}", run.failure);
     assert!(run.metrics.get(Counter::TrunkHandovers) > 0);
 }
 
 #[test]
-fn an_unchecked_epoch_is_found_in_ten_seeds() {
+fn simulation_detects_changes_accepted_from_a_former_tunnel_owner() {
     found_by(Bug::EpochUnchecked, 10);
 }
 
 #[test]
-fn a_block_that_is_leased_twice_is_found_in_three_seeds() {
+fn simulation_detects_nodes_allocating_from_the_same_address_block() {
     // A restarted node replays its log without this bug, so its table differs and another invariant may fail first.
     let mut failures = (1..=3).filter_map(|seed| run_seed(seed, Some(Bug::BlockLeasedTwice)).failure);
     assert!(failures.any(|failure| failure.invariant == "addresses"));
 }
 
 #[test]
-fn removing_undelivered_accounting_is_found_in_one_seed() {
+fn simulation_detects_accounting_records_removed_before_delivery() {
     assert_eq!(found_by(Bug::AccountingSettledUnseen, 1), "accounting");
 }
 
 #[test]
-fn stops_that_differ_are_found_in_ten_seeds() {
+fn simulation_detects_accounting_stops_with_inconsistent_counters() {
     assert_eq!(found_by(Bug::StopsDiffer, 10), "accounting");
 }
 
 #[test]
-fn an_accept_that_is_used_again_is_found_in_five_seeds() {
+fn simulation_detects_a_reused_access_accept() {
     assert_eq!(found_by(Bug::AcceptRemembered, 5), "judged");
 }
 
 #[test]
-fn counters_lost_at_restart_are_found_in_one_seed() {
+fn simulation_detects_traffic_counters_lost_at_restart() {
     assert_eq!(found_by(Bug::CountersForgotten, 1), "counters");
 }
 
 #[test]
-fn unreported_route_loss_is_found_in_five_seeds() {
+fn simulation_detects_an_unreported_route_loss() {
     assert_eq!(found_by(Bug::LostWayUnsaid, 5), "ways");
 }
 
 #[test]
-fn unreported_uncertain_reachability_is_found_in_five_seeds() {
+fn simulation_detects_a_node_not_reporting_uncertain_reachability() {
     assert_eq!(found_by(Bug::DoubtUnsaid, 5), "ways");
 }
 
@@ -340,9 +342,9 @@ mod long {
     #[test]
     #[ignore = "slow: run by test --long"]
     fn membership_changes_violate_no_invariant() {
-        let setup = |seed| Setup {
+        let setup = |seed| SimulationParams {
             reconfigured: true,
-            ..Setup::of_seed(seed, None, MINUTES, None)
+            ..SimulationParams::of_seed(seed, None, MINUTES, None)
         };
         let runs: Vec<RunResult> = (1..=5).map(|seed| run(&setup(seed))).collect();
         let failed = runs.iter().find_map(|run| run.failure.as_ref());
@@ -353,30 +355,30 @@ mod long {
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn a_former_owner_that_encrypts_is_found_in_ten_seeds() {
+    fn simulation_detects_a_former_owner_still_using_mppe_keys() {
         found_by(Bug::FormerOwnerEncrypts, 10);
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn stale_owner_that_sends_is_found_in_twenty_seeds() {
+    fn simulation_detects_ppp_frames_sent_by_an_out_of_sync_node() {
         found_by(Bug::StaleOwnerSpeaks, 20);
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn degraded_node_that_announces_routes_is_found_in_five_seeds() {
+    fn simulation_detects_routes_announced_by_a_node_cut_off_from_the_core() {
         assert_eq!(found_by(Bug::AnnouncedRegardless, 5), "ways");
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn sick_nodes_and_changing_timers_break_no_invariant() {
+    fn slow_nodes_and_changing_timers_violate_no_invariant() {
         for seed in 1..=4 {
-            let run = run(&Setup {
+            let run = run(&SimulationParams {
                 sick: true,
                 wayward: false,
-                ..Setup::of_seed(seed, None, MINUTES, None)
+                ..SimulationParams::of_seed(seed, None, MINUTES, None)
             });
             assert!(run.failure.is_none(), "seed {seed}: {:?}", run.failure);
         }
@@ -384,29 +386,29 @@ mod long {
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn a_session_that_stays_dead_after_a_panic_is_found_in_five_seeds() {
+    fn simulation_detects_a_session_not_restored_after_a_panic() {
         assert_eq!(found_by(Bug::PanicNotRecovered, 5), "engines");
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn coa_not_forwarded_to_the_owner_is_found_in_one_seed() {
+    fn simulation_detects_a_coa_not_forwarded_to_the_session_owner() {
         assert_eq!(found_by(Bug::OrderNotForwarded, 1), "orders");
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn a_reject_that_is_ignored_is_found_in_five_seeds() {
+    fn simulation_detects_an_ignored_access_reject() {
         assert_eq!(found_by(Bug::RejectIgnored, 5), "judged");
     }
 
     /// This bug shows only if a process restarts before the other nodes detect its failure.
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn reused_incarnation_is_found_in_ten_seeds_with_short_crashes() {
-        let hasty = |seed| Setup {
+    fn simulation_detects_an_incarnation_number_reused_after_a_restart() {
+        let hasty = |seed| SimulationParams {
             hasty: true,
-            ..Setup::of_seed(seed, None, MINUTES, Some(Bug::IncarnationKept))
+            ..SimulationParams::of_seed(seed, None, MINUTES, Some(Bug::IncarnationKept))
         };
         let found = (1..=10).any(|seed| run(&hasty(seed)).failure.is_some());
         assert!(found);
@@ -415,37 +417,37 @@ mod long {
     /// The subscriber's address is refused together with the prefix, so the subscriber never comes online.
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn unchecked_prefix_conflict_is_found_in_three_seeds() {
+    fn simulation_detects_overlapping_ipv6_prefix_assignments() {
         assert_eq!(found_by(Bug::PrefixConflictUnchecked, 3), "service");
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn missing_keepalives_are_found_in_fifty_seeds() {
+    fn simulation_detects_missing_hello_keepalives() {
         assert_eq!(found_by(Bug::NeverAsks, 50), "half-dead");
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn message_relayed_twice_is_found_in_forty_seeds() {
+    fn simulation_detects_a_message_relayed_twice_between_nodes() {
         assert_eq!(found_by(Bug::RelayedTwice, 40), "relayed");
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn stale_session_that_blocks_a_redial_is_found_in_forty_seeds() {
+    fn simulation_detects_a_stale_session_blocking_a_redial() {
         assert_eq!(found_by(Bug::RedialNotSettled, 40), "redial");
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn an_ignored_refusal_is_found_in_forty_seeds() {
+    fn simulation_detects_a_rejected_change_treated_as_committed() {
         found_by(Bug::RefusalIgnored, 40);
     }
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn a_change_that_is_not_proposed_again_is_found_in_sixty_seeds() {
+    fn simulation_detects_a_lost_proposal_that_is_never_retried() {
         found_by(Bug::NoResubmission, 60);
     }
 }

@@ -8,7 +8,7 @@ use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::records::{Expiry, PppRow, Prefix, SessionRow, TunnelRow};
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
 use holdfast_lns::admission::sccrq_duplicates;
-use holdfast_lns::line_rate::{self, LineRate};
+use holdfast_lns::line_rate::{self, LineRatePolicy};
 use holdfast_lns::rows::session_kind::{L2tpCall, SessionKind};
 use holdfast_lns::rows::{ethernet, ipsec, mppe, terminating, v3};
 use holdfast_lns::{Now, rows, tunnel};
@@ -66,7 +66,7 @@ fn tunnel(text: &mut String, row: &TunnelRow) {
         "state": (restored.state, row.initiator(), restored.ns, restored.nr),
         "peer": (rows::peer(row), String::from_utf8_lossy(&restored.peer.host_name), row.peer_tunnel_id),
         "window": restored.peer.receive_window,
-        "request": (!row.dialled).then(|| sccrq_duplicates::PeerKeyHolder::of_row(restored.local, row)),
+        "request": (!row.dialled).then(|| sccrq_duplicates::ExistingPeerTunnel::of_row(restored.local, row)),
         "endpoint": tunnel::dialled_endpoint(row).map(|endpoint| endpoint.to_string()),
         "ipsec": ipsec::mode(row),
         "control": v3::control(row),
@@ -85,7 +85,7 @@ fn session(text: &mut String, row: &SessionRow) {
         "pseudowire": wire,
         "cookies": wire.as_ref().map(|wire| [&wire.send, &wire.receive].map(|format| hex(format.cookie.as_bytes()))),
         "ethernet": row.ethernet(),
-        "line rates": Vec::from_iter(LineRate::of(row).into_iter().filter(LineRate::is_set)),
+        "line rates": Vec::from_iter(LineRatePolicy::of(row).into_iter().filter(LineRatePolicy::is_set)),
         "limit up": limits.up,
         "limit down": limits.down,
         "dns": rows::dns_servers(row),

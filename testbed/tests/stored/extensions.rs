@@ -51,7 +51,7 @@ fn the_encoding_of_version_12_is_unchanged() {
 }
 
 #[test]
-fn recovery_keeps_extensions() {
+fn cluster_recovery_preserves_stored_extension_fields() {
     let _guard = crate::NO_CHILDREN.lock();
     let mark = AuditDue::new(7, 8);
     let create = CreateTunnel {

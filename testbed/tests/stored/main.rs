@@ -10,7 +10,7 @@ use std::sync::Mutex;
 
 use holdfast_cluster::Table;
 use holdfast_cluster::records::{SessionRow, TunnelRow};
-use holdfast_lns::line_rate::LineRate;
+use holdfast_lns::line_rate::LineRatePolicy;
 use holdfast_lns::rows::{ipsec, mppe, terminating};
 use holdfast_lns::{rows, tunnel};
 
@@ -61,7 +61,7 @@ fn stored_tables_decode_as_they_did_in_the_release_that_wrote_them() {
 
 /// For a rollback, the previous release must be able to read what this release writes.
 #[test]
-fn stored_rows_are_valid_and_this_release_encodes_them_alike() {
+fn stored_records_are_valid_and_re_encode_identically() {
     for (name, directories) in RECORDINGS {
         for (_, tunnel) in read(name, directories[0]).tunnels() {
             assert_eq!(tunnel.row().check_encoding(), Ok(()));
@@ -108,7 +108,7 @@ fn rewritten_session(stored: &SessionRow) -> SessionRow {
         .ethernet()
         .iter()
         .for_each(|circuit| row.set_ethernet(circuit));
-    LineRate::store(&mut row, LineRate::of(stored));
+    LineRatePolicy::store(&mut row, LineRatePolicy::of(stored));
     let Some((before, ppp)) = stored.ppp.as_ref().zip(row.ppp.as_mut()) else {
         return row;
     };

@@ -172,7 +172,7 @@ fn restarted_process_has_one_second_to_answer() {
 }
 
 #[test]
-fn unseen_or_removed_owner_is_replaced_using_stored_incarnation() {
+fn never_seen_or_removed_owner_loses_its_groups() {
     let mut takeover = FailoverPlanner::default();
     let never = Judgement {
         down: by_node([(3, 0)]),

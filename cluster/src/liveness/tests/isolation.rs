@@ -35,7 +35,7 @@ fn view_with_applied(index: u64, leader: u64) -> View {
 }
 
 #[test]
-fn follower_forwards_for_the_isolation_limit_after_last_sync() {
+fn isolated_follower_forwards_for_a_limited_time_after_last_sync() {
     // Each case describes the acknowledgement of the probe sent at 0 ms, and the index that this node then
     // applies.
     for (from, lease_ms, leader_has, applied_here, forwards) in [
@@ -82,7 +82,7 @@ fn follower_that_always_lags_one_entry_is_still_in_sync() {
 }
 
 #[test]
-fn leader_forwards_for_the_isolation_limit_after_last_quorum_ack() {
+fn isolated_leader_forwards_for_a_limited_time_after_last_quorum_ack() {
     let mut liveness = with_isolation_limit(1);
     run_probe_rounds(&mut liveness, 0, 100, &[2], 1);
     liveness.handle_timeout(at(100));
@@ -105,7 +105,7 @@ fn standalone_node_has_no_isolation_limit() {
 }
 
 #[test]
-fn horizon_is_the_index_that_all_members_have_applied() {
+fn cluster_wide_applied_index_follows_the_slowest_member() {
     let mut liveness = with_isolation_limit(2);
     liveness.handle_timeout(at(0));
     deliver_message(&mut liveness, at(1), 2, ack_at(1, 2, 0, 9, 0));
@@ -145,7 +145,7 @@ fn run_rounds_until(liveness: &mut Liveness, second: u64, leader: u64) {
 }
 
 #[test]
-fn only_the_leader_excludes_isolated_members_from_the_horizon() {
+fn only_the_leader_stops_waiting_for_isolated_members_to_apply_entries() {
     for (leader, horizon) in [(1, 10), (2, 5)] {
         let mut liveness = with_isolation_limit(leader);
         liveness.handle_timeout(at(0));
@@ -158,7 +158,7 @@ fn only_the_leader_excludes_isolated_members_from_the_horizon() {
 }
 
 #[test]
-fn removed_member_holds_back_the_horizon_until_it_must_have_stopped() {
+fn removed_member_holds_back_the_applied_index_while_it_may_forward() {
     let mut liveness = with_isolation_limit(2);
     liveness.handle_timeout(at(0));
     deliver_message(&mut liveness, at(0), 3, ack_at(1, 2, 0, 5, 0));

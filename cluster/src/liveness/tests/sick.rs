@@ -50,7 +50,7 @@ fn groups_move_only_to_a_healthier_node() {
 }
 
 #[test]
-fn a_sick_leader_transfers_leadership_only_to_a_healthy_node() {
+fn unhealthy_leader_transfers_leadership_only_to_a_healthy_node() {
     let voters = NodeId::each::<Vec<_>>([2, 3]);
     let next = |health| {
         run_leader_with_health(health)
@@ -70,7 +70,7 @@ fn a_stalling_node_asks_for_long_timers_only_if_the_quorum_needs_it() {
 }
 
 #[test]
-fn timers_lengthen_at_once_and_shorten_only_after_the_long_leases() {
+fn timeout_rises_at_once_but_falls_only_after_old_leases_expire() {
     let mut liveness = one_of_three(1);
     let mut steps = Vec::new();
     for time in (0..40_000).step_by(20) {

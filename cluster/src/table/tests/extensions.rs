@@ -49,7 +49,7 @@ fn version_11_refuses_extensions() {
 }
 
 #[test]
-fn unknown_entries_survive_other_changes_and_a_snapshot() {
+fn unknown_extensions_survive_other_changes_and_a_snapshot() {
     let mut bench = fixture_with_version(EXTENSIONS_FROM);
     assert!(
         extend(
@@ -100,7 +100,7 @@ fn unknown_entries_survive_other_changes_and_a_snapshot() {
 }
 
 #[test]
-fn the_digest_covers_the_lists_and_a_cleared_entry_leaves_nothing() {
+fn table_digest_includes_extensions_until_they_are_cleared() {
     let digest = |changes| {
         let mut bench = fixture_with_version(EXTENSIONS_FROM);
         assert!(extend(&mut bench, changes).is_accepted());
@@ -120,7 +120,7 @@ fn the_digest_covers_the_lists_and_a_cleared_entry_leaves_nothing() {
 }
 
 #[test]
-fn a_full_list_refuses_the_whole_change_and_names_its_session() {
+fn exceeding_the_extension_limit_rejects_the_whole_change() {
     let entry =
         |tag, octets| ExtensionChange::set_encoded(tag, false, vec![0; octets]).of_session(session(2));
     let too_many = (0..=EXTENSIONS_PER_ROW_MAX as u32)
@@ -203,7 +203,7 @@ fn only_commands_that_write_a_tunnel_take_extensions() {
 }
 
 #[test]
-fn an_undecodable_mandatory_entry_is_reported_before_an_optional_one() {
+fn undecodable_mandatory_extension_is_reported_before_an_optional_one() {
     let add = |list: &Extensions, tag, mandatory| {
         list.after(&ExtensionChange::set_encoded(tag, mandatory, vec![0xff]))
             .expect("it fits")

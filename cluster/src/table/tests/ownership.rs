@@ -9,7 +9,7 @@ use crate::table::{Effect, Refusal};
 use crate::testing::{TableFixture, first_life, take};
 
 #[test]
-fn take_increments_the_epoch_unless_it_is_a_duplicate() {
+fn take_command_increments_the_epoch_unless_it_is_a_duplicate() {
     let mut bench = TableFixture::new();
     assert!(bench.run(take([3], 1, 1)).is_accepted());
     assert_eq!(
@@ -37,7 +37,7 @@ fn take_increments_the_epoch_unless_it_is_a_duplicate() {
 }
 
 #[test]
-fn shares_are_even_from_version_11_and_older_logs_replay_unchanged() {
+fn groups_are_spread_evenly_only_from_table_version_11() {
     for (version, expected) in [(10, [75, 111, 70]), (11, [86, 85, 85])] {
         let mut bench = TableFixture::new();
         bench.table.version = version;
@@ -59,7 +59,7 @@ fn shares_are_even_from_version_11_and_older_logs_replay_unchanged() {
 }
 
 #[test]
-fn take_by_a_superseded_process_is_refused() {
+fn take_command_from_a_superseded_process_is_refused() {
     let mut bench = TableFixture::new();
     assert!(bench.run(take([3], 1, 2)).is_accepted());
     let expected = Refusal::StaleIncarnation {
@@ -92,7 +92,7 @@ fn change_by_a_former_owner_is_refused() {
 }
 
 #[test]
-fn reclaimed_tunnel_refuses_its_earlier_generation() {
+fn tunnel_change_proposed_before_a_reclaim_is_refused() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let late = bench.next_change(0x0301);
     let reclaim = Reclaim {
@@ -178,7 +178,7 @@ fn duplicate_assign_changes_nothing() {
 }
 
 #[test]
-fn assign_from_node_0_moves_only_unowned_groups() {
+fn assign_command_without_a_source_node_moves_only_unowned_groups() {
     let mut bench = three_nodes();
     assert!(bench.run(assign(0, 0, &[2, 3])).is_accepted());
     assert_eq!(bench.effects, [], "all have an owner");
@@ -298,7 +298,7 @@ fn groups_move_to_registered_nodes_only() {
 }
 
 #[test]
-fn take_without_groups_registers_the_process() {
+fn take_command_without_groups_registers_the_process() {
     let mut bench = TableFixture::new();
     assert_eq!(bench.table.incarnation(NodeId::new(2)), None);
     assert!(bench.run(take([], 2, 4)).is_accepted());

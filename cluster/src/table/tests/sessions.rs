@@ -29,7 +29,7 @@ fn a_session_does_not_go_back_to_wait_connect() {
 }
 
 #[test]
-fn opening_and_closing_shows_in_the_effects() {
+fn session_change_reports_whether_ppp_opened_or_closed() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let opened = |effects: &[Effect]| match &effects[1] {
         Effect::SessionChanged {

@@ -40,7 +40,7 @@ fn duplicate_creation_is_accepted_but_an_id_conflict_is_refused() {
 }
 
 #[test]
-fn a_second_half_open_tunnel_of_a_peer_is_refused_and_the_owner_named() {
+fn second_half_open_tunnel_from_the_same_peer_is_refused() {
     let mut bench = TableFixture::new();
     assert!(bench.run(create(0x0301)).is_accepted());
     let again = TunnelRow {

@@ -108,7 +108,7 @@ fn timer_changes_need_their_table_version_and_survive_a_snapshot() {
 }
 
 #[test]
-fn shared_networks_need_their_version_are_bounded_and_survive_a_snapshot() {
+fn shared_networks_are_validated_and_survive_a_snapshot() {
     let mut bench = TableFixture::new();
     let net = |number: usize| (((number as u32) << 8).into(), 24);
     let add = |network| ExtendedCommand::change_shared_networks([network], []);

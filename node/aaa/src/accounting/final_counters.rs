@@ -31,7 +31,7 @@ const MAX_STOPS_PER_COMMAND: usize = 1_024;
 
 /// Tracks which Stop records are still waiting for final traffic counters.
 #[derive(Debug, Default)]
-pub struct StopFinalizer {
+pub struct FinalCounterTracker {
     /// Stops whose counters this node's packet threads may still change, with the time when each was first
     /// seen.
     open: VecDeque<(u64, Duration)>,
@@ -45,7 +45,7 @@ pub struct StopFinalizer {
     paused_until: Duration,
 }
 
-impl StopFinalizer {
+impl FinalCounterTracker {
     /// Notes a record of the outbox. A Stop without final counters stays open until [`Self::close_records`] returns it.
     pub fn note_record(&mut self, now: Duration, owed: &Arc<Owed>) {
         let is_open = owed.kind == AccountingKind::Stop && owed.traffic.is_none();
@@ -170,8 +170,8 @@ mod tests {
     }
 
     #[test]
-    fn after_an_outage_a_stop_waits_for_members_that_reconnect_after_the_quorum() {
-        let mut closing = StopFinalizer::default();
+    fn stop_record_waits_for_members_that_reconnect_late_after_an_outage() {
+        let mut closing = FinalCounterTracker::default();
         closing.note(ms(0), 4, true);
         closing.want(ms(0), 4);
         closing.close(ms(500));
@@ -182,8 +182,8 @@ mod tests {
     }
 
     #[test]
-    fn stop_is_closed_after_the_packet_drain_time() {
-        let mut closing = StopFinalizer::default();
+    fn stop_counters_are_frozen_after_the_packet_drain_time() {
+        let mut closing = FinalCounterTracker::default();
         assert_eq!(closing.closed_before(), 0);
         closing.note(ms(0), 3, false);
         closing.note(ms(0), 4, true);
@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn owner_waits_for_all_members_until_the_timeout() {
-        let mut closing = StopFinalizer::default();
+        let mut closing = FinalCounterTracker::default();
         closing.note(ms(0), 4, true);
         closing.want(ms(0), 4);
         assert!(
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn standalone_node_waits_for_no_members() {
-        let mut closing = StopFinalizer::default();
+        let mut closing = FinalCounterTracker::default();
         closing.note(ms(0), 0, true);
         closing.want(ms(0), 0);
         closing.close(ms(500));
@@ -237,8 +237,8 @@ mod tests {
     }
 
     #[test]
-    fn forgotten_stop_is_not_returned() {
-        let mut closing = StopFinalizer::default();
+    fn discarded_stop_record_is_not_finalized() {
+        let mut closing = FinalCounterTracker::default();
         closing.note(ms(0), 0, true);
         closing.want(ms(0), 0);
         closing.close(ms(500));
@@ -248,7 +248,10 @@ mod tests {
 
     #[test]
     fn mass_disconnect_is_finalized_in_batches() {
-        let (mut closing, stops) = (StopFinalizer::default(), 0..=2 * MAX_STOPS_PER_COMMAND as u64);
+        let (mut closing, stops) = (
+            FinalCounterTracker::default(),
+            0..=2 * MAX_STOPS_PER_COMMAND as u64,
+        );
         for sequence in stops.clone() {
             closing.note(ms(0), sequence, true);
             closing.want(ms(0), sequence);

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_dataplane::split_map::SplitMap;
+use holdfast_dataplane::split_map::PartitionedHashMap;
 use holdfast_protocol::SessionIds;
 
 /// Minimum interim interval in seconds. Shorter intervals are raised to it (RFC 2869 §5.16, S-156).
@@ -75,7 +75,7 @@ fn stable_hash(name: &str) -> u64 {
 pub struct InterimScheduler {
     /// Interval in seconds for sessions that have none of their own. 0 disables their Interim-Updates.
     default_s: u32,
-    plans: SplitMap<SessionIds, SessionSchedule>,
+    plans: PartitionedHashMap<SessionIds, SessionSchedule>,
     due: BTreeSet<(u64, SessionIds)>,
 }
 
@@ -143,7 +143,7 @@ impl InterimScheduler {
 
     /// Removes all schedules.
     pub fn clear(&mut self) {
-        self.plans = SplitMap::default();
+        self.plans = PartitionedHashMap::default();
         self.due.clear();
     }
 
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_that_opened_together_are_spread() {
+    fn interims_of_sessions_opened_together_are_staggered() {
         let mut interims = InterimScheduler::default();
         for session_id in 1..=1_000 {
             interims.put(

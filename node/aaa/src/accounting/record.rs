@@ -13,8 +13,10 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use ipnet::Ipv6Net;
 
 use super::sender::Request;
-use crate::radius::request::{NasIdentity, RequestContent, SessionFacts, nas_attributes, session_attributes};
-use crate::radius::{Builder, TooLong};
+use crate::radius::request::{
+    NasIdentity, ReportedSessionInfo, RequestContent, nas_attributes, session_attributes,
+};
+use crate::radius::{AttributeTooLong, Builder};
 
 /// Acct-Status-Type.
 mod status {
@@ -36,7 +38,7 @@ mod authentic {
 
 /// The NAS settings for accounting records. They are identical on all nodes of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Nas {
+pub struct NasAccountingSettings {
     /// The NAS attributes that every RADIUS request carries.
     pub identity: NasIdentity,
     /// The local L2TP host name.
@@ -46,7 +48,10 @@ pub struct Nas {
 }
 
 /// Builds an Accounting-Request. The error names the attribute that does not fit.
-pub fn build_accounting_request(nas: &Nas, request: &Request) -> Result<RequestContent, TooLong> {
+pub fn build_accounting_request(
+    nas: &NasAccountingSettings,
+    request: &Request,
+) -> Result<RequestContent, AttributeTooLong> {
     let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
     write(&mut packet, nas, request);
     packet.fits()?;
@@ -61,7 +66,7 @@ pub fn is_tunnel_link(row: &SessionRow) -> bool {
     }
 }
 
-fn write(packet: &mut Builder, nas: &Nas, request: &Request) {
+fn write(packet: &mut Builder, nas: &NasAccountingSettings, request: &Request) {
     match request {
         Request::On { unix_s } => write_nas(packet, nas, (status::ACCOUNTING_ON, "on"), *unix_s),
         Request::Off { unix_s } => write_nas(packet, nas, (status::ACCOUNTING_OFF, "off"), *unix_s),
@@ -74,7 +79,7 @@ fn write(packet: &mut Builder, nas: &Nas, request: &Request) {
                 (false, true) => status::TUNNEL_LINK_START,
                 (true, true) => status::TUNNEL_LINK_STOP,
             };
-            let facts = SessionFacts {
+            let facts = ReportedSessionInfo {
                 tunnel: owed.tunnel,
                 row: &owed.session,
                 lac: endpoint(&owed.peer),
@@ -90,7 +95,7 @@ fn write(packet: &mut Builder, nas: &Nas, request: &Request) {
         }
         Request::Interim(interim) => {
             let tunnel = &interim.tunnel;
-            let facts = SessionFacts {
+            let facts = ReportedSessionInfo {
                 tunnel: tunnel.id().expect("a row in the table has a tunnel id"),
                 row: &interim.session,
                 lac: endpoint(&tunnel.peer),
@@ -106,7 +111,7 @@ fn write(packet: &mut Builder, nas: &Nas, request: &Request) {
 
 /// Writes an Accounting-On or Accounting-Off. These concern the whole NAS, but still require an
 /// Acct-Session-Id (RFC 2866 §5.5).
-fn write_nas(packet: &mut Builder, nas: &Nas, (status, name): (u32, &str), unix_s: u64) {
+fn write_nas(packet: &mut Builder, nas: &NasAccountingSettings, (status, name): (u32, &str), unix_s: u64) {
     packet.u32(attribute::ACCT_STATUS_TYPE, status);
     nas_attributes(packet, &nas.identity);
     packet
@@ -114,7 +119,13 @@ fn write_nas(packet: &mut Builder, nas: &Nas, (status, name): (u32, &str), unix_
         .u32(attribute::EVENT_TIMESTAMP, seconds(unix_s));
 }
 
-fn write_session(packet: &mut Builder, nas: &Nas, status: u32, facts: &SessionFacts<'_>, unix_s: u64) {
+fn write_session(
+    packet: &mut Builder,
+    nas: &NasAccountingSettings,
+    status: u32,
+    facts: &ReportedSessionInfo<'_>,
+    unix_s: u64,
+) {
     packet.u32(attribute::ACCT_STATUS_TYPE, status);
     // The table has no time before its first tick. Without a timestamp, the server uses the arrival time.
     if unix_s > 0 {

@@ -72,7 +72,7 @@ pub enum RequestKey {
 
 /// A snapshot of a session for an Interim-Update.
 #[derive(Clone, Debug)]
-pub struct Interim {
+pub struct InterimSnapshot {
     /// The row of the session's tunnel.
     pub tunnel: Arc<TunnelRow>,
     /// The session's row.
@@ -101,7 +101,7 @@ pub enum Request {
     /// A Start, or a Stop with its final counters.
     Owed(Arc<Owed>, Option<Traffic>),
     /// An Interim-Update.
-    Interim(Arc<Interim>),
+    Interim(Arc<InterimSnapshot>),
 }
 
 /// An action that the caller must perform.
@@ -139,7 +139,7 @@ pub struct DeliveryCounts {
 }
 
 #[derive(Debug)]
-struct Record {
+struct QueuedRecord {
     owed: Arc<Owed>,
     group: Arc<str>,
     traffic: Option<Traffic>,
@@ -149,7 +149,7 @@ struct Record {
     rests: bool,
 }
 
-impl Record {
+impl QueuedRecord {
     fn is_complete(&self) -> bool {
         self.owed.kind == AccountingKind::Start || self.traffic.is_some()
     }
@@ -184,10 +184,10 @@ struct GroupBackoff {
 /// Queues, orders and retries the accounting requests of this node.
 #[derive(Debug, Default)]
 pub struct Sender {
-    records: BTreeMap<u64, Record>,
+    records: BTreeMap<u64, QueuedRecord>,
     queues: BTreeMap<String, SessionQueue>,
     groups: BTreeMap<Arc<str>, ServerGroup>,
-    interims: BTreeMap<u64, (Arc<str>, Arc<Interim>)>,
+    interims: BTreeMap<u64, (Arc<str>, Arc<InterimSnapshot>)>,
     /// The server group and send time of each request in flight.
     under_way: BTreeMap<RequestKey, (Arc<str>, Duration)>,
     next_number: u64,
@@ -225,7 +225,7 @@ impl Sender {
             self.tally.on_given_up += 1;
         }
         let name = owed.session.acct_session_id.clone();
-        let record = Record {
+        let record = QueuedRecord {
             owed: owed.clone(),
             group,
             traffic: owed.traffic.filter(|_| !is_planted(Bug::StopsDiffer)),
@@ -273,7 +273,7 @@ impl Sender {
     }
 
     /// Queues an Interim-Update for a session of this node, or drops it if it cannot be sent soon.
-    pub fn interim(&mut self, group: &str, interim: Interim) {
+    pub fn interim(&mut self, group: &str, interim: InterimSnapshot) {
         let name = interim.session.acct_session_id.clone();
         let (group, state) = self.group(group);
         // Without a pending record, only an update can find out that the servers are back.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 
-use crate::radius::{Builder, Packet, TooLong};
+use crate::radius::{AttributeTooLong, Builder, Packet};
 
 /// The Acct-Terminate-Cause of a session that a Disconnect-Request ends: Admin Reset (RFC 2866 §5.10).
 const ADMIN_RESET: u32 = 6;
@@ -60,7 +60,7 @@ pub fn encode(
     request: &Packet<'_>,
     outcome: Result<(), ErrorCause>,
     secret: &[u8],
-) -> Result<Vec<u8>, TooLong> {
+) -> Result<Vec<u8>, AttributeTooLong> {
     let is_disconnect = request.code() == Code::DISCONNECT_REQUEST;
     let code = match (is_disconnect, outcome) {
         (true, Ok(())) => Code::DISCONNECT_ACK,

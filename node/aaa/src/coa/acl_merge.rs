@@ -3,12 +3,12 @@
 
 use holdfast_config::radius_attributes::{Direction, Family};
 use holdfast_dataplane::filter::{self, Action, Rule};
-use holdfast_lns::session_change::Change;
-use holdfast_lns::subscriber_profile::Service;
+use holdfast_lns::session_change::SessionSettingsChange;
+use holdfast_lns::subscriber_profile::ServiceSettings;
 
 use super::ack_nak::{ErrorCause, NakReason};
 use crate::Policies;
-use crate::filters::Scope;
+use crate::filters::FilterScope;
 
 /// Maximum total size of a session's rules in bytes. The limit leaves space for the rest of the session's
 /// row.
@@ -19,24 +19,24 @@ const DENY_ALL: &str = "deny both ip from any to any";
 /// The directions and address families whose restrictions a request replaces. A list is empty if the request
 /// replaces all of those restrictions, or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReplacedScopes {
+pub struct ReplacedFilterScopes {
     /// Scopes of the filters that the request names.
-    pub filters: Vec<Scope>,
+    pub filters: Vec<FilterScope>,
     /// Scopes of the Cisco access list entries in the request.
-    pub rules: Vec<Scope>,
+    pub rules: Vec<FilterScope>,
 }
 
-impl ReplacedScopes {
+impl ReplacedFilterScopes {
     /// Adds those `current` filters and rules that the request does not replace to a completed `change`.
     pub fn keep_rest(
         &self,
-        change: &mut Change,
-        current: &Service,
+        change: &mut SessionSettingsChange,
+        current: &ServiceSettings,
         policies: &Policies,
     ) -> Result<(), NakReason> {
         if let Some(filters) = change.filters.as_mut().filter(|_| !self.filters.is_empty()) {
             for name in &current.filters {
-                let (name, scope) = policies.resolve(name).unwrap_or((name, Scope::ALL));
+                let (name, scope) = policies.resolve(name).unwrap_or((name, FilterScope::ALL));
                 for rest in scope.without(&self.filters) {
                     policies.add_filter(filters, rest.name(name));
                 }
@@ -77,16 +77,16 @@ impl ReplacedScopes {
 }
 
 /// Returns a scope that includes all traffic that the rule can match.
-fn scope_of(rule: &Rule) -> Scope {
+fn scope_of(rule: &Rule) -> FilterScope {
     let direction = match rule.direction {
         Some(filter::Direction::In) => Direction::Up,
         Some(filter::Direction::Out) => Direction::Down,
-        None => return Scope::ALL,
+        None => return FilterScope::ALL,
     };
     match rule.from.net.or(rule.to.net) {
-        Some(net) if net.addr().is_ipv4() => Scope::of(direction, Family::V4),
-        Some(_) => Scope::of(direction, Family::V6),
-        None => Scope::both_families(direction),
+        Some(net) if net.addr().is_ipv4() => FilterScope::of(direction, Family::V4),
+        Some(_) => FilterScope::of(direction, Family::V6),
+        None => FilterScope::both_families(direction),
     }
 }
 
@@ -96,7 +96,7 @@ mod tests {
 
     use super::super::change::parse_coa;
     use super::*;
-    use crate::radius::service::Context;
+    use crate::radius::service::AttributeContext;
     use crate::radius::{Builder, Code, Packet};
 
     /// The session's filters and rules after a CoA-Request with these Cisco pairs.
@@ -117,18 +117,18 @@ mod tests {
             builder.vendor(9, 1, pair.as_bytes());
         }
         let bytes = builder.finish_request(b"s").expect("it fits");
-        let context = Context {
+        let context = AttributeContext {
             policies: &policies,
-            ..Context::default()
+            ..AttributeContext::default()
         };
         let reading = parse_coa(&Packet::parse(&bytes).expect("well-formed"), context);
         let mut change = reading.change.expect("valid");
         policies.complete_change(&mut change).expect("known names");
         let owned = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
-        let current = Service {
+        let current = ServiceSettings {
             filters: owned(filters),
             rules: owned(rules),
-            ..Service::default()
+            ..ServiceSettings::default()
         };
         reading
             .replaced

@@ -6,18 +6,18 @@
 //! filters unchanged, and a Filter-Id with a name leaves the rate limits unchanged.
 
 use holdfast_config::radius_attributes::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
-use holdfast_config::radius_attributes::{Action, Service, Session};
-use holdfast_lns::session_change::Change;
+use holdfast_config::radius_attributes::{Action, RateOrFilterAttribute, SessionAttribute};
+use holdfast_lns::session_change::SessionSettingsChange;
 
 use super::ack_nak::{ErrorCause, NakReason};
-use super::acl_merge::ReplacedScopes;
+use super::acl_merge::ReplacedFilterScopes;
 use super::immutable_attributes::{is_constant, is_repeatable};
 use super::session_match::is_identification_attribute;
 use crate::radius::attribute_results::{AttributeResult, Outcome};
-use crate::radius::items::{Item, items};
+use crate::radius::items::{ClassifiedAttribute, items};
 use crate::radius::reply::{interim_interval, merge_expiry, merge_timeout};
-use crate::radius::service::{self, Context, RequestedService};
-use crate::radius::{Attribute, Packet, WrongValue};
+use crate::radius::service::{self, AttributeContext, RequestedRatesAndFilters};
+use crate::radius::{Attribute, AttributeValueError, Packet};
 
 /// Maximum Class attributes per session. A request with more is rejected.
 const CLASSES_MAX: usize = 16;
@@ -29,30 +29,35 @@ const OTHER_SERVICE: &str = "must be Framed-User";
 #[derive(Debug)]
 pub struct ParsedRequest<'a> {
     /// The requested change, or the reason to reject the request.
-    pub change: Result<Change, NakReason>,
+    pub change: Result<SessionSettingsChange, NakReason>,
     /// The directions and address families that the request's access lists cover.
-    pub replaced: ReplacedScopes,
+    pub replaced: ReplacedFilterScopes,
     /// The outcome of each attribute, except those that only identify the session.
     pub findings: Vec<AttributeResult<'a>>,
     /// The attributes that [`super::immutable_attributes::check`] must still compare with the session.
-    pub repeated: Vec<Item<'a>>,
+    pub repeated: Vec<ClassifiedAttribute<'a>>,
 }
 
 /// Parses the changes in a CoA-Request.
-pub fn parse_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> ParsedRequest<'a> {
-    let (mut change, mut service) = (Change::default(), service::ServiceCollector::new(context));
+pub fn parse_coa<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) -> ParsedRequest<'a> {
+    let (mut change, mut service) = (
+        SessionSettingsChange::default(),
+        service::RateAndFilterCollector::new(context),
+    );
     let mut repeated = Vec::new();
     let mut findings = collect_results(packet, context, |place, item| {
         match (service.take(place, item), item.action) {
             // Reject instead of ignoring, because an ACK would wrongly confirm the change.
-            (Some(Outcome::Ignored(why)), Action::Service(Service::OptionalFilter)) => Outcome::Rejected(why),
+            (Some(Outcome::Ignored(why)), Action::Service(RateOrFilterAttribute::OptionalFilter)) => {
+                Outcome::Rejected(why)
+            }
             (Some(Outcome::Ignored(_)), _) => Outcome::Rejected(UNCHANGEABLE),
             (Some(outcome), _) => outcome,
             (None, _) if is_repeatable(item) => {
                 repeated.push(item.clone());
                 Outcome::Applied
             }
-            (None, Action::Session(Session::Expiry)) => {
+            (None, Action::Session(SessionAttribute::Expiry)) => {
                 merge_expiry(&mut change.expires_unix_s, &item.value, context.time.zone)
                     .map_or_else(Outcome::rejected, |_| Outcome::Applied)
             }
@@ -83,12 +88,14 @@ pub fn parse_coa<'a>(packet: &Packet<'a>, context: Context<'_>) -> ParsedRequest
 
 /// Parses a Disconnect-Request. The only change that it can carry is new Class attributes for the Stop
 /// record.
-pub fn parse_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> ParsedRequest<'a> {
-    let (mut change, mut repeated) = (Change::default(), Vec::new());
+pub fn parse_disconnect<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) -> ParsedRequest<'a> {
+    let (mut change, mut repeated) = (SessionSettingsChange::default(), Vec::new());
     let findings = collect_results(packet, context, |_, item| {
         match (item.whole.vendor, item.whole.kind) {
-            (None, attribute::CLASS) => read_session_attribute(&mut change, &item.value, Session::Class)
-                .unwrap_or_else(Outcome::rejected),
+            (None, attribute::CLASS) => {
+                read_session_attribute(&mut change, &item.value, SessionAttribute::Class)
+                    .unwrap_or_else(Outcome::rejected)
+            }
             (None, attribute::ACCT_TERMINATE_CAUSE) => Outcome::Applied,
             _ if is_repeatable(item) => {
                 repeated.push(item.clone());
@@ -100,7 +107,7 @@ pub fn parse_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> Parsed
     let change = first_rejection(&findings).map_or(Ok(change), Err);
     ParsedRequest {
         change,
-        replaced: ReplacedScopes::default(),
+        replaced: ReplacedFilterScopes::default(),
         findings,
         repeated,
     }
@@ -109,20 +116,22 @@ pub fn parse_disconnect<'a>(packet: &Packet<'a>, context: Context<'_>) -> Parsed
 /// Calls `take` for each attribute that requests a change, and collects the outcomes.
 fn collect_results<'a>(
     packet: &Packet<'a>,
-    context: Context<'_>,
-    mut take: impl FnMut(usize, &Item<'a>) -> Outcome,
+    context: AttributeContext<'_>,
+    mut take: impl FnMut(usize, &ClassifiedAttribute<'a>) -> Outcome,
 ) -> Vec<AttributeResult<'a>> {
-    let changes_nothing = |item: &Item<'_>| {
+    let changes_nothing = |item: &ClassifiedAttribute<'_>| {
         let is_of_the_packet = matches!(
             item.action,
-            Action::Session(Session::Envelope | Session::State | Session::ReplyMessage)
+            Action::Session(
+                SessionAttribute::Envelope | SessionAttribute::State | SessionAttribute::ReplyMessage
+            )
         );
         let is_standard = item.whole.vendor.is_none();
         is_of_the_packet
             || is_constant(item)
             || (is_standard && (is_identification_attribute(item.whole.kind) || item.whole.value.is_empty()))
     };
-    let finding = |(place, item): (usize, Item<'a>)| AttributeResult {
+    let finding = |(place, item): (usize, ClassifiedAttribute<'a>)| AttributeResult {
         outcome: match context.settings.ignores(&item.name) {
             true => Outcome::IgnoredOnPurpose,
             false => take(place, &item),
@@ -148,18 +157,22 @@ fn first_rejection(findings: &[AttributeResult<'_>]) -> Option<NakReason> {
 }
 
 fn read_session_attribute(
-    change: &mut Change,
+    change: &mut SessionSettingsChange,
     a: &Attribute<'_>,
-    kind: Session,
-) -> Result<Outcome, WrongValue> {
+    kind: SessionAttribute,
+) -> Result<Outcome, AttributeValueError> {
     match kind {
-        Session::ServiceType if a.u32()? != service_type::FRAMED => return Err(a.wrong(OTHER_SERVICE)),
-        Session::FramedProtocol if a.u32()? != FRAMED_PROTOCOL_PPP => return Err(a.wrong("must be PPP")),
-        Session::ServiceType | Session::FramedProtocol => {}
-        Session::SessionTimeout => merge_timeout(change.session_timeout_s.get_or_insert(0), a)?,
-        Session::IdleTimeout => merge_timeout(change.idle_timeout_s.get_or_insert(0), a)?,
-        Session::InterimInterval => change.interim_interval_s = Some(interim_interval(a)?),
-        Session::Class => {
+        SessionAttribute::ServiceType if a.u32()? != service_type::FRAMED => {
+            return Err(a.wrong(OTHER_SERVICE));
+        }
+        SessionAttribute::FramedProtocol if a.u32()? != FRAMED_PROTOCOL_PPP => {
+            return Err(a.wrong("must be PPP"));
+        }
+        SessionAttribute::ServiceType | SessionAttribute::FramedProtocol => {}
+        SessionAttribute::SessionTimeout => merge_timeout(change.session_timeout_s.get_or_insert(0), a)?,
+        SessionAttribute::IdleTimeout => merge_timeout(change.idle_timeout_s.get_or_insert(0), a)?,
+        SessionAttribute::InterimInterval => change.interim_interval_s = Some(interim_interval(a)?),
+        SessionAttribute::Class => {
             let classes = change.classes.get_or_insert_default();
             classes.push(a.value.to_vec());
             if classes.len() > CLASSES_MAX {
@@ -172,13 +185,13 @@ fn read_session_attribute(
 }
 
 fn replaced_scopes(
-    RequestedService { service, lists, .. }: &RequestedService,
-    context: Context<'_>,
-) -> ReplacedScopes {
+    RequestedRatesAndFilters { service, lists, .. }: &RequestedRatesAndFilters,
+    context: AttributeContext<'_>,
+) -> ReplacedFilterScopes {
     // A QoS attribute replaces all filters with those of its policy.
     let names_policy = !service.policy.is_empty() || !service.policy_down.is_empty();
     let named = service.filters.iter().filter(|_| !names_policy);
-    ReplacedScopes {
+    ReplacedFilterScopes {
         filters: named
             .filter_map(|name| Some(context.policies.resolve(name)?.1))
             .collect(),
@@ -187,14 +200,14 @@ fn replaced_scopes(
 }
 
 fn with_service(
-    change: Change,
-    RequestedService {
+    change: SessionSettingsChange,
+    RequestedRatesAndFilters {
         service, up, down, ..
-    }: RequestedService,
-) -> Change {
+    }: RequestedRatesAndFilters,
+) -> SessionSettingsChange {
     let named = |policy: String| Some(policy).filter(|policy| !policy.is_empty());
     let listed = |list: Vec<String>| Some(list).filter(|list| !list.is_empty());
-    Change {
+    SessionSettingsChange {
         policy: named(service.policy),
         policy_down: named(service.policy_down),
         filters: listed(service.filters),
@@ -216,9 +229,9 @@ mod tests {
     use crate::radius::Builder;
 
     fn parse_request(
-        read: for<'a> fn(&Packet<'a>, Context<'_>) -> ParsedRequest<'a>,
+        read: for<'a> fn(&Packet<'a>, AttributeContext<'_>) -> ParsedRequest<'a>,
         fill: impl FnOnce(&mut Builder),
-    ) -> Result<Change, ErrorCause> {
+    ) -> Result<SessionSettingsChange, ErrorCause> {
         let mut builder = Builder::new(Code::COA_REQUEST, 1);
         builder
             .text(1, "bob")
@@ -229,23 +242,23 @@ mod tests {
         fill(&mut builder);
         let octets = builder.finish_request(b"s").expect("it fits");
         let packet = Packet::parse(&octets).expect("well-formed");
-        read(&packet, Context::default())
+        read(&packet, AttributeContext::default())
             .change
             .map_err(|refusal| refusal.cause)
     }
 
-    fn coa(fill: impl FnOnce(&mut Builder)) -> Result<Change, ErrorCause> {
+    fn coa(fill: impl FnOnce(&mut Builder)) -> Result<SessionSettingsChange, ErrorCause> {
         parse_request(parse_coa, fill)
     }
 
-    fn rates(up: u64, down: u64) -> Change {
+    fn rates(up: u64, down: u64) -> SessionSettingsChange {
         let said = |rate| Some(rate).filter(|rate| *rate > 0);
-        Change {
+        SessionSettingsChange {
             rate_up: said(up),
             rate_down: said(down),
             burst_up: said(up).map(|_| 0),
             burst_down: said(down).map(|_| 0),
-            ..Change::default()
+            ..SessionSettingsChange::default()
         }
     }
 
@@ -260,7 +273,7 @@ mod tests {
                 .text(92, "deny in ip from any to any");
             b.vendor(4874, 26, b"slow");
         });
-        let expected = Change {
+        let expected = SessionSettingsChange {
             policy: Some("slow".to_owned()),
             filters: Some(vec!["garden".to_owned(), "no-smtp".to_owned()]),
             rules: Some(vec!["deny in ip from any to any".to_owned()]),
@@ -268,7 +281,7 @@ mod tests {
             idle_timeout_s: Some(0),
             interim_interval_s: Some(60),
             classes: Some(vec![b"gold".to_vec(), vec![0, 1]]),
-            ..Change::default()
+            ..SessionSettingsChange::default()
         };
         assert_eq!(change, Ok(expected));
     }
@@ -295,7 +308,7 @@ mod tests {
 
     #[test]
     fn vendor_filter_attributes_are_parsed() {
-        let filters = |change: Result<Change, _>| change.map(|change| change.filters);
+        let filters = |change: Result<SessionSettingsChange, _>| change.map(|change| change.filters);
         let garden = Ok(Some(vec!["garden".to_owned()]));
         assert_eq!(
             filters(coa(
@@ -363,9 +376,9 @@ mod tests {
             ignored: vec!["Framed-Pool".parse().expect("a name")],
             rates: Vec::new(),
         };
-        let context = Context {
+        let context = AttributeContext {
             settings: &settings,
-            ..Context::default()
+            ..AttributeContext::default()
         };
         let mut builder = Builder::new(Code::COA_REQUEST, 1);
         builder.text(1, "bob").text(88, "other-pool").text(25, "gold");
@@ -406,7 +419,10 @@ mod tests {
     #[test]
     fn disconnect_request_can_change_only_class() {
         let ask = |fill: fn(&mut Builder)| parse_request(parse_disconnect, fill);
-        assert_eq!(ask(|b| _ = b.u32(49, 6).text(18, "bye")), Ok(Change::default()));
+        assert_eq!(
+            ask(|b| _ = b.u32(49, 6).text(18, "bye")),
+            Ok(SessionSettingsChange::default())
+        );
         let classes = ask(|b| _ = b.text(25, "last")).map(|change| change.classes);
         assert_eq!(classes, Ok(Some(vec![b"last".to_vec()])));
         assert_eq!(ask(|b| _ = b.u32(27, 60)), Err(ErrorCause::UnsupportedAttribute));

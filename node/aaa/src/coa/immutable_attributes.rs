@@ -8,15 +8,17 @@ use holdfast_cluster::records::{PppRow, Prefix, SessionRow};
 use holdfast_config::radius_attributes::dictionary::{
     FRAMED_PROTOCOL_PPP, NAS_PORT_TYPE_VIRTUAL, attribute, service_type,
 };
-use holdfast_config::radius_attributes::{Action, Mppe, Network as Kind, Session};
+use holdfast_config::radius_attributes::{
+    Action, AddressingAttribute as Kind, MppeAttribute, SessionAttribute,
+};
 use holdfast_config::{Config, NetmaskRoutes, PoolConfig};
 use holdfast_lns::rows::{grant_row, mppe, netmask};
-use holdfast_lns::subscriber_profile::{PrefixAssignment, Profile, Route};
+use holdfast_lns::subscriber_profile::{PrefixAssignment, Route, SubscriberProfile};
 use holdfast_lns::{ipv6, rows};
 use ipnet::{Ipv4Net, Ipv6Net};
 
 use crate::radius::attribute_results::{AttributeResult, Outcome};
-use crate::radius::items::Item;
+use crate::radius::items::ClassifiedAttribute;
 use crate::radius::reply::addresses::AddressCollector;
 use crate::radius::reply::mppe::{ALLOWED, REQUIRED, TYPE_128};
 use crate::radius::{Packet, unsupported};
@@ -26,7 +28,7 @@ const NO_EFFECT: &str = "has no effect on this session, and the request changes 
 
 /// The result of comparing an attribute with the session's current value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Comparison {
+enum AttributeComparison {
     Same,
     /// The attribute would have no effect at login either. If the request changes nothing else, an ACK would
     /// wrongly confirm a change.
@@ -43,19 +45,19 @@ struct CurrentSession<'c> {
 }
 
 /// Returns whether this attribute may be repeated, subject to [`check`].
-pub fn is_repeatable(item: &Item<'_>) -> bool {
+pub fn is_repeatable(item: &ClassifiedAttribute<'_>) -> bool {
     match item.action {
         Action::Network(_)
         | Action::Harmless
-        | Action::Mppe(Mppe::Policy | Mppe::Types)
-        | Action::Session(Session::TerminationAction) => true,
+        | Action::Mppe(MppeAttribute::Policy | MppeAttribute::Types)
+        | Action::Session(SessionAttribute::TerminationAction) => true,
         Action::Unsupported(kind) => matches!(unsupported::outcome(item, kind), Outcome::Ignored(_)),
         _ => false,
     }
 }
 
 /// Returns whether the attribute has the constant value that every accounting record carries.
-pub fn is_constant(item: &Item<'_>) -> bool {
+pub fn is_constant(item: &ClassifiedAttribute<'_>) -> bool {
     let value = match (item.whole.vendor, item.whole.kind) {
         (None, attribute::NAS_PORT_TYPE) => NAS_PORT_TYPE_VIRTUAL,
         (None, attribute::SERVICE_TYPE) => service_type::FRAMED,
@@ -69,7 +71,7 @@ pub fn is_constant(item: &Item<'_>) -> bool {
 /// true if the request changes something else or ends the session.
 pub fn check<'a>(
     request: &Packet<'a>,
-    repeated: &[Item<'a>],
+    repeated: &[ClassifiedAttribute<'a>],
     has_effect: bool,
     row: &SessionRow,
     config: &Config,
@@ -84,9 +86,9 @@ pub fn check<'a>(
     };
     repeated.iter().find_map(|item| {
         let why = match current.compare(item) {
-            Comparison::Different => DIFFERENT,
-            Comparison::NoEffect if !has_effect => NO_EFFECT,
-            Comparison::NoEffect | Comparison::Same => return None,
+            AttributeComparison::Different => DIFFERENT,
+            AttributeComparison::NoEffect if !has_effect => NO_EFFECT,
+            AttributeComparison::NoEffect | AttributeComparison::Same => return None,
         };
         Some(AttributeResult {
             item: item.clone(),
@@ -95,39 +97,41 @@ pub fn check<'a>(
     })
 }
 
-fn same_if(is_same: bool) -> Comparison {
+fn same_if(is_same: bool) -> AttributeComparison {
     if is_same {
-        Comparison::Same
+        AttributeComparison::Same
     } else {
-        Comparison::Different
+        AttributeComparison::Different
     }
 }
 
 impl CurrentSession<'_> {
-    fn compare(&self, item: &Item<'_>) -> Comparison {
+    fn compare(&self, item: &ClassifiedAttribute<'_>) -> AttributeComparison {
         let (ppp, a) = (self.ppp, &item.value);
         let number = a.u32().ok();
         match item.action {
             Action::Network(Kind::Pool { is_standard: false })
                 if self.request.first(attribute::FRAMED_POOL).is_some() =>
             {
-                Comparison::NoEffect
+                AttributeComparison::NoEffect
             }
             Action::Network(Kind::Pool { .. }) => a
                 .text()
-                .map_or(Comparison::Different, |name| self.compare_pool(name)),
+                .map_or(AttributeComparison::Different, |name| self.compare_pool(name)),
             Action::Network(Kind::Netmask) => a
                 .ipv4()
-                .map_or(Comparison::Different, |mask| self.compare_netmask(mask)),
+                .map_or(AttributeComparison::Different, |mask| self.compare_netmask(mask)),
             Action::Network(kind) => AddressCollector::profile_from_attribute(item, kind)
-                .map_or(Comparison::Different, |wanted| self.compare_network(&wanted)),
-            Action::Mppe(Mppe::Policy) => {
+                .map_or(AttributeComparison::Different, |wanted| {
+                    self.compare_network(&wanted)
+                }),
+            Action::Mppe(MppeAttribute::Policy) => {
                 same_if(number == Some(ALLOWED) || (number == Some(REQUIRED) && mppe::is_on(ppp)))
             }
-            Action::Mppe(Mppe::Types) => {
+            Action::Mppe(MppeAttribute::Types) => {
                 same_if(number.is_some_and(|types| types & TYPE_128 != 0 || !mppe::is_on(ppp)))
             }
-            Action::Session(Session::TerminationAction) => same_if(
+            Action::Session(SessionAttribute::TerminationAction) => same_if(
                 number
                     == Some(
                         ppp.identity
@@ -136,8 +140,8 @@ impl CurrentSession<'_> {
                     ),
             ),
             // An unsupported attribute with a neutral value, such as a quota of 0. No session has a quota.
-            Action::Unsupported(_) => Comparison::Same,
-            _ => Comparison::NoEffect,
+            Action::Unsupported(_) => AttributeComparison::Same,
+            _ => AttributeComparison::NoEffect,
         }
     }
 
@@ -157,11 +161,11 @@ impl CurrentSession<'_> {
         self.config.pools.iter().any(|pool| self.is_in(pool))
     }
 
-    fn compare_pool(&self, name: &str) -> Comparison {
+    fn compare_pool(&self, name: &str) -> AttributeComparison {
         let config = self.config;
         let overflow = std::iter::successors(config.pool(name), |pool| config.pool(pool.next.as_ref()?));
         if overflow.take(config.pools.len()).any(|pool| self.is_in(pool)) {
-            return Comparison::Same;
+            return AttributeComparison::Same;
         }
         // A fixed address takes precedence over a pool name. A pool address in the request only identifies
         // the session.
@@ -171,18 +175,18 @@ impl CurrentSession<'_> {
             .and_then(|a| a.ipv4().ok());
         let is_fixed = named.is_some() && named == self.address() && !self.is_in_any_pool();
         if is_fixed || !config.login.ipv4 {
-            Comparison::NoEffect
+            AttributeComparison::NoEffect
         } else {
-            Comparison::Different
+            AttributeComparison::Different
         }
     }
 
-    fn compare_netmask(&self, mask: Ipv4Addr) -> Comparison {
+    fn compare_netmask(&self, mask: Ipv4Addr) -> AttributeComparison {
         let Some(address) = self.address() else {
-            return Comparison::NoEffect;
+            return AttributeComparison::NoEffect;
         };
         let Ok(net) = Ipv4Net::with_netmask(address, mask) else {
-            return Comparison::Different;
+            return AttributeComparison::Different;
         };
         let would_be_routed = match self.config.login.netmask_routes {
             Some(NetmaskRoutes::All) => true,
@@ -191,21 +195,21 @@ impl CurrentSession<'_> {
         };
         match () {
             // Accounting reports this mask for every session.
-            () if mask == Ipv4Addr::BROADCAST => Comparison::NoEffect,
-            () if self.ppp.routes.contains(&grant_row::prefix(net.into())) => Comparison::Same,
-            () if would_be_routed && !self.is_in_any_pool() => Comparison::Different,
-            () => Comparison::NoEffect,
+            () if mask == Ipv4Addr::BROADCAST => AttributeComparison::NoEffect,
+            () if self.ppp.routes.contains(&grant_row::prefix(net.into())) => AttributeComparison::Same,
+            () if would_be_routed && !self.is_in_any_pool() => AttributeComparison::Different,
+            () => AttributeComparison::NoEffect,
         }
     }
 
     /// Compares the session with a profile that one attribute has set.
-    fn compare_network(&self, wanted: &Profile) -> Comparison {
+    fn compare_network(&self, wanted: &SubscriberProfile) -> AttributeComparison {
         let (ppp, servers) = (self.ppp, rows::dns_servers(self.row));
         let has_ipv6 = wanted.link_prefix.is_some()
             || wanted.delegated_prefix.is_some()
             || wanted.routes.iter().any(|route| route.net.addr().is_ipv6());
         if has_ipv6 && !self.config.login.ipv6 {
-            return Comparison::NoEffect;
+            return AttributeComparison::NoEffect;
         }
         same_if(
             wanted.routes.iter().all(|route| self.has_route(route))
@@ -269,7 +273,7 @@ mod tests {
 
     use super::*;
     use crate::coa::change::parse_coa;
-    use crate::radius::service::Context;
+    use crate::radius::service::AttributeContext;
     use crate::radius::{Builder, Code};
 
     const CONFIG: &str = "[[lac]]\nname = 'all'\nhost_name = '*'\n[[user]]\nname = 'u'\npassword = 'p'\n\
@@ -298,7 +302,7 @@ mod tests {
         fill(&mut builder);
         let bytes = builder.finish_request(b"s").expect("it fits");
         let packet = Packet::parse(&bytes).expect("well-formed");
-        let reading = parse_coa(&packet, Context::default());
+        let reading = parse_coa(&packet, AttributeContext::default());
         reading.change.is_ok_and(|change| {
             check(&packet, &reading.repeated, !change.is_empty(), &row, &config).is_none()
         })

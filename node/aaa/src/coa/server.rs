@@ -147,7 +147,7 @@ struct CacheKey {
 }
 
 #[derive(Debug)]
-enum Progress {
+enum CachedRequestState {
     Running,
     Unanswered { was_passed_on: bool },
     Answered(Arc<[u8]>),
@@ -156,7 +156,7 @@ enum Progress {
 /// Authenticates CoA and Disconnect requests, and caches their replies for duplicates.
 #[derive(Debug, Default)]
 pub struct Server {
-    remembered: HashMap<CacheKey, Progress>,
+    remembered: HashMap<CacheKey, CachedRequestState>,
     /// Cache entries by expiry time. The counter distinguishes entries that expire at the same time.
     forget: BTreeMap<(Duration, u64), CacheKey>,
     next: u64,
@@ -181,11 +181,11 @@ impl Server {
 
     fn deduplicate(&mut self, until: Duration, mut request: Request) -> CoaAction {
         match self.remembered.get(&request.key) {
-            Some(Progress::Answered(answer)) => return CoaAction::Again(answer.clone()),
-            Some(Progress::Running) => return CoaAction::Drop(CoaDropReason::UnderWay),
-            Some(&Progress::Unanswered { was_passed_on }) => {
+            Some(CachedRequestState::Answered(answer)) => return CoaAction::Again(answer.clone()),
+            Some(CachedRequestState::Running) => return CoaAction::Drop(CoaDropReason::UnderWay),
+            Some(&CachedRequestState::Unanswered { was_passed_on }) => {
                 request.was_passed_on = was_passed_on;
-                self.set_progress(&request, Progress::Running);
+                self.set_progress(&request, CachedRequestState::Running);
                 return CoaAction::Work(request);
             }
             None => {}
@@ -194,7 +194,7 @@ impl Server {
             let refused = request.encode(Err(ErrorCause::ResourcesUnavailable));
             return refused.map_or(CoaAction::Drop(CoaDropReason::Malformed), CoaAction::Full);
         }
-        self.remembered.insert(request.key, Progress::Running);
+        self.remembered.insert(request.key, CachedRequestState::Running);
         self.forget.insert((until, self.next), request.key);
         self.next += 1;
         CoaAction::Work(request)
@@ -204,17 +204,17 @@ impl Server {
     /// must be echoed do not fit into a packet.
     pub fn answer(&mut self, request: &Request, outcome: Result<(), ErrorCause>) -> Option<Arc<[u8]>> {
         let answer: Arc<[u8]> = request.encode(outcome)?.into();
-        self.set_progress(request, Progress::Answered(answer.clone()));
+        self.set_progress(request, CachedRequestState::Answered(answer.clone()));
         Some(answer)
     }
 
     /// Records that the outcome of a request is unknown, so that a retransmission is executed again.
     pub fn leave_unanswered(&mut self, request: &Request) {
         let was_passed_on = request.was_passed_on;
-        self.set_progress(request, Progress::Unanswered { was_passed_on });
+        self.set_progress(request, CachedRequestState::Unanswered { was_passed_on });
     }
 
-    fn set_progress(&mut self, request: &Request, progress: Progress) {
+    fn set_progress(&mut self, request: &Request, progress: CachedRequestState) {
         if let Some(remembered) = self.remembered.get_mut(&request.key) {
             *remembered = progress;
         }
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn no_copy_of_a_request_that_reached_the_owner_gets_a_nak() {
+    fn retransmission_gets_no_nak_once_the_request_reached_the_owner() {
         use ErrorCause::{ResourcesUnavailable as Busy, SessionContextNotFound as NotFound};
         let mut server = Server::default();
         let mut copy = |is_passed_on| {

@@ -16,7 +16,7 @@ use crate::radius::attributes::{Attribute, MAX_VALUE_LEN};
 use crate::radius::error::name;
 use crate::radius::reply::addresses::{NAS_PICKS, NO_IPV4, USER_PICKS};
 use crate::radius::request::NasIdentity;
-use crate::radius::{Packet, WrongValue};
+use crate::radius::{AttributeValueError, Packet};
 
 /// One identification attribute that a session must match.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,7 +131,8 @@ pub fn parse_selector(
     nas: &NasIdentity,
     addressed: IpAddr,
 ) -> Result<SessionSelector, NakReason> {
-    let malformed = |wrong: WrongValue| NakReason::new(ErrorCause::InvalidRequest, wrong.to_string());
+    let malformed =
+        |wrong: AttributeValueError| NakReason::new(ErrorCause::InvalidRequest, wrong.to_string());
     let mut criteria = Vec::new();
     for a in packet.attributes() {
         if identifies_nas(a.kind) {
@@ -153,7 +154,7 @@ pub fn parse_selector(
     Ok(SessionSelector(criteria))
 }
 
-fn matches_nas(a: &Attribute<'_>, nas: &NasIdentity, addressed: IpAddr) -> Result<bool, WrongValue> {
+fn matches_nas(a: &Attribute<'_>, nas: &NasIdentity, addressed: IpAddr) -> Result<bool, AttributeValueError> {
     Ok(match a.kind {
         attribute::NAS_IP_ADDRESS => {
             let address = a.ipv4()?;
@@ -168,7 +169,7 @@ fn matches_nas(a: &Attribute<'_>, nas: &NasIdentity, addressed: IpAddr) -> Resul
 }
 
 impl Criterion {
-    fn read(a: &Attribute<'_>) -> Result<Self, WrongValue> {
+    fn read(a: &Attribute<'_>) -> Result<Self, AttributeValueError> {
         let value = || a.value.to_vec();
         Ok(match a.kind {
             attribute::USER_NAME => Self::UserName(value()),

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use holdfast_config::pool_slices::{self, PoolPart};
+use holdfast_config::pool_slices::{self, PoolPartition};
 use holdfast_config::{PoolConfig, ends_in_0_or_255, is_host};
 use ipnet::Ipv4Net;
 
@@ -38,7 +38,7 @@ impl FreeAddresses {
     }
 
     fn add(&mut self, prefix: Ipv4Net, slice: Ipv4Net) {
-        let part = PoolPart::of(prefix, slice.network());
+        let part = PoolPartition::of(prefix, slice.network());
         let (first, last) = (u32::from(slice.network()), u32::from(slice.broadcast()));
         self.bins.add(part, first, last);
         for end in [prefix.network(), prefix.broadcast()] {
@@ -97,7 +97,7 @@ impl FreeAddresses {
     }
 
     /// Returns the part and the free list for an address, or `None` if this pool never assigns it.
-    fn locate(&mut self, address: Ipv4Addr) -> Option<(PoolPart, &mut FreeList<u32>)> {
+    fn locate(&mut self, address: Ipv4Addr) -> Option<(PoolPartition, &mut FreeList<u32>)> {
         let at = self
             .prefixes
             .partition_point(|prefix| prefix.broadcast() < address);
@@ -109,6 +109,6 @@ impl FreeAddresses {
             true => self.odd.as_mut()?,
             false => &mut self.bins,
         };
-        Some((PoolPart::of(*prefix, address), bins))
+        Some((PoolPartition::of(*prefix, address), bins))
     }
 }

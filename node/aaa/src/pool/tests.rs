@@ -311,7 +311,7 @@ fn allocate_many(
 }
 
 #[test]
-fn each_group_picks_from_its_own_slice() {
+fn each_tunnel_group_allocates_from_its_own_pool_slice() {
     let mut pools = Pools::new(&[pool("p", &["100.64.0.0/16"], "100.64.0.1")], &[]);
     for group in [7, 200] {
         for picked in allocate_many(&mut pools, Group::new(group), &|_| true, 254) {
@@ -321,7 +321,7 @@ fn each_group_picks_from_its_own_slice() {
 }
 
 #[test]
-fn every_prefix_of_a_pool_has_a_slice_of_the_group() {
+fn tunnel_group_allocates_from_its_slice_of_every_pool_prefix() {
     let prefixes = ["100.64.0.0/16", "10.0.0.0/22", "10.1.0.0/30"];
     let mut pools = Pools::new(&[pool("p", &prefixes, "100.64.0.1")], &[]);
     let picked = allocate_many(
@@ -342,7 +342,7 @@ fn every_prefix_of_a_pool_has_a_slice_of_the_group() {
 }
 
 #[test]
-fn full_slice_overflows_to_own_groups_before_other_nodes_groups() {
+fn full_pool_slice_overflows_to_slices_of_the_same_node_first() {
     let mut pools = Pools::new(&[pool("p", &["100.64.0.0/22"], "10.9.9.9")], &[]);
     let own = |group: Group| [7, 90].contains(&group.get());
     let picked = allocate_many(&mut pools, Group::new(7), &own, 11);

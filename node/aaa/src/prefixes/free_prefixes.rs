@@ -3,7 +3,7 @@
 use std::net::Ipv6Addr;
 use std::time::Duration;
 
-use holdfast_config::pool_slices::{self, PoolPart};
+use holdfast_config::pool_slices::{self, PoolPartition};
 use ipnet::Ipv6Net;
 
 use super::super::free_list::{FreeList, HoldDown};
@@ -31,7 +31,7 @@ impl FreePrefixes {
         this.prefixes.sort_unstable();
         for prefix in prefixes {
             for slice in pool_slices::ipv6_slices(*prefix, length) {
-                let part = PoolPart::of_unit(*prefix, length, slice.network());
+                let part = PoolPartition::of_unit(*prefix, length, slice.network());
                 let (first, last) = (this.number(slice.network()), this.number(slice.broadcast()));
                 this.bins.add(part, first, last);
             }
@@ -85,11 +85,12 @@ impl FreePrefixes {
         u128::from(address) >> (128 - self.length)
     }
 
-    fn part_of(&self, prefix: Ipv6Net) -> Option<PoolPart> {
+    fn part_of(&self, prefix: Ipv6Net) -> Option<PoolPartition> {
         let at = self
             .prefixes
             .partition_point(|pool| pool.broadcast() < prefix.network());
         let pool = self.prefixes.get(at).filter(|pool| pool.contains(&prefix))?;
-        (prefix.prefix_len() == self.length).then(|| PoolPart::of_unit(*pool, self.length, prefix.network()))
+        (prefix.prefix_len() == self.length)
+            .then(|| PoolPartition::of_unit(*pool, self.length, prefix.network()))
     }
 }

@@ -11,14 +11,14 @@ use ipnet::Ipv6Net;
 
 use super::super::address_conflict::{DisplacedSession, FixedAddressClaim};
 use super::super::hold_down::HoldDownEntry;
-use super::{Holder, PrefixError, Prefixes};
+use super::{PrefixAllocator, PrefixError, PrefixOwner};
 
 /// After this many rejections by the table, a session continues without its fixed prefix. One retry is needed
 /// because the first rejection may concern another address in the row, or a login at another node that this
 /// node has since applied.
 const REFUSALS_MAX: usize = 2;
 
-impl Prefixes {
+impl PrefixAllocator {
     /// Returns the conflict that prevents a login from getting its fixed prefix, if there is one.
     ///
     /// Only a session with exactly this prefix can be replaced. Overlapping prefixes of different lengths are
@@ -35,11 +35,11 @@ impl Prefixes {
         if refused.filter(|refused| **refused == prefix).count() >= REFUSALS_MAX {
             return Some(PrefixError::Refused(prefix));
         }
-        let is_replaced = |holder: &Holder| match displaced {
+        let is_replaced = |holder: &PrefixOwner| match displaced {
             Some(displaced) => displaced.session == holder.session,
             None => claim.may_replace(&self.users, &holder.user),
         };
-        let in_the_way = |(net, holder): &(&Ipv6Net, &Holder)| {
+        let in_the_way = |(net, holder): &(&Ipv6Net, &PrefixOwner)| {
             // Even the session's own prefix blocks a prefix of another length once it is in the table,
             // because releasing it starts a hold-down.
             let yields = match holder.session == claim.session {
@@ -80,7 +80,7 @@ impl Prefixes {
 
     /// Returns whether `net` lies inside the same session's other prefix. The table then tracks only the
     /// larger one.
-    fn is_nested_in_same_session(&self, net: Ipv6Net, holder: &Holder) -> bool {
+    fn is_nested_in_same_session(&self, net: Ipv6Net, holder: &PrefixOwner) -> bool {
         let pair = self.of_session.get(&holder.session).copied().unwrap_or_default();
         pair.into_iter()
             .flatten()

@@ -7,7 +7,7 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_lns::ipv6::to_ipv6_net;
 use holdfast_telemetry::names;
 
-use super::{PrefixKind, Prefixes, Released, SessionPrefixes};
+use super::{PrefixAllocator, PrefixKind, ReleasedPrefix, SessionPrefixes};
 
 /// Returns the link prefix and the delegated prefix in a session's row.
 pub fn prefixes_of_row(row: &SessionRow) -> SessionPrefixes {
@@ -20,7 +20,7 @@ pub fn prefixes_of_row(row: &SessionRow) -> SessionPrefixes {
     ]
 }
 
-impl Prefixes {
+impl PrefixAllocator {
     /// Reserves every prefix that was or will be released for its previous user, at least until `end`.
     pub fn extend_hold_down(&mut self, table: &Table, now: Duration, end: Duration) {
         self.resting.not_before = end;
@@ -51,7 +51,7 @@ impl Prefixes {
             self.last.insert((purpose, self.users.key(&user)), prefix);
             self.released.insert(
                 prefix,
-                Released {
+                ReleasedPrefix {
                     rest,
                     user: user.into(),
                 },

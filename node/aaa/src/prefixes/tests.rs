@@ -79,7 +79,7 @@ fn claim(session: SessionIds, user: &str, conflict: AddressConflict) -> FixedAdd
     }
 }
 
-impl Prefixes {
+impl PrefixAllocator {
     /// Reserves a dynamic or fixed prefix, with the default conflict policy.
     fn assign(
         &mut self,
@@ -101,7 +101,7 @@ impl Prefixes {
 }
 
 /// Allocates a link prefix for a session of group 1.
-fn link(prefixes: &mut Prefixes, now: u64, session: u16, user: &str) -> Ipv6Net {
+fn link(prefixes: &mut PrefixAllocator, now: u64, session: u16, user: &str) -> Ipv6Net {
     let assigned = prefixes.assign(
         T(now),
         key(session),
@@ -115,7 +115,8 @@ fn link(prefixes: &mut Prefixes, now: u64, session: u16, user: &str) -> Ipv6Net 
 
 #[test]
 fn sessions_get_distinct_prefixes_from_their_groups_slice() {
-    let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/48"], &["2001:db8:200::/40"])], &[]);
+    let mut prefixes =
+        PrefixAllocator::new(&[pool("p", &["2001:db8:100::/48"], &["2001:db8:200::/40"])], &[]);
     let assigned = [
         (1, PrefixKind::Link),
         (1, PrefixKind::Delegated),
@@ -152,7 +153,7 @@ fn sessions_get_distinct_prefixes_from_their_groups_slice() {
 
 #[test]
 fn repeated_request_of_a_session_returns_the_same_prefix() {
-    let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/48"], &[])], &[]);
+    let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/48"], &[])], &[]);
     let first = link(&mut prefixes, 0, 1, "ada");
     assert_eq!(link(&mut prefixes, 1, 1, "ada"), first);
     prefixes.settle(T(2), 5, key(1), "ada", NONE, [Some(first), None]);
@@ -166,7 +167,7 @@ fn repeated_request_of_a_session_returns_the_same_prefix() {
 
 #[test]
 fn missing_prefix_pool_is_an_error_only_if_it_was_named() {
-    let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/48"], &[])], &[]);
+    let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/48"], &[])], &[]);
     let mut assign = |wish: &PrefixAssignment| {
         prefixes.assign(
             T(0),
@@ -184,7 +185,7 @@ fn missing_prefix_pool_is_an_error_only_if_it_was_named() {
 
 #[test]
 fn pool_assigns_every_prefix_and_then_reports_exhaustion() {
-    let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
+    let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
     let mut given: Vec<_> = (1..=4)
         .map(|session| link(&mut prefixes, 0, session, &session.to_string()))
         .collect();
@@ -211,7 +212,7 @@ fn pool_assigns_every_prefix_and_then_reports_exhaustion() {
 
 #[test]
 fn released_prefix_is_held_down_except_for_its_previous_user() {
-    let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/64"], &[])], &[]);
+    let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/64"], &[])], &[]);
     let only = link(&mut prefixes, 0, 1, "ada");
     prefixes.settle(T(0), 1, key(1), "ada", NONE, [Some(only), None]);
     prefixes.settle(T(10), 2, key(1), "", [Some(only), None], NONE);
@@ -244,7 +245,7 @@ fn released_prefix_is_held_down_except_for_its_previous_user() {
 
 #[test]
 fn prefix_is_not_reassigned_before_all_nodes_apply_the_release() {
-    let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/64"], &[])], &[]);
+    let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/64"], &[])], &[]);
     prefixes.set_isolation_wait(T(600));
     let only = link(&mut prefixes, 0, 1, "ada");
     prefixes.settle(T(0), 1, key(1), "ada", NONE, [Some(only), None]);
@@ -266,7 +267,7 @@ fn prefix_is_not_reassigned_before_all_nodes_apply_the_release() {
 
 #[test]
 fn abandoned_or_expired_reservation_is_freed() {
-    let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/64"], &[])], &[]);
+    let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/64"], &[])], &[]);
     let only = link(&mut prefixes, 0, 1, "ada");
     prefixes.abandon(key(1));
     assert_eq!(link(&mut prefixes, 0, 2, "bob"), only);
@@ -281,7 +282,7 @@ fn abandoned_or_expired_reservation_is_freed() {
 
 #[test]
 fn prefix_rejected_by_the_table_is_held_down() {
-    let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/63"], &[])], &[]);
+    let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/63"], &[])], &[]);
     let first = link(&mut prefixes, 0, 1, "ada");
     prefixes.refused(T(0), 9, key(1));
     let second = link(&mut prefixes, 0, 1, "ada");
@@ -317,7 +318,7 @@ fn prefix_rejected_by_the_table_is_held_down() {
 fn fixed_prefix_is_exclusive_and_moves_to_the_users_new_session() {
     let fixed = net("2001:db8:200::/56");
     let pools = [pool("p", &[], &["2001:db8:200::/55"])];
-    let mut prefixes = Prefixes::new(&pools, &[user("ada", "2001:db8:200::/56")]);
+    let mut prefixes = PrefixAllocator::new(&pools, &[user("ada", "2001:db8:200::/56")]);
     let wish = PrefixAssignment::Fixed(fixed);
     let mut assign = |session: u16, user: &str, wish: &PrefixAssignment| {
         prefixes.assign(
@@ -352,7 +353,7 @@ fn fixed_prefix_is_exclusive_and_moves_to_the_users_new_session() {
 
 #[test]
 fn reload_keeps_existing_prefixes() {
-    let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/63"], &[])], &[]);
+    let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/63"], &[])], &[]);
     let first = link(&mut prefixes, 0, 1, "ada");
     prefixes.settle(T(0), 1, key(1), "ada", NONE, [Some(first), None]);
     prefixes.configure(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
@@ -364,7 +365,13 @@ fn reload_keeps_existing_prefixes() {
     assert_eq!(prefixes.user_of(first), Some(key(1)));
 }
 
-fn fixed(prefixes: &mut Prefixes, now: u64, session: u16, user: &str, wish: &str) -> Result<(), PrefixError> {
+fn fixed(
+    prefixes: &mut PrefixAllocator,
+    now: u64,
+    session: u16,
+    user: &str,
+    wish: &str,
+) -> Result<(), PrefixError> {
     let wish = PrefixAssignment::Fixed(net(wish));
     let assigned = prefixes.assign(
         T(now),
@@ -379,7 +386,7 @@ fn fixed(prefixes: &mut Prefixes, now: u64, session: u16, user: &str, wish: &str
 
 #[test]
 fn prefix_overlapping_another_session_is_rejected() {
-    let mut prefixes = Prefixes::new(&[], &[]);
+    let mut prefixes = PrefixAllocator::new(&[], &[]);
     let his = [Some(net("2001:db8:5:1::/64")), Some(net("2001:db8:5::/56"))];
     prefixes.settle(T(0), 1, key(1), "ada", NONE, his);
     for wish in ["2001:db8:5:2::/64", "2001:db8:5:1::/64", "2001:db8::/40"] {
@@ -415,7 +422,7 @@ fn prefix_overlapping_another_session_is_rejected() {
 
 #[test]
 fn pool_skips_prefixes_that_overlap_a_fixed_prefix() {
-    let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
+    let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
     // Fixed prefixes cover half of the pool, and a part of another /64.
     prefixes.settle(
         T(0),
@@ -447,7 +454,7 @@ fn pool_skips_prefixes_that_overlap_a_fixed_prefix() {
 
 #[test]
 fn fixed_prefix_is_given_up_after_two_table_rejections() {
-    let mut prefixes = Prefixes::new(&[], &[]);
+    let mut prefixes = PrefixAllocator::new(&[], &[]);
     let wish = "2001:db8:5::/56";
     assert_eq!(fixed(&mut prefixes, 0, 1, "ada", wish), Ok(()));
     prefixes.refused(T(0), 1, key(1));
@@ -490,7 +497,7 @@ fn conflict_policy_replaces_identical_but_not_overlapping_prefixes() {
         (Refuse, "ada", held, false),
     ] {
         for is_pending in [false, true] {
-            let mut prefixes = Prefixes::new(&[], &[]);
+            let mut prefixes = PrefixAllocator::new(&[], &[]);
             fixed(&mut prefixes, 0, 1, "ada", held).expect("free");
             if !is_pending {
                 prefixes.settle(T(0), 1, key(1), "ada", NONE, [None, Some(net(held))]);
@@ -506,7 +513,7 @@ fn conflict_policy_replaces_identical_but_not_overlapping_prefixes() {
 
 #[test]
 fn a_login_replaces_one_session_at_most() {
-    let mut prefixes = Prefixes::new(&[], &[]);
+    let mut prefixes = PrefixAllocator::new(&[], &[]);
     let [link, delegated] = ["2001:db8:1::/64", "2001:db8:5::/56"].map(net);
     prefixes.settle(T(0), 1, key(1), "ada", NONE, [None, Some(delegated)]);
     prefixes.settle(T(0), 1, key(2), "bob", NONE, [Some(link), None]);
@@ -519,7 +526,7 @@ fn a_login_replaces_one_session_at_most() {
 #[test]
 fn local_users_that_differ_only_in_letter_case_are_two_users() {
     let wish = "2001:db8:5::/56";
-    let mut prefixes = Prefixes::new(&[], &[user("ada", wish), user("Ada", "2001:db8:6::/56")]);
+    let mut prefixes = PrefixAllocator::new(&[], &[user("ada", wish), user("Ada", "2001:db8:6::/56")]);
     prefixes.settle(T(0), 1, key(1), "Ada", NONE, [None, Some(net(wish))]);
     let outcome = fixed(&mut prefixes, 1, 2, "ada", wish);
     assert!(matches!(outcome, Err(PrefixError::Taken { .. })), "{outcome:?}");
@@ -527,7 +534,7 @@ fn local_users_that_differ_only_in_letter_case_are_two_users() {
 
 #[test]
 fn rejected_prefix_gets_the_extended_hold_down() {
-    let mut prefixes = Prefixes::new(&[pool("p", &["2001:db8:100::/63"], &[])], &[]);
+    let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/63"], &[])], &[]);
     let prefix = link(&mut prefixes, 0, 1, "ada");
     prefixes.resting.not_before = T(600);
     prefixes.refused(T(0), 9, key(1));

@@ -2,15 +2,15 @@
 
 use std::fmt;
 
-use super::error::WrongValue;
-use super::items::Item;
+use super::error::AttributeValueError;
+use super::items::ClassifiedAttribute;
 use crate::policy::UnknownPolicy;
 
 /// An attribute and the outcome of processing it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AttributeResult<'a> {
     /// The attribute.
-    pub item: Item<'a>,
+    pub item: ClassifiedAttribute<'a>,
     /// What Holdfast does with it.
     pub outcome: Outcome,
 }
@@ -34,12 +34,12 @@ pub enum Outcome {
 
 impl Outcome {
     /// Returns the outcome for an invalid value in an attribute that restricts the subscriber.
-    pub fn rejected(wrong: WrongValue) -> Self {
+    pub fn rejected(wrong: AttributeValueError) -> Self {
         Self::Rejected(wrong.expected)
     }
 
     /// Returns the outcome for an invalid value in an attribute that restricts nothing.
-    pub fn invalid(wrong: WrongValue) -> Self {
+    pub fn invalid(wrong: AttributeValueError) -> Self {
         Self::Invalid(wrong.expected)
     }
 }

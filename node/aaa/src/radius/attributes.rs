@@ -6,7 +6,7 @@ use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use ipnet::Ipv6Net;
 
 use super::authenticator;
-use super::error::{TooLong, WrongValue};
+use super::error::{AttributeTooLong, AttributeValueError};
 use super::packet::{ATTRIBUTE_HEADER, HEADER, MAX_PACKET_LEN};
 
 /// Maximum length of an attribute value in octets.
@@ -36,24 +36,24 @@ impl<'a> Attribute<'a> {
     }
 
     /// Parses the value as a 32-bit integer.
-    pub fn u32(&self) -> Result<u32, WrongValue> {
+    pub fn u32(&self) -> Result<u32, AttributeValueError> {
         self.fixed("must be 4 octets long").map(u32::from_be_bytes)
     }
 
     /// Parses the value as an IPv4 address.
-    pub fn ipv4(&self) -> Result<Ipv4Addr, WrongValue> {
+    pub fn ipv4(&self) -> Result<Ipv4Addr, AttributeValueError> {
         self.fixed::<4>("must be an IPv4 address").map(Ipv4Addr::from)
     }
 
     /// Parses the value as an IPv6 address.
-    pub fn ipv6(&self) -> Result<Ipv6Addr, WrongValue> {
+    pub fn ipv6(&self) -> Result<Ipv6Addr, AttributeValueError> {
         self.fixed::<16>("must be an IPv6 address").map(Ipv6Addr::from)
     }
 
     /// Parses the value as an IPv6 prefix (RFC 3162 §2.3): a reserved octet, the length in bits, and the
     /// prefix octets. Host bits should be zero, but are cleared rather than rejected, because some databases
     /// store a host address.
-    pub fn prefix(&self) -> Result<Ipv6Net, WrongValue> {
+    pub fn prefix(&self) -> Result<Ipv6Net, AttributeValueError> {
         let wrong = self.wrong("must be an IPv6 prefix");
         let (&[_, bits], octets) = self.value.split_first_chunk::<2>().ok_or(wrong)?;
         let mut address = [0; 16];
@@ -65,7 +65,7 @@ impl<'a> Attribute<'a> {
 
     /// Parses the value as UTF-8 text without control characters other than tabs. Trims the trailing NULs and
     /// white space that some servers and databases append.
-    pub fn text(&self) -> Result<&'a str, WrongValue> {
+    pub fn text(&self) -> Result<&'a str, AttributeValueError> {
         let is_text = |octet: &u8| *octet != 0 && !octet.is_ascii_whitespace();
         let end = self.value.iter().rposition(is_text).map_or(0, |at| at + 1);
         std::str::from_utf8(&self.value[..end])
@@ -75,7 +75,7 @@ impl<'a> Attribute<'a> {
     }
 
     /// Parses a tagged 24-bit integer (RFC 2868 §3.1). Tag 0 means untagged.
-    pub fn tagged_u24(&self) -> Result<(u8, u32), WrongValue> {
+    pub fn tagged_u24(&self) -> Result<(u8, u32), AttributeValueError> {
         let [tag, a, b, c] = self.fixed("must be a tag and 3 octets")?;
         Ok((tag, u32::from_be_bytes([0, a, b, c])))
     }
@@ -112,15 +112,15 @@ impl<'a> Attribute<'a> {
     }
 
     /// Builds the error for an invalid value of this attribute.
-    pub fn wrong(&self, expected: &'static str) -> WrongValue {
-        WrongValue {
+    pub fn wrong(&self, expected: &'static str) -> AttributeValueError {
+        AttributeValueError {
             vendor: self.vendor,
             kind: self.kind,
             expected,
         }
     }
 
-    fn fixed<const N: usize>(&self, expected: &'static str) -> Result<[u8; N], WrongValue> {
+    fn fixed<const N: usize>(&self, expected: &'static str) -> Result<[u8; N], AttributeValueError> {
         self.value.try_into().map_err(|_| self.wrong(expected))
     }
 }
@@ -132,7 +132,7 @@ pub struct Builder {
     octets: Vec<u8>,
     /// Offset of the Message-Authenticator value.
     message_authenticator: Option<usize>,
-    too_long: Option<TooLong>,
+    too_long: Option<AttributeTooLong>,
 }
 
 /// Omits the attributes, which may contain passwords.
@@ -167,7 +167,7 @@ impl Builder {
     }
 
     /// Returns an error if any attribute appended so far did not fit.
-    pub fn fits(&self) -> Result<(), TooLong> {
+    pub fn fits(&self) -> Result<(), AttributeTooLong> {
         self.too_long.map_or(Ok(()), Err)
     }
 
@@ -224,7 +224,8 @@ impl Builder {
     /// Appends a Vendor-Specific attribute with one sub-attribute.
     pub fn vendor(&mut self, vendor: u32, kind: u8, value: &[u8]) -> &mut Self {
         let Ok(length) = u8::try_from(value.len() + ATTRIBUTE_HEADER) else {
-            self.too_long.get_or_insert(TooLong(attribute::VENDOR_SPECIFIC));
+            self.too_long
+                .get_or_insert(AttributeTooLong(attribute::VENDOR_SPECIFIC));
             return self;
         };
         let written = [&vendor.to_be_bytes()[..], &[kind, length], value].concat();
@@ -247,7 +248,7 @@ impl Builder {
                 self.octets.extend(value);
             }
             Ok(_) | Err(_) => {
-                self.too_long.get_or_insert(TooLong(kind));
+                self.too_long.get_or_insert(AttributeTooLong(kind));
             }
         }
         self
@@ -269,7 +270,7 @@ impl Builder {
         &mut self,
         secret: &[u8],
         random_authenticator: [u8; 16],
-    ) -> Result<Vec<u8>, TooLong> {
+    ) -> Result<Vec<u8>, AttributeTooLong> {
         self.message_authenticator();
         let mut octets = self.sealed(secret, random_authenticator)?;
         octets[4..HEADER].copy_from_slice(&random_authenticator);
@@ -278,7 +279,7 @@ impl Builder {
 
     /// Finishes an accounting, CoA or Disconnect request, whose authenticator is a signature (RFC 2866 §3,
     /// RFC 5176 §2.3).
-    pub fn finish_request(&mut self, secret: &[u8]) -> Result<Vec<u8>, TooLong> {
+    pub fn finish_request(&mut self, secret: &[u8]) -> Result<Vec<u8>, AttributeTooLong> {
         self.finish_signed(secret, [0; 16])
     }
 
@@ -287,11 +288,11 @@ impl Builder {
         &mut self,
         secret: &[u8],
         request_authenticator: &[u8; 16],
-    ) -> Result<Vec<u8>, TooLong> {
+    ) -> Result<Vec<u8>, AttributeTooLong> {
         self.finish_signed(secret, *request_authenticator)
     }
 
-    fn finish_signed(&mut self, secret: &[u8], authenticator: [u8; 16]) -> Result<Vec<u8>, TooLong> {
+    fn finish_signed(&mut self, secret: &[u8], authenticator: [u8; 16]) -> Result<Vec<u8>, AttributeTooLong> {
         let mut octets = self.sealed(secret, authenticator)?;
         let signature = authenticator::signature(&octets, &authenticator, secret);
         octets[4..HEADER].copy_from_slice(&signature);
@@ -299,7 +300,7 @@ impl Builder {
     }
 
     /// Fills in the length and Message-Authenticator, and returns the packet.
-    fn sealed(&mut self, secret: &[u8], authenticator: [u8; 16]) -> Result<Vec<u8>, TooLong> {
+    fn sealed(&mut self, secret: &[u8], authenticator: [u8; 16]) -> Result<Vec<u8>, AttributeTooLong> {
         if let Some(too_long) = self.too_long {
             return Err(too_long);
         }
@@ -410,17 +411,17 @@ mod tests {
         let mut long = Builder::new(Code::ACCESS_REQUEST, 0);
         assert_eq!(
             long.text(1, &"x".repeat(254)).finish_request(b"s"),
-            Err(TooLong(1))
+            Err(AttributeTooLong(1))
         );
         let mut many = Builder::new(Code::ACCESS_REQUEST, 0);
         for _ in 0..17 {
             many.octets(25, &[0; MAX_VALUE_LEN]);
         }
-        assert_eq!(many.finish_request(b"s"), Err(TooLong(25)));
+        assert_eq!(many.finish_request(b"s"), Err(AttributeTooLong(25)));
         let mut vendor = Builder::new(Code::ACCESS_REQUEST, 0);
         assert_eq!(
             vendor.vendor(9, 1, &[0; 300]).finish_request(b"s"),
-            Err(TooLong(26))
+            Err(AttributeTooLong(26))
         );
     }
 

@@ -279,7 +279,7 @@ mod tests {
         "022a002cd35a202d159ba7b1f9c0ba2f2fcaf70650125e93fbd65b181a18f1818e03cf44169e08060a000001";
 
     #[test]
-    fn rfc_2865_password_and_reply() {
+    fn password_and_reply_match_rfc_2865_test_vectors() {
         let random = block("0f403f9473978057bd83d5cb98f4227a");
         let hidden = hide_password(b"arctangent", RFC_SECRET, &random).expect("short");
         assert_eq!(hidden, octets("0dbe708d93d413ce3196e43f782a0aee"));
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn rfc_5997_status_server() {
+    fn status_server_matches_rfc_5997_test_vector() {
         let asked = octets("0cda00268a54f4686fb394c52866e302185d062350125a665e2e1e8411f3e243822097c84fa3");
         let packet = verify_request(&asked, RFC_SECRET).expect("signed");
         assert_eq!(packet.code(), Code::STATUS_SERVER);

@@ -37,11 +37,11 @@ const ICMPV6_TYPES: &[(&str, u8)] = &[
 const PROTOCOLS: &[(&str, &str)] = &[("ipv4", "ip"), ("ipinip", "4"), ("ahp", "ah"), ("eigrp", "88"), ("ospf", "89"), ("pim", "103")];
 
 type Words<'a> = std::iter::Peekable<std::str::SplitAsciiWhitespace<'a>>;
-type Parsed<T> = Result<T, &'static str>;
+type ParseResult<T> = Result<T, &'static str>;
 
 /// One entry of an access list.
 #[derive(Clone, Debug)]
-pub struct Entry {
+pub struct AclEntry {
     permits: bool,
     protocol: String,
     from: AclEndpoint,
@@ -67,7 +67,7 @@ pub fn is_entry(text: &str) -> bool {
             .any(|word| first.eq_ignore_ascii_case(word))
 }
 
-impl Entry {
+impl AclEntry {
     /// Returns the implicit deny at the end of every Cisco access list.
     pub fn deny_all() -> Self {
         Self {
@@ -80,7 +80,7 @@ impl Entry {
     }
 
     /// Reads an entry; `None` for a remark.
-    pub fn parse(text: &str, family: Family) -> Parsed<Option<Self>> {
+    pub fn parse(text: &str, family: Family) -> ParseResult<Option<Self>> {
         let text = text.to_ascii_lowercase();
         let mut words = text.split_ascii_whitespace().peekable();
         let mut entry = Self::deny_all();
@@ -144,7 +144,7 @@ fn protocol(word: &str, family: Family) -> String {
     .to_owned()
 }
 
-fn parse_endpoint(words: &mut Words<'_>) -> Parsed<AclEndpoint> {
+fn parse_endpoint(words: &mut Words<'_>) -> ParseResult<AclEndpoint> {
     Ok(AclEndpoint {
         net: network(words, false)?,
         ports: ports(words)?,
@@ -153,7 +153,7 @@ fn parse_endpoint(words: &mut Words<'_>) -> Parsed<AclEndpoint> {
 
 /// Parses `any`, `host ADDRESS`, `ADDRESS/LENGTH` or `ADDRESS WILDCARD_ERROR`. A standard list may omit the
 /// wildcard.
-fn network(words: &mut Words<'_>, is_standard: bool) -> Parsed<Option<IpNet>> {
+fn network(words: &mut Words<'_>, is_standard: bool) -> ParseResult<Option<IpNet>> {
     let net: IpNet = match words.next().ok_or(SYNTAX_ERROR)? {
         "any" => return Ok(None),
         "host" => words
@@ -178,7 +178,7 @@ fn network(words: &mut Words<'_>, is_standard: bool) -> Parsed<Option<IpNet>> {
 }
 
 /// Parses an optional `eq PORT...`, `neq PORT`, `lt PORT`, `gt PORT` or `range PORT PORT`.
-fn ports(words: &mut Words<'_>) -> Parsed<String> {
+fn ports(words: &mut Words<'_>) -> ParseResult<String> {
     let Some(operator) = words.next_if(|word| ["eq", "neq", "lt", "gt", "range"].contains(word)) else {
         return Ok(String::new());
     };
@@ -201,7 +201,7 @@ fn ports(words: &mut Words<'_>) -> Parsed<String> {
     }
 }
 
-fn options(mut words: Words<'_>, protocol: &str) -> Parsed<String> {
+fn options(mut words: Words<'_>, protocol: &str) -> ParseResult<String> {
     let names = match protocol {
         "icmp" => Some(ICMP_TYPES),
         "ipv6-icmp" => Some(ICMPV6_TYPES),
@@ -228,8 +228,8 @@ fn options(mut words: Words<'_>, protocol: &str) -> Parsed<String> {
 mod tests {
     use super::*;
 
-    fn rule(text: &str, family: Family) -> Parsed<String> {
-        Entry::parse(text, family).map(|entry| entry.expect("no remark").rule(Direction::Up, None))
+    fn rule(text: &str, family: Family) -> ParseResult<String> {
+        AclEntry::parse(text, family).map(|entry| entry.expect("no remark").rule(Direction::Up, None))
     }
 
     #[test]
@@ -296,7 +296,10 @@ mod tests {
         ] {
             assert_eq!(rule(entry, Family::V6).as_deref(), Ok(expected));
         }
-        assert!(matches!(Entry::parse("remark late payers", Family::V4), Ok(None)));
+        assert!(matches!(
+            AclEntry::parse("remark late payers", Family::V4),
+            Ok(None)
+        ));
     }
 
     #[test]

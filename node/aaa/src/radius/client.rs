@@ -19,7 +19,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::request::{NasIdentity, RequestContent};
-use super::{TooLong, VerifyError, authenticator};
+use super::{AttributeTooLong, VerifyError, authenticator};
 
 mod congestion_window;
 mod discarded_reply;
@@ -38,10 +38,10 @@ pub use discarded_reply::DiscardedReply;
 pub use endpoint::{EndpointId, ServerCounters};
 pub use health::Health;
 pub use identifiers::SOCKETS_MAX;
-pub use settings::{EndpointSettings, Purpose, Settings};
+pub use settings::{AuthOrAccounting, EndpointSettings, Settings};
 
-use endpoint::{Endpoint, IdentifierUse};
-use exchange::Exchange;
+use endpoint::{Endpoint, OutstandingPacketKind};
+use exchange::PendingRadiusRequest;
 use health::Event;
 
 /// Maximum pending requests. Further requests fail immediately.
@@ -61,7 +61,7 @@ pub struct RadiusRequest {
     /// Server groups in order of preference.
     pub groups: Vec<Arc<str>>,
     /// Authentication or accounting.
-    pub purpose: Purpose,
+    pub purpose: AuthOrAccounting,
     /// The packet's attributes.
     pub content: RequestContent,
     /// Overall timeout, across all servers and retransmissions.
@@ -91,7 +91,7 @@ pub enum SubmitError {
     NoServer,
     /// The attributes do not fit into a packet.
     #[error(transparent)]
-    TooLong(#[from] TooLong),
+    TooLong(#[from] AttributeTooLong),
 }
 
 /// An action or event that the caller must handle, in order.
@@ -137,7 +137,7 @@ pub enum Output {
         /// The server's address.
         server: String,
         /// Authentication or accounting.
-        purpose: Purpose,
+        purpose: AuthOrAccounting,
         /// The previous state.
         from: Health,
         /// The new state.
@@ -174,7 +174,7 @@ pub struct ServerState {
     /// The server's address and port.
     pub address: String,
     /// Authentication or accounting.
-    pub purpose: Purpose,
+    pub purpose: AuthOrAccounting,
     /// Whether the server is responding.
     pub health: Health,
     /// Number of requests and probes in flight.
@@ -189,8 +189,8 @@ pub struct Client {
     nas: NasIdentity,
     endpoints: BTreeMap<EndpointId, Endpoint>,
     next_endpoint: u32,
-    measurements: BTreeMap<reachability::Service, reachability::Measurement>,
-    exchanges: BTreeMap<u64, Exchange>,
+    measurements: BTreeMap<reachability::ServerGroupService, reachability::ReachabilityTimestamps>,
+    exchanges: BTreeMap<u64, PendingRadiusRequest>,
     timers: BTreeSet<(Duration, Timer)>,
     outputs: VecDeque<Output>,
 }
@@ -276,7 +276,7 @@ impl Client {
         // Check the size with a dummy secret, because the size does not depend on the server.
         ask.content.encode(0, b"any", [0; 16])?;
         let token = ask.token;
-        self.exchanges.insert(token, Exchange::new(now, ask));
+        self.exchanges.insert(token, PendingRadiusRequest::new(now, ask));
         self.next_attempt(now, random, token);
         Ok(())
     }
@@ -320,17 +320,17 @@ impl Client {
             endpoint.settings.address.to_string(),
         );
         match open.by {
-            IdentifierUse::StatusCheck | IdentifierUse::LoginCheck => {
+            OutstandingPacketKind::StatusCheck | OutstandingPacketKind::LoginCheck => {
                 endpoint.release(slot);
                 endpoint.checks.retain(|check| *check != slot);
                 return self.on_check_reply(now, id, open.by);
             }
-            IdentifierUse::Probe => {
+            OutstandingPacketKind::Probe => {
                 endpoint.release(slot);
                 endpoint.probe.take_if(|probe| *probe == slot);
                 endpoint.ping.take_if(|ping| *ping == slot);
             }
-            IdentifierUse::Exchange(token) => {
+            OutstandingPacketKind::Exchange(token) => {
                 let secret = endpoint.settings.secret.expose();
                 let reply = authenticator::reveal_salted(&packet, secret, &open.authenticator);
                 self.forget(token);
@@ -357,7 +357,7 @@ impl Client {
             .open
             .iter()
             .filter_map(|(slot, open)| match open.by {
-                IdentifierUse::Exchange(token) if slot.socket == socket => Some(token),
+                OutstandingPacketKind::Exchange(token) if slot.socket == socket => Some(token),
                 _ => None,
             })
             .collect();

@@ -4,18 +4,18 @@
 use holdfast_config::Config;
 use holdfast_config::radius_attributes::dictionary::vendor::{ERX, MICROSOFT, microsoft};
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
-use holdfast_config::radius_attributes::{Action, Network, Service};
+use holdfast_config::radius_attributes::{Action, AddressingAttribute, RateOrFilterAttribute};
 use holdfast_config::values::networks::{self, InfrastructureAddresses};
 use holdfast_lns::rows::mppe;
-use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile};
+use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
 use holdfast_ppp::mppe::Mode;
 use holdfast_telemetry::names;
 use serde::Serialize;
 
 use super::attribute_results::{AttributeResult, Outcome};
-use super::items::{Item, items};
+use super::items::{ClassifiedAttribute, items};
 use super::packet::Packet;
-use super::reply::{self, AccessRequestInfo, Decision};
+use super::reply::{self, AccessRequestInfo, LoginDecision};
 use crate::login_defaults;
 
 /// Attributes whose values are passwords or keys: MS-CHAP-MPPE-Keys, MS-MPPE-Send-Key, MS-MPPE-Recv-Key,
@@ -42,7 +42,7 @@ pub struct Report {
     /// Why the login would be rejected. Empty if it would be accepted.
     pub reason: String,
     /// What the session would get.
-    pub session: Option<Granted>,
+    pub session: Option<GrantedSettings>,
 }
 
 /// What would happen to a login.
@@ -73,7 +73,7 @@ pub struct AttributeReport {
 /// The settings of a session, after its policies were applied.
 #[allow(missing_docs)]
 #[derive(Debug, Serialize)]
-pub struct Granted {
+pub struct GrantedSettings {
     pub switched_to: Vec<String>,
     pub ipv4: String,
     pub link_prefix: String,
@@ -104,12 +104,12 @@ pub fn report(packet: &Packet<'_>, asked: &AccessRequestInfo<'_>, config: &Confi
         _ => ("Access-Reject", reject_attribute_reports(packet)),
     };
     let granted = match reading.decision {
-        Decision::Accept(profile) => granted(*profile, asked, config, lac),
-        Decision::Refuse(refusal) => Err(refusal
+        LoginDecision::Accept(profile) => granted(*profile, asked, config, lac),
+        LoginDecision::Refuse(refusal) => Err(refusal
             .why
             .unwrap_or("the server rejected the user name or the password")
             .to_owned()),
-        Decision::Unusable(why) | Decision::UnknownName(_, why) => Err(why),
+        LoginDecision::Unusable(why) | LoginDecision::UnknownName(_, why) => Err(why),
     };
     Report {
         reply,
@@ -146,7 +146,7 @@ fn attribute_report(finding: &AttributeResult<'_>, fallback: Option<&str>) -> At
 
 /// Reports the attributes of an Access-Reject or Access-Challenge. Only their messages reach the subscriber.
 fn reject_attribute_reports(packet: &Packet<'_>) -> Vec<AttributeReport> {
-    let finding = |item: Item<'_>| {
+    let finding = |item: ClassifiedAttribute<'_>| {
         let outcome = match (item.whole.vendor, item.whole.kind) {
             (None, attribute::REPLY_MESSAGE | attribute::MESSAGE_AUTHENTICATOR) => Outcome::Applied,
             (Some(MICROSOFT), microsoft::MS_CHAP_ERROR) => Outcome::Applied,
@@ -158,11 +158,11 @@ fn reject_attribute_reports(packet: &Packet<'_>) -> Vec<AttributeReport> {
 }
 
 fn granted(
-    mut profile: Profile,
+    mut profile: SubscriberProfile,
     asked: &AccessRequestInfo<'_>,
     config: &Config,
     lac: &str,
-) -> Result<Granted, String> {
+) -> Result<GrantedSettings, String> {
     let is_local = profile.next.is_empty();
     let of_lac = config.lac_named(lac).map(|lac| lac.mppe.mode());
     match of_lac.max(profile.mppe) {
@@ -192,20 +192,20 @@ fn granted(
         None => String::new(),
     };
     let ipv4 = match profile.ipv4.as_ref().filter(|_| is_local) {
-        Some(Assignment::Pool(Some(name))) if !config.pools.iter().any(|pool| pool.name == *name) => {
+        Some(AddressAssignment::Pool(Some(name))) if !config.pools.iter().any(|pool| pool.name == *name) => {
             return Err(format!(
                 "the reply names the pool {name:?}, which the configuration does not have"
             ));
         }
-        Some(Assignment::Pool(name)) => pool(name),
-        Some(Assignment::Fixed(address)) => address.to_string(),
+        Some(AddressAssignment::Pool(name)) => pool(name),
+        Some(AddressAssignment::Fixed(address)) => address.to_string(),
         None => String::new(),
     };
     let until_expiry = profile
         .expires_unix_s
         .map(|date| u32::try_from(date.saturating_sub(asked.context.time.unix_s)).unwrap_or(u32::MAX));
     let timeouts = until_expiry.into_iter().chain([profile.session_timeout_s]);
-    Ok(Granted {
+    Ok(GrantedSettings {
         switched_to: profile
             .next
             .iter()
@@ -226,7 +226,7 @@ fn granted(
 
 /// Formats a value according to the type that its action expects. The type of any other attribute is guessed,
 /// because there is no dictionary of types.
-fn format_value(item: &Item<'_>) -> String {
+fn format_value(item: &ClassifiedAttribute<'_>) -> String {
     let a = &item.value;
     let is_pair = !item.name.key().is_empty();
     let lower = item.whole.value.to_ascii_lowercase();
@@ -237,17 +237,24 @@ fn format_value(item: &Item<'_>) -> String {
         return "(hidden)".to_owned();
     }
     let typed = match item.action {
-        Action::Network(Network::Address | Network::Netmask | Network::Dns { .. }) => {
-            a.ipv4().map(|it| it.to_string()).ok()
+        Action::Network(
+            AddressingAttribute::Address | AddressingAttribute::Netmask | AddressingAttribute::Dns { .. },
+        ) => a.ipv4().map(|it| it.to_string()).ok(),
+        Action::Network(AddressingAttribute::Address6 | AddressingAttribute::Dns6 { .. }) => {
+            a.ipv6().map(|it| it.to_string()).ok()
         }
-        Action::Network(Network::Address6 | Network::Dns6 { .. }) => a.ipv6().map(|it| it.to_string()).ok(),
-        Action::Network(Network::LinkPrefix | Network::DelegatedPrefix) => {
+        Action::Network(AddressingAttribute::LinkPrefix | AddressingAttribute::DelegatedPrefix) => {
             a.prefix().map(|it| it.to_string()).ok()
         }
         Action::Service(
-            Service::Rate(..) | Service::PeakRate(_) | Service::ZteRate(_) | Service::AscendDataRate,
+            RateOrFilterAttribute::Rate(..)
+            | RateOrFilterAttribute::PeakRate(_)
+            | RateOrFilterAttribute::ZteRate(_)
+            | RateOrFilterAttribute::AscendDataRate,
         ) => a.u32().map(|it| it.to_string()).ok(),
-        Action::Service(Service::FilterRules) => Some(names::text(a.value).replace("\\x{00}", "; ")),
+        Action::Service(RateOrFilterAttribute::FilterRules) => {
+            Some(names::text(a.value).replace("\\x{00}", "; "))
+        }
         Action::Tunnel { .. } if !is_pair => Some(format_tagged(item)),
         _ => None,
     };
@@ -257,7 +264,7 @@ fn format_value(item: &Item<'_>) -> String {
         .unwrap_or_else(|| hexadecimal(a.value))
 }
 
-fn format_tagged(item: &Item<'_>) -> String {
+fn format_tagged(item: &ClassifiedAttribute<'_>) -> String {
     let a = &item.value;
     let is_number = [
         attribute::TUNNEL_TYPE,

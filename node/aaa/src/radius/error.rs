@@ -7,7 +7,7 @@ use holdfast_config::radius_attributes::AttributeName;
 
 /// Why a datagram is not a valid RADIUS packet (RFC 2865 §3, §5). It must be dropped without a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Malformed {
+pub enum PacketParseError {
     /// The datagram is shorter than a RADIUS header.
     #[error("the packet has only {0} octets, less than a RADIUS header")]
     Short(usize),
@@ -36,7 +36,7 @@ pub enum Malformed {
 pub enum VerifyError {
     /// The packet cannot be parsed.
     #[error(transparent)]
-    Malformed(#[from] Malformed),
+    Malformed(#[from] PacketParseError),
     /// The packet's code is not expected here.
     #[error("unexpected packet code {0}")]
     Code(u8),
@@ -59,7 +59,7 @@ pub enum VerifyError {
 
 /// An attribute has an invalid value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WrongValue {
+pub struct AttributeValueError {
     /// The vendor ID, or `None` for a standard attribute.
     pub vendor: Option<u32>,
     /// The attribute type, or the vendor's sub-attribute type.
@@ -68,7 +68,7 @@ pub struct WrongValue {
     pub expected: &'static str,
 }
 
-impl fmt::Display for WrongValue {
+impl fmt::Display for AttributeValueError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             vendor,
@@ -79,12 +79,12 @@ impl fmt::Display for WrongValue {
     }
 }
 
-impl std::error::Error for WrongValue {}
+impl std::error::Error for AttributeValueError {}
 
 /// The attribute of this type is too long, or does not fit into the packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} is too long: the limits are 253 octets per value and 4096 octets per packet", name(*.0, None))]
-pub struct TooLong(pub u8);
+pub struct AttributeTooLong(pub u8);
 
 /// Returns the attribute's name, which is numeric if the dictionary has no entry for it.
 pub fn name(kind: u8, vendor: Option<u32>) -> AttributeName {

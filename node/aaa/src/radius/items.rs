@@ -6,7 +6,7 @@
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_config::radius_attributes::dictionary::vendor::{CISCO, cisco};
 use holdfast_config::radius_attributes::table::{self, INTERFACE_CONFIG};
-use holdfast_config::radius_attributes::{Action, AttributeName, Unsupported};
+use holdfast_config::radius_attributes::{Action, AttributeName, UnsupportedRestriction};
 
 use super::attributes::Attribute;
 use super::packet::{ATTRIBUTE_HEADER, Packet};
@@ -36,7 +36,7 @@ const MALFORMED: &str = "the content of this Vendor-Specific attribute is malfor
 
 /// One attribute, Cisco pair or interface command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Item<'a> {
+pub struct ClassifiedAttribute<'a> {
     /// The name of the attribute, pair or command.
     pub name: AttributeName,
     /// The action from the attribute table.
@@ -52,27 +52,32 @@ pub struct Item<'a> {
 }
 
 /// Splits a packet into its items, in order.
-pub fn items<'a>(packet: &Packet<'a>) -> Vec<Item<'a>> {
+pub fn items<'a>(packet: &Packet<'a>) -> Vec<ClassifiedAttribute<'a>> {
     let mut items = Vec::new();
     for a in packet.with_empty() {
         match a.value.split_first_chunk() {
             Some((vendor, content)) if a.kind == attribute::VENDOR_SPECIFIC => {
                 vendor_specific(a, u32::from_be_bytes(*vendor), content, &mut items);
             }
-            _ => items.push(Item::new(AttributeName::new(None, a.kind), a, a.value)),
+            _ => items.push(ClassifiedAttribute::new(
+                AttributeName::new(None, a.kind),
+                a,
+                a.value,
+            )),
         }
     }
     items
 }
 
-impl<'a> Item<'a> {
+impl<'a> ClassifiedAttribute<'a> {
     fn new(name: AttributeName, whole: Attribute<'a>, value: &'a [u8]) -> Self {
         let has = |parts: &[&str]| parts.iter().any(|part| name.key().contains(part));
         let (action, effect) = match name.row() {
             Some(row) => (row.action, row.effect),
-            None if has(&RESTRICTION_KEYWORDS) => {
-                (Action::Unsupported(Unsupported::Filter), UNKNOWN_RESTRICTION)
-            }
+            None if has(&RESTRICTION_KEYWORDS) => (
+                Action::Unsupported(UnsupportedRestriction::Filter),
+                UNKNOWN_RESTRICTION,
+            ),
             None if has(&TUNNEL_KEYWORDS) => (Action::Tunnel { is_read: false }, UNKNOWN),
             None => (Action::Ignore, UNKNOWN),
         };
@@ -98,7 +103,12 @@ impl<'a> Item<'a> {
 /// Splits a Vendor-Specific attribute. RFC 2865 §5.26 only suggests the type-length-value layout, and some
 /// vendors use another. Unparsable data from a vendor in the attribute table is treated as malformed, because
 /// it could hide a restriction.
-fn vendor_specific<'a>(outer: Attribute<'a>, vendor: u32, mut rest: &'a [u8], items: &mut Vec<Item<'a>>) {
+fn vendor_specific<'a>(
+    outer: Attribute<'a>,
+    vendor: u32,
+    mut rest: &'a [u8],
+    items: &mut Vec<ClassifiedAttribute<'a>>,
+) {
     while let [kind, length, ..] = *rest
         && let Some(value) = rest.get(ATTRIBUTE_HEADER..length.into())
     {
@@ -110,13 +120,17 @@ fn vendor_specific<'a>(outer: Attribute<'a>, vendor: u32, mut rest: &'a [u8], it
         };
         match (vendor, kind, value) {
             (CISCO, cisco::AV_PAIR, [_, ..]) => cisco_pair(inner, items),
-            _ => items.push(Item::new(AttributeName::new(Some(vendor), kind), inner, value)),
+            _ => items.push(ClassifiedAttribute::new(
+                AttributeName::new(Some(vendor), kind),
+                inner,
+                value,
+            )),
         }
     }
     if !rest.is_empty() {
-        let mut item = Item::new(AttributeName::of_vendor(vendor), outer, rest);
+        let mut item = ClassifiedAttribute::new(AttributeName::of_vendor(vendor), outer, rest);
         if table::all().any(|(known, _)| known.vendor == Some(vendor)) {
-            (item.action, item.effect) = (Action::Unsupported(Unsupported::Malformed), MALFORMED);
+            (item.action, item.effect) = (Action::Unsupported(UnsupportedRestriction::Malformed), MALFORMED);
         }
         items.push(item);
     }
@@ -124,7 +138,7 @@ fn vendor_specific<'a>(outer: Attribute<'a>, vendor: u32, mut rest: &'a [u8], it
 
 /// Parses `KEY[#NUMBER]=VALUE`. Cisco writes `*` instead of `=` for an optional pair; Holdfast treats both
 /// alike.
-fn cisco_pair<'a>(whole: Attribute<'a>, items: &mut Vec<Item<'a>>) {
+fn cisco_pair<'a>(whole: Attribute<'a>, items: &mut Vec<ClassifiedAttribute<'a>>) {
     let (key, value) = split_pair(whole.tagged_octets().1);
     let value = value.trim_ascii();
     let key = String::from_utf8_lossy(key);
@@ -133,9 +147,9 @@ fn cisco_pair<'a>(whole: Attribute<'a>, items: &mut Vec<Item<'a>>) {
     let (key, sequence) = key.split_once('#').unwrap_or((key, ""));
     let name = AttributeName::of_pair(key);
     if name.key() != INTERFACE_CONFIG {
-        return items.push(Item {
+        return items.push(ClassifiedAttribute {
             sequence: sequence.trim().parse().ok(),
-            ..Item::new(name, whole, value)
+            ..ClassifiedAttribute::new(name, whole, value)
         });
     }
     for command in split_commands(value) {
@@ -144,7 +158,7 @@ fn cisco_pair<'a>(whole: Attribute<'a>, items: &mut Vec<Item<'a>>) {
             let end = rest.iter().position(u8::is_ascii_whitespace);
             rest[end.unwrap_or(rest.len())..].trim_ascii_start()
         });
-        items.push(Item::new(name, whole, arguments));
+        items.push(ClassifiedAttribute::new(name, whole, arguments));
     }
 }
 
@@ -181,7 +195,7 @@ mod tests {
         let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
         write(&mut builder);
         let octets = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
-        let shown = |item: Item<'_>| {
+        let shown = |item: ClassifiedAttribute<'_>| {
             let name = item.name.to_string().replace("Cisco-AVPair ", "");
             format!("{name} <{}>", item.value.value.escape_ascii())
         };
@@ -204,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn each_interface_command_is_an_item() {
+    fn cisco_interface_config_is_split_into_commands() {
         let pair = b"lcp:interface-config#2=ip unnumbered Lo0\\n IP  vrf forwarding a\r\nrate-limit input 8000 1\nshutdown\0";
         let expected = [
             "ip unnumbered <Lo0>",

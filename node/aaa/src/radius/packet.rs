@@ -10,7 +10,7 @@
 use holdfast_config::radius_attributes::dictionary::Code;
 
 use super::attributes::Attribute;
-use super::error::Malformed;
+use super::error::PacketParseError;
 
 /// Header length in octets, which is also the minimum packet length.
 pub const HEADER: usize = 20;
@@ -27,12 +27,12 @@ pub struct Packet<'a> {
 
 impl<'a> Packet<'a> {
     /// Parses a packet and checks all lengths. Octets beyond the Length field are ignored as padding.
-    pub fn parse(received: &'a [u8]) -> Result<Self, Malformed> {
+    pub fn parse(received: &'a [u8]) -> Result<Self, PacketParseError> {
         let header = received
             .first_chunk::<HEADER>()
-            .ok_or(Malformed::Short(received.len()))?;
+            .ok_or(PacketParseError::Short(received.len()))?;
         let length = u16::from_be_bytes([header[2], header[3]]);
-        let wrong = Malformed::Length {
+        let wrong = PacketParseError::Length {
             length,
             received: received.len(),
         };
@@ -47,7 +47,7 @@ impl<'a> Packet<'a> {
                 0 | 1 => None,
                 length => rest.get(length..),
             };
-            rest = next.ok_or(Malformed::Attribute {
+            rest = next.ok_or(PacketParseError::Attribute {
                 kind: *kind,
                 offset: octets.len() - rest.len(),
                 length,
@@ -163,20 +163,20 @@ mod tests {
         ] {
             let kind = 6;
             let octets = packet(attributes);
-            let expected = Malformed::Attribute {
+            let expected = PacketParseError::Attribute {
                 kind,
                 offset: at,
                 length,
             };
             assert_eq!(Packet::parse(&octets), Err(expected), "{attributes:?}");
         }
-        assert_eq!(Packet::parse(&[2; 19]), Err(Malformed::Short(19)));
+        assert_eq!(Packet::parse(&[2; 19]), Err(PacketParseError::Short(19)));
         for (length, received) in [(19_u16, 20_usize), (21, 20), (4097, 5000), (0, 20)] {
             let mut octets = vec![0; received];
             octets[2..4].copy_from_slice(&length.to_be_bytes());
             assert_eq!(
                 Packet::parse(&octets),
-                Err(Malformed::Length { length, received })
+                Err(PacketParseError::Length { length, received })
             );
         }
         let mut longest = vec![1; 0];

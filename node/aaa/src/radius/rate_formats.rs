@@ -18,7 +18,7 @@ pub const KILO: u64 = 1_000;
 const SEPARATORS: [char; 3] = ['/', '\\', ':'];
 const INVALID_RATE: &str = "must be a rate between 1 kbit/s and 400 Gbit/s, or 0 for no limit";
 
-type Parsed<T> = Result<T, &'static str>;
+type ParseResult<T> = Result<T, &'static str>;
 
 /// The rate limit of one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,12 +37,12 @@ pub struct CiscoLimit {
     /// The rate and burst.
     pub limit: Limit,
     /// Which packets it limits.
-    pub traffic: Traffic,
+    pub traffic: RateLimitScope,
 }
 
 /// The packets that a [`CiscoLimit`] is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Traffic {
+pub enum RateLimitScope {
     /// All of the subscriber's traffic.
     All,
     /// Packets that match an access list. accel-ppp interprets the list number as a time range, so its users
@@ -54,7 +54,7 @@ pub enum Traffic {
 
 impl Limit {
     /// Creates a limit of `count` times `unit` bit/s, and checks its range.
-    pub fn new(count: u64, unit: u64) -> Parsed<Self> {
+    pub fn new(count: u64, unit: u64) -> ParseResult<Self> {
         match count.checked_mul(unit) {
             Some(rate @ (0 | MIN_RATE..=MAX_RATE)) => Ok(Self { rate, burst: 0 }),
             _ => Err(INVALID_RATE),
@@ -62,7 +62,7 @@ impl Limit {
     }
 
     /// Parses a number in `unit` bit/s, or with one of the suffixes B, K, M and G.
-    pub fn parse(text: &str, unit: u64) -> Parsed<Self> {
+    pub fn parse(text: &str, unit: u64) -> ParseResult<Self> {
         let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
         let unit = match text[digits.len()..].to_ascii_lowercase().as_str() {
             "" => unit,
@@ -88,7 +88,7 @@ pub fn is_rate_like(text: &str) -> bool {
 
 /// Parses two rates, or one rate for both directions. Text after a space (MikroTik's bursts and priorities)
 /// is ignored.
-pub fn parse_pair(text: &str, unit: u64) -> Parsed<[Limit; 2]> {
+pub fn parse_pair(text: &str, unit: u64) -> ParseResult<[Limit; 2]> {
     let text = text.split_ascii_whitespace().next().unwrap_or_default();
     let (first, second) = text.split_once(SEPARATORS).unwrap_or((text, text));
     Ok([Limit::parse(first, unit)?, Limit::parse(second, unit)?])
@@ -104,16 +104,16 @@ pub fn cisco_direction(word: &str) -> Option<Direction> {
 }
 
 /// Parses the arguments of `rate-limit`: `input|output [access-group N] BIT/S BURST ...`.
-pub fn rate_limit(arguments: &str) -> Parsed<CiscoLimit> {
+pub fn rate_limit(arguments: &str) -> ParseResult<CiscoLimit> {
     const WRONG: &str = "must be \"rate-limit output|input [access-group N] BIT/S BURST\"";
     let words: Vec<&str> = arguments.split_ascii_whitespace().collect();
     let (direction, rest) = words.split_first().ok_or(WRONG)?;
     let (traffic, rest) = match rest {
         ["access-group", "rate-limit", _, rest @ ..] | ["qos-group" | "dscp", _, rest @ ..] => {
-            (Traffic::Class, rest)
+            (RateLimitScope::Class, rest)
         }
-        ["access-group", _, rest @ ..] => (Traffic::AccessGroup, rest),
-        rest => (Traffic::All, rest),
+        ["access-group", _, rest @ ..] => (RateLimitScope::AccessGroup, rest),
+        rest => (RateLimitScope::All, rest),
     };
     let [rate, burst, ..] = rest else {
         return Err(WRONG);
@@ -130,10 +130,10 @@ pub fn rate_limit(arguments: &str) -> Parsed<CiscoLimit> {
 
 /// Parses the arguments of `traffic-shape`: `rate BIT/S ...` or `group N BIT/S ...`. The limit is always
 /// downstream, because a router shapes only its output.
-pub fn traffic_shape(arguments: &str) -> Parsed<CiscoLimit> {
+pub fn traffic_shape(arguments: &str) -> ParseResult<CiscoLimit> {
     let (traffic, rate) = match arguments.split_ascii_whitespace().collect::<Vec<_>>()[..] {
-        ["rate", rate, ..] => (Traffic::All, rate),
-        ["group", _, rate, ..] => (Traffic::Class, rate),
+        ["rate", rate, ..] => (RateLimitScope::All, rate),
+        ["group", _, rate, ..] => (RateLimitScope::Class, rate),
         _ => return Err("must be \"traffic-shape rate BIT/S\""),
     };
     Ok(CiscoLimit {
@@ -145,7 +145,7 @@ pub fn traffic_shape(arguments: &str) -> Parsed<CiscoLimit> {
 
 /// Parses `add-class(sub,(CLASSES),ACTION,...)`. Returns `None` unless the actions include `shape(RATE)` or
 /// `police(RATE,...)`.
-pub fn qos_class(text: &str, direction: Direction, unit: u64) -> Parsed<Option<CiscoLimit>> {
+pub fn qos_class(text: &str, direction: Direction, unit: u64) -> ParseResult<Option<CiscoLimit>> {
     const WRONG: &str = "must be \"add-class(sub,(class-default),shape(BIT/S))\", or the same with police()";
     let text = text
         .split_ascii_whitespace()
@@ -169,13 +169,17 @@ pub fn qos_class(text: &str, direction: Direction, unit: u64) -> Parsed<Option<C
     Ok(limits.into_iter().reduce(stricter).map(|limit| CiscoLimit {
         direction,
         limit,
-        traffic: if is_default { Traffic::All } else { Traffic::Class },
+        traffic: if is_default {
+            RateLimitScope::All
+        } else {
+            RateLimitScope::Class
+        },
     }))
 }
 
 /// Parses the text after the `Q` of Cisco-Account-Info: `U;BIT/S[;BURST[;BURST]];D;BIT/S[;BURST[;BURST]]`.
 /// One direction may be omitted.
-pub fn account_info(text: &str) -> Parsed<Vec<(Direction, Limit)>> {
+pub fn account_info(text: &str) -> ParseResult<Vec<(Direction, Limit)>> {
     const WRONG: &str = "must be \"QU;BIT/S;D;BIT/S\", with optional bursts";
     let mut limits = Vec::new();
     let mut fields = text
@@ -197,7 +201,7 @@ pub fn account_info(text: &str) -> Parsed<Vec<(Direction, Limit)>> {
 
 /// Parses mpd's `in|out#NUMBER[#NAME]=all [shape|rate-limit BIT/S [BURST [BURST]]] [pass]`. The bursts are
 /// ignored.
-pub fn mpd_limit(text: &str) -> Parsed<CiscoLimit> {
+pub fn mpd_limit(text: &str) -> ParseResult<CiscoLimit> {
     const WRONG: &str = "must be \"in|out#N=all shape|rate-limit BIT/S\"; use a [[filter]] to block traffic";
     let (head, rule) = text.split_once('=').ok_or(WRONG)?;
     let (direction, _) = head.split_once('#').ok_or(WRONG)?;
@@ -213,13 +217,13 @@ pub fn mpd_limit(text: &str) -> Parsed<CiscoLimit> {
     Ok(CiscoLimit {
         direction: cisco_direction(direction).ok_or(WRONG)?,
         limit,
-        traffic: Traffic::All,
+        traffic: RateLimitScope::All,
     })
 }
 
 /// Converts a ZTE rate from kbit/s, and rejects ambiguous values. ABillS sends kbit/s, but ToughRADIUS sends
 /// bit/s, and reading that as kbit/s would lift the limit.
-pub fn zte(value: u64) -> Parsed<Limit> {
+pub fn zte(value: u64) -> ParseResult<Limit> {
     match value {
         0..=ZTE_KILOBITS_MAX => Limit::new(value, KILO),
         _ => {
@@ -281,11 +285,11 @@ mod tests {
             |text| rate_limit(text).map(|it| (it.direction, it.limit.rate, it.limit.burst, it.traffic));
         assert_eq!(
             read("output access-group 101 20000000 256000 512000 conform-action transmit exceed-action drop"),
-            Ok((Direction::Down, 20 * MEGA, 256_000, Traffic::AccessGroup))
+            Ok((Direction::Down, 20 * MEGA, 256_000, RateLimitScope::AccessGroup))
         );
         assert_eq!(
             read("input 5000000 64000 64000"),
-            Ok((Direction::Up, 5 * MEGA, 64_000, Traffic::All))
+            Ok((Direction::Up, 5 * MEGA, 64_000, RateLimitScope::All))
         );
         for wrong in ["", "sideways 8000 2", "output 1 1", "output fast", "output 8000"] {
             assert!(read(wrong).is_err(), "{wrong}");
@@ -299,15 +303,15 @@ mod tests {
         for (text, expected) in [
             (
                 "add-class(sub, (class-default), shape(2000000))",
-                Some((2 * MEGA, Traffic::All)),
+                Some((2 * MEGA, RateLimitScope::All)),
             ),
             (
                 "add-class(sub,(class-default),queue-limit(30),police(64000,0,0,transmit,drop,drop))",
-                Some((64_000, Traffic::All)),
+                Some((64_000, RateLimitScope::All)),
             ),
             (
                 "add-class(sub,(class-default,voip),shape(64000))",
-                Some((64_000, Traffic::Class)),
+                Some((64_000, RateLimitScope::Class)),
             ),
             ("add-class(sub,(voip),set-ip-dscp(46))", None),
         ] {
@@ -324,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn account_info_with_and_without_bursts() {
+    fn account_info_rates_are_parsed_with_and_without_bursts() {
         let limit = |rate| Limit { rate, burst: 0 };
         let both = vec![(Direction::Up, limit(MEGA)), (Direction::Down, limit(2 * MEGA))];
         assert_eq!(account_info("U;1000000;D;2000000"), Ok(both.clone()));

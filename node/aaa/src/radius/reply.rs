@@ -1,4 +1,4 @@
-//! Converts an Access-Accept or Access-Reject into a [`Profile`] or a rejection, and records the outcome of
+//! Converts an Access-Accept or Access-Reject into a [`SubscriberProfile`] or a rejection, and records the outcome of
 //! each attribute.
 //!
 //! [`holdfast_config::radius_attributes::table`] decides what each attribute does. An attribute that
@@ -12,17 +12,17 @@ mod routes;
 mod switching;
 
 use holdfast_config::radius_attributes::dictionary::{Code, FRAMED_PROTOCOL_PPP, attribute, service_type};
-use holdfast_config::radius_attributes::{Action, Session};
-use holdfast_lns::subscriber_profile::Profile;
-use holdfast_telemetry::dates::{self, Zone};
+use holdfast_config::radius_attributes::{Action, SessionAttribute};
+use holdfast_lns::subscriber_profile::SubscriberProfile;
+use holdfast_telemetry::dates::{self, TimeZoneFn};
 
 use self::addresses::AddressCollector;
 use super::attribute_results::{AttributeResult, Outcome};
 use super::attributes::Attribute;
-use super::error::WrongValue;
-use super::items::{Item, items};
+use super::error::AttributeValueError;
+use super::items::{ClassifiedAttribute, items};
 use super::packet::Packet;
-use super::service::{self, Context};
+use super::service::{self, AttributeContext};
 use super::unsupported::{self, PART_OF_VOLUME};
 use crate::policy::UnknownPolicy;
 
@@ -52,25 +52,25 @@ pub struct AccessRequestInfo<'a> {
     /// Whether the reply may switch the session to another LNS.
     pub passes_on: bool,
     /// The configuration for interpreting attributes.
-    pub context: Context<'a>,
+    pub context: AttributeContext<'a>,
 }
 
 /// The interpreted reply to an Access-Request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParsedReply<'a> {
     /// What happens to the login.
-    pub decision: Decision,
+    pub decision: LoginDecision,
     /// The outcome of each attribute of an Access-Accept.
     pub findings: Vec<AttributeResult<'a>>,
 }
 
 /// What happens to a login.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Decision {
+pub enum LoginDecision {
     /// The subscriber is accepted.
-    Accept(Box<Profile>),
+    Accept(Box<SubscriberProfile>),
     /// The server has refused the subscriber.
-    Refuse(Refusal),
+    Refuse(AccessRejectReason),
     /// The server has accepted the subscriber on terms that Holdfast cannot apply. The text names the attribute.
     Unusable(String),
     /// The server names a policy or filter that the configuration does not have. The text names the attribute.
@@ -79,7 +79,7 @@ pub enum Decision {
 
 /// Why the server has refused a subscriber.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Refusal {
+pub struct AccessRejectReason {
     /// The message for the subscriber.
     pub message: Vec<u8>,
     /// The `E=` number of MS-CHAP.
@@ -98,13 +98,13 @@ pub fn read<'a>(packet: &Packet<'a>, asked: &AccessRequestInfo<'_>) -> ParsedRep
         _ => None,
     };
     ParsedReply {
-        decision: Decision::Refuse(refusal(packet, why)),
+        decision: LoginDecision::Refuse(refusal(packet, why)),
         findings: Vec::new(),
     }
 }
 
 /// Parses Acct-Interim-Interval in seconds, and raises it to the minimum. 0 selects the configured default.
-pub fn interim_interval(a: &Attribute<'_>) -> Result<u32, WrongValue> {
+pub fn interim_interval(a: &Attribute<'_>) -> Result<u32, AttributeValueError> {
     a.u32().map(|seconds| {
         if seconds == 0 {
             0
@@ -115,7 +115,7 @@ pub fn interim_interval(a: &Attribute<'_>) -> Result<u32, WrongValue> {
 }
 
 fn read_accept<'a>(packet: &Packet<'a>, asked: &AccessRequestInfo<'_>) -> ParsedReply<'a> {
-    let finding = |item: Item<'a>| AttributeResult {
+    let finding = |item: ClassifiedAttribute<'a>| AttributeResult {
         outcome: match asked.context.settings.ignores(&item.name) {
             true => Outcome::IgnoredOnPurpose,
             false => Outcome::Applied,
@@ -123,15 +123,15 @@ fn read_accept<'a>(packet: &Packet<'a>, asked: &AccessRequestInfo<'_>) -> Parsed
         item,
     };
     let mut findings: Vec<AttributeResult<'a>> = items(packet).into_iter().map(finding).collect();
-    let mut profile = Profile {
+    let mut profile = SubscriberProfile {
         user: asked.user.to_owned(),
         next: switching::read(&mut findings, asked.passes_on),
-        ..Profile::default()
+        ..SubscriberProfile::default()
     };
     profile.identity.server_group = asked.group.to_owned();
     let is_switched = !profile.next.is_empty();
     let (mut service, mut network) = (
-        service::ServiceCollector::new(asked.context),
+        service::RateAndFilterCollector::new(asked.context),
         AddressCollector::default(),
     );
     let mut mppe = mppe::MppeCollector::default();
@@ -172,24 +172,24 @@ fn read_accept<'a>(packet: &Packet<'a>, asked: &AccessRequestInfo<'_>) -> Parsed
 fn decide(
     packet: &Packet<'_>,
     asked: &AccessRequestInfo<'_>,
-    profile: Profile,
+    profile: SubscriberProfile,
     findings: &[AttributeResult<'_>],
-) -> Decision {
+) -> LoginDecision {
     let has_fallback = asked.context.policies.has_fallback();
     let refused = findings.iter().find_map(|finding| match &finding.outcome {
         // An Accept for a service that Holdfast does not offer is treated as a Reject (RFC 2865 §5.6, §5.7).
         Outcome::Rejected(why @ (OTHER_SERVICE | OTHER_PROTOCOL)) => {
-            Some(Decision::Refuse(refusal(packet, Some(why))))
+            Some(LoginDecision::Refuse(refusal(packet, Some(why))))
         }
         // Report a normal rejection: the reply is valid, but the account has expired.
-        Outcome::Rejected(EXPIRED) => Some(Decision::Refuse(Refusal {
+        Outcome::Rejected(EXPIRED) => Some(LoginDecision::Refuse(AccessRejectReason {
             why: Some(EXPIRED),
-            ..Refusal::default()
+            ..AccessRejectReason::default()
         })),
         Outcome::Rejected(PART_OF_VOLUME) => None,
-        Outcome::Rejected(_) => Some(Decision::Unusable(finding.to_string())),
+        Outcome::Rejected(_) => Some(LoginDecision::Unusable(finding.to_string())),
         Outcome::UnknownName(name) if !has_fallback => {
-            Some(Decision::UnknownName(name.clone(), finding.to_string()))
+            Some(LoginDecision::UnknownName(name.clone(), finding.to_string()))
         }
         _ => None,
     });
@@ -198,41 +198,41 @@ fn decide(
     match refused {
         Some(decision) => decision,
         None if lacks_proof => {
-            Decision::Unusable("MS-CHAP2-Success: missing, but required for MS-CHAPv2".to_owned())
+            LoginDecision::Unusable("MS-CHAP2-Success: missing, but required for MS-CHAPv2".to_owned())
         }
-        None => Decision::Accept(Box::new(profile)),
+        None => LoginDecision::Accept(Box::new(profile)),
     }
 }
 
 /// Applies an attribute about the session as a whole.
 fn apply_session_attribute(
-    profile: &mut Profile,
+    profile: &mut SubscriberProfile,
     a: &Attribute<'_>,
-    kind: Session,
+    kind: SessionAttribute,
     asked: &AccessRequestInfo<'_>,
 ) -> Outcome {
     let is_switched = !profile.next.is_empty();
     let identity = &mut profile.identity;
     let mut take = || {
         match kind {
-            Session::Envelope => {}
-            Session::ServiceType => match a.u32().map_err(Outcome::rejected)? {
+            SessionAttribute::Envelope => {}
+            SessionAttribute::ServiceType => match a.u32().map_err(Outcome::rejected)? {
                 service_type::FRAMED => {}
                 // Cisco marks a tunnel profile with Service-Type Outbound.
                 service_type::OUTBOUND if is_switched => {}
                 _ => return Err(Outcome::Rejected(OTHER_SERVICE)),
             },
-            Session::FramedProtocol => match a.u32().map_err(Outcome::rejected)? {
+            SessionAttribute::FramedProtocol => match a.u32().map_err(Outcome::rejected)? {
                 FRAMED_PROTOCOL_PPP => {}
                 _ => return Err(Outcome::Rejected(OTHER_PROTOCOL)),
             },
-            Session::UserName if a.value == asked.name => {}
-            Session::UserName => identity.accounted_user = a.value.to_vec(),
-            Session::Class => identity.classes.push(a.value.to_vec()),
-            Session::State => identity.state = a.value.to_vec(),
-            Session::ChargeableUser => identity.chargeable_user = a.value.to_vec(),
-            Session::ReplyMessage => profile.message.extend_from_slice(a.value),
-            Session::TerminationAction => {
+            SessionAttribute::UserName if a.value == asked.name => {}
+            SessionAttribute::UserName => identity.accounted_user = a.value.to_vec(),
+            SessionAttribute::Class => identity.classes.push(a.value.to_vec()),
+            SessionAttribute::State => identity.state = a.value.to_vec(),
+            SessionAttribute::ChargeableUser => identity.chargeable_user = a.value.to_vec(),
+            SessionAttribute::ReplyMessage => profile.message.extend_from_slice(a.value),
+            SessionAttribute::TerminationAction => {
                 identity.termination_action = a.u32().map_err(Outcome::invalid)?;
                 if identity.termination_action != 0 {
                     return Err(Outcome::Ignored(
@@ -240,17 +240,17 @@ fn apply_session_attribute(
                     ));
                 }
             }
-            Session::MsChapSuccess if is_switched => return Err(Outcome::Ignored(SWITCHED)),
-            Session::MsChapSuccess if !asked.ms_chap => {
+            SessionAttribute::MsChapSuccess if is_switched => return Err(Outcome::Ignored(SWITCHED)),
+            SessionAttribute::MsChapSuccess if !asked.ms_chap => {
                 return Err(Outcome::Ignored("the login did not use MS-CHAPv2"));
             }
-            Session::MsChapSuccess => {
+            SessionAttribute::MsChapSuccess => {
                 profile.ms_chap_success = Some(ms_chap::success(a).map_err(Outcome::rejected)?)
             }
-            Session::SessionTimeout => {
+            SessionAttribute::SessionTimeout => {
                 merge_timeout(&mut profile.session_timeout_s, a).map_err(Outcome::rejected)?
             }
-            Session::Expiry => {
+            SessionAttribute::Expiry => {
                 let time = asked.context.time;
                 if merge_expiry(&mut profile.expires_unix_s, a, time.zone).map_err(Outcome::rejected)?
                     <= time.unix_s
@@ -258,10 +258,10 @@ fn apply_session_attribute(
                     return Err(Outcome::Rejected(EXPIRED));
                 }
             }
-            Session::IdleTimeout => {
+            SessionAttribute::IdleTimeout => {
                 merge_timeout(&mut profile.idle_timeout_s, a).map_err(Outcome::rejected)?
             }
-            Session::InterimInterval => {
+            SessionAttribute::InterimInterval => {
                 profile.interim_interval_s = interim_interval(a).map_err(Outcome::invalid)?
             }
         }
@@ -271,7 +271,7 @@ fn apply_session_attribute(
 }
 
 /// Merges a timeout attribute into `seconds`. The shortest timeout applies, and 0 means no limit (S-156).
-pub fn merge_timeout(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), WrongValue> {
+pub fn merge_timeout(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), AttributeValueError> {
     let both = [*seconds, a.u32()?].into_iter();
     *seconds = both.filter(|seconds| *seconds != 0).min().unwrap_or(0);
     Ok(())
@@ -279,7 +279,11 @@ pub fn merge_timeout(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), WrongVa
 
 /// Parses an expiry date and returns it, in seconds since 1970. Updates `earliest`, because the earliest date
 /// applies.
-pub fn merge_expiry(earliest: &mut Option<u64>, a: &Attribute<'_>, zone: Zone) -> Result<u64, WrongValue> {
+pub fn merge_expiry(
+    earliest: &mut Option<u64>,
+    a: &Attribute<'_>,
+    zone: TimeZoneFn,
+) -> Result<u64, AttributeValueError> {
     let date = dates::parse_unix_s(a.text()?, zone)
         .ok_or(a.wrong("must be a date such as 2030-01-31T23:59:59+01:00"))?;
     let date = u64::try_from(date).unwrap_or(0);
@@ -287,7 +291,7 @@ pub fn merge_expiry(earliest: &mut Option<u64>, a: &Attribute<'_>, zone: Zone) -
     Ok(date)
 }
 
-fn refusal(packet: &Packet<'_>, why: Option<&'static str>) -> Refusal {
+fn refusal(packet: &Packet<'_>, why: Option<&'static str>) -> AccessRejectReason {
     let ms_chap = ms_chap::error(packet);
     let messages = packet.all(attribute::REPLY_MESSAGE);
     let mut message: Vec<u8> = messages
@@ -298,7 +302,7 @@ fn refusal(packet: &Packet<'_>, why: Option<&'static str>) -> Refusal {
     if let Some(error) = ms_chap.as_ref().filter(|_| message.is_empty()) {
         message.clone_from(&error.message);
     }
-    Refusal {
+    AccessRejectReason {
         message,
         ms_chap_error: ms_chap.map(|error| error.code),
         why,

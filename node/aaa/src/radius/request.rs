@@ -14,7 +14,7 @@ use holdfast_ppp::{AuthRequest, Credential, Secret};
 use holdfast_protocol::TunnelId;
 
 use super::attributes::Builder;
-use super::error::TooLong;
+use super::error::AttributeTooLong;
 use super::{access_line, authenticator};
 
 /// The attributes of a session's inbound tunnel are untagged (RFC 2868 §3).
@@ -51,7 +51,7 @@ impl NasIdentity {
 
 /// The details of a session and its inbound tunnel that RADIUS requests report.
 #[derive(Clone, Copy, Debug)]
-pub struct SessionFacts<'a> {
+pub struct ReportedSessionInfo<'a> {
     /// The local tunnel ID.
     pub tunnel: TunnelId,
     /// The session's row in the table.
@@ -78,7 +78,7 @@ pub fn nas_attributes(packet: &mut Builder, nas: &NasIdentity) {
 }
 
 /// Appends the NAS, session and tunnel attributes that Access-Requests and Accounting-Requests share.
-pub fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts: &SessionFacts<'_>) {
+pub fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts: &ReportedSessionInfo<'_>) {
     let row = facts.row;
     nas_attributes(packet, nas);
     packet
@@ -107,7 +107,7 @@ pub fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts: &Sessi
 }
 
 /// Appends the attributes of the session's inbound tunnel (RFC 2868, RFC 2867 §4).
-fn tunnel_attributes(packet: &mut Builder, facts: &SessionFacts<'_>) {
+fn tunnel_attributes(packet: &mut Builder, facts: &ReportedSessionInfo<'_>) {
     packet.tagged_u24(attribute::TUNNEL_TYPE, NO_TAG, TUNNEL_TYPE_L2TP);
     let address = |of: Option<SocketAddr>| of.map(|address| address.ip().to_canonical());
     let (lac, local) = (address(facts.lac), address(facts.local));
@@ -172,7 +172,7 @@ pub enum AccessRequestError {
     Password,
     /// The user name or another attribute is too long.
     #[error(transparent)]
-    TooLong(#[from] TooLong),
+    TooLong(#[from] AttributeTooLong),
 }
 
 impl RequestContent {
@@ -181,7 +181,7 @@ impl RequestContent {
     pub fn access(
         request: &AuthRequest,
         nas: &NasIdentity,
-        facts: &SessionFacts<'_>,
+        facts: &ReportedSessionInfo<'_>,
     ) -> Result<Self, AccessRequestError> {
         let mut packet = Builder::new(Code::ACCESS_REQUEST, 0);
         packet
@@ -241,14 +241,19 @@ impl RequestContent {
 
     /// Encodes the packet for one server. Also returns the Request Authenticator for verifying the reply,
     /// which is `random` except in an Accounting-Request.
-    pub fn encode(&self, id: u8, secret: &[u8], random: [u8; 16]) -> Result<(Vec<u8>, [u8; 16]), TooLong> {
+    pub fn encode(
+        &self,
+        id: u8,
+        secret: &[u8],
+        random: [u8; 16],
+    ) -> Result<(Vec<u8>, [u8; 16]), AttributeTooLong> {
         let mut packet = self.packet.clone();
         packet.set_id(id);
         if let Some(password) = &self.password {
             let hidden = authenticator::hide_password(password.expose(), secret, &random);
             packet.octets(
                 attribute::USER_PASSWORD,
-                &hidden.ok_or(TooLong(attribute::USER_PASSWORD))?,
+                &hidden.ok_or(AttributeTooLong(attribute::USER_PASSWORD))?,
             );
         }
         if packet.code() != Code::ACCOUNTING_REQUEST {
@@ -351,8 +356,8 @@ mod tests {
         }
     }
 
-    fn facts(row: &SessionRow) -> SessionFacts<'_> {
-        SessionFacts {
+    fn facts(row: &SessionRow) -> ReportedSessionInfo<'_> {
+        ReportedSessionInfo {
             tunnel: TunnelId::new(513).expect("not zero"),
             row,
             lac: Some(([198, 51, 100, 7], 1701).into()),
@@ -460,7 +465,7 @@ mod tests {
             password: Secret::new([b'x'; 129]),
         };
         assert_eq!(ask(b"bob".to_vec(), long), Err(AccessRequestError::Password));
-        assert_eq!(ask(vec![b'x'; 254], pap()), Err(TooLong(1).into()));
+        assert_eq!(ask(vec![b'x'; 254], pap()), Err(AttributeTooLong(1).into()));
     }
 
     #[test]
@@ -468,7 +473,7 @@ mod tests {
         let mut row = row();
         row.calling_number = vec![b'1'; 1000];
         let long_name = vec![b'l'; 1000];
-        let facts = SessionFacts {
+        let facts = ReportedSessionInfo {
             lac_name: &long_name,
             ..facts(&row)
         };

@@ -6,17 +6,17 @@ mod rates;
 use std::sync::LazyLock;
 
 use holdfast_config::AttributeSettings;
-use holdfast_config::radius_attributes::{Action, Direction, Service as Kind};
-use holdfast_lns::subscriber_profile::Service;
+use holdfast_config::radius_attributes::{Action, Direction, RateOrFilterAttribute as Kind};
+use holdfast_lns::subscriber_profile::ServiceSettings;
 use holdfast_telemetry::dates::WallTime;
 
 use self::acls::FilterCollector;
-use self::rates::{RateCollector, Source};
+use self::rates::{RateCollector, RateLimitSource};
 use super::attribute_results::{AttributeResult, Outcome};
-use super::items::Item;
+use super::items::ClassifiedAttribute;
 use super::rate_formats::{self, KILO, Limit};
 use crate::Policies;
-use crate::filters::Scope;
+use crate::filters::FilterScope;
 use crate::policy::UnknownPolicy;
 
 /// The policy that `throttle=yes` selects; the importer for l2tpns writes it.
@@ -25,7 +25,7 @@ const NOT_CONFIGURED: &str = "no [[filter]] or [[policy]] has this name";
 
 /// The configuration that is needed to interpret attributes.
 #[derive(Clone, Copy, Debug)]
-pub struct Context<'c> {
+pub struct AttributeContext<'c> {
     /// The policies and filters that attributes may name.
     pub policies: &'c Policies,
     /// The operator's overrides of the attribute table.
@@ -35,7 +35,7 @@ pub struct Context<'c> {
 }
 
 /// A configuration without policies, filters or exceptions.
-impl Default for Context<'_> {
+impl Default for AttributeContext<'_> {
     fn default() -> Self {
         static EMPTY: LazyLock<(Policies, AttributeSettings)> = LazyLock::new(Default::default);
         let (policies, settings) = &*EMPTY;
@@ -49,8 +49,8 @@ impl Default for Context<'_> {
 
 /// Collects the service attributes of one packet.
 #[derive(Debug)]
-pub struct ServiceCollector<'c> {
-    context: Context<'c>,
+pub struct RateAndFilterCollector<'c> {
+    context: AttributeContext<'c>,
     rates: RateCollector,
     access: FilterCollector,
     /// The policy names for the upload and the download.
@@ -59,22 +59,22 @@ pub struct ServiceCollector<'c> {
 
 /// The rate limits, policies and filters that a packet sets.
 #[derive(Debug)]
-pub struct RequestedService {
+pub struct RequestedRatesAndFilters {
     /// The service settings. A rate that the packet does not set is 0.
-    pub service: Service,
+    pub service: ServiceSettings,
     /// The rate limit for the upload, if the packet sets one.
     pub up: Option<Limit>,
     /// The rate limit for the download, if the packet sets one.
     pub down: Option<Limit>,
     /// The scopes of the rules, if they come from Cisco access lists.
-    pub lists: Vec<Scope>,
+    pub lists: Vec<FilterScope>,
 }
 
 type ApplyResult = Result<Outcome, &'static str>;
 
-impl<'c> ServiceCollector<'c> {
+impl<'c> RateAndFilterCollector<'c> {
     /// Creates an empty collector.
-    pub fn new(context: Context<'c>) -> Self {
+    pub fn new(context: AttributeContext<'c>) -> Self {
         Self {
             context,
             rates: RateCollector::default(),
@@ -85,8 +85,8 @@ impl<'c> ServiceCollector<'c> {
 
     /// Applies an item if the attribute table or a `[[rate_attribute]]` makes it a service attribute, and
     /// otherwise returns `None`. `place` is the item's index in the results.
-    pub fn take(&mut self, place: usize, item: &Item<'_>) -> Option<Outcome> {
-        self.rates.source = Source {
+    pub fn take(&mut self, place: usize, item: &ClassifiedAttribute<'_>) -> Option<Outcome> {
+        self.rates.source = RateLimitSource {
             place,
             is_configured: false,
         };
@@ -99,7 +99,7 @@ impl<'c> ServiceCollector<'c> {
     }
 
     /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
-    pub fn finish(self, findings: &mut [AttributeResult<'_>]) -> RequestedService {
+    pub fn finish(self, findings: &mut [AttributeResult<'_>]) -> RequestedRatesAndFilters {
         let mut correct = |place: usize, outcome| {
             if !matches!(findings[place].outcome, Outcome::Rejected(_)) {
                 findings[place].outcome = outcome;
@@ -110,7 +110,7 @@ impl<'c> ServiceCollector<'c> {
         let (filters, rules) = self.access.finish(&mut correct);
         let [policy, policy_down] = self.policies;
         let (up_limit, down_limit) = (up.unwrap_or_default(), down.unwrap_or_default());
-        let service = Service {
+        let service = ServiceSettings {
             policy,
             policy_down,
             rate_up: up_limit.rate,
@@ -119,9 +119,9 @@ impl<'c> ServiceCollector<'c> {
             burst_down: down_limit.burst,
             filters,
             rules,
-            ..Service::default()
+            ..ServiceSettings::default()
         };
-        RequestedService {
+        RequestedRatesAndFilters {
             service,
             up,
             down,
@@ -131,7 +131,7 @@ impl<'c> ServiceCollector<'c> {
 
     /// Applies a matching `[[rate_attribute]]`, which overrides the attribute table. It does not apply to
     /// policy and filter names, or to the Cisco and mpd5 formats, which contain their own direction.
-    fn apply_configured_rate(&mut self, item: &Item<'_>) -> Option<ApplyResult> {
+    fn apply_configured_rate(&mut self, item: &ClassifiedAttribute<'_>) -> Option<ApplyResult> {
         let settings = self.context.settings.rates.iter();
         let mut configured = settings.filter(|rate| rate.name == item.name).peekable();
         configured.peek().filter(|_| !item.whole.value.is_empty())?;
@@ -176,7 +176,12 @@ impl<'c> ServiceCollector<'c> {
     }
 
     // This function is long because it has one match arm per format.
-    fn apply_known_format(&mut self, place: usize, item: &Item<'_>, kind: Kind) -> ApplyResult {
+    fn apply_known_format(
+        &mut self,
+        place: usize,
+        item: &ClassifiedAttribute<'_>,
+        kind: Kind,
+    ) -> ApplyResult {
         let policies = self.context.policies;
         match kind {
             Kind::Rate(direction, unit) => self.rates.set(direction, Limit::new(integer(item)?, unit)?),
@@ -198,10 +203,10 @@ impl<'c> ServiceCollector<'c> {
                         self.rates.add_cisco(rate_formats::rate_limit(arguments)?);
                     }
                 }
-                name => return self.filter(name, Scope::ALL),
+                name => return self.filter(name, FilterScope::ALL),
             },
             Kind::MikrotikRate => match text(item)? {
-                name if policies.knows(name) => return self.filter(name, Scope::ALL),
+                name if policies.knows(name) => return self.filter(name, FilterScope::ALL),
                 rate => self.rates.set_all(
                     [Direction::Up, Direction::Down]
                         .into_iter()
@@ -210,7 +215,7 @@ impl<'c> ServiceCollector<'c> {
             },
             Kind::Throttle => match text(item)? {
                 "no" => {}
-                "yes" => return self.filter(THROTTLED, Scope::ALL),
+                "yes" => return self.filter(THROTTLED, FilterScope::ALL),
                 rate => self.rates.set_all(
                     [Direction::Down, Direction::Up]
                         .into_iter()
@@ -224,13 +229,13 @@ impl<'c> ServiceCollector<'c> {
                 Some(("Q", rates)) => self.rates.set_all(rate_formats::account_info(rates)?),
                 // A user name and a password may follow the name of the service.
                 Some(("A", service)) => {
-                    return self.filter(service.split(';').next().unwrap_or_default(), Scope::ALL);
+                    return self.filter(service.split(';').next().unwrap_or_default(), FilterScope::ALL);
                 }
                 _ => return Ok(Outcome::Ignored("only the codes Q and A have an effect")),
             },
             Kind::Policy(direction) => return self.policy(text(item)?, direction),
             Kind::ServicePolicy => return self.service_policy(text(item)?),
-            Kind::Filter => return self.filter(text(item)?, Scope::ALL),
+            Kind::Filter => return self.filter(text(item)?, FilterScope::ALL),
             Kind::OptionalFilter => return self.optional_filters(item),
             Kind::FilterRules => self.access.add_filter_rule(place, item.value.value),
             Kind::Acl(direction, family) => match text(item)? {
@@ -238,19 +243,19 @@ impl<'c> ServiceCollector<'c> {
                     self.access
                         .add_entry(place, (direction, family), item.sequence, entry)?;
                 }
-                name => return self.filter(name, Scope::of(direction, family)),
+                name => return self.filter(name, FilterScope::of(direction, family)),
             },
             Kind::AccessGroup(family) => {
                 const WRONG: &str = "must be followed by the name of an access list, and in or out";
                 let (name, direction) = text(item)?.rsplit_once([' ', '\t']).ok_or(WRONG)?;
                 let direction = rate_formats::cisco_direction(direction).ok_or(WRONG)?;
-                return self.filter(name.trim(), Scope::of(direction, family));
+                return self.filter(name.trim(), FilterScope::of(direction, family));
             }
         }
         Ok(Outcome::Applied)
     }
 
-    fn filter(&mut self, name: &str, scope: Scope) -> ApplyResult {
+    fn filter(&mut self, name: &str, scope: FilterScope) -> ApplyResult {
         self.access.add_name(name, scope)?;
         let for_both_families = scope.for_both_families().name(name);
         Ok(match self.context.policies.knows(&for_both_families) {
@@ -260,11 +265,11 @@ impl<'c> ServiceCollector<'c> {
     }
 
     /// Adds the configured filters from a comma-separated MikroTik address list, and ignores unknown names.
-    fn optional_filters(&mut self, item: &Item<'_>) -> ApplyResult {
+    fn optional_filters(&mut self, item: &ClassifiedAttribute<'_>) -> ApplyResult {
         let mut outcome = Outcome::Applied;
         for name in text(item).unwrap_or_default().split(',').map(str::trim) {
             match self.context.policies.knows(name) {
-                true => self.access.add_name(name, Scope::ALL)?,
+                true => self.access.add_name(name, FilterScope::ALL)?,
                 false => outcome = Outcome::Ignored(NOT_CONFIGURED),
             }
         }
@@ -276,7 +281,7 @@ impl<'c> ServiceCollector<'c> {
     fn policy(&mut self, name: &str, direction: Direction) -> ApplyResult {
         let first = &mut self.policies[direction as usize];
         if !first.is_empty() && first != name {
-            return self.filter(name, Scope::ALL);
+            return self.filter(name, FilterScope::ALL);
         }
         name.clone_into(first);
         Ok(self.outcome_of(name))
@@ -300,7 +305,7 @@ impl<'c> ServiceCollector<'c> {
 
     /// Applies a Cisco QoS policy pair. IOS uses bit/s and IOS XR uses kbit/s, so a `[[rate_attribute]]` may
     /// set the unit.
-    fn qos_class(&mut self, item: &Item<'_>, direction: Direction) -> ApplyResult {
+    fn qos_class(&mut self, item: &ClassifiedAttribute<'_>, direction: Direction) -> ApplyResult {
         let text = text(item)?;
         if !text.contains('(') {
             return self.policy(text, direction);
@@ -327,12 +332,12 @@ impl<'c> ServiceCollector<'c> {
     }
 }
 
-fn integer(item: &Item<'_>) -> Result<u64, &'static str> {
+fn integer(item: &ClassifiedAttribute<'_>) -> Result<u64, &'static str> {
     item.value.u32().map(u64::from).map_err(|wrong| wrong.expected)
 }
 
 /// Returns an item's text without the tag that some attributes have, such as ERX-Service-Activate.
-fn text<'a>(item: &Item<'a>) -> Result<&'a str, &'static str> {
+fn text<'a>(item: &ClassifiedAttribute<'a>) -> Result<&'a str, &'static str> {
     let mut untagged = item.value;
     untagged.value = untagged.tagged_octets().1;
     untagged

@@ -9,8 +9,8 @@ use holdfast_config::radius_attributes::dictionary::vendor::{CISCO, cisco};
 use holdfast_config::radius_attributes::dictionary::{
     TUNNEL_MEDIUM_IPV4, TUNNEL_MEDIUM_IPV6, TUNNEL_TYPE_L2TP, attribute,
 };
-use holdfast_lns::dialling::endpoint::Endpoint;
-use holdfast_lns::subscriber_profile::{NextLns, Priority};
+use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
+use holdfast_lns::subscriber_profile::{LnsPriority, NextLns};
 use holdfast_protocol::Secret;
 
 use super::attributes::Attribute;
@@ -72,24 +72,24 @@ fn vpdn_pair<'a>(a: &Attribute<'a>) -> Option<(u8, String, &'a [u8])> {
 }
 
 /// All instances of one attribute under one tag; `None` is an instance that makes its tunnel unusable.
-type Instances<T> = Vec<Option<T>>;
+type ValuesOfOneTag<T> = Vec<Option<T>>;
 
 /// The attributes of one tag.
 #[derive(Default)]
-struct TagGroup {
-    types: Instances<()>,
-    media: Instances<()>,
+struct TaggedTunnelAttributes {
+    types: ValuesOfOneTag<()>,
+    media: ValuesOfOneTag<()>,
     /// One list for each attribute, with the priority group of each endpoint.
-    endpoints: Vec<Vec<(u8, Endpoint)>>,
-    secrets: Instances<Secret>,
-    host_names: Instances<String>,
-    assignments: Instances<String>,
+    endpoints: Vec<Vec<(u8, LnsAddressOrHostname)>>,
+    secrets: ValuesOfOneTag<Secret>,
+    host_names: ValuesOfOneTag<String>,
+    assignments: ValuesOfOneTag<String>,
     preferences: Vec<u32>,
 }
 
 #[derive(Default)]
 struct TunnelCollector {
-    tags: BTreeMap<u8, TagGroup>,
+    tags: BTreeMap<u8, TaggedTunnelAttributes>,
     wrong: Vec<InvalidAttribute>,
     /// The index of the attribute that is being read, and of the last one with endpoints.
     place: usize,
@@ -184,7 +184,7 @@ impl TunnelCollector {
         self.tag_group(tag).preferences.extend(checked);
     }
 
-    fn tag_group(&mut self, tag: u8) -> &mut TagGroup {
+    fn tag_group(&mut self, tag: u8) -> &mut TaggedTunnelAttributes {
         self.tags.entry(tag).or_default()
     }
 
@@ -201,7 +201,7 @@ impl TunnelCollector {
         let defaults = self.tags.remove(&UNTAGGED).unwrap_or_default();
         // Untagged endpoints are separate tunnels, unless a tag without endpoints supplies their settings.
         let takes_endpoints =
-            |tagged: &TagGroup| tagged.endpoints.is_empty() && !tagged.types.contains(&None);
+            |tagged: &TaggedTunnelAttributes| tagged.endpoints.is_empty() && !tagged.types.contains(&None);
         let untagged = (!self.tags.values().any(takes_endpoints)).then_some(&defaults);
         let tunnels = self.tags.values().chain(untagged);
         let mut all: Vec<NextLns> = tunnels
@@ -225,10 +225,10 @@ impl TunnelCollector {
     }
 }
 
-impl TagGroup {
+impl TaggedTunnelAttributes {
     fn lns_candidates(&self, defaults: &Self) -> Vec<NextLns> {
         let lists = own_or(&self.endpoints, &defaults.endpoints);
-        let of_list = |(index, list): (usize, &Vec<(u8, Endpoint)>)| {
+        let of_list = |(index, list): (usize, &Vec<(u8, LnsAddressOrHostname)>)| {
             let place = (index, lists.len());
             usable(own_or(&self.types, &defaults.types), place)?;
             usable(own_or(&self.media, &defaults.media), place)?;
@@ -238,7 +238,7 @@ impl TagGroup {
             let preference = instance(own_or(&self.preferences, &defaults.preferences), place);
             let lnss = list.iter().map(|(group, endpoint)| NextLns {
                 endpoint: endpoint.clone(),
-                priority: Priority {
+                priority: LnsPriority {
                     preference: preference.copied().unwrap_or(u32::MAX),
                     group: *group,
                 },

@@ -1,10 +1,10 @@
 //! Decides whether the value of an unsupported attribute really restricts the subscriber.
 
 use holdfast_config::radius_attributes::dictionary::vendor::ERX;
-use holdfast_config::radius_attributes::{Action, Unsupported};
+use holdfast_config::radius_attributes::{Action, UnsupportedRestriction};
 
 use super::attribute_results::{AttributeResult, Outcome};
-use super::items::Item;
+use super::items::ClassifiedAttribute;
 
 /// The rejection reason for a volume of 0 that accompanies a non-zero volume, such as the low word of 4 GiB.
 pub const PART_OF_VOLUME: &str = "belongs to a data volume that another attribute sets";
@@ -14,8 +14,8 @@ const RESTRICTING_KEYS: &str = "acl access-list filter redirect url require spla
     rate bandwidth qos polic quota volume octets packets timeout";
 
 /// Rejects an unsupported attribute, unless its value restricts nothing.
-pub fn outcome(item: &Item<'_>, kind: Unsupported) -> Outcome {
-    use Unsupported::{Block, ControlInfo, Quota, Rate, Setting, Time, Vrf};
+pub fn outcome(item: &ClassifiedAttribute<'_>, kind: UnsupportedRestriction) -> Outcome {
+    use UnsupportedRestriction::{Block, ControlInfo, Quota, Rate, Setting, Time, Vrf};
     let text = item.value.text();
     match kind {
         Vrf if text.is_ok_and(is_main_vrf) => Outcome::Ignored("names the main routing table"),
@@ -37,8 +37,9 @@ pub fn is_main_vrf(name: &str) -> bool {
 
 /// Keeps the low word of a volume from being reported as "no limit" when its Gigawords are not 0.
 pub fn join_volumes(findings: &mut [AttributeResult<'_>]) {
-    let is_volume =
-        |finding: &AttributeResult<'_>| finding.item.action == Action::Unsupported(Unsupported::Quota);
+    let is_volume = |finding: &AttributeResult<'_>| {
+        finding.item.action == Action::Unsupported(UnsupportedRestriction::Quota)
+    };
     let is_limit =
         |finding: &AttributeResult<'_>| is_volume(finding) && matches!(finding.outcome, Outcome::Rejected(_));
     if findings.iter().any(is_limit) {
@@ -50,7 +51,7 @@ pub fn join_volumes(findings: &mut [AttributeResult<'_>]) {
     }
 }
 
-fn is_zero(item: &Item<'_>) -> bool {
+fn is_zero(item: &ClassifiedAttribute<'_>) -> bool {
     match item.value.value {
         [0, 0, 0, 0] | b"0" => true,
         // Juniper's per-service limits begin with a tag.

@@ -10,7 +10,7 @@ use crate::values::networks::NetIndex;
 
 /// The indexes of the preceding profiles that have the same `host_name`.
 #[derive(Default)]
-struct EarlierProfiles {
+struct PrecedingLacProfiles {
     /// The first profile without `addresses`, which matches any address.
     anywhere: Option<usize>,
     /// The profiles that list each network, in ascending order.
@@ -19,7 +19,7 @@ struct EarlierProfiles {
 
 /// Reports each shadowed profile.
 pub(super) fn check(lacs: &[LacConfig], reader: &Reader) {
-    let mut earlier: HashMap<&str, EarlierProfiles> = HashMap::new();
+    let mut earlier: HashMap<&str, PrecedingLacProfiles> = HashMap::new();
     for (index, lac) in lacs.iter().enumerate() {
         let name = lac.host_name.as_str();
         let candidates = ["*", name].into_iter().filter_map(|name| earlier.get(name));
@@ -44,7 +44,7 @@ pub(super) fn check(lacs: &[LacConfig], reader: &Reader) {
     }
 }
 
-impl EarlierProfiles {
+impl PrecedingLacProfiles {
     /// Returns the first profile that contains all of `addresses`. An empty list means any address.
     fn covering(&self, addresses: &[IpNet]) -> Option<usize> {
         let having = |net: &IpNet| self.by_network.containing(*net).map(|(_, profiles)| profiles);

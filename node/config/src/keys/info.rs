@@ -9,11 +9,11 @@ pub struct KeyInfo {
     /// Markdown, on one line.
     pub description: String,
     /// The kind of the value, or of each item of a list.
-    pub kind: Kind,
+    pub kind: KeyValueType,
     pub is_list: bool,
     /// Example values, in the syntax of environment variables.
     pub examples: Vec<&'static str>,
-    pub missing: WhenMissing,
+    pub missing: MissingKeyBehaviour,
     pub needs_restart: bool,
     /// The table version of the first release that has the key; 0 if commit 05707f7 has it.
     pub since: u32,
@@ -23,7 +23,7 @@ pub struct KeyInfo {
 
 /// The values that a key accepts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Kind {
+pub enum KeyValueType {
     #[default]
     Text,
     Boolean,
@@ -43,7 +43,7 @@ pub enum Kind {
 
 /// The behaviour when a key is not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum WhenMissing {
+pub enum MissingKeyBehaviour {
     /// The key is required.
     #[default]
     Error,
@@ -57,7 +57,7 @@ impl KeyInfo {
     /// Converts a value from the syntax of environment variables to TOML.
     pub fn to_toml(&self, value: &str) -> String {
         let item = |item: &str| match self.kind {
-            Kind::Boolean | Kind::Number(..) => item.to_owned(),
+            KeyValueType::Boolean | KeyValueType::Number(..) => item.to_owned(),
             _ => format!("\"{item}\""),
         };
         if !self.is_list {
@@ -70,8 +70,8 @@ impl KeyInfo {
     /// Returns the key's choices, or else its examples, in TOML syntax.
     pub fn named_values(&self) -> Vec<String> {
         let values: &[&str] = match &self.kind {
-            Kind::Boolean => &["true", "false"],
-            Kind::Choice(choices) | Kind::OpenChoice(choices) => choices,
+            KeyValueType::Boolean => &["true", "false"],
+            KeyValueType::Choice(choices) | KeyValueType::OpenChoice(choices) => choices,
             _ => &self.examples,
         };
         values.iter().map(|value| self.to_toml(value)).collect()
@@ -80,8 +80,8 @@ impl KeyInfo {
     /// Returns the minimum and the maximum, formatted as in error messages.
     pub fn range(&self) -> Option<[String; 2]> {
         match self.kind {
-            Kind::Number(low, high) => Some([low.to_string(), high.to_string()]),
-            Kind::Duration(low, high) => Some([low, high].map(crate::values::duration::format)),
+            KeyValueType::Number(low, high) => Some([low.to_string(), high.to_string()]),
+            KeyValueType::Duration(low, high) => Some([low, high].map(crate::values::duration::format)),
             _ => None,
         }
     }

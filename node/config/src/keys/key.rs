@@ -12,24 +12,24 @@ use std::fmt::{Debug, Display};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::{Change, Declaration, KeyInfo, Kind, Visitor, WhenMissing};
+use super::{ChangedSetting, KeyDeclaration, KeyInfo, KeyValueType, MissingKeyBehaviour, Visitor};
 use crate::Secret;
 use crate::load::read::{MISSING, Scalar, Section};
-use crate::values::Name;
+use crate::values::BoundedName;
 
 /// The type of a declared field.
-pub trait Field: Clone + PartialEq + Debug + Send + Sync + 'static {}
+pub trait FieldValue: Clone + PartialEq + Debug + Send + Sync + 'static {}
 
-impl<T: Clone + PartialEq + Debug + Send + Sync + 'static> Field for T {}
+impl<T: Clone + PartialEq + Debug + Send + Sync + 'static> FieldValue for T {}
 
 /// Reads the key with the given name. The result is `None` if the key is missing or invalid.
-type Read<T> = dyn Fn(&mut Section<'_>, &'static str) -> Option<T> + Send + Sync;
+type ReadKeyFn<T> = dyn Fn(&mut Section<'_>, &'static str) -> Option<T> + Send + Sync;
 
 /// The declaration of one field.
 pub struct Key<T> {
     /// Usually one key. If several keys make up the field, a reload reports a change under the first.
     keys: Vec<KeyInfo>,
-    read: Box<Read<T>>,
+    read: Box<ReadKeyFn<T>>,
     /// Formats a value for the report of a reload.
     show: Box<dyn Fn(&T) -> String + Send + Sync>,
     /// The value of the field if the key is missing or invalid.
@@ -37,12 +37,12 @@ pub struct Key<T> {
 }
 
 /// A single value that the field's type parses.
-pub fn value<T: Scalar + Field>() -> Key<T> {
+pub fn value<T: Scalar + FieldValue>() -> Key<T> {
     converted(identity).formatted_with(|value: &T| value.show().unwrap_or_else(|| format!("{value:?}")))
 }
 
 /// A single value that the type `S` parses.
-pub fn converted<S: Scalar + 'static, T: Field>(convert: fn(S) -> T) -> Key<T> {
+pub fn converted<S: Scalar + 'static, T: FieldValue>(convert: fn(S) -> T) -> Key<T> {
     Key::new(S::KIND, move |s, key| s.optional(key).map(convert))
 }
 
@@ -53,16 +53,16 @@ pub fn text<S: Scalar + 'static>(convert: fn(S) -> String) -> Key<String> {
 
 /// A name of at most `BYTES` bytes.
 pub fn name<const BYTES: usize>() -> Key<String> {
-    text(|name: Name<BYTES>| name.0)
+    text(|name: BoundedName<BYTES>| name.0)
 }
 
 /// A list of values that the type of the field's items parses.
-pub fn list<T: Scalar + Field>() -> Key<Vec<T>> {
+pub fn list<T: Scalar + FieldValue>() -> Key<Vec<T>> {
     list_of(identity)
 }
 
 /// A list of values that the type `S` parses.
-pub fn list_of<S: Scalar + 'static, T: Field>(convert: fn(S) -> T) -> Key<Vec<T>> {
+pub fn list_of<S: Scalar + 'static, T: FieldValue>(convert: fn(S) -> T) -> Key<Vec<T>> {
     let key = Key::new(S::KIND, move |s, key| {
         Some(s.list(key)?.into_iter().map(convert).collect())
     });
@@ -72,16 +72,16 @@ pub fn list_of<S: Scalar + 'static, T: Field>(convert: fn(S) -> T) -> Key<Vec<T>
 /// A whole number in this range.
 pub fn number<T>(range: RangeInclusive<T>) -> Key<T>
 where
-    T: Field + Copy + PartialOrd + Display + TryFrom<i64> + TryInto<i64>,
+    T: FieldValue + Copy + PartialOrd + Display + TryFrom<i64> + TryInto<i64>,
 {
     let end = |end: &T| (*end).try_into().ok().expect("a range fits into TOML's integers");
-    let kind = Kind::Number(end(range.start()), end(range.end()));
+    let kind = KeyValueType::Number(end(range.start()), end(range.end()));
     Key::new(kind, move |s, key| s.number(key, range.clone()))
 }
 
 /// A duration with a unit, in this range.
 pub fn duration(range: RangeInclusive<Duration>) -> Key<Duration> {
-    let kind = Kind::Duration(*range.start(), *range.end());
+    let kind = KeyValueType::Duration(*range.start(), *range.end());
     Key::new(kind, move |s, key| s.duration(key, range.clone()))
         .formatted_with(|time| crate::values::duration::format(*time))
 }
@@ -97,12 +97,12 @@ pub fn seconds(range: RangeInclusive<u64>) -> Key<Duration> {
 /// the description of the second key.
 pub fn secret(file_key: &'static str, file_example: &'static str, what: &str) -> Key<Secret> {
     let own_key = file_key.trim_end_matches("_file");
-    let mut key = Key::new(Kind::Text, move |s, key| s.secret(key, file_key));
+    let mut key = Key::new(KeyValueType::Text, move |s, key| s.secret(key, file_key));
     key.keys.push(KeyInfo {
         name: file_key,
         description: format!("A file that contains the {what}. Use it instead of `{own_key}`."),
         examples: vec![file_example],
-        missing: WhenMissing::Described("none"),
+        missing: MissingKeyBehaviour::Described("none"),
         listed_after: Some(own_key),
         ..KeyInfo::default()
     });
@@ -110,30 +110,30 @@ pub fn secret(file_key: &'static str, file_example: &'static str, what: &str) ->
 }
 
 /// Several keys that make up one value. `combine` may record errors in the section.
-pub fn combined<S: 'static, T: Field>(
-    parts: Box<dyn Declaration<S>>,
+pub fn combined<S: 'static, T: FieldValue>(
+    parts: Box<dyn KeyDeclaration<S>>,
     combine: fn(S, &Section<'_>) -> T,
 ) -> Key<T> {
     Key {
         keys: parts.describe().into_iter().cloned().collect(),
-        ..Key::new(Kind::Text, move |s, _| Some(combine(parts.read(s), s)))
+        ..Key::new(KeyValueType::Text, move |s, _| Some(combine(parts.read(s), s)))
     }
 }
 
 /// A field that no key sets. The rules of the section fill it in.
-pub fn no_key<T: Field + Default>() -> Key<T> {
+pub fn no_key<T: FieldValue + Default>() -> Key<T> {
     Key {
         keys: Vec::new(),
-        ..Key::new(Kind::Text, |_, _| Some(T::default()))
+        ..Key::new(KeyValueType::Text, |_, _| Some(T::default()))
     }
 }
 
-impl<T: Field> Key<T> {
+impl<T: FieldValue> Key<T> {
     /// Sets the default. It is parsed and validated like a value from the environment.
     pub fn default(mut self, value: impl Display) -> Self {
         let value = value.to_string();
         self.fallback = Section::detached(Some(("default", &value)), |mut s| (self.read)(&mut s, "default"));
-        self.with(|key| key.missing = WhenMissing::Value(value))
+        self.with(|key| key.missing = MissingKeyBehaviour::Value(value))
     }
 
     /// A missing key is `None`. The manual shows `meaning` as the default.
@@ -141,7 +141,7 @@ impl<T: Field> Key<T> {
         let Self { keys, read, show, .. } = self;
         let key = Key {
             keys,
-            ..Key::new(Kind::Text, move |s, key| read(s, key).map(Some))
+            ..Key::new(KeyValueType::Text, move |s, key| read(s, key).map(Some))
         };
         key.unset(meaning, None)
             .formatted_with(move |value| value.as_ref().map_or_else(|| "not set".to_owned(), &show))
@@ -151,7 +151,7 @@ impl<T: Field> Key<T> {
     /// `meaning` as the default.
     pub fn unset(mut self, meaning: &'static str, value: T) -> Self {
         self.fallback = Some(value);
-        self.with(|key| key.missing = WhenMissing::Described(meaning))
+        self.with(|key| key.missing = MissingKeyBehaviour::Described(meaning))
     }
 
     /// A missing key is an error.
@@ -211,7 +211,7 @@ impl<T: Field> Key<T> {
 
     /// The manual shows only examples, and the chart's schema accepts any string. Validation is not affected.
     pub fn described_as_text(self) -> Self {
-        self.with(|key| key.kind = Kind::Text)
+        self.with(|key| key.kind = KeyValueType::Text)
     }
 
     /// Lists the key after `other` in the hint "valid keys".
@@ -226,17 +226,17 @@ impl<T: Field> Key<T> {
     }
 
     /// Converts the value to the type of the field.
-    pub fn map<U: Field>(self, convert: fn(T) -> U) -> Key<U> {
+    pub fn map<U: FieldValue>(self, convert: fn(T) -> U) -> Key<U> {
         let read = self.read;
         Key {
             keys: self.keys,
             fallback: self.fallback.map(convert),
-            ..Key::new(Kind::Text, move |s, key| read(s, key).map(convert))
+            ..Key::new(KeyValueType::Text, move |s, key| read(s, key).map(convert))
         }
     }
 
     /// Completes the declaration with the name and the doc comment of its field. Only the macros call this.
-    pub fn for_field(mut self, field: &'static str, comment: &'static str) -> Box<dyn Declaration<T>> {
+    pub fn for_field(mut self, field: &'static str, comment: &'static str) -> Box<dyn KeyDeclaration<T>> {
         if let Some(key) = self.keys.first_mut().filter(|key| key.description.is_empty()) {
             let paragraph = comment.lines().map(str::trim).take_while(|line| !line.is_empty());
             key.description = paragraph.collect::<Vec<_>>().join(" ");
@@ -248,7 +248,7 @@ impl<T: Field> Key<T> {
     }
 
     fn new(
-        kind: Kind,
+        kind: KeyValueType,
         read: impl Fn(&mut Section<'_>, &'static str) -> Option<T> + Send + Sync + 'static,
     ) -> Self {
         let key = Self {
@@ -266,7 +266,7 @@ impl<T: Field> Key<T> {
     }
 }
 
-impl<T: Field> Declaration<T> for Key<T> {
+impl<T: FieldValue> KeyDeclaration<T> for Key<T> {
     fn read(&self, s: &mut Section<'_>) -> T {
         let name = self.keys.first().map_or("", |key| key.name);
         let value = (self.read)(s, name).or_else(|| self.fallback.clone());
@@ -277,9 +277,9 @@ impl<T: Field> Declaration<T> for Key<T> {
         self.keys.iter().collect()
     }
 
-    fn compare(&self, old: &T, new: &T, changes: &mut Vec<Change>) {
+    fn compare(&self, old: &T, new: &T, changes: &mut Vec<ChangedSetting>) {
         if let Some(key) = self.keys.first().filter(|_| old != new) {
-            changes.push(Change {
+            changes.push(ChangedSetting {
                 key: key.name,
                 needs_restart: key.needs_restart,
                 old: (self.show)(old),

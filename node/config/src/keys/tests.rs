@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use super::{KeyInfo, WhenMissing};
+use super::{KeyInfo, MissingKeyBehaviour};
 use crate::sections::SECTIONS;
-use crate::{Config, Reload};
+use crate::{Config, ReloadDiff};
 
 /// A configuration with every kind of section, so that any key can be set, changed or omitted. A list has
 /// several entries if their valid keys differ, as for RADIUS over UDP and over TLS.
@@ -194,7 +194,7 @@ fn candidates(key: &KeyInfo) -> Vec<String> {
         all.push("\"0123456789abcdef\"".to_owned());
     }
     all.extend(key.range().iter().flatten().map(|end| key.to_toml(end)));
-    if let WhenMissing::Value(default) = &key.missing {
+    if let MissingKeyBehaviour::Value(default) = &key.missing {
         all.extend(default.parse::<u64>().map(|number| (number + 1).to_string()));
     }
     all
@@ -253,7 +253,7 @@ fn omitting_a_key_equals_setting_its_default() {
         let name = format!("{section} {}", key.name);
         let without = samples(&section, key.name, None);
         match &key.missing {
-            WhenMissing::Value(default) => {
+            MissingKeyBehaviour::Value(default) => {
                 let with = samples(&section, key.name, Some(&key.to_toml(default)));
                 let is_same = |(with, without): (&String, &String)| {
                     parse(with).is_ok_and(|with| parse(without) == Ok(with))
@@ -263,7 +263,7 @@ fn omitting_a_key_equals_setting_its_default() {
                     "{name}: {default} is not the default"
                 );
             }
-            WhenMissing::Described(meaning) if !meaning.starts_with("required") => {}
+            MissingKeyBehaviour::Described(meaning) if !meaning.starts_with("required") => {}
             _ => assert!(
                 without.iter().any(|text| parse(text).is_err()),
                 "{name} may be missing"
@@ -313,7 +313,7 @@ fn a_reload_applies_a_key_unless_it_is_declared_to_need_a_restart() {
             .filter_map(|text| parse(&text).ok())
             .find(|config| *config != running)
             .unwrap_or_else(|| panic!("{name} needs an example that changes the sample: {candidates:?}"));
-        let reload = Reload::between(&running, &changed);
+        let reload = ReloadDiff::between(&running, &changed);
         let reported = (!reload.applied.is_empty(), !reload.needs_restart.is_empty());
         assert_eq!(
             reported,

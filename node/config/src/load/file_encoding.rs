@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn latin_1_is_refused_with_its_line() {
+    fn latin_1_is_rejected_with_the_line_number() {
         let error = decode(b"[node]\r\nname = \"gr\xf6\xdfte\"\r\n".to_vec()).expect_err("no UTF-8");
         assert_eq!(error.line, Some(2));
         assert!(

@@ -14,10 +14,10 @@ use std::time::Duration;
 use config::{Map, Value, ValueKind};
 
 use super::line_numbers::{LineNumbers, join};
-use super::secret_file::SecretFiles;
+use super::secret_file::SecretFileAccess;
 use crate::Secret;
 use crate::error::{Location, ValidationError};
-use crate::keys::{Declared, KeyInfo, Kind};
+use crate::keys::{DeclaredSection, KeyInfo, KeyValueType};
 use crate::values::duration;
 
 /// The error message for a missing required key.
@@ -29,7 +29,7 @@ pub struct Reader {
     file: PathBuf,
     /// Environment variables by the key that they set.
     variables: BTreeMap<String, String>,
-    secrets: SecretFiles,
+    secrets: SecretFileAccess,
     secrets_read: RefCell<Vec<PathBuf>>,
     /// The error messages by key. Each key has at most one.
     mistakes: RefCell<BTreeMap<String, String>>,
@@ -50,10 +50,10 @@ pub struct Section<'r> {
 /// the key.
 pub trait Scalar: Sized {
     /// How the manual and the chart's schema describe the values.
-    const KIND: Kind = Kind::Text;
+    const KIND: KeyValueType = KeyValueType::Text;
 
     /// Converts a value.
-    fn from_raw(raw: &Raw) -> Result<Self, String>;
+    fn from_raw(raw: &RawValue) -> Result<Self, String>;
 
     /// How a reload reports the value, if the `Debug` output is not suitable.
     fn show(&self) -> Option<String> {
@@ -63,14 +63,14 @@ pub trait Scalar: Sized {
 
 /// An unparsed value, and whether it comes from the environment.
 #[derive(Debug)]
-pub struct Raw {
+pub struct RawValue {
     kind: ValueKind,
     from_environment: bool,
 }
 
 impl Reader {
     /// `variables` maps each overridden key to the name of its environment variable.
-    pub fn new(file: PathBuf, variables: BTreeMap<String, String>, secrets: SecretFiles) -> Self {
+    pub fn new(file: PathBuf, variables: BTreeMap<String, String>, secrets: SecretFileAccess) -> Self {
         Self {
             file,
             variables,
@@ -151,7 +151,7 @@ impl<'r> Section<'r> {
     /// Calls `read` with a section that belongs to no file, to obtain defaults. The section is empty, or has one
     /// key whose value is written as in an environment variable.
     pub fn detached<T>(entry: Option<(&str, &str)>, read: impl FnOnce(Section<'_>) -> T) -> T {
-        let reader = Reader::new(PathBuf::new(), BTreeMap::new(), SecretFiles::Unread);
+        let reader = Reader::new(PathBuf::new(), BTreeMap::new(), SecretFileAccess::Unread);
         let value = |(key, text): (&str, &str)| (key.to_owned(), Value::new(Some(&String::new()), text));
         let result = read(Section::root(&reader, entry.into_iter().map(value).collect()));
         assert!(
@@ -163,12 +163,12 @@ impl<'r> Section<'r> {
     }
 
     /// Reads the declared keys, and reports unknown ones.
-    pub fn read<T: Declared>(self) -> T {
+    pub fn read<T: DeclaredSection>(self) -> T {
         self.read_with(|_, _| {})
     }
 
     /// As [`Self::read`]. `rules` checks the keys against each other, and sets defaults that depend on other keys.
-    pub fn read_with<T: Declared>(mut self, rules: impl FnOnce(&mut T, &Self)) -> T {
+    pub fn read_with<T: DeclaredSection>(mut self, rules: impl FnOnce(&mut T, &Self)) -> T {
         let mut value = T::declaration().read(&mut self);
         rules(&mut value, &self);
         if !self.values.is_empty() {
@@ -180,7 +180,7 @@ impl<'r> Section<'r> {
 
     /// Whether a secret from a file is the file's content, and not a placeholder.
     pub fn reads_secret_files(&self) -> bool {
-        matches!(self.reader.secrets, SecretFiles::Below(_))
+        matches!(self.reader.secrets, SecretFileAccess::Below(_))
     }
 
     /// The path of `key` in this table.
@@ -251,13 +251,13 @@ impl<'r> Section<'r> {
     }
 
     /// Reads `[key]` if it exists.
-    pub fn optional_section<T: Declared>(&mut self, key: &'static str) -> Option<T> {
+    pub fn optional_section<T: DeclaredSection>(&mut self, key: &'static str) -> Option<T> {
         let section = self.section(key);
         self.has(key).then(|| section.read())
     }
 
     /// Reads each `[[key]]`.
-    pub fn each<T: Declared>(&mut self, key: &'static str, rules: fn(&mut T, &Section<'_>)) -> Vec<T> {
+    pub fn each<T: DeclaredSection>(&mut self, key: &'static str, rules: fn(&mut T, &Section<'_>)) -> Vec<T> {
         self.sections(key)
             .into_iter()
             .map(|section| section.read_with(rules))
@@ -377,7 +377,7 @@ impl<'r> Section<'r> {
 
     fn convert<T: Scalar>(&self, path: &str, value: Value) -> Option<T> {
         let from_environment = value.origin().is_some();
-        let result = T::from_raw(&Raw {
+        let result = T::from_raw(&RawValue {
             kind: value.kind,
             from_environment,
         });
@@ -385,7 +385,7 @@ impl<'r> Section<'r> {
     }
 }
 
-impl Raw {
+impl RawValue {
     /// Returns the value if it is a TOML integer. Strings are not converted.
     pub fn whole_number(&self) -> Option<i64> {
         match self.kind {
@@ -404,7 +404,7 @@ impl Raw {
 }
 
 impl Scalar for String {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         raw.text().map(str::to_owned)
     }
 
@@ -414,9 +414,9 @@ impl Scalar for String {
 }
 
 impl Scalar for bool {
-    const KIND: Kind = Kind::Boolean;
+    const KIND: KeyValueType = KeyValueType::Boolean;
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         match &raw.kind {
             ValueKind::Boolean(value) => Ok(*value),
             ValueKind::String(text) if raw.from_environment => text
@@ -428,7 +428,7 @@ impl Scalar for bool {
 }
 
 impl Scalar for i64 {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         match &raw.kind {
             ValueKind::I64(value) => Ok(*value),
             ValueKind::String(text) if raw.from_environment => text
@@ -441,7 +441,7 @@ impl Scalar for i64 {
 }
 
 impl Scalar for Duration {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         match &raw.kind {
             ValueKind::String(text) => duration::parse(text),
             ValueKind::I64(value) => Err(format!("needs a unit: \"{value}s\" or \"{value}ms\"")),

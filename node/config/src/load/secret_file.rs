@@ -14,14 +14,14 @@ const FILE_BYTES_MAX: u64 = 4096;
 
 /// Whether secret files are read, and from where.
 #[derive(Clone, Debug)]
-pub enum SecretFiles {
+pub enum SecretFileAccess {
     /// Files are read. Relative paths start from this directory, which contains the configuration file.
     Below(PathBuf),
     /// Files are not read, because they may not exist. Each path is used as a placeholder for its secret.
     Unread,
 }
 
-impl SecretFiles {
+impl SecretFileAccess {
     /// Returns the file's full path and the secret in it.
     pub fn read(&self, path: &Path) -> (PathBuf, Result<Secret, String>) {
         match self {

@@ -5,20 +5,20 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Applies to every session, terminated here or switched.
-    Session(Session),
+    Session(SessionAttribute),
     /// Addresses and routes of a session that is terminated here. A CoA-Request cannot change them.
-    Network(Network),
+    Network(AddressingAttribute),
     /// Rate limits and filters of a session that is terminated here. A CoA-Request can change them.
-    Service(Service),
+    Service(RateOrFilterAttribute),
     /// MPPE for a session that is terminated here.
-    Mppe(Mppe),
+    Mppe(MppeAttribute),
     /// Requests tunnel switching. `is_read` is false for a tunnel attribute whose value Holdfast ignores.
     Tunnel {
         /// Whether the value has an effect.
         is_read: bool,
     },
     /// A restriction that Holdfast cannot apply, so the login is rejected.
-    Unsupported(Unsupported),
+    Unsupported(UnsupportedRestriction),
     /// Has no effect, and is reported.
     Ignore,
     /// Like [`Self::Ignore`], but it can never restrict a subscriber, so a CoA-Request may carry it beside a change.
@@ -28,7 +28,7 @@ pub enum Action {
 /// Attributes about the session as a whole.
 #[allow(missing_docs)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Session {
+pub enum SessionAttribute {
     /// Belongs to the RADIUS exchange, and was checked with the packet's signature.
     Envelope,
     ServiceType,
@@ -49,7 +49,7 @@ pub enum Session {
 /// Attributes about MPPE (RFC 2548 §2.4).
 #[allow(missing_docs)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mppe {
+pub enum MppeAttribute {
     Policy,
     Types,
     Key(Direction),
@@ -60,7 +60,7 @@ pub enum Mppe {
 /// Attributes about addresses, routes and DNS servers.
 #[allow(missing_docs)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Network {
+pub enum AddressingAttribute {
     Address,
     Netmask,
     /// A pool name. Framed-Pool takes precedence over a vendor's attribute.
@@ -88,7 +88,7 @@ pub enum Network {
 
 /// Attributes about rate limits and filters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Service {
+pub enum RateOrFilterAttribute {
     /// Filter-Id: the name of a filter or policy, or a pair of rate limits.
     FilterId,
     /// The name of a filter or policy that applies in both directions.
@@ -131,7 +131,7 @@ pub enum Service {
 
 /// Kinds of restriction that Holdfast cannot apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unsupported {
+pub enum UnsupportedRestriction {
     /// A routing table other than the main one.
     Vrf,
     /// A filter in a format that Holdfast does not read.

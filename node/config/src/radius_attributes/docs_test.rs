@@ -1,12 +1,12 @@
 //! Compares the tables of docs/radius-attributes.md with the table in the code.
 
-use super::table::{Row, TABLE};
-use super::{Action, Session};
+use super::table::{AttributeGroup, TABLE};
+use super::{Action, SessionAttribute};
 
 const PAGE: &str = include_str!("../../../../docs/radius-attributes.md");
 
 fn section(action: Action) -> &'static str {
-    use Session::{Class, Expiry, IdleTimeout, InterimInterval, SessionTimeout};
+    use SessionAttribute::{Class, Expiry, IdleTimeout, InterimInterval, SessionTimeout};
     match action {
         Action::Session(Class | Expiry | IdleTimeout | InterimInterval | SessionTimeout) => {
             "Timeouts and accounting"
@@ -21,7 +21,7 @@ fn section(action: Action) -> &'static str {
     }
 }
 
-fn line(row: &Row) -> String {
+fn line(row: &AttributeGroup) -> String {
     let names = row
         .attributes
         .iter()

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use super::Action;
 use super::dictionary::vendor::{CISCO, cisco};
 use super::dictionary::{self, attribute};
-use super::table::{self, INTERFACE_CONFIG, KnownAttribute, Row};
+use super::table::{self, AttributeGroup, INTERFACE_CONFIG, KnownAttribute};
 
 /// Keys are truncated to this length, because a RADIUS server chooses the key and it becomes a metric label.
 const KEY_CHARACTERS_MAX: usize = 64;
@@ -17,10 +17,10 @@ const KEY_CHARACTERS_MAX: usize = 64;
 const COMMAND_WORDS: usize = 2;
 const AV_PAIR: &str = "Cisco-AVPair";
 
-type Entry = (&'static KnownAttribute, &'static Row);
+type AttributeWithGroup = (&'static KnownAttribute, &'static AttributeGroup);
 
 /// Indexes the attribute table by vendor and type number. Cisco AV pairs are not included.
-static BY_NUMBER: LazyLock<HashMap<(Option<u32>, u8), Entry>> = LazyLock::new(|| {
+static BY_NUMBER: LazyLock<HashMap<(Option<u32>, u8), AttributeWithGroup>> = LazyLock::new(|| {
     let plain = table::all().filter(|(known, _)| known.key.is_empty());
     plain
         .map(|entry| ((entry.0.vendor, entry.0.kind), entry))
@@ -28,7 +28,7 @@ static BY_NUMBER: LazyLock<HashMap<(Option<u32>, u8), Entry>> = LazyLock::new(||
 });
 
 /// Cisco's pairs and interface commands.
-static PAIRS: LazyLock<Vec<Entry>> =
+static PAIRS: LazyLock<Vec<AttributeWithGroup>> =
     LazyLock::new(|| table::all().filter(|(known, _)| !known.key.is_empty()).collect());
 
 /// The name of a RADIUS attribute in the configuration, the log and the metrics.
@@ -71,7 +71,7 @@ impl AttributeName {
         // A restriction that Holdfast cannot apply to IPv4 cannot be applied to IPv6 either.
         let unsupported = || same_name().find(|(_, row)| matches!(row.action, Action::Unsupported(_)));
         match exact.or_else(unsupported) {
-            _ if protocol == Protocol::Vpdn => Self::keyed(key),
+            _ if protocol == CiscoAvPairPrefix::Vpdn => Self::keyed(key),
             _ if name == split_key(INTERFACE_CONFIG).1 => Self::keyed(INTERFACE_CONFIG.to_owned()),
             Some((known, _)) => Self::keyed(known.key.to_owned()),
             None => Self::keyed(key),
@@ -112,7 +112,7 @@ impl AttributeName {
     }
 
     /// Returns the attribute's row in the attribute table, if it has one.
-    pub fn row(&self) -> Option<&'static Row> {
+    pub fn row(&self) -> Option<&'static AttributeGroup> {
         let entry = match self.key.is_empty() {
             true => BY_NUMBER.get(&(self.vendor, self.kind?)),
             false => PAIRS.iter().find(|(known, _)| match known.key.strip_suffix('*') {
@@ -215,13 +215,13 @@ impl fmt::Display for AttributeName {
 /// The part of a Cisco key before the colon. Cisco's platforms write the same pair with `ip:`, `ipv4:`,
 /// `lcp:`, `subscriber:` or nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Protocol {
+enum CiscoAvPairPrefix {
     Ipv6,
     Vpdn,
     Other,
 }
 
-fn split_key(key: &str) -> (Protocol, &str) {
+fn split_key(key: &str) -> (CiscoAvPairPrefix, &str) {
     let (protocol, name) = key.split_once(':').unwrap_or(("", key));
     let name = name
         .strip_prefix("ipv4_")
@@ -231,10 +231,10 @@ fn split_key(key: &str) -> (Protocol, &str) {
         protocol,
         name.strip_prefix("ipv6_").or(name.strip_prefix("ipv6-")),
     ) {
-        ("vpdn", _) => (Protocol::Vpdn, name),
-        (_, Some(name)) => (Protocol::Ipv6, name),
-        ("ipv6", None) => (Protocol::Ipv6, name),
-        (_, None) => (Protocol::Other, name),
+        ("vpdn", _) => (CiscoAvPairPrefix::Vpdn, name),
+        (_, Some(name)) => (CiscoAvPairPrefix::Ipv6, name),
+        ("ipv6", None) => (CiscoAvPairPrefix::Ipv6, name),
+        (_, None) => (CiscoAvPairPrefix::Other, name),
     }
 }
 

@@ -11,11 +11,14 @@ use super::dictionary::vendor::{
     RUCKUS, VAS_EXPERTS, WISPR, ZTE, cisco, microsoft,
 };
 use super::dictionary::{self, attribute as a};
-use super::{Action, Mppe, Network as N, Service as S, Session, Unsupported as U};
+use super::{
+    Action, AddressingAttribute as N, MppeAttribute, RateOrFilterAttribute as S, SessionAttribute,
+    UnsupportedRestriction as U,
+};
 
 /// A group of attributes with the same action.
 #[derive(Debug)]
-pub struct Row {
+pub struct AttributeGroup {
     /// How the attributes are handled.
     pub action: Action,
     /// Describes the action for the manual and for `holdfast radius test`.
@@ -81,38 +84,38 @@ macro_rules! command {
 
 macro_rules! rows {
     ($($action:expr, $effect:literal: $($known:expr),+;)*) => {
-        &[$(Row { action: $action, effect: $effect, attributes: &[$($known),+] }),*]
+        &[$(AttributeGroup { action: $action, effect: $effect, attributes: &[$($known),+] }),*]
     };
 }
 
 /// Every row, in the manual's order.
-pub static TABLE: &[Row] = rows! {
-    Action::Session(Session::Envelope), "part of the RADIUS exchange":
+pub static TABLE: &[AttributeGroup] = rows! {
+    Action::Session(SessionAttribute::Envelope), "part of the RADIUS exchange":
         standard(a::MESSAGE_AUTHENTICATOR), standard(a::PROXY_STATE), standard(a::EVENT_TIMESTAMP);
-    Action::Session(Session::ServiceType), "must be Framed-User, or Outbound-User for a switched session": standard(a::SERVICE_TYPE);
-    Action::Session(Session::FramedProtocol), "must be PPP": standard(a::FRAMED_PROTOCOL);
-    Action::Session(Session::UserName), "user name in accounting": standard(a::USER_NAME);
-    Action::Session(Session::Class), "repeated in accounting": standard(a::CLASS);
-    Action::Session(Session::ChargeableUser), "repeated in accounting": standard(a::CHARGEABLE_USER_IDENTITY);
-    Action::Session(Session::State), "stored with the session": standard(a::STATE);
-    Action::Session(Session::ReplyMessage), "text of the PAP Ack or CHAP Success": standard(a::REPLY_MESSAGE);
-    Action::Session(Session::MsChapSuccess), "the authenticator response, which MS-CHAPv2 requires":
+    Action::Session(SessionAttribute::ServiceType), "must be Framed-User, or Outbound-User for a switched session": standard(a::SERVICE_TYPE);
+    Action::Session(SessionAttribute::FramedProtocol), "must be PPP": standard(a::FRAMED_PROTOCOL);
+    Action::Session(SessionAttribute::UserName), "user name in accounting": standard(a::USER_NAME);
+    Action::Session(SessionAttribute::Class), "repeated in accounting": standard(a::CLASS);
+    Action::Session(SessionAttribute::ChargeableUser), "repeated in accounting": standard(a::CHARGEABLE_USER_IDENTITY);
+    Action::Session(SessionAttribute::State), "stored with the session": standard(a::STATE);
+    Action::Session(SessionAttribute::ReplyMessage), "text of the PAP Ack or CHAP Success": standard(a::REPLY_MESSAGE);
+    Action::Session(SessionAttribute::MsChapSuccess), "the authenticator response, which MS-CHAPv2 requires":
         vsa(MICROSOFT, microsoft::MS_CHAP2_SUCCESS, "MS-CHAP2-Success");
-    Action::Mppe(Mppe::Policy), "Encryption-Required makes MPPE required; Encryption-Allowed leaves it to the configuration":
+    Action::Mppe(MppeAttribute::Policy), "Encryption-Required makes MPPE required; Encryption-Allowed leaves it to the configuration":
         vsa(MICROSOFT, 7, "MS-MPPE-Encryption-Policy");
-    Action::Mppe(Mppe::Command), "makes MPPE optional, or required with the word required": command!("ppp encrypt");
-    Action::Mppe(Mppe::Types), "MPPE is used only if 128-bit keys are allowed": vsa(MICROSOFT, 8, "MS-MPPE-Encryption-Types");
-    Action::Mppe(Mppe::Key(Down)), "the MPPE key for downstream packets": vsa(MICROSOFT, microsoft::MPPE_SEND_KEY, "MS-MPPE-Send-Key");
-    Action::Mppe(Mppe::Key(Up)), "the MPPE key for upstream packets": vsa(MICROSOFT, microsoft::MPPE_RECV_KEY, "MS-MPPE-Recv-Key");
-    Action::Session(Session::TerminationAction), "a session always ends at its timeout; a request to reauthenticate is reported":
+    Action::Mppe(MppeAttribute::Command), "makes MPPE optional, or required with the word required": command!("ppp encrypt");
+    Action::Mppe(MppeAttribute::Types), "MPPE is used only if 128-bit keys are allowed": vsa(MICROSOFT, 8, "MS-MPPE-Encryption-Types");
+    Action::Mppe(MppeAttribute::Key(Down)), "the MPPE key for downstream packets": vsa(MICROSOFT, microsoft::MPPE_SEND_KEY, "MS-MPPE-Send-Key");
+    Action::Mppe(MppeAttribute::Key(Up)), "the MPPE key for upstream packets": vsa(MICROSOFT, microsoft::MPPE_RECV_KEY, "MS-MPPE-Recv-Key");
+    Action::Session(SessionAttribute::TerminationAction), "a session always ends at its timeout; a request to reauthenticate is reported":
         standard(a::TERMINATION_ACTION);
-    Action::Session(Session::SessionTimeout), "maximum session time in seconds":
+    Action::Session(SessionAttribute::SessionTimeout), "maximum session time in seconds":
         standard(a::SESSION_TIMEOUT), vsa(ASCEND, 194, "Ascend-Maximum-Time"), vsa(CISCO, 194, "Cisco-Maximum-Time"),
         unassigned(194, "X-Ascend-Maximum-Time");
-    Action::Session(Session::Expiry), "date and time at which the session ends": vsa(WISPR, 9, "WISPr-Session-Terminate-Time");
-    Action::Session(Session::IdleTimeout), "maximum time without traffic in seconds":
+    Action::Session(SessionAttribute::Expiry), "date and time at which the session ends": vsa(WISPR, 9, "WISPr-Session-Terminate-Time");
+    Action::Session(SessionAttribute::IdleTimeout), "maximum time without traffic in seconds":
         standard(a::IDLE_TIMEOUT), vsa(ASCEND, 244, "Ascend-Idle-Limit"), vsa(CISCO, 244, "Cisco-Idle-Limit");
-    Action::Session(Session::InterimInterval), "seconds between Interim-Updates, at least 60": standard(a::ACCT_INTERIM_INTERVAL);
+    Action::Session(SessionAttribute::InterimInterval), "seconds between Interim-Updates, at least 60": standard(a::ACCT_INTERIM_INTERVAL);
 
     Action::Network(N::Address), "fixed IPv4 address": standard(a::FRAMED_IP_ADDRESS);
     Action::Network(N::Netmask), "routes the network of the fixed address to the subscriber": standard(a::FRAMED_IP_NETMASK);
@@ -330,7 +333,7 @@ pub static TABLE: &[Row] = rows! {
 };
 
 /// Every attribute of the table, with its row.
-pub fn all() -> impl Iterator<Item = (&'static KnownAttribute, &'static Row)> {
-    let with_row = |row: &'static Row| row.attributes.iter().map(move |known| (known, row));
+pub fn all() -> impl Iterator<Item = (&'static KnownAttribute, &'static AttributeGroup)> {
+    let with_row = |row: &'static AttributeGroup| row.attributes.iter().map(move |known| (known, row));
     TABLE.iter().flat_map(with_row)
 }

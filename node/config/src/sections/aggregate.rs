@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use holdfast_dataplane::rate::{AGGREGATES_MAX, Membership};
+use holdfast_dataplane::rate::{AGGREGATES_MAX, AggregateMembership};
 
 use super::policy::Rate;
 use crate::keys::{converted, list, name, number, section};
@@ -102,8 +102,12 @@ impl Config {
 
     /// Returns the first aggregate of each kind that selects the session, and the session's weight.
     /// `number_of` maps an aggregate's name to its number.
-    pub fn membership(&self, session: &AggregateTerms<'_>, number_of: impl Fn(&str) -> u8) -> Membership {
-        let mut membership = Membership::default();
+    pub fn membership(
+        &self,
+        session: &AggregateTerms<'_>,
+        number_of: impl Fn(&str) -> u8,
+    ) -> AggregateMembership {
+        let mut membership = AggregateMembership::default();
         let realm = self.aggregate_realm(session.user);
         for aggregate in &self.aggregates {
             let place = &mut membership.numbers[aggregate.kind() as usize];
@@ -207,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_in_the_first_aggregate_of_each_kind() {
+    fn session_joins_the_first_matching_aggregate_at_each_level() {
         let config = test_config::with(&file(&[
             "realms = ['Shop.example']\nlacs = ['any']",
             "classes = ['r7*']",
@@ -268,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn session_is_policed_only_if_all_its_policies_police() {
+    fn session_is_policed_only_if_all_its_policies_use_police_mode() {
         let config = crate::test_config::with(
             "[[policy]]\nname = 'fibre'\nrate_mode = 'police'\n[[policy]]\nname = 'dsl'\n",
         );

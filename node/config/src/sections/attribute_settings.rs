@@ -1,7 +1,7 @@
 //! `[aaa] ignore_attributes` and `[[rate_attribute]]`: the operator's exceptions to the table of RADIUS attributes.
 
 use crate::keys::{choices, default_from_keys, list, no_key, number, section, value};
-use crate::load::read::{Raw, Scalar, Section};
+use crate::load::read::{RawValue, Scalar, Section};
 use crate::radius_attributes::{AttributeName, Direction};
 
 /// The maximum length of each list, because every attribute of a reply is compared with every entry.
@@ -68,7 +68,7 @@ pub(crate) fn complete(settings: &mut AttributeSettings, aaa: &Section<'_>, rate
 }
 
 impl Scalar for AttributeName {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         match raw.whole_number() {
             Some(number) => number.to_string().parse(),
             None => raw.text()?.parse(),

@@ -9,8 +9,8 @@ use holdfast_cluster::limits::ISOLATION_LIMIT_S;
 use holdfast_cluster::{NodeId, Timers};
 
 use crate::keys::{converted, duration, number, seconds, section, text, value};
-use crate::load::read::{Raw, Reader, Scalar};
-use crate::values::{Name, WithPort, duration};
+use crate::load::read::{RawValue, Reader, Scalar};
+use crate::values::{AddressWithPort, BoundedName, duration};
 use crate::{Config, MemberAddress};
 
 /// The conventional port for traffic between members. Any other port works too.
@@ -27,7 +27,7 @@ section! {
         /// The cluster ID. It must be the same on all members and in their certificates.
         id: String = text(|id: ClusterId| id.0).example("isp-2").required().restart(),
         /// TCP and UDP address for traffic between the members. Only the other members need to reach it.
-        listen: SocketAddr = converted(|address: WithPort<PORT>| address.0).example("10.0.0.1:1710")
+        listen: SocketAddr = converted(|address: AddressWithPort<PORT>| address.0).example("10.0.0.1:1710")
             .required_or(PLACEHOLDER_ADDRESS).restart(),
         /// The CA certificates (PEM) that verify the members' certificates.
         ca: PathBuf = value().example("/etc/holdfast/other-ca.pem").required().restart(),
@@ -201,8 +201,8 @@ impl Config {
 struct ClusterId(String);
 
 impl Scalar for ClusterId {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
-        let text = Name::<64>::from_raw(raw)?.0;
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
+        let text = BoundedName::<64>::from_raw(raw)?.0;
         if is_cluster_id(&text) {
             Ok(Self(text))
         } else {
@@ -228,7 +228,7 @@ fn is_placeholder(address: &MemberAddress) -> bool {
 }
 
 impl Scalar for MemberAddress {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         raw.text()?.parse()
     }
 }

@@ -11,7 +11,7 @@ use crate::check::check_unique_addresses;
 use crate::keys::{default_from_keys, duration, list_of, no_key, secret, section, value};
 use crate::load::read::{Reader, Section};
 use crate::model::Config;
-use crate::values::WithPort;
+use crate::values::AddressWithPort;
 use crate::values::duration::{HOUR, SECOND};
 
 /// The standard port for CoA and Disconnect requests (RFC 5176 §2.3).
@@ -21,7 +21,7 @@ section! {
     /// `[coa]` and `[[coa_client]]`
     pub struct CoaConfig {
         /// UDP addresses on which the node accepts CoA-Requests and Disconnect-Requests. `[]` disables them.
-        listen: Vec<SocketAddr> = list_of(|address: WithPort<PORT>| address.0).example("0.0.0.0:3799")
+        listen: Vec<SocketAddr> = list_of(|address: AddressWithPort<PORT>| address.0).example("0.0.0.0:3799")
             .default("").restart(),
         /// Which requests are accepted.
         policy: Policy = Policy::keys(),
@@ -109,7 +109,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::{LoadError, Reload};
+    use crate::{LoadError, ReloadDiff};
 
     const BASE: &str = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n\
                         [[lac]]\nname = \"a\"\nhost_name = \"a*\"\n";
@@ -179,7 +179,7 @@ mod tests {
             );
             parse(&text).expect("no mistake")
         };
-        let reload = Reload::between(&of(3799, "old-secret"), &of(3800, "new-secret"));
+        let reload = ReloadDiff::between(&of(3799, "old-secret"), &of(3800, "new-secret"));
         assert_eq!(reload.config.coa.listen[0].port(), 3799);
         assert_eq!(
             reload.config.coa.policy.clients[0].secret,

@@ -3,13 +3,13 @@
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use holdfast_dataplane::filter::flow::Transport;
+use holdfast_dataplane::filter::flow::TransportFields;
 use holdfast_dataplane::filter::portal::{LOCATION_MAX, Redirect};
 use holdfast_dataplane::filter::{Action, DenyReply, Direction, Filter, Flow, Rule};
 use holdfast_dataplane::ip::TCP;
 
 use crate::keys::{choices, list, name, section, value};
-use crate::load::read::{Raw, Reader, Scalar, Section};
+use crate::load::read::{RawValue, Reader, Scalar, Section};
 use crate::model::Config;
 
 /// The maximum number of rules in a filter. Each packet may be compared with all of them.
@@ -116,7 +116,7 @@ impl FilterConfig {
             DenyReply::Silence,
             Default::default(),
         );
-        let segment = |source, destination, flags| Transport::Tcp {
+        let segment = |source, destination, flags| TransportFields::Tcp {
             source,
             destination,
             flags,
@@ -135,13 +135,13 @@ impl FilterConfig {
 }
 
 impl Scalar for Rule {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         raw.text()?.parse()
     }
 }
 
 impl Scalar for Portal {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         let after = ["http://", "https://"]
             .iter()

@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 use std::net::IpAddr;
 
-use holdfast_lns::dialling::endpoint::{Endpoint, ParseEndpointError};
+use holdfast_lns::dialling::endpoint::{LnsAddressOrHostname, ParseEndpointError};
 use holdfast_lns::switching::relayed_avps::RelayOptions;
 use holdfast_telemetry::names::with_realm;
 
 use crate::keys::{keys_of, list, name, secret, section, value};
-use crate::load::read::{Raw, Reader, Scalar, Section};
+use crate::load::read::{RawValue, Reader, Scalar, Section};
 use crate::{Config, Pattern, PeerIpsec, Secret};
 
 /// The maximum number of endpoints in one section.
@@ -29,7 +29,7 @@ section! {
         lacs: Vec<String> = list().example("far").default(""),
         /// Addresses or DNS names of 1 to 16 LNSs, tried in order until one accepts the session. The
         /// addresses of one DNS name share the load.
-        endpoints: Vec<Endpoint> = list().example("198.51.100.1, 198.51.100.2:1701").required_elsewhere(),
+        endpoints: Vec<LnsAddressOrHostname> = list().example("198.51.100.1, 198.51.100.2:1701").required_elsewhere(),
         /// The tunnel secret shared with the next LNS. Both ends authenticate each other with it.
         secret: Option<Secret> = secret("secret_file", "shops", "tunnel secret")
             .example("a long random secret").optional("none"),
@@ -66,8 +66,8 @@ pub(crate) fn is_radius_tunnel_name(name: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
 }
 
-impl Scalar for Endpoint {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+impl Scalar for LnsAddressOrHostname {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         text.parse().map_err(|bad| match bad {
             ParseEndpointError::NoDestination => {
@@ -114,7 +114,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
                 );
             }
         }
-        let mut addresses = forward.endpoints.iter().filter_map(Endpoint::address);
+        let mut addresses = forward.endpoints.iter().filter_map(LnsAddressOrHostname::address);
         if let Some(own) = addresses.find(|address| listen.contains(address)) {
             reader.mistake(
                 &format!("forward[{index}].endpoints"),

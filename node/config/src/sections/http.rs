@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use crate::keys::{combined, list_of, section, value};
 use crate::load::read::Section;
-use crate::values::WithPort;
+use crate::values::AddressWithPort;
 
 const PORT: u16 = 9701;
 
@@ -14,7 +14,7 @@ section! {
     pub struct HttpConfig {
         /// TCP addresses of the HTTP endpoints. There is no authentication, so use an address in the
         /// management network.
-        listen: Vec<SocketAddr> = list_of(|address: WithPort<PORT>| address.0).example("10.0.0.1:9701")
+        listen: Vec<SocketAddr> = list_of(|address: AddressWithPort<PORT>| address.0).example("10.0.0.1:9701")
             .default(format!("127.0.0.1:{PORT}")).restart(),
         /// The files for HTTPS. With `None`, the endpoints use plain HTTP.
         tls: Option<TlsFiles> = combined(TlsFiles::keys(), both_or_none).formatted_with(show_files),

@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use holdfast_dataplane::ipsec::{Mode, Rules};
-use holdfast_lns::dialling::endpoint::Endpoint;
+use holdfast_dataplane::ipsec::{IpsecRequirements, Mode};
+use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
 use ipnet::IpNet;
 
 use crate::keys::{choices, default_from_keys, list, section};
@@ -55,7 +55,7 @@ impl LacIpsec {
 impl Config {
     /// Returns the rules for which LACs must use IPsec. They match only addresses, because the packet threads
     /// do not have a LAC's host name.
-    pub fn ipsec_rules(&self) -> Rules {
+    pub fn ipsec_rules(&self) -> IpsecRequirements {
         let with_mode = |lac: &LacConfig| {
             let mode = lac.ipsec.mode();
             networks(lac).into_iter().map(move |net| (net, mode))
@@ -63,7 +63,7 @@ impl Config {
         let last = self.lacs.iter().rposition(|lac| lac.ipsec != LacIpsec::Off);
         let relevant = &self.lacs[..last.map_or(0, |last| last + 1)];
         let deciding = relevant.iter().filter(|lac| self.is_enforced_by_source(lac));
-        Rules {
+        IpsecRequirements {
             addresses: self.ipsec.addresses.clone(),
             peers: deciding.flat_map(with_mode).collect(),
         }
@@ -127,7 +127,8 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
             _ => {}
         }
     }
-    let is_ipv6 = |endpoint: &Endpoint| endpoint.address().is_some_and(|address| address.is_ipv6());
+    let is_ipv6 =
+        |endpoint: &LnsAddressOrHostname| endpoint.address().is_some_and(|address| address.is_ipv6());
     let forwards = config
         .forwards
         .iter()
@@ -173,7 +174,7 @@ fn addresses(config: &Config, reader: &Reader) {
 }
 
 /// Whether earlier profiles impose a different IPsec mode on all addresses of this profile.
-fn is_overruled(lac: &LacConfig, rules: &Rules) -> bool {
+fn is_overruled(lac: &LacConfig, rules: &IpsecRequirements) -> bool {
     networks(lac).iter().all(|net| {
         let first = rules.peers.iter().find(|(earlier, _)| earlier.contains(net));
         first.is_some_and(|(_, mode)| *mode != lac.ipsec.mode())
@@ -230,7 +231,10 @@ mod tests {
                 "{lac} to {local}"
             );
         }
-        assert_eq!(parse(&[CARRIER]).unwrap().ipsec_rules(), Rules::default());
+        assert_eq!(
+            parse(&[CARRIER]).unwrap().ipsec_rules(),
+            IpsecRequirements::default()
+        );
     }
 
     #[test]

@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv6Net};
 
-use crate::keys::{Kind, converted, default_from_keys, list, number, section, value};
-use crate::load::read::{Raw, Reader, Scalar, Section};
+use crate::keys::{KeyValueType, converted, default_from_keys, list, number, section, value};
+use crate::load::read::{RawValue, Reader, Scalar, Section};
 use crate::model::Config;
 use crate::values::networks::NetIndex;
 
@@ -74,9 +74,9 @@ impl Config {
 struct InterfaceId([u8; 8]);
 
 impl Scalar for InterfaceId {
-    const KIND: Kind = Kind::Address;
+    const KIND: KeyValueType = KeyValueType::Address;
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         let wrong =
             || format!("must be an interface identifier such as \"::1\" or \"::a:0:0:7\", not \"{text}\"");

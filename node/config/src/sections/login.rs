@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_their_cause() {
+    fn invalid_login_settings_are_reported_with_their_cause() {
         for (keys, expected) in [
             ("pool = \"q\"", "there is no [[pool]] named \"q\""),
             (

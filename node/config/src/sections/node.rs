@@ -13,7 +13,7 @@ use crate::keys::{
 };
 use crate::load::read::Section;
 use crate::upgrade::AutoFinalize;
-use crate::values::{InterfaceName, LogLevel, SocketMode, WithPort};
+use crate::values::{AddressWithPort, InterfaceName, LogLevel, SocketMode};
 
 /// The configuration file, unless the command line names another.
 pub const FILE: &str = "/etc/holdfast/holdfast.toml";
@@ -35,7 +35,7 @@ section! {
         /// local disk, not tmpfs.
         data_dir: PathBuf = value().example("/srv/holdfast").default("/var/lib/holdfast").restart(),
         /// UDP addresses on which the node accepts L2TP from LACs.
-        listen: Vec<SocketAddr> = list_of(|address: WithPort<UDP_PORT>| address.0).example("192.0.2.1:1701")
+        listen: Vec<SocketAddr> = list_of(|address: AddressWithPort<UDP_PORT>| address.0).example("192.0.2.1:1701")
             .default("0.0.0.0:1701, [::]:1701").restart(),
         /// Number of packet threads. 0 starts one for each CPU core.
         shards: usize = number(0..=256).default(0).restart(),

@@ -4,11 +4,11 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use holdfast_dataplane::rate::{OVERHEAD_MAX, RATE_MAX};
-use holdfast_lns::line_rate::{LineRate, LineType};
+use holdfast_lns::line_rate::{LineRatePolicy, LineType};
 
 use super::filter::FILTERS_MAX;
-use crate::keys::{Kind, choices, converted, duration, list, name, number, section, value};
-use crate::load::read::{Raw, Reader, Scalar, Section};
+use crate::keys::{KeyValueType, choices, converted, duration, list, name, number, section, value};
+use crate::load::read::{RawValue, Reader, Scalar, Section};
 use crate::model::Config;
 
 /// The longest timeout.
@@ -83,10 +83,10 @@ choices!(LineType {
 
 impl PolicyConfig {
     /// Returns the limits that are relative to the line speed: upstream, then downstream.
-    pub fn line_rates(&self) -> [LineRate; 2] {
+    pub fn line_rates(&self) -> [LineRatePolicy; 2] {
         [self.line_percent_up, self.line_percent_down].map(|percent| match percent {
-            0 => LineRate::default(),
-            percent => LineRate {
+            0 => LineRatePolicy::default(),
+            percent => LineRatePolicy {
                 percent,
                 line_type: self.line_type,
                 overhead: self.line_overhead,
@@ -101,7 +101,7 @@ impl PolicyConfig {
 
     /// Whether a rate limit is derived from the line speed.
     pub fn follows_line(&self) -> bool {
-        self.line_rates().iter().any(LineRate::is_set)
+        self.line_rates().iter().any(LineRatePolicy::is_set)
     }
 }
 
@@ -110,9 +110,9 @@ impl PolicyConfig {
 pub(crate) struct Rate(pub(crate) u64);
 
 impl Scalar for Rate {
-    const KIND: Kind = Kind::Rate;
+    const KIND: KeyValueType = KeyValueType::Rate;
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = match raw.whole_number() {
             Some(number) => &number.to_string(),
             None => raw.text()?,

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn open_accepts_only_inbound_permit_rules() {
+    fn protect_open_setting_accepts_only_inbound_permit_rules() {
         for rule in [
             "deny in ip from any to 10.99.0.7",
             "permit out ip from 10.99.0.7 to any",

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
-use holdfast_dataplane::ethernet::{Attachment, Vlan};
+use holdfast_dataplane::ethernet::{TrunkAttachment, Vlan};
 use holdfast_lns::rows::v3::{CookieLength, remote_end_id};
 use holdfast_protocol::v3::iana::pseudowire_type;
 use holdfast_protocol::v3::{self, Cookie, Format};
@@ -98,8 +98,8 @@ section! {
 
 impl PseudowireConfig {
     /// Returns the trunk and VLAN on which the pseudowire ends.
-    pub fn attachment(&self) -> Attachment {
-        Attachment {
+    pub fn attachment(&self) -> TrunkAttachment {
+        TrunkAttachment {
             trunk: self.trunk.as_str().into(),
             vlan: self.vlan.and_then(Vlan::new),
         }

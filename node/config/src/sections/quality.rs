@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn quality_defaults_to_off_without_echoes_and_history() {
+    fn quality_monitoring_defaults_to_off_if_echoes_and_history_are_off() {
         let off = "[ppp]\necho_interval = '0s'\n[history]\ndays = 0\n";
         let of = |text: &str| {
             parse(text).map(|it| {

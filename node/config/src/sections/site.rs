@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use holdfast_lns::dialling::endpoint::Endpoint;
+use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
 use holdfast_lns::rows::v3::CookieLength;
 use holdfast_lns::subscriber_profile::Route;
 
@@ -27,7 +27,7 @@ section! {
         /// Name of the site. It must be unique among `[[site]]` and `[[forward]]` sections.
         name: String = name::<64>().example("berlin").required(),
         /// 1 to 16 addresses or DNS names of the remote site.
-        endpoints: Vec<Endpoint> = list().example("198.51.100.1, 198.51.100.2:1701")
+        endpoints: Vec<LnsAddressOrHostname> = list().example("198.51.100.1, 198.51.100.2:1701")
             .unset("required unless `lac` is set", Vec::new()),
         /// Reach the site by an [outgoing call](sites.md#call-a-site) to this number.
         call_number: Option<String> = name::<64>().example("030123456").optional("none"),
@@ -160,7 +160,7 @@ pub(crate) fn check(config: &Config, own: &InfrastructureAddresses, reader: &Rea
         if super::forward::is_radius_tunnel_name(&site.name) {
             mistake("name", super::forward::RESERVED_NAME_MESSAGE.to_owned());
         }
-        let addresses = || site.endpoints.iter().filter_map(Endpoint::address);
+        let addresses = || site.endpoints.iter().filter_map(LnsAddressOrHostname::address);
         if let Some(own) = addresses().find(|end| listen.contains(end)) {
             mistake("endpoints", format!("{own} is this node's own listen address"));
         }
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_site_is_read() {
+    fn site_section_is_parsed() {
         let keys = "name = \"berlin\"\nendpoints = [\"192.0.2.8\"]\nroutes = [\"10.2.0.0/16\", \"2001:db8:2::/48\"]\n";
         let config = parse(keys).expect("it is right");
         let site = config.site("berlin").expect("it is there");

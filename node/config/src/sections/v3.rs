@@ -6,8 +6,8 @@ use holdfast_lns::fnv1a;
 use holdfast_lns::rows::v3::{CookieLength, DialSettings};
 use holdfast_protocol::v3::{self, Algorithm, Offer};
 
-use crate::keys::{Kind, choices};
-use crate::load::read::{Raw, Scalar, Section};
+use crate::keys::{KeyValueType, choices};
+use crate::load::read::{RawValue, Scalar, Section};
 use crate::{Config, LacConfig, SiteConfig};
 
 /// A version of L2TP.
@@ -37,9 +37,9 @@ choices! {
 }
 
 impl Scalar for Version {
-    const KIND: Kind = Kind::Number(2, 3);
+    const KIND: KeyValueType = KeyValueType::Number(2, 3);
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         match i64::from_raw(raw)? {
             2 => Ok(Self::V2),
             3 => Ok(Self::V3),
@@ -53,9 +53,9 @@ impl Scalar for Version {
 }
 
 impl Scalar for CookieLength {
-    const KIND: Kind = Kind::Number(0, 8);
+    const KIND: KeyValueType = KeyValueType::Number(0, 8);
 
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let bytes = i64::from_raw(raw)?;
         u8::try_from(bytes)
             .ok()

@@ -11,7 +11,7 @@ use crate::keys::{
     choices, combined, default_from_keys, duration, list_of, name, number, secret, section, value,
 };
 use crate::load::read::{Reader, Section};
-use crate::values::WithPort;
+use crate::values::AddressWithPort;
 use crate::values::duration::{HOUR, MINUTE};
 use crate::{Config, Secret};
 
@@ -33,7 +33,7 @@ section! {
     pub struct WebConfig {
         /// TCP addresses of the [HTTP API](api.md) and the [console](console.md). Any address but a loopback address
         /// requires `certificate` and `key`.
-        listen: Vec<SocketAddr> = list_of(|address: WithPort<PORT>| address.0).example("10.0.0.1:9702")
+        listen: Vec<SocketAddr> = list_of(|address: AddressWithPort<PORT>| address.0).example("10.0.0.1:9702")
             .default(format!("127.0.0.1:{PORT}")).restart(),
         /// The files for HTTPS.
         tls: Option<TlsFiles> = combined(TlsFiles::keys(), both_or_none).formatted_with(show_files),

@@ -3,7 +3,7 @@
 use holdfast_lns::subscriber_profile::Route;
 use ipnet::IpNet;
 
-use crate::load::read::{Raw, Reader, Scalar};
+use crate::load::read::{RawValue, Reader, Scalar};
 use crate::values::networks::{InfrastructureAddresses, ROUTES_MAX, overlapping_reserved_range};
 use crate::{Config, UserConfig};
 
@@ -12,7 +12,7 @@ const DEFAULT_METRIC: u32 = 1;
 
 /// `"192.0.2.0/28"`, or with a metric `"192.0.2.0/28 5"`.
 impl Scalar for Route {
-    fn from_raw(raw: &Raw) -> Result<Self, String> {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         let wrong = || {
             format!("must be a prefix with an optional metric, such as \"192.0.2.0/28 5\", not \"{text}\"")
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_may_contain_a_pool_but_no_address_of_the_node() {
+    fn fixed_address_block_may_contain_a_pool_but_not_a_listen_address() {
         let with_block = |block| {
             parse(&with(&format!(
                 "[node]\nlisten = ['192.0.2.1:1701']\n[login]\nfixed_blocks = ['{block}']\n"

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use holdfast_lns::rows::netmask;
-use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile, Route};
+use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, Route, SubscriberProfile};
 use ipnet::{IpNet, Ipv4Net};
 
 use crate::{Config, NetmaskRoutes};
@@ -163,7 +163,7 @@ pub fn reserved_ranges() -> impl Iterator<Item = IpNet> {
 ///
 /// # Errors
 /// The profile has too many routes, or one of its networks is not allowed.
-pub fn check(profile: &Profile, own: &InfrastructureAddresses) -> Result<(), AssignmentError> {
+pub fn check(profile: &SubscriberProfile, own: &InfrastructureAddresses) -> Result<(), AssignmentError> {
     if profile.routes.len() > ROUTES_MAX {
         return Err(AssignmentError::Routes(profile.routes.len()));
     }
@@ -174,10 +174,10 @@ pub fn check(profile: &Profile, own: &InfrastructureAddresses) -> Result<(), Ass
 }
 
 /// The fixed address, prefixes and routes of a profile.
-pub fn fixed(profile: &Profile) -> impl Iterator<Item = IpNet> {
+pub fn fixed(profile: &SubscriberProfile) -> impl Iterator<Item = IpNet> {
     let address = match profile.ipv4 {
-        Some(Assignment::Fixed(address)) => Some(IpNet::V4(Ipv4Net::from(address))),
-        Some(Assignment::Pool(_)) | None => None,
+        Some(AddressAssignment::Fixed(address)) => Some(IpNet::V4(Ipv4Net::from(address))),
+        Some(AddressAssignment::Pool(_)) | None => None,
     };
     let prefixes = [&profile.link_prefix, &profile.delegated_prefix];
     let prefixes = prefixes.into_iter().flatten().filter_map(|prefix| match prefix {
@@ -218,11 +218,11 @@ mod tests {
             .and("2001:db8::1".parse().expect("an address"), "the anycast address")
     }
 
-    fn with_route(net: &str) -> Profile {
+    fn with_route(net: &str) -> SubscriberProfile {
         let net = net.parse().expect("a network");
-        Profile {
+        SubscriberProfile {
             routes: vec![Route { net, metric: 1 }],
-            ..Profile::default()
+            ..SubscriberProfile::default()
         }
     }
 
@@ -257,21 +257,21 @@ mod tests {
 
     #[test]
     fn fixed_addresses_prefixes_and_route_count_are_checked() {
-        let address = Profile {
-            ipv4: Some(Assignment::Fixed([192, 0, 2, 1].into())),
-            ..Profile::default()
+        let address = SubscriberProfile {
+            ipv4: Some(AddressAssignment::Fixed([192, 0, 2, 1].into())),
+            ..SubscriberProfile::default()
         };
         assert!(check(&address, &own()).is_err());
         let prefix = PrefixAssignment::Fixed("2001:db8::/56".parse().expect("a prefix"));
-        let prefix = Profile {
+        let prefix = SubscriberProfile {
             delegated_prefix: Some(prefix),
-            ..Profile::default()
+            ..SubscriberProfile::default()
         };
         assert!(check(&prefix, &own()).is_err());
         let routes = vec![with_route("198.51.100.0/24").routes[0]; ROUTES_MAX + 1];
-        let many = Profile {
+        let many = SubscriberProfile {
             routes,
-            ..Profile::default()
+            ..SubscriberProfile::default()
         };
         assert_eq!(check(&many, &own()), Err(AssignmentError::Routes(ROUTES_MAX + 1)));
     }

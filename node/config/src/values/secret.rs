@@ -46,13 +46,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn debug_shows_nothing() {
+    fn debug_output_hides_the_secret() {
         let shown = format!("{:?}", Secret::new("hunter2"));
         assert_eq!(shown, "Secret(redacted)");
     }
 
     #[test]
-    fn equal_by_content() {
+    fn secrets_are_compared_by_content() {
         assert_eq!(Secret::new("a"), Secret::new(b"a".to_vec()));
         assert_ne!(Secret::new("a"), Secret::new("b"));
         assert_ne!(Secret::new("a"), Secret::new("ab"));

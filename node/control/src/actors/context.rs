@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_io::clock;
 use holdfast_runtime::radius_sockets::RadiusHandle;
 use holdfast_runtime::table::RuntimeHandles;
-use holdfast_telemetry::dates::{self, Zone};
+use holdfast_telemetry::dates::{self, TimeZoneFn};
 
 use crate::engine::{Clock, ControlPlaneState};
 
@@ -44,7 +44,7 @@ impl Clock for SystemClock {
         clock::unix()
     }
 
-    fn zone(&self) -> Zone {
+    fn zone(&self) -> TimeZoneFn {
         dates::local_offset
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
 use actix::prelude::*;
-use holdfast_io::{Inbound, ProgressReporter, clock};
+use holdfast_io::{InboundMessage, ProgressReporter, clock};
 use holdfast_runtime::messages::{ShardInput, ShardSender};
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot};
 
@@ -24,34 +24,34 @@ const PACKETS_PER_TURN: usize = 256;
 #[derive(Debug)]
 pub struct Inbox {
     inputs: mpsc::UnboundedReceiver<ShardInput>,
-    packets: mpsc::Receiver<Inbound>,
+    packets: mpsc::Receiver<InboundMessage>,
 }
 
 /// Creates an inbox and its sender. `packets` comes from the packet thread.
-pub fn inbox(packets: mpsc::Receiver<Inbound>) -> (ShardSender, Arc<Mutex<Inbox>>) {
+pub fn inbox(packets: mpsc::Receiver<InboundMessage>) -> (ShardSender, Arc<Mutex<Inbox>>) {
     let (sender, inputs) = ShardSender::channel();
     (sender, Arc::new(Mutex::new(Inbox { inputs, packets })))
 }
 
 #[derive(Debug)]
-enum Arrival {
+enum InboxMessage {
     Input(ShardInput),
     /// A packet, and the number of packets still queued.
-    Packet(Inbound, usize),
+    Packet(InboundMessage, usize),
 }
 
 /// The inbox as a stream. Inputs have priority over packets, because the table's results release held output.
-struct Arrivals {
+struct InboxStream {
     inbox: OwnedMutexGuard<Inbox>,
     packets_in_turn: usize,
 }
 
-impl tokio_stream::Stream for Arrivals {
-    type Item = Arrival;
+impl tokio_stream::Stream for InboxStream {
+    type Item = InboxMessage;
 
-    fn poll_next(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Option<Arrival>> {
+    fn poll_next(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Option<InboxMessage>> {
         if let Poll::Ready(input) = self.inbox.inputs.poll_recv(task) {
-            return Poll::Ready(input.map(Arrival::Input));
+            return Poll::Ready(input.map(InboxMessage::Input));
         }
         if self.packets_in_turn >= PACKETS_PER_TURN {
             self.packets_in_turn = 0;
@@ -60,7 +60,7 @@ impl tokio_stream::Stream for Arrivals {
         }
         self.packets_in_turn += 1;
         let packet = std::task::ready!(self.inbox.packets.poll_recv(task));
-        Poll::Ready(packet.map(|packet| Arrival::Packet(packet, self.inbox.packets.len())))
+        Poll::Ready(packet.map(|packet| InboxMessage::Packet(packet, self.inbox.packets.len())))
     }
 }
 
@@ -114,7 +114,7 @@ impl Actor for ShardActor {
         ctx.wait(
             actix::fut::wrap_future(inbox).map(|inbox, shard: &mut Self, ctx: &mut Self::Context| {
                 shard.engine.note_start(inbox.packets.len());
-                ctx.add_stream(Arrivals {
+                ctx.add_stream(InboxStream {
                     inbox,
                     packets_in_turn: 0,
                 });
@@ -123,11 +123,11 @@ impl Actor for ShardActor {
     }
 }
 
-impl StreamHandler<Arrival> for ShardActor {
-    fn handle(&mut self, arrival: Arrival, _: &mut Self::Context) {
+impl StreamHandler<InboxMessage> for ShardActor {
+    fn handle(&mut self, arrival: InboxMessage, _: &mut Self::Context) {
         self.run(|engine| match arrival {
-            Arrival::Input(input) => engine.handle_input(input),
-            Arrival::Packet(packet, waiting) => engine.handle_packet(packet, waiting),
+            InboxMessage::Input(input) => engine.handle_input(input),
+            InboxMessage::Packet(packet, waiting) => engine.handle_packet(packet, waiting),
         });
     }
 
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn the_work_of_a_late_turn_is_done_before_the_next_turn() {
+    fn tasks_from_a_slow_tick_run_before_the_next_tick() {
         System::new().block_on(async {
             let (sender, mut events) = mpsc::unbounded_channel();
             let _slow = SlowActor(sender).start();

@@ -11,13 +11,13 @@ use holdfast_cluster::records::{Reason, TunnelState, Why};
 use holdfast_config::{Config, LacConfig, Version};
 use holdfast_dataplane::header;
 use holdfast_dataplane::ipsec::Mode;
-use holdfast_io::Inbound;
+use holdfast_io::InboundMessage;
 use holdfast_lns::admission::acceptor::{
-    self, CapacityRefusal, InitialMessage, LacProfile, Rejection, ValidatedSccrq,
+    self, CapacityRefusal, InitialMessage, LacProfile, SccrqRejection, ValidatedSccrq,
 };
-use holdfast_lns::admission::sccrq_duplicates::{PeerKey, PeerKeyHolder, RepeatedSccrq};
+use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId, RepeatedSccrq};
 use holdfast_lns::admission::sccrq_queue::PendingSccrq;
-use holdfast_lns::admission::{Admission, AdmissionDecision, ExceededLimit};
+use holdfast_lns::admission::{AdmissionDecision, ExceededLimit, TunnelAdmission};
 use holdfast_lns::reason;
 use holdfast_lns::rows::ipsec::store_mode;
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -27,10 +27,10 @@ use holdfast_protocol::iana::{bearer, stop_result};
 use holdfast_protocol::v3::Transport;
 use holdfast_protocol::{Group, Refusal, Settings, Tie, TunnelId, resolve_tie};
 use holdfast_runtime::messages::{ShardInput, TunnelCommand};
-use holdfast_runtime::table::ReplyTo;
-use holdfast_runtime::table::ended_calls::{HistoryEvent, RefusedSetup};
+use holdfast_runtime::table::ProposalReplyTarget;
+use holdfast_runtime::table::ended_calls::{HistoryEvent, RefusedTunnelOrCall};
 use holdfast_runtime::table::indexes::directory::TunnelReservation;
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 
@@ -224,14 +224,14 @@ fn open_tunnel(shard: &ShardContext, request: &PendingSccrq) -> bool {
 /// Passes a StopCCN with tunnel ID 0 to the peer's half-open tunnel, or drops it if there is none.
 fn on_stop(shard: &ShardContext, from: SocketAddr, to: SocketAddr, peer_tunnel: u32, datagram: &[u8]) {
     let shared = &shard.shared;
-    let key: PeerKey = (from, peer_tunnel);
+    let key: PeerAddressAndTunnelId = (from, peer_tunnel);
     match shared.directory.half_open(&key) {
         Some(tunnel) => forward_to_tunnel(shard, tunnel, from, to, datagram),
         None => shared.metrics.count(Counter::ControlUnknownTunnel),
     }
 }
 
-fn admission(shared: &ControlPlaneState) -> MutexGuard<'_, Admission> {
+fn admission(shared: &ControlPlaneState) -> MutexGuard<'_, TunnelAdmission> {
     shared
         .gate
         .admission
@@ -294,14 +294,14 @@ fn on_candidate(
     match acceptor::first_row(shared.now(), settings, (local, fresh), candidate, from, to) {
         Ok(mut row) => {
             store_mode(&mut row, mode);
-            let claim = PeerKeyHolder::claimed(local, candidate.hash, row.created_ms);
+            let claim = ExistingPeerTunnel::claimed(local, candidate.hash, row.created_ms);
             let claimed = shared.directory.claim(key, claim);
             if claimed {
                 let epoch = shared.table.published().own_epoch(local.group());
                 let proposed = epoch.is_some_and(|epoch| {
                     let life = Life::first_of(epoch).get();
                     let create = CreateTunnel { life, row: Some(row) };
-                    let reply = ReplyTo::Birth {
+                    let reply = ProposalReplyTarget::Birth {
                         tunnel: local,
                         key: Some(key),
                     };
@@ -326,7 +326,7 @@ fn refuse_for_ipsec(
     (from, to): (SocketAddr, SocketAddr),
     local: TunnelId,
     candidate: &ValidatedSccrq,
-    why: ipsec::Refusal,
+    why: ipsec::IpsecRefusalReason,
 ) {
     shard.shared.metrics.count(Counter::IpsecRefused);
     report_refused(&shard.shared, from, candidate, why.text());
@@ -386,7 +386,7 @@ fn forward_to_tunnel(
             .shard_of(tunnel)
             .send(ShardInput::Control { tunnel, datagram });
     } else {
-        let packet = Inbound::Control {
+        let packet = InboundMessage::Control {
             from,
             to,
             tunnel: tunnel.get(),
@@ -460,20 +460,20 @@ fn draw_from(shard: &ShardContext, place: &mut TunnelReservation<'_>, groups: &[
     })
 }
 
-fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rejection) {
+fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: SccrqRejection) {
     let metrics = &shard.shared.metrics;
     match rejection {
-        Rejection::Drop(why) => {
+        SccrqRejection::Drop(why) => {
             metrics.count(Counter::ControlMalformed);
             throttled!(of Some(from.ip()) => warn, target: LOG_TARGET, %from, why, "SCCRQ dropped");
         }
-        Rejection::NotAllowed { host_name, refusal } => {
+        SccrqRejection::NotAllowed { host_name, refusal } => {
             metrics.count(Counter::LacRefused);
             throttled!(
                 of Some(from.ip()) => warn,
                 target: LOG_TARGET,
                 %from,
-                host_name = %Escaped(&host_name),
+                host_name = %EscapedText(&host_name),
                 "unknown LAC refused: no [[lac]] section allows this host name and address; add a section \
                  and reload"
             );
@@ -486,7 +486,7 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
             );
             send_refusal(shard, from, to, &refusal);
         }
-        Rejection::Unauthentic { host_name, error } => {
+        SccrqRejection::Unauthentic { host_name, error } => {
             v3::report_digest(&shard.shared, from, error);
             record_refusal(
                 &shard.shared,
@@ -496,7 +496,7 @@ fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rejection: Rej
                 reason::of(Why::LacSecret, error.to_string()),
             );
         }
-        Rejection::Refused(refusal) => {
+        SccrqRejection::Refused(refusal) => {
             metrics.count(Counter::LacRefused);
             let remedy = match refusal.result.result {
                 stop_result::VERSION_UNSUPPORTED => {
@@ -521,7 +521,7 @@ pub fn record_refusal(
     calling_number: Vec<u8>,
     reason: Reason,
 ) {
-    let away = RefusedSetup {
+    let away = RefusedTunnelOrCall {
         lac,
         host_name: host_name.to_vec(),
         calling_number,

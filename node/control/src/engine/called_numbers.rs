@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use holdfast_config::LacConfig;
-use holdfast_lns::tunnel::{CallRefusal, NumberPolicy};
+use holdfast_lns::tunnel::{CallRefusal, CalledNumberFilter};
 use holdfast_protocol::TunnelId;
 
 use super::ControlPlaneState;
 
 /// The policy of one tunnel. It reads the configuration for each call, so that a reload applies to existing tunnels.
 #[derive(Debug)]
-pub(super) struct ConfiguredNumbers {
+pub(super) struct CalledNumberPolicy {
     pub(super) shared: Arc<ControlPlaneState>,
     pub(super) tunnel: TunnelId,
 }
 
-impl NumberPolicy for ConfiguredNumbers {
+impl CalledNumberFilter for CalledNumberPolicy {
     /// Both the profile that the tunnel was opened with and the one that matches its LAC now must allow the call.
     fn refusal(&self, number: &[u8]) -> Option<CallRefusal> {
         let config = self.shared.config.load();

@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use holdfast_lns::Now;
 use holdfast_lns::early_frames::EarlyFrames;
-use holdfast_lns::entropy::Entropy;
+use holdfast_lns::entropy::SeededRng;
 use holdfast_lns::timers::TimerTable;
 use holdfast_ppp::Seed;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
-use super::pseudowires::Pseudowires;
+use super::pseudowires::PseudowireDialState;
 use super::restore_pacing::RestoreQueue;
-use super::ride_through::RideThrough;
+use super::ride_through::QuorumLossState;
 use super::setup_pacing::SetupPacer;
-use super::sites::Sites;
+use super::sites::SiteDialState;
 use super::{
     ActorMessage, ControlPlaneState, Output, SessionInput, ShardEngine, TunnelInput, owner_relay, session,
 };
@@ -62,11 +62,11 @@ pub struct ShardContext {
     pub(super) table_took: Cell<Duration>,
     /// About this many packets of admitted tunnels wait for this shard.
     pub(super) backlog: Cell<usize>,
-    pub(super) entropy: RefCell<Entropy>,
-    pub(super) sites: RefCell<Sites>,
+    pub(super) entropy: RefCell<SeededRng>,
+    pub(super) sites: RefCell<SiteDialState>,
     /// The dialling state of Ethernet pseudowires.
-    pub(super) pseudowires: RefCell<Pseudowires>,
-    pub(super) ride_through: RefCell<RideThrough>,
+    pub(super) pseudowires: RefCell<PseudowireDialState>,
+    pub(super) ride_through: RefCell<QuorumLossState>,
     outputs: RefCell<VecDeque<Output>>,
 }
 
@@ -88,7 +88,7 @@ impl ShardContext {
             held: RefCell::default(),
             table_took: Cell::default(),
             backlog: Cell::default(),
-            entropy: RefCell::new(Entropy::new(seed)),
+            entropy: RefCell::new(SeededRng::new(seed)),
             sites: RefCell::default(),
             pseudowires: RefCell::default(),
             ride_through: RefCell::default(),

@@ -1,7 +1,7 @@
 //! Opens tunnels to other LNSs, for switched sessions and for sites.
 //!
-//! Both take the same steps: they list their [`Target`]s, [`resolve`] them to addresses, and [`dial`] one. The caller
-//! (`session/next_lns_search.rs` or [`super::sites`]) decides which address to try next, and when.
+//! Both take the same steps: they list their [`TargetLns`]s, [`resolve`] them to addresses, and [`dial`] one.
+//! The caller (`session/next_lns_search.rs` or [`super::sites`]) decides which address to try next, and when.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::MutexGuard;
@@ -10,7 +10,7 @@ use holdfast_cluster::Life;
 use holdfast_cluster::commands::CreateTunnel;
 use holdfast_cluster::records::{Reason, TunnelRow, TunnelState, Why};
 use holdfast_config::Config;
-use holdfast_lns::dialling::endpoint_health::{Destination, EndpointHealth, TunnelCredentials};
+use holdfast_lns::dialling::endpoint_health::{EndpointHealth, TunnelCredentials, TunnelDestination};
 use holdfast_lns::reason;
 use holdfast_lns::rows::ethernet::static_tunnel;
 use holdfast_lns::rows::ipsec::store_mode;
@@ -20,15 +20,15 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_protocol::v3::Transport;
 use holdfast_protocol::{CloseReason, NOT_IN_TIME, Settings, TunnelId};
-use holdfast_runtime::table::ReplyTo;
-use holdfast_telemetry::logging::Escaped;
+use holdfast_runtime::table::ProposalReplyTarget;
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
 use super::{ControlPlaneState, ShardContext, accept, ipsec, v3};
 pub use dns::{cached, handle_lookup, resolve};
-use target::Sharing;
-pub use target::Target;
+pub use target::TargetLns;
+use target::TunnelSharing;
 
 mod dns;
 mod target;
@@ -49,13 +49,13 @@ pub enum DialOutcome {
 }
 
 /// Finds a tunnel for one more call to the target, and opens one if there is none.
-pub fn dial(shard: &ShardContext, target: &Target) -> DialOutcome {
+pub fn dial(shard: &ShardContext, target: &TargetLns) -> DialOutcome {
     let Some(address) = target.address else {
         return DialOutcome::Unresolved;
     };
     match target.sharing {
-        Sharing::Shared => shared_tunnel(shard, target, address),
-        Sharing::Dedicated { needs_tie_breaker } => {
+        TunnelSharing::Shared => shared_tunnel(shard, target, address),
+        TunnelSharing::Dedicated { needs_tie_breaker } => {
             let mut known = endpoints(&shard.shared);
             if let Some(host) = target.endpoint.host() {
                 // The next lookup is needed only when this tunnel has failed, and must not return the same
@@ -73,10 +73,10 @@ pub fn dial(shard: &ShardContext, target: &Target) -> DialOutcome {
     }
 }
 
-fn shared_tunnel(shard: &ShardContext, target: &Target, address: SocketAddr) -> DialOutcome {
+fn shared_tunnel(shard: &ShardContext, target: &TargetLns, address: SocketAddr) -> DialOutcome {
     let (shared, now) = (&shard.shared, shard.now().monotonic);
     let most = shared.config.load().l2tp.max_sessions_per_tunnel;
-    let destination = Destination::new(&target.name, address, &target.offer);
+    let destination = TunnelDestination::new(&target.name, address, &target.offer);
     // The lock is held until the new tunnel is recorded, so that two shards do not open one each.
     let mut known = endpoints(shared);
     let is_usable = |tunnel: TunnelId| {
@@ -119,7 +119,7 @@ pub fn endpoints(shared: &ControlPlaneState) -> MutexGuard<'_, EndpointHealth> {
 fn open(
     shard: &ShardContext,
     known: &mut EndpointHealth,
-    (target, address): (&Target, SocketAddr),
+    (target, address): (&TargetLns, SocketAddr),
     tie_breaker: Option<u64>,
 ) {
     let (shared, now) = (&shard.shared, shard.now());
@@ -134,7 +134,7 @@ fn open(
     let Some(local) = accept::draw_tunnel_id(shard, &mut place, mode) else {
         return;
     };
-    let destination = Destination::new(&target.name, address, &target.offer);
+    let destination = TunnelDestination::new(&target.name, address, &target.offer);
     known.note_opening(now.monotonic, local, destination, target.offer.clone());
     let settings = Settings {
         tie_breaker,
@@ -169,7 +169,9 @@ fn create(shared: &ControlPlaneState, tunnel: TunnelId, row: TunnelRow) {
             life: Life::first_of(epoch).get(),
             row: Some(row),
         };
-        shared.table.propose(ReplyTo::Birth { tunnel, key: None }, create);
+        shared
+            .table
+            .propose(ProposalReplyTarget::Birth { tunnel, key: None }, create);
     }
 }
 
@@ -209,7 +211,7 @@ pub fn own_addresses(config: &Config) -> impl Iterator<Item = IpAddr> {
 /// The settings of an outbound tunnel that is restored from its row. The row contains the challenge.
 pub fn settings_of(shared: &ControlPlaneState, tunnel: TunnelId, name: &str) -> Settings {
     let config = shared.config.load();
-    let configured = || Target::named(&config, name).pop().map(|target| target.offer);
+    let configured = || TargetLns::named(&config, name).pop().map(|target| target.offer);
     let offered = endpoints(shared).offer_of(tunnel, name);
     settings(&config, offered.or_else(configured).unwrap_or_default(), None)
 }
@@ -270,7 +272,7 @@ pub fn on_closed(
     if is_silent && !has_successor() {
         endpoints(shared).note_silent(now, endpoint);
     }
-    let cause = Escaped(&cause);
+    let cause = EscapedText(&cause);
     if is_expected {
         return tracing::info!(target: LOG_TARGET, name, %endpoint, %cause, "the tunnel to another LNS is closed");
     }

@@ -12,7 +12,7 @@ use super::ControlPlaneState;
 
 /// Why a LAC's tunnel is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(super) enum IpsecRefusalReason {
     /// The LAC's profile demands IPsec, but the addresses of this tunnel do not.
     Unprotected,
     /// A member of an older release would send the tunnel's packets in clear text.
@@ -21,7 +21,7 @@ pub(super) enum Refusal {
     NotHolder,
 }
 
-impl Refusal {
+impl IpsecRefusalReason {
     /// The text of the StopCCN.
     pub(super) const fn stop_ccn_text(self) -> &'static str {
         match self {
@@ -54,15 +54,17 @@ pub(super) fn admit(
     config: &Config,
     profile: &str,
     (from, to): (SocketAddr, SocketAddr),
-) -> Result<Option<Mode>, Refusal> {
+) -> Result<Option<Mode>, IpsecRefusalReason> {
     let mode = config.ipsec_mode(to.ip(), from.ip());
     let profile = config.lac_named(profile);
     let demanded = profile.and_then(|lac| lac.ipsec.mode());
     let published = shared.table.published();
     match mode {
-        _ if demanded.is_some() && demanded != mode => Err(Refusal::Unprotected),
-        Some(_) if !is_supported(shared) => Err(Refusal::OldMember),
-        Some(Mode::Transport) if published.owner(HOLDER_GROUP) != published.me() => Err(Refusal::NotHolder),
+        _ if demanded.is_some() && demanded != mode => Err(IpsecRefusalReason::Unprotected),
+        Some(_) if !is_supported(shared) => Err(IpsecRefusalReason::OldMember),
+        Some(Mode::Transport) if published.owner(HOLDER_GROUP) != published.me() => {
+            Err(IpsecRefusalReason::NotHolder)
+        }
         mode => Ok(mode),
     }
 }

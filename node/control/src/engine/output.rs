@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::radius::client::RadiusRequest;
-use holdfast_io::PppRoute;
+use holdfast_io::PppFrameAddressing;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::radius_sockets::OutcomeCallback;
 
@@ -52,7 +52,7 @@ pub enum Output {
     /// Send a PPP frame. PPP's restart timer repeats it if it is lost.
     Frame {
         /// The session and its peer.
-        route: PppRoute,
+        route: PppFrameAddressing,
         /// The frame.
         frame: Vec<u8>,
         /// In a cluster, the end of this node's lease. The frame must be dropped if it cannot be sent by

@@ -11,13 +11,13 @@ use std::net::SocketAddr;
 use holdfast_cluster::hold::HoldQueue;
 use holdfast_cluster::records::{SessionRow, SessionState};
 use holdfast_cluster::{Epoch, NodeId};
-use holdfast_io::Inbound;
+use holdfast_io::InboundMessage;
 use holdfast_lns::rows::session_kind;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
 use holdfast_runtime::members::{ClusterView, relay_codec};
-use holdfast_runtime::peers::{Frame, Relay};
-use holdfast_runtime::table::indexes::directory::Directory;
+use holdfast_runtime::peers::{Frame, RelayedControlMessage};
+use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_telemetry::metrics::{Counter, Limit};
 
 use super::ShardContext;
@@ -25,7 +25,7 @@ use super::ShardContext;
 /// A packet that waits for its group to get an owner.
 #[derive(Debug)]
 pub struct HeldPacket {
-    packet: Inbound,
+    packet: InboundMessage,
     /// The packet came from another node, so it must not be relayed again.
     relayed: bool,
 }
@@ -34,7 +34,7 @@ pub struct HeldPacket {
 pub type HeldPackets = RefCell<HoldQueue<HeldPacket>>;
 
 /// Relays a packet to its tunnel's owner, or holds it if the tunnel has no live owner.
-pub fn relay_to_owner(shard: &ShardContext, tunnel: TunnelId, packet: Inbound) {
+pub fn relay_to_owner(shard: &ShardContext, tunnel: TunnelId, packet: InboundMessage) {
     let published = shard.shared.table.published();
     let group = tunnel.group();
     let (owner, epoch) = (published.owner(group), published.epoch(group));
@@ -74,7 +74,7 @@ pub fn relay_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datag
         .map(|id| published.owner(id.group()))
     {
         Some(owner) => {
-            let packet = Inbound::Control {
+            let packet = InboundMessage::Control {
                 from,
                 to,
                 tunnel: 0,
@@ -89,7 +89,7 @@ pub fn relay_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datag
 /// A free ID in these groups, whose owner gets the SCCRQ. A retransmission goes to the same node, which recognizes it.
 /// Another node would start a second tunnel, which the table rejects.
 fn free_id_for_sccrq(
-    directory: &Directory,
+    directory: &TunnelSessionIndex,
     groups: &[Group],
     now_ms: u64,
     from: SocketAddr,
@@ -101,7 +101,13 @@ fn free_id_for_sccrq(
     directory.ids().find(groups, start, now_ms, |_| true)
 }
 
-fn send(shard: &ShardContext, cluster: &dyn ClusterView, owner: NodeId, epoch: Epoch, packet: Inbound) {
+fn send(
+    shard: &ShardContext,
+    cluster: &dyn ClusterView,
+    owner: NodeId,
+    epoch: Epoch,
+    packet: InboundMessage,
+) {
     let metrics = &shard.shared.metrics;
     let Some(relay) = to_relay(shard, epoch, packet) else {
         return;
@@ -114,7 +120,7 @@ fn send(shard: &ShardContext, cluster: &dyn ClusterView, owner: NodeId, epoch: E
 }
 
 /// Receives a packet that another node has relayed under `epoch`. Returns the packet if this node must handle it now.
-pub fn receive_relayed(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<Inbound> {
+pub fn receive_relayed(shard: &ShardContext, epoch: Epoch, packet: InboundMessage) -> Option<InboundMessage> {
     let metrics = &shard.shared.metrics;
     metrics.count(Counter::RelaysReceived);
     let published = shard.shared.table.published();
@@ -149,8 +155,11 @@ pub fn receive_relayed(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> O
 
 /// Whether a packet for one of this node's tunnels arrives too late: its group is being handed over, and the table
 /// would reject any further change from this node.
-pub fn is_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: &Inbound) -> bool {
-    let is_said_by_lac = matches!(packet, Inbound::Control { .. } | Inbound::Ppp { .. });
+pub fn is_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: &InboundMessage) -> bool {
+    let is_said_by_lac = matches!(
+        packet,
+        InboundMessage::Control { .. } | InboundMessage::Ppp { .. }
+    );
     is_said_by_lac
         && shard.shared.gate.departures.is_leaving(tunnel.group())
         && shard.shared.table.published().owns(tunnel)
@@ -158,7 +167,7 @@ pub fn is_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: &Inboun
 
 /// Holds a packet until its group has a new owner, and then relays it even if it was relayed before. It cannot loop,
 /// because each hop leads to a later epoch.
-pub fn hold_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: Inbound) {
+pub fn hold_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: InboundMessage) {
     let epoch = shard.shared.table.published().epoch(tunnel.group()).next();
     let relayed = false;
     hold(shard, tunnel, epoch, HeldPacket { packet, relayed });
@@ -166,7 +175,7 @@ pub fn hold_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: Inbou
 
 /// Releases the packets that waited for a group's new owner. Returns them in order if this node is the owner, and
 /// relays them otherwise.
-pub fn on_group_taken(shard: &ShardContext, group: Group) -> Vec<Inbound> {
+pub fn on_group_taken(shard: &ShardContext, group: Group) -> Vec<InboundMessage> {
     let published = shard.shared.table.published();
     let released = shard.held.borrow_mut().release(group, published.epoch(group));
     let mut here = Vec::new();
@@ -207,17 +216,17 @@ fn hold(shard: &ShardContext, tunnel: TunnelId, epoch: Epoch, waiting: HeldPacke
 
 /// Returns whether the packet answers a line quality probe. Such a reply serves only as a keepalive, and must
 /// not displace a control message from the hold queue.
-fn is_probe_reply(packet: &Inbound) -> bool {
+fn is_probe_reply(packet: &InboundMessage) -> bool {
     let is_reply =
         |frame| holdfast_dataplane::probe::Reply::parse(frame).is_some_and(|reply| reply.sender.is_some());
-    matches!(packet, Inbound::Ppp { frame, .. } if is_reply(frame))
+    matches!(packet, InboundMessage::Ppp { frame, .. } if is_reply(frame))
 }
 
 /// Whether the packet is a frame of an unfinished PPP negotiation. Such a frame is not held, because a
 /// Configure-Request replayed a second later would renegotiate a link that has opened since. The sender's restart timer
 /// repeats it.
-fn is_negotiation_frame(shard: &ShardContext, packet: &Inbound) -> bool {
-    let Inbound::Ppp { tunnel, session, .. } = packet else {
+fn is_negotiation_frame(shard: &ShardContext, packet: &InboundMessage) -> bool {
+    let InboundMessage::Ppp { tunnel, session, .. } = packet else {
         return false;
     };
     let known = shard.shared.directory.session(*tunnel, *session);
@@ -234,15 +243,15 @@ fn is_negotiating(row: &SessionRow) -> bool {
 }
 
 /// Converts a packet into a message for the owner. `None` for an input that concerns only this node.
-fn to_relay(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<Relay> {
+fn to_relay(shard: &ShardContext, epoch: Epoch, packet: InboundMessage) -> Option<RelayedControlMessage> {
     let epoch = u64::from(epoch.get());
     match packet {
-        Inbound::Control {
+        InboundMessage::Control {
             from,
             to,
             tunnel,
             datagram,
-        } => Some(Relay {
+        } => Some(RelayedControlMessage {
             epoch,
             from,
             to,
@@ -250,13 +259,13 @@ fn to_relay(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<Relay
             session: None,
             octets: datagram,
         }),
-        Inbound::Ppp {
+        InboundMessage::Ppp {
             tunnel,
             session,
             frame,
         } => {
             let facts = shard.shared.directory.tunnel(tunnel)?;
-            Some(Relay {
+            Some(RelayedControlMessage {
                 epoch,
                 from: facts.peer,
                 to: facts.local?,
@@ -265,10 +274,10 @@ fn to_relay(shard: &ShardContext, epoch: Epoch, packet: Inbound) -> Option<Relay
                 octets: frame,
             })
         }
-        Inbound::SequenceLow { .. }
-        | Inbound::Mppe { .. }
-        | Inbound::Disconnect { .. }
-        | Inbound::Relayed { .. } => None,
+        InboundMessage::SequenceLow { .. }
+        | InboundMessage::Mppe { .. }
+        | InboundMessage::Disconnect { .. }
+        | InboundMessage::Relayed { .. } => None,
     }
 }
 
@@ -282,8 +291,8 @@ mod tests {
 
     /// The choice is stable even while neighbouring IDs are being allocated.
     #[test]
-    fn sccrqs_are_spread_over_nodes_and_retransmissions_go_to_the_same() {
-        let (directory, groups) = (Directory::new(1), [Group::new(3), Group::new(200)]);
+    fn sccrqs_are_load_balanced_and_retransmissions_reach_the_same_node() {
+        let (directory, groups) = (TunnelSessionIndex::new(1), [Group::new(3), Group::new(200)]);
         let node = |port: u16| {
             let from = SocketAddr::from(([10, 0, 0, 1], port));
             let id = free_id_for_sccrq(&directory, &groups, 0, from, b"SCCRQ").expect("some are free");
@@ -301,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_connected_call_without_open_ppp_is_negotiating() {
+    fn call_counts_as_negotiating_from_connect_until_ppp_opens() {
         let mut row = SessionRow::default();
         row.set_state(SessionState::WaitConnect);
         assert!(!is_negotiating(&row));

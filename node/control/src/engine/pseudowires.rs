@@ -21,12 +21,12 @@ use holdfast_lns::dialling::redial_backoff::RedialBackoff;
 use holdfast_lns::rows::ethernet::{self, STATIC_PREFIX};
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::messages::TunnelCommand;
-use holdfast_runtime::table::indexes::directory::TunnelFacts;
+use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 
-use super::dialler::{self, Target};
+use super::dialler::{self, TargetLns};
 use super::sites::{is_responsible_for, runs_on_shard};
 use super::{ControlPlaneState, ShardContext, v3};
-pub(super) use policy::ConfiguredCircuits;
+pub(super) use policy::ConfiguredPseudowirePolicy;
 use policy::{circuit, lac_of, refusal};
 
 /// How often pseudowires without a session are checked.
@@ -39,7 +39,7 @@ const RECONCILE_INTERVAL: Duration = Duration::from_secs(5);
 /// One shard's timers and redial backoffs for pseudowires. This state is not replicated, so a new owner
 /// starts without it.
 #[derive(Debug, Default)]
-pub struct Pseudowires {
+pub struct PseudowireDialState {
     next_look: Duration,
     next_comparison: Duration,
     /// The configuration and the circuit index's change counter at the last comparison.
@@ -91,14 +91,15 @@ pub fn carrying_tunnel(
     shared: &ControlPlaneState,
     config: &Config,
     wire: &PseudowireConfig,
-) -> Option<(TunnelId, TunnelFacts)> {
+) -> Option<(TunnelId, TunnelIndexEntry)> {
     let tunnels = shared.directory.circuits().tunnels(wire.peer?).into_iter();
     let tunnels = tunnels.filter_map(|id| Some((id, shared.directory.tunnel(id)?)));
     // The SCCRQ of a half-open tunnel may be forged.
-    let is_proven =
-        |facts: &TunnelFacts| facts.state == TunnelState::Established || facts.initiator == Initiator::Local;
+    let is_proven = |facts: &TunnelIndexEntry| {
+        facts.state == TunnelState::Established || facts.initiator == Initiator::Local
+    };
     // The peer may have opened its tunnel for something else, such as PPP. Then this side dials its own.
-    let has_refused = |id, facts: &TunnelFacts| {
+    let has_refused = |id, facts: &TunnelIndexEntry| {
         facts.initiator == Initiator::Peer && shared.directory.circuits().has_refused(id)
     };
     tunnels
@@ -107,7 +108,7 @@ pub fn carrying_tunnel(
         .min_by_key(|(_, facts)| facts.state != TunnelState::Established)
 }
 
-impl Pseudowires {
+impl PseudowireDialState {
     fn open(&mut self, shard: &ShardContext, config: &Config, wire: &PseudowireConfig) {
         let (shared, now) = (&shard.shared, shard.now().monotonic);
         let is_due =
@@ -140,7 +141,7 @@ impl Pseudowires {
                 if is_responsible_for(shard, &peer.to_string())
                     && is_due(self.tunnels.entry(peer).or_default())
                 {
-                    Target::for_pseudowire(config, wire)
+                    TargetLns::for_pseudowire(config, wire)
                         .iter()
                         .for_each(|target| _ = dialler::dial(shard, target));
                 }
@@ -226,7 +227,7 @@ fn reconcile_command(
     (row != *facts.row).then(|| TunnelCommand::UpdateCircuit(session, Box::new(wanted)))
 }
 
-fn can_carry(config: &Config, tunnel: &TunnelFacts, wire: &PseudowireConfig) -> bool {
+fn can_carry(config: &Config, tunnel: &TunnelIndexEntry, wire: &PseudowireConfig) -> bool {
     match wire.peer.filter(|_| wire.is_static()) {
         Some(peer) => {
             tunnel.profile.strip_prefix(STATIC_PREFIX) == Some(&wire.name)
@@ -238,7 +239,7 @@ fn can_carry(config: &Config, tunnel: &TunnelFacts, wire: &PseudowireConfig) -> 
 
 /// Returns `false` if this side has dialled the tunnel with a different transport, port or source address
 /// than the pseudowire specifies.
-fn matches_dial_settings(tunnel: &TunnelFacts, wire: &PseudowireConfig) -> bool {
+fn matches_dial_settings(tunnel: &TunnelIndexEntry, wire: &PseudowireConfig) -> bool {
     let has_ends = || {
         header::transport(&tunnel.peer) == wire.transport()
             && tunnel.dialled_address().port() == wire.peer_port

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_failover_is_spread_over_turns_and_delays_no_new_tunnel() {
+    fn large_failover_is_restored_in_batches_and_delays_no_new_tunnel() {
         let (mut takeover, id) = (RestoreQueue::default(), |id| TunnelId::new(id).expect("not zero"));
         let half = SESSIONS_PER_TURN / 2;
         let at_once = [

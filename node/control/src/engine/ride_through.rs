@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{AuditDue, TunnelState};
-use holdfast_io::Inbound;
-use holdfast_lns::ride_through::decision::{Decision, Mode};
-use holdfast_lns::ride_through::responder::{Responder, Unanswered};
+use holdfast_io::InboundMessage;
+use holdfast_lns::ride_through::decision::{RideThroughDecision, RideThroughMode};
+use holdfast_lns::ride_through::responder::{NoAckReason, OutageAckResponder};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Acknowledger, TunnelId};
-use holdfast_runtime::table::indexes::directory::TunnelFacts;
+use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 use holdfast_telemetry::metrics::{Counter, Limit};
 
 use super::{ControlPlaneState, Output, ShardContext, TimerKey, trace_events, v3};
@@ -24,14 +24,14 @@ const WAKE_SPACING: Duration = Duration::from_micros(200);
 
 /// The shard's copy of the node's state, and its rate limit.
 #[derive(Debug, Default)]
-pub(super) struct RideThrough {
-    pub(super) decision: Decision,
+pub(super) struct QuorumLossState {
+    pub(super) decision: RideThroughDecision,
     /// The audit that a recent outage of the cluster calls for.
     pub(super) outage: Option<AuditDue>,
     /// The second since boot in which `replies` were counted.
     second: u64,
     replies: HashMap<TunnelId, u16>,
-    responders: HashMap<TunnelId, Responder>,
+    responders: HashMap<TunnelId, OutageAckResponder>,
 }
 
 impl ShardContext {
@@ -67,10 +67,10 @@ pub(super) fn refresh_state(shard: &ShardContext) {
 
 /// Acknowledges a control message if this node rides through. Returns whether the message must be discarded. The packet
 /// thread has already checked its source address, port and IPsec mode.
-pub(super) fn acknowledge_and_discard(shard: &ShardContext, packet: &Inbound) -> bool {
+pub(super) fn acknowledge_and_discard(shard: &ShardContext, packet: &InboundMessage) -> bool {
     match packet {
-        Inbound::Relayed { message, .. } => acknowledge_and_discard(shard, message),
-        Inbound::Control { tunnel, datagram, .. } if is_riding(shard) => {
+        InboundMessage::Relayed { message, .. } => acknowledge_and_discard(shard, message),
+        InboundMessage::Control { tunnel, datagram, .. } if is_riding(shard) => {
             TunnelId::new(*tunnel).is_some_and(|tunnel| acknowledge(shard, tunnel, datagram))
         }
         _ => false,
@@ -79,7 +79,7 @@ pub(super) fn acknowledge_and_discard(shard: &ShardContext, packet: &Inbound) ->
 
 /// The decision is up to a tenth of a second old, so the deadline and the lease are checked again.
 fn is_riding(shard: &ShardContext) -> bool {
-    let Mode::Riding { until } = shard.ride_through.borrow().decision.mode else {
+    let RideThroughMode::Riding { until } = shard.ride_through.borrow().decision.mode else {
         return false;
     };
     let now = shard.shared.clock.since_boot();
@@ -107,7 +107,7 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
         Err(why) => {
             shared.metrics.add(
                 Counter::RideThroughOutOfRange,
-                u64::from(why == Unanswered::OutOfRange),
+                u64::from(why == NoAckReason::OutOfRange),
             );
             return false;
         }
@@ -134,7 +134,7 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
 
 /// Returns whether ride-through keeps this tunnel alive. A LAC's tunnel without subscribers is left to time
 /// out, so that the LAC tries another LNS.
-fn should_keep_alive(shared: &ControlPlaneState, tunnel: TunnelId, facts: &TunnelFacts) -> bool {
+fn should_keep_alive(shared: &ControlPlaneState, tunnel: TunnelId, facts: &TunnelIndexEntry) -> bool {
     facts.state == TunnelState::Established
         && shared.directory.undecodable().of_tunnel(tunnel).is_none()
         && (facts.initiator == Initiator::Local || shared.directory.census().has_online(tunnel))
@@ -142,11 +142,11 @@ fn should_keep_alive(shared: &ControlPlaneState, tunnel: TunnelId, facts: &Tunne
 
 fn replies(
     shared: &ControlPlaneState,
-    responder: &mut Responder,
+    responder: &mut OutageAckResponder,
     tunnel: TunnelId,
-    facts: &TunnelFacts,
+    facts: &TunnelIndexEntry,
     datagram: &[u8],
-) -> Result<Vec<Vec<u8>>, Unanswered> {
+) -> Result<Vec<Vec<u8>>, NoAckReason> {
     let mut respond = |tunnel: Acknowledger<'_>| responder.respond(tunnel, facts.progress, datagram);
     match (&facts.control, TunnelId::new(facts.peer_tunnel as u16)) {
         (Some(control), _) => {
@@ -154,6 +154,6 @@ fn replies(
             respond(Acknowledger::v3(tunnel, control, &settings.secrets))
         }
         (None, Some(peer)) if !facts.is_v3 => respond(Acknowledger::v2(tunnel, peer)),
-        (None, _) => Err(Unanswered::NotEligible),
+        (None, _) => Err(NoAckReason::NotEligible),
     }
 }

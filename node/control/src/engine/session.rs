@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use holdfast_aaa::radius::client::DiscardedReply;
 use holdfast_cluster::records::SessionRow;
-use holdfast_dataplane::{SessionShared, TunnelShared, path_mtu};
+use holdfast_dataplane::{SharedSessionState, SharedTunnelState, path_mtu};
 use holdfast_lns::admission::login_throttle::ActiveCallGuard;
 use holdfast_lns::rows::mppe;
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -32,10 +32,10 @@ use holdfast_runtime::table::online_log;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 
-use self::login::Login;
+use self::login::PendingLogin;
 use self::switching::SwitchedSession;
 use super::login::{authorization, prefixes, subscriber_redial};
-use super::setup_pacing::SessionStart;
+use super::setup_pacing::SessionStartParams;
 use super::supervision::{PanicHistory, catch_panic};
 use super::trace_events::{SessionEvent, TraceBuffer};
 use super::{Output, ShardContext, TimerKey, TunnelInput, sites};
@@ -94,12 +94,12 @@ pub struct SessionEngine {
     /// `None` for a switched session, and while the session waits to be restored.
     core: Option<Box<Session>>,
     /// The authentication that the core waits for.
-    login: Option<Box<Login>>,
+    login: Option<Box<PendingLogin>>,
     /// The call's entry in the line's redial limit, from the first login on.
     call: Option<ActiveCallGuard>,
-    shared: Option<Arc<SessionShared>>,
+    shared: Option<Arc<SharedSessionState>>,
     /// The path MTU to the LAC, and the bytes that the headers need.
-    path: Option<(Arc<TunnelShared>, u16)>,
+    path: Option<(Arc<SharedTunnelState>, u16)>,
     /// The data packet counts last passed to the core: those received here from the subscriber, and all
     /// others.
     data_packets_seen: (u64, u64),
@@ -131,7 +131,10 @@ pub(super) fn start(
     proxy: Option<Box<Proxy>>,
     is_new: bool,
 ) {
-    let (start, mut starts) = (SessionStart { row, proxy, is_new }, shard.starts.borrow_mut());
+    let (start, mut starts) = (
+        SessionStartParams { row, proxy, is_new },
+        shard.starts.borrow_mut(),
+    );
     if starts.take(ids).is_none() && !shard.sessions.borrow_mut().insert(ids) {
         drop(starts);
         return restore(shard, ids, start);
@@ -153,12 +156,16 @@ pub(super) fn start_due(shard: &ShardContext, now: Duration) {
         .for_each(|(ids, start)| start_actor(shard, ids, start));
 }
 
-pub(super) fn start_actor(shard: &ShardContext, ids: SessionIds, start: SessionStart) {
+pub(super) fn start_actor(shard: &ShardContext, ids: SessionIds, start: SessionStartParams) {
     shard.emit(Output::StartSession(ids));
     restore(shard, ids, start);
 }
 
-fn restore(shard: &ShardContext, ids: SessionIds, SessionStart { row, proxy, is_new }: SessionStart) {
+fn restore(
+    shard: &ShardContext,
+    ids: SessionIds,
+    SessionStartParams { row, proxy, is_new }: SessionStartParams,
+) {
     shard.send_to_session(ids, SessionInput::Restore { row, proxy, is_new });
     let early = shard.early.borrow_mut().take(shard.now().monotonic, ids);
     // Frames that were meant for a former owner would disturb the new negotiation.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_runtime::members::remote_session_commands::{Outcome, RemoteCommand};
+use holdfast_runtime::members::remote_session_commands::{RemoteCommandOutcome, RemoteSessionCommand};
 use holdfast_runtime::messages::SessionCommand;
 use holdfast_runtime::peers::Frame;
 
@@ -13,7 +13,7 @@ use super::ControlPlaneState;
 
 /// Sends the command to the session's owner, or executes it on this node. A command can be lost, so the
 /// caller repeats it until it has an [`outcome`].
-pub fn send(shared: &ControlPlaneState, order: &RemoteCommand) {
+pub fn send(shared: &ControlPlaneState, order: &RemoteSessionCommand) {
     let (published, Some((tunnel, _))) = (shared.table.published(), order.ids()) else {
         return;
     };
@@ -27,7 +27,7 @@ pub fn send(shared: &ControlPlaneState, order: &RemoteCommand) {
 
 /// Returns whether the command has completed or become impossible, according to this node's table. `None`
 /// means that it is pending.
-pub fn outcome(shared: &ControlPlaneState, order: &RemoteCommand) -> Option<Outcome> {
+pub fn outcome(shared: &ControlPlaneState, order: &RemoteSessionCommand) -> Option<RemoteCommandOutcome> {
     let outcome = order.outcome(row(shared, order).as_deref());
     // If the row records the request's ID, the expiry date was committed with it and needs no check.
     let date = order
@@ -35,11 +35,11 @@ pub fn outcome(shared: &ControlPlaneState, order: &RemoteCommand) -> Option<Outc
         .expires_unix_s
         .filter(|_| order.change.order.is_none());
     let lacks_date = date.is_some() && date != order.ids().and_then(|ids| shared.directory.expiry(ids));
-    outcome.filter(|outcome| *outcome != Outcome::Done || !lacks_date)
+    outcome.filter(|outcome| *outcome != RemoteCommandOutcome::Done || !lacks_date)
 }
 
 /// Executes the command if this node owns the session.
-pub fn execute(shared: &ControlPlaneState, order: &RemoteCommand) {
+pub fn execute(shared: &ControlPlaneState, order: &RemoteSessionCommand) {
     let is_ours = |(tunnel, _): &_| shared.table.published().owns(*tunnel) && row(shared, order).is_some();
     let Some(ids) = order.ids().filter(is_ours) else {
         return;
@@ -57,7 +57,7 @@ pub fn execute(shared: &ControlPlaneState, order: &RemoteCommand) {
 
 /// Returns the row of the command's session, or `None` if the session has ended, even if another session has
 /// reused its IDs.
-fn row(shared: &ControlPlaneState, order: &RemoteCommand) -> Option<Arc<SessionRow>> {
+fn row(shared: &ControlPlaneState, order: &RemoteSessionCommand) -> Option<Arc<SessionRow>> {
     let (tunnel, session) = order.ids()?;
     let row = shared.directory.session(tunnel, session)?.row;
     Some(row).filter(|row| row.acct_session_id == order.acct_session_id)

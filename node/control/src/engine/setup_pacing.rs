@@ -50,7 +50,7 @@ const OPEN_PER_TURN: usize = 128;
 
 /// The parameters of a session actor's start; see [`super::SessionInput::Restore`].
 #[derive(Debug)]
-pub(super) struct SessionStart {
+pub(super) struct SessionStartParams {
     pub(super) row: Arc<SessionRow>,
     pub(super) proxy: Option<Box<Proxy>>,
     pub(super) is_new: bool,
@@ -89,8 +89,8 @@ impl Default for Limits {
 #[derive(Debug, Default)]
 pub(super) struct SetupPacer {
     pub(super) limits: Limits,
-    open: BTreeMap<SessionIds, SessionStart>,
-    calls: BTreeMap<SessionIds, SessionStart>,
+    open: BTreeMap<SessionIds, SessionStartParams>,
+    calls: BTreeMap<SessionIds, SessionStartParams>,
     /// The arrival order of `calls`. It may include calls that have been removed.
     queue: VecDeque<SessionIds>,
     window: BTreeSet<SessionIds>,
@@ -113,8 +113,8 @@ impl SetupPacer {
         &mut self,
         now: Duration,
         ids: SessionIds,
-        start: SessionStart,
-    ) -> Option<SessionStart> {
+        start: SessionStartParams,
+    ) -> Option<SessionStartParams> {
         let row = &start.row;
         // The traffic of an anchored session needs the actor, which reserves sequence numbers and keys.
         let is_anchored = row.sequencing_required || row.ppp.as_ref().is_some_and(mppe::is_on);
@@ -181,7 +181,7 @@ impl SetupPacer {
     }
 
     /// Removes and returns a queued session.
-    pub(super) fn take(&mut self, ids: SessionIds) -> Option<SessionStart> {
+    pub(super) fn take(&mut self, ids: SessionIds) -> Option<SessionStartParams> {
         self.open.remove(&ids).or_else(|| self.calls.remove(&ids))
     }
 
@@ -200,7 +200,7 @@ impl SetupPacer {
         &mut self,
         now: Duration,
         table_took: Duration,
-    ) -> Vec<(SessionIds, SessionStart)> {
+    ) -> Vec<(SessionIds, SessionStartParams)> {
         if table_took >= self.slowest || now >= self.slowest_until {
             (self.slowest, self.slowest_until) = (table_took, now + BUSY_HOLD_TIME);
         }
@@ -249,7 +249,7 @@ mod tests {
     /// Offers sessions, and returns how many start immediately.
     fn offer(starts: &mut SetupPacer, row: SessionRow, numbers: impl Iterator<Item = usize>) -> usize {
         let row = Arc::new(row);
-        let start = || SessionStart {
+        let start = || SessionStartParams {
             row: row.clone(),
             proxy: None,
             is_new: true,
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn stuck_calls_leave_the_window_and_sooner_on_an_idle_node() {
+    fn stuck_calls_free_their_setup_slot_sooner_on_an_idle_node() {
         for (table_took, patience) in [
             (T0, WINDOW_TIMEOUT_MIN),
             (Duration::from_secs(9), WINDOW_TIMEOUT_MAX),
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn tunnels_are_admitted_at_the_pace_of_the_table() {
+    fn tunnel_admission_slows_down_as_commit_latency_rises() {
         for (table_took_ms, periods) in [(1, 200), (100, 20), (9_000, 5)] {
             let (mut starts, mut opened) = (SetupPacer::default(), 0);
             for now in (0..2_000).map(Duration::from_millis) {
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn open_sessions_start_a_few_at_a_time_unless_they_are_anchored() {
+    fn open_sessions_are_restored_in_batches_but_sequenced_ones_at_once() {
         let open = |sequencing_required| SessionRow {
             state: SessionState::Connected.into(),
             sequencing_required,

@@ -9,17 +9,17 @@ use holdfast_cluster::commands::Reclaim;
 use holdfast_cluster::records::{Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Refusal, Table};
 use holdfast_dataplane::probe;
-use holdfast_io::Inbound;
+use holdfast_io::InboundMessage;
 use holdfast_io::inbound::is_terminate_request;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use holdfast_runtime::members::relay_codec;
 use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot};
-use holdfast_runtime::table::ReplyTo;
+use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;
 
-use super::stale_packets::StalePackets;
+use super::stale_packets::StalePacketFilter;
 use super::{
     ActorMessage, ControlPlaneState, Output, SessionInput, ShardContext, TimerKey, TunnelInput, accept,
     owner_relay, pseudowires, ride_through, session, sites, tunnel,
@@ -31,7 +31,7 @@ const LOG_TARGET: &str = "holdfast::actors::shard";
 #[derive(Debug)]
 pub struct ShardEngine {
     context: Rc<ShardContext>,
-    stale: StalePackets,
+    stale: StalePacketFilter,
     /// One bit for each of the last packets: set unless the packet was an SCCRQ.
     of_tunnels: u64,
 }
@@ -44,7 +44,7 @@ impl ShardEngine {
     pub fn new(context: Rc<ShardContext>) -> Self {
         Self {
             context,
-            stale: StalePackets::default(),
+            stale: StalePacketFilter::default(),
             of_tunnels: 0,
         }
     }
@@ -59,7 +59,7 @@ impl ShardEngine {
 
     /// Handles a packet from the packet thread or from another node. `waiting` is the number of packets
     /// queued behind it.
-    pub fn handle_packet(&mut self, packet: Inbound, waiting: usize) {
+    pub fn handle_packet(&mut self, packet: InboundMessage, waiting: usize) {
         self.note_backlog(&packet, waiting);
         let shared = &self.context.shared;
         match self.stale.is_stale(shared.clock.since_boot(), &packet, waiting) {
@@ -179,9 +179,9 @@ impl ShardEngine {
     }
 
     /// Handles the packet here, relays it to its owner, or holds it for the next owner.
-    fn route(&self, packet: Inbound) {
+    fn route(&self, packet: InboundMessage) {
         match packet {
-            Inbound::Relayed { epoch, message } => {
+            InboundMessage::Relayed { epoch, message } => {
                 if let Some(packet) = owner_relay::receive_relayed(&self.context, epoch, *message) {
                     self.deliver(packet, true);
                 }
@@ -199,20 +199,20 @@ impl ShardEngine {
     }
 
     /// Handles a packet for a tunnel of this node.
-    fn deliver(&self, packet: Inbound, relayed: bool) {
+    fn deliver(&self, packet: InboundMessage, relayed: bool) {
         match packet {
-            Inbound::Relayed { .. } => {}
-            Inbound::Disconnect {
+            InboundMessage::Relayed { .. } => {}
+            InboundMessage::Disconnect {
                 tunnel,
                 session: Some(session),
             } => self.dispatch_session_command((tunnel, session), SessionCommand::administrative_end()),
-            Inbound::Disconnect {
+            InboundMessage::Disconnect {
                 tunnel,
                 session: None,
             } => self
                 .context
                 .send_to_tunnel(tunnel, TunnelCommand::administrative_end()),
-            Inbound::Control {
+            InboundMessage::Control {
                 tunnel: 0,
                 from,
                 to,
@@ -220,7 +220,7 @@ impl ShardEngine {
             } => {
                 accept::on_sccrq(&self.context, from, to, &datagram, relayed);
             }
-            Inbound::Control {
+            InboundMessage::Control {
                 tunnel,
                 from,
                 datagram,
@@ -238,7 +238,7 @@ impl ShardEngine {
                 self.context
                     .emit(Output::Offer(ActorMessage::Tunnel(tunnel, input)));
             }
-            Inbound::Ppp {
+            InboundMessage::Ppp {
                 tunnel,
                 session,
                 frame,
@@ -254,7 +254,7 @@ impl ShardEngine {
                 let mail = ActorMessage::Session((tunnel, session), SessionInput::Frame(frame));
                 self.context.emit(Output::Offer(mail));
             }
-            Inbound::Mppe {
+            InboundMessage::Mppe {
                 tunnel,
                 session,
                 request,
@@ -262,7 +262,7 @@ impl ShardEngine {
                 self.context
                     .send_to_session((tunnel, session), SessionCommand::Checkpoint(request));
             }
-            Inbound::SequenceLow {
+            InboundMessage::SequenceLow {
                 tunnel,
                 session,
                 reserved,
@@ -270,7 +270,7 @@ impl ShardEngine {
                 self.context
                     .send_to_tunnel(tunnel, TunnelCommand::ReserveNumbers(session, reserved));
             }
-            Inbound::SequenceLow { tunnel, session, .. } => {
+            InboundMessage::SequenceLow { tunnel, session, .. } => {
                 self.context
                     .send_to_session((tunnel, session), SessionCommand::ReserveSequence);
             }
@@ -340,7 +340,7 @@ impl ShardEngine {
         let now = self.context.now().monotonic;
         let early = self.context.early.borrow_mut().take_group(now, group);
         for ((tunnel, session), frame) in early {
-            let packet = Inbound::Ppp {
+            let packet = InboundMessage::Ppp {
                 tunnel,
                 session,
                 frame,
@@ -385,7 +385,7 @@ impl ShardEngine {
 
     /// Estimates how many packets of admitted tunnels are queued. SCCRQs are excluded, because a flood of
     /// them would otherwise block the admission of all LACs.
-    fn note_backlog(&mut self, taken: &Inbound, waiting: usize) {
+    fn note_backlog(&mut self, taken: &InboundMessage, waiting: usize) {
         let is_of_tunnel = relay_codec::tunnel_of(taken).is_some();
         self.of_tunnels = self.of_tunnels << 1 | u64::from(is_of_tunnel);
         let share = self.of_tunnels.count_ones() as usize;
@@ -395,7 +395,7 @@ impl ShardEngine {
 
 /// Why a shard restores its tunnels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Restore {
+pub enum RestoreReason {
     /// The process has just taken its groups, so the generations in the table are unused.
     AtStart,
     /// The shard's actors have died. Each tunnel needs a new generation, which fences off their proposals.
@@ -407,7 +407,7 @@ pub enum Restore {
 pub fn restore_tunnels(
     shared: &Arc<ControlPlaneState>,
     index: usize,
-    why: Restore,
+    why: RestoreReason,
 ) -> impl FnOnce(&Table) + use<> {
     let shared = shared.clone();
     move |table| {
@@ -416,8 +416,8 @@ pub fn restore_tunnels(
         };
         for tunnel in table.tunnels().map(|(tunnel, _)| tunnel).filter(is_ours) {
             match why {
-                Restore::AfterCrash => shared.shards[index].send(ShardInput::Reclaim { tunnel }),
-                Restore::AtStart => shared.shards[index].send(ShardInput::Birth {
+                RestoreReason::AfterCrash => shared.shards[index].send(ShardInput::Reclaim { tunnel }),
+                RestoreReason::AtStart => shared.shards[index].send(ShardInput::Birth {
                     tunnel,
                     image: TunnelSnapshot::of(table, tunnel).map(Box::new),
                     refusal: None,
@@ -439,5 +439,5 @@ pub(super) fn reclaim_tunnel(shared: &ControlPlaneState, tunnel: TunnelId) {
     };
     shared
         .table
-        .propose(ReplyTo::Birth { tunnel, key: None }, command);
+        .propose(ProposalReplyTarget::Birth { tunnel, key: None }, command);
 }

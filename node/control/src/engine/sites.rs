@@ -13,11 +13,13 @@ use std::time::Duration;
 use holdfast_cluster::limits::{OUTGOING_CALLS_FROM, SITES_FROM};
 use holdfast_cluster::records::{Site, Why};
 use holdfast_config::{Config, SiteConfig};
-use holdfast_lns::dialling::endpoint::Endpoint;
+use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
 use holdfast_lns::dialling::redial_backoff::RedialBackoff;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_lns::session::{Denial, Grant};
-use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile, Service};
+use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
+use holdfast_lns::subscriber_profile::{
+    AddressAssignment, PrefixAssignment, ServiceSettings, SubscriberProfile,
+};
 use holdfast_lns::tunnel::Tunnel;
 use holdfast_lns::{Now, fnv1a};
 use holdfast_ppp::{Calling, LinkConfig, Login, Secret};
@@ -25,9 +27,9 @@ use holdfast_protocol::{Group, TunnelId};
 use holdfast_runtime::messages::TunnelCommand;
 use holdfast_telemetry::metrics::Counter;
 
-use super::dialler::{self, Target};
+use super::dialler::{self, TargetLns};
 use super::{ControlPlaneState, ShardContext, accept};
-pub use behind_lac::CallableTunnels;
+pub use behind_lac::OutgoingCallTunnels;
 
 const LOG_TARGET: &str = "holdfast::actors::sites";
 
@@ -39,13 +41,13 @@ const ECHO_FAILURES: u32 = 3;
 /// The dial attempts for the sites that a shard is responsible for. This state is not replicated, so a new owner starts
 /// without it.
 #[derive(Debug, Default)]
-pub struct Sites {
+pub struct SiteDialState {
     next_look: Duration,
-    attempts: BTreeMap<String, Attempts>,
+    attempts: BTreeMap<String, SiteDialBackoff>,
 }
 
 #[derive(Debug, Default)]
-struct Attempts {
+struct SiteDialBackoff {
     patience: RedialBackoff,
     /// The address of the last attempt.
     endpoint: Option<SocketAddr>,
@@ -60,7 +62,7 @@ pub fn poll(shard: &ShardContext) {
     }
     sites.next_look = now + POLL_INTERVAL;
     let config = shared.config.load();
-    let callable = CallableTunnels::default();
+    let callable = OutgoingCallTunnels::default();
     for site in &config.sites {
         let tunnels = shared.directory.dialled_for(&site.name);
         let sessions = shared.directory.lines().get(&site.name).sessions;
@@ -86,9 +88,9 @@ pub fn poll(shard: &ShardContext) {
     }
 }
 
-impl Sites {
+impl SiteDialState {
     /// Dials a site that has neither a tunnel nor a session, if this shard is responsible for it.
-    fn dial(&mut self, shard: &ShardContext, site: &SiteConfig, callable: &CallableTunnels) {
+    fn dial(&mut self, shard: &ShardContext, site: &SiteConfig, callable: &OutgoingCallTunnels) {
         let all = &mut self.attempts;
         match &site.lac {
             Some(lac) => {
@@ -117,7 +119,7 @@ fn group_of_name(name: &str) -> Group {
 }
 
 /// Dials the site if the backoff has expired and the far end has not dialled in.
-fn dial_if_due(shard: &ShardContext, site: &SiteConfig, attempts: &mut Attempts) {
+fn dial_if_due(shard: &ShardContext, site: &SiteConfig, attempts: &mut SiteDialBackoff) {
     let shared = &shard.shared;
     let now = shard.now().monotonic;
     if blocking_reason(shared, site).is_some() || is_called_by_peer(shared, site) {
@@ -143,9 +145,9 @@ fn dial_if_due(shard: &ShardContext, site: &SiteConfig, attempts: &mut Attempts)
 }
 
 /// Returns a target for each address of the site, or `None` while a DNS lookup is running.
-fn targets(shard: &ShardContext, site: &SiteConfig) -> Option<Vec<Target>> {
+fn targets(shard: &ShardContext, site: &SiteConfig) -> Option<Vec<TargetLns>> {
     let (mut listed, mut is_pending) = (Vec::new(), false);
-    for target in Target::for_site(site) {
+    for target in TargetLns::for_site(site) {
         let resolved = dialler::resolve(shard, &target.endpoint);
         is_pending |= resolved.is_pending;
         for address in resolved.addresses {
@@ -165,7 +167,7 @@ fn is_dialable(shared: &ControlPlaneState, site: &SiteConfig, address: SocketAdd
 
 /// Why none of the site's DNS names gives an address to dial.
 fn unresolved(shared: &ControlPlaneState, site: &SiteConfig) -> Option<String> {
-    let why_not = |endpoint: &Endpoint| {
+    let why_not = |endpoint: &LnsAddressOrHostname| {
         let resolved = dialler::cached(shared, endpoint);
         let why = match resolved.addresses.as_slice() {
             [] => resolved.error?,
@@ -204,7 +206,7 @@ fn blocking_reason(shared: &ControlPlaneState, site: &SiteConfig) -> Option<&'st
 pub fn why_not_dialled(
     shared: &ControlPlaneState,
     site: &SiteConfig,
-    callable: &CallableTunnels,
+    callable: &OutgoingCallTunnels,
 ) -> Option<String> {
     if let Some(lac) = &site.lac {
         let Some(tunnel) = callable.current(shared, lac) else {
@@ -314,33 +316,34 @@ pub fn link_config(config: &Config, name: &str) -> LinkConfig {
 }
 
 /// The addresses, routes and policy of a site's session.
-pub fn grant(shared: &ControlPlaneState, name: &str) -> Result<Grant, Denial> {
+pub fn grant(shared: &ControlPlaneState, name: &str) -> Result<AuthorizedLogin, LoginDenial> {
     let config = shared.config.load();
     let gone = || {
-        Denial::new(
+        LoginDenial::new(
             "",
             Why::Misconfigured,
             "the [[site]] was removed from the configuration",
         )
     };
     let site = config.site(name).ok_or_else(gone)?;
-    let mut profile = Profile {
+    let mut profile = SubscriberProfile {
         user: display_name(name),
-        ipv4: site.ipv4.then_some(Assignment::Pool(None)),
+        ipv4: site.ipv4.then_some(AddressAssignment::Pool(None)),
         link_prefix: site.ipv6.then_some(PrefixAssignment::Pool(None)),
         routes: site.routes.clone(),
         mppe: Some(super::login::mppe::supported(shared, site.mppe.mode())?),
-        service: Service {
+        service: ServiceSettings {
             policy: site.policy.clone().unwrap_or_default(),
-            ..Service::default()
+            ..ServiceSettings::default()
         },
-        ..Profile::default()
+        ..SubscriberProfile::default()
     };
     let completed = shared.subscribers.policies.load().complete(&mut profile);
-    let unknown =
-        |error: holdfast_aaa::policy::UnknownPolicy| Denial::new("", Why::Misconfigured, error.to_string());
+    let unknown = |error: holdfast_aaa::policy::UnknownPolicy| {
+        LoginDenial::new("", Why::Misconfigured, error.to_string())
+    };
     completed.map_err(unknown)?;
-    Ok(Grant::elsewhere(profile))
+    Ok(AuthorizedLogin::elsewhere(profile))
 }
 
 /// Logs that a site-to-site tunnel is up. The call history records why it ends.

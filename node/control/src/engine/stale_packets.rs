@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use holdfast_io::Inbound;
+use holdfast_io::InboundMessage;
 use holdfast_io::inbound::{SETUP_MESSAGE_MAX_AGE, is_setup_frame};
 
 /// Tracks the stalls of a shard's thread, and the packets that arrived during them.
 #[derive(Debug, Default)]
-pub struct StalePackets {
+pub struct StalePacketFilter {
     /// When the thread last ran.
     ran: Option<Duration>,
     /// The end of a stall whose packets have not been counted yet.
@@ -21,7 +21,7 @@ pub struct StalePackets {
     keeps_sccrqs: bool,
 }
 
-impl StalePackets {
+impl StalePacketFilter {
     /// Records that the thread is running. It must be called regularly, even while no packets arrive.
     pub fn note_running(&mut self, now: Duration) {
         if self
@@ -41,7 +41,7 @@ impl StalePackets {
     }
 
     /// Whether a packet that was just taken from the inbox must be dropped. `waiting` more are behind it.
-    pub fn is_stale(&mut self, now: Duration, packet: &Inbound, waiting: usize) -> bool {
+    pub fn is_stale(&mut self, now: Duration, packet: &InboundMessage, waiting: usize) -> bool {
         self.note_running(now);
         if self
             .resumed
@@ -56,12 +56,14 @@ impl StalePackets {
     }
 }
 
-fn is_setup(packet: &Inbound, keeps_sccrqs: bool) -> bool {
+fn is_setup(packet: &InboundMessage, keeps_sccrqs: bool) -> bool {
     match packet {
-        Inbound::Control { tunnel, .. } => *tunnel == 0 && !keeps_sccrqs,
-        Inbound::Ppp { frame, .. } => is_setup_frame(frame),
-        Inbound::Relayed { message, .. } => is_setup(message, keeps_sccrqs),
-        Inbound::Disconnect { .. } | Inbound::SequenceLow { .. } | Inbound::Mppe { .. } => false,
+        InboundMessage::Control { tunnel, .. } => *tunnel == 0 && !keeps_sccrqs,
+        InboundMessage::Ppp { frame, .. } => is_setup_frame(frame),
+        InboundMessage::Relayed { message, .. } => is_setup(message, keeps_sccrqs),
+        InboundMessage::Disconnect { .. }
+        | InboundMessage::SequenceLow { .. }
+        | InboundMessage::Mppe { .. } => false,
     }
 }
 
@@ -74,8 +76,8 @@ mod tests {
     const CONFIGURE_REQUEST: u8 = 1;
     const ECHO_REQUEST: u8 = 9;
 
-    fn is_stale(stale: &mut StalePackets, now_ms: u64, lcp_code: u8, waiting: usize) -> bool {
-        let packet = Inbound::Ppp {
+    fn is_stale(stale: &mut StalePacketFilter, now_ms: u64, lcp_code: u8, waiting: usize) -> bool {
+        let packet = InboundMessage::Ppp {
             tunnel: TunnelId::new(1).unwrap(),
             session: SessionId::new(1).unwrap(),
             frame: vec![0xc0, 0x21, lcp_code, 1, 0, 4],
@@ -85,7 +87,7 @@ mod tests {
 
     #[test]
     fn only_setup_packets_queued_during_a_stall_are_dropped() {
-        let mut stale = StalePackets::default();
+        let mut stale = StalePacketFilter::default();
         assert!(!is_stale(&mut stale, 5_000, CONFIGURE_REQUEST, 0));
         assert!(
             !is_stale(&mut stale, 5_900, CONFIGURE_REQUEST, 0),
@@ -102,16 +104,16 @@ mod tests {
     }
 
     #[test]
-    fn start_drops_queued_ppp_setup_and_a_slow_start_also_sccrqs() {
+    fn startup_drops_queued_ppp_setup_but_drops_sccrqs_only_if_slow() {
         let address = ([192, 0, 2, 1], 1701).into();
-        let sccrq = Inbound::Control {
+        let sccrq = InboundMessage::Control {
             from: address,
             to: address,
             tunnel: 0,
             datagram: Vec::new(),
         };
         for (start_ms, is_slow) in [(900, false), (5_000, true)] {
-            let (mut stale, now) = (StalePackets::default(), Duration::from_millis(start_ms));
+            let (mut stale, now) = (StalePacketFilter::default(), Duration::from_millis(start_ms));
             stale.note_start(now, Duration::ZERO, 2);
             assert!(is_stale(&mut stale, start_ms, CONFIGURE_REQUEST, 2));
             assert_eq!(stale.is_stale(now, &sccrq, 1), is_slow);
@@ -121,7 +123,7 @@ mod tests {
 
     #[test]
     fn stall_with_an_empty_inbox_drops_no_later_packet() {
-        let mut stale = StalePackets::default();
+        let mut stale = StalePacketFilter::default();
         for now_ms in [0, 5_000, 5_500, 6_000] {
             stale.note_running(Duration::from_millis(now_ms));
         }

@@ -10,7 +10,9 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
 use holdfast_aaa::address_conflict::UserNameMatcher;
-use holdfast_aaa::{AttributeCounts, Filters, LocalUsers, Policies, Pools, Prefixes, UnknownNames};
+use holdfast_aaa::{
+    AttributeCounts, Filters, LocalUsers, Policies, Pools, PrefixAllocator, UnknownPolicyCounts,
+};
 use holdfast_cluster::limits::{SESSIONS_MAX, outbox_max};
 use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{Life, Table};
@@ -19,7 +21,7 @@ use holdfast_config::values::networks::NON_POOL_NETWORKS_MAX;
 use holdfast_lns::Now;
 use holdfast_lns::admission::login_throttle::LoginThrottle;
 use holdfast_lns::admission::sccrq_queue::WAITING_MAX;
-use holdfast_lns::admission::{Admission, AdmissionLimits};
+use holdfast_lns::admission::{AdmissionLimits, TunnelAdmission};
 use holdfast_lns::dialling::endpoint_health::EndpointHealth;
 use holdfast_lns::ipv6::dhcp6::Duid;
 use holdfast_lns::tunnel::CallRefusal;
@@ -30,11 +32,11 @@ use holdfast_runtime::members::handover::GroupHandovers;
 use holdfast_runtime::messages::{SessionCommand, ShardInput, ShardSender, TunnelCommand};
 use holdfast_runtime::table::TableHandle;
 use holdfast_runtime::table::forwarding::filter_sets::FilterCombinations;
-use holdfast_runtime::table::forwarding::packet_path::PacketPath;
+use holdfast_runtime::table::forwarding::packet_path::DataplaneControl;
 use holdfast_runtime::table::forwarding::route_sync::RouteSync;
-use holdfast_runtime::table::forwarding::{AddressPools, Forwarding};
-use holdfast_runtime::table::indexes::directory::Directory;
-use holdfast_telemetry::dates::{self, WallTime, Zone};
+use holdfast_runtime::table::forwarding::{AddressPools, ForwardingUpdater};
+use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
+use holdfast_telemetry::dates::{self, TimeZoneFn, WallTime};
 use holdfast_telemetry::metrics::{Limit, Metrics};
 
 use super::{accept, setup_pacing};
@@ -48,7 +50,7 @@ pub trait Clock: Debug + Send + Sync {
     fn unix(&self) -> Duration;
 
     /// The time zone of dates that have no offset.
-    fn zone(&self) -> Zone {
+    fn zone(&self) -> TimeZoneFn {
         dates::UTC
     }
 }
@@ -62,7 +64,7 @@ pub struct EngineHandles {
     /// The queue to the session table.
     pub table: TableHandle,
     /// Indexes over the session table.
-    pub directory: Arc<Directory>,
+    pub directory: Arc<TunnelSessionIndex>,
     /// The queues to the shards, by number.
     pub shards: Vec<ShardSender>,
     /// `None` on a standalone node.
@@ -79,7 +81,7 @@ pub struct EngineHandles {
 pub struct ControlPlaneState {
     surroundings: EngineHandles,
     /// Users, policies and pools.
-    pub subscribers: Subscribers,
+    pub subscribers: UsersPoliciesAndPools,
     /// Admission of new tunnels and calls.
     pub gate: Arc<AdmissionState>,
     /// The other LNSs that this node dials.
@@ -92,28 +94,28 @@ pub struct ControlPlaneState {
 
 /// Users, policies and pools.
 #[derive(Debug)]
-pub struct Subscribers {
+pub struct UsersPoliciesAndPools {
     /// The users of the configuration.
     pub users: ArcSwap<LocalUsers>,
     /// The policies: rate limits, timeouts and filters.
     pub policies: ArcSwap<Policies>,
     /// Policy and filter names that RADIUS servers have sent and the configuration does not have.
-    pub unknown_names: Mutex<UnknownNames>,
+    pub unknown_names: Mutex<UnknownPolicyCounts>,
     /// RADIUS attributes that had no effect or caused a rejection.
     pub attribute_counts: Mutex<AttributeCounts>,
     /// The assigned and the free IPv4 addresses.
     pub pools: Arc<Mutex<Pools>>,
     /// The assigned and the free IPv6 prefixes.
-    pub prefixes: Arc<Mutex<Prefixes>>,
+    pub prefixes: Arc<Mutex<PrefixAllocator>>,
     /// The DUID of the DHCPv6 server.
     pub duid: Duid,
     /// A cache of the link settings for each LAC profile. A reload clears it.
     pub link_configs: DashMap<String, Arc<LinkConfig>>,
 }
 
-impl Subscribers {
+impl UsersPoliciesAndPools {
     /// The unknown policy and filter names, locked.
-    pub fn unknown_names(&self) -> MutexGuard<'_, UnknownNames> {
+    pub fn unknown_names(&self) -> MutexGuard<'_, UnknownPolicyCounts> {
         self.unknown_names
             .lock()
             .expect("nothing panics with the names locked")
@@ -131,7 +133,7 @@ impl Subscribers {
 #[derive(Debug)]
 pub struct AdmissionState {
     /// Admission control for new peers. It is locked only to admit tunnels.
-    pub admission: Arc<Mutex<Admission>>,
+    pub admission: Arc<Mutex<TunnelAdmission>>,
     /// New calls and tunnels are refused: the node is being shut down.
     pub closing: AtomicBool,
     /// Subscriber lines that redial too often. It is locked once per call.
@@ -180,7 +182,7 @@ impl ControlPlaneState {
             super::ride_through::REPLIES_PER_SECOND_MAX.into(),
         );
         let cluster_id = config.cluster.as_ref().map(|cluster| &cluster.id);
-        let subscribers = Subscribers {
+        let subscribers = UsersPoliciesAndPools {
             users: ArcSwap::from_pointee(LocalUsers::from_config(&config)),
             policies: ArcSwap::from_pointee(Policies::of(&config)),
             unknown_names: Mutex::default(),
@@ -191,7 +193,7 @@ impl ControlPlaneState {
             link_configs: DashMap::new(),
         };
         let gate = AdmissionState {
-            admission: Arc::new(Mutex::new(Admission::new(now, admission_limits(&config)))),
+            admission: Arc::new(Mutex::new(TunnelAdmission::new(now, admission_limits(&config)))),
             redials: Mutex::default(),
             closing: AtomicBool::new(false),
             departures: Arc::default(),
@@ -210,15 +212,15 @@ impl ControlPlaneState {
     /// Creates the part of the table's engine that keeps this state up to date.
     pub fn forwarding(
         &self,
-        packets: Box<dyn PacketPath>,
+        packets: Box<dyn DataplaneControl>,
         reach: RouteSync,
         filters: Arc<Filters>,
-    ) -> Forwarding {
+    ) -> ForwardingUpdater {
         let stocks = AddressPools {
             pools: self.subscribers.pools.clone(),
             prefixes: self.subscribers.prefixes.clone(),
         };
-        Forwarding::new(
+        ForwardingUpdater::new(
             packets,
             self.directory.clone(),
             self.gate.admission.clone(),
@@ -380,7 +382,7 @@ fn build_pools(
     now: Duration,
 ) -> AddressPools {
     let mut pools = Pools::new(&config.pools, &config.users);
-    let mut prefixes = Prefixes::new(&config.pools, &config.users);
+    let mut prefixes = PrefixAllocator::new(&config.pools, &config.users);
     pools.set_user_matcher(UserNameMatcher::from_config(config));
     prefixes.set_user_matcher(UserNameMatcher::from_config(config));
     if let Some(cluster) = cluster {

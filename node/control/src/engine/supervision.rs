@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn twenty_panics_are_survived_and_a_loop_is_not() {
+    fn twenty_panics_are_tolerated_but_a_panic_loop_is_fatal() {
         let mut history = PanicHistory::default();
         for _ in 0..20 {
             assert!(!history.panicked(at(1)));

@@ -7,9 +7,9 @@ use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::{Reason, SessionRow};
 use holdfast_io::packet_capture::CapturedPacket;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_lns::session::{Denial, Grant, Session};
+use holdfast_lns::session::{AuthorizedLogin, LoginDenial, Session};
 use holdfast_management::support::{
-    LineIds, TraceEvent, TraceSubject, TracedControlMessage, data_message, disconnect_reasons,
+    AccessLineIds, TraceEvent, TraceSubject, TracedControlMessage, data_message, disconnect_reasons,
     frame_in_words, frame_without_secrets,
 };
 use holdfast_ppp::frame;
@@ -45,15 +45,15 @@ impl SessionEvent<'_> {
     }
 
     /// The event for an accepted or rejected login.
-    pub fn decided(decision: &Result<Grant, Denial>) -> Self {
+    pub fn decided(decision: &Result<AuthorizedLogin, LoginDenial>) -> Self {
         Self::Words(match decision {
             Ok(grant) => format!("login accepted: {}", describe_grant(grant)),
-            Err(Denial { reason, .. }) => disconnect_reasons::cause(reason.why(), &reason.detail),
+            Err(LoginDenial { reason, .. }) => disconnect_reasons::cause(reason.why(), &reason.detail),
         })
     }
 }
 
-fn describe_grant(grant: &Grant) -> String {
+fn describe_grant(grant: &AuthorizedLogin) -> String {
     let networks = [grant.link_prefix, grant.delegated_prefix].into_iter().flatten();
     let address = grant.address.map(|address| address.to_string());
     let mut what: Vec<String> = address
@@ -258,7 +258,7 @@ fn of_tunnel(shared: &ControlPlaneState, tunnel: TunnelId, subject: &TraceSubjec
 }
 
 fn subscriber(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionRow) -> TraceSubject {
-    let line = LineIds::of(row);
+    let line = AccessLineIds::of(row);
     TraceSubject {
         circuit_id: line.circuit_id.to_vec(),
         remote_id: line.remote_id.to_vec(),

@@ -15,9 +15,9 @@ use std::time::Duration;
 use holdfast_cluster::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, RemoveTunnel};
 use holdfast_cluster::records::{Caller, Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Life, Refusal};
-use holdfast_dataplane::TunnelShared;
-use holdfast_lns::reason::{self, SessionEnd};
-use holdfast_lns::ride_through::audit::Audit;
+use holdfast_dataplane::SharedTunnelState;
+use holdfast_lns::reason::{self, SessionEndCause};
+use holdfast_lns::ride_through::audit::SessionLivenessAudit;
 use holdfast_lns::tunnel::{Command, SessionRequest, Tunnel};
 use holdfast_lns::{Now, terminate_cause};
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -25,11 +25,11 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
 use holdfast_protocol::{SessionId, TunnelId};
-use holdfast_runtime::members::handover::InProgressFlag;
+use holdfast_runtime::members::handover::BusyTunnelGuard;
 use holdfast_runtime::messages::{
     OutboundCallResult, SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot, session_row,
 };
-use holdfast_runtime::table::ReplyTo;
+use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;
 
 use super::lcp_terminate::{self, TunnelTeardown};
@@ -99,18 +99,18 @@ pub struct TunnelEngine {
     local: Option<SocketAddr>,
     profile: String,
     initiator: Initiator,
-    shared: Option<Arc<TunnelShared>>,
+    shared: Option<Arc<SharedTunnelState>>,
     panics: PanicHistory,
     give_up: bool,
     /// Whether the tunnel has work in progress that another owner would have to start again.
-    under_way: InProgressFlag,
+    under_way: BusyTunnelGuard,
     /// Sessions whose PPP negotiation was under way when the tunnel was restored.
     begun: BTreeSet<SessionId>,
     /// Commands that arrived while there was no core.
     waiting: Vec<TunnelCommand>,
     /// The tunnel's subscribers are being sent Terminate-Requests.
     closing: bool,
-    audit: Option<Box<Audit>>,
+    audit: Option<Box<SessionLivenessAudit>>,
     /// The end of the last outage that this actor has audited, in the table's elapsed time.
     outage_ms: u64,
 }
@@ -185,7 +185,7 @@ impl TunnelEngine {
     pub fn new(shard: Rc<ShardContext>, id: TunnelId) -> Self {
         let departures = shard.shared.gate.departures.clone();
         Self {
-            under_way: InProgressFlag::new(departures, id.group()),
+            under_way: BusyTunnelGuard::new(departures, id.group()),
             shard,
             id,
             begun: BTreeSet::new(),
@@ -403,7 +403,7 @@ impl TunnelEngine {
             change.received = None;
         }
         let (life, revision) = (Life::new(change.life), change.revision);
-        let reply = ReplyTo::Change {
+        let reply = ProposalReplyTarget::Change {
             tunnel: self.id,
             life,
             revision,
@@ -432,11 +432,11 @@ impl TunnelEngine {
         self.shard
             .shared
             .table
-            .propose(ReplyTo::Removal { tunnel: self.id }, command);
+            .propose(ProposalReplyTarget::Removal { tunnel: self.id }, command);
     }
 
     fn clear_replaced(&mut self, session: SessionId) {
-        let end = SessionEnd {
+        let end = SessionEndCause {
             terminate_cause: terminate_cause::ADMIN_RESET,
             reason: reason::of(Why::Replaced, ""),
         };
@@ -452,7 +452,7 @@ impl TunnelEngine {
         };
         let text = reason.map_or(&[][..], |reason| &reason.detail);
         let cdn = Cdn::new(ResultCode::with_error(result, error_code::NONE, text));
-        let end = SessionEnd {
+        let end = SessionEndCause {
             terminate_cause: terminate_cause::USER_REQUEST,
             reason: reason.cloned().unwrap_or_default(),
         };
@@ -471,7 +471,7 @@ impl TunnelEngine {
         });
     }
 
-    fn clear(&mut self, session: SessionId, text: &'static str, end: SessionEnd) {
+    fn clear(&mut self, session: SessionId, text: &'static str, end: SessionEndCause) {
         let result = ResultCode::with_error(call_result::ADMINISTRATIVE, error_code::NONE, text);
         lcp_terminate::send_terminate_request(&self.shard, (self.id, session));
         self.run(|core, now| core.disconnect(now, session, Cdn::new(result), end));
@@ -526,7 +526,7 @@ impl TunnelEngine {
             }
             TunnelCommand::ClearUndecodable(session, why) => {
                 let text = "cannot decode the session's stored state";
-                let end = SessionEnd {
+                let end = SessionEndCause {
                     terminate_cause: terminate_cause::ADMIN_RESET,
                     reason: reason::of(why, text),
                 };
@@ -535,7 +535,7 @@ impl TunnelEngine {
             TunnelCommand::ClearRefused(session, user) => {
                 let text = "no address available";
                 let detail = "the session table repeatedly rejected the subscriber's addresses";
-                let end = SessionEnd {
+                let end = SessionEndCause {
                     terminate_cause: terminate_cause::NAS_ERROR,
                     reason: reason::with_user(reason::of(Why::AddressInUse, detail), &user),
                 };
@@ -563,14 +563,14 @@ impl TunnelEngine {
                 self.run(|core, now| core.reserve_circuit_numbers(now, session, from))
             }
             TunnelCommand::ClearCircuit(session, why, detail) => {
-                let end = SessionEnd {
+                let end = SessionEndCause {
                     terminate_cause: terminate_cause::ADMIN_RESET,
                     reason: reason::of(why, detail),
                 };
                 self.clear(session, "the pseudowire was reset", end);
             }
             TunnelCommand::ClearSite(session) => {
-                let end = SessionEnd {
+                let end = SessionEndCause {
                     terminate_cause: terminate_cause::ADMIN_RESET,
                     reason: reason::of(Why::SiteSpare, ""),
                 };

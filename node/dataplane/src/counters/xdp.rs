@@ -2,12 +2,12 @@
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 
-use crate::ledger::{self, Counts};
+use crate::ledger::{self, TrafficCounts};
 
 /// A [`crate::xdp::FlowEntry`] in the kernel's map: one direction of a session.
 #[derive(Debug, Default)]
 #[repr(C)]
-pub struct XdpSlot {
+pub struct XdpFlowSlot {
     /// The fields before the counters.
     pub way: [AtomicU8; 32],
     /// Packet and byte counters. Only the kernel writes them.
@@ -17,7 +17,7 @@ pub struct XdpSlot {
     limit: AtomicU64,
 }
 
-impl XdpSlot {
+impl XdpFlowSlot {
     /// Overwrites an unused slot with the bytes of a [`crate::xdp::FlowEntry`].
     pub fn fill(&self, bytes: [u8; 64]) {
         let (way, rest) = bytes.split_at(self.way.len());
@@ -37,9 +37,9 @@ impl XdpSlot {
 
 /// The XDP map slots that hold the counters of one session.
 #[derive(Clone, Copy, Debug)]
-pub struct XdpSlots {
+pub struct SessionXdpSlots {
     /// The upstream slot, then the downstream slot.
-    pub directions: &'static [XdpSlot; 2],
+    pub directions: &'static [XdpFlowSlot; 2],
     /// Packets dropped by the rate limit, upstream then downstream. The fast path leaves all other drops to
     /// the slow path.
     pub policed: &'static [AtomicU64; 2],
@@ -48,7 +48,7 @@ pub struct XdpSlots {
 /// Packet and byte counts, and the number of packets dropped by the rate limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct XdpTotals {
-    pub(super) counts: Counts,
+    pub(super) counts: TrafficCounts,
     pub(super) policed: [u64; 2],
 }
 
@@ -56,19 +56,19 @@ pub(super) struct XdpTotals {
 /// sessions never change once they carry traffic, so `earlier` needs no allocation.
 #[derive(Debug, Default)]
 pub(super) struct XdpCounters {
-    pub(super) current: Option<XdpSlots>,
+    pub(super) current: Option<SessionXdpSlots>,
     earlier: Option<Box<ReplacedSlots>>,
 }
 
 #[derive(Debug, Default)]
 struct ReplacedSlots {
     /// Replaced slots in which in-flight packets may still be counted.
-    retiring: Vec<XdpSlots>,
+    retiring: Vec<SessionXdpSlots>,
     ended: XdpTotals,
 }
 
 impl XdpTotals {
-    pub(super) fn plus(self, slots: &XdpSlots) -> Self {
+    pub(super) fn plus(self, slots: &SessionXdpSlots) -> Self {
         let more = std::array::from_fn(|at| slots.directions[at / 2].counted[at % 2].load(Relaxed));
         Self {
             counts: ledger::sum(self.counts, more),
@@ -88,7 +88,7 @@ impl XdpCounters {
             .fold(earlier.unwrap_or_default(), XdpTotals::plus)
     }
 
-    pub(super) fn begin(&mut self, slots: XdpSlots) {
+    pub(super) fn begin(&mut self, slots: SessionXdpSlots) {
         if let Some(replaced) = self.current.replace(slots) {
             self.earlier.get_or_insert_default().retiring.push(replaced);
         }
@@ -96,8 +96,8 @@ impl XdpCounters {
 
     /// Releases `slots` and returns the sum over all released slots, or `None` if `slots` do not belong to
     /// this session.
-    pub(super) fn end(&mut self, slots: XdpSlots) -> Option<Counts> {
-        let is_meant = |known: &mut XdpSlots| std::ptr::eq(known.policed, slots.policed);
+    pub(super) fn end(&mut self, slots: SessionXdpSlots) -> Option<TrafficCounts> {
+        let is_meant = |known: &mut SessionXdpSlots| std::ptr::eq(known.policed, slots.policed);
         if self.current.take_if(is_meant).is_none() {
             let retiring = &mut self.earlier.as_mut()?.retiring;
             retiring.extract_if(.., is_meant).next()?;
@@ -116,8 +116,8 @@ impl XdpCounters {
 mod tests {
     use super::*;
 
-    fn slots(packets: u64) -> XdpSlots {
-        let slots = XdpSlots {
+    fn slots(packets: u64) -> SessionXdpSlots {
+        let slots = SessionXdpSlots {
             directions: Box::leak(Box::default()),
             policed: Box::leak(Box::default()),
         };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_protocol::{SessionIds, v3};
 
 use super::frame::{self, ADDRESSES, HEADER, MIN_FRAME_LEN, TAG, Tag};
-use super::{CircuitEntry, Vlan};
+use super::{EthernetPseudowireEntry, Vlan};
 use crate::routes::TrustedKeyMap;
 use crate::{DropReason, header};
 
@@ -18,12 +18,12 @@ const SLOTS: usize = 4_096;
 /// Interval at which an unanswered request for sequence numbers is repeated.
 const SEQUENCE_REQUEST_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-type Slots = Box<[Option<SessionIds>]>;
+type SessionsByVlan = Box<[Option<SessionIds>]>;
 
 /// The lookup key for data messages of a static pseudowire. The operator chooses its Session ID, so the ID
 /// does not encode a tunnel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum StaticKey {
+pub enum StaticPseudowireKey {
     /// The peer's address and the Session ID (V-48).
     Id(SocketAddr, u32),
     /// The peer's address and the local address (RFC 8159).
@@ -32,11 +32,11 @@ pub enum StaticKey {
 
 /// The forwarding state of one Ethernet pseudowire.
 #[derive(Debug)]
-pub struct Circuit {
+pub struct EthernetPseudowire {
     /// The pseudowire's settings.
-    pub entry: CircuitEntry,
-    /// The value of [`Circuits::attached`] when the pseudowire was attached, or `None` if this node may not
-    /// use the trunk for it.
+    pub entry: EthernetPseudowireEntry,
+    /// The value of [`EthernetPseudowireTable::attached`] when the pseudowire was attached, or `None` if this
+    /// node may not use the trunk for it.
     attached: Option<u64>,
     /// The current one-second window, and the number of broadcasts to and from the trunk in that window.
     broadcasts: (u64, [u32; 2]),
@@ -45,18 +45,18 @@ pub struct Circuit {
 
 /// All Ethernet pseudowires of a shard, indexed by session, by static key and by VLAN.
 #[derive(Debug, Default)]
-pub struct Circuits {
-    by_session: TrustedKeyMap<u32, Circuit>,
+pub struct EthernetPseudowireTable {
+    by_session: TrustedKeyMap<u32, EthernetPseudowire>,
     /// Static pseudowires by key. A key has several sessions only until the duplicates are closed.
-    fixed: HashMap<StaticKey, Vec<SessionIds>>,
+    fixed: HashMap<StaticPseudowireKey, Vec<SessionIds>>,
     /// The attached pseudowires of each trunk. A node has few trunks.
-    trunks: Vec<(Arc<str>, Slots)>,
+    trunks: Vec<(Arc<str>, SessionsByVlan)>,
     attached: u64,
 }
 
-impl Circuit {
+impl EthernetPseudowire {
     /// Creates a pseudowire that is not attached yet.
-    pub fn new(entry: CircuitEntry) -> Self {
+    pub fn new(entry: EthernetPseudowireEntry) -> Self {
         Self {
             entry,
             attached: None,
@@ -70,7 +70,8 @@ impl Circuit {
         self.attached.is_some()
     }
 
-    /// Returns whether the pseudowire was already attached when [`Circuits::attached`] returned `attached`.
+    /// Returns whether the pseudowire was already attached when [`EthernetPseudowireTable::attached`]
+    /// returned `attached`.
     pub fn was_attached(&self, attached: u64) -> bool {
         self.attached.is_some_and(|since| since <= attached)
     }
@@ -146,15 +147,15 @@ impl Circuit {
     }
 }
 
-impl Circuits {
+impl EthernetPseudowireTable {
     /// The pseudowire of a session, if it carries Ethernet.
     #[inline]
-    pub fn get(&self, ids: SessionIds) -> Option<&Circuit> {
+    pub fn get(&self, ids: SessionIds) -> Option<&EthernetPseudowire> {
         self.by_session.get(&v3::session_id(ids))
     }
 
     /// Mutable variant of [`Self::get`].
-    pub fn get_mut(&mut self, ids: SessionIds) -> Option<&mut Circuit> {
+    pub fn get_mut(&mut self, ids: SessionIds) -> Option<&mut EthernetPseudowire> {
         self.by_session.get_mut(&v3::session_id(ids))
     }
 
@@ -180,25 +181,30 @@ impl Circuits {
         let transport = header::transport(&from);
         let id = transport.session_id(datagram)?;
         // The IPv6 flow label and scope ID are not part of the peer's identity.
-        let by_id = self
-            .fixed
-            .get(&StaticKey::Id(SocketAddr::new(from.ip(), from.port()), id));
+        let by_id = self.fixed.get(&StaticPseudowireKey::Id(
+            SocketAddr::new(from.ip(), from.port()),
+            id,
+        ));
         let keyed = || {
             self.fixed
-                .get(&StaticKey::Keyed(from.ip(), to))
+                .get(&StaticPseudowireKey::Keyed(from.ip(), to))
                 .filter(|_| transport == v3::Transport::Ip)
         };
         by_id.or_else(keyed)?.last().copied()
     }
 
-    pub(crate) fn put(&mut self, ids: SessionIds, entry: CircuitEntry) {
+    pub(crate) fn put(&mut self, ids: SessionIds, entry: EthernetPseudowireEntry) {
         let key = entry.fixed;
         match self.get_mut(ids) {
             Some(known) => {
                 let before = std::mem::replace(&mut known.entry, entry).fixed;
                 self.remove_static_key(ids, before);
             }
-            None => _ = self.by_session.insert(v3::session_id(ids), Circuit::new(entry)),
+            None => {
+                _ = self
+                    .by_session
+                    .insert(v3::session_id(ids), EthernetPseudowire::new(entry))
+            }
         }
         if let Some(key) = key {
             self.fixed.entry(key).or_default().push(ids);
@@ -231,7 +237,7 @@ impl Circuits {
         self.remove_static_key(ids, removed.and_then(|circuit| circuit.entry.fixed));
     }
 
-    fn remove_static_key(&mut self, ids: SessionIds, key: Option<StaticKey>) {
+    fn remove_static_key(&mut self, ids: SessionIds, key: Option<StaticPseudowireKey>) {
         if let Some(Entry::Occupied(mut sessions)) = key.map(|key| self.fixed.entry(key)) {
             sessions.get_mut().retain(|known| *known != ids);
             if sessions.get().is_empty() {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::{Mac, Vlan};
 use crate::DropReason;
-use crate::offload::split::{Split, finish_checksum};
+use crate::offload::split::{GsoSplitLayout, finish_checksum};
 use crate::offload::vnet::{GsoType, VnetHeader};
 
 /// Combined length of the destination and source MAC addresses.
@@ -30,7 +30,7 @@ pub struct Tag(pub [u8; TAG]);
 pub struct ReceivedFrame<'a> {
     bytes: &'a [u8],
     /// For a merged frame: the offset of the IP packet, and how to segment it.
-    split: Option<(usize, Split)>,
+    split: Option<(usize, GsoSplitLayout)>,
 }
 
 impl Tag {
@@ -77,7 +77,7 @@ impl<'a> ReceivedFrame<'a> {
                     checksum_start: start as u16,
                     ..*offload
                 };
-                Split::new(&offload, bytes.get(network..)?).ok()
+                GsoSplitLayout::new(&offload, bytes.get(network..)?).ok()
             });
         let split = Some((network, split.ok_or(DropReason::TrunkOffload)?));
         Ok(Self { bytes, split })

@@ -7,22 +7,22 @@ use super::frame::{ReceivedFrame, Tag, announcement};
 use super::*;
 use crate::offload::vnet::{GsoType, VnetHeader};
 use crate::samples::entries::{SHARDS, format, peer, pseudowire, session, session_id, tunnel, tunnel_id};
-use crate::uplink::{self, ShardPolicy, UplinkAction};
+use crate::uplink::{self, ShardSettings, UplinkAction};
 use crate::{DropReason, ForwardingTable, TableUpdate, checksum};
 
 const NOW: Duration = Duration::from_secs(1_000);
 const HOST: Mac = [2, 0, 0, 0, 0, 1];
 const UNICAST: Mac = [2, 0, 0, 0, 0, 2];
-const POLICY: ShardPolicy = ShardPolicy {
+const POLICY: ShardSettings = ShardSettings {
     shard: 0,
     shards: SHARDS,
     own_address: std::net::Ipv4Addr::UNSPECIFIED,
     has_tun: true,
 };
 
-fn entry(vlan: u16, carries_tag: bool) -> CircuitEntry {
-    CircuitEntry {
-        attachment: Attachment {
+fn entry(vlan: u16, carries_tag: bool) -> EthernetPseudowireEntry {
+    EthernetPseudowireEntry {
+        attachment: TrunkAttachment {
             trunk: "trunk".into(),
             vlan: Vlan::new(vlan),
         },
@@ -40,7 +40,7 @@ fn frame(to: Mac, tags: &[u8]) -> Vec<u8> {
     [&to[..], &HOST, tags, &[0x88, 0xb5], &[7; 46]].concat()
 }
 
-fn on_trunk(circuit: &mut Circuit, frame: &[u8]) -> Result<Vec<u8>, DropReason> {
+fn on_trunk(circuit: &mut EthernetPseudowire, frame: &[u8]) -> Result<Vec<u8>, DropReason> {
     let mut out = [0xee; 100];
     circuit
         .to_trunk(NOW, frame, &mut out)
@@ -48,7 +48,12 @@ fn on_trunk(circuit: &mut Circuit, frame: &[u8]) -> Result<Vec<u8>, DropReason> 
 }
 
 /// Adds session 10 of a tunnel, with a cookie of eight bytes `c0`.
-fn add(table: &mut ForwardingTable, id: u16, (transport, open): (Transport, bool), circuit: CircuitEntry) {
+fn add(
+    table: &mut ForwardingTable,
+    id: u16,
+    (transport, open): (Transport, bool),
+    circuit: EthernetPseudowireEntry,
+) {
     let (mut carrier, mut owner) = (tunnel(id), session(id, 10, [10, 0, 0, id as u8]));
     pseudowire(
         &mut carrier,
@@ -99,7 +104,7 @@ fn classify_static_message(
 
 #[test]
 fn v_02_a_short_frame_is_padded_and_one_without_a_header_is_dropped() {
-    let mut circuit = Circuit::new(entry(0, false));
+    let mut circuit = EthernetPseudowire::new(entry(0, false));
     let short = &frame(UNICAST, &[])[..14];
     assert_eq!(on_trunk(&mut circuit, short), Ok([short, &[0; 46]].concat()));
     assert_eq!(
@@ -143,7 +148,10 @@ fn v_43_no_frame_passes_before_the_session_is_open() {
 #[test]
 fn v_44_tags_from_the_peer_cannot_select_another_vlan() {
     let (theirs, ours) = ([0x81, 0, 0xa3, 0xe7], [0x81, 0, 0, 7]);
-    let (mut port, mut vlan) = (Circuit::new(entry(7, false)), Circuit::new(entry(7, true)));
+    let (mut port, mut vlan) = (
+        EthernetPseudowire::new(entry(7, false)),
+        EthernetPseudowire::new(entry(7, true)),
+    );
     assert_eq!(
         on_trunk(&mut port, &frame(UNICAST, &[])),
         Ok(frame(UNICAST, &ours))
@@ -163,7 +171,7 @@ fn v_44_tags_from_the_peer_cannot_select_another_vlan() {
         );
     }
     let to_peer = |vlan, carries_tag| {
-        Circuit::new(entry(vlan, carries_tag)).to_peer(NOW, &frame(UNICAST, &[]), Some(Tag(ours)))
+        EthernetPseudowire::new(entry(vlan, carries_tag)).to_peer(NOW, &frame(UNICAST, &[]), Some(Tag(ours)))
     };
     assert_eq!(
         [to_peer(7, false), to_peer(7, true), to_peer(0, false)],
@@ -177,8 +185,8 @@ fn v_47_keyed_ipv6_accepts_any_session_id_and_either_cookie() {
         ForwardingTable::new(&[]),
         "[2001:db8::1]:0".parse::<SocketAddr>().expect("an address"),
     );
-    let circuit = CircuitEntry {
-        fixed: Some(StaticKey::Keyed(
+    let circuit = EthernetPseudowireEntry {
+        fixed: Some(StaticPseudowireKey::Keyed(
             from.ip(),
             "2001:db8::2".parse().expect("an address"),
         )),
@@ -218,8 +226,8 @@ fn v_48_two_static_peers_may_use_the_same_session_id() {
             &mut table,
             id,
             (Transport::Udp, true),
-            CircuitEntry {
-                fixed: Some(StaticKey::Id(peer, 1)),
+            EthernetPseudowireEntry {
+                fixed: Some(StaticPseudowireKey::Id(peer, 1)),
                 ..entry(id, false)
             },
         );
@@ -237,7 +245,7 @@ fn v_48_two_static_peers_may_use_the_same_session_id() {
 
 #[test]
 fn broadcasts_are_limited_in_each_direction_and_bpdus_do_not_pass() {
-    let (mut circuit, broadcast) = (Circuit::new(entry(7, false)), frame([0xff; 6], &[]));
+    let (mut circuit, broadcast) = (EthernetPseudowire::new(entry(7, false)), frame([0xff; 6], &[]));
     let passed = (0..10)
         .filter(|_| on_trunk(&mut circuit, &broadcast).is_ok())
         .count();
@@ -308,7 +316,7 @@ fn mac_table_is_bounded_and_entries_expire() {
 }
 
 #[test]
-fn an_announcement_is_a_tagged_rarp_request() {
+fn mac_announcement_is_a_vlan_tagged_rarp_request() {
     let mut out = [0xee; 100];
     let length = announcement(HOST, Vlan::new(7), &mut out);
     let expected = [

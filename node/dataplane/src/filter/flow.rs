@@ -27,12 +27,12 @@ pub struct Flow {
     /// The transport protocol, after all extension headers.
     pub protocol: u8,
     /// Fields of the transport header.
-    pub transport: Transport,
+    pub transport: TransportFields,
 }
 
 /// The transport header fields that rules can match on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Transport {
+pub enum TransportFields {
     /// The packet is a non-initial fragment, so it has no transport header.
     Elsewhere,
     /// TCP.
@@ -74,11 +74,11 @@ impl Flow {
     /// Source and destination port.
     pub fn ports(&self) -> Option<(u16, u16)> {
         match self.transport {
-            Transport::Tcp {
+            TransportFields::Tcp {
                 source, destination, ..
             }
-            | Transport::Udp { source, destination } => Some((source, destination)),
-            Transport::Elsewhere | Transport::Icmp(_) | Transport::Other => None,
+            | TransportFields::Udp { source, destination } => Some((source, destination)),
+            TransportFields::Elsewhere | TransportFields::Icmp(_) | TransportFields::Other => None,
         }
     }
 }
@@ -131,25 +131,25 @@ impl TransportLocation {
 }
 
 /// Parses the transport header. Returns `None` if it is truncated, or if this fragment would overwrite it.
-fn transport(location: &TransportLocation, packet: &[u8]) -> Option<Transport> {
+fn transport(location: &TransportLocation, packet: &[u8]) -> Option<TransportFields> {
     if location.offset > 0 {
         let overwrites = location.protocol == TCP && location.offset <= TCP_FLAGS;
-        return (!overwrites).then_some(Transport::Elsewhere);
+        return (!overwrites).then_some(TransportFields::Elsewhere);
     }
     let header = packet.get(location.at..).unwrap_or_default();
     let port = |at: usize| Some(u16::from_be_bytes(*header.get(at..)?.first_chunk()?));
     Some(match location.protocol {
-        TCP => Transport::Tcp {
+        TCP => TransportFields::Tcp {
             source: port(0)?,
             destination: port(2)?,
             flags: *header.get(TCP_FLAGS)?,
         },
-        UDP => Transport::Udp {
+        UDP => TransportFields::Udp {
             source: port(0)?,
             destination: port(2)?,
         },
-        ICMP | ICMPV6 => Transport::Icmp(*header.first()?),
-        _ => Transport::Other,
+        ICMP | ICMPV6 => TransportFields::Icmp(*header.first()?),
+        _ => TransportFields::Other,
     })
 }
 
@@ -198,7 +198,7 @@ mod tests {
     #[test]
     fn extracts_ports_tcp_flags_and_icmp_types() {
         let syn = flow(&tcp_v4()).expect("it hides nothing");
-        let tcp = Transport::Tcp {
+        let tcp = TransportFields::Tcp {
             source: 4000,
             destination: 80,
             flags: 2,
@@ -212,7 +212,10 @@ mod tests {
             .icmpv4_echo_request(1, 1)
             .write(&mut echo, &[])
             .expect("a vector takes it");
-        assert_eq!(flow(&echo).map(|flow| flow.transport), Some(Transport::Icmp(8)));
+        assert_eq!(
+            flow(&echo).map(|flow| flow.transport),
+            Some(TransportFields::Icmp(8))
+        );
         let mut other = tcp_v4();
         other[9] = 50;
         assert_eq!(
@@ -258,25 +261,25 @@ mod tests {
         let transport = |packet: &[u8]| flow(packet).map(|flow| flow.transport);
         let mut later = tcp_v4();
         later[7] = 2;
-        assert_eq!(transport(&later), Some(Transport::Elsewhere));
+        assert_eq!(transport(&later), Some(TransportFields::Elsewhere));
         later[7] = 1;
         assert_eq!(transport(&later), None, "it would overwrite the flags");
         later[9] = UDP;
-        assert_eq!(transport(&later), Some(Transport::Elsewhere));
+        assert_eq!(transport(&later), Some(TransportFields::Elsewhere));
         let mut tiny = tcp_v4();
         (tiny[3], tiny[6]) = (20 + 12, 0x20);
         assert_eq!(transport(&tiny), None, "no flags");
         tiny[3] = 20;
         assert_eq!(transport(&tiny), None, "nothing at all");
 
-        for (offset, expected) in [(0, None), (185, Some(Transport::Elsewhere))] {
+        for (offset, expected) in [(0, None), (185, Some(TransportFields::Elsewhere))] {
             let header =
                 Ipv6FragmentHeader::new(UDP.into(), offset.try_into().expect("thirteen bits"), true, 7);
             let found = transport(&udp_with_extension_headers(&[(
                 FRAGMENT,
                 &header.to_bytes()[1..],
             )]));
-            let first = Transport::Udp {
+            let first = TransportFields::Udp {
                 source: 5,
                 destination: 53,
             };

@@ -36,7 +36,7 @@ pub struct Redirect {
 
 /// Describes a reply packet that was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WrittenReply {
+pub struct PortalReplyInfo {
     /// Packet length in bytes.
     pub length: usize,
     /// Whether the packet carries the HTTP redirect.
@@ -92,7 +92,7 @@ impl Redirect {
     }
 
     /// Writes the packet that answers a segment.
-    pub fn answer(&self, segment: &Segment<'_>, out: &mut [u8; MAX_ANSWER]) -> Option<WrittenReply> {
+    pub fn answer(&self, segment: &Segment<'_>, out: &mut [u8; MAX_ANSWER]) -> Option<PortalReplyInfo> {
         let asks = segment.acknowledged == INITIAL_SEQUENCE.wrapping_add(1)
             && segment.payload.first().is_some_and(u8::is_ascii_uppercase);
         let (flags, number, payload): (u8, u32, &[u8]) = match segment.flags {
@@ -109,7 +109,7 @@ impl Redirect {
             .number
             .wrapping_add(segment.payload.len() as u32)
             .wrapping_add(ends);
-        Some(WrittenReply {
+        Some(PortalReplyInfo {
             length: write(segment, flags, (number, next), payload, out),
             redirects: !payload.is_empty(),
         })
@@ -205,7 +205,7 @@ mod tests {
         let view = IpHeaderView::parse(packet).expect("well formed");
         let segment = Segment::of(&view, packet).expect("one for port 80");
         let mut out = [0xee; MAX_ANSWER];
-        let WrittenReply { length, redirects } = Redirect::new(LOCATION).answer(&segment, &mut out)?;
+        let PortalReplyInfo { length, redirects } = Redirect::new(LOCATION).answer(&segment, &mut out)?;
         let back = IpHeaderView::parse(&out[..length]).expect("well formed");
         assert_eq!(
             (back.source, back.destination, back.length),
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_location_fits() {
+    fn longest_redirect_url_fits_in_the_reply() {
         let redirect = Redirect::new(&"x".repeat(LOCATION_MAX));
         assert!(IPV6_HEADER + TCP_HEADER + redirect.response.len() <= MAX_ANSWER);
     }

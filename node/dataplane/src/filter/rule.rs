@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
 
-use super::flow::{Flow, Transport};
+use super::flow::{Flow, TransportFields};
 
 /// TCP flags (RFC 9293 §3.1).
 pub const SYN: u8 = 0x02;
@@ -95,7 +95,7 @@ impl Rule {
 
     fn matches_transport(&self, from: &End, to: &End, flow: &Flow) -> bool {
         let options = &self.options;
-        if flow.transport == Transport::Elsewhere {
+        if flow.transport == TransportFields::Elsewhere {
             let looks_closer = !(from.ports.is_empty()
                 && to.ports.is_empty()
                 && options.icmp_types.is_empty()
@@ -104,11 +104,11 @@ impl Rule {
             return !looks_closer || self.action == Action::Permit;
         }
         let flags = match flow.transport {
-            Transport::Tcp { flags, .. } => Some(flags),
+            TransportFields::Tcp { flags, .. } => Some(flags),
             _ => None,
         };
         let kind = match flow.transport {
-            Transport::Icmp(kind) => Some(kind),
+            TransportFields::Icmp(kind) => Some(kind),
             _ => None,
         };
         let ports = flow.ports();
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
     use crate::ip::{ICMP, TCP, UDP};
 
-    fn flow(source: &str, destination: &str, protocol: u8, transport: Transport) -> Flow {
+    fn flow(source: &str, destination: &str, protocol: u8, transport: TransportFields) -> Flow {
         Flow {
             source: source.parse().expect("an address"),
             destination: destination.parse().expect("an address"),
@@ -151,8 +151,8 @@ mod tests {
         }
     }
 
-    fn tcp(source: u16, destination: u16, flags: u8) -> Transport {
-        Transport::Tcp {
+    fn tcp(source: u16, destination: u16, flags: u8) -> TransportFields {
+        TransportFields::Tcp {
             source,
             destination,
             flags,
@@ -197,7 +197,7 @@ mod tests {
             Direction::Out,
             &answer
         ));
-        let echo = flow(SUBSCRIBER, "192.0.2.1", ICMP, Transport::Icmp(8));
+        let echo = flow(SUBSCRIBER, "192.0.2.1", ICMP, TransportFields::Icmp(8));
         assert!(rule_matches(
             "deny in icmp from any to any icmptypes 0,8",
             Direction::In,
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn bidirectional_rule_swaps_source_and_destination_downstream() {
         let rule = "permit both udp from any to 192.0.2.53 53";
-        let udp = |source, destination| Transport::Udp { source, destination };
+        let udp = |source, destination| TransportFields::Udp { source, destination };
         let asks = flow(SUBSCRIBER, "192.0.2.53", UDP, udp(4000, 53));
         let answers = flow("192.0.2.53", SUBSCRIBER, UDP, udp(53, 4000));
         assert!(rule_matches(rule, Direction::In, &asks) && rule_matches(rule, Direction::Out, &answers));
@@ -226,8 +226,8 @@ mod tests {
     }
 
     #[test]
-    fn later_fragments_match_port_rules_only_if_they_permit() {
-        let later = flow(SUBSCRIBER, "192.0.2.1", UDP, Transport::Elsewhere);
+    fn non_initial_fragments_match_permit_but_not_deny_port_rules() {
+        let later = flow(SUBSCRIBER, "192.0.2.1", UDP, TransportFields::Elsewhere);
         let fits = |rule| rule_matches(rule, Direction::In, &later);
         assert!(fits("permit in udp from any to 192.0.2.1 53"));
         assert!(!fits("permit in udp from any to 192.0.2.2 53"));

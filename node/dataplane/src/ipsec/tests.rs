@@ -17,14 +17,14 @@ fn number(value: u32) -> NonZeroU32 {
 
 /// SAs with clients behind one NAT, each given by its mark and the NAT's port.
 fn set_channels(table: &mut ForwardingTable, clients: &[(u32, u16)]) {
-    let associations = clients.iter().map(|(mark, nat_port)| Association {
+    let associations = clients.iter().map(|(mark, nat_port)| SaPair {
         mark: number(*mark),
         peer: NAT.parse().unwrap(),
         nat_port: Some(*nat_port),
         port: Arc::new(1701.into()),
         description: String::new(),
     });
-    let channels = Channels::new(vec![(number(VTI), "vti0".to_owned())], associations.collect());
+    let channels = SasAndInterfaces::new(vec![(number(VTI), "vti0".to_owned())], associations.collect());
     table.apply(TableUpdate::IpsecChannels(Arc::new(channels)));
 }
 
@@ -37,7 +37,7 @@ fn table() -> ForwardingTable {
         ("203.0.113.0/24", Some(Mode::Routed)),
         ("2001:db8::/32", Some(Mode::Routed)),
     ];
-    table.apply(TableUpdate::IpsecRules(Arc::new(Rules {
+    table.apply(TableUpdate::IpsecRules(Arc::new(IpsecRequirements {
         addresses: Vec::new(),
         peers: peers.map(|(net, mode)| (net.parse().unwrap(), mode)).to_vec(),
     })));
@@ -62,12 +62,12 @@ fn receive(table: &ForwardingTable, id: u16, from: SocketAddr, mark: u32, interf
     )
 }
 
-fn egress(table: &ForwardingTable, id: u16, payload: Payload) -> Option<(SocketAddr, Via)> {
+fn egress(table: &ForwardingTable, id: u16, payload: PayloadKind) -> Option<(SocketAddr, IpsecPath)> {
     table.ipsec().egress(table.tunnel(id).unwrap(), payload)
 }
 
 #[test]
-fn an_sccrq_must_arrive_as_the_first_matching_rule_demands() {
+fn sccrq_needs_the_ipsec_protection_of_the_first_matching_rule() {
     let table = table();
     for (from, mark, interface, is_admitted) in [
         (NAT, 1, ETHERNET, true),
@@ -96,12 +96,16 @@ fn clients_behind_one_nat_each_use_their_own_sa() {
         assert_eq!(seen_as, at(NAT, nat_port));
         open(&mut table, id, seen_as, Some(Mode::Transport));
         assert!(receive(&table, id, at(NAT, own_port), mark, ETHERNET));
-        let expected = (at(NAT, own_port), Via::Sa(number(mark)));
-        assert_eq!(egress(&table, id, Payload::Data), Some(expected));
+        let expected = (at(NAT, own_port), IpsecPath::Sa(number(mark)));
+        assert_eq!(egress(&table, id, PayloadKind::Data), Some(expected));
     }
     receive(&table, 4, at(NAT, 1701), 2, ETHERNET);
-    let (_, via) = egress(&table, 4, Payload::Data).unwrap();
-    assert_eq!(via, Via::Sa(number(1)), "a neighbour cannot take the tunnel");
+    let (_, via) = egress(&table, 4, PayloadKind::Data).unwrap();
+    assert_eq!(
+        via,
+        IpsecPath::Sa(number(1)),
+        "a neighbour cannot take the tunnel"
+    );
 }
 
 #[test]
@@ -126,15 +130,15 @@ fn a_new_sa_carries_data_only_after_the_peer_has_used_it() {
     open(&mut table, 4, at(NAT, 4500), Some(Mode::Transport));
     assert!(receive(&table, 4, at(NAT, 1701), 1, ETHERNET));
     set_channels(&mut table, &[]);
-    assert_eq!(egress(&table, 4, Payload::Control), None);
+    assert_eq!(egress(&table, 4, PayloadKind::Control), None);
     assert!(!receive(&table, 4, at(NAT, 1701), 1, ETHERNET));
     // After a restart of the IKE daemon, the old mark belongs to another client.
     set_channels(&mut table, &[(1, 61_000), (9, 4500)]);
-    let new = Some((at(NAT, 1701), Via::Sa(number(9))));
-    assert_eq!(egress(&table, 4, Payload::Data), None);
-    assert_eq!(egress(&table, 4, Payload::Control), new);
+    let new = Some((at(NAT, 1701), IpsecPath::Sa(number(9))));
+    assert_eq!(egress(&table, 4, PayloadKind::Data), None);
+    assert_eq!(egress(&table, 4, PayloadKind::Control), new);
     assert!(receive(&table, 4, at(NAT, 1701), 9, ETHERNET));
-    assert_eq!(egress(&table, 4, Payload::Data), new);
+    assert_eq!(egress(&table, 4, PayloadKind::Data), new);
 }
 
 #[test]
@@ -145,23 +149,26 @@ fn a_routed_tunnel_uses_only_an_ipsec_interface() {
     for (route, expected) in [
         (0, None),
         (ETHERNET, None),
-        (VTI, Some(Via::Interface(number(VTI)))),
+        (VTI, Some(IpsecPath::Interface(number(VTI)))),
     ] {
         table.tunnel(4).unwrap().shared.set_channel(route);
-        assert_eq!(egress(&table, 4, Payload::Control).map(|(_, via)| via), expected);
+        assert_eq!(
+            egress(&table, 4, PayloadKind::Control).map(|(_, via)| via),
+            expected
+        );
     }
     open(&mut table, 5, at("2001:db8::1", 1701), Some(Mode::Routed));
     table.tunnel(5).unwrap().shared.set_channel(VTI);
-    assert_eq!(egress(&table, 5, Payload::Control), None);
+    assert_eq!(egress(&table, 5, PayloadKind::Control), None);
 }
 
 #[test]
-fn a_tunnel_is_blocked_when_the_configuration_demands_another_mode() {
+fn tunnel_is_blocked_if_its_ipsec_mode_differs_from_the_configured_one() {
     let (mut table, lac) = (table(), at("203.0.113.1", 1701));
     open(&mut table, 4, lac, None);
     open(&mut table, 5, lac, Some(Mode::Routed));
     let is_blocked = |table: &ForwardingTable, id| {
-        egress(table, id, Payload::Control).is_none() && !receive(table, id, lac, 0, VTI)
+        egress(table, id, PayloadKind::Control).is_none() && !receive(table, id, lac, 0, VTI)
     };
     assert!(is_blocked(&table, 4) && !is_blocked(&table, 5));
     table.apply(TableUpdate::IpsecRules(Arc::default()));
@@ -171,15 +178,18 @@ fn a_tunnel_is_blocked_when_the_configuration_demands_another_mode() {
 #[test]
 fn a_refusal_is_never_sent_in_clear_text() {
     let table = table();
-    let via = |peer| Some(table.ipsec().stray_egress(None, peer, Payload::Control)?.1);
-    assert_eq!(via(at(NAT, 4500)), Some(Via::Sa(number(1))));
+    let via = |peer| Some(table.ipsec().stray_egress(None, peer, PayloadKind::Control)?.1);
+    assert_eq!(via(at(NAT, 4500)), Some(IpsecPath::Sa(number(1))));
     assert_eq!(via(at(NAT, 1701)), None);
-    assert_eq!(via(at("203.0.113.1", 1701)), Some(Via::Interface(number(VTI))));
-    assert_eq!(via(at("10.0.0.1", 1701)), Some(Via::Plain));
+    assert_eq!(
+        via(at("203.0.113.1", 1701)),
+        Some(IpsecPath::Interface(number(VTI)))
+    );
+    assert_eq!(via(at("10.0.0.1", 1701)), Some(IpsecPath::Plain));
 }
 
 #[test]
-fn only_a_newer_sa_of_the_same_client_is_a_successor() {
+fn sa_is_replaced_only_by_a_newer_sa_of_the_same_client() {
     let mut table = table();
     set_channels(&mut table, &[(7, 4500), (8, 61_000), (1, 4500)]);
     let successor = |mark, port| table.ipsec().channels.successor(mark, at(NAT, port));

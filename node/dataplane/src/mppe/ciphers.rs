@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdfast_protocol::{Group, SessionIds, TunnelId};
 
-use super::{Checkpoint, Cipher, SearchBudget};
+use super::{Cipher, KeyCheckpoint, KeySearchBudget};
 
 /// The MPPE ciphers of all sessions. They change only through table updates, and therefore in Raft log order.
 /// That order decides which node a reserved block belongs to.
@@ -12,7 +12,7 @@ use super::{Checkpoint, Cipher, SearchBudget};
 pub struct Ciphers {
     by_group: Vec<BTreeMap<SessionIds, Cipher>>,
     is_anchor: [bool; Group::COUNT],
-    debt: SearchBudget,
+    debt: KeySearchBudget,
 }
 
 impl Default for Ciphers {
@@ -20,7 +20,7 @@ impl Default for Ciphers {
         Self {
             by_group: vec![BTreeMap::new(); Group::COUNT],
             is_anchor: [false; Group::COUNT],
-            debt: SearchBudget::default(),
+            debt: KeySearchBudget::default(),
         }
     }
 }
@@ -33,7 +33,7 @@ impl Ciphers {
 
     /// Returns the session's cipher and this thread's key search budget, if the session is anchored at this
     /// node.
-    pub fn get(&mut self, ids: SessionIds) -> Option<(&mut Cipher, &mut SearchBudget)> {
+    pub fn get(&mut self, ids: SessionIds) -> Option<(&mut Cipher, &mut KeySearchBudget)> {
         let is_anchor = self.is_anchor(ids.0);
         let cipher = self.by_group[ids.0.group().index()].get_mut(&ids)?;
         is_anchor.then_some((cipher, &mut self.debt))
@@ -46,7 +46,7 @@ impl Ciphers {
             .for_each(Cipher::take_over);
     }
 
-    pub(crate) fn put(&mut self, ids: SessionIds, stored: Option<&Checkpoint>) {
+    pub(crate) fn put(&mut self, ids: SessionIds, stored: Option<&KeyCheckpoint>) {
         let ciphers = &mut self.by_group[ids.0.group().index()];
         match stored {
             Some(stored) => ciphers

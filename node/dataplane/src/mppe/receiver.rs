@@ -20,13 +20,13 @@ use crate::{DropReason, checksum};
 const FREE_STEPS: u64 = 8;
 
 /// The per-session limit: steps per millisecond, and the burst size. A step takes about a microsecond.
-const SESSION_SEARCH_LIMIT: SearchLimit = SearchLimit {
+const SESSION_SEARCH_LIMIT: KeySearchLimit = KeySearchLimit {
     per_ms: 64,
     most: 64 * COUNTS as i64,
 };
 
 /// The limit for all sessions of a packet thread together.
-const THREAD_SEARCH_LIMIT: SearchLimit = SearchLimit {
+const THREAD_SEARCH_LIMIT: KeySearchLimit = KeySearchLimit {
     per_ms: 400,
     most: COUNTS as i64,
 };
@@ -46,14 +46,14 @@ const FIRST_SWEEP: u64 = 16 * COUNTS;
 const TESTED: usize = 2 + 60;
 
 #[derive(Clone, Copy)]
-struct SearchLimit {
+struct KeySearchLimit {
     per_ms: i64,
     most: i64,
 }
 
 /// A leaky bucket of recent key derivations, which limits the time spent on key searches.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SearchBudget {
+pub struct KeySearchBudget {
     steps: i64,
     at_ms: u64,
 }
@@ -66,12 +66,12 @@ pub struct Receiver {
     /// Progress of the key search beyond the next [`COUNTS`] packets. A valid packet ends the search.
     scout: Option<KeyChain>,
     sweep: u64,
-    debt: SearchBudget,
+    debt: KeySearchBudget,
 }
 
 /// How well decrypted bytes prove that the key was right.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
-enum Proof {
+enum KeyMatchConfidence {
     None,
     /// Random bytes pass once in 2^28 tries. That suffices where a false match would cost only [`FREE_STEPS`]
     /// packets.
@@ -88,7 +88,7 @@ impl Receiver {
             valid_ms: None,
             scout: None,
             sweep: FIRST_SWEEP,
-            debt: SearchBudget::default(),
+            debt: KeySearchBudget::default(),
         }
     }
 
@@ -105,7 +105,7 @@ impl Receiver {
     pub fn decrypt(
         &mut self,
         now_ms: u64,
-        shard_debt: &mut SearchBudget,
+        shard_debt: &mut KeySearchBudget,
         packet: &mut [u8],
         is_own: impl Fn(IpAddr) -> bool,
     ) -> Result<(), DropReason> {
@@ -122,9 +122,9 @@ impl Receiver {
         }
         let (mut tried, mut steps) = (self.position, gap.saturating_sub(FREE_STEPS));
         let needed = if gap <= FREE_STEPS {
-            Proof::Weak
+            KeyMatchConfidence::Weak
         } else {
-            Proof::Strong
+            KeyMatchConfidence::Strong
         };
         let mut is_valid = try_key(&mut tried, count, body, needed, &is_own);
         if !is_valid && may_search {
@@ -136,7 +136,7 @@ impl Receiver {
             // 12-bit count as its last one.
             tried.advance_to(tried.next() + COUNTS / 2);
             steps += COUNTS / 2 + tried.number_of(count) - tried.next();
-            is_valid = try_key(&mut tried, count, body, Proof::Strong, &is_own);
+            is_valid = try_key(&mut tried, count, body, KeyMatchConfidence::Strong, &is_own);
             self.save_search_position(tried);
         }
         shard_debt.steps += steps as i64;
@@ -159,8 +159,8 @@ impl Receiver {
     }
 }
 
-impl SearchBudget {
-    fn allows(&mut self, now_ms: u64, ration: SearchLimit) -> bool {
+impl KeySearchBudget {
+    fn allows(&mut self, now_ms: u64, ration: KeySearchLimit) -> bool {
         let elapsed = i64::try_from(now_ms.saturating_sub(self.at_ms)).unwrap_or(i64::MAX);
         self.steps = self
             .steps
@@ -176,7 +176,7 @@ fn try_key(
     chain: &mut KeyChain,
     count: u64,
     body: &mut [u8],
-    needed: Proof,
+    needed: KeyMatchConfidence,
     is_own: &impl Fn(IpAddr) -> bool,
 ) -> bool {
     let mut key_stream = chain.key_stream(chain.number_of(count));
@@ -195,7 +195,7 @@ fn try_key(
 
 /// Rates how certainly the decrypted data is an IP packet. `head` is the start of `length` bytes. The
 /// protocol field may be compressed.
-fn proof(head: &[u8], length: usize, is_own: &impl Fn(IpAddr) -> bool) -> Proof {
+fn proof(head: &[u8], length: usize, is_own: &impl Fn(IpAddr) -> bool) -> KeyMatchConfidence {
     let frame = head.strip_prefix(&[0]).unwrap_or(head);
     let length = (length + frame.len() - head.len()).saturating_sub(1);
     let proof = match frame {
@@ -203,25 +203,25 @@ fn proof(head: &[u8], length: usize, is_own: &impl Fn(IpAddr) -> bool) -> Proof 
         [0x57, packet @ ..] => ipv6_proof(packet, length, is_own),
         _ => None,
     };
-    proof.unwrap_or(Proof::None)
+    proof.unwrap_or(KeyMatchConfidence::None)
 }
 
-fn ipv4_proof(packet: &[u8], length: usize, is_own: &impl Fn(IpAddr) -> bool) -> Option<Proof> {
+fn ipv4_proof(packet: &[u8], length: usize, is_own: &impl Fn(IpAddr) -> bool) -> Option<KeyMatchConfidence> {
     let fixed: &[u8; IPV4_HEADER] = packet.first_chunk()?;
     let header = packet.get(..usize::from(fixed[0] & 0xf) * 4)?;
     let stated = usize::from(u16::from_be_bytes([fixed[2], fixed[3]]));
     let source = IpAddr::from([fixed[12], fixed[13], fixed[14], fixed[15]]);
     let is_header = fixed[0] >> 4 == 4 && header.len() >= IPV4_HEADER && checksum::of(header) == 0;
-    (is_header && (stated == length || is_own(source))).then_some(Proof::Strong)
+    (is_header && (stated == length || is_own(source))).then_some(KeyMatchConfidence::Strong)
 }
 
-fn ipv6_proof(packet: &[u8], length: usize, is_own: &impl Fn(IpAddr) -> bool) -> Option<Proof> {
+fn ipv6_proof(packet: &[u8], length: usize, is_own: &impl Fn(IpAddr) -> bool) -> Option<KeyMatchConfidence> {
     const LINK_LOCAL: u128 = 0xfe80 << 48;
     let fixed: &[u8; IPV6_HEADER] = packet.first_chunk().filter(|_| packet[0] >> 4 == 6)?;
     let stated = IPV6_HEADER + usize::from(u16::from_be_bytes([fixed[4], fixed[5]]));
     let source = Ipv6Addr::from(*fixed[8..].first_chunk::<16>()?);
     let is_own = matches!(source.to_bits() >> 64, LINK_LOCAL | 0) || is_own(source.into());
     is_own
-        .then_some(Proof::Strong)
-        .or((stated == length).then_some(Proof::Weak))
+        .then_some(KeyMatchConfidence::Strong)
+        .or((stated == length).then_some(KeyMatchConfidence::Weak))
 }

@@ -30,7 +30,7 @@ fn plaintext_packet(source: IpAddr) -> Vec<u8> {
 struct TestLink {
     peer: KeyChain,
     receiver: Receiver,
-    thread: SearchBudget,
+    thread: KeySearchBudget,
     now_ms: u64,
 }
 
@@ -39,7 +39,7 @@ impl TestLink {
         Self {
             peer: KeyChain::new(&UP),
             receiver: Receiver::new(KeyChain::new(&UP)),
-            thread: SearchBudget::default(),
+            thread: KeySearchBudget::default(),
             now_ms: 1,
         }
     }
@@ -88,7 +88,7 @@ fn decrypts_ipv4_and_ipv6_across_gaps_and_count_wraparound() {
 }
 
 #[test]
-fn an_ipv6_packet_from_a_foreign_address_cannot_justify_a_long_jump() {
+fn large_coherency_count_jump_is_rejected_for_a_foreign_ipv6_source() {
     let (mut line, foreign) = (
         TestLink::new(),
         plaintext_packet("2001:db8::1".parse().expect("an address")),
@@ -151,7 +151,7 @@ fn key_search_resynchronises_despite_forged_packets() {
 
 /// Two nodes that share one session row, and the packet numbers that either has sent.
 struct Cluster {
-    row: Checkpoint,
+    row: KeyCheckpoint,
     nodes: [Cipher; 2],
     owner: usize,
     now: Duration,
@@ -160,7 +160,7 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        let row = Checkpoint::new(&DOWN, &UP);
+        let row = KeyCheckpoint::new(&DOWN, &UP);
         Self {
             row,
             nodes: [Cipher::new(row), Cipher::new(row)],
@@ -209,7 +209,7 @@ impl Cluster {
 }
 
 #[test]
-fn handovers_of_an_idle_session_reserve_nothing() {
+fn handovers_of_an_idle_session_reserve_no_further_keys() {
     let mut cluster = Cluster::new();
     assert!((0..3_000).all(|_| cluster.send(true)));
     let row = cluster.row;
@@ -230,18 +230,18 @@ fn without_a_quorum_sending_pauses_and_then_continues_without_a_gap() {
 }
 
 #[test]
-fn a_request_of_an_earlier_login_is_ignored() {
-    let mut earlier = Cipher::new(Checkpoint::new(&[8; 16], &[9; 16]));
+fn key_reservation_from_an_earlier_login_is_ignored() {
+    let mut earlier = Cipher::new(KeyCheckpoint::new(&[8; 16], &[9; 16]));
     earlier.note_waiting(Duration::ZERO);
     let request = earlier.poll_request(Duration::ZERO).expect("a packet waits");
-    assert_eq!(Checkpoint::new(&DOWN, &UP).after(&request), None);
+    assert_eq!(KeyCheckpoint::new(&DOWN, &UP).after(&request), None);
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn no_key_is_used_twice_and_no_jump_exceeds_two_blocks(
+    fn handovers_never_reuse_a_key_and_skip_at_most_two_key_blocks(
         terms in prop::collection::vec((prop_oneof![0..3_u32, 0..1_500_u32], any::<bool>()), 1..10),
     ) {
         let mut cluster = Cluster::new();

@@ -52,7 +52,7 @@ const IPV4_PLAIN: u8 = 0x45;
 
 /// The protocol and header lengths of a packet that can be coalesced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Layout {
+pub struct HeaderLayout {
     kind: GsoType,
     /// Length of the IP header.
     pub ip: usize,
@@ -64,7 +64,7 @@ pub struct Layout {
 #[derive(Clone, Copy, Debug)]
 pub enum PacketClass {
     /// The TCP or UDP header directly follows a plain IP header.
-    Flow(Layout),
+    Flow(HeaderLayout),
     /// Neither TCP nor UDP.
     Other,
     /// The packet may belong to a TCP or UDP flow, but fragmentation, options or extension headers hide which
@@ -74,7 +74,7 @@ pub enum PacketClass {
 
 /// A part of a run: the whole packet if it is the first, else its payload.
 #[derive(Clone, Copy, Debug)]
-struct Piece {
+struct PacketSlice {
     start: u32,
     end: u32,
     next: u16,
@@ -82,8 +82,8 @@ struct Piece {
 
 /// Packets that are written as one.
 #[derive(Clone, Copy, Debug)]
-struct Run {
-    layout: Layout,
+struct CoalescingGroup {
+    layout: HeaderLayout,
     /// The run's index in the table of open runs, while it can still grow.
     slot: usize,
     first: u16,
@@ -110,8 +110,8 @@ pub struct Coalescer {
     udp: bool,
     /// Hash table of the runs that can still grow, keyed by flow, with [`BUCKET_SLOTS`] slots per bucket.
     open: [u16; FLOWS],
-    runs: Vec<Run>,
-    pieces: Vec<Piece>,
+    runs: Vec<CoalescingGroup>,
+    pieces: Vec<PacketSlice>,
     /// Number of leading runs that can no longer grow.
     closed: usize,
     /// Number of runs that the caller has taken.
@@ -125,7 +125,7 @@ pub struct CoalescedPacket<'a> {
     pub header: VnetHeader,
     /// Number of original packets that it contains.
     pub packets: usize,
-    pieces: &'a [Piece],
+    pieces: &'a [PacketSlice],
     first: u16,
 }
 
@@ -203,7 +203,7 @@ impl Coalescer {
         } else {
             NONE
         };
-        self.start_run(place, Run::new(packet, layout, slot));
+        self.start_run(place, CoalescingGroup::new(packet, layout, slot));
     }
 
     /// Takes the next packet to write, and finalizes its header in `octets`, the buffer passed to
@@ -229,7 +229,7 @@ impl Coalescer {
     }
 
     /// Returns the slot of the open run of the packet's flow, or the slot to use for a new run.
-    fn find_slot(&self, octets: &[u8], packet: &[u8], layout: Layout) -> usize {
+    fn find_slot(&self, octets: &[u8], packet: &[u8], layout: HeaderLayout) -> usize {
         let first = bucket_start(packet, layout);
         let places = first..first + BUCKET_SLOTS;
         let is_its = |place: &usize| {
@@ -264,7 +264,7 @@ impl Coalescer {
     }
 
     /// Returns whether later packets may be merged into `packet`.
-    fn can_start_run(&self, packet: &[u8], layout: Layout) -> bool {
+    fn can_start_run(&self, packet: &[u8], layout: HeaderLayout) -> bool {
         if layout.kind == GsoType::Udp {
             return self.udp;
         }
@@ -275,17 +275,17 @@ impl Coalescer {
 
     /// Adds a packet that cannot be coalesced.
     fn add_single(&mut self, place: Range<usize>) {
-        let layout = Layout {
+        let layout = HeaderLayout {
             kind: GsoType::Whole,
             ip: 0,
             headers: 0,
         };
-        self.start_run(place, Run::single(layout));
+        self.start_run(place, CoalescingGroup::single(layout));
     }
 
-    fn start_run(&mut self, place: Range<usize>, run: Run) {
+    fn start_run(&mut self, place: Range<usize>, run: CoalescingGroup) {
         let piece = u16::try_from(self.pieces.len()).expect("there is room for few");
-        self.runs.push(Run {
+        self.runs.push(CoalescingGroup {
             first: piece,
             last: piece,
             ..run
@@ -295,7 +295,7 @@ impl Coalescer {
 
     fn push_piece(&mut self, place: Range<usize>) {
         let octet = |at| u32::try_from(at).expect("the receive buffers are smaller");
-        self.pieces.push(Piece {
+        self.pieces.push(PacketSlice {
             start: octet(place.start),
             end: octet(place.end),
             next: NONE,
@@ -303,8 +303,8 @@ impl Coalescer {
     }
 }
 
-impl Run {
-    fn single(layout: Layout) -> Self {
+impl CoalescingGroup {
+    fn single(layout: HeaderLayout) -> Self {
         Self {
             layout,
             slot: 0,
@@ -320,7 +320,7 @@ impl Run {
         }
     }
 
-    fn new(packet: &[u8], layout: Layout, slot: usize) -> Self {
+    fn new(packet: &[u8], layout: HeaderLayout, slot: usize) -> Self {
         let segment = packet.len() - layout.headers;
         Self {
             slot,
@@ -332,14 +332,14 @@ impl Run {
     }
 
     /// Whether `packet` has the protocol, addresses and ports of the run, whose first packet is `head`.
-    fn is_of_flow(&self, head: &[u8], packet: &[u8], layout: Layout) -> bool {
+    fn is_of_flow(&self, head: &[u8], packet: &[u8], layout: HeaderLayout) -> bool {
         let same = (layout.kind, layout.ip) == (self.layout.kind, self.layout.ip);
         same && key(head, layout) == key(packet, layout)
     }
 
     /// Returns whether `packet` can be appended to the run, whose first packet is `head`. The expensive
     /// checksum tests come last.
-    fn can_append(&mut self, head: &[u8], packet: &[u8], layout: Layout) -> bool {
+    fn can_append(&mut self, head: &[u8], packet: &[u8], layout: HeaderLayout) -> bool {
         let payload = packet.len() - layout.headers;
         let joins = layout == self.layout
             && (1..=self.segment).contains(&payload)
@@ -407,7 +407,7 @@ impl Run {
 
     /// Rewrites the first packet's header to cover the whole GSO packet. The kernel completes the checksum.
     fn finish(&self, head: &mut [u8]) -> VnetHeader {
-        let Layout { kind, ip, headers } = self.layout;
+        let HeaderLayout { kind, ip, headers } = self.layout;
         let transport_length = self.length - ip;
         let (protocol, addresses) = if ip == IPV4_HEADER {
             head[2..4].copy_from_slice(&length_field(self.length));
@@ -450,7 +450,7 @@ fn word(octets: &[u8], at: usize) -> u16 {
 }
 
 /// The sequence number of a TCP segment; 0 for UDP.
-fn sequence(packet: &[u8], layout: Layout) -> u32 {
+fn sequence(packet: &[u8], layout: HeaderLayout) -> u32 {
     let at = layout.ip + 4;
     match packet[at..at + 4] {
         [a, b, c, d] if layout.kind != GsoType::Udp => u32::from_be_bytes([a, b, c, d]),
@@ -473,7 +473,7 @@ pub fn classify_packet(packet: &[u8]) -> PacketClass {
     flow.map_or(PacketClass::Hidden, PacketClass::Flow)
 }
 
-fn flow_v4(packet: &[u8]) -> Option<Layout> {
+fn flow_v4(packet: &[u8]) -> Option<HeaderLayout> {
     let whole = ip::fragment_word(packet) == (false, 0);
     let plain = packet[0] == IPV4_PLAIN && whole && usize::from(word(packet, 2)) == packet.len();
     if plain {
@@ -483,7 +483,7 @@ fn flow_v4(packet: &[u8]) -> Option<Layout> {
     }
 }
 
-fn flow_v6(packet: &[u8], protocol: u8) -> Option<Layout> {
+fn flow_v6(packet: &[u8], protocol: u8) -> Option<HeaderLayout> {
     if usize::from(word(packet, 4)) == packet.len() - IPV6_HEADER {
         layout(packet, IPV6_HEADER, protocol, GsoType::Tcp6)
     } else {
@@ -491,7 +491,7 @@ fn flow_v6(packet: &[u8], protocol: u8) -> Option<Layout> {
     }
 }
 
-fn layout(packet: &[u8], ip: usize, protocol: u8, tcp: GsoType) -> Option<Layout> {
+fn layout(packet: &[u8], ip: usize, protocol: u8, tcp: GsoType) -> Option<HeaderLayout> {
     let (kind, header, least) = match protocol {
         TCP => {
             let header = usize::from(packet.get(ip + 12)? >> 4) * 4;
@@ -501,17 +501,17 @@ fn layout(packet: &[u8], ip: usize, protocol: u8, tcp: GsoType) -> Option<Layout
         _ => return None,
     };
     let headers = ip + header;
-    (header >= least && packet.len() >= headers).then_some(Layout { kind, ip, headers })
+    (header >= least && packet.len() >= headers).then_some(HeaderLayout { kind, ip, headers })
 }
 
 /// Returns the flow key: addresses and ports.
-fn key(packet: &[u8], layout: Layout) -> &[u8] {
+fn key(packet: &[u8], layout: HeaderLayout) -> &[u8] {
     let addresses = if layout.ip == IPV4_HEADER { 12 } else { 8 };
     &packet[addresses..layout.ip + 4]
 }
 
 /// Hashes the flow key, and returns the first of the [`BUCKET_SLOTS`] slots in its bucket.
-fn bucket_start(packet: &[u8], layout: Layout) -> usize {
+fn bucket_start(packet: &[u8], layout: HeaderLayout) -> usize {
     let mixed = key(packet, layout).chunks_exact(4).fold(0u64, |mixed, word| {
         let word = u32::from_ne_bytes([word[0], word[1], word[2], word[3]]);
         (mixed.rotate_left(5) ^ u64::from(word)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
@@ -521,9 +521,9 @@ fn bucket_start(packet: &[u8], layout: Layout) -> usize {
 
 /// Returns whether the checksums and the UDP length are exactly what GSO would compute. GSO writes a zero
 /// checksum as 0, except in UDP, where 0 means "no checksum" and it writes 0xffff.
-fn has_valid_checksums(packet: &[u8], layout: Layout) -> bool {
+fn has_valid_checksums(packet: &[u8], layout: HeaderLayout) -> bool {
     const NEGATIVE_ZERO: u16 = 0xffff;
-    let Layout { kind, ip, .. } = layout;
+    let HeaderLayout { kind, ip, .. } = layout;
     let transport = &packet[ip..];
     let (protocol, addresses) = if ip == IPV4_HEADER {
         if word(packet, 10) == NEGATIVE_ZERO || checksum::sum(&packet[..IPV4_HEADER]) != 0xffff {

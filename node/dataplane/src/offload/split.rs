@@ -27,7 +27,7 @@ const CWR: u8 = 0x80;
 
 /// Describes how a GSO packet is split into segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Split {
+pub struct GsoSplitLayout {
     ipv4: bool,
     udp: bool,
     /// Where the TCP or UDP header begins.
@@ -40,7 +40,7 @@ pub struct Split {
     segment: usize,
 }
 
-impl Split {
+impl GsoSplitLayout {
     /// Determines how to split `packet` from its virtio-net `header`.
     ///
     /// # Errors
@@ -129,7 +129,7 @@ impl Split {
     }
 }
 
-fn parse_layout(header: &VnetHeader, packet: &[u8], view: &IpHeaderView) -> Option<Split> {
+fn parse_layout(header: &VnetHeader, packet: &[u8], view: &IpHeaderView) -> Option<GsoSplitLayout> {
     let ipv4 = view.source.is_ipv4();
     let udp = match header.kind {
         GsoType::Whole => return None,
@@ -158,7 +158,7 @@ fn parse_layout(header: &VnetHeader, packet: &[u8], view: &IpHeaderView) -> Opti
         (checksum == TCP_CHECKSUM && length >= TCP_HEADER).then_some(length)?
     };
     let headers = transport + length;
-    (headers <= packet.len()).then_some(Split {
+    (headers <= packet.len()).then_some(GsoSplitLayout {
         ipv4,
         udp,
         transport,

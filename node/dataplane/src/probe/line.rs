@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::loss_classifier::LossClassifier;
-use super::{Meter, ProbePlan, Reply};
+use super::{LineQualityMeter, ProbeSettings, Reply};
 
 /// Maximum number of probes in flight. A probe's outcome is final this many visits after it was sent, so a
 /// later reply is a loss.
@@ -13,7 +13,7 @@ const IN_FLIGHT: usize = 4;
 const PASSED_PER_SECOND: u8 = 4;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Outcome {
+enum ProbeStatus {
     /// No probe was sent at that visit.
     #[default]
     None,
@@ -28,7 +28,7 @@ struct Probe {
     /// Microseconds since boot, modulo 2^32.
     sent_us: u32,
     id: u8,
-    outcome: Outcome,
+    outcome: ProbeStatus,
     /// The rate of the probes has changed since this one was sent.
     is_outdated: bool,
 }
@@ -80,7 +80,7 @@ impl LineProber {
 
     /// Finalizes the outcome of the oldest probe, and returns whether a new probe is due. Must be called once
     /// per second.
-    pub fn visit(&mut self, plan: ProbePlan, meter: &Meter) -> bool {
+    pub fn visit(&mut self, plan: ProbeSettings, meter: &LineQualityMeter) -> bool {
         self.probes.rotate_right(1);
         let oldest = std::mem::take(&mut self.probes[0]);
         self.finalize_probe(oldest, plan, meter);
@@ -94,8 +94,9 @@ impl LineProber {
 
     /// A cheap substitute for [`Self::visit`] that needs no session lookup. Returns `true` if no probe is in
     /// flight or due, so that the full visit can be skipped.
-    pub fn skip_visit(&mut self, plan: ProbePlan) -> bool {
-        let is_idle = plan.interval_s == 0 && self.probes.iter().all(|probe| probe.outcome == Outcome::None);
+    pub fn skip_visit(&mut self, plan: ProbeSettings) -> bool {
+        let is_idle =
+            plan.interval_s == 0 && self.probes.iter().all(|probe| probe.outcome == ProbeStatus::None);
         if is_idle {
             (self.idle, self.passed) = (self.idle.saturating_add(1), 0);
         }
@@ -108,14 +109,20 @@ impl LineProber {
         self.probes[0] = Probe {
             sent_us: now.as_micros() as u32,
             id: self.next_id,
-            outcome: Outcome::Awaited,
+            outcome: ProbeStatus::Awaited,
             is_outdated: false,
         };
         self.next_id
     }
 
     /// Processes an Echo-Reply that has arrived at this node.
-    pub fn receive(&mut self, now: Duration, reply: Reply, plan: ProbePlan, meter: &Meter) -> ReplyAction {
+    pub fn receive(
+        &mut self,
+        now: Duration,
+        reply: Reply,
+        plan: ProbeSettings,
+        meter: &LineQualityMeter,
+    ) -> ReplyAction {
         self.copies_data |= reply.sender == Some(plan.node);
         match reply.sender {
             None if !self.copies_data && self.measure(now, reply.id, meter) => ReplyAction::Measured,
@@ -130,16 +137,16 @@ impl LineProber {
     }
 
     /// Records that the reply with this Identifier arrived at `now`. Returns `false` if no such probe is awaited.
-    pub fn measure(&mut self, now: Duration, id: u8, meter: &Meter) -> bool {
+    pub fn measure(&mut self, now: Duration, id: u8, meter: &LineQualityMeter) -> bool {
         let is_meant = |probe: &&mut Probe| {
-            matches!(probe.outcome, Outcome::Awaited | Outcome::Excused) && probe.id == id
+            matches!(probe.outcome, ProbeStatus::Awaited | ProbeStatus::Excused) && probe.id == id
         };
         let Some(probe) = self.probes.iter_mut().find(is_meant) else {
             return false;
         };
         probe.outcome = match probe.outcome {
-            Outcome::Excused => Outcome::None,
-            _ => Outcome::Answered,
+            ProbeStatus::Excused => ProbeStatus::None,
+            _ => ProbeStatus::Answered,
         };
         // `now` is an estimate for a reply that another node has passed here, and can lie before the send time.
         let round_trip = (now.as_micros() as u32).wrapping_sub(probe.sent_us).cast_signed();
@@ -147,7 +154,7 @@ impl LineProber {
         true
     }
 
-    /// Whether the session's owner should see the reply that has just arrived; see [`ProbePlan::keepalive_s`].
+    /// Whether the session's owner should see the reply that has just arrived; see [`ProbeSettings::keepalive_s`].
     pub fn take_keepalive(&mut self) -> bool {
         std::mem::take(&mut self.owes_keepalive)
     }
@@ -163,13 +170,13 @@ impl LineProber {
         let awaited = self
             .probes
             .iter_mut()
-            .filter(|probe| probe.outcome == Outcome::Awaited);
-        awaited.for_each(|probe| probe.outcome = Outcome::Excused);
+            .filter(|probe| probe.outcome == ProbeStatus::Awaited);
+        awaited.for_each(|probe| probe.outcome = ProbeStatus::Excused);
     }
 
-    fn finalize_probe(&mut self, probe: Probe, plan: ProbePlan, meter: &Meter) {
-        let is_lost = probe.outcome == Outcome::Awaited;
-        if matches!(probe.outcome, Outcome::None | Outcome::Excused) {
+    fn finalize_probe(&mut self, probe: Probe, plan: ProbeSettings, meter: &LineQualityMeter) {
+        let is_lost = probe.outcome == ProbeStatus::Awaited;
+        if matches!(probe.outcome, ProbeStatus::None | ProbeStatus::Excused) {
             return;
         }
         if probe.is_outdated {

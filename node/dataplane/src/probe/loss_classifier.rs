@@ -15,13 +15,13 @@
 /// After this many probes without any reply, a line is probed every [`SILENT_PERIOD_S`].
 const SILENT_PROBES: u16 = 10;
 const SILENT_PERIOD_S: u8 = 30;
-/// Probes in the first window of [`Phase::Watching`], and in [`Phase::Confirming`].
+/// Probes in the first window of [`ClassifierPhase::Watching`], and in [`ClassifierPhase::Confirming`].
 const WINDOW: u16 = 16;
 /// Losses in the first window that start a trial.
 const SUSPECT_LOSSES: u32 = 3;
 /// Losses among the last 64 probes that start a later trial.
 const SUSPECT_LOSSES_LATER: u32 = 8;
-/// Losses in [`Phase::Confirming`] that confirm a rate limit.
+/// Losses in [`ClassifierPhase::Confirming`] that confirm a rate limit.
 const CONFIRMING_LOSSES: u32 = 2;
 /// Minimum number of probes between two trials. A CPE with a large burst shows its limit late, but a lossy
 /// line should rarely be probed more slowly.
@@ -48,13 +48,13 @@ pub enum EchoBehaviour {
 
 /// Probes with a known outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Outcomes {
+pub(super) struct ProbeLossCounts {
     pub probes: u16,
     pub lost: u16,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Phase {
+enum ClassifierPhase {
     #[default]
     Unanswered,
     Watching,
@@ -71,12 +71,12 @@ enum Phase {
 /// The per-line state machine that separates real loss from echo rate limiting.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LossClassifier {
-    phase: Phase,
+    phase: ClassifierPhase,
     /// Probes since the phase began.
     seen: u16,
     /// One bit for each of the last 64 probes; 1 means lost.
     history: u64,
-    held: Outcomes,
+    held: ProbeLossCounts,
     /// The time between probes in a trial, and after a rate limit has been confirmed.
     slow_s: u8,
     /// Number of probes to wait before the next trial; 0 in the first window.
@@ -87,46 +87,49 @@ impl LossClassifier {
     /// The shortest time between probes that suits the CPE.
     pub(super) fn period_s(&self) -> u8 {
         match self.phase {
-            Phase::Unanswered if self.seen >= SILENT_PROBES => SILENT_PERIOD_S,
-            Phase::Trial { .. } | Phase::Limited => self.slow_s,
-            Phase::Unanswered | Phase::Watching | Phase::Confirming | Phase::Trusted => 1,
+            ClassifierPhase::Unanswered if self.seen >= SILENT_PROBES => SILENT_PERIOD_S,
+            ClassifierPhase::Trial { .. } | ClassifierPhase::Limited => self.slow_s,
+            ClassifierPhase::Unanswered
+            | ClassifierPhase::Watching
+            | ClassifierPhase::Confirming
+            | ClassifierPhase::Trusted => 1,
         }
     }
 
     pub(super) fn echoes(&self) -> EchoBehaviour {
         match self.phase {
-            Phase::Unanswered if self.seen >= SILENT_PROBES => EchoBehaviour::Ignored,
-            Phase::Limited => EchoBehaviour::RateLimited,
+            ClassifierPhase::Unanswered if self.seen >= SILENT_PROBES => EchoBehaviour::Ignored,
+            ClassifierPhase::Limited => EchoBehaviour::RateLimited,
             _ => EchoBehaviour::Normal,
         }
     }
 
     /// Records the outcome of the next probe, and returns the outcomes that can be reported now. `interval_s`
     /// is the normal time between probes.
-    pub(super) fn record(&mut self, is_lost: bool, interval_s: u16) -> Outcomes {
-        if self.phase == Phase::Unanswered && is_lost {
+    pub(super) fn record(&mut self, is_lost: bool, interval_s: u16) -> ProbeLossCounts {
+        if self.phase == ClassifierPhase::Unanswered && is_lost {
             self.seen = self.seen.saturating_add(1);
-            return Outcomes::default();
+            return ProbeLossCounts::default();
         }
-        if self.phase == Phase::Unanswered {
-            self.enter(Phase::Watching);
+        if self.phase == ClassifierPhase::Unanswered {
+            self.enter(ClassifierPhase::Watching);
         }
         self.seen = self.seen.saturating_add(1);
         self.history = self.history << 1 | u64::from(is_lost);
         self.hold(is_lost);
         match self.phase {
-            Phase::Watching => self.watch(interval_s),
-            Phase::Trial { needed, grace } => self.advance_trial(is_lost, needed, grace),
-            Phase::Confirming => self.confirm(),
-            Phase::Unanswered | Phase::Trusted | Phase::Limited => {}
+            ClassifierPhase::Watching => self.watch(interval_s),
+            ClassifierPhase::Trial { needed, grace } => self.advance_trial(is_lost, needed, grace),
+            ClassifierPhase::Confirming => self.confirm(),
+            ClassifierPhase::Unanswered | ClassifierPhase::Trusted | ClassifierPhase::Limited => {}
         }
         let is_in_doubt = match self.phase {
-            Phase::Watching => self.rest == 0 && self.held.lost > 0,
-            Phase::Trial { .. } | Phase::Confirming => true,
-            Phase::Unanswered | Phase::Trusted | Phase::Limited => false,
+            ClassifierPhase::Watching => self.rest == 0 && self.held.lost > 0,
+            ClassifierPhase::Trial { .. } | ClassifierPhase::Confirming => true,
+            ClassifierPhase::Unanswered | ClassifierPhase::Trusted | ClassifierPhase::Limited => false,
         };
         match is_in_doubt {
-            true => Outcomes::default(),
+            true => ProbeLossCounts::default(),
             false => std::mem::take(&mut self.held),
         }
     }
@@ -134,7 +137,7 @@ impl LossClassifier {
     /// Records the outcome of a probe that was sent at an earlier rate, and therefore proves nothing about
     /// the CPE.
     pub(super) fn record_outdated(&mut self, is_lost: bool) {
-        if !matches!(self.phase, Phase::Unanswered | Phase::Limited) {
+        if !matches!(self.phase, ClassifierPhase::Unanswered | ClassifierPhase::Limited) {
             self.hold(is_lost);
         }
     }
@@ -144,14 +147,14 @@ impl LossClassifier {
         self.held.lost += u16::from(is_lost);
     }
 
-    fn enter(&mut self, phase: Phase) {
+    fn enter(&mut self, phase: ClassifierPhase) {
         (self.phase, self.seen, self.history) = (phase, 0, 0);
     }
 
     fn watch(&mut self, interval_s: u16) {
         let (window, lost) = (u32::from(self.seen).min(u64::BITS), self.history.count_ones());
         let is_suspect = match self.rest {
-            _ if self.seen >= TRUSTED_AFTER && lost == 0 => return self.enter(Phase::Trusted),
+            _ if self.seen >= TRUSTED_AFTER && lost == 0 => return self.enter(ClassifierPhase::Trusted),
             0 if self.seen < WINDOW => return,
             0 => lost >= SUSPECT_LOSSES,
             rest if self.seen < rest => return,
@@ -179,7 +182,7 @@ impl LossClassifier {
         let slow_s = slow_s.clamp(2, LIMIT_PERIOD_MAX_S);
         let needed = FALSE_PASS.ln() / (1.0 - lost as f32 / window as f32).ln();
         self.slow_s = slow_s as u8;
-        self.enter(Phase::Trial {
+        self.enter(ClassifierPhase::Trial {
             needed: needed.ceil().max(4.0) as u8,
             grace: (LIMIT_PERIOD_MAX_S / slow_s) as u8,
         });
@@ -187,16 +190,16 @@ impl LossClassifier {
 
     fn advance_trial(&mut self, is_lost: bool, needed: u8, grace: u8) {
         match (is_lost, needed, grace) {
-            (true, _, 0) => self.enter(Phase::Watching),
+            (true, _, 0) => self.enter(ClassifierPhase::Watching),
             (true, needed, grace) => {
-                self.phase = Phase::Trial {
+                self.phase = ClassifierPhase::Trial {
                     needed,
                     grace: grace - 1,
                 };
             }
-            (false, 1, _) => self.enter(Phase::Confirming),
+            (false, 1, _) => self.enter(ClassifierPhase::Confirming),
             (false, needed, _) => {
-                self.phase = Phase::Trial {
+                self.phase = ClassifierPhase::Trial {
                     needed: needed - 1,
                     grace: 0,
                 };
@@ -206,10 +209,10 @@ impl LossClassifier {
 
     fn confirm(&mut self) {
         if self.history.count_ones() >= CONFIRMING_LOSSES {
-            self.held = Outcomes::default();
-            self.enter(Phase::Limited);
+            self.held = ProbeLossCounts::default();
+            self.enter(ClassifierPhase::Limited);
         } else if self.seen == WINDOW {
-            self.enter(Phase::Watching);
+            self.enter(ClassifierPhase::Watching);
         }
     }
 }

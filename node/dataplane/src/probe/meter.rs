@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64};
 
-use super::loss_classifier::{EchoBehaviour, Outcomes};
+use super::loss_classifier::{EchoBehaviour, ProbeLossCounts};
 use crate::{DropReason, SessionTotals};
 
 /// The number of replies shares a word with the sum of their round-trip times, so that the two always agree.
@@ -16,7 +16,7 @@ const TREND_S: f32 = 200.0;
 /// so that they are adjacent in memory.
 #[derive(Debug, Default)]
 #[repr(C)]
-pub struct Meter {
+pub struct LineQualityMeter {
     replies: AtomicU64,
     /// Probes in the high half, losses in the low half.
     outcomes: AtomicU64,
@@ -32,7 +32,7 @@ pub struct Meter {
 
 /// Probe results and traffic since the last reading. Arrays have the downstream direction first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reading {
+pub struct LineQualitySample {
     /// Probes with a known outcome. They are counted a few seconds later than their replies.
     pub probes: u64,
     pub lost: u64,
@@ -48,7 +48,7 @@ pub struct Reading {
     pub drops: [u64; 2],
 }
 
-impl Meter {
+impl LineQualityMeter {
     #[inline]
     pub(crate) fn prefetch(&self) {
         std::hint::black_box((self.replies.load(Relaxed), self.echoes.load(Relaxed)));
@@ -67,7 +67,7 @@ impl Meter {
         self.replies.fetch_add(REPLY + u64::from(round_trip_us), Relaxed);
     }
 
-    pub(super) fn note_outcomes(&self, outcomes: Outcomes, echoes: EchoBehaviour) {
+    pub(super) fn note_outcomes(&self, outcomes: ProbeLossCounts, echoes: EchoBehaviour) {
         self.outcomes.fetch_add(
             u64::from(outcomes.probes) << 32 | u64::from(outcomes.lost),
             Relaxed,
@@ -77,7 +77,7 @@ impl Meter {
 
     /// Adds a reading that covers `seconds` seconds to the trend. Only the thread that takes the results may
     /// call this.
-    pub fn remember(&self, reading: &Reading, seconds: u64) {
+    pub fn remember(&self, reading: &LineQualitySample, seconds: u64) {
         let weight = TREND_S / (TREND_S + seconds as f32);
         let new = [
             reading.probes,
@@ -103,7 +103,7 @@ impl Meter {
 
     /// Returns the results and resets them. `totals` are the session's traffic totals. Only one thread may
     /// call this.
-    pub fn take(&self, totals: &SessionTotals) -> Reading {
+    pub fn take(&self, totals: &SessionTotals) -> LineQualitySample {
         let (timed, outcomes) = (self.replies.swap(0, Relaxed), self.outcomes.swap(0, Relaxed));
         let (replies, round_trip_sum_us) = (timed / REPLY, timed % REPLY);
         // A reply that arrives between these reads has its extremes in one reading and its sum in the other.
@@ -116,7 +116,7 @@ impl Meter {
         });
         let (round_trip_min_us, round_trip_max_us) = extremes.unwrap_or_default();
         let more = |at: usize, total: u64| total.saturating_sub(self.traffic[at].fetch_max(total, Relaxed));
-        Reading {
+        LineQualitySample {
             probes: outcomes >> 32,
             lost: outcomes & u64::from(u32::MAX),
             replies,

@@ -7,7 +7,7 @@ use super::*;
 use crate::SessionTotals;
 use crate::samples::entries::{session_id, tunnel_id};
 
-const PLAN: ProbePlan = ProbePlan {
+const PLAN: ProbeSettings = ProbeSettings {
     node: 7,
     interval_s: 1,
     is_prober: true,
@@ -19,7 +19,7 @@ const MS: Duration = Duration::from_millis(1);
 /// the delay of its reply, if any.
 struct LineFixture {
     line: LineProber,
-    meter: Meter,
+    meter: LineQualityMeter,
     second: u64,
     sent: u64,
     replies: VecDeque<(Duration, u8)>,
@@ -29,14 +29,14 @@ impl LineFixture {
     fn new() -> Self {
         Self {
             line: LineProber::new(0),
-            meter: Meter::default(),
+            meter: LineQualityMeter::default(),
             second: 0,
             sent: 0,
             replies: VecDeque::new(),
         }
     }
 
-    fn run(&mut self, seconds: u64, mut cpe: impl FnMut(u64) -> Option<u32>) -> Reading {
+    fn run(&mut self, seconds: u64, mut cpe: impl FnMut(u64) -> Option<u32>) -> LineQualitySample {
         for _ in 0..seconds {
             self.second += 1;
             let now = Duration::from_secs(self.second);
@@ -93,7 +93,7 @@ fn a_reply_names_the_node_that_sent_the_probe() {
 }
 
 #[test]
-fn probes_excluded_from_loss_are_still_timed() {
+fn probes_excluded_from_loss_statistics_still_measure_latency() {
     let mut bench = LineFixture::new();
     bench.run(100, |_| Some(10));
     bench.run(4, |now| (now == 104_000).then_some(10));
@@ -219,7 +219,7 @@ fn periodic_or_temporary_loss_is_not_classified_as_a_rate_limit() {
 }
 
 #[test]
-fn probes_that_the_node_may_have_missed_are_not_loss() {
+fn probes_whose_replies_the_node_may_have_missed_do_not_count_as_lost() {
     let mut bench = LineFixture::new();
     bench.run(100, |_| Some(10));
     bench.run(3, |_| None);
@@ -229,7 +229,7 @@ fn probes_that_the_node_may_have_missed_are_not_loss() {
 
 #[test]
 fn replies_are_dispatched_by_the_probing_node_id() {
-    let (mut line, meter) = (LineProber::new(0), Meter::default());
+    let (mut line, meter) = (LineProber::new(0), LineQualityMeter::default());
     let receive = |line: &mut LineProber, id, sender| line.receive(MS, Reply { id, sender }, PLAN, &meter);
     let id = line.send(Duration::ZERO);
     assert_eq!(receive(&mut line, id + 1, None), ReplyAction::Keepalive);
@@ -248,24 +248,24 @@ fn replies_are_dispatched_by_the_probing_node_id() {
 }
 
 #[test]
-fn the_owner_gets_one_reply_per_keepalive_period() {
+fn session_owner_gets_one_probe_reply_per_keepalive_period() {
     let (mut line, plan) = (
         LineProber::new(3),
-        ProbePlan {
+        ProbeSettings {
             keepalive_s: 20,
             ..PLAN
         },
     );
     let mut owes_keepalive = || {
-        line.visit(plan, &Meter::default());
+        line.visit(plan, &LineQualityMeter::default());
         line.take_keepalive()
     };
     assert_eq!((0..100).filter(|_| owes_keepalive()).count(), 5);
-    assert_eq!(ProbePlan::unpack(plan.pack()), plan);
+    assert_eq!(ProbeSettings::unpack(plan.pack()), plan);
 }
 
 #[test]
-fn each_line_is_visited_once_per_second_and_the_visits_are_spread() {
+fn sessions_are_scheduled_once_per_second_and_evenly_spread() {
     let mut schedule = Schedule::new(Duration::ZERO);
     let ids = |number: u16| (tunnel_id(1 + number % 7), session_id(number));
     (1..=10_000).for_each(|number| schedule.add(ids(number)));

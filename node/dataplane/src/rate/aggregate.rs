@@ -35,14 +35,14 @@ impl Direction {
 
 /// The aggregates of a session. Mirrors `struct membership` of `node/bpf/fast.h`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Membership {
+pub struct AggregateMembership {
     /// The aggregate numbers. 0 marks an unused entry.
     pub numbers: [u8; 3],
     /// The session's weight. At least 1 if the session is in any aggregate.
     pub weight: u8,
 }
 
-impl Membership {
+impl AggregateMembership {
     /// Whether the session is in no aggregate.
     pub fn is_empty(self) -> bool {
         self.numbers == [0; 3]
@@ -115,7 +115,7 @@ impl Aggregates {
     }
 
     /// The session's lowest share in bit/s, and the aggregate that it is from.
-    pub(super) fn share(&self, member: Membership, direction: Direction) -> Option<(u64, u8)> {
+    pub(super) fn share(&self, member: AggregateMembership, direction: Direction) -> Option<(u64, u8)> {
         let level = |number: u8| {
             (
                 self.settings[usize::from(number)].0[direction as usize].load(Relaxed),
@@ -130,7 +130,13 @@ impl Aggregates {
         Some((level * u64::from(member.weight), number))
     }
 
-    pub(super) fn count(&self, shard: usize, member: Membership, direction: Direction, bytes: usize) {
+    pub(super) fn count(
+        &self,
+        shard: usize,
+        member: AggregateMembership,
+        direction: Direction,
+        bytes: usize,
+    ) {
         for number in member.numbers() {
             self.add(shard, number, direction as usize, bytes);
         }
@@ -198,7 +204,7 @@ mod tests {
     fn lowest_limit_applies_and_delayed_bytes_are_attributed_to_it() {
         let (aggregates, buckets) = (Arc::new(Aggregates::new(2)), Buckets::default());
         buckets.join(&aggregates);
-        let membership = Membership {
+        let membership = AggregateMembership {
             numbers: [1, 0, 255],
             weight: 2,
         };

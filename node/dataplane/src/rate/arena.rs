@@ -10,12 +10,12 @@ pub const SLOT_BYTES: usize = 2_048;
 
 /// A list of packets, oldest first.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct List {
+pub(super) struct PacketList {
     head: u32,
     tail: u32,
 }
 
-impl Default for List {
+impl Default for PacketList {
     fn default() -> Self {
         Self {
             head: NONE,
@@ -56,7 +56,7 @@ impl Arena {
     }
 
     /// Appends a packet to `list`. Returns `false` if no slot is free or the packet is too long.
-    pub(super) fn push(&mut self, list: &mut List, packet: &[u8], since: Duration) -> bool {
+    pub(super) fn push(&mut self, list: &mut PacketList, packet: &[u8], since: Duration) -> bool {
         let length = packet.len();
         let Some(at) = (length <= SLOT_BYTES).then(|| self.free.pop()).flatten() else {
             return false;
@@ -78,7 +78,7 @@ impl Arena {
 
     /// Removes the oldest packet of `list` and passes it to `to`. Returns its length and the time at which it
     /// was queued.
-    pub(super) fn pop(&mut self, list: &mut List, to: impl FnOnce(&[u8])) -> Option<(usize, Duration)> {
+    pub(super) fn pop(&mut self, list: &mut PacketList, to: impl FnOnce(&[u8])) -> Option<(usize, Duration)> {
         let at = list.head;
         let place = *self.slots.get(at as usize)?;
         list.head = place.next;
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn lists_are_fifo_and_slots_are_reused() {
         let mut arena = Arena::new(3);
-        let mut lists = [List::default(); 2];
+        let mut lists = [PacketList::default(); 2];
         let now = Duration::from_secs(1);
         assert!(arena.push(&mut lists[0], b"a", now));
         assert!(arena.push(&mut lists[1], b"bb", now));

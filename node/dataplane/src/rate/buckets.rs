@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
-use super::aggregate::{Aggregates, Direction, Membership};
+use super::aggregate::{AggregateMembership, Aggregates, Direction};
 use super::limit::{Bucket, Limit, Limits};
-use super::shaper::Rate;
+use super::shaper::LimitAndBucket;
 
 /// The rate limit state of one session, shared by all shards.
 #[derive(Debug, Default)]
@@ -35,13 +35,13 @@ impl Buckets {
     }
 
     /// Returns the aggregates that the session belongs to.
-    pub fn membership(&self) -> Membership {
-        Membership::unpacked(self.membership.load(Relaxed))
+    pub fn membership(&self) -> AggregateMembership {
+        AggregateMembership::unpacked(self.membership.load(Relaxed))
     }
 
     /// Returns the effective limit and its bucket. That limit is the lowest of the session's own and its
     /// shares of aggregates.
-    pub fn rate(&self, direction: Direction) -> Option<Rate<'_>> {
+    pub fn rate(&self, direction: Direction) -> Option<LimitAndBucket<'_>> {
         let bucket = self.bucket(direction);
         let own = bucket.limit()?;
         Some((

@@ -10,14 +10,14 @@ const VOICE: [u8; 2] = [46 << 2, 44 << 2];
 
 /// Why a packet may bypass the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Priority {
+pub enum QueueBypassReason {
     /// The packet is small.
     Small,
     /// The packet has a voice DSCP.
     Voice,
 }
 
-impl Priority {
+impl QueueBypassReason {
     /// Returns the priority of a tunnel-switched PPP frame. Control protocols rank as voice, so that a full
     /// aggregate does not end sessions.
     pub fn of_frame(frame: &[u8]) -> Option<Self> {

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 
-use super::aggregate::Membership;
-use super::flow::Priority;
+use super::aggregate::AggregateMembership;
+use super::flow::QueueBypassReason;
 use super::line_overhead::{AccessLine, Overhead};
 
 /// The highest supported rate in bit/s. A higher rate means unlimited.
@@ -75,7 +75,7 @@ pub struct Limits {
     /// To the subscriber.
     pub down: Option<Limit>,
     /// See [`Self::within`].
-    pub membership: Membership,
+    pub membership: AggregateMembership,
     /// See [`Self::policing`].
     pub is_policed: bool,
 }
@@ -122,7 +122,7 @@ impl Limits {
 
     /// Makes the session a member of aggregates. A share is enforced by the session's own bucket, so a
     /// direction without a limit gets the highest one.
-    pub fn within(self, membership: Membership, is_switched: bool) -> Self {
+    pub fn within(self, membership: AggregateMembership, is_switched: bool) -> Self {
         if membership.is_empty() {
             return self;
         }
@@ -313,10 +313,16 @@ impl Bucket {
     }
 
     /// Charges a packet if it may bypass the queue. The queued packets then wait longer, so the rate holds.
-    pub fn take_ahead(&self, limit: &Limit, now: Duration, bytes: usize, priority: Priority) -> bool {
+    pub fn take_ahead(
+        &self,
+        limit: &Limit,
+        now: Duration,
+        bytes: usize,
+        priority: QueueBypassReason,
+    ) -> bool {
         let burst = match priority {
-            Priority::Small => steps(PRIORITY_BURST),
-            Priority::Voice => 2 * steps(PRIORITY_BURST),
+            QueueBypassReason::Small => steps(PRIORITY_BURST),
+            QueueBypassReason::Voice => 2 * steps(PRIORITY_BURST),
         };
         let passes = advance(
             &self.priority_until,
@@ -512,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_share_a_rate() {
+    fn shards_share_one_rate_limit() {
         let limit = Limit::new(100_000_000, 0).expect("a rate");
         let (bucket, offered) = (Bucket::default(), 20_000_u64);
         let passed: u64 = std::thread::scope(|scope| {

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_of_any_size_fill_the_lower_of_the_line_and_the_fixed_rate() {
+    fn throughput_is_the_lower_of_line_rate_and_fixed_rate_at_any_packet_size() {
         const SPEED: u64 = 8_000_000;
         let cases = [
             (Medium::Ethernet, 50, 60, 110.0),

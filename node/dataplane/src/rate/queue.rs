@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::arena::{Arena, List};
+use super::arena::{Arena, PacketList};
 use super::codel::{Codel, TARGET};
 use super::flow::FlowId;
 use super::limit::Limit;
@@ -18,7 +18,7 @@ const TARGET_PACKETS: usize = 2;
 
 /// The result of taking the next packet from a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Popped {
+pub struct DequeueResult {
     /// The length of the dequeued packet, if there is one.
     pub length: Option<usize>,
     /// Whether the packet was marked with ECN instead of being dropped.
@@ -30,7 +30,7 @@ pub struct Popped {
 #[derive(Debug, Default)]
 struct Flow {
     id: FlowId,
-    list: List,
+    list: PacketList,
     bytes: u32,
     deficit: i32,
     codel: Codel,
@@ -133,11 +133,11 @@ impl Queue {
         now: Duration,
         limit: Option<&Limit>,
         out: &mut [u8],
-    ) -> Popped {
+    ) -> DequeueResult {
         let target = limit.map_or(TARGET, |limit| {
             limit.time_of(TARGET_PACKETS * QUANTUM as usize).max(TARGET)
         });
-        let mut popped = Popped::default();
+        let mut popped = DequeueResult::default();
         while let Some(number) = self.next_flow() {
             let copy = |packet: &[u8]| out[..packet.len()].copy_from_slice(packet);
             let (length, since) = self.remove(arena, number, copy).expect("the flow has a packet");
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sparse_flow_goes_before_one_that_fills_the_line() {
+    fn sparse_flow_is_dequeued_before_a_bulk_flow() {
         let (mut queue, mut arena) = (Queue::default(), Arena::new(64));
         (0..20).for_each(|_| push(&mut queue, &mut arena, 1, 1500));
         assert_eq!(drain(&mut queue, &mut arena, 3), [1, 1, 1]);
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn an_overflow_hits_the_flow_with_the_most_bytes() {
+    fn overflow_drops_from_the_flow_with_the_most_bytes() {
         let (mut queue, mut arena) = (Queue::default(), Arena::new(64));
         assert!(!queue.drop_fattest(&mut arena));
         for (flow, bytes) in [(3, 100), (1, 1500), (1, 1500), (1, 1500)] {

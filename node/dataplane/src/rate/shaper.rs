@@ -6,9 +6,9 @@ use std::collections::BinaryHeap;
 use std::time::Duration;
 
 use super::arena::Arena;
-use super::flow::{FlowId, Priority};
+use super::flow::{FlowId, QueueBypassReason};
 use super::limit::{Bucket, Limit};
-use super::queue::{Popped, Queue};
+use super::queue::{DequeueResult, Queue};
 use crate::ip::IpHeaderView;
 use crate::routes::TrustedKeyMap;
 use crate::slab::Slab;
@@ -34,11 +34,11 @@ const WAIT_MAX: Duration = Duration::from_millis(100);
 pub type SessionIds = (u16, u16);
 
 /// The limit of one direction of a session, and its bucket.
-pub type Rate<'a> = (Limit, &'a Bucket);
+pub type LimitAndBucket<'a> = (Limit, &'a Bucket);
 
 /// The result of offering a packet to the shaper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OfferResult {
+pub enum EnqueueResult {
     /// The packet has been charged and may be sent now.
     Send,
     /// The packet was queued.
@@ -86,22 +86,22 @@ impl Shaper {
         packet: &[u8],
         view: &IpHeaderView,
         now: Duration,
-        (limit, bucket): Rate<'_>,
-    ) -> OfferResult {
+        (limit, bucket): LimitAndBucket<'_>,
+    ) -> EnqueueResult {
         let queue = self.queue(ids);
         if queue.is_none() && bucket.take(&limit, now, packet.len()) {
-            return OfferResult::Send;
+            return EnqueueResult::Send;
         }
         let flow = FlowId::of(packet, view);
         // A packet never overtakes its own flow, so a flow that builds a queue loses its priority.
-        let priority = Priority::of(view).filter(|_| !queue.is_some_and(|queue| queue.has(flow)));
+        let priority = QueueBypassReason::of(view).filter(|_| !queue.is_some_and(|queue| queue.has(flow)));
         if priority.is_some_and(|priority| bucket.take_ahead(&limit, now, packet.len(), priority)) {
-            return OfferResult::Send;
+            return EnqueueResult::Send;
         }
         let bytes_max = limit.bytes_in(QUEUE_TIME_MAX).max(QUEUE_BYTES_MIN);
         match self.open(ids, || now + bucket.wait(&limit, now).min(WAIT_MAX)) {
             Some((queue, arena)) => enqueue(queue, arena, (flow, packet), now, bytes_max),
-            None => OfferResult::Full,
+            None => EnqueueResult::Full,
         }
     }
 
@@ -113,7 +113,7 @@ impl Shaper {
         packet: &[u8],
         view: &IpHeaderView,
         now: Duration,
-    ) -> OfferResult {
+    ) -> EnqueueResult {
         match self
             .open(ids, || now)
             .filter(|(_, arena)| arena.free() > PACKETS_MAX / 2)
@@ -121,7 +121,7 @@ impl Shaper {
             Some((queue, arena)) => {
                 enqueue(queue, arena, (FlowId::of(packet, view), packet), now, usize::MAX)
             }
-            None => OfferResult::Full,
+            None => EnqueueResult::Full,
         }
     }
 
@@ -138,7 +138,7 @@ impl Shaper {
         bytes: usize,
         largest: usize,
         now: Duration,
-        (limit, bucket): Rate<'_>,
+        (limit, bucket): LimitAndBucket<'_>,
     ) -> bool {
         !self.has_waiting(ids) && bucket.take_all(&limit, now, bytes, largest)
     }
@@ -163,14 +163,20 @@ impl Shaper {
 
     /// Charges the next packet of the session that is being drained, and copies it to the start of `out`.
     /// Returns no packet if the queue is empty or the rate is used up.
-    pub fn pop(&mut self, number: u32, now: Duration, rate: Option<Rate<'_>>, out: &mut [u8]) -> Popped {
+    pub fn pop(
+        &mut self,
+        number: u32,
+        now: Duration,
+        rate: Option<LimitAndBucket<'_>>,
+        out: &mut [u8],
+    ) -> DequeueResult {
         let wait = rate.map_or(Duration::ZERO, |(limit, bucket)| bucket.wait(&limit, now));
         if !wait.is_zero() {
             self.wait(number, now + wait.min(WAIT_MAX));
-            return Popped::default();
+            return DequeueResult::default();
         }
         let (Some(waiting), Some(arena)) = (self.waiting.get_mut(number), &mut self.arena) else {
-            return Popped::default();
+            return DequeueResult::default();
         };
         let popped = waiting
             .queue
@@ -232,9 +238,9 @@ fn enqueue(
     (flow, packet): (FlowId, &[u8]),
     now: Duration,
     bytes_max: usize,
-) -> OfferResult {
+) -> EnqueueResult {
     if !queue.push(arena, flow, packet, now) {
-        return OfferResult::Full;
+        return EnqueueResult::Full;
     }
     let mut dropped = 0;
     while (queue.packets() > PACKETS_PER_SESSION_MAX || queue.bytes() > bytes_max)
@@ -244,9 +250,9 @@ fn enqueue(
     }
     if dropped == 0 && queue.packets() > (arena.free() / FREE_SLOTS_PER_PACKET).max(1) {
         queue.drop_fattest(arena);
-        return OfferResult::Full;
+        return EnqueueResult::Full;
     }
-    OfferResult::Waits { dropped }
+    EnqueueResult::Waits { dropped }
 }
 
 fn key((tunnel, session): SessionIds) -> u32 {

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::flow::FlowId;
 use super::shaper::PACKETS_MAX;
-use super::{Bucket, Limit, OfferResult, SLOT_BYTES, Shaper};
+use super::{Bucket, EnqueueResult, Limit, SLOT_BYTES, Shaper};
 use crate::ip::{self, IpHeaderView};
 use crate::{checksum, ecn};
 
@@ -23,14 +23,14 @@ const fn ms(milliseconds: u64) -> Duration {
 
 /// A UDP flow with a constant rate.
 #[derive(Clone, Copy, Debug)]
-struct Sender {
+struct ConstantRateFlow {
     port: u16,
     bytes: usize,
     tos: u8,
     rate: u64,
 }
 
-impl Sender {
+impl ConstantRateFlow {
     /// Builds a packet whose payload starts with the send time.
     fn packet(&self, now: Duration) -> (Vec<u8>, IpHeaderView) {
         let (mut packet, mut payload) = (Vec::new(), vec![0; self.bytes - 28]);
@@ -44,8 +44,8 @@ impl Sender {
     }
 }
 
-fn sender(port: u16, bytes: usize, tos: u8, rate: u64) -> Sender {
-    Sender {
+fn sender(port: u16, bytes: usize, tos: u8, rate: u64) -> ConstantRateFlow {
+    ConstantRateFlow {
         port,
         bytes,
         tos,
@@ -85,7 +85,7 @@ impl ShapedLink {
     }
 
     /// Runs for three seconds in steps of a millisecond, like a packet thread, and then drains the queue.
-    fn run(rate: u64, senders: &[Sender]) -> Self {
+    fn run(rate: u64, senders: &[ConstantRateFlow]) -> Self {
         let mut line = Self::new(rate, 0);
         for step in 1..=3_000 {
             for sender in senders {
@@ -99,16 +99,16 @@ impl ShapedLink {
         line
     }
 
-    fn offer(&mut self, sender: &Sender, now: Duration) {
+    fn offer(&mut self, sender: &ConstantRateFlow, now: Duration) {
         let (packet, view) = sender.packet(now);
         self.flows.entry(sender.port).or_default().offered += 1;
         match self
             .shaper
             .offer(IDS, &packet, &view, now, (self.limit, &self.bucket))
         {
-            OfferResult::Send => self.record_sent(&packet, now),
-            OfferResult::Waits { dropped } => self.dropped += u64::from(dropped),
-            OfferResult::Full => panic!("one session cannot fill the shaper"),
+            EnqueueResult::Send => self.record_sent(&packet, now),
+            EnqueueResult::Waits { dropped } => self.dropped += u64::from(dropped),
+            EnqueueResult::Full => panic!("one session cannot fill the shaper"),
         }
     }
 
@@ -155,7 +155,7 @@ impl ShapedLink {
     }
 
     /// Returns these senders' fraction of all forwarded bytes.
-    fn share(&self, senders: &[Sender]) -> f64 {
+    fn share(&self, senders: &[ConstantRateFlow]) -> f64 {
         let theirs = senders
             .iter()
             .map(|sender| self.flows[&sender.port].passed * sender.bytes as u64);
@@ -164,12 +164,12 @@ impl ShapedLink {
 }
 
 /// Flows of full-size packets that together offer twice the rate.
-fn bulk(flows: u16, rate: u64) -> Vec<Sender> {
+fn bulk(flows: u16, rate: u64) -> Vec<ConstantRateFlow> {
     Vec::from_iter((0..flows).map(|port| sender(port, 1_492, 0, 2 * rate / u64::from(flows))))
 }
 
 /// Sixteen flows of 50 packets per second.
-fn voice_calls(bytes: usize, tos: u8) -> Vec<Sender> {
+fn voice_calls(bytes: usize, tos: u8) -> Vec<ConstantRateFlow> {
     Vec::from_iter((5_000..5_016).map(|port| sender(port, bytes, tos, bytes as u64 * 8 * 50)))
 }
 
@@ -230,16 +230,16 @@ fn priority_is_limited_to_a_quarter_of_the_rate_and_voice_comes_first() {
     let (mut small, mut voice) = (0, 0);
     for now in (0..1_000).map(ms) {
         small += (0..10)
-            .filter(|_| bucket.take_ahead(&limit, now, 100, super::Priority::Small))
+            .filter(|_| bucket.take_ahead(&limit, now, 100, super::QueueBypassReason::Small))
             .count();
-        voice += usize::from(bucket.take_ahead(&limit, now, 100, super::Priority::Voice));
+        voice += usize::from(bucket.take_ahead(&limit, now, 100, super::QueueBypassReason::Voice));
     }
     assert_eq!(voice, 1_000);
     assert!((2_500..2_600).contains(&(small + voice)), "{small}");
 }
 
 #[test]
-fn a_standing_queue_marks_a_flow_with_ecn_and_drops_from_one_without() {
+fn standing_queue_marks_ecn_flows_and_drops_from_non_ecn_flows() {
     let [with, without] =
         [ECT, 0].map(|tos| ShapedLink::run(10 * MBIT, &[sender(1, 1_000, tos, 10_300_000)]));
     assert!(
@@ -255,7 +255,7 @@ fn a_standing_queue_marks_a_flow_with_ecn_and_drops_from_one_without() {
 }
 
 #[test]
-fn a_flow_that_ignores_marks_waits_no_longer_than_the_limit() {
+fn queue_delay_is_bounded_for_a_flow_that_ignores_ecn_marks() {
     let flow = ShapedLink::run(10 * MBIT, &[sender(1, 1_000, ECT, 11 * MBIT)]).flows[&1];
     assert!(
         flow.passed < flow.offered && flow.longest_wait <= ms(126),
@@ -285,16 +285,16 @@ fn flooded_sessions_leave_buffer_space_for_others() {
     };
     assert!(
         (0..30_000)
-            .filter(|at| offer(1 + at % 100) == OfferResult::Full)
+            .filter(|at| offer(1 + at % 100) == EnqueueResult::Full)
             .count()
             > 10_000
     );
-    assert!((0..50).all(|_| offer(0) == OfferResult::Waits { dropped: 0 }));
+    assert!((0..50).all(|_| offer(0) == EnqueueResult::Waits { dropped: 0 }));
 
     let long = [&packet[..], &[0; SLOT_BYTES]].concat();
     assert_eq!(
         shaper.offer((4, 0), &long, &view, ms(0), (limit, &buckets[0])),
-        OfferResult::Full
+        EnqueueResult::Full
     );
     let mut queued = 0;
     while let Some((number, _)) = shaper.take_due(ms(1_000)) {
@@ -318,7 +318,7 @@ fn flow_hash_includes_ports_except_for_fragments() {
 
 proptest! {
     #[test]
-    fn no_interval_has_more_than_the_rate_and_the_bursts(
+    fn throughput_never_exceeds_rate_plus_burst_in_any_interval(
         rate in 500_000_u64..100_000_000,
         arrivals in prop::collection::vec((0_u64..2_000, 0_u16..8, 40_usize..1_500, prop::sample::select(&[0, EF, ECT])), 50..400),
     ) {

@@ -71,7 +71,7 @@ fn an_update_replaces_addresses_and_keeps_the_receive_sequence() {
         (None, Some((1, 20)), Some((1, 20)))
     );
     assert!(!table.session_mut(index).receive.accept(499), "499 is old");
-    entry.shared = Arc::new(SessionShared::new(SHARDS, SendSequence::default()));
+    entry.shared = Arc::new(SharedSessionState::new(SHARDS, SendSequence::default()));
     table.apply(TableUpdate::Session(entry));
     assert!(
         table.session_mut(index).receive.accept(499),

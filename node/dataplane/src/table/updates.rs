@@ -8,7 +8,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 use super::{ForwardingTable, MIN_MTU, Session, Tunnel, V3SessionState, encapsulation, key};
 use crate::encapsulation::Encapsulation;
 use crate::entry::{SessionEntry, TableUpdate, TunnelEntry};
-use crate::ipsec::{Protection, Rules};
+use crate::ipsec::{IpsecRequirements, Protection};
 use crate::routes::Routes;
 use crate::sequence::ReceiveSequence;
 use crate::slab::NONE;
@@ -50,13 +50,13 @@ impl ForwardingTable {
         }
     }
 
-    fn set_ipsec_rules(&mut self, rules: Arc<Rules>) {
+    fn set_ipsec_rules(&mut self, rules: Arc<IpsecRequirements>) {
         for index in self.tunnel_index.iter().filter(|index| **index != NONE) {
             if let Some(tunnel) = self.tunnels.get_mut(*index) {
                 tunnel.apply_rules(&rules);
             }
         }
-        self.ipsec.is_in_use |= *rules != Rules::default();
+        self.ipsec.is_in_use |= *rules != IpsecRequirements::default();
         self.ipsec.rules = rules;
     }
 

@@ -22,7 +22,7 @@ const FAR: [u8; 16] = [0x20, 1, 0x0d, 0xb8, 0xff, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 
 /// (with IPv6).
 struct UplinkFixture {
     table: ForwardingTable,
-    policy: ShardPolicy,
+    policy: ShardSettings,
 }
 
 impl UplinkFixture {
@@ -45,7 +45,7 @@ impl UplinkFixture {
         }
         Self {
             table,
-            policy: ShardPolicy {
+            policy: ShardSettings {
                 shard: 0,
                 shards: SHARDS,
                 own_address: OWN,
@@ -156,7 +156,7 @@ fn s_7_control_for_an_unknown_tunnel_drops() {
 }
 
 #[test]
-fn s_8_another_address_or_port_is_a_spoof() {
+fn s_8_datagram_from_another_address_or_port_is_dropped_as_spoofed() {
     let mut bench = UplinkFixture::new();
     let zlb = vec![0xc8, 2, 0, 12, 0, 4, 0, 0, 0, 1, 0, 1];
     let ppp = data(10, None, &[0xff, 3, 0xc0, 0x21, 9, 1, 0, 8, 0, 0, 0, 0]);
@@ -241,7 +241,7 @@ fn s_91_configure_request_for_a_not_yet_known_session_is_kept() {
 }
 
 #[test]
-fn s_91_before_open_only_ppp_control_passes() {
+fn s_91_only_ppp_control_frames_pass_before_the_session_opens() {
     let mut bench = UplinkFixture::new();
     let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4([10, 0, 0, 2], [192, 0, 2, 9], 53));
     assert_eq!(
@@ -355,7 +355,7 @@ fn s_98_nr_of_data_is_ignored() {
 fn client_broadcasts_are_counted_as_harmless_link_scope_drops() {
     let mut bench = UplinkFixture::new();
     let nets = ["224.0.0.0/3", "192.0.2.9/32"].map(|net| net.parse().expect("a prefix"));
-    let protected = crate::protect::Protected::new(nets, [], Vec::new());
+    let protected = crate::protect::ProtectedAddresses::new(nets, [], Vec::new());
     bench.table.apply(TableUpdate::Protected(protected.into()));
     for (source, to, reason) in [
         (SUBSCRIBER, [255; 4], DropReason::LinkScope),
@@ -507,7 +507,7 @@ fn link_scope_ipv6_never_reaches_the_core() {
 }
 
 #[test]
-fn s_139_a_subscriber_is_neither_router_nor_dhcpv6_server() {
+fn s_139_subscriber_cannot_act_as_ipv6_router_or_dhcpv6_server() {
     let mut bench = UplinkFixture::new();
     let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
     for packet in [
@@ -667,7 +667,7 @@ fn lcp_echo(code: u8, magic: u32) -> Vec<u8> {
 }
 
 #[test]
-fn lcp_echo_on_an_open_link_is_answered_without_the_actor() {
+fn lcp_echo_on_an_open_link_is_answered_in_the_data_plane() {
     let mut bench = UplinkFixture::new();
     let index = bench.table.find_session(4, 10).expect("it exists");
     let answered = |packet| UplinkAction::LcpEcho {
@@ -685,7 +685,7 @@ fn lcp_echo_on_an_open_link_is_answered_without_the_actor() {
 }
 
 #[test]
-fn other_echoes_are_for_the_actor() {
+fn lcp_echoes_not_answered_in_the_data_plane_go_to_the_control_plane() {
     let mut bench = UplinkFixture::new();
     let request = lcp_echo(9, 9);
     let cases = [

@@ -5,13 +5,13 @@ use std::net::IpAddr;
 
 use super::MapUpdate;
 use super::flow_entry::{CARRIES_TAG, ETHERNET, FlowEntryPair};
-use crate::ethernet::{Circuit, StaticKey, Vlan};
+use crate::ethernet::{EthernetPseudowire, StaticPseudowireKey, Vlan};
 use crate::path_mtu;
 use crate::table::{ForwardingTable, Session};
 
 /// A key of a pseudowire in the program's maps, in addition to its IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum CircuitKey {
+pub enum XdpPseudowireKey {
     /// For frames from a trunk: its number in the upper half, and the VLAN ID or 0 in the lower half.
     Vlan(u32),
     /// For the messages of a static pseudowire. Mirrors `struct static_key` of `node/bpf/fast.h`.
@@ -20,17 +20,17 @@ pub enum CircuitKey {
 
 /// Tracks the XDP map keys of the Ethernet pseudowires.
 #[derive(Debug, Default)]
-pub(super) struct Circuits {
+pub(super) struct XdpPseudowireIndex {
     /// The interfaces that may be trunks. The position of each is its number.
     trunks: Vec<String>,
     /// The slot that each key points to. When a pseudowire gets a new session, both sessions can briefly have
     /// the same key.
-    named: HashMap<CircuitKey, u32>,
+    named: HashMap<XdpPseudowireKey, u32>,
     /// The keys of each pair of slots.
-    keys: HashMap<u32, Vec<CircuitKey>>,
+    keys: HashMap<u32, Vec<XdpPseudowireKey>>,
 }
 
-impl Circuits {
+impl XdpPseudowireIndex {
     pub fn on(trunks: &[String]) -> Self {
         Self {
             trunks: trunks.to_vec(),
@@ -68,17 +68,22 @@ impl Circuits {
             way.traits |= ETHERNET | if carries_tag { CARRIES_TAG } else { 0 };
         }
         match circuit.entry.fixed {
-            Some(StaticKey::Id(_, id)) => ways.both[0].ids = id.to_be_bytes(),
-            Some(StaticKey::Keyed(..)) => ways.both[0].ids = [0; 4],
+            Some(StaticPseudowireKey::Id(_, id)) => ways.both[0].ids = id.to_be_bytes(),
+            Some(StaticPseudowireKey::Keyed(..)) => ways.both[0].ids = [0; 4],
             None => {}
         }
         Some(ways)
     }
 
     /// Adds the map keys for a pseudowire whose slots have just been written.
-    pub fn add_keys(&mut self, circuit: &Circuit, ways: &FlowEntryPair, changes: &mut Vec<MapUpdate>) {
+    pub fn add_keys(
+        &mut self,
+        circuit: &EthernetPseudowire,
+        ways: &FlowEntryPair,
+        changes: &mut Vec<MapUpdate>,
+    ) {
         let (down, pair) = (&ways.both[1], ways.pair());
-        let vlan = CircuitKey::Vlan(u32::from_ne_bytes(down.inner) << 16 | u32::from(down.filters));
+        let vlan = XdpPseudowireKey::Vlan(u32::from_ne_bytes(down.inner) << 16 | u32::from(down.filters));
         let peer = circuit.entry.fixed.map(|key| (peer_key(key), pair * 2));
         for (key, slot) in peer.into_iter().chain([(vlan, pair * 2 + 1)]) {
             self.named.insert(key, slot);
@@ -98,15 +103,15 @@ impl Circuits {
     }
 }
 
-fn peer_key(key: StaticKey) -> CircuitKey {
+fn peer_key(key: StaticPseudowireKey) -> XdpPseudowireKey {
     let bytes = |address| match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
         IpAddr::V6(address) => address.octets(),
     };
     let (peer, own, id, port) = match key {
-        StaticKey::Id(peer, id) => (bytes(peer.ip()), [0; 16], id, peer.port()),
-        StaticKey::Keyed(peer, own) => (bytes(peer), bytes(own), 0, 0),
+        StaticPseudowireKey::Id(peer, id) => (bytes(peer.ip()), [0; 16], id, peer.port()),
+        StaticPseudowireKey::Keyed(peer, own) => (bytes(peer), bytes(own), 0, 0),
     };
     let parts: [&[u8]; 5] = [&peer, &own, &id.to_be_bytes(), &port.to_be_bytes(), &[0; 2]];
-    CircuitKey::Peer(parts.concat().try_into().expect("the parts have 40 bytes"))
+    XdpPseudowireKey::Peer(parts.concat().try_into().expect("the parts have 40 bytes"))
 }

@@ -62,7 +62,7 @@ pub type RuleList = [XdpRule; RULES_MAX];
 
 /// Allocates rule lists and tracks which filter sets use them.
 #[derive(Debug, Default)]
-pub(super) struct RuleLists {
+pub(super) struct RuleListAllocator {
     /// The list index for each combination of filter set, direction and address family.
     known: HashMap<u32, u32>,
     unused: Vec<u32>,
@@ -70,7 +70,7 @@ pub(super) struct RuleLists {
     drawn: u32,
 }
 
-impl RuleLists {
+impl RuleListAllocator {
     /// Compiles `set` and replaces the lists of filter set `number`.
     pub fn replace(&mut self, number: u16, set: &FilterSet, changes: &mut Vec<MapUpdate>) {
         if number >= FILTERS_MAX {

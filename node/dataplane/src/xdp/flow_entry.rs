@@ -9,7 +9,7 @@ use holdfast_protocol::v3::{Format, Transport};
 
 use crate::ip::UDP;
 use crate::ipsec::Protection;
-use crate::rate::{Limit, Membership, XdpRateLimit};
+use crate::rate::{AggregateMembership, Limit, XdpRateLimit};
 use crate::table::{ForwardingTable, Session};
 use crate::{Encapsulation, header, path_mtu};
 
@@ -66,7 +66,7 @@ pub struct FlowEntry {
     pub overhead: [u8; 2],
     /// Packet and byte counters. Only the XDP program writes them.
     pub counted: [u64; 2],
-    /// See [`crate::counters::XdpSlot::until`].
+    /// See [`crate::counters::XdpFlowSlot::until`].
     pub until: u64,
     /// See [`XdpRateLimit`].
     pub price: u32,
@@ -101,14 +101,14 @@ pub struct FlowEntryPair {
     /// Present only if either direction has a cookie or a sublayer.
     pub extras: Option<V3HeaderFields>,
     /// The session's aggregates.
-    pub membership: Membership,
+    pub membership: AggregateMembership,
     /// The local ID of the session's tunnel.
     pub tunnel: u16,
 }
 
 impl FlowEntryPair {
     /// Builds the flow entries of a session, or returns `None` if it must use the slow path. `port` is the
-    /// listen port. [`super::circuits::Circuits::complete`] adds the fields of an Ethernet pseudowire.
+    /// listen port. [`super::circuits::XdpPseudowireIndex::complete`] adds the fields of an Ethernet pseudowire.
     pub(super) fn for_session(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
         let onward = session.shared.onward();
         let is_subscriber = !session.shared.is_line() || table.is_ethernet(session);

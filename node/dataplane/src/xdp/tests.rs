@@ -8,7 +8,7 @@ use crate::samples::entries::{session, session_id, tunnel, tunnel_id};
 
 /// A model of the kernel's maps.
 #[derive(Debug, Default)]
-struct Maps {
+struct MockXdpMaps {
     ways: HashMap<u32, FlowEntryPair>,
     ids: HashMap<[u8; 4], u32>,
     addresses: HashMap<Ipv4Addr, u32>,
@@ -24,7 +24,7 @@ fn set<K: std::hash::Hash + Eq>(map: &mut HashMap<K, u32>, key: K, slot: Option<
     assert_ne!(before, slot, "every change has an effect");
 }
 
-impl Maps {
+impl MockXdpMaps {
     /// Applies one update. Checks that every key points to a written slot, and that no slot is modified while
     /// in use.
     fn apply(&mut self, change: MapUpdate) -> Option<u32> {
@@ -114,7 +114,7 @@ fn update() -> impl Strategy<Value = TableUpdate> {
         1 => (4_u16..6).prop_map(|id| TableUpdate::RemoveTunnel(tunnel_id(id))),
         3 => (4_u16..6).prop_map(|id| TableUpdate::Tunnel(tunnel(id))),
         1 => prop::collection::vec(prop::sample::select(addresses().to_vec()), 0..3).prop_map(|ours| {
-            TableUpdate::Protected(Arc::new(Protected::new(ours.into_iter().map(host_prefix), [], Vec::new())))
+            TableUpdate::Protected(Arc::new(ProtectedAddresses::new(ours.into_iter().map(host_prefix), [], Vec::new())))
         }),
         1 => ids().prop_map(|(tunnel, id)| {
             TableUpdate::Onward((tunnel_id(tunnel), session_id(id)), Some((tunnel_id(9), session_id(9))))
@@ -122,17 +122,17 @@ fn update() -> impl Strategy<Value = TableUpdate> {
     ]
 }
 
-fn plan() -> XdpPlanner {
-    XdpPlanner::new(
+fn plan() -> XdpUpdateTranslator {
+    XdpUpdateTranslator::new(
         &["0.0.0.0:1701".parse().expect("an address")],
-        Capacity::new(1_000),
+        XdpSessionCapacity::new(1_000),
     )
 }
 
 #[test]
 fn session_above_capacity_is_counted_and_gets_the_next_free_slot() {
-    let mut plan = XdpPlanner {
-        capacity: Capacity::new(2),
+    let mut plan = XdpUpdateTranslator {
+        capacity: XdpSessionCapacity::new(2),
         ..plan()
     };
     plan.apply(TableUpdate::Tunnel(tunnel(4)));
@@ -155,13 +155,13 @@ fn addresses() -> [Ipv4Addr; 4] {
 }
 
 /// Returns the table index of the session that has `address`, unless it is a host address.
-fn holder(plan: &XdpPlanner, address: Ipv4Addr) -> Option<u32> {
+fn holder(plan: &XdpUpdateTranslator, address: Ipv4Addr) -> Option<u32> {
     let is_ours = plan.ours.contains(&host_prefix(address));
     plan.table.route(address.into()).filter(|_| !is_ours)
 }
 
 /// Returns the local IDs of the session that has each test address.
-fn holders(plan: &XdpPlanner) -> [Option<[u8; 4]>; 4] {
+fn holders(plan: &XdpUpdateTranslator) -> [Option<[u8; 4]>; 4] {
     addresses().map(|address| {
         let session = plan.table.session(holder(plan, address)?);
         Some(key((plan.table.tunnel_of(session).id, session.id)).to_be_bytes())
@@ -169,7 +169,7 @@ fn holders(plan: &XdpPlanner) -> [Option<[u8; 4]>; 4] {
 }
 
 /// Checks that every map key points to the right session.
-fn check(plan: &XdpPlanner, maps: &Maps) -> Result<(), TestCaseError> {
+fn check(plan: &XdpUpdateTranslator, maps: &MockXdpMaps) -> Result<(), TestCaseError> {
     for address in addresses() {
         let expected = holder(plan, address).and_then(|index| plan.slot_of(index));
         prop_assert_eq!(maps.find(address).filter(|slot| *slot != SLOW_PATH), expected);
@@ -199,7 +199,7 @@ proptest! {
         updates in prop::collection::vec(update(), 1..60),
         left_out in prop::collection::btree_set((4_u16..6, 10_u16..13), 0..2),
     ) {
-        let (mut plan, mut maps) = (plan(), Maps::default());
+        let (mut plan, mut maps) = (plan(), MockXdpMaps::default());
         let left_out: Vec<_> = left_out.into_iter().map(|(t, s)| (tunnel_id(t), session_id(s))).collect();
         let half = updates.len() / 2;
         for (at, update) in updates.into_iter().enumerate() {

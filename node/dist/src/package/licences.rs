@@ -34,7 +34,7 @@ License: MIT or GPL-2
 #[derive(Deserialize)]
 struct Metadata {
     packages: Vec<Package>,
-    resolve: Resolve,
+    resolve: DependencyGraph,
 }
 
 #[derive(Debug, Deserialize)]
@@ -49,12 +49,12 @@ pub struct Package {
 }
 
 #[derive(Deserialize)]
-struct Resolve {
-    nodes: Vec<Node>,
+struct DependencyGraph {
+    nodes: Vec<DependencyNode>,
 }
 
 #[derive(Deserialize)]
-struct Node {
+struct DependencyNode {
     id: String,
     deps: Vec<Dependency>,
 }
@@ -113,8 +113,8 @@ pub fn texts(libraries: &[Package]) -> String {
 }
 
 /// Returns the package IDs of `program` and of its transitive normal dependencies.
-fn transitive_dependencies<'a>(resolve: &'a Resolve, program: &str) -> BTreeSet<&'a str> {
-    let nodes: BTreeMap<&str, &Node> = resolve
+fn transitive_dependencies<'a>(resolve: &'a DependencyGraph, program: &str) -> BTreeSet<&'a str> {
+    let nodes: BTreeMap<&str, &DependencyNode> = resolve
         .nodes
         .iter()
         .map(|node| (node.id.as_str(), node))

@@ -1,13 +1,13 @@
 //! Notes on implicit behaviour of accel-ppp that differs in Holdfast: its defaults, combinations of options,
 //! and its CoA handling.
 
-use super::{Reader, leading_number};
-use crate::source::Origin;
+use super::{OptionConverter, leading_number};
+use crate::source::SourceLocation;
 
 /// The subject of a note, when it applies, and its text.
-type Note = (&'static str, fn(&Reader<'_>) -> bool, &'static str);
+type ConditionalNote = (&'static str, fn(&OptionConverter<'_>) -> bool, &'static str);
 
-const NOTES: &[Note] = &[
+const NOTES: &[ConditionalNote] = &[
     (
         "proxy authentication",
         |_| true,
@@ -128,12 +128,12 @@ const NOTES: &[Note] = &[
     ),
 ];
 
-impl Reader<'_> {
+impl OptionConverter<'_> {
     /// Writes the notes that apply. It must run after [`Self::modules`], and before any option is taken.
     pub(super) fn note_implied_behaviour(&mut self) {
         for (subject, applies, text) in NOTES {
             if applies(self) {
-                self.draft.warn(Origin::default_of(*subject), *text);
+                self.draft.warn(SourceLocation::default_of(*subject), *text);
             }
         }
     }

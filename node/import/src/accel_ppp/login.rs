@@ -1,8 +1,8 @@
 //! The options that become `[login]`: address families, one session per user, and realms.
 
-use super::Reader;
-use crate::draft::Item;
-use crate::source::Origin;
+use super::OptionConverter;
+use crate::draft::ValueWithOrigin;
+use crate::source::SourceLocation;
 
 const NO_ND: &str = "is not loaded, so accel-ppp sent no Router Advertisements. Holdfast sends them to every subscriber with an IPv6 prefix";
 const CASE: &str = "Holdfast treats user names that differ only in letter case as one user; accel-ppp did so only with single-session-ignore-case=1";
@@ -11,34 +11,36 @@ const SPOOFING: &str = "Holdfast drops packets whose source is neither the subsc
 
 /// The address families that accel-ppp negotiated, as far as the pools depend on them.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Families {
+pub(super) struct NegotiatedAddressFamilies {
     pub(super) ipv6: bool,
 }
 
-impl Reader<'_> {
+impl OptionConverter<'_> {
     /// Writes `[login]`, except for its pool keys, and `[ppp] address_conflict`.
-    pub(super) fn login(&mut self) -> Families {
+    pub(super) fn login(&mut self) -> NegotiatedAddressFamilies {
         self.family("ipv4", true);
         let ipv6 = self.family("ipv6", false);
         if ipv6 && !self.modules.has("ipv6_nd") {
-            self.draft.warn(Origin::default_of("[modules] ipv6_nd"), NO_ND);
+            self.draft
+                .warn(SourceLocation::default_of("[modules] ipv6_nd"), NO_ND);
         }
-        self.draft.warn(Origin::default_of("source addresses"), SPOOFING);
+        self.draft
+            .warn(SourceLocation::default_of("source addresses"), SPOOFING);
         self.duplicates();
         if let Some((_, setting)) = self.positive("radius", "strip-realm") {
             self.draft
                 .section("login")
-                .set("strip_realm", Item::new(true, setting.origin));
+                .set("strip_realm", ValueWithOrigin::new(true, setting.origin));
         }
         self.copy_text(("radius", "default-realm"), ("login", "default_realm"));
-        Families { ipv6 }
+        NegotiatedAddressFamilies { ipv6 }
     }
 
     /// Reads `[ppp] ipv4` or `ipv6`, and returns whether the family is allowed.
     fn family(&mut self, key: &'static str, is_default: bool) -> bool {
         let Some(setting) = self.take("ppp", key) else {
             if !is_default {
-                let entry = self.draft.section("login").set(key, Item::own(false));
+                let entry = self.draft.section("login").set(key, ValueWithOrigin::own(false));
                 entry.remark("accel-ppp denies IPv6 unless [ppp] ipv6 allows it.");
             }
             return is_default;
@@ -58,7 +60,9 @@ impl Reader<'_> {
                 "is not deny, allow, prefer or require, so it is read as deny, as in accel-ppp",
             ),
         }
-        self.draft.section("login").set(key, Item::new(false, origin));
+        self.draft
+            .section("login")
+            .set(key, ValueWithOrigin::new(false, origin));
         false
     }
 
@@ -72,7 +76,7 @@ impl Reader<'_> {
                 let rule = if replaces { "replace" } else { "refuse" };
                 self.draft
                     .section("login")
-                    .set("duplicate", Item::new(rule, setting.origin.clone()));
+                    .set("duplicate", ValueWithOrigin::new(rule, setting.origin.clone()));
                 if !ignores_case {
                     self.draft.warn(setting.origin, CASE);
                 }
@@ -93,7 +97,7 @@ impl Reader<'_> {
                  rejected ([ppp] address_conflict)",
             ),
             Some((_, setting)) if !replaces => {
-                self.draft.section("ppp").set("address_conflict", Item::new("refuse", setting.origin));
+                self.draft.section("ppp").set("address_conflict", ValueWithOrigin::new("refuse", setting.origin));
             }
             Some(_) | None => {}
         }

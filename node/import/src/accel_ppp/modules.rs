@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Reader, unsupported};
-use crate::draft::Item;
-use crate::source::Origin;
+use super::{OptionConverter, unsupported};
+use crate::draft::ValueWithOrigin;
+use crate::source::SourceLocation;
 
 /// The modules for authentication methods, with our names for them.
 const METHODS: [(&str, &str); 3] = [
@@ -57,7 +57,7 @@ impl Modules {
     }
 }
 
-impl Reader<'_> {
+impl OptionConverter<'_> {
     /// Reads the module list, writes `[ppp] auth`, and removes the sections whose module is not loaded.
     pub(super) fn modules(&mut self) {
         let mut methods = Vec::new();
@@ -67,12 +67,13 @@ impl Reader<'_> {
                 continue;
             }
             match METHODS.iter().find(|(module, _)| *module == name) {
-                Some((_, method)) => methods.push(Item::new(*method, setting.origin)),
+                Some((_, method)) => methods.push(ValueWithOrigin::new(*method, setting.origin)),
                 None => unsupported::note_module(name, setting.origin.clone(), self.draft),
             }
         }
         if methods.is_empty() {
-            self.draft.warn(Origin::default_of("[modules]"), NO_METHOD);
+            self.draft
+                .warn(SourceLocation::default_of("[modules]"), NO_METHOD);
         } else {
             self.draft.section("ppp").list("auth", methods);
         }

@@ -1,9 +1,9 @@
 //! Converts accel-ppp's MPPE mode, which depends on `[ppp] ccp`, `[l2tp] mppe`, the RADIUS reply and `[ppp] mppe`, in
 //! this order of precedence.
 
-use super::Reader;
-use crate::draft::{DraftTable, Item};
-use crate::source::Origin;
+use super::OptionConverter;
+use crate::draft::{DraftTable, ValueWithOrigin};
+use crate::source::SourceLocation;
 
 const MS_CHAP_V2: &str = "auth_mschap_v2";
 const POLICY_ATTRIBUTE: &str = "MS-MPPE-Encryption-Policy";
@@ -33,9 +33,9 @@ enum Mode {
     Require,
 }
 
-impl Reader<'_> {
+impl OptionConverter<'_> {
     /// Sets `mppe`. Returns the line that requires MPPE if Holdfast could never negotiate it.
-    pub(super) fn mppe(&mut self, lac: &mut DraftTable) -> Option<Origin> {
+    pub(super) fn mppe(&mut self, lac: &mut DraftTable) -> Option<SourceLocation> {
         let has_ccp = self.number("ppp", "ccp").is_none_or(|(number, _)| number > 0);
         let [of_l2tp, of_ppp] = ["l2tp", "ppp"].map(|section| self.mode(section));
         if let (Some(_), Some((_, overridden))) = (&of_l2tp, &of_ppp) {
@@ -46,7 +46,7 @@ impl Reader<'_> {
         if self.modules.has("radius") && !follows_radius {
             self.ignore_attribute(POLICY_ATTRIBUTE);
         }
-        let default = || (Mode::Allow, Origin::default_of("[ppp] mppe"));
+        let default = || (Mode::Allow, SourceLocation::default_of("[ppp] mppe"));
         let (mode, origin) = of_l2tp.or(of_ppp).unwrap_or_else(default);
         match (mode, has_ccp, self.modules.has(MS_CHAP_V2)) {
             (_, true, true) => self.set_mppe(lac, mode, &origin, follows_radius),
@@ -61,7 +61,7 @@ impl Reader<'_> {
         None
     }
 
-    fn set_mppe(&mut self, lac: &mut DraftTable, mode: Mode, origin: &Origin, follows_radius: bool) {
+    fn set_mppe(&mut self, lac: &mut DraftTable, mode: Mode, origin: &SourceLocation, follows_radius: bool) {
         let others = ["auth_pap", "auth_chap_md5"];
         let reorders = others
             .iter()
@@ -79,9 +79,9 @@ impl Reader<'_> {
             let origin = Some(origin.clone()).filter(|origin| !origin.is_default());
             lac.set(
                 "mppe",
-                Item {
+                ValueWithOrigin {
                     origin,
-                    ..Item::own(value)
+                    ..ValueWithOrigin::own(value)
                 },
             );
             notes.push(MODES);
@@ -92,7 +92,7 @@ impl Reader<'_> {
         }
     }
 
-    fn mode(&mut self, section: &str) -> Option<(Mode, Origin)> {
+    fn mode(&mut self, section: &str) -> Option<(Mode, SourceLocation)> {
         let setting = self.take(section, "mppe")?;
         let mode = match (setting.text(), section) {
             ("deny", _) => Mode::Deny,

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::draft::Draft;
-use crate::source::{Files, Origin, SourceError, SourceLine};
+use crate::draft::DraftConfig;
+use crate::source::{Files, SourceError, SourceLine, SourceLocation};
 
 const REPEATED: &str = "repeats a section. accel-ppp reads only the first section with this name, but the \
                         import has merged them; check that you want the options of this section";
@@ -18,7 +18,7 @@ pub struct Setting {
     pub value: Option<String>,
     /// The whole line. Address ranges need it, because they have their own syntax with commas and `=`.
     pub raw: String,
-    pub origin: Origin,
+    pub origin: SourceLocation,
     pub is_latin1: bool,
 }
 
@@ -43,7 +43,7 @@ impl Settings {
     ///
     /// # Errors
     /// There are too many files.
-    pub fn read(files: &mut Files<'_, '_>, draft: &mut Draft) -> Result<Self, SourceError> {
+    pub fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<Self, SourceError> {
         let mut settings = Self::default();
         let mut waiting: Vec<_> = files.take_first().into_iter().rev().collect();
         while let Some(line) = waiting.pop() {
@@ -75,7 +75,7 @@ impl Settings {
     }
 
     /// Removes and returns an option. If it occurs more than once, the first occurrence applies.
-    pub fn take(&mut self, section: &str, name: &str, draft: &mut Draft) -> Option<Setting> {
+    pub fn take(&mut self, section: &str, name: &str, draft: &mut DraftConfig) -> Option<Setting> {
         let all = self.sections.get_mut(section)?;
         let mut found: Option<Setting> = None;
         for setting in all.extract_if(.., |setting| setting.name == name) {
@@ -111,7 +111,7 @@ impl Settings {
         self.sections.into_iter().flat_map(of_section)
     }
 
-    fn parse_line(&mut self, line: &SourceLine, text: &str, draft: &mut Draft) {
+    fn parse_line(&mut self, line: &SourceLine, text: &str, draft: &mut DraftConfig) {
         if self.depth > 0 {
             self.depth -= usize::from(text.starts_with('}'));
             self.depth += usize::from(text.ends_with('{'));
@@ -179,7 +179,7 @@ mod tests {
         let first = "[l2tp]\n  secret = a#b c \n#secret=x\n$include more\nport=${host-name}\n[ip-pool]\n10.0.0.2-9,name=p\n";
         let mut find = |name: &str| Ok(file(name, "host-name=lns\nhost-name=two\n"));
         let mut files = Files::new(file("f", first), &mut find).expect("small enough");
-        let mut draft = Draft::default();
+        let mut draft = DraftConfig::default();
         let mut settings = Settings::read(&mut files, &mut draft).expect("few files");
         let mut value = |name| {
             settings

@@ -4,12 +4,12 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv6Net;
 
-use super::Reader;
-use super::login::Families;
+use super::OptionConverter;
+use super::login::NegotiatedAddressFamilies;
 use super::parser::Setting;
 use crate::addresses::{Range, parse_cidr_range, parse_last_octet_range, prefixes};
-use crate::draft::{DraftTable, Item};
-use crate::source::Origin;
+use crate::draft::{DraftTable, ValueWithOrigin};
+use crate::source::SourceLocation;
 
 /// The note for a gateway without a pool. accel-ppp needs no pool if RADIUS assigns every address.
 const ONLY_GATEWAY: &str = "needs a [[pool]] with IPv4 prefixes, even if RADIUS assigns all addresses: set \
@@ -56,7 +56,7 @@ const DELEGATED: AddressKind = AddressKind {
 
 /// Which sources of addresses have a `gw-ip-address`. accel-ppp ignores the addresses of a source that has none.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Gateways {
+pub(super) struct SourcesWithGateway {
     radius: bool,
     pub(super) chap_secrets: bool,
 }
@@ -68,11 +68,11 @@ struct Pool {
     /// Whether it serves subscribers for whom no pool is named.
     is_default: bool,
     /// The pool that is used when this one is full.
-    next: Option<Item>,
+    next: Option<ValueWithOrigin>,
     ranges: Vec<Range>,
-    link: Vec<Item>,
-    delegated: Vec<Item>,
-    delegated_length: Option<(i64, Origin)>,
+    link: Vec<ValueWithOrigin>,
+    delegated: Vec<ValueWithOrigin>,
+    delegated_length: Option<(i64, SourceLocation)>,
 }
 
 /// Returns the pool with this name, and creates it if necessary.
@@ -94,9 +94,9 @@ fn parameter_value<'l>(line: &'l str, name: &str) -> Option<&'l str> {
     parts.find_map(|part| part.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
-impl Reader<'_> {
+impl OptionConverter<'_> {
     /// Writes the `[[pool]]` sections.
-    pub(super) fn pools(&mut self, families: Families) -> Gateways {
+    pub(super) fn pools(&mut self, families: NegotiatedAddressFamilies) -> SourcesWithGateway {
         let (gateway, gateways) = self.gateway();
         let mut pools = Vec::new();
         let is_range = |setting: &Setting| {
@@ -117,16 +117,20 @@ impl Reader<'_> {
             self.default_pool(&DELEGATED, &mut pools, &unnamed);
         }
         match (pools.iter().any(IPV4.has), &gateway) {
-            (true, _) if !self.modules.has(IPV4.module) => {
-                self.draft.warn(Origin::default_of("[modules] ippool"), NO_IPPOOL)
-            }
-            (true, _) if !has_default => self.draft.warn(Origin::default_of("[ip-pool]"), NO_DEFAULT),
+            (true, _) if !self.modules.has(IPV4.module) => self
+                .draft
+                .warn(SourceLocation::default_of("[modules] ippool"), NO_IPPOOL),
+            (true, _) if !has_default => self
+                .draft
+                .warn(SourceLocation::default_of("[ip-pool]"), NO_DEFAULT),
             (false, Some((_, origin))) => self.draft.warn(origin.clone(), ONLY_GATEWAY),
             _ => {}
         }
         if self.modules.has("radius") && !gateways.radius {
-            self.draft
-                .warn(Origin::default_of("[radius] gw-ip-address"), NO_RADIUS_GATEWAY);
+            self.draft.warn(
+                SourceLocation::default_of("[radius] gw-ip-address"),
+                NO_RADIUS_GATEWAY,
+            );
         }
         if pools.is_empty() {
             get_or_insert_pool(&mut pools, "");
@@ -146,14 +150,14 @@ impl Reader<'_> {
 
     /// Reads `gw-ip-address`, the LNS's own address in a session. accel-ppp has one per address source, and
     /// the import uses the first.
-    fn gateway(&mut self) -> (Option<(Ipv4Addr, Origin)>, Gateways) {
+    fn gateway(&mut self) -> (Option<(Ipv4Addr, SourceLocation)>, SourcesWithGateway) {
         let settings =
             ["ip-pool", "radius", "chap-secrets"].map(|section| self.take(section, "gw-ip-address"));
-        let gateways = Gateways {
+        let gateways = SourcesWithGateway {
             radius: settings[1].is_some(),
             chap_secrets: settings[2].is_some(),
         };
-        let mut found: Option<(Ipv4Addr, Origin)> = None;
+        let mut found: Option<(Ipv4Addr, SourceLocation)> = None;
         for setting in settings.into_iter().flatten() {
             let address = setting
                 .text()
@@ -205,7 +209,7 @@ impl Reader<'_> {
         );
         let origin = setting.origin.clone();
         if let Some(next) = parameter_value(line, "next") {
-            pool.next = Some(Item::new(next, origin.clone()));
+            pool.next = Some(ValueWithOrigin::new(next, origin.clone()));
         }
         pool.ranges.push(Range { first, last, origin });
     }
@@ -236,7 +240,7 @@ impl Reader<'_> {
             );
         }
         let pool = get_or_insert_pool(pools, parameter_value(&line, "name").unwrap_or_default());
-        let item = Item::new(prefix.trunc().to_string(), origin.clone());
+        let item = ValueWithOrigin::new(prefix.trunc().to_string(), origin.clone());
         let known = pool.delegated_length.as_ref().map(|(length, _)| *length);
         if is_delegated && known.is_none_or(|known| known == length) {
             pool.delegated.push(item);
@@ -273,21 +277,21 @@ impl Reader<'_> {
             return false;
         };
         let name = match setting {
-            Some(setting) => Item::new(pool.name.as_str(), setting.origin),
+            Some(setting) => ValueWithOrigin::new(pool.name.as_str(), setting.origin),
             None if kind.key == IPV4.key => {
                 pool.is_default = true;
                 return true;
             }
             // A RADIUS subscriber gets IPv6 only from a pool that is selected by name.
-            None => Item::own(unnamed),
+            None => ValueWithOrigin::own(unnamed),
         };
         self.draft.section("login").set(kind.key, name);
         true
     }
 
     /// Removes the IPv6 prefixes that accel-ppp never assigned.
-    fn drop_unused_ipv6(&mut self, pools: &mut Vec<Pool>, families: Families) {
-        let mut unused: Vec<(Option<Origin>, &str)> = Vec::new();
+    fn drop_unused_ipv6(&mut self, pools: &mut Vec<Pool>, families: NegotiatedAddressFamilies) {
+        let mut unused: Vec<(Option<SourceLocation>, &str)> = Vec::new();
         if !families.ipv6 {
             let why = "was not in use, because [ppp] ipv6 does not allow IPv6";
             let options = [LINK, DELEGATED].map(|kind| self.take("l2tp", kind.option));
@@ -331,11 +335,11 @@ fn unused_name(pools: &[Pool]) -> String {
     name
 }
 
-fn table(pool: Pool, gateway: Option<(Ipv4Addr, Origin)>) -> DraftTable {
+fn table(pool: Pool, gateway: Option<(Ipv4Addr, SourceLocation)>) -> DraftTable {
     let mut table = DraftTable::new("pool", None);
-    table.set("name", Item::own(pool.name));
+    table.set("name", ValueWithOrigin::own(pool.name));
     if !pool.is_default {
-        table.set("default", Item::own(false));
+        table.set("default", ValueWithOrigin::own(false));
     }
     if let Some(next) = pool.next {
         table.set("next", next);
@@ -352,7 +356,7 @@ fn table(pool: Pool, gateway: Option<(Ipv4Addr, Origin)>) -> DraftTable {
             ));
         }
         if let Some((gateway, origin)) = gateway {
-            table.set("gateway", Item::new(gateway.to_string(), origin));
+            table.set("gateway", ValueWithOrigin::new(gateway.to_string(), origin));
         }
     }
     for (key, prefixes) in [
@@ -364,7 +368,7 @@ fn table(pool: Pool, gateway: Option<(Ipv4Addr, Origin)>) -> DraftTable {
         }
     }
     if let Some((length, origin)) = delegated_length {
-        table.set("delegated_length", Item::new(length, origin));
+        table.set("delegated_length", ValueWithOrigin::new(length, origin));
     }
     table
 }

@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use ipnet::IpNet;
 
 use super::parser::Setting;
-use super::{Reader, unsupported};
-use crate::draft::{DraftTable, Item};
-use crate::source::Origin;
+use super::{OptionConverter, unsupported};
+use crate::draft::{DraftTable, ValueWithOrigin};
+use crate::source::SourceLocation;
 use crate::{UNSIGNED_REPLIES, coa_and_interim};
 
 const DEFAULT_COA_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 3799);
@@ -35,7 +35,7 @@ const REQUESTS: &str = "Acct-Session-Id, NAS-Port and NAS-Port-Id have different
                         Tunnel-Client-Endpoint";
 
 /// A key of `[[radius]]`, and accel-ppp's global value for it.
-type Timer = (&'static str, Option<(u32, Setting)>);
+type GlobalTimerOption = (&'static str, Option<(u32, Setting)>);
 
 /// A parsed `server` option: `ADDRESS,SECRET[,PARAMETER=VALUE]`.
 struct Server {
@@ -108,14 +108,16 @@ impl Server {
     }
 }
 
-impl Reader<'_> {
+impl OptionConverter<'_> {
     /// Writes `[aaa]`, `[[radius]]`, `[accounting]`, `[coa]` and `[[coa_client]]`.
     pub(super) fn radius(&mut self) {
         if !self.modules.has("radius") {
             return;
         }
-        self.draft.warn(Origin::default_of("RADIUS replies"), REPLIES);
-        self.draft.warn(Origin::default_of("RADIUS requests"), REQUESTS);
+        self.draft
+            .warn(SourceLocation::default_of("RADIUS replies"), REPLIES);
+        self.draft
+            .warn(SourceLocation::default_of("RADIUS requests"), REQUESTS);
         self.copy_text(("radius", "nas-identifier"), ("aaa", "nas_identifier"));
         self.copy_text(("radius", "nas-ip-address"), ("aaa", "nas_ip_address"));
         let interim = self.number("radius", "acct-interim-interval");
@@ -162,14 +164,17 @@ impl Reader<'_> {
         servers
     }
 
-    fn server(&mut self, server: &Server, has_others: bool, timers: &[Timer]) -> DraftTable {
+    fn server(&mut self, server: &Server, has_others: bool, timers: &[GlobalTimerOption]) -> DraftTable {
         let origin = &server.setting.origin;
         let mut table = DraftTable::new("radius", Some(origin.clone()));
-        table.set("address", Item::new(server.address.to_string(), origin.clone()));
+        table.set(
+            "address",
+            ValueWithOrigin::new(server.address.to_string(), origin.clone()),
+        );
         table.set("secret", self.secret(&server.secret, &server.setting));
         for (part, key) in [("auth-port", "auth_port"), ("acct-port", "acct_port")] {
             match server.parameter(part).map(str::parse::<u16>) {
-                Some(Ok(port)) => drop(table.set(key, Item::new(i64::from(port), origin.clone()))),
+                Some(Ok(port)) => drop(table.set(key, ValueWithOrigin::new(i64::from(port), origin.clone()))),
                 Some(Err(_)) => self.draft.warn(
                     origin.clone(),
                     format!("{part} is not a port; the standard port is used"),
@@ -179,12 +184,12 @@ impl Reader<'_> {
         }
         if has_others {
             let priority = i64::from(server.parameter("backup").is_some());
-            table.set("priority", Item::new(priority, origin.clone()));
+            table.set("priority", ValueWithOrigin::new(priority, origin.clone()));
         }
         set_timers(&mut table, server, timers);
         // `blast-protection` only signs requests.
         table
-            .set("require_message_authenticator", Item::own("auto"))
+            .set("require_message_authenticator", ValueWithOrigin::own("auto"))
             .remark(UNSIGNED_REPLIES);
         for (part, why) in UNSUPPORTED_PARAMETERS
             .iter()
@@ -242,18 +247,18 @@ impl Reader<'_> {
                 senders.extend(
                     servers
                         .iter()
-                        .map(|server| Item::new(server.to_string(), allowed.origin.clone())),
+                        .map(|server| ValueWithOrigin::new(server.to_string(), allowed.origin.clone())),
                 );
             }
             senders
         });
-        let listen = Item::new(listen.to_string(), setting.origin.clone());
+        let listen = ValueWithOrigin::new(listen.to_string(), setting.origin.clone());
         let secret = self.secret(&secret, &setting);
         coa_and_interim::listen(listen, senders, &secret, setting.origin, self.draft);
     }
 
     /// The addresses and prefixes of `dae-allowed`, each once.
-    fn allowed(&mut self, allowed: &Setting) -> Vec<Item> {
+    fn allowed(&mut self, allowed: &Setting) -> Vec<ValueWithOrigin> {
         let list = allowed.value.as_deref().unwrap_or_default();
         let mut nets = BTreeSet::new();
         for (index, entry) in list.split(',').map(str::trim).enumerate() {
@@ -276,22 +281,22 @@ impl Reader<'_> {
             false => net.to_string(),
         };
         nets.into_iter()
-            .map(|net| Item::new(item(net), allowed.origin.clone()))
+            .map(|net| ValueWithOrigin::new(item(net), allowed.origin.clone()))
             .collect()
     }
 }
 
 /// Sets a server's timers from the global options, and then from its own parameters, which take precedence.
-fn set_timers(table: &mut DraftTable, server: &Server, timers: &[Timer]) {
+fn set_timers(table: &mut DraftTable, server: &Server, timers: &[GlobalTimerOption]) {
     table
-        .set("timeout", Item::own(TIMEOUT))
+        .set("timeout", ValueWithOrigin::own(TIMEOUT))
         .remark("The default of accel-ppp.");
     for (key, timer) in timers {
         let Some((number, setting)) = timer else { continue };
         let origin = setting.origin.clone();
         let item = match *key {
-            "tries" => Item::new(i64::from(*number), origin),
-            _ => Item::new(format!("{number}s"), origin),
+            "tries" => ValueWithOrigin::new(i64::from(*number), origin),
+            _ => ValueWithOrigin::new(format!("{number}s"), origin),
         };
         table.set(key, item);
     }
@@ -301,7 +306,7 @@ fn set_timers(table: &mut DraftTable, server: &Server, timers: &[Timer]) {
     let rest = rest.and_then(|rest| rest.parse::<u32>().ok());
     if let Some(seconds) = rest.filter(|seconds| *seconds > 0) {
         let origin = server.setting.origin.clone();
-        table.set("dead_time", Item::new(format!("{seconds}s"), origin));
+        table.set("dead_time", ValueWithOrigin::new(format!("{seconds}s"), origin));
     }
 }
 

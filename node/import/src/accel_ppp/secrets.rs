@@ -9,12 +9,12 @@ use std::net::Ipv4Addr;
 
 use holdfast_config::is_valid_rate;
 
-use super::Reader;
-use super::pools::Gateways;
+use super::OptionConverter;
+use super::pools::SourcesWithGateway;
 use super::shaper::{Limits, Rates};
 use crate::NOT_UTF8;
-use crate::draft::{DraftTable, Item};
-use crate::source::{Files, Origin, SourceError, SourceLine};
+use crate::draft::{DraftTable, ValueWithOrigin};
+use crate::source::{Files, SourceError, SourceLine, SourceLocation};
 
 /// The default path of `chap-secrets`.
 const FILE: &str = "/etc/ppp/chap-secrets";
@@ -43,13 +43,13 @@ struct UserContext<'l> {
     has_gateway: bool,
 }
 
-impl Reader<'_> {
+impl OptionConverter<'_> {
     /// Writes the `[[user]]` sections, and a `[[policy]]` for each distinct rate limit.
     pub(super) fn users(
         &mut self,
         files: &mut Files<'_, '_>,
         limits: &Limits,
-        gateways: Gateways,
+        gateways: SourcesWithGateway,
     ) -> Result<(), SourceError> {
         if !self.modules.has("chap-secrets") {
             return Ok(());
@@ -71,14 +71,14 @@ impl Reader<'_> {
                     "was not in use, because radius is loaded, and its users are not imported: {why}"
                 );
                 self.draft
-                    .leave(Origin::default_of("[modules] chap-secrets"), why);
+                    .leave(SourceLocation::default_of("[modules] chap-secrets"), why);
                 return Ok(());
             }
             Err(why) => {
                 let mut user = DraftTable::new("user", None);
                 user.remark = Some(format!("Fill in the users of chap-secrets: {why}."));
-                user.set("name", Item::own(""));
-                user.set("password", Item::own(""));
+                user.set("name", ValueWithOrigin::own(""));
+                user.set("password", ValueWithOrigin::own(""));
                 self.draft.add(user);
                 return Ok(());
             }
@@ -94,9 +94,13 @@ impl Reader<'_> {
             self.user(line, &mut known);
         }
         if self.draft.all("radius").next().is_some() {
-            self.draft.section("aaa").set("local", Item::own("never"));
             self.draft
-                .warn(Origin::default_of("[modules] chap-secrets"), BESIDE_RADIUS);
+                .section("aaa")
+                .set("local", ValueWithOrigin::own("never"));
+            self.draft.warn(
+                SourceLocation::default_of("[modules] chap-secrets"),
+                BESIDE_RADIUS,
+            );
         }
         Ok(())
     }
@@ -118,7 +122,7 @@ impl Reader<'_> {
         if line.is_latin1 && !(name.is_ascii() && password.is_ascii()) {
             self.draft.warn(origin.clone(), NOT_UTF8);
         }
-        let item = |text: &str| Item::new(text, origin.clone());
+        let item = |text: &str| ValueWithOrigin::new(text, origin.clone());
         let mut user = DraftTable::new("user", Some(origin.clone()));
         user.set("name", item(name));
         user.set("password", item(password));
@@ -149,7 +153,12 @@ impl Reader<'_> {
 
     /// Returns the name of the policy for a user's rate limit, and adds the policy if it is new. The name is
     /// the rate as written.
-    fn policy_for(&mut self, text: &str, origin: &Origin, known: &mut UserContext<'_>) -> Option<Item> {
+    fn policy_for(
+        &mut self,
+        text: &str,
+        origin: &SourceLocation,
+        known: &mut UserContext<'_>,
+    ) -> Option<ValueWithOrigin> {
         if text.starts_with(['#', '*']) {
             return None;
         }
@@ -165,7 +174,7 @@ impl Reader<'_> {
         if rates == (0, 0) && !known.limits.has_default_rate {
             return None;
         }
-        let name = Item::new(text, origin.clone());
+        let name = ValueWithOrigin::new(text, origin.clone());
         if known.rates.insert(text.to_owned()) {
             let mut policy = known.limits.policy(name.clone(), Some((rates, origin)));
             policy.origin = Some(origin.clone());

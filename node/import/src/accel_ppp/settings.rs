@@ -4,10 +4,10 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnet::{Ipv4Net, Ipv4Subnets};
 
-use super::Reader;
+use super::OptionConverter;
 use crate::addresses::parse_last_octet_range;
-use crate::draft::{DraftTable, Item};
-use crate::source::Origin;
+use crate::draft::{DraftTable, ValueWithOrigin};
+use crate::source::SourceLocation;
 
 const L2TP_PORT: u16 = 1701;
 /// The defaults of `[l2tp] ppp-max-mtu` and `[ppp] max-mtu`, in bytes.
@@ -25,7 +25,7 @@ const NO_L2TP: &str = "is not loaded, so accel-ppp accepted no L2TP tunnel, and 
 const MPPE_REQUIRED: &str = "requires MPPE, for which Holdfast needs MS-CHAPv2, but auth_mschap_v2 is not loaded. The [[lac]] \"any\" has \
                              allowed = false; add \"ms-chap-v2\" to [ppp] auth, and replace that line with mppe = \"required\"";
 
-impl Reader<'_> {
+impl OptionConverter<'_> {
     /// Writes `[node]` and `[l2tp]`.
     pub(super) fn tunnels(&mut self) {
         let bind = self.parse::<Ipv4Addr>("l2tp", "bind", "an IPv4 address");
@@ -37,19 +37,19 @@ impl Reader<'_> {
         if let Some(origin) = origin.cloned() {
             let address = bind.map_or(Ipv4Addr::UNSPECIFIED, |(address, _)| address);
             let port = port.map_or(L2TP_PORT, |(port, _)| port);
-            let listen = vec![Item::new(format!("{address}:{port}"), origin)];
+            let listen = vec![ValueWithOrigin::new(format!("{address}:{port}"), origin)];
             self.draft.section("node").list("listen", listen);
         }
         let host_name = self
             .draft
             .section("node")
-            .set("host_name", Item::own("accel-ppp"));
+            .set("host_name", ValueWithOrigin::own("accel-ppp"));
         host_name.remark("The default of accel-ppp. A LAC may check it.");
         self.copy_text(("l2tp", "host-name"), ("node", "host_name"));
         for (key, default) in L2TP_TIMERS {
             self.draft
                 .section("l2tp")
-                .set(key, Item::own(default))
+                .set(key, ValueWithOrigin::own(default))
                 .remark("The default of accel-ppp.");
         }
         self.copy_seconds(("l2tp", "hello-interval"), ("l2tp", "hello_interval"));
@@ -69,8 +69,8 @@ impl Reader<'_> {
         let dns = dns
             .into_iter()
             .flatten()
-            .map(|(dns, setting)| Item::new(dns.to_string(), setting.origin));
-        let dns: Vec<Item> = dns.collect();
+            .map(|(dns, setting)| ValueWithOrigin::new(dns.to_string(), setting.origin));
+        let dns: Vec<ValueWithOrigin> = dns.collect();
         if !dns.is_empty() {
             self.draft.section("ppp").list("dns", dns);
         }
@@ -88,7 +88,7 @@ impl Reader<'_> {
                 .unwrap_or(&setting.name)
                 .parse::<Ipv6Addr>()
             {
-                Ok(address) => servers.push(Item::new(address.to_string(), setting.origin)),
+                Ok(address) => servers.push(ValueWithOrigin::new(address.to_string(), setting.origin)),
                 Err(_) => self
                     .draft
                     .warn(setting.origin, "is left out: it is not an IPv6 address"),
@@ -116,7 +116,7 @@ impl Reader<'_> {
             let smallest = own.iter().chain(&limits).min_by_key(|(size, _)| *size);
             let (size, origin) = smallest.expect("there are two limits").clone();
             let is_default = origin.is_none();
-            let item = Item {
+            let item = ValueWithOrigin {
                 value: i64::from(size).into(),
                 origin,
             };
@@ -138,7 +138,10 @@ impl Reader<'_> {
                 self.draft
                     .leave(setting.origin, "has no effect without lcp-echo-interval");
             }
-            let entry = self.draft.section("ppp").set("echo_interval", Item::own("0s"));
+            let entry = self
+                .draft
+                .section("ppp")
+                .set("echo_interval", ValueWithOrigin::own("0s"));
             entry.remark("accel-ppp sent no LCP Echo-Requests. Remove this line to detect dead sessions.");
             return;
         };
@@ -148,12 +151,12 @@ impl Reader<'_> {
         let ppp = self.draft.section("ppp");
         ppp.set(
             "echo_interval",
-            Item::new(format!("{seconds}s"), setting.origin.clone()),
+            ValueWithOrigin::new(format!("{seconds}s"), setting.origin.clone()),
         );
         match count {
             Some((count, setting)) => {
                 let most = i64::from(count.min(ECHO_FAILURES_MAX));
-                ppp.set("echo_failures", Item::new(most, setting.origin.clone()));
+                ppp.set("echo_failures", ValueWithOrigin::new(most, setting.origin.clone()));
                 if count > ECHO_FAILURES_MAX {
                     let why = format!("a session ends after {ECHO_FAILURES_MAX} unanswered Echo-Requests, Holdfast's maximum");
                     self.draft.warn(setting.origin, why);
@@ -169,22 +172,22 @@ impl Reader<'_> {
     /// Writes `[[lac]]`.
     pub(super) fn lac(&mut self) {
         let mut lac = DraftTable::new("lac", None);
-        lac.set("name", Item::own("any"));
-        lac.set("host_name", Item::own("*"));
+        lac.set("name", ValueWithOrigin::own("any"));
+        lac.set("host_name", ValueWithOrigin::own("*"));
         let mut obstacles = Vec::new();
         match self.client_ranges() {
             Some(ranges) if ranges.is_empty() => {
-                obstacles.push((Origin::default_of("[client-ip-range]"), NO_RANGE))
+                obstacles.push((SourceLocation::default_of("[client-ip-range]"), NO_RANGE))
             }
             Some(ranges) => drop(lac.list("addresses", ranges)),
             None => {}
         }
         if !self.modules.has("l2tp") {
-            obstacles.push((Origin::default_of("[modules] l2tp"), NO_L2TP));
+            obstacles.push((SourceLocation::default_of("[modules] l2tp"), NO_L2TP));
         }
         obstacles.extend(self.mppe(&mut lac).map(|origin| (origin, MPPE_REQUIRED)));
         for (origin, why) in obstacles {
-            lac.set("allowed", Item::own(false))
+            lac.set("allowed", ValueWithOrigin::own(false))
                 .remark("The notes at the top of this file give the reason.");
             self.draft.warn(origin, why);
         }
@@ -195,7 +198,7 @@ impl Reader<'_> {
             lac.set("secret", self.secret(setting.text(), &setting));
         }
         if let Some((number, setting)) = self.number("l2tp", "avp_permissive") {
-            lac.set("permissive", Item::new(number > 0, setting.origin));
+            lac.set("permissive", ValueWithOrigin::new(number > 0, setting.origin));
         }
         if lac.get("allowed").is_some() {
             self.draft.add(loopback_only(&lac));
@@ -204,7 +207,7 @@ impl Reader<'_> {
     }
 
     /// Returns the source prefixes from which LACs may connect, or `None` for any address.
-    fn client_ranges(&mut self) -> Option<Vec<Item>> {
+    fn client_ranges(&mut self) -> Option<Vec<ValueWithOrigin>> {
         let mut items = Vec::new();
         let mut is_disabled = false;
         for setting in self.settings.take_all("client-ip-range", |_| true) {
@@ -226,7 +229,7 @@ impl Reader<'_> {
             is_disabled |= nets.contains(&Ipv4Net::default());
             items.extend(
                 nets.iter()
-                    .map(|net| Item::new(net.to_string(), setting.origin.clone())),
+                    .map(|net| ValueWithOrigin::new(net.to_string(), setting.origin.clone())),
             );
         }
         (!is_disabled).then_some(items)
@@ -238,8 +241,8 @@ impl Reader<'_> {
 fn loopback_only(closed: &DraftTable) -> DraftTable {
     let mut lac = DraftTable::new("lac", None);
     lac.remark = Some("Only for test calls from this host.".to_owned());
-    lac.set("name", Item::own("loopback"));
-    lac.list("addresses", vec![Item::own("127.0.0.1/32")]);
+    lac.set("name", ValueWithOrigin::own("loopback"));
+    lac.list("addresses", vec![ValueWithOrigin::own("127.0.0.1/32")]);
     lac.entries.extend(closed.get("secret").cloned());
     lac
 }

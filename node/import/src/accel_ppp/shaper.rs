@@ -4,10 +4,10 @@
 use holdfast_config::AttributeName;
 
 use super::parser::Setting;
-use super::{Reader, leading_number};
-use crate::draft::{DraftTable, Item};
+use super::{OptionConverter, leading_number};
+use crate::draft::{DraftTable, ValueWithOrigin};
 use crate::notes::sanitize_name;
-use crate::source::Origin;
+use crate::source::SourceLocation;
 
 /// accel-ppp's rates are in kbit/s.
 const KBIT: u64 = 1_000;
@@ -48,13 +48,17 @@ pub(super) struct Limits {
     pub(super) multiplier: f64,
     /// Whether `rate-limit` is set.
     pub(super) has_default_rate: bool,
-    session_timeout: Option<Item>,
+    session_timeout: Option<ValueWithOrigin>,
 }
 
 impl Limits {
     /// Builds a policy with these rates. Every policy repeats the session timeout, because a subscriber with
     /// a policy does not get the default policy.
-    pub(super) fn policy(&self, name: Item, rates: Option<(Rates, &Origin)>) -> DraftTable {
+    pub(super) fn policy(
+        &self,
+        name: ValueWithOrigin,
+        rates: Option<(Rates, &SourceLocation)>,
+    ) -> DraftTable {
         let mut policy = DraftTable::new("policy", None);
         policy.set("name", name);
         if let Some(((down, up), origin)) = rates {
@@ -62,7 +66,7 @@ impl Limits {
                 .into_iter()
                 .filter(|(_, bits)| *bits > 0)
             {
-                policy.set(key, Item::new(format_rate(bits), origin.clone()));
+                policy.set(key, ValueWithOrigin::new(format_rate(bits), origin.clone()));
             }
         }
         if let Some(timeout) = &self.session_timeout {
@@ -72,13 +76,15 @@ impl Limits {
     }
 }
 
-impl Reader<'_> {
+impl OptionConverter<'_> {
     /// Writes `[[rate_attribute]]`, `[aaa] default_policy` and `ignore_attributes`.
     pub(super) fn limits(&mut self) -> Limits {
         let multiplier = self.multiplier();
         match (self.modules.has("radius"), self.modules.has("shaper")) {
             (true, true) => self.rate_attributes(multiplier.as_ref()),
-            (true, false) => self.draft.warn(Origin::default_of("[modules] shaper"), NO_SHAPER),
+            (true, false) => self
+                .draft
+                .warn(SourceLocation::default_of("[modules] shaper"), NO_SHAPER),
             (false, _) => {}
         }
         let [of_l2tp, common] = ["l2tp", "common"].map(|section| self.positive(section, "session-timeout"));
@@ -88,14 +94,15 @@ impl Reader<'_> {
             multiplier: multiplier.map_or(1.0, |(multiplier, _)| multiplier),
             has_default_rate: rates.is_some(),
             session_timeout: timeout
-                .map(|(seconds, setting)| Item::new(format!("{seconds}s"), setting.origin)),
+                .map(|(seconds, setting)| ValueWithOrigin::new(format!("{seconds}s"), setting.origin)),
         };
         if limits.has_default_rate || limits.session_timeout.is_some() {
             let rates = rates.as_ref().map(|(rates, origin)| (*rates, origin));
-            self.draft.add(limits.policy(Item::own(DEFAULT_POLICY), rates));
+            self.draft
+                .add(limits.policy(ValueWithOrigin::own(DEFAULT_POLICY), rates));
             self.draft
                 .section("aaa")
-                .set("default_policy", Item::own(DEFAULT_POLICY));
+                .set("default_policy", ValueWithOrigin::own(DEFAULT_POLICY));
         }
         limits
     }
@@ -118,7 +125,7 @@ impl Reader<'_> {
     }
 
     /// Reads `rate-limit=DOWN/UP`, in kbit/s. accel-ppp applies neither suffixes nor the multiplier to it.
-    fn default_rates(&mut self) -> Option<(Rates, Origin)> {
+    fn default_rates(&mut self) -> Option<(Rates, SourceLocation)> {
         let setting = self.take("shaper", "rate-limit")?;
         let origin = setting.origin.clone();
         let Some((down, rest)) = leading_number(setting.text()) else {
@@ -149,7 +156,7 @@ impl Reader<'_> {
             ["vendor", "attr", "attr-down", "attr-up"].map(|name| self.take("shaper", name));
         let [down, up] =
             [down, up].map(|own| self.attribute(vendor.as_ref(), own.as_ref().or(both.as_ref())));
-        let name = |item: &Option<Item>| {
+        let name = |item: &Option<ValueWithOrigin>| {
             item.as_ref()
                 .and_then(|item| item.value.as_str().map(str::to_owned))
         };
@@ -174,27 +181,30 @@ impl Reader<'_> {
             let origin = name.origin.clone().or_else(|| unit.as_ref()?.origin.clone());
             let mut table = DraftTable::new("rate_attribute", origin);
             table.set("name", name);
-            table.set("direction", Item::own(direction));
-            table.set("unit", unit.clone().unwrap_or_else(|| Item::own(KBIT as i64)));
+            table.set("direction", ValueWithOrigin::own(direction));
+            table.set(
+                "unit",
+                unit.clone().unwrap_or_else(|| ValueWithOrigin::own(KBIT as i64)),
+            );
             self.draft.add(table);
         }
     }
 
     /// Returns the unit of a rate without a suffix, in bit/s.
-    fn unit(&mut self, (multiplier, setting): &(f64, Setting)) -> Item {
+    fn unit(&mut self, (multiplier, setting): &(f64, Setting)) -> ValueWithOrigin {
         let unit = (multiplier * KBIT as f64).round() as i64;
         let why = format!(
             "a plain number in a rate attribute is multiplied by {unit} bit/s, as before. A number with K, M or G is taken as written, \
              whereas accel-ppp applied the multiplier to it too"
         );
         self.draft.warn(setting.origin.clone(), why);
-        Item::new(unit, setting.origin.clone())
+        ValueWithOrigin::new(unit, setting.origin.clone())
     }
 
     /// Holdfast's name for the attribute that `attr` names, or for accel-ppp's default.
-    fn attribute(&mut self, vendor: Option<&Setting>, attr: Option<&Setting>) -> Option<Item> {
+    fn attribute(&mut self, vendor: Option<&Setting>, attr: Option<&Setting>) -> Option<ValueWithOrigin> {
         let Some(origin) = attr.or(vendor).map(|setting| setting.origin.clone()) else {
-            return Some(Item::own(FILTER_ID));
+            return Some(ValueWithOrigin::own(FILTER_ID));
         };
         let text = attr.map_or(FILTER_ID_TYPE, Setting::text);
         let name = match (
@@ -218,7 +228,7 @@ impl Reader<'_> {
             self.draft.warn(origin, why);
             return None;
         };
-        Some(Item::new(name, origin))
+        Some(ValueWithOrigin::new(name, origin))
     }
 }
 

@@ -1,8 +1,8 @@
 //! The notes on accel-ppp's options and modules that have no counterpart in the new file.
 
 use super::parser::Setting;
-use crate::draft::Draft;
-use crate::source::Origin;
+use crate::draft::DraftConfig;
+use crate::source::SourceLocation;
 
 pub(super) const REQUEST_LIMIT: &str =
     "Holdfast adapts the number of outstanding requests to each server automatically";
@@ -35,10 +35,10 @@ const POOL6_ATTRIBUTE: &str = "Holdfast takes the pool's name from Framed-IPv6-P
 const WINS: &str = "subscribers get no WINS servers";
 
 /// A section, some of its options, and the note for those options.
-type Row = (&'static str, &'static [&'static str], &'static str);
+type UnsupportedOptions = (&'static str, &'static [&'static str], &'static str);
 
 /// Unsupported options whose absence subscribers or billing can notice, unless they were set to 0.
-const CHANGES: &[Row] = &[
+const CHANGES: &[UnsupportedOptions] = &[
     ("auth", &["any-login", "noauth"], NO_AUTHENTICATION),
     (
         "auth",
@@ -124,7 +124,7 @@ const CHANGES: &[Row] = &[
 ];
 
 /// Unsupported options that do not affect the service.
-const UNUSED: &[Row] = &[
+const UNUSED: &[UnsupportedOptions] = &[
     (
         "auth",
         &["challenge-name"],
@@ -300,9 +300,10 @@ const UNUSED_MODULES: &[(&[&str], &str)] = &[
 ];
 
 /// Adds the note for an option that no other part of the import has converted.
-pub(super) fn note_option(section: &str, setting: Setting, draft: &mut Draft) {
-    let find = |rows: &[Row]| {
-        let fits = |(of, names, _): &&Row| *of == section && names.contains(&setting.name.as_str());
+pub(super) fn note_option(section: &str, setting: Setting, draft: &mut DraftConfig) {
+    let find = |rows: &[UnsupportedOptions]| {
+        let fits =
+            |(of, names, _): &&UnsupportedOptions| *of == section && names.contains(&setting.name.as_str());
         rows.iter().find(fits).map(|(_, _, why)| *why)
     };
     match (
@@ -320,7 +321,7 @@ pub(super) fn note_option(section: &str, setting: Setting, draft: &mut Draft) {
 }
 
 /// Adds the note for a module that has no counterpart in Holdfast.
-pub(super) fn note_module(name: &str, origin: Origin, draft: &mut Draft) {
+pub(super) fn note_module(name: &str, origin: SourceLocation, draft: &mut DraftConfig) {
     match (find_note(CHANGED_MODULES, name), find_note(UNUSED_MODULES, name)) {
         (Some(why), _) => draft.warn(origin, why),
         (None, Some(why)) => draft.leave(origin, why),

@@ -7,8 +7,8 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-use crate::draft::{Draft, DraftTable, Item};
-use crate::source::Origin;
+use crate::draft::{DraftConfig, DraftTable, ValueWithOrigin};
+use crate::source::SourceLocation;
 
 const UNREADABLE: &str = "is missing from the [[filter]]: it is not a valid rule";
 const PERMITS_LESS: &str = "is missing from the [[filter]], which now permits less traffic: a filter rule \
@@ -34,7 +34,7 @@ const KEYWORDS: [&str; 12] = [
 
 /// A part of a rule in Holdfast's filter syntax.
 #[derive(Debug, PartialEq, Eq)]
-struct Match {
+struct ConvertedRuleClause {
     text: String,
     /// If `false`, the text matches more packets than the original rule.
     is_exact: bool,
@@ -45,14 +45,14 @@ struct Match {
 pub struct AccessList {
     name: String,
     is_extended: bool,
-    origin: Origin,
+    origin: SourceLocation,
     /// The rules in Holdfast's syntax, with the placeholder `DIRECTION` after the action.
-    rules: Vec<(String, Origin)>,
+    rules: Vec<(String, SourceLocation)>,
 }
 
 impl AccessList {
     /// Creates an empty list.
-    pub fn new(name: &str, is_extended: bool, origin: Origin) -> Self {
+    pub fn new(name: &str, is_extended: bool, origin: SourceLocation) -> Self {
         Self {
             name: name.to_owned(),
             is_extended,
@@ -62,7 +62,7 @@ impl AccessList {
     }
 
     /// Converts and adds a rule. Adds a warning if the rule cannot be converted exactly.
-    pub fn rule(&mut self, action: &str, words: &[&str], origin: Origin, draft: &mut Draft) {
+    pub fn rule(&mut self, action: &str, words: &[&str], origin: SourceLocation, draft: &mut DraftConfig) {
         let keyword = |word: &str| KEYWORDS.into_iter().find(|keyword| keyword.starts_with(word));
         let words: Vec<&str> = words.iter().map(|word| keyword(word).unwrap_or(word)).collect();
         let found = if self.is_extended {
@@ -70,7 +70,7 @@ impl AccessList {
         } else {
             standard(&words)
         };
-        let Some(Match { text, is_exact }) = found else {
+        let Some(ConvertedRuleClause { text, is_exact }) = found else {
             return draft.warn(origin, UNREADABLE);
         };
         // A filter must not let more through than the list did.
@@ -83,19 +83,19 @@ impl AccessList {
     }
 
     /// Adds the filters `NAME.in` and `NAME.out` to the draft.
-    pub fn add_to_draft(self, draft: &mut Draft) {
+    pub fn add_to_draft(self, draft: &mut DraftConfig) {
         for (direction, other) in [("in", "out"), ("out", "in")] {
-            let rules = self
-                .rules
-                .iter()
-                .map(|(rule, origin)| Item::new(rule.replace("DIRECTION", direction), origin.clone()));
+            let rules = self.rules.iter().map(|(rule, origin)| {
+                ValueWithOrigin::new(rule.replace("DIRECTION", direction), origin.clone())
+            });
             let ends = [("deny", direction), ("permit", other)];
-            let ends =
-                ends.map(|(action, direction)| Item::own(format!("{action} {direction} ip from any to any")));
+            let ends = ends.map(|(action, direction)| {
+                ValueWithOrigin::own(format!("{action} {direction} ip from any to any"))
+            });
             let mut filter = DraftTable::new("filter", Some(self.origin.clone()));
             filter.set(
                 "name",
-                Item::new(format!("{}.{direction}", self.name), self.origin.clone()),
+                ValueWithOrigin::new(format!("{}.{direction}", self.name), self.origin.clone()),
             );
             filter.list("rules", rules.chain(ends).collect());
             draft.add(filter);
@@ -104,17 +104,17 @@ impl AccessList {
 }
 
 /// Converts a rule of a standard list: `SOURCE [DESTINATION]`.
-fn standard(words: &[&str]) -> Option<Match> {
+fn standard(words: &[&str]) -> Option<ConvertedRuleClause> {
     let (source, rest) = parse_address_match(words)?;
     let (destination, rest) = parse_address_match(if rest.is_empty() { &["any"] } else { rest })?;
-    rest.is_empty().then(|| Match {
+    rest.is_empty().then(|| ConvertedRuleClause {
         text: format!("ip from {} to {}", source.text, destination.text),
         is_exact: source.is_exact && destination.is_exact,
     })
 }
 
 /// Converts a rule of an extended list: `PROTOCOL SOURCE [PORTS] DESTINATION [PORTS] [FLAGS]`.
-fn extended(words: &[&str]) -> Option<Match> {
+fn extended(words: &[&str]) -> Option<ConvertedRuleClause> {
     let (protocol, rest) = words.split_first()?;
     if !["ip", "tcp", "udp"].contains(protocol) {
         return None;
@@ -133,7 +133,7 @@ fn extended(words: &[&str]) -> Option<Match> {
         _ => return None,
     };
     let (from, to) = (source.text, destination.text);
-    Some(Match {
+    Some(ConvertedRuleClause {
         text: format!("{protocol} from {from}{source_ports} to {to}{destination_ports}{flags}"),
         is_exact: is_exact && source.is_exact && destination.is_exact,
     })
@@ -141,7 +141,7 @@ fn extended(words: &[&str]) -> Option<Match> {
 
 /// Parses `any`, `host ADDRESS` or `ADDRESS WILDCARD_ERROR`. A non-contiguous wildcard becomes the smallest prefix
 /// that covers it.
-fn parse_address_match<'w>(words: &'w [&'w str]) -> Option<(Match, &'w [&'w str])> {
+fn parse_address_match<'w>(words: &'w [&'w str]) -> Option<(ConvertedRuleClause, &'w [&'w str])> {
     let (text, is_exact, rest) = match words {
         ["any", rest @ ..] => ("any".to_owned(), true, rest),
         ["host", address, rest @ ..] => (address.parse::<Ipv4Addr>().ok()?.to_string(), true, rest),
@@ -152,7 +152,7 @@ fn parse_address_match<'w>(words: &'w [&'w str]) -> Option<(Match, &'w [&'w str]
         }
         _ => return None,
     };
-    Some((Match { text, is_exact }, rest))
+    Some((ConvertedRuleClause { text, is_exact }, rest))
 }
 
 /// Parses an optional port condition. Returns the port ranges with a leading space, or an empty string.
@@ -182,7 +182,8 @@ mod tests {
     #[test]
     fn rules_are_translated_or_refused() {
         let words = |text: &'static str| text.split(' ').collect::<Vec<_>>();
-        let exact = |found: Option<Match>| found.filter(|found| found.is_exact).map(|found| found.text);
+        let exact =
+            |found: Option<ConvertedRuleClause>| found.filter(|found| found.is_exact).map(|found| found.text);
         for (rule, expected) in [
             (
                 "tcp any any match-all +syn -ack",

@@ -4,25 +4,25 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use crate::NOT_UTF8;
-use crate::draft::{Draft, DraftTable, Item};
-use crate::source::{Origin, SourceLine};
+use crate::draft::{DraftConfig, DraftTable, ValueWithOrigin};
+use crate::source::{SourceLine, SourceLocation};
 
 const MALFORMED: &str = "is left out, so the sessions of these users are not switched: the command is not \
                          of the form MASK ADDRESS PORT SECRET";
 
 /// One `setforward` command.
 #[derive(Debug)]
-pub struct Forward {
+pub struct SetForwardCommand {
     /// A user whose name contains this is switched.
     pub mask: String,
     endpoint: SocketAddrV4,
     secret: String,
-    pub origin: Origin,
+    pub origin: SourceLocation,
 }
 
-impl Forward {
+impl SetForwardCommand {
     /// Reads the words after `setforward`, or notes why they cannot be read.
-    pub fn read(line: &SourceLine, words: &[&str], draft: &mut Draft) -> Option<Self> {
+    pub fn read(line: &SourceLine, words: &[&str], draft: &mut DraftConfig) -> Option<Self> {
         let origin = line.origin("setforward");
         let read = || {
             let [mask, address, port, secret] = words else {
@@ -45,8 +45,8 @@ impl Forward {
     }
 
     /// Builds the `[[forward]]` table. `number` makes its name unique.
-    pub fn table(self, number: usize, source: Option<&(Ipv4Addr, Origin)>) -> DraftTable {
-        let item = |text: String| Item::new(text, self.origin.clone());
+    pub fn table(self, number: usize, source: Option<&(Ipv4Addr, SourceLocation)>) -> DraftTable {
+        let item = |text: String| ValueWithOrigin::new(text, self.origin.clone());
         let mut table = DraftTable::new("forward", Some(self.origin.clone()));
         table.set("name", item(format!("forward-{number}")));
         table.list("users", vec![item(format!("*{}*", self.mask))]);
@@ -55,7 +55,10 @@ impl Forward {
             table.set("secret", item(self.secret.clone()));
         }
         if let Some((address, origin)) = source {
-            table.set("source", Item::new(address.to_string(), origin.clone()));
+            table.set(
+                "source",
+                ValueWithOrigin::new(address.to_string(), origin.clone()),
+            );
         }
         table
     }

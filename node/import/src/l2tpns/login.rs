@@ -1,10 +1,10 @@
 //! Converts l2tpns's login behaviour. By default, l2tpns ends the user's earlier session, takes an address from the
 //! session that holds it, and switches tunnels.
 
-use super::forward::Forward;
-use super::settings::Variables;
-use crate::draft::{DraftTable, Item};
-use crate::source::Origin;
+use super::forward::SetForwardCommand;
+use super::settings::UnconvertedVariables;
+use crate::draft::{DraftTable, ValueWithOrigin};
+use crate::source::SourceLocation;
 
 /// The default of `throttle_speed`, in kbit/s.
 const THROTTLE_SPEED: u64 = 28;
@@ -16,32 +16,36 @@ const ONE_IPV6_PREFIX: &str = "subscribers get no IPv6 address from this prefix:
                                link_prefixes of the [[pool]] to a shorter prefix, such as a /48, and \
                                [login] link_pool = \"default\"";
 
-impl Variables<'_> {
+impl UnconvertedVariables<'_> {
     /// Writes `[login]` and `[ppp] address_conflict`.
     pub(super) fn login(&mut self) {
         let allows = self.boolean("allow_duplicate_users");
         let guests = self.take("guest_account");
         let login = self.draft.section("login");
         match allows {
-            Some((true, origin)) => drop(login.set("duplicate", Item::new("allow", origin))),
-            Some((false, origin)) => drop(login.set("duplicate", Item::new("replace", origin))),
+            Some((true, origin)) => drop(login.set("duplicate", ValueWithOrigin::new("allow", origin))),
+            Some((false, origin)) => drop(login.set("duplicate", ValueWithOrigin::new("replace", origin))),
             None => login
-                .set("duplicate", Item::own("replace"))
+                .set("duplicate", ValueWithOrigin::own("replace"))
                 .remark("l2tpns ends a user's earlier session unless allow_duplicate_users is set."),
         }
         if let Some(guests) = guests {
-            let names = super::split_list(&guests.value).map(|name| Item::new(name, guests.origin.clone()));
+            let names = super::split_list(&guests.value)
+                .map(|name| ValueWithOrigin::new(name, guests.origin.clone()));
             login.list("shared_users", names.collect());
         }
         let conflict = self
             .draft
             .section("ppp")
-            .set("address_conflict", Item::own("replace"));
+            .set("address_conflict", ValueWithOrigin::own("replace"));
         conflict.remark("l2tpns gives an address to the new session, even if another user has it.");
         match self.take("ipv6_prefix").filter(|prefix| prefix.value != "::") {
             Some(prefix) => self.draft.warn(prefix.origin, ONE_IPV6_PREFIX),
             None => {
-                let ipv6 = self.draft.section("login").set("ipv6", Item::own(false));
+                let ipv6 = self
+                    .draft
+                    .section("login")
+                    .set("ipv6", ValueWithOrigin::own(false));
                 ipv6.remark("l2tpns negotiates no IPv6 without ipv6_prefix.");
             }
         }
@@ -50,15 +54,17 @@ impl Variables<'_> {
             Some((true, origin)) => self.draft.warn(origin, ZERO_TIMEOUT),
             None => self
                 .draft
-                .warn(Origin::default_of("kill_timedout_sessions"), ZERO_TIMEOUT),
+                .warn(SourceLocation::default_of("kill_timedout_sessions"), ZERO_TIMEOUT),
         }
     }
 
     /// Writes `[[forward]]` and `[aaa] forward`.
-    pub(super) fn switching(&mut self, forwards: Vec<Forward>) {
+    pub(super) fn switching(&mut self, forwards: Vec<SetForwardCommand>) {
         let source = self.address("bind_address_remotelns");
         if let Some((true, origin)) = self.boolean("disable_lac_func") {
-            self.draft.section("aaa").set("forward", Item::new(false, origin));
+            self.draft
+                .section("aaa")
+                .set("forward", ValueWithOrigin::new(false, origin));
             let unused = forwards.into_iter().map(|forward| forward.origin);
             for origin in unused.chain(source.map(|(_, origin)| origin)) {
                 self.draft
@@ -66,7 +72,10 @@ impl Variables<'_> {
             }
             return;
         }
-        let entry = self.draft.section("aaa").set("forward", Item::own(true));
+        let entry = self
+            .draft
+            .section("aaa")
+            .set("forward", ValueWithOrigin::own(true));
         entry.remark(
             "l2tpns applies the tunnel attributes of an Access-Accept unless disable_lac_func is set (see \
              docs/tunnel-switching.md).",
@@ -90,12 +99,12 @@ impl Variables<'_> {
         };
         let mut policy = DraftTable::new("policy", None);
         policy.remark = Some("For subscribers whose RADIUS reply has Cisco-AVPair throttle=yes.".to_owned());
-        policy.set("name", Item::own("throttled"));
+        policy.set("name", ValueWithOrigin::own("throttled"));
         for key in ["rate_up", "rate_down"].into_iter().filter(|_| speed > 0) {
             let value = format!("{speed}k").into();
             policy.set(
                 key,
-                Item {
+                ValueWithOrigin {
                     value,
                     origin: origin.clone(),
                 },

@@ -8,11 +8,15 @@ use ipnet::Ipv4Net;
 
 use super::{Variable, split_list};
 use crate::addresses::Range;
-use crate::draft::Draft;
+use crate::draft::DraftConfig;
 use crate::source::SourceLine;
 
 /// Returns the address ranges that this l2tpns server assigns.
-pub fn ranges(lines: &[SourceLine], variables: &BTreeMap<String, Variable>, draft: &mut Draft) -> Vec<Range> {
+pub fn ranges(
+    lines: &[SourceLine],
+    variables: &BTreeMap<String, Variable>,
+    draft: &mut DraftConfig,
+) -> Vec<Range> {
     let value = |name: &str| variables.get(name).map(|variable| variable.value.as_str());
     // If the server has several addresses, the first one identifies it.
     let own = match value("bind_multi_address") {
@@ -56,10 +60,10 @@ fn parse_network_range(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::source::Origin;
+    use crate::source::SourceLocation;
 
     fn first_range(variables: &[(&str, &str)], text: &str) -> Option<String> {
-        let origin = Origin {
+        let origin = SourceLocation {
             file: 0,
             line: 1,
             what: "set".into(),
@@ -79,7 +83,7 @@ mod tests {
             is_latin1: false,
         };
         let variables = variables.iter().map(variable).collect();
-        let ranges = ranges(&[line], &variables, &mut Draft::default());
+        let ranges = ranges(&[line], &variables, &mut DraftConfig::default());
         ranges
             .first()
             .map(|range| format!("{}-{}", range.first, range.last))

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use super::forward::Forward;
+use super::forward::SetForwardCommand;
 use super::{Variable, unsupported};
 use crate::addresses::{Range, prefixes};
-use crate::draft::{Draft, DraftTable, Item};
-use crate::source::Origin;
+use crate::draft::{DraftConfig, DraftTable, ValueWithOrigin};
+use crate::source::SourceLocation;
 use crate::{NOT_UTF8, UNSIGNED_REPLIES, coa_and_interim};
 
 /// l2tpns's defaults, in seconds.
@@ -33,9 +33,9 @@ const HOST_NAME: &str = "is not set, so l2tpns sent the system host name to LACs
                          name, set [node] host_name to it";
 
 /// The variables that have not been converted yet.
-pub(super) struct Variables<'d> {
+pub(super) struct UnconvertedVariables<'d> {
     left: BTreeMap<String, Variable>,
-    pub(super) draft: &'d mut Draft,
+    pub(super) draft: &'d mut DraftConfig,
 }
 
 /// Converts the variables into `draft`. `ranges` holds the ranges of the pool file, or the error from reading
@@ -43,12 +43,12 @@ pub(super) struct Variables<'d> {
 pub(super) fn convert_variables(
     variables: BTreeMap<String, Variable>,
     ranges: Result<Vec<Range>, String>,
-    forwards: Vec<Forward>,
+    forwards: Vec<SetForwardCommand>,
     throttles: bool,
-    draft: &mut Draft,
+    draft: &mut DraftConfig,
 ) {
-    draft.warn(Origin::default_of("multilink"), MULTILINK);
-    let mut variables = Variables {
+    draft.warn(SourceLocation::default_of("multilink"), MULTILINK);
+    let mut variables = UnconvertedVariables {
         left: variables,
         draft,
     };
@@ -60,19 +60,24 @@ pub(super) fn convert_variables(
     variables.pool(ranges, &listen);
     variables.lac();
     variables.throttle(throttles);
-    let Variables { left, draft } = variables;
+    let UnconvertedVariables { left, draft } = variables;
     for (name, variable) in left {
         unsupported::note_variable(&name, variable, draft);
     }
 }
 
-impl Variables<'_> {
+impl UnconvertedVariables<'_> {
     pub(super) fn take(&mut self, name: &str) -> Option<Variable> {
         self.left.remove(name)
     }
 
     /// Takes a variable and parses its value. Adds a warning if the value is invalid.
-    fn read<T>(&mut self, name: &str, read: impl Fn(&str) -> Option<T>, kind: &str) -> Option<(T, Origin)> {
+    fn read<T>(
+        &mut self,
+        name: &str,
+        read: impl Fn(&str) -> Option<T>,
+        kind: &str,
+    ) -> Option<(T, SourceLocation)> {
         let variable = self.take(name)?;
         match read(&variable.value) {
             Some(value) => Some((value, variable.origin)),
@@ -85,7 +90,7 @@ impl Variables<'_> {
     }
 
     /// Takes an IPv4 address. 0.0.0.0 means not set.
-    pub(super) fn address(&mut self, name: &str) -> Option<(Ipv4Addr, Origin)> {
+    pub(super) fn address(&mut self, name: &str) -> Option<(Ipv4Addr, SourceLocation)> {
         let (address, origin) = self.read(name, |text| text.parse::<Ipv4Addr>().ok(), "an IPv4 address")?;
         if address.is_unspecified() {
             self.draft.leave(origin, "is 0.0.0.0, which means not set");
@@ -94,12 +99,12 @@ impl Variables<'_> {
         Some((address, origin))
     }
 
-    pub(super) fn number(&mut self, name: &str) -> Option<(u64, Origin)> {
+    pub(super) fn number(&mut self, name: &str) -> Option<(u64, SourceLocation)> {
         self.read(name, |text| text.parse().ok(), "a number")
     }
 
     /// Takes a boolean. As in l2tpns, every value other than `yes`, `true` and `1` is false.
-    pub(super) fn boolean(&mut self, name: &str) -> Option<(bool, Origin)> {
+    pub(super) fn boolean(&mut self, name: &str) -> Option<(bool, SourceLocation)> {
         let variable = self.take(name)?;
         let yes = ["yes", "true", "1"]
             .iter()
@@ -107,7 +112,7 @@ impl Variables<'_> {
         Some((yes, variable.origin))
     }
 
-    fn secret(&mut self, name: &str) -> Option<Item> {
+    fn secret(&mut self, name: &str) -> Option<ValueWithOrigin> {
         let Variable {
             value,
             origin,
@@ -116,27 +121,29 @@ impl Variables<'_> {
         if is_latin1 && !value.is_ascii() {
             self.draft.warn(origin.clone(), NOT_UTF8);
         }
-        Some(Item::new(value, origin))
+        Some(ValueWithOrigin::new(value, origin))
     }
 
     /// Writes `[node]`, `[tun]` and `[l2tp]`. Returns the addresses on which l2tpns listens for LACs.
-    fn node(&mut self) -> Vec<(Ipv4Addr, Origin)> {
+    fn node(&mut self) -> Vec<(Ipv4Addr, SourceLocation)> {
         self.host_name();
         let listen = self.listen();
         if !listen.is_empty() {
-            let items = listen
-                .iter()
-                .map(|(address, origin)| Item::new(format!("{address}:{L2TP_PORT}"), origin.clone()));
+            let items = listen.iter().map(|(address, origin)| {
+                ValueWithOrigin::new(format!("{address}:{L2TP_PORT}"), origin.clone())
+            });
             self.draft.section("node").list("listen", items.collect());
         }
         if let Some(Variable { value, origin, .. }) = self.take("tundevicename") {
-            self.draft.section("tun").set("name", Item::new(value, origin));
+            self.draft
+                .section("tun")
+                .set("name", ValueWithOrigin::new(value, origin));
         }
         if let Some((silent, origin)) = self.boolean("disable_sending_hello") {
             let interval = if silent { "0s" } else { "60s" };
             self.draft
                 .section("l2tp")
-                .set("hello_interval", Item::new(interval, origin));
+                .set("hello_interval", ValueWithOrigin::new(interval, origin));
         }
         listen
     }
@@ -145,10 +152,12 @@ impl Variables<'_> {
     fn host_name(&mut self) {
         let (single, several) = (self.take("hostname"), self.take("multi_hostname"));
         if single.is_none() && several.is_none() {
-            self.draft.warn(Origin::default_of("hostname"), HOST_NAME);
+            self.draft.warn(SourceLocation::default_of("hostname"), HOST_NAME);
         }
         if let Some(Variable { value, origin, .. }) = single {
-            self.draft.section("node").set("name", Item::new(value, origin));
+            self.draft
+                .section("node")
+                .set("name", ValueWithOrigin::new(value, origin));
         }
         let Some(Variable { value, origin, .. }) = several else {
             return;
@@ -157,7 +166,7 @@ impl Variables<'_> {
         if let Some(first) = names.next() {
             self.draft
                 .section("node")
-                .set("host_name", Item::new(first, origin.clone()));
+                .set("host_name", ValueWithOrigin::new(first, origin.clone()));
         }
         if names.next().is_some() {
             self.draft.warn(
@@ -167,7 +176,7 @@ impl Variables<'_> {
         }
     }
 
-    fn listen(&mut self) -> Vec<(Ipv4Addr, Origin)> {
+    fn listen(&mut self) -> Vec<(Ipv4Addr, SourceLocation)> {
         let Some(Variable { value, origin, .. }) = self.take("bind_multi_address") else {
             return self.address("bind_address").into_iter().collect();
         };
@@ -199,10 +208,10 @@ impl Variables<'_> {
         self.dns_servers("dns6", dns);
     }
 
-    fn dns_servers(&mut self, key: &'static str, servers: [Option<(impl ToString, Origin)>; 2]) {
+    fn dns_servers(&mut self, key: &'static str, servers: [Option<(impl ToString, SourceLocation)>; 2]) {
         let servers = servers.into_iter().flatten();
-        let items: Vec<Item> = servers
-            .map(|(server, origin)| Item::new(server.to_string(), origin))
+        let items: Vec<ValueWithOrigin> = servers
+            .map(|(server, origin)| ValueWithOrigin::new(server.to_string(), origin))
             .collect();
         if !items.is_empty() {
             self.draft.section("ppp").list(key, items);
@@ -211,13 +220,16 @@ impl Variables<'_> {
 
     fn authentication(&mut self) {
         let Some(Variable { value, origin, .. }) = self.take("radius_authtypes") else {
-            let entry = self.draft.section("ppp").list("auth", vec![Item::own("pap")]);
+            let entry = self
+                .draft
+                .section("ppp")
+                .list("auth", vec![ValueWithOrigin::own("pap")]);
             entry.remark(
                 "l2tpns uses PAP by default. CHAP requires cleartext passwords on the RADIUS server.",
             );
             return;
         };
-        let mut items: Vec<Item> = Vec::new();
+        let mut items: Vec<ValueWithOrigin> = Vec::new();
         for word in value.split([',', ' ', '\t']).filter(|word| !word.is_empty()) {
             let method = match word.to_ascii_lowercase().as_str() {
                 word if "pap".starts_with(word) => "pap",
@@ -229,11 +241,11 @@ impl Variables<'_> {
                 }
             };
             if items.iter().all(|item| item.value.as_str() != Some(method)) {
-                items.push(Item::new(method, origin.clone()));
+                items.push(ValueWithOrigin::new(method, origin.clone()));
             }
         }
         if items.is_empty() {
-            items.push(Item::own("pap"));
+            items.push(ValueWithOrigin::own("pap"));
         }
         self.draft.section("ppp").list("auth", items);
     }
@@ -254,14 +266,14 @@ impl Variables<'_> {
         let origin = interval_origin.or_else(|| timeout_origin.clone());
         ppp.set(
             "echo_interval",
-            Item {
+            ValueWithOrigin {
                 value: format!("{interval}s").into(),
                 origin,
             },
         );
         ppp.set(
             "echo_failures",
-            Item {
+            ValueWithOrigin {
                 value: failures.into(),
                 origin: timeout_origin,
             },
@@ -269,7 +281,7 @@ impl Variables<'_> {
     }
 
     /// Writes `[aaa]`, `[[radius]]`, `[accounting]`, `[coa]` and `[[coa_client]]`.
-    fn radius(&mut self, listen: &[(Ipv4Addr, Origin)]) {
+    fn radius(&mut self, listen: &[(Ipv4Addr, SourceLocation)]) {
         let secret = self.secret("radius_secret");
         let accounting = self.boolean("radius_accounting").is_some_and(|(yes, _)| yes);
         let servers = ["primary_radius", "secondary_radius"].map(|name| self.address(name));
@@ -288,13 +300,15 @@ impl Variables<'_> {
         }
         if is_asked {
             if let Some((address, origin)) = listen.first() {
-                let address = Item::new(address.to_string(), origin.clone());
+                let address = ValueWithOrigin::new(address.to_string(), origin.clone());
                 self.draft.section("aaa").set("nas_ip_address", address);
             }
-            self.draft.warn(Origin::default_of("RADIUS replies"), REPLIES);
-            self.draft.warn(Origin::default_of("RADIUS requests"), REQUESTS);
+            self.draft
+                .warn(SourceLocation::default_of("RADIUS replies"), REPLIES);
+            self.draft
+                .warn(SourceLocation::default_of("RADIUS requests"), REQUESTS);
             coa_and_interim::interim(self.number("radius_interim"), self.draft);
-            self.dynamic_authorization(&secret.unwrap_or_else(|| Item::own("")));
+            self.dynamic_authorization(&secret.unwrap_or_else(|| ValueWithOrigin::own("")));
             return;
         }
         let unused =
@@ -307,7 +321,7 @@ impl Variables<'_> {
 
     /// Returns the configured ports of the primary and secondary server. The secondary port defaults to the
     /// primary port.
-    fn radius_ports(&mut self, is_asked: [bool; 2]) -> [Option<(u16, Origin)>; 2] {
+    fn radius_ports(&mut self, is_asked: [bool; 2]) -> [Option<(u16, SourceLocation)>; 2] {
         let port = |text: &str| text.parse::<u16>().ok().filter(|port| *port < u16::MAX);
         let ports = ["primary_radius_port", "secondary_radius_port"];
         let [first, second] = ports.map(|name| self.read(name, port, "a port"));
@@ -325,7 +339,7 @@ impl Variables<'_> {
             }
         }
         // In l2tpns, 0 means not set.
-        let is_set = |port: &(u16, Origin)| port.0 > 0;
+        let is_set = |port: &(u16, SourceLocation)| port.0 > 0;
         let first = first.filter(is_set);
         let second = second.filter(is_set).or_else(|| first.clone());
         [first, second]
@@ -333,50 +347,57 @@ impl Variables<'_> {
 
     /// Converts the CoA settings. l2tpns always listens, and accepts requests from any sender that has the
     /// RADIUS secret.
-    fn dynamic_authorization(&mut self, secret: &Item) {
+    fn dynamic_authorization(&mut self, secret: &ValueWithOrigin) {
         let port = self.read("radius_dae_port", |text| text.parse::<u16>().ok(), "a port");
         let at = |port: u16| format!("0.0.0.0:{port}");
         let (address, origin) = match port.filter(|(port, _)| *port > 0) {
-            Some((port, origin)) => (Item::new(at(port), origin.clone()), origin),
-            None => (Item::own(at(DAE_PORT)), Origin::default_of("radius_dae_port")),
+            Some((port, origin)) => (ValueWithOrigin::new(at(port), origin.clone()), origin),
+            None => (
+                ValueWithOrigin::own(at(DAE_PORT)),
+                SourceLocation::default_of("radius_dae_port"),
+            ),
         };
         coa_and_interim::listen(address, None, secret, origin, self.draft);
     }
 
     fn server(
         &mut self,
-        (address, origin): (Ipv4Addr, Origin),
-        port: Option<(u16, Origin)>,
-        secret: Option<&Item>,
+        (address, origin): (Ipv4Addr, SourceLocation),
+        port: Option<(u16, SourceLocation)>,
+        secret: Option<&ValueWithOrigin>,
         accounting: bool,
     ) {
         // Without a secret, l2tpns never used the server. The empty secret fails validation, which alerts the
         // user.
-        let secret = secret.cloned().unwrap_or_else(|| Item::own(""));
-        let address = Item::new(address.to_string(), origin);
+        let secret = secret.cloned().unwrap_or_else(|| ValueWithOrigin::own(""));
+        let address = ValueWithOrigin::new(address.to_string(), origin);
         let mut server = DraftTable::new("radius", None);
         server.set("address", address);
         server.set("secret", secret);
         let auth_port = port.as_ref().map_or(RADIUS_PORT, |(port, _)| *port);
         match port {
-            Some((port, origin)) => drop(server.set("auth_port", Item::new(i64::from(port), origin))),
-            None => server.set("auth_port", Item::own(i64::from(RADIUS_PORT))).remark(
-                "No port was set. Debian's l2tpns uses port 1812; builds from older sources use 1645.",
-            ),
+            Some((port, origin)) => {
+                drop(server.set("auth_port", ValueWithOrigin::new(i64::from(port), origin)))
+            }
+            None => server
+                .set("auth_port", ValueWithOrigin::own(i64::from(RADIUS_PORT)))
+                .remark(
+                    "No port was set. Debian's l2tpns uses port 1812; builds from older sources use 1645.",
+                ),
         }
         // The accounting port is the authentication port plus 1. Port 0 disables accounting.
         let acct_port = if accounting { auth_port + 1 } else { 0 };
-        server.set("acct_port", Item::own(i64::from(acct_port)));
+        server.set("acct_port", ValueWithOrigin::own(i64::from(acct_port)));
         server
-            .set("require_message_authenticator", Item::own("auto"))
+            .set("require_message_authenticator", ValueWithOrigin::own("auto"))
             .remark(UNSIGNED_REPLIES);
         self.draft.add(server);
     }
 
     /// Writes `[[pool]]`.
-    fn pool(&mut self, ranges: Result<Vec<Range>, String>, listen: &[(Ipv4Addr, Origin)]) {
+    fn pool(&mut self, ranges: Result<Vec<Range>, String>, listen: &[(Ipv4Addr, SourceLocation)]) {
         let mut pool = DraftTable::new("pool", None);
-        pool.set("name", Item::own("default"));
+        pool.set("name", ValueWithOrigin::own("default"));
         let gateway = self.address("peer_address");
         let ranges = ranges.unwrap_or_else(|why| {
             pool.remark = Some(format!("Fill in the addresses of ip_pool: {why}."));
@@ -394,13 +415,13 @@ impl Variables<'_> {
             Some((gateway, origin)) if listen.iter().any(|(address, _)| *address == gateway) => {
                 self.draft.warn(origin, "is the address that LACs dial, which subscribers must not reach; their gateway is now the first address of the pool");
             }
-            Some((gateway, origin)) => drop(pool.set("gateway", Item::new(gateway.to_string(), origin))),
+            Some((gateway, origin)) => drop(pool.set("gateway", ValueWithOrigin::new(gateway.to_string(), origin))),
             None => self.draft.warn(
-                Origin::default_of("peer_address"),
+                SourceLocation::default_of("peer_address"),
                 "is not set; the subscribers' gateway is now the first address of the pool, not the address of the LNS",
             ),
         }
-        pool.set("skip_0_and_255", Item::own(true))
+        pool.set("skip_0_and_255", ValueWithOrigin::own(true))
             .remark("l2tpns does not assign addresses that end in .0 or .255 either.");
         self.draft.add(pool);
     }
@@ -408,14 +429,14 @@ impl Variables<'_> {
     /// Writes `[[lac]]`.
     fn lac(&mut self) {
         let mut lac = DraftTable::new("lac", None);
-        lac.set("name", Item::own("any"));
-        lac.set("host_name", Item::own("*"));
+        lac.set("name", ValueWithOrigin::own("any"));
+        lac.set("host_name", ValueWithOrigin::own("*"));
         if let Some(secret) = self
             .secret("l2tp_secret")
             .filter(|secret| secret.value.as_str() != Some(""))
         {
             lac.set("secret", secret);
-            lac.set("require_challenge", Item::own(false)).remark(
+            lac.set("require_challenge", ValueWithOrigin::own(false)).remark(
                 "l2tpns answers a LAC's tunnel challenge but does not challenge the LAC. Remove this line \
                  once every LAC has the secret.",
             );
@@ -423,7 +444,7 @@ impl Variables<'_> {
         if let Some((mtu, origin)) = self.number("l2tp_mtu") {
             lac.set(
                 "path_mtu",
-                Item::new(i64::try_from(mtu).unwrap_or(i64::MAX), origin),
+                ValueWithOrigin::new(i64::try_from(mtu).unwrap_or(i64::MAX), origin),
             );
         }
         self.draft.add(lac);

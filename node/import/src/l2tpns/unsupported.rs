@@ -1,8 +1,8 @@
 //! The notes on l2tpns's variables and plugins that have no counterpart in the new file.
 
 use super::Variable;
-use crate::draft::Draft;
-use crate::source::Origin;
+use crate::draft::DraftConfig;
+use crate::source::SourceLocation;
 
 pub const BGP: &str = "routes are announced by BIRD 2, which runs next to Holdfast; the commented-out \
                        [anycast] section has these settings";
@@ -11,10 +11,10 @@ const LOG: &str = "Holdfast logs to standard error; [log] level sets the verbosi
 const SNOOP: &str = "Holdfast does not copy subscribers' packets, so interception (Cisco-AVPair intercept=, nsctl snoop) stops";
 
 /// Names of variables or plugins, and the note for them.
-type Row = (&'static [&'static str], &'static str);
+type UnsupportedNames = (&'static [&'static str], &'static str);
 
 /// Unsupported variables whose absence subscribers or billing can notice, unless they were switched off.
-const CHANGES: &[Row] = &[
+const CHANGES: &[UnsupportedNames] = &[
     (
         &["accounting_dir", "account_all_origin"],
         "Holdfast writes no usage files; bill from RADIUS accounting, or read \"holdfast sessions --json\"",
@@ -53,7 +53,7 @@ const CHANGES: &[Row] = &[
 ];
 
 /// Unsupported variables that do not affect the service.
-const UNUSED: &[Row] = &[
+const UNUSED: &[UnsupportedNames] = &[
     (
         &["cli_bind_address"],
         "the holdfast commands use a local socket (see [api])",
@@ -129,7 +129,7 @@ const UNUSED: &[Row] = &[
 ];
 
 /// Unsupported plugins whose absence subscribers or billing can notice.
-const CHANGED_PLUGINS: &[Row] = &[
+const CHANGED_PLUGINS: &[UnsupportedNames] = &[
     (&["autosnoop", "snoopctl"], SNOOP),
     (
         &["garden"],
@@ -149,7 +149,7 @@ const CHANGED_PLUGINS: &[Row] = &[
     ),
 ];
 
-const UNUSED_PLUGINS: &[Row] = &[
+const UNUSED_PLUGINS: &[UnsupportedNames] = &[
     (
         &["autothrottle"],
         "is not needed: Holdfast has built-in support for Cisco-AVPair throttle= and service-policy",
@@ -162,7 +162,7 @@ const UNUSED_PLUGINS: &[Row] = &[
 ];
 
 /// Adds the note for a variable that no other part of the import has converted.
-pub(super) fn note_variable(name: &str, variable: Variable, draft: &mut Draft) {
+pub(super) fn note_variable(name: &str, variable: Variable, draft: &mut DraftConfig) {
     let is_off = ["", "0", "no", "false"]
         .iter()
         .any(|off| variable.value.eq_ignore_ascii_case(off));
@@ -178,7 +178,7 @@ pub(super) fn note_variable(name: &str, variable: Variable, draft: &mut Draft) {
 }
 
 /// Writes the note on a plugin.
-pub(super) fn note_plugin(name: &str, origin: Origin, draft: &mut Draft) {
+pub(super) fn note_plugin(name: &str, origin: SourceLocation, draft: &mut DraftConfig) {
     match (find_note(CHANGED_PLUGINS, name), find_note(UNUSED_PLUGINS, name)) {
         (Some(why), _) => draft.warn(origin, why),
         (None, Some(why)) => draft.leave(origin, why),
@@ -189,7 +189,7 @@ pub(super) fn note_plugin(name: &str, origin: Origin, draft: &mut Draft) {
     }
 }
 
-fn find_note(table: &[Row], name: &str) -> Option<&'static str> {
+fn find_note(table: &[UnsupportedNames], name: &str) -> Option<&'static str> {
     let found = table.iter().find(|(names, _)| names.contains(&name));
     found.map(|(_, why)| *why)
 }

@@ -12,12 +12,12 @@ const POOL: &str = "[ip-pool]\n10.0.0.0/24\n";
 const MODULES: &str = "l2tp auth_pap radius ippool";
 
 /// Imports a configuration with these modules and users. `rest` continues the `[radius]` section.
-fn import_with_modules(modules: &str, rest: &str, users: &str) -> Imported {
+fn import_with_modules(modules: &str, rest: &str, users: &str) -> ImportResult {
     let modules = modules.replace(' ', "\n");
     let text = format!("[modules]\n{modules}\n[radius]\nserver=10.1.0.1,x\n{rest}");
     let mut find = |_: &str| Ok(source_file("users", users));
     import(
-        Format::AccelPpp,
+        SourceFormat::AccelPpp,
         source_file("old.conf", &text),
         &mut find,
         Path::new("n"),
@@ -25,7 +25,7 @@ fn import_with_modules(modules: &str, rest: &str, users: &str) -> Imported {
     .expect("of this format")
 }
 
-fn import_with_options(rest: &str) -> Imported {
+fn import_with_options(rest: &str) -> ImportResult {
     import_with_modules(
         &format!("{MODULES} shaper"),
         &format!("{rest}\n{RANGE}{POOL}"),
@@ -49,7 +49,7 @@ fn defaults_are_those_of_accel_ppp() {
 }
 
 #[test]
-fn rules_for_logins_are_kept() {
+fn realm_duplicate_login_interim_and_mtu_options_are_imported() {
     let config = config(&import_with_options(
         "strip-realm=1\ndefault-realm=isp\nacct-interim-interval=30\n[common]\nsingle-session=deny\n[ppp]\nmtu=1400 # tunnel\n",
     ));
@@ -266,7 +266,7 @@ fn rate_attributes_keep_their_unit_and_direction() {
 }
 
 #[test]
-fn policies_get_session_timeout_and_rate_0_overrides_the_default() {
+fn session_timeout_and_user_rates_are_imported_as_policies() {
     let rest = format!(
         "[common]\nsession-timeout=3600\n[shaper]\nrate-limit=2000/1000\nrate-multiplier=1000\n{RANGE}{POOL}"
     );
@@ -308,7 +308,7 @@ fn user_with_an_unknown_pool_is_not_imported() {
 }
 
 #[test]
-fn the_older_options_for_servers_are_read() {
+fn legacy_auth_server_and_acct_server_options_are_imported() {
     let config = config(&import_with_options(
         "auth-server=10.1.0.2:1645,a\nacct-server=10.1.0.3,b",
     ));
@@ -331,12 +331,12 @@ fn unsupported_options_are_listed_at_the_top_of_the_file() {
         ("$include", "$include: "),
     ] {
         let text = format!("[modules]\nl2tp\nradius\nshaper\n[radius]\nserver=10.1.0.1,x\n{lines}\n{POOL}");
-        let text = import_text(Format::AccelPpp, &text).text;
+        let text = import_text(SourceFormat::AccelPpp, &text).text;
         let top = text.split("\n[").next().expect("a first part");
         assert!(top.contains(what), "{what}: {top}");
     }
     let off = import_with_options("[auth]\nnoauth=0")
         .notes
-        .texts(NoteKind::Change);
+        .texts(NoteSeverity::Change);
     assert!(!off.join("\n").contains("noauth"));
 }

@@ -5,14 +5,14 @@ use holdfast_config::{AddressConflict, Duplicate};
 
 use super::*;
 
-fn import_with_commands(lines: &str) -> Imported {
+fn import_with_commands(lines: &str) -> ImportResult {
     let text = format!("set primary_radius 10.1.0.1\nset radius_secret s\n{lines}");
     let mut find = |name: &str| match name.ends_with("ip_pool") {
         true => Ok(source_file("ip_pool", "10.0.0.0/24 # homes: north\n")),
         false => Err("there is none".to_owned()),
     };
     import(
-        Format::L2tpns,
+        SourceFormat::L2tpns,
         source_file("old", &text),
         &mut find,
         Path::new("n"),
@@ -56,7 +56,7 @@ fn guest_accounts_and_duplicate_login_rules_are_converted() {
 }
 
 #[test]
-fn setforward_matches_any_part_of_the_name() {
+fn setforward_matches_any_part_of_the_user_name() {
     let lines = "setforward /shop@carrier 192.0.2.1 1701 old\nsetforward @b.example 192.0.2.2 1702 s\n\
                  setforward /shop@carrier 192.0.2.3 1701 new\n";
     let on = config(&import_with_commands(lines));
@@ -106,7 +106,7 @@ fn unsupported_plugins_and_variables_are_listed_at_the_top() {
     assert!(
         !imported
             .notes
-            .texts(NoteKind::Change)
+            .texts(NoteSeverity::Change)
             .join("\n")
             .contains("spoof")
     );

@@ -27,7 +27,7 @@ use holdfast_protocol::Group;
 use ipnet::IpNet;
 
 use super::desired_routes::DesiredRoutes;
-use crate::TunLink;
+use crate::TunInterfaceHandle;
 use crate::netlink::{Netlink, ROUTE_PROTOCOL, Route};
 
 /// Metric of routes that are announced normally.
@@ -102,9 +102,9 @@ pub enum AnnounceError {
 
 /// Announces routes by adding them to the kernel table that BIRD reads.
 #[derive(Debug)]
-pub struct BirdTable {
+pub struct BirdTableAnnouncer {
     netlink: Netlink,
-    link: TunLink,
+    link: TunInterfaceHandle,
     table: u32,
     wanted: DesiredRoutes,
     /// The routes in the kernel table, by prefix and metric, each with the value of `restored` when it was
@@ -119,13 +119,18 @@ pub struct BirdTable {
     seen: u64,
 }
 
-impl BirdTable {
+impl BirdTableAnnouncer {
     /// Opens the announcer for routes through `link` in `table`. `always` holds the anycast addresses, which
     /// a ready node always announces. `restored` is incremented whenever the link is set up again.
     ///
     /// # Errors
     /// The netlink socket cannot be opened.
-    pub fn open(link: TunLink, table: u32, always: Vec<IpNet>, restored: Arc<AtomicU64>) -> io::Result<Self> {
+    pub fn open(
+        link: TunInterfaceHandle,
+        table: u32,
+        always: Vec<IpNet>,
+        restored: Arc<AtomicU64>,
+    ) -> io::Result<Self> {
         let netlink = Netlink::open()?;
         let seen = restored.load(Ordering::Acquire);
         let present: BTreeMap<_, _> = link
@@ -178,7 +183,7 @@ impl BirdTable {
     }
 }
 
-impl Announcer for BirdTable {
+impl Announcer for BirdTableAnnouncer {
     fn announce(
         &mut self,
         wanted: &Announcement,

@@ -20,7 +20,7 @@ const SHOW_PROTOCOLS: &[u8] = b"show protocols all\n";
 
 /// The state of one of BIRD's BGP neighbours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Router {
+pub struct BgpNeighbourState {
     /// Whether the BGP session is established. BIRD closes it when BFD detects a failure.
     pub is_up: bool,
     /// The number of routes exported to this neighbour.
@@ -28,7 +28,7 @@ pub struct Router {
 }
 
 /// All BGP neighbours, by address.
-pub type Routers = BTreeMap<IpAddr, Router>;
+pub type BgpNeighbours = BTreeMap<IpAddr, BgpNeighbourState>;
 
 /// A client for BIRD's control socket.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl BirdClient {
     ///
     /// # Errors
     /// BIRD is not running, does not reply, or denies access.
-    pub fn ask(&mut self) -> io::Result<Routers> {
+    pub fn ask(&mut self) -> io::Result<BgpNeighbours> {
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
             None => self.connect()?,
@@ -102,8 +102,8 @@ fn is_complete(answer: &[u8]) -> bool {
 }
 
 /// Parses the output of `show protocols all`.
-fn routers(answer: &str) -> Routers {
-    let (mut routers, mut state, mut current) = (Routers::new(), None, None);
+fn routers(answer: &str) -> BgpNeighbours {
+    let (mut routers, mut state, mut current) = (BgpNeighbours::new(), None, None);
     for line in answer.lines() {
         // "1002-" begins a protocol; the lines about it follow.
         if line.starts_with("1002") {
@@ -121,7 +121,7 @@ fn routers(answer: &str) -> Routers {
                     .next()
                     .and_then(|text| text.parse::<IpAddr>().ok());
                 if let (Some(address), Some(is_up)) = (address, state) {
-                    let router: &mut Router = routers.entry(address).or_default();
+                    let router: &mut BgpNeighbourState = routers.entry(address).or_default();
                     router.is_up |= is_up;
                     current = Some(address);
                 }
@@ -176,13 +176,16 @@ mod tests {
 
     #[test]
     fn parses_neighbour_state_and_exported_route_counts() {
-        let up = Router {
+        let up = BgpNeighbourState {
             is_up: true,
             announced: 4,
         };
         let expected = [
             ("10.1.1.1".parse().expect("an address"), up),
-            ("fe80::1".parse().expect("an address"), Router::default()),
+            (
+                "fe80::1".parse().expect("an address"),
+                BgpNeighbourState::default(),
+            ),
         ];
         assert_eq!(routers(ANSWER), expected.into());
         assert!(routers("0000 \n").is_empty());

@@ -12,9 +12,9 @@ use std::time::Duration;
 use nix::net::if_::if_indextoname;
 
 use super::parent_process::ParentConnection;
-use super::watch_socket::WatchConnection;
+use super::watch_socket::WatchProcessConnection;
 use super::watchdog::{HEARTBEAT_INTERVAL, HeartbeatMessage};
-use crate::{ThreadProgressRegistry, TunLink, clock};
+use crate::{ThreadProgressRegistry, TunInterfaceHandle, clock};
 
 const LOG_TARGET: &str = "holdfast::anycast::heartbeat";
 
@@ -34,7 +34,7 @@ impl Heartbeat {
     /// The thread cannot be started, or the interface does not exist.
     pub fn start(
         leash: ParentConnection,
-        link: TunLink,
+        link: TunInterfaceHandle,
         pulses: Arc<ThreadProgressRegistry>,
     ) -> io::Result<Self> {
         let device = if_indextoname(link.index())?;
@@ -42,7 +42,7 @@ impl Heartbeat {
         let stop = Arc::new(AtomicBool::new(false));
         let mut beating = HeartbeatSender {
             leash,
-            watch: WatchConnection::new(&device.to_string_lossy()),
+            watch: WatchProcessConnection::new(&device.to_string_lossy()),
             link,
             pulses,
             restored: restored.clone(),
@@ -83,8 +83,8 @@ impl Drop for Heartbeat {
 
 struct HeartbeatSender {
     leash: ParentConnection,
-    watch: WatchConnection,
-    link: TunLink,
+    watch: WatchProcessConnection,
+    link: TunInterfaceHandle,
     pulses: Arc<ThreadProgressRegistry>,
     restored: Arc<AtomicU64>,
     /// The parent or watch process has set the link down, and it has not been restored yet.

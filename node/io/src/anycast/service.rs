@@ -11,11 +11,13 @@ use holdfast_config::Config;
 use holdfast_protocol::Group;
 use ipnet::IpNet;
 
-use super::announcer::{Announcement, AnnouncementLevel, Announcer, BirdTable, SubscriberRouteChanges};
+use super::announcer::{
+    Announcement, AnnouncementLevel, Announcer, BirdTableAnnouncer, SubscriberRouteChanges,
+};
 use super::bird_config;
 use super::heartbeat::Heartbeat;
 use super::parent_process::ParentConnection;
-use crate::{ThreadProgressRegistry, TunLink, clock};
+use crate::{ThreadProgressRegistry, TunInterfaceHandle, clock};
 
 const LOG_TARGET: &str = "holdfast::anycast::presence";
 
@@ -41,7 +43,7 @@ struct SharedDesiredState {
 
 /// The networks to announce in addition to the anycast addresses; see [`Announcement`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Networks {
+pub struct NetworksToAnnounce {
     /// See [`Announcement::wholes`].
     pub wholes: BTreeSet<IpNet>,
     /// See [`Announcement::slices`].
@@ -83,7 +85,7 @@ impl AnycastService {
     /// A thread or the netlink socket cannot be created.
     pub fn start(
         config: &Config,
-        link: &TunLink,
+        link: &TunInterfaceHandle,
         leash: Option<ParentConnection>,
         pulses: &Arc<ThreadProgressRegistry>,
     ) -> io::Result<Option<Self>> {
@@ -97,7 +99,7 @@ impl AnycastService {
         let mut addresses = bird_config::addresses(config);
         // IPsec addresses are announced by only one node, together with its slices.
         addresses.retain(|address| !config.ipsec.addresses.contains(&address.addr()));
-        let announcer = BirdTable::open(link.clone(), anycast.table, addresses, restored.clone())?;
+        let announcer = BirdTableAnnouncer::open(link.clone(), anycast.table, addresses, restored.clone())?;
         let wishes = Arc::new(SharedDesiredState::default());
         wishes.lock().awaits_networks = true;
         let at_desk = wishes.clone();
@@ -138,7 +140,7 @@ impl AnycastService {
     }
 
     /// Sets the networks that `holdfast_runtime::table::forwarding::route_sync` derives from the session table.
-    pub fn set_networks(&self, networks: Networks) {
+    pub fn set_networks(&self, networks: NetworksToAnnounce) {
         let mut wish = self.wishes.lock();
         let announcement = Announcement {
             standing: wish.announcement.standing,
@@ -321,9 +323,9 @@ mod tests {
         bench.wait_for(AnnouncementLevel::Withdrawn, 0);
         bench.notes.failures.store(3, Ordering::Relaxed);
         bench.presence.set_standing(AnnouncementLevel::Ready);
-        bench.presence.set_networks(Networks {
+        bench.presence.set_networks(NetworksToAnnounce {
             slices: ["100.64.1.0/24".parse().expect("a prefix")].into(),
-            ..Networks::default()
+            ..NetworksToAnnounce::default()
         });
         bench.wait_for(AnnouncementLevel::Ready, 1);
         bench.presence.withdraw();
@@ -331,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn level_must_be_confirmed_after_the_link_is_restored() {
+    fn routes_stay_withdrawn_after_link_recovery_until_announced_again() {
         let bench = AnycastFixture::new();
         bench.presence.set_standing(AnnouncementLevel::Ready);
         bench.wait_for(AnnouncementLevel::Ready, 0);

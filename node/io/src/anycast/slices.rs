@@ -22,7 +22,7 @@ use ipnet::{IpNet, Ipv6Net};
 
 /// The addresses in use, by slice and by group.
 #[derive(Clone, Debug, Default)]
-pub struct Slices {
+pub struct PoolSliceUsage {
     pools: Vec<IpNet>,
     /// The IPv6 prefix pools, each with the length of the prefixes that it assigns.
     prefix_pools: Vec<(Ipv6Net, u8)>,
@@ -31,7 +31,7 @@ pub struct Slices {
     groups: BTreeMap<IpNet, Group>,
 }
 
-impl Slices {
+impl PoolSliceUsage {
     /// Creates the index for these IPv4 pools and IPv6 prefix pools. Each prefix pool comes with the length
     /// of the prefixes that it assigns.
     pub fn new(pools: Vec<IpNet>, prefix_pools: Vec<(Ipv6Net, u8)>) -> Self {
@@ -109,7 +109,7 @@ mod tests {
         text.parse().expect("a prefix")
     }
 
-    fn announced(slices: &Slices, group: u8) -> Vec<String> {
+    fn announced(slices: &PoolSliceUsage, group: u8) -> Vec<String> {
         slices
             .announced(&[Group::new(group)].into())
             .iter()
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_of_a_slice_follows_the_pool() {
+    fn announced_slice_size_depends_on_the_pool_size() {
         let cases = [
             ("100.64.0.0/10", "100.65.2.3/32", "100.65.0.0/18"),
             ("100.64.0.0/16", "100.64.2.3/32", "100.64.2.0/24"),
@@ -128,7 +128,8 @@ mod tests {
             ("2001:db8::/40", "2001:db8:10::/44", "2001:db8:10::/44"),
         ];
         for (pool, user, slice) in cases {
-            let mut slices = Slices::new(vec![net(pool)], Vec::from_iter(pool.parse().ok().zip(Some(56))));
+            let mut slices =
+                PoolSliceUsage::new(vec![net(pool)], Vec::from_iter(pool.parse().ok().zip(Some(56))));
             assert!(slices.set(net(user), Group::new(0), true));
             assert_eq!(announced(&slices, 0), [slice], "{pool}");
         }
@@ -136,7 +137,7 @@ mod tests {
 
     #[test]
     fn slice_belongs_to_the_group_with_most_of_its_addresses() {
-        let mut slices = Slices::new(vec![net("100.64.0.0/16")], Vec::new());
+        let mut slices = PoolSliceUsage::new(vec![net("100.64.0.0/16")], Vec::new());
         for (address, group) in [("100.64.1.1/32", 7), ("100.64.1.2/32", 3), ("100.64.2.1/32", 7)] {
             assert!(slices.set(net(address), Group::new(group), true));
         }
@@ -152,7 +153,7 @@ mod tests {
     #[test]
     fn empty_slice_is_withdrawn_and_unknown_removals_are_ignored() {
         let (mut slices, address) = (
-            Slices::new(vec![net("100.64.0.0/16")], Vec::new()),
+            PoolSliceUsage::new(vec![net("100.64.0.0/16")], Vec::new()),
             net("100.64.1.1/32"),
         );
         assert!(!slices.set(address, Group::new(7), false));

@@ -20,7 +20,7 @@ use ipnet::IpNet;
 
 /// The preference among sessions with the same network; the lowest wins. It compares the metric, the opening
 /// time (newest first) and the local IDs, so every node picks the same session.
-pub type Rank = (u32, Reverse<u64>, SessionIds);
+pub type RoutePreference = (u32, Reverse<u64>, SessionIds);
 
 /// The subscriber networks outside all pools and blocks, with the sessions that claim them.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,7 @@ pub struct SubscriberRoutes {
     former: BTreeMap<IpNet, u64>,
     /// Each session's claim to a network. The rank is always set; `None` serves only as the lower bound of a
     /// search.
-    claims: BTreeSet<(IpNet, Option<Rank>)>,
+    claims: BTreeSet<(IpNet, Option<RoutePreference>)>,
     networks: usize,
     changed: Vec<IpNet>,
 }
@@ -70,7 +70,7 @@ impl SubscriberRoutes {
 
     /// Adds or removes a session's network. Without a rank, the session only holds the network and needs no
     /// route for it.
-    pub fn set(&mut self, net: IpNet, rank: Option<Rank>, is_gained: bool) {
+    pub fn set(&mut self, net: IpNet, rank: Option<RoutePreference>, is_gained: bool) {
         let net = net.trunc();
         if self.is_covered(net) {
             return;
@@ -129,7 +129,7 @@ mod tests {
         text.parse().expect("a prefix")
     }
 
-    fn rank(group: u16, metric: u32, opened_ms: u64) -> Option<Rank> {
+    fn rank(group: u16, metric: u32, opened_ms: u64) -> Option<RoutePreference> {
         Some((
             metric,
             Reverse(opened_ms),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_owner_of_the_lower_metric_announces_and_the_other_takes_over() {
+    fn shared_route_follows_the_lowest_metric_session_and_fails_over() {
         let (mut outside, route) = (SubscriberRoutes::default(), net("192.0.2.0/28"));
         let mut set = |rank, is_gained| {
             outside.set(route, rank, is_gained);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_pool_stays_while_it_is_used_but_a_removed_block_goes_at_once() {
+    fn removed_pool_stays_announced_while_in_use_but_removed_block_does_not() {
         let (mut outside, pools) = (
             SubscriberRoutes::default(),
             ["10.0.0.0/24", "10.9.0.0/24"].map(net),

@@ -31,7 +31,7 @@ const NO_INTERFACE: u32 = i32::MAX as u32;
 
 /// A fatal error of the watch process.
 #[derive(Debug, thiserror::Error)]
-pub enum WatchError {
+pub enum WatchProcessError {
     /// Root or this user already runs a watch process for the device.
     #[error(
         "TUN device {device} already has a watch process, which listens on @{} in this network namespace. \
@@ -84,15 +84,15 @@ struct WatchProcess {
 ///
 /// # Errors
 /// The watch process cannot start or continue.
-pub fn run(device: &str) -> Result<(), WatchError> {
+pub fn run(device: &str) -> Result<(), WatchProcessError> {
     let signals =
         auxiliary_process::signals([Signal::SIGTERM, Signal::SIGINT]).map_err(failed("signalfd"))?;
     let netlink = permitted_netlink()?;
     let listener = Listener::open(device).map_err(|source| match source.kind() {
-        io::ErrorKind::AddrInUse => WatchError::Taken {
+        io::ErrorKind::AddrInUse => WatchProcessError::Taken {
             device: device.to_owned(),
         },
-        _ => WatchError::Io {
+        _ => WatchProcessError::Io {
             step: "listening for the daemon",
             source,
         },
@@ -119,21 +119,21 @@ pub fn run(device: &str) -> Result<(), WatchError> {
 
 /// Opens a netlink socket and verifies that it may set links down. The test uses a nonexistent interface,
 /// because the kernel checks the permission first.
-fn permitted_netlink() -> Result<Netlink, WatchError> {
-    let io = |source| WatchError::Io {
+fn permitted_netlink() -> Result<Netlink, WatchProcessError> {
+    let io = |source| WatchProcessError::Io {
         step: "netlink",
         source,
     };
     let mut netlink = Netlink::open().map_err(io)?;
     match netlink.set_link(NO_INTERFACE, false) {
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(WatchError::NotPermitted),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(WatchProcessError::NotPermitted),
         _ => Ok(netlink),
     }
 }
 
 impl WatchProcess {
     /// Runs the main loop until a signal arrives.
-    fn serve(&mut self, signals: &SignalFd) -> Result<(), WatchError> {
+    fn serve(&mut self, signals: &SignalFd) -> Result<(), WatchProcessError> {
         loop {
             self.sleep(signals)?;
             if signals.read_signal().map_err(failed("signalfd"))?.is_some() {
@@ -153,7 +153,7 @@ impl WatchProcess {
     }
 
     /// Blocks until a descriptor is readable or the next timeout is due.
-    fn sleep(&self, signals: &SignalFd) -> Result<(), WatchError> {
+    fn sleep(&self, signals: &SignalFd) -> Result<(), WatchProcessError> {
         let mut fds = vec![
             PollFd::new(signals.as_fd(), PollFlags::POLLIN),
             PollFd::new(self.listener.as_fd(), PollFlags::POLLIN),
@@ -266,8 +266,8 @@ impl WatchProcess {
     }
 }
 
-fn failed(step: &'static str) -> impl Fn(Errno) -> WatchError {
-    move |error| WatchError::Io {
+fn failed(step: &'static str) -> impl Fn(Errno) -> WatchProcessError {
+    move |error| WatchProcessError::Io {
         step,
         source: error.into(),
     }

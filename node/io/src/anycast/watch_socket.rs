@@ -14,7 +14,7 @@ use socket2::Socket;
 
 use super::parent_process::LINK_IS_DOWN;
 use super::watchdog::HeartbeatMessage;
-use crate::process::unix_socket::{self, Search, is_trusted_user, peer};
+use crate::process::unix_socket::{self, SocketSearchResult, is_trusted_user, peer};
 
 const LOG_TARGET: &str = "holdfast::anycast::line";
 
@@ -24,12 +24,12 @@ const HEARTBEATS_PER_SEARCH: u32 = 10;
 
 /// The daemon's connection to the watch process.
 #[derive(Debug)]
-pub struct WatchConnection {
+pub struct WatchProcessConnection {
     name: String,
     socket: Option<Socket>,
     /// A search takes longer the more sockets other users open, and a late heartbeat takes the node off the
     /// network. So it has its own thread.
-    search: Option<JoinHandle<Search>>,
+    search: Option<JoinHandle<SocketSearchResult>>,
     /// Heartbeats until the next search.
     search_in: u32,
     /// Another user's listener has been logged.
@@ -64,7 +64,7 @@ pub fn name(device: &str) -> String {
     format!("holdfast-watch-{device}")
 }
 
-impl WatchConnection {
+impl WatchProcessConnection {
     /// Creates the connection for the daemon with this TUN device. It connects with the first heartbeat.
     pub fn new(device: &str) -> Self {
         Self {
@@ -233,7 +233,7 @@ mod tests {
     }
 
     /// Sends heartbeats until one has arrived; a search may take some.
-    fn connected(server: &mut WatchConnection, listener: &Listener) -> DaemonConnection {
+    fn connected(server: &mut WatchProcessConnection, listener: &Listener) -> DaemonConnection {
         for _ in 0..60_000 {
             server.beat(HeartbeatMessage::of(7));
             if server.socket.is_some() {
@@ -251,7 +251,7 @@ mod tests {
         let address = unix_socket::address(&name(&device)).expect("a name");
         taken.bind(&address).expect("the name is free");
         let listener = Listener::open(&device).expect("it uses another name");
-        let watch = connected(&mut WatchConnection::new(&device), &listener);
+        let watch = connected(&mut WatchProcessConnection::new(&device), &listener);
         assert_eq!(watch.hear(), Some(DaemonMessage::Beat(HeartbeatMessage::of(7))));
     }
 
@@ -259,7 +259,7 @@ mod tests {
     fn socket_carries_heartbeats_and_link_down_notifications() {
         let device = device("news");
         let listener = Listener::open(&device).expect("the name is free");
-        let mut server = WatchConnection::new(&device);
+        let mut server = WatchProcessConnection::new(&device);
         assert!(listener.accept().is_none());
         server.beat(HeartbeatMessage::of(7));
         server.beat(HeartbeatMessage::of(8));
@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn either_end_can_start_first_and_reconnect() {
         let device = device("again");
-        let mut server = WatchConnection::new(&device);
+        let mut server = WatchProcessConnection::new(&device);
         server.beat(HeartbeatMessage::of(7));
         assert!(!server.link_was_set_down(), "nobody listens");
         for _ in 0..2 {
@@ -304,11 +304,11 @@ mod tests {
     fn stalled_watch_process_does_not_block_the_daemon() {
         let device = device("deaf");
         let listener = Listener::open(&device).expect("the name is free");
-        let mut server = WatchConnection::new(&device);
+        let mut server = WatchProcessConnection::new(&device);
         for _ in 0..10_000 {
             server.beat(HeartbeatMessage::of(7));
         }
-        let mut others: Vec<_> = (0..100).map(|_| WatchConnection::new(&device)).collect();
+        let mut others: Vec<_> = (0..100).map(|_| WatchProcessConnection::new(&device)).collect();
         others
             .iter_mut()
             .for_each(|other| other.beat(HeartbeatMessage::of(7)));

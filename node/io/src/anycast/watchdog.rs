@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_heartbeats_set_the_link_down_and_then_kill() {
+    fn missing_heartbeats_set_the_link_down_and_then_kill_the_daemon() {
         let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, ms(0));
         assert_eq!(run(&mut watch, ms(1_000_000)), [], "a start may take any time");
         watch.handle_beat(ms(1_000), HeartbeatMessage::of(7));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn delayed_parent_restarts_the_timeout_once() {
+    fn watchdog_that_wakes_up_late_restarts_the_timeout_only_once() {
         let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, ms(0));
         watch.handle_beat(ms(100), HeartbeatMessage::of(7));
         // The timeout is due at 400 ms but handled at 5,000 ms.

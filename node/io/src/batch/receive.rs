@@ -43,7 +43,7 @@ pub(crate) struct ReceiveBatch {
 
 /// One received message: a single datagram, or several of equal size of which the last may be shorter.
 #[derive(Clone, Debug)]
-pub(crate) struct Received {
+pub(crate) struct ReceivedMessage {
     pub(crate) from: SocketAddr,
     /// The destination address, if the kernel reported it.
     pub(crate) to: Option<IpAddr>,
@@ -139,7 +139,7 @@ impl ReceiveBatch {
 
     /// Returns message `at` of the last [`ReceiveBatch::receive`], or `None` if its source is not an IP
     /// address.
-    pub(crate) fn get(&self, at: usize) -> Option<Received> {
+    pub(crate) fn get(&self, at: usize) -> Option<ReceivedMessage> {
         let header = &self.vectors.headers[at];
         let length = (header.msg_len as usize).min(MESSAGE);
         let from = read_address(&self.vectors.names[at], header.msg_hdr.msg_namelen)?;
@@ -148,7 +148,7 @@ impl ReceiveBatch {
         if self.has_ip_headers {
             start = end.min(start + usize::from(self.octets[start] & 0x0f) * 4);
         }
-        Some(Received {
+        Some(ReceivedMessage {
             from,
             to: controls.to,
             tos: controls.tos,
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn single_message_limit_applies_to_one_call_only() {
+    fn single_message_limit_applies_only_to_the_next_receive() {
         let (socket, lac) = sockets("127.0.0.1:0");
         let mut receive = ReceiveBatch::new();
         for number in 0..3u8 {

@@ -25,8 +25,8 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Once;
 
 use holdfast_dataplane::downlink::HEADROOM;
-use holdfast_dataplane::ipsec::Via;
-use holdfast_dataplane::offload::Split;
+use holdfast_dataplane::ipsec::IpsecPath;
+use holdfast_dataplane::offload::GsoSplitLayout;
 use holdfast_dataplane::offload::vnet::VNET_HEADER;
 use holdfast_telemetry::throttled;
 use libc::{c_int, iovec, mmsghdr, msghdr, sockaddr_storage};
@@ -35,7 +35,7 @@ use socket2::SockAddr;
 use super::{CONTROL, ControlBuffer, put_control};
 use crate::MAX_DATAGRAM;
 use crate::socket::ShardSocket;
-use bursts::{Bursts, Datagram, MESSAGES, PIECES, SEGMENTS};
+use bursts::{Bursts, DatagramByteRanges, MESSAGES, PIECES, SEGMENTS};
 
 pub(crate) use bursts::Destination;
 
@@ -64,7 +64,7 @@ const GSO_RETRY_AFTER_DATAGRAMS: u32 = 100_000;
 
 /// Maximum number of datagrams that are kept after exceeding the egress interface's MTU. More than that occur
 /// only in bursts from one sender, for which a single ICMP error is enough. The rest are counted in
-/// [`Flushed::too_big`].
+/// [`FlushResult::too_big`].
 const TOO_BIG_KEPT: usize = 64;
 
 /// Logs the lack of UDP GSO once for all shards.
@@ -108,7 +108,7 @@ struct SendHeaders {
 
 /// The result of a flush.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Flushed {
+pub(crate) struct FlushResult {
     pub(crate) sent: u64,
     /// Datagrams that exceeded the egress interface's MTU and were not kept.
     pub(crate) too_big: u64,
@@ -198,8 +198,8 @@ impl SendBatch {
     /// failures would suspend GSO for all LACs.
     fn segments(&self, destination: &Destination) -> usize {
         match destination.via {
-            Via::Plain if !destination.exceeds_path => self.sockets[destination.socket].segments,
-            Via::Plain | Via::Sa(_) | Via::Interface(_) => 1,
+            IpsecPath::Plain if !destination.exceeds_path => self.sockets[destination.socket].segments,
+            IpsecPath::Plain | IpsecPath::Sa(_) | IpsecPath::Interface(_) => 1,
         }
     }
 
@@ -217,7 +217,7 @@ impl SendBatch {
     }
 
     /// Returns whether a segment of `split` can be pushed without a flush.
-    pub(crate) fn can_push_segment(&self, split: &Split) -> bool {
+    pub(crate) fn can_push_segment(&self, split: &GsoSplitLayout) -> bool {
         !self.bursts.is_full() && self.headers + HEADROOM + split.headers() <= self.data.len()
     }
 
@@ -227,7 +227,7 @@ impl SendBatch {
         &mut self,
         destination: &Destination,
         lead: &[u8],
-        split: &Split,
+        split: &GsoSplitLayout,
         number: usize,
         at: usize,
     ) -> usize {
@@ -248,7 +248,7 @@ impl SendBatch {
 
     /// Copies segment `number` of the held GSO packet at `at` to offset [`HEADROOM`] of [`SendBatch::slot`],
     /// and returns its length. The batch must not be full.
-    pub(crate) fn copy_segment(&mut self, split: &Split, number: usize, at: usize) -> usize {
+    pub(crate) fn copy_segment(&mut self, split: &GsoSplitLayout, number: usize, at: usize) -> usize {
         let (packets, slot) = self.data.split_at_mut(self.used);
         let out = &mut slot[HEADROOM..];
         let payload = &packets[at..][split.write_headers(&packets[at..], number, out)];
@@ -263,8 +263,8 @@ impl SendBatch {
     }
 
     /// Sends all queued datagrams. Those that the kernel rejects are lost, as on any congested link.
-    pub(crate) fn flush(&mut self, sockets: &[ShardSocket]) -> Flushed {
-        let mut flushed = Flushed::default();
+    pub(crate) fn flush(&mut self, sockets: &[ShardSocket]) -> FlushResult {
+        let mut flushed = FlushResult::default();
         self.bursts.sort();
         self.vectors.prepare(&self.data, &self.bursts);
         let count = self.bursts.all().len();
@@ -322,7 +322,7 @@ impl SendBatch {
         at: usize,
         error: &io::Error,
         socket: &ShardSocket,
-        flushed: &mut Flushed,
+        flushed: &mut FlushResult,
     ) {
         let burst = &self.bursts.all()[at];
         let kind = error.raw_os_error();
@@ -392,9 +392,9 @@ impl GsoState {
 /// Counts a datagram that the kernel rejected. An oversized one is kept instead, up to a limit.
 fn record_failure(
     data: &[u8],
-    datagram: &Datagram,
+    datagram: &DatagramByteRanges,
     error: &io::Error,
-    flushed: &mut Flushed,
+    flushed: &mut FlushResult,
     too_big: &mut Vec<Vec<u8>>,
 ) {
     match error.raw_os_error() {
@@ -448,7 +448,7 @@ impl SendHeaders {
         &mut self,
         data: &[u8],
         at: usize,
-        datagram: &Datagram,
+        datagram: &DatagramByteRanges,
         socket: &ShardSocket,
     ) -> io::Result<()> {
         let mut iovecs = [to_iovec(&[]); bursts::PIECES_PER_DATAGRAM];
@@ -507,12 +507,12 @@ fn to_iovec(data: &[u8]) -> iovec {
 fn put_destination(control: &mut [u8; CONTROL], destination: &Destination) -> usize {
     let tos = c_int::from(destination.tos);
     let (used, interface) = match destination.via {
-        Via::Plain => (0, 0),
-        Via::Sa(mark) => (
+        IpsecPath::Plain => (0, 0),
+        IpsecPath::Sa(mark) => (
             put_control(control, 0, libc::SOL_SOCKET, libc::SO_MARK, &mark.get()),
             0,
         ),
-        Via::Interface(interface) => (0, interface.get()),
+        IpsecPath::Interface(interface) => (0, interface.get()),
     };
     match destination.to {
         SocketAddr::V4(_) => {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_dataplane::uplink::ShardPolicy;
+use holdfast_dataplane::uplink::ShardSettings;
 
 use super::wire::{DATAGRAM, Header, Reassembly};
-use super::{InterNodeTransport, Lane};
+use super::{InterNodeTransport, SenderThreadId};
 
 /// Minimum interval between two confirmations of a lane. It is shorter than the sender's probe interval.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(100);
@@ -17,12 +17,12 @@ const CONFIRM_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Receiver {
     passage: Arc<dyn InterNodeTransport>,
     /// Only authentic datagrams add an entry, so there is at most one for each packet thread of another member.
-    lanes: BTreeMap<(NodeId, Lane), LaneState>,
+    lanes: BTreeMap<(NodeId, SenderThreadId), PerSenderState>,
     has_gap: bool,
 }
 
 #[derive(Default)]
-struct LaneState {
+struct PerSenderState {
     key: u64,
     reassembly: Reassembly,
     confirmed: Option<Duration>,
@@ -50,7 +50,7 @@ impl Receiver {
     pub(crate) fn receive(
         &mut self,
         now: Duration,
-        policy: &ShardPolicy,
+        policy: &ShardSettings,
         datagram: &mut [u8],
         take: impl FnMut(u16, &[u8]),
     ) -> Result<(), RejectedDatagram> {
@@ -63,9 +63,9 @@ impl Receiver {
         let body = header.open(&key, datagram).ok_or(RejectedDatagram)?;
         let lane = self.lanes.entry((node, header.lane)).or_default();
         if lane.key != header.key {
-            *lane = LaneState {
+            *lane = PerSenderState {
                 key: header.key,
-                ..LaneState::default()
+                ..PerSenderState::default()
             };
         }
         self.has_gap |= lane.reassembly.is_after_gap(&header);

@@ -12,7 +12,9 @@ use holdfast_protocol::TunnelId;
 use holdfast_telemetry::throttled;
 
 use super::wire::{Batch, DATAGRAM};
-use super::{Destination, InterNodeError, InterNodeTransport, Lane, STREAM_PACKETS_PER_SECOND, sockets};
+use super::{
+    Destination, InterNodeError, InterNodeTransport, STREAM_PACKETS_PER_SECOND, SenderThreadId, sockets,
+};
 use crate::event_limiter::PerSecondLimiter;
 
 const LOG_TARGET: &str = "holdfast::io::passage::sender";
@@ -33,15 +35,15 @@ pub(crate) enum Transport {
 /// The sending side of inter-node forwarding in one packet thread.
 pub(crate) struct Sender {
     passage: Arc<dyn InterNodeTransport>,
-    wire: LaneSocket,
+    wire: SendingSocket,
     /// One for each member that this thread has had packets for.
     outboxes: Vec<Outbox>,
     by_stream: PerSecondLimiter,
 }
 
-struct LaneSocket {
+struct SendingSocket {
     socket: UdpSocket,
-    lane: Lane,
+    lane: SenderThreadId,
     /// Sequence number of the next datagram. It is part of the nonce, so it is never reset.
     number: u64,
     is_segmented: bool,
@@ -69,8 +71,8 @@ struct UdpReachability {
 }
 
 impl Sender {
-    pub(crate) fn new(passage: Arc<dyn InterNodeTransport>, socket: UdpSocket, lane: Lane) -> Self {
-        let wire = LaneSocket {
+    pub(crate) fn new(passage: Arc<dyn InterNodeTransport>, socket: UdpSocket, lane: SenderThreadId) -> Self {
+        let wire = SendingSocket {
             is_segmented: sockets::set_segmented(&socket, true),
             socket,
             lane,
@@ -158,7 +160,7 @@ impl Outbox {
         &mut self,
         now: Duration,
         destination: Option<Arc<Destination>>,
-        wire: &mut LaneSocket,
+        wire: &mut SendingSocket,
     ) {
         if destination.as_ref().map(Arc::as_ptr) != self.destination.as_ref().map(Arc::as_ptr) {
             (self.destination, self.probing) = (destination, UdpReachability::default());
@@ -186,7 +188,7 @@ impl Outbox {
         self.send(wire);
     }
 
-    fn send(&mut self, wire: &mut LaneSocket) {
+    fn send(&mut self, wire: &mut SendingSocket) {
         let destination = self.destination.as_ref();
         let destination = destination.expect("only an outbox with a destination collects datagrams");
         let datagrams = self.batch.seal(&destination.key, wire.lane, &mut wire.number);
@@ -197,7 +199,7 @@ impl Outbox {
     }
 }
 
-impl LaneSocket {
+impl SendingSocket {
     fn send(&mut self, datagrams: &[u8], to: &Destination) -> io::Result<()> {
         if self.is_segmented {
             match self.socket.send_to(datagrams, to.address) {

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use holdfast_dataplane::uplink::ShardPolicy;
+use holdfast_dataplane::uplink::ShardSettings;
 use socket2::{Domain, Socket, Type};
 
 use super::receiver::{Receiver, RejectedDatagram};
@@ -66,7 +66,7 @@ impl InterNodeTransport for LoopbackCluster {
         (key == 9).then(|| (OWNER, self.destination.key.clone()))
     }
 
-    fn confirm(&self, _: NodeId, lane: Lane) {
+    fn confirm(&self, _: NodeId, lane: SenderThreadId) {
         self.destination.note_confirmed(lane);
     }
 
@@ -83,7 +83,7 @@ struct InterNodeFixture {
     sockets: Vec<ShardSocket>,
 }
 
-const POLICY: ShardPolicy = ShardPolicy {
+const POLICY: ShardSettings = ShardSettings {
     shard: 1,
     shards: 3,
     own_address: std::net::Ipv4Addr::UNSPECIFIED,
@@ -200,7 +200,7 @@ fn a_replay_is_refused_by_every_thread() {
     bed.send(0, b"data").expect("it is sent");
     let probe = bed.datagrams().remove(0);
     let mut receive = |shard| {
-        let policy = ShardPolicy { shard, ..POLICY };
+        let policy = ShardSettings { shard, ..POLICY };
         bed.receiver
             .receive(Duration::ZERO, &policy, &mut probe.clone(), |_, _| {})
     };

@@ -15,7 +15,7 @@
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
-use super::Lane;
+use super::SenderThreadId;
 use super::bundle::{self, RECORD_HEADER};
 
 /// Distinguishes these datagrams from the members' other datagrams, which begin with a random key ID.
@@ -108,7 +108,7 @@ impl Batch {
     }
 
     /// Encrypts the batch, and returns its datagrams back to back. `number` is the lane's counter.
-    pub(crate) fn seal(&mut self, key: &Key, lane: Lane, number: &mut u64) -> &[u8] {
+    pub(crate) fn seal(&mut self, key: &Key, lane: SenderThreadId, number: &mut u64) -> &[u8] {
         self.bytes.extend_from_slice(&[0; TAG]);
         for datagram in self.bytes.chunks_mut(DATAGRAM) {
             let (header, rest) = datagram.split_at_mut(HEADER);
@@ -158,7 +158,7 @@ impl Batch {
 /// The clear text part of a datagram.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Header {
-    pub(crate) lane: Lane,
+    pub(crate) lane: SenderThreadId,
     pub(crate) key: u64,
     first: u16,
     number: u64,
@@ -224,7 +224,7 @@ impl Reassembly {
     }
 }
 
-fn nonce(lane: Lane, number: u64) -> Nonce {
+fn nonce(lane: SenderThreadId, number: u64) -> Nonce {
     let mut bytes = [0; NONCE_LEN];
     bytes[..2].copy_from_slice(&lane.to_be_bytes());
     bytes[NONCE_LEN - 8..].copy_from_slice(&number.to_be_bytes());

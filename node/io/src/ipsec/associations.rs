@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use holdfast_dataplane::ipsec::{Association, Channels, Mark};
+use holdfast_dataplane::ipsec::{Mark, SaPair, SasAndInterfaces};
 
 use crate::netlink::ipsec::{Action, Policy, XfrmState};
 
@@ -14,7 +14,7 @@ const USUAL_PORT: u16 = 1701;
 
 /// Why a transport-mode policy for L2TP cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub enum Unusable {
+pub enum UnusablePolicyReason {
     #[error(
         "its SAs lack the unique marks that Holdfast needs; compare strongSwan's configuration with \
          \"holdfast ipsec swanctl-config\""
@@ -36,9 +36,9 @@ pub enum Unusable {
 #[derive(Debug, Default)]
 pub struct FoundAssociations {
     /// The usable SAs, from the oldest to the newest.
-    pub associations: Vec<Association>,
+    pub associations: Vec<SaPair>,
     /// The clients that cannot be served.
-    pub unusable: Vec<(IpAddr, Unusable)>,
+    pub unusable: Vec<(IpAddr, UnusablePolicyReason)>,
 }
 
 /// The SAs for datagrams from these local `ports`. An SA that is in `before` keeps the port that was learnt for it.
@@ -46,7 +46,7 @@ pub fn find(
     policies: &[Policy],
     states: &[XfrmState],
     ports: &[u16],
-    before: &Channels,
+    before: &SasAndInterfaces,
 ) -> FoundAssociations {
     let mut by_ends: HashMap<_, Vec<&XfrmState>> = HashMap::new();
     for state in states {
@@ -71,7 +71,7 @@ pub fn find(
         let is_bypass =
             |other: &&Policy| other.priority <= policy.priority && other.matches(local, peer, mark);
         let checked = match passing.iter().any(is_bypass) {
-            true => Err(Unusable::Bypassed),
+            true => Err(UnusablePolicyReason::Bypassed),
             false => check(policy, outbound, inbound),
         };
         match checked {
@@ -100,7 +100,11 @@ fn l2tp_endpoints(policy: &Policy, ports: &[u16]) -> Option<(SocketAddr, SocketA
     })
 }
 
-fn check(policy: &Policy, outbound: &[&XfrmState], inbound: &[&XfrmState]) -> Result<Mark, Unusable> {
+fn check(
+    policy: &Policy,
+    outbound: &[&XfrmState],
+    inbound: &[&XfrmState],
+) -> Result<Mark, UnusablePolicyReason> {
     let mark = Mark::new(policy.mark.0).filter(|_| policy.mark.1 == u32::MAX);
     let mark = mark.filter(|mark| inbound.iter().any(|state| state.set_mark == mark.get()));
     let sent_to = outbound.iter().map(|state| state.nat_ports.map(|(_, to)| to));
@@ -108,19 +112,19 @@ fn check(policy: &Policy, outbound: &[&XfrmState], inbound: &[&XfrmState]) -> Re
     let mut nat_ports = sent_to.chain(heard_from);
     let first = nat_ports.next();
     match mark {
-        None => Err(Unusable::NoMark),
-        Some(_) if nat_ports.any(|port| Some(port) != first) => Err(Unusable::Ambiguous),
+        None => Err(UnusablePolicyReason::NoMark),
+        Some(_) if nat_ports.any(|port| Some(port) != first) => Err(UnusablePolicyReason::Ambiguous),
         Some(mark) => Ok(mark),
     }
 }
 
-fn association(mark: Mark, peer: SocketAddr, outbound: &XfrmState, before: &Channels) -> Association {
+fn association(mark: Mark, peer: SocketAddr, outbound: &XfrmState, before: &SasAndInterfaces) -> SaPair {
     let nat_port = outbound.nat_ports.map(|(_, to)| to);
     let known = before
         .marked(mark.get(), peer.ip())
         .filter(|known| known.nat_port == nat_port);
     let nat = if nat_port.is_some() { ", NAT" } else { "" };
-    Association {
+    SaPair {
         mark,
         peer: peer.ip(),
         nat_port,
@@ -177,14 +181,14 @@ pub(super) mod tests {
             .cloned()
             .collect();
         let states: Vec<_> = clients.iter().flat_map(|(_, states)| states.clone()).collect();
-        find(&policies, &states, &[1701], &Channels::default())
+        find(&policies, &states, &[1701], &SasAndInterfaces::default())
     }
 
     #[test]
     fn each_client_behind_a_nat_has_its_mark_and_port() {
         let guard = Policy::guard(IpAddr::from(LOCAL).into(), 1701);
         let found = found(&[client(2, 61_000), client(1, 4500)], &guard);
-        let facts = |sa: &Association| (sa.mark.get(), sa.nat_port, sa.port.load(Relaxed));
+        let facts = |sa: &SaPair| (sa.mark.get(), sa.nat_port, sa.port.load(Relaxed));
         let seen: Vec<_> = found.associations.iter().map(facts).collect();
         assert_eq!(seen, [(1, Some(4500), 52_000), (2, Some(61_000), 52_000)]);
         assert_eq!(found.associations[0].description, "SPI 0000c0de, cbc(aes), NAT");
@@ -192,7 +196,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn an_sa_that_could_leak_is_not_used() {
+    fn unmarked_bypassed_or_ambiguous_sa_is_not_used() {
         let mut sets_no_mark = client(1, 4500);
         sets_no_mark.1[1].set_mark = 0;
         let bypass = Policy {
@@ -202,13 +206,17 @@ pub(super) mod tests {
             ..client(1, 4500).0
         };
         for (clients, other, why) in [
-            (vec![client(0, 4500)], None, Unusable::NoMark),
-            (vec![sets_no_mark], None, Unusable::NoMark),
-            (vec![client(1, 4500)], Some(bypass), Unusable::Bypassed),
+            (vec![client(0, 4500)], None, UnusablePolicyReason::NoMark),
+            (vec![sets_no_mark], None, UnusablePolicyReason::NoMark),
+            (
+                vec![client(1, 4500)],
+                Some(bypass),
+                UnusablePolicyReason::Bypassed,
+            ),
             (
                 vec![client(1, 4500), client(1, 61_000)],
                 None,
-                Unusable::Ambiguous,
+                UnusablePolicyReason::Ambiguous,
             ),
         ] {
             let found = found(&clients, other.as_slice());

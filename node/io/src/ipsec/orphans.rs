@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
-use holdfast_dataplane::ipsec::{Mode, Rules};
+use holdfast_dataplane::ipsec::{IpsecRequirements, Mode};
 
 use crate::netlink::ipsec::{Action, Policy, XfrmState};
 
@@ -17,14 +17,14 @@ const SAME_NEGOTIATION_S: u64 = 1;
 
 /// The SAs and policies to delete.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Orphans<'a> {
+pub struct OrphanedSasAndPolicies<'a> {
     pub states: Vec<&'a XfrmState>,
     pub policies: Vec<&'a Policy>,
 }
 
 /// All policies and SAs with one mark between one local and one remote address.
 #[derive(Default)]
-struct MarkGroup<'a> {
+struct XfrmEntriesOfMark<'a> {
     policies: Vec<&'a Policy>,
     /// Each SA has the NAT's port, which identifies the client.
     outbound: Vec<(&'a XfrmState, Option<u16>)>,
@@ -36,10 +36,10 @@ struct MarkGroup<'a> {
 pub fn find<'a>(
     policies: &'a [Policy],
     states: &'a [XfrmState],
-    rules: &Rules,
+    rules: &IpsecRequirements,
     listen: &[SocketAddr],
-) -> Orphans<'a> {
-    let mut all: HashMap<(IpAddr, IpAddr, u32), MarkGroup<'a>> = HashMap::new();
+) -> OrphanedSasAndPolicies<'a> {
+    let mut all: HashMap<(IpAddr, IpAddr, u32), XfrmEntriesOfMark<'a>> = HashMap::new();
     for policy in policies.iter().filter(|policy| policy.mark.0 != 0) {
         let [local, remote] = policy.local_and_remote().map(|(net, _)| net.addr());
         all.entry((local, remote, policy.mark.0))
@@ -61,13 +61,19 @@ pub fn find<'a>(
             marked.inbound.push((state, from));
         }
     }
-    Orphans {
-        states: all.values().flat_map(MarkGroup::replaced_states).collect(),
-        policies: all.values().flat_map(MarkGroup::replaced_policies).collect(),
+    OrphanedSasAndPolicies {
+        states: all
+            .values()
+            .flat_map(XfrmEntriesOfMark::replaced_states)
+            .collect(),
+        policies: all
+            .values()
+            .flat_map(XfrmEntriesOfMark::replaced_policies)
+            .collect(),
     }
 }
 
-fn is_ours(policy: &Policy, rules: &Rules, listen: &[SocketAddr]) -> bool {
+fn is_ours(policy: &Policy, rules: &IpsecRequirements, listen: &[SocketAddr]) -> bool {
     let [(local, port), (remote, _)] = policy.local_and_remote();
     let receives = |socket: &SocketAddr| {
         socket.port() == port && (socket.ip().is_unspecified() || socket.ip() == local.addr())
@@ -79,7 +85,7 @@ fn is_ours(policy: &Policy, rules: &Rules, listen: &[SocketAddr]) -> bool {
         && rules.mode(Some(local.addr()), remote.addr()) == Some(Mode::Transport)
 }
 
-impl<'a> MarkGroup<'a> {
+impl<'a> XfrmEntriesOfMark<'a> {
     /// The SAs for which another client has newer ones in both directions. One direction is not enough: when
     /// a NAT changes a client's port, strongSwan updates the two SAs one after the other.
     fn replaced_states(&self) -> impl Iterator<Item = &'a XfrmState> {
@@ -112,8 +118,8 @@ mod tests {
     // The client with the higher NAT port has the newer SAs.
     use crate::ipsec::associations::tests::client;
 
-    fn orphans<'a>(policies: &'a [Policy], states: &'a [XfrmState]) -> Orphans<'a> {
-        let rules = Rules {
+    fn orphans<'a>(policies: &'a [Policy], states: &'a [XfrmState]) -> OrphanedSasAndPolicies<'a> {
+        let rules = IpsecRequirements {
             addresses: vec![[192, 0, 2, 1].into()],
             peers: Vec::new(),
         };
@@ -137,7 +143,7 @@ mod tests {
         for states in [vec![old[0].clone(), moved], [old, rekeyed].concat()] {
             assert_eq!(
                 orphans(std::slice::from_ref(&policy), &states),
-                Orphans::default()
+                OrphanedSasAndPolicies::default()
             );
         }
     }
@@ -183,13 +189,21 @@ mod tests {
             },
         ] {
             let both = [foreign, Policy { added: 60, ..ours }];
-            assert_eq!(orphans(&both[..1], &states), Orphans::default(), "{both:?}");
-            assert_eq!(orphans(&both, &states), Orphans::default(), "{both:?}");
+            assert_eq!(
+                orphans(&both[..1], &states),
+                OrphanedSasAndPolicies::default(),
+                "{both:?}"
+            );
+            assert_eq!(
+                orphans(&both, &states),
+                OrphanedSasAndPolicies::default(),
+                "{both:?}"
+            );
         }
         let listen = [([0; 4], 1701).into()];
         assert_eq!(
-            find(&[ours], &states, &Rules::default(), &listen),
-            Orphans::default()
+            find(&[ours], &states, &IpsecRequirements::default(), &listen),
+            OrphanedSasAndPolicies::default()
         );
     }
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use holdfast_dataplane::DropReason;
 use holdfast_dataplane::downlink::{self, HEADROOM};
-use holdfast_dataplane::uplink::{self, ShardPolicy};
+use holdfast_dataplane::uplink::{self, ShardSettings};
 use holdfast_protocol::TunnelId;
 
 use super::Worker;
@@ -25,7 +25,7 @@ use crate::inter_node::bundle::{self, PacketBundle};
 use crate::inter_node::receiver::Receiver;
 use crate::inter_node::sender::{Sender, Transport};
 use crate::inter_node::sockets::Sockets;
-use crate::inter_node::{InterNodeError, InterNodeTransport, Lane};
+use crate::inter_node::{InterNodeError, InterNodeTransport, SenderThreadId};
 use crate::socket::ShardSocket;
 
 const SWITCHED: u8 = 0;
@@ -49,10 +49,10 @@ pub(super) struct InterNodeIo {
 impl InterNodeIo {
     pub(super) fn new(
         (passage, sockets): (Arc<dyn InterNodeTransport>, Sockets),
-        policy: &ShardPolicy,
+        policy: &ShardSettings,
     ) -> Self {
         Self {
-            sender: Sender::new(passage.clone(), sockets.sending, policy.shard as Lane),
+            sender: Sender::new(passage.clone(), sockets.sending, policy.shard as SenderThreadId),
             receiver: Receiver::new(passage),
             socket: sockets.receiving,
         }

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_dataplane::DropReason;
-use holdfast_dataplane::offload::Split;
+use holdfast_dataplane::offload::GsoSplitLayout;
 use holdfast_dataplane::offload::vnet::VNET_HEADER;
 use holdfast_dataplane::uplink::UplinkAction;
 use holdfast_telemetry::throttled;
@@ -149,7 +149,9 @@ fn drain_tun(tun: &TunQueue, room: &mut [u8]) -> u64 {
     let mut gone = 0;
     for _ in 0..BACKLOG_LIMIT {
         let split = match tun.read(room) {
-            Ok((header, length)) => Split::new(&header, &room[VNET_HEADER..VNET_HEADER + length]).ok(),
+            Ok((header, length)) => {
+                GsoSplitLayout::new(&header, &room[VNET_HEADER..VNET_HEADER + length]).ok()
+            }
             // A packet with an unsupported GSO type. The read has consumed it, so continue with the next
             // packet.
             Err(Errno::EINVAL) => None,
@@ -167,19 +169,19 @@ pub(super) mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, AtomicU64};
 
-    use holdfast_dataplane::uplink::ShardPolicy;
+    use holdfast_dataplane::uplink::ShardSettings;
     use holdfast_dataplane::{ShardCounters, TableUpdate};
     use holdfast_protocol::TunnelId;
     use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, send, socketpair};
 
     use super::*;
     use crate::icmp_source::AcceptedSources;
-    use crate::mailbox::{self, CrossShardDatagrams, MailboxSender, Outgoing};
-    use crate::packet_loop::Shard;
+    use crate::mailbox::{self, CrossShardDatagrams, MailboxSender, OutgoingMessage};
+    use crate::packet_loop::PacketThreadResources;
     use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
     use crate::process::stall::STALL_THRESHOLD;
     use crate::socket::ShardSocket;
-    use crate::tun::Offload;
+    use crate::tun::EnabledOffloads;
     use crate::{SocketGroup, ThreadProgressRegistry, inbound};
 
     /// Creates a single-shard worker with two L2TP sockets. A socket pair replaces the TUN queue, and its
@@ -199,15 +201,15 @@ pub(super) mod tests {
         )
         .expect("a pair");
         let (mailbox, remote) = mailbox::open().expect("an eventfd");
-        let shard = Shard {
-            policy: ShardPolicy {
+        let shard = PacketThreadResources {
+            policy: ShardSettings {
                 shard: 0,
                 shards: 1,
                 own_address: [10, 255, 0, 1].into(),
                 has_tun: true,
             },
             sockets,
-            tun: Some(TunQueue::new(tun, Offload::default())),
+            tun: Some(TunQueue::new(tun, EnabledOffloads::default())),
             coming_ring: crossbeam_channel::never(),
             has_backlog: false,
             mailbox,
@@ -248,7 +250,7 @@ pub(super) mod tests {
                 .passed
                 .try_send(crate::inter_node::bundle::PacketBundle::with_packet(1, b"old"))
                 .expect("there is room");
-            let outgoing = Outgoing::Control {
+            let outgoing = OutgoingMessage::Control {
                 tunnel: None,
                 local: None,
                 peer: from,
@@ -302,7 +304,7 @@ pub(super) mod tests {
     #[test]
     fn backlog_clearing_is_bounded_under_continuous_input() {
         let endless = std::fs::File::open("/dev/zero").expect("every Linux has it");
-        let endless = TunQueue::new(endless.into(), Offload::default());
+        let endless = TunQueue::new(endless.into(), EnabledOffloads::default());
         assert_eq!(drain_tun(&endless, &mut [0; 64]), BACKLOG_LIMIT);
     }
 }

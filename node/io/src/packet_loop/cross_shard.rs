@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 
 use holdfast_dataplane::DropReason;
-use holdfast_dataplane::ipsec::Via;
+use holdfast_dataplane::ipsec::IpsecPath;
 
 use super::Worker;
 use crate::MAX_DATAGRAM;
@@ -28,7 +28,7 @@ pub(super) struct ReceiveMetadata {
     /// TOS or Traffic Class of the IP header.
     pub(super) tos: u8,
     /// The IPsec SA or interface through which the message arrived.
-    pub(super) via: Via,
+    pub(super) via: IpsecPath,
 }
 
 impl Worker {

@@ -6,16 +6,16 @@ use std::time::Duration;
 use holdfast_dataplane::downlink::{self, DownlinkAction, HEADROOM};
 use holdfast_dataplane::fragment::Fragments;
 use holdfast_dataplane::ip::IpHeaderView;
-use holdfast_dataplane::ipsec::{Payload, Protection, Via};
+use holdfast_dataplane::ipsec::{IpsecPath, PayloadKind, Protection};
 use holdfast_dataplane::table::Tunnel;
-use holdfast_dataplane::{DropReason, SessionShared, header};
+use holdfast_dataplane::{DropReason, SharedSessionState, header};
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::Worker;
 use crate::batch::{BATCH, Destination};
-use crate::handle::PppRoute;
-use crate::inbound::Inbound;
-use crate::mailbox::{OUTGOING_CAPACITY, Outgoing};
+use crate::handle::PppFrameAddressing;
+use crate::inbound::InboundMessage;
+use crate::mailbox::{OUTGOING_CAPACITY, OutgoingMessage};
 use crate::socket::ShardSocket;
 use crate::{MAX_DATAGRAM, clock};
 
@@ -41,13 +41,13 @@ impl Worker {
             // IPsec.
             self.apply_table_updates();
             let result = match message {
-                Outgoing::Control {
+                OutgoingMessage::Control {
                     tunnel,
                     local,
                     peer,
                     datagram,
                 } => self.send_control(tunnel, local, peer, &datagram),
-                Outgoing::Ppp {
+                OutgoingMessage::Ppp {
                     route,
                     frame,
                     fresh_until,
@@ -70,7 +70,7 @@ impl Worker {
 
     /// Returns the socket and addresses for a data message of `tunnel`.
     pub(super) fn destination_of(&self, tunnel: &Tunnel, tos: u8) -> Result<Destination, DropReason> {
-        let egress = self.table.ipsec().egress(tunnel, Payload::Data);
+        let egress = self.table.ipsec().egress(tunnel, PayloadKind::Data);
         destination(&self.shard.sockets, tunnel.local, egress, tos)
     }
 
@@ -80,15 +80,15 @@ impl Worker {
         &self,
         tunnel: Option<TunnelId>,
         (local, peer): (Option<SocketAddr>, SocketAddr),
-        payload: Payload,
-    ) -> Option<(SocketAddr, Via)> {
+        payload: PayloadKind,
+    ) -> Option<(SocketAddr, IpsecPath)> {
         match tunnel.and_then(|id| self.table.tunnel(id.get())) {
-            Some(tunnel) if tunnel.protection == Protection::Plain => Some((peer, Via::Plain)),
+            Some(tunnel) if tunnel.protection == Protection::Plain => Some((peer, IpsecPath::Plain)),
             Some(tunnel) => {
                 let (to, via) = self.table.ipsec().egress(tunnel, payload)?;
                 // The remote LNS of an outbound tunnel may have replied from another port, which is not in
                 // the table yet.
-                Some((if matches!(via, Via::Sa(_)) { to } else { peer }, via))
+                Some((if matches!(via, IpsecPath::Sa(_)) { to } else { peer }, via))
             }
             // The tunnel has just been removed, and may have needed IPsec.
             None if tunnel.is_some() && self.table.ipsec().is_in_use() => None,
@@ -103,7 +103,7 @@ impl Worker {
         peer: SocketAddr,
         datagram: &[u8],
     ) -> Result<(), DropReason> {
-        let egress = self.egress(tunnel, (local, peer), Payload::Control);
+        let egress = self.egress(tunnel, (local, peer), PayloadKind::Control);
         let destination = destination(&self.shard.sockets, local, egress, CONTROL_TOS)?;
         let start = header::control_start(header::transport(&peer));
         let slot = self.free_slot().get_mut(..start + datagram.len());
@@ -116,7 +116,7 @@ impl Worker {
 
     fn send_ppp(
         &mut self,
-        route: &PppRoute,
+        route: &PppFrameAddressing,
         frame: &[u8],
         fresh_until: Option<Duration>,
     ) -> Result<(), DropReason> {
@@ -139,7 +139,7 @@ impl Worker {
         } else {
             CONTROL_TOS
         };
-        let egress = self.egress(Some(route.tunnel), (route.local, route.peer), Payload::Data);
+        let egress = self.egress(Some(route.tunnel), (route.local, route.peer), PayloadKind::Data);
         let destination = destination(&self.shard.sockets, route.local, egress, tos)?;
         let mut ns = None;
         if route.sequencing {
@@ -241,13 +241,13 @@ impl Worker {
         &self,
         tunnel: TunnelId,
         session: SessionId,
-        shared: &SessionShared,
+        shared: &SharedSessionState,
         ask: Option<u64>,
     ) {
         let Some(reserved) = ask else { return };
         let control = &self.shard.inbound[tunnel.shard(self.shard.policy.shards)];
         if control
-            .try_send(Inbound::SequenceLow {
+            .try_send(InboundMessage::SequenceLow {
                 tunnel,
                 session,
                 reserved,
@@ -288,7 +288,7 @@ impl Worker {
 fn destination(
     sockets: &[ShardSocket],
     local: Option<SocketAddr>,
-    egress: Option<(SocketAddr, Via)>,
+    egress: Option<(SocketAddr, IpsecPath)>,
     tos: u8,
 ) -> Result<Destination, DropReason> {
     let (peer, via) = egress.ok_or(DropReason::NoIpsec)?;
@@ -313,7 +313,7 @@ fn destination(
         socket,
         to: peer,
         source,
-        tos: if via == Via::Plain { tos } else { IPSEC_TOS },
+        tos: if via == IpsecPath::Plain { tos } else { IPSEC_TOS },
         via,
         exceeds_path: false,
     })
@@ -361,7 +361,7 @@ pub(super) mod tests {
         for (id, sequencing) in [(10, true), (11, false)] {
             let mut entry = session(4, id, [10, 0, 0, 1]);
             entry.sequencing = sequencing;
-            entry.shared = std::sync::Arc::new(SessionShared::new(1, SendSequence::elsewhere(0)));
+            entry.shared = std::sync::Arc::new(SharedSessionState::new(1, SendSequence::elsewhere(0)));
             worker.table.apply(TableUpdate::Session(entry));
         }
         let indexes = [10, 11].map(|id| worker.table.find_session(4, id).expect("it exists"));
@@ -369,7 +369,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn packets_for_another_node_travel_as_datagrams_and_are_not_passed_again() {
+    fn packets_for_another_node_are_relayed_as_datagrams_only_once() {
         let (mut worker, [sequenced, _]) = worker_with_sessions();
         let mut packet = Vec::new();
         PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, 1], 64)
@@ -433,7 +433,7 @@ pub(super) mod tests {
         worker.table.apply(TableUpdate::Tunnel(tunnel.clone()));
         let mut numbered = session(4, 13, [10, 0, 0, 3]);
         numbered.sequencing = true;
-        numbered.shared = std::sync::Arc::new(SessionShared::new(1, SendSequence::new(0, 4096)));
+        numbered.shared = std::sync::Arc::new(SharedSessionState::new(1, SendSequence::new(0, 4096)));
         worker.table.apply(TableUpdate::Session(numbered.clone()));
 
         let sent = worker.send_control(None, None, lac.address, &[0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0]);
@@ -444,7 +444,7 @@ pub(super) mod tests {
         worker.flush();
         assert_eq!(receive_tos_and_flags(&lac, 2), [(0xc0, 0xc8), (0xc0, 0x01)]);
 
-        let route = PppRoute {
+        let route = PppFrameAddressing {
             tunnel: tunnel.tunnel,
             session: numbered.session,
             local: None,
@@ -479,7 +479,7 @@ pub(super) mod tests {
         (entry.ipsec, entry.is_dialled) = (Some(holdfast_dataplane::ipsec::Mode::Routed), true);
         let (id, peer) = (entry.tunnel, entry.peer);
         for update in [TableUpdate::Tunnel(entry), TableUpdate::RemoveTunnel(id)] {
-            let message = Outgoing::Control {
+            let message = OutgoingMessage::Control {
                 tunnel: Some(id),
                 local: None,
                 peer,
@@ -524,7 +524,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn forwarding_stops_at_the_isolation_limit_and_can_resume() {
+    fn isolated_node_stops_forwarding_at_its_deadline_and_can_resume() {
         let (mut worker, remote, core) = worker();
         worker.table.apply(TableUpdate::Tunnel(tunnel(4)));
         worker

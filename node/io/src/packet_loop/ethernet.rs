@@ -17,17 +17,17 @@ use super::Worker;
 use super::mac_announcements::Announcements;
 use crate::clock;
 use crate::poller::Poller;
-use crate::trunk::{FRAMES, Reader, Trunk, Writer};
+use crate::trunk::{FRAMES, FrameBatchReader, FrameBatchWriter, Trunk};
 
 /// More frames than a socket holds.
 const BACKLOG_FRAMES: usize = 16_384;
 
 /// A packet thread's state for the trunks. It has no buffers while there is no trunk.
 #[derive(Default)]
-pub(super) struct Ethernet {
+pub(super) struct TrunkIoState {
     trunks: Arc<Vec<Trunk>>,
     queues: Vec<TrunkQueue>,
-    reader: Option<Box<Reader>>,
+    reader: Option<Box<FrameBatchReader>>,
     /// Number of detach events (`Trunks::detaches`) that this thread has applied.
     detaches: u64,
     /// The L2TP sockets that may fragment while frames from a trunk are being sent, each with its fragment size.
@@ -37,7 +37,7 @@ pub(super) struct Ethernet {
 
 /// A packet thread's state for one trunk.
 struct TrunkQueue {
-    writer: Writer,
+    writer: FrameBatchWriter,
     /// The attachment count (`Circuits::attached`) when the socket was last drained. A frame that arrived
     /// before its pseudowire was attached may already have been forwarded by the former owner.
     fresh_for: u64,
@@ -45,7 +45,7 @@ struct TrunkQueue {
     dropped: Option<u32>,
 }
 
-impl Ethernet {
+impl TrunkIoState {
     /// Marks all frames in the trunk sockets as stale after a stall, so that they are not forwarded.
     pub(super) fn mark_backlog_stale(&mut self) {
         self.queues.iter_mut().for_each(|queue| queue.fresh_for = 0);
@@ -64,13 +64,13 @@ impl Worker {
         let queue = |trunk: &Trunk| {
             poller.add(&trunk.socket(self.shard.policy.shard));
             TrunkQueue {
-                writer: Writer::new(),
+                writer: FrameBatchWriter::new(),
                 fresh_for: 0,
                 dropped: None,
             }
         };
         self.ethernet.queues = trunks.iter().map(queue).collect();
-        self.ethernet.reader = (!trunks.is_empty()).then(|| Box::new(Reader::new()));
+        self.ethernet.reader = (!trunks.is_empty()).then(|| Box::new(FrameBatchReader::new()));
         self.ethernet.trunks = trunks;
     }
 
@@ -222,7 +222,7 @@ impl Worker {
         !matches!(received, Ok(0))
     }
 
-    fn handle_trunk_frame(&mut self, trunk: usize, reader: &mut Reader, at: usize) {
+    fn handle_trunk_frame(&mut self, trunk: usize, reader: &mut FrameBatchReader, at: usize) {
         let (tag, circuits) = (reader.tag(at), self.table.circuits());
         let (fresh_for, trunk) = (
             self.ethernet.queues[trunk].fresh_for,
@@ -233,7 +233,7 @@ impl Worker {
         let Some(ids) = circuits.on_trunk(&trunk.name, tag) else {
             return;
         };
-        let is_usable = |circuit: &holdfast_dataplane::ethernet::Circuit| {
+        let is_usable = |circuit: &holdfast_dataplane::ethernet::EthernetPseudowire| {
             circuit.was_attached(fresh_for) && trunk.serves(&circuit.entry.attachment)
         };
         let is_usable = circuits.get(ids).is_some_and(is_usable) && self.now < self.lease;

@@ -10,7 +10,7 @@ use holdfast_dataplane::downlink::{self, HEADROOM, V2_DATA_HEADERS_LEN};
 use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::offload::split::finish_checksum;
 use holdfast_dataplane::offload::vnet::{GsoType, VNET_HEADER};
-use holdfast_dataplane::offload::{Split, VnetHeader};
+use holdfast_dataplane::offload::{GsoSplitLayout, VnetHeader};
 use nix::errno::Errno;
 
 use super::Worker;
@@ -81,7 +81,7 @@ impl Worker {
         let split = match header.kind {
             GsoType::Whole if length > MAX_DATAGRAM => Err(DropReason::MalformedIp),
             GsoType::Whole => Ok(None),
-            _ => Split::new(header, packet)
+            _ => GsoSplitLayout::new(header, packet)
                 .and_then(|split| {
                     (split.largest() <= MAX_DATAGRAM)
                         .then_some(split)
@@ -93,7 +93,7 @@ impl Worker {
             Ok(split) => split,
             Err(reason) => return self.shard.counters.count_drop(reason),
         };
-        let packets = split.as_ref().map_or(1, Split::packets);
+        let packets = split.as_ref().map_or(1, GsoSplitLayout::packets);
         let routed = if self.forwards {
             let table = &self.table;
             downlink::route(table, packet).and_then(|(session, view)| {
@@ -156,7 +156,7 @@ impl Worker {
 
     /// Forwards a GSO packet. It is checked only once, because all segments have the same session and, except
     /// for the last, the same size.
-    fn forward_gso_packet(&mut self, split: &Split, session: u32, view: IpHeaderView) {
+    fn forward_gso_packet(&mut self, split: &GsoSplitLayout, session: u32, view: IpHeaderView) {
         let at = self.send.hold(view.length);
         if self.can_send_directly(session, split.largest())
             && self.try_bypass_queue(session, split.octets(), split.largest())
@@ -168,7 +168,7 @@ impl Worker {
         self.send.release();
     }
 
-    fn transmit_segments(&mut self, split: &Split, session: u32, view: &IpHeaderView, at: usize) {
+    fn transmit_segments(&mut self, split: &GsoSplitLayout, session: u32, view: &IpHeaderView, at: usize) {
         let entry = self.table.session(session);
         let tunnel = self.table.tunnel_of(entry);
         let destination = self.destination_of(tunnel, view.dscp_bits);
@@ -189,7 +189,7 @@ impl Worker {
         }
     }
 
-    fn deliver_segments(&mut self, split: &Split, session: u32, at: usize) {
+    fn deliver_segments(&mut self, split: &GsoSplitLayout, session: u32, at: usize) {
         for number in 0..split.packets() {
             self.free_slot();
             let length = self.send.copy_segment(split, number, at);
@@ -210,14 +210,14 @@ pub(super) mod tests {
 
     use etherparse::PacketBuilder;
     use holdfast_dataplane::sequence::SendSequence;
-    use holdfast_dataplane::{SessionShared, TableUpdate};
+    use holdfast_dataplane::{SharedSessionState, TableUpdate};
     use holdfast_protocol::SessionId;
     use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 
     use super::*;
     use crate::packet_loop::backlog::tests::worker;
     use crate::samples::entries::{session, tunnel};
-    use crate::tun::{Offload, TunQueue};
+    use crate::tun::{EnabledOffloads, TunQueue};
 
     /// Creates a worker with an open and a closed session. Packets written to the returned descriptor arrive
     /// on its TUN queue.
@@ -230,9 +230,9 @@ pub(super) mod tests {
             SockFlag::SOCK_NONBLOCK,
         )
         .expect("a pair");
-        let offload = Offload {
+        let offload = EnabledOffloads {
             header: true,
-            ..Offload::default()
+            ..EnabledOffloads::default()
         };
         worker.shard.tun = Some(TunQueue::new(tun, offload));
         worker.table.apply(TableUpdate::Tunnel(tunnel(4)));
@@ -359,7 +359,7 @@ pub(super) mod tests {
         worker.table.apply(TableUpdate::Tunnel(tunnel));
         let mut numbered = session(4, 13, [10, 0, 0, 3]);
         numbered.sequencing = true;
-        numbered.shared = Arc::new(SessionShared::new(1, SendSequence::new(0, 4096)));
+        numbered.shared = Arc::new(SharedSessionState::new(1, SendSequence::new(0, 4096)));
         worker.table.apply(TableUpdate::Session(numbered));
 
         let tos = [0, 0, 0xb8, 0, 0xb8, 0xb8, 0, 0];
@@ -385,7 +385,7 @@ pub(super) mod tests {
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
         lac.set_read_timeout(Some(Duration::from_secs(5)))
             .expect("a timeout");
-        let shared = Arc::new(SessionShared::new(2, SendSequence::new(0, 4096)));
+        let shared = Arc::new(SharedSessionState::new(2, SendSequence::new(0, 4096)));
         let ((first, first_core), (second, second_core)) = (worker_with_offload(), worker_with_offload());
         let mut workers = [first, second];
         let remotes: Vec<_> = workers
@@ -435,7 +435,7 @@ pub(super) mod tests {
     fn tun_reads_per_iteration_are_bounded() {
         let (mut worker, _core) = worker_with_offload();
         let endless = std::fs::File::open("/dev/zero").expect("every Linux has it");
-        worker.shard.tun = Some(TunQueue::new(endless.into(), Offload::default()));
+        worker.shard.tun = Some(TunQueue::new(endless.into(), EnabledOffloads::default()));
         worker.read_tun();
         let dropped = worker.shard.counters.totals().dropped(DropReason::MalformedIp);
         assert_eq!(dropped, BYTES_PER_ROUND.div_ceil(65_535) as u64);

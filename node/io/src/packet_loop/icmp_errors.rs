@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_dataplane::downlink::HEADROOM;
-use holdfast_dataplane::icmp::{self, Error, MAX_ERROR};
+use holdfast_dataplane::icmp::{self, IcmpErrorKind, MAX_ERROR};
 use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::offload::vnet::VNET_HEADER;
 
@@ -23,7 +23,7 @@ use crate::icmp_source::{self, AcceptedSources};
 const PER_SECOND: u32 = 1000;
 
 /// A shard's source addresses, rate limits and buffer for ICMP errors.
-pub(super) struct IcmpErrors {
+pub(super) struct IcmpErrorGenerator {
     accepted: AcceptedSources,
     /// The node's IPv4 address in all sessions, which is also the TUN device's address.
     own: Ipv4Addr,
@@ -35,7 +35,7 @@ pub(super) struct IcmpErrors {
     out: Box<[u8; MAX_ERROR]>,
 }
 
-impl IcmpErrors {
+impl IcmpErrorGenerator {
     pub(super) fn new(accepted: AcceptedSources, own: Ipv4Addr) -> Self {
         Self {
             accepted,
@@ -67,7 +67,7 @@ impl Worker {
     /// Sends ICMP Fragmentation Needed or Packet Too Big to the sender of the packet in the free slot
     /// (S-101).
     pub(super) fn send_icmp_too_big(&mut self, view: IpHeaderView, mtu: u16) {
-        let error = Error::TooBig(mtu);
+        let error = IcmpErrorKind::TooBig(mtu);
         let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
         if !icmp::may_send_error(packet, &view, error) {
             return;
@@ -88,14 +88,21 @@ impl Worker {
         }
         let packet = &self.send.read_buffer()[VNET_HEADER..VNET_HEADER + length];
         let view = IpHeaderView::parse(packet).ok();
-        let Some(view) = view.filter(|view| icmp::may_send_error(packet, view, Error::Unreachable)) else {
+        let Some(view) = view.filter(|view| icmp::may_send_error(packet, view, IcmpErrorKind::Unreachable))
+        else {
             return;
         };
         if !self.errors.unreachable.take(self.now, PER_SECOND) {
             return self.shard.counters.count_icmp_error_withheld();
         }
         let from = self.errors.accepted.source_for(view.source, self.errors.own);
-        let length = icmp::error(packet, &view, Error::Unreachable, from, &mut self.errors.out);
+        let length = icmp::error(
+            packet,
+            &view,
+            IcmpErrorKind::Unreachable,
+            from,
+            &mut self.errors.out,
+        );
         self.write_error(length);
     }
 
@@ -111,7 +118,7 @@ impl Worker {
     /// Sends an ICMP error to a subscriber whose `packet` has a source address that is not assigned to the
     /// session (S-99). A host that still uses an old prefix then selects another address.
     pub(super) fn send_icmp_bad_source(&mut self, session: u32, packet: &[u8]) {
-        let error = Error::ForeignSource;
+        let error = IcmpErrorKind::ForeignSource;
         let view = IpHeaderView::parse(packet).ok();
         let Some(view) = view.filter(|view| icmp::may_send_error(packet, view, error)) else {
             return;

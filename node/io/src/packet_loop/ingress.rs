@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::ops::Range;
 
 use holdfast_dataplane::ecn::{self, ECN};
-use holdfast_dataplane::ipsec::{self, Via};
-use holdfast_dataplane::rate::{Direction, Priority};
+use holdfast_dataplane::ipsec::{self, IpsecPath};
+use holdfast_dataplane::rate::{Direction, QueueBypassReason};
 use holdfast_dataplane::uplink::{self, UplinkAction};
 use holdfast_dataplane::{DropReason, header};
 use holdfast_protocol::{SessionId, TunnelId};
@@ -16,7 +16,7 @@ use super::Worker;
 use super::cross_shard::ReceiveMetadata;
 use crate::MAX_DATAGRAM;
 use crate::batch::{ReceiveBatch, Segments};
-use crate::inbound::{Inbound, is_terminate_request};
+use crate::inbound::{InboundMessage, is_terminate_request};
 use crate::tun::{MIN_RING_WRITES, WriteCounts};
 
 const LOG_TARGET: &str = "holdfast::io::shard::ingress";
@@ -72,7 +72,7 @@ impl Worker {
             let (to, ipsec) = (message.to.unwrap_or(listen.ip()), self.table.ipsec());
             let (from, via) = match ipsec.is_in_use() {
                 true => ipsec.arrival(message.from, to, message.mark, message.interface),
-                false => (message.from, Via::Plain),
+                false => (message.from, IpsecPath::Plain),
             };
             let origin = ReceiveMetadata {
                 from,
@@ -117,7 +117,7 @@ impl Worker {
             to,
             segment,
             tos: 0,
-            via: Via::Plain,
+            via: IpsecPath::Plain,
         };
         self.handle_message(origin, Segments::new(0..octets.len(), segment), octets);
         self.write_coalesced(octets);
@@ -194,7 +194,7 @@ impl Worker {
         match judged {
             UplinkAction::Control { tunnel, end } => {
                 let datagram = octets[header::control_start(header::transport(&from))..end].to_vec();
-                if self.send_to_control_plane(Inbound::Control {
+                if self.send_to_control_plane(InboundMessage::Control {
                     from,
                     to,
                     tunnel,
@@ -264,7 +264,7 @@ impl Worker {
                     return None;
                 }
                 let frame = octets[frame].to_vec();
-                if self.send_to_control_plane(Inbound::Ppp {
+                if self.send_to_control_plane(InboundMessage::Ppp {
                     tunnel,
                     session,
                     frame,
@@ -278,7 +278,12 @@ impl Worker {
                 frame,
             } => self.report_early_frame(tunnel, session, &octets[frame]),
             UplinkAction::Echo { session, packet } => {
-                if self.police(session, Direction::Up, packet.len(), Some(Priority::Small)) {
+                if self.police(
+                    session,
+                    Direction::Up,
+                    packet.len(),
+                    Some(QueueBypassReason::Small),
+                ) {
                     self.answer_echo(session, &octets[packet]);
                 } else {
                     self.count_drops_of(session, DropReason::RateUp, 1);
@@ -323,7 +328,7 @@ impl Worker {
     fn report_terminate_request(&self, session: u32, frame: &[u8]) {
         if is_terminate_request(frame) {
             let entry = self.table.session(session);
-            self.send_to_control_plane(Inbound::Ppp {
+            self.send_to_control_plane(InboundMessage::Ppp {
                 tunnel: self.table.tunnel_of(entry).id,
                 session: entry.id,
                 frame: frame.to_vec(),
@@ -339,7 +344,7 @@ impl Worker {
             return self.shard.counters.count_drop(DropReason::UnknownSession);
         }
         let frame = frame.to_vec();
-        if self.send_to_control_plane(Inbound::Ppp {
+        if self.send_to_control_plane(InboundMessage::Ppp {
             tunnel,
             session,
             frame,
@@ -349,17 +354,17 @@ impl Worker {
     }
 
     /// Sends a message to this shard's control thread. Returns false if the channel is too full.
-    pub(super) fn send_to_control_plane(&self, message: Inbound) -> bool {
+    pub(super) fn send_to_control_plane(&self, message: InboundMessage) -> bool {
         let control = &self.shard.inbound[self.shard.policy.shard];
         let (room, all) = (control.capacity(), control.max_capacity());
-        let is_setup = matches!(message, Inbound::Control { tunnel: 0, .. });
+        let is_setup = matches!(message, InboundMessage::Control { tunnel: 0, .. });
         if is_setup && room <= all / 2 {
             self.shard.counters.count_drop(DropReason::SetupFull);
             return false;
         }
         // Reserve a quarter of the channel, so that one subscriber's flood of PPP frames cannot block L2TP
         // control messages.
-        let is_ppp = matches!(message, Inbound::Ppp { .. });
+        let is_ppp = matches!(message, InboundMessage::Ppp { .. });
         let told = (!is_ppp || room > all / 4) && control.try_send(message).is_ok();
         if !told {
             self.shard.counters.count_drop(DropReason::InboundFull);

@@ -20,7 +20,7 @@ const VISITS_PER_ROUND: usize = BATCH;
 const PROBE_TOS: u8 = 0;
 
 /// Probe state for the subscriber lines of this thread.
-pub(super) struct Probing {
+pub(super) struct LineProbingState {
     pub(super) schedule: Schedule,
     /// Replies in the batch that is being handled.
     replies: u32,
@@ -47,7 +47,7 @@ struct DueProbe {
     node: u32,
 }
 
-impl Probing {
+impl LineProbingState {
     pub(super) fn new(now: Duration) -> Self {
         Self {
             schedule: Schedule::new(now),

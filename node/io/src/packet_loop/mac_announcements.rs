@@ -30,12 +30,12 @@ const RETRY: Duration = Duration::from_millis(50);
 /// The announcements that are not finished.
 #[derive(Default)]
 pub(super) struct Announcements {
-    due: BTreeSet<(Duration, Progress)>,
+    due: BTreeSet<(Duration, AnnouncementCursor)>,
     next_step: Duration,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Progress {
+struct AnnouncementCursor {
     ids: SessionIds,
     round: usize,
     /// Position in the pseudowire's MAC table.
@@ -46,7 +46,7 @@ impl Announcements {
     pub(super) fn begin(&mut self, ids: SessionIds) {
         let (round, position) = (0, 0);
         self.due
-            .insert((Duration::ZERO, Progress { ids, round, position }));
+            .insert((Duration::ZERO, AnnouncementCursor { ids, round, position }));
     }
 
     /// How long the thread may sleep.
@@ -56,7 +56,7 @@ impl Announcements {
             .map_or(Duration::MAX, |(due, _)| due.saturating_sub(now).max(STEP))
     }
 
-    fn pop_due(&mut self, now: Duration) -> Option<(Duration, Progress)> {
+    fn pop_due(&mut self, now: Duration) -> Option<(Duration, AnnouncementCursor)> {
         self.due.first().filter(|(due, _)| *due <= now)?;
         self.due.pop_first()
     }
@@ -78,7 +78,11 @@ impl Worker {
     }
 
     /// Announces one host. Returns when and where to continue.
-    fn announce_next(&mut self, due: Duration, progress: Progress) -> Option<(Duration, Progress)> {
+    fn announce_next(
+        &mut self,
+        due: Duration,
+        progress: AnnouncementCursor,
+    ) -> Option<(Duration, AnnouncementCursor)> {
         let circuit = self
             .table
             .circuits()
@@ -89,7 +93,7 @@ impl Worker {
             let (round, position) = (progress.round + 1, 0);
             return Some((
                 self.now + *PAUSES.get(progress.round)?,
-                Progress {
+                AnnouncementCursor {
                     round,
                     position,
                     ..progress
@@ -101,6 +105,6 @@ impl Worker {
         };
         self.queue_frame(trunk, |out| frame::announcement(host, vlan, out));
         self.shard.trunks.announced.fetch_add(1, Relaxed);
-        Some((due, Progress { position, ..progress }))
+        Some((due, AnnouncementCursor { position, ..progress }))
     }
 }

@@ -10,13 +10,13 @@ use std::time::Duration;
 use holdfast_dataplane::DropReason;
 use holdfast_dataplane::downlink::{self, HEADROOM};
 use holdfast_dataplane::ip::IpHeaderView;
-use holdfast_dataplane::rate::OfferResult;
+use holdfast_dataplane::rate::EnqueueResult;
 
 use super::Worker;
 use super::egress::SEQUENCED_TOS;
 use crate::clock;
-use crate::handle::PppRoute;
-use crate::inbound::Inbound;
+use crate::handle::PppFrameAddressing;
+use crate::inbound::InboundMessage;
 
 /// Packets that have waited this long for a key are dropped.
 const KEY_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ const KEY_CHECK_MIN: Duration = Duration::from_micros(200);
 const LEASE_GRACE: Duration = Duration::from_millis(500);
 
 /// Whether the queued packets of an MPPE session can be sent, must wait for a key, or must be dropped.
-pub(super) enum KeyWait {
+pub(super) enum KeyAvailability {
     Ready,
     For(Duration),
     Expired,
@@ -68,8 +68,8 @@ impl Worker {
         }
         let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
         let dropped = match self.shapers.down.hold(ids, packet, view, self.now) {
-            OfferResult::Waits { dropped } => dropped,
-            OfferResult::Send | OfferResult::Full => 1,
+            EnqueueResult::Waits { dropped } => dropped,
+            EnqueueResult::Send | EnqueueResult::Full => 1,
         };
         self.count_drops_of(index, DropReason::NoKey, dropped);
         if dropped > 0 {
@@ -81,23 +81,23 @@ impl Worker {
     }
 
     /// Whether the next queued packet of an encrypted session can leave. Requests keys if it cannot.
-    pub(super) fn wait_for_key(&mut self, index: u32) -> KeyWait {
+    pub(super) fn wait_for_key(&mut self, index: u32) -> KeyAvailability {
         let is_own =
             downlink::anchor_shard(&self.table, self.table.session(index), &self.shard.policy).is_none();
         let has_lease = self.now < self.keys_until();
         let Some(cipher) = self.table.cipher(index).filter(|_| is_own) else {
-            return KeyWait::Expired;
+            return KeyAvailability::Expired;
         };
         if has_lease && cipher.has_key() {
-            return KeyWait::Ready;
+            return KeyAvailability::Ready;
         }
         let waited = cipher.note_waiting(self.now);
         if waited >= KEY_WAIT_MAX {
             cipher.stop_waiting();
-            return KeyWait::Expired;
+            return KeyAvailability::Expired;
         }
         self.request_checkpoint(index);
-        KeyWait::For(KEY_CHECK_MIN.max(waited / 8))
+        KeyAvailability::For(KEY_CHECK_MIN.max(waited / 8))
     }
 
     /// Encrypts and sends the packet of `length` bytes in the free slot.
@@ -135,7 +135,11 @@ impl Worker {
     ///
     /// # Errors
     /// The session is not in the table, so it is unknown whether the packet may be sent in clear text.
-    pub(super) fn send_if_encrypted(&mut self, route: &PppRoute, packet: &[u8]) -> Result<bool, DropReason> {
+    pub(super) fn send_if_encrypted(
+        &mut self,
+        route: &PppFrameAddressing,
+        packet: &[u8],
+    ) -> Result<bool, DropReason> {
         let index = self.table.find_session(route.tunnel.get(), route.session.get());
         let index = index.ok_or(DropReason::UnknownSession)?;
         if !self.table.session(index).encrypted {
@@ -156,7 +160,7 @@ impl Worker {
             .and_then(|cipher| cipher.poll_request(self.now));
         let Some(request) = request else { return };
         let session = self.table.session(index);
-        self.send_to_control_plane(Inbound::Mppe {
+        self.send_to_control_plane(InboundMessage::Mppe {
             tunnel: self.table.tunnel_of(session).id,
             session: session.id,
             request: Box::new(request),
@@ -168,7 +172,7 @@ impl Worker {
 mod tests {
     use etherparse::PacketBuilder;
     use holdfast_dataplane::TableUpdate;
-    use holdfast_dataplane::mppe::{Checkpoint, KeyChain};
+    use holdfast_dataplane::mppe::{KeyChain, KeyCheckpoint};
 
     use super::*;
     use crate::packet_loop::backlog::tests::worker;
@@ -184,7 +188,7 @@ mod tests {
         let (mut entry, mut send) = (session(4, 10, [10, 0, 0, 1]), KeyChain::new(&[7; 16]));
         for reserved in [0, 64] {
             send.advance_to(reserved);
-            entry.mppe = Some(Box::new(Checkpoint {
+            entry.mppe = Some(Box::new(KeyCheckpoint {
                 send,
                 receive: KeyChain::new(&[8; 16]),
             }));

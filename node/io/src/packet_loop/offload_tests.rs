@@ -9,7 +9,7 @@ use etherparse::PacketBuilder;
 use holdfast_dataplane::offload::vnet::VNET_HEADER;
 use holdfast_dataplane::offload::{Coalescer, VnetHeader};
 use holdfast_dataplane::sequence::SendSequence;
-use holdfast_dataplane::{DropReason, SessionEntry, SessionShared, SessionTotals, TableUpdate};
+use holdfast_dataplane::{DropReason, SessionEntry, SessionTotals, SharedSessionState, TableUpdate};
 use nix::sys::socket::{MsgFlags, recv};
 use proptest::prelude::*;
 
@@ -20,9 +20,9 @@ use super::from_core::tests::worker_with_offload;
 use crate::batch::Segments;
 use crate::samples::entries::{session, tunnel};
 use crate::samples::gso::segments;
-use crate::samples::gso_packet::Flow;
+use crate::samples::gso_packet::GsoPacketSpec;
 use crate::samples::random::{PacketSpec, any_packet_spec, flow, in_order, packets};
-use crate::tun::WriteRing;
+use crate::tun::UringWriter;
 
 /// Maximum datagrams per simulated GRO message.
 const LONGEST_MESSAGE: usize = 8;
@@ -96,7 +96,7 @@ fn with_session(worker: &mut Worker, lac: &UdpSocket, change: impl Fn(&mut Sessi
     entry.routes = ["2020::/16", "2001:db8:0:2::/64"]
         .map(|prefix| prefix.parse().expect("a prefix"))
         .to_vec();
-    entry.shared = Arc::new(SessionShared::new(1, SendSequence::new(0, 4096)));
+    entry.shared = Arc::new(SharedSessionState::new(1, SendSequence::new(0, 4096)));
     change(&mut entry);
     worker.table.apply(TableUpdate::Session(entry));
     worker.forwards = true;
@@ -179,7 +179,7 @@ fn assert_upstream_parity(steps: &[(PacketSpec, Option<Anomaly>)]) {
 
     let (mut offloaded, offloaded_core) = worker_with_offload();
     offloaded.coalescer = Coalescer::new(true, true);
-    offloaded.ring = WriteRing::open();
+    offloaded.ring = UringWriter::open();
     with_session(&mut offloaded, &lac, |_| {});
     let (mut octets, messages) = simulate_gro(&datagrams);
     for (place, segment) in messages {
@@ -212,7 +212,11 @@ fn sorted(mut packets: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
 
 /// Sends `flows` from the core, as GSO packets if `large` is set. Returns the datagrams at the LAC, the
 /// packets sent back to the core, and the counters.
-fn run_downstream(flows: &[Flow], large: bool, change: impl Fn(&mut SessionEntry)) -> DownstreamResult {
+fn run_downstream(
+    flows: &[GsoPacketSpec],
+    large: bool,
+    change: impl Fn(&mut SessionEntry),
+) -> DownstreamResult {
     let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
     lac.set_nonblocking(true).expect("a socket");
     let (mut worker, core) = if large {
@@ -262,11 +266,11 @@ struct DownstreamResult {
     totals: (SessionTotals, u64, u64, Vec<u64>),
 }
 
-fn any_downstream_flow() -> impl Strategy<Value = Flow> {
+fn any_downstream_flow() -> impl Strategy<Value = GsoPacketSpec> {
     let sizes = (1usize..2000, 50u16..1500);
     (any::<(bool, bool)>(), sizes, 0usize..4, 0usize..4, any::<u8>()).prop_map(
         |((ipv6, udp), (length, segment), ip_options, tcp_options, flags)| {
-            let mut flow = Flow::new(ipv6, udp, length, segment);
+            let mut flow = GsoPacketSpec::new(ipv6, udp, length, segment);
             (flow.ip_options, flow.tcp_options, flow.flags) = (ip_options, tcp_options, flags);
             flow
         },

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use holdfast_dataplane::downlink::HEADROOM;
 use holdfast_dataplane::ip::IpHeaderView;
-use holdfast_dataplane::rate::{Direction, OfferResult, Popped, Priority, SLOT_BYTES, SessionIds, Shaper};
+use holdfast_dataplane::rate::{
+    DequeueResult, Direction, EnqueueResult, QueueBypassReason, SLOT_BYTES, SessionIds, Shaper,
+};
 use holdfast_dataplane::{DropReason, SessionEntry};
 
 use super::Worker;
-use super::mppe_encryption::KeyWait;
+use super::mppe_encryption::KeyAvailability;
 use crate::process::stall::LONGEST_WAIT;
 
 /// The resolution of poll(2).
@@ -90,7 +92,7 @@ impl Worker {
         index: u32,
         direction: Direction,
         bytes: usize,
-        priority: Option<Priority>,
+        priority: Option<QueueBypassReason>,
     ) -> bool {
         let session = self.table.session(index);
         let Some((limit, bucket)) = session.rate(direction) else {
@@ -163,9 +165,9 @@ impl Worker {
         loop {
             let is_encrypted = self.table.session(index).encrypted;
             match is_encrypted.then(|| self.wait_for_key(index)) {
-                None | Some(KeyWait::Ready) => {}
-                Some(KeyWait::For(wait)) => return self.shapers.down.wait(number, self.now + wait),
-                Some(KeyWait::Expired) => {
+                None | Some(KeyAvailability::Ready) => {}
+                Some(KeyAvailability::For(wait)) => return self.shapers.down.wait(number, self.now + wait),
+                Some(KeyAvailability::Expired) => {
                     let packets = self.shapers.down.discard(number);
                     return self.count_drops_of(index, DropReason::NoKey, packets);
                 }
@@ -221,16 +223,16 @@ impl Worker {
     }
 
     /// Counts the drops in the shaper's result. Returns whether the packet may be sent now.
-    fn count_offered(&self, index: u32, offered: OfferResult, reason: DropReason) -> bool {
+    fn count_offered(&self, index: u32, offered: EnqueueResult, reason: DropReason) -> bool {
         match offered {
-            OfferResult::Send => {}
-            OfferResult::Waits { dropped } => self.count_drops_of(index, reason, dropped),
-            OfferResult::Full => self.count_drops_of(index, DropReason::RateFull, 1),
+            EnqueueResult::Send => {}
+            EnqueueResult::Waits { dropped } => self.count_drops_of(index, reason, dropped),
+            EnqueueResult::Full => self.count_drops_of(index, DropReason::RateFull, 1),
         }
-        offered == OfferResult::Send
+        offered == EnqueueResult::Send
     }
 
-    fn count_popped(&self, index: u32, popped: Popped, reason: DropReason) -> Option<usize> {
+    fn count_popped(&self, index: u32, popped: DequeueResult, reason: DropReason) -> Option<usize> {
         self.count_drops_of(index, reason, popped.dropped);
         if popped.is_marked {
             self.shard.counters.count_ecn_mark();
@@ -260,7 +262,7 @@ mod tests {
     fn use_up_priority(entry: &SessionEntry, now: Duration) {
         let (bucket, limit) = (&entry.shared.buckets.down, entry.limits.down.expect("a limit"));
         entry.shared.buckets.set(&entry.limits);
-        assert!(bucket.take_ahead(&limit, now, 50, Priority::Small));
+        assert!(bucket.take_ahead(&limit, now, 50, QueueBypassReason::Small));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_dataplane::ForwardingTable;
 use holdfast_dataplane::offload::split::finish_checksum;
-use holdfast_dataplane::offload::{Split, VnetHeader};
+use holdfast_dataplane::offload::{GsoSplitLayout, VnetHeader};
 use holdfast_dataplane::uplink::UplinkAction;
 use holdfast_protocol::SessionIds;
 
@@ -53,7 +53,7 @@ impl PacketTracer {
         &mut self,
         now: Duration,
         (table, session): (&ForwardingTable, u32),
-        (header, split): (&VnetHeader, Option<&Split>),
+        (header, split): (&VnetHeader, Option<&GsoSplitLayout>),
         packet: &[u8],
     ) {
         let Some(ids) = self.ids_if_traced(table, session) else {

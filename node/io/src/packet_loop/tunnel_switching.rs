@@ -6,7 +6,7 @@
 
 use holdfast_dataplane::downlink::{self, HEADROOM};
 use holdfast_dataplane::header::{self, DATA_HEADER, Header};
-use holdfast_dataplane::rate::{Direction, Priority};
+use holdfast_dataplane::rate::{Direction, QueueBypassReason};
 use holdfast_dataplane::{DropReason, Encapsulation, path_mtu};
 use holdfast_protocol::SessionIds;
 
@@ -18,7 +18,12 @@ impl Worker {
     /// received datagram.
     pub(super) fn switch_frame(&mut self, from: u32, to: SessionIds, frame: &[u8], tos: u8) {
         let shard = self.shard.policy.shard;
-        if !self.police(from, Direction::Up, frame.len(), Priority::of_frame(frame)) {
+        if !self.police(
+            from,
+            Direction::Up,
+            frame.len(),
+            QueueBypassReason::of_frame(frame),
+        ) {
             return self.count_drops_of(from, DropReason::RateUp, 1);
         }
         match self.route_switched_frame(to, frame, tos) {
@@ -91,7 +96,12 @@ impl Worker {
 
     /// Sends a frame on the session at index `to`, with a sequence number if the peer requires one.
     fn send_frame(&mut self, to: u32, frame: &[u8], tos: u8) -> Result<(), DropReason> {
-        if !self.police(to, Direction::Down, frame.len(), Priority::of_frame(frame)) {
+        if !self.police(
+            to,
+            Direction::Down,
+            frame.len(),
+            QueueBypassReason::of_frame(frame),
+        ) {
             self.count_drops_of(to, DropReason::RateDown, 1);
             return Err(DropReason::RateDown);
         }
@@ -144,9 +154,9 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use holdfast_dataplane::rate::{Aggregates, Limits, Membership};
+    use holdfast_dataplane::rate::{AggregateMembership, Aggregates, Limits};
     use holdfast_dataplane::sequence::SendSequence;
-    use holdfast_dataplane::{SessionShared, TableUpdate};
+    use holdfast_dataplane::{SharedSessionState, TableUpdate};
 
     use super::*;
     use crate::inter_node::tests::LoopbackCluster;
@@ -168,7 +178,7 @@ mod tests {
             join_cluster(&mut worker, &cluster);
             worker.table.apply(TableUpdate::Tunnel(tunnel.clone()));
             let mut entry = session(4, 10, [10, 0, 0, 1]);
-            (entry.sequencing, entry.shared) = (true, Arc::new(SessionShared::new(1, sequence)));
+            (entry.sequencing, entry.shared) = (true, Arc::new(SharedSessionState::new(1, sequence)));
             worker.table.apply(TableUpdate::Session(entry.clone()));
             (worker, cluster, (entry.tunnel, entry.session))
         };
@@ -204,7 +214,7 @@ mod tests {
         );
         shared.join(&aggregates);
         inbound.limits = Limits::default().within(
-            Membership {
+            AggregateMembership {
                 numbers: [0, 7, 0],
                 weight: 1,
             },

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn long_pauses_are_collected_once() {
+    fn long_thread_pause_is_reported_only_once() {
         let pulses = ThreadProgressRegistry::default();
         let shard = pulses.sign_on("shard-0", LIMIT, at(1_000));
         for now in [1_149, 1_400, 1_410] {

@@ -16,7 +16,7 @@ use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, getsockopt
 use nix::unistd::geteuid;
 use socket2::{Domain, SockAddr, Socket, Type};
 
-pub use self::name::{Search, find, find_at_once, listen};
+pub use self::name::{SocketSearchResult, find, find_at_once, listen};
 
 /// Maximum length of the text that accompanies a descriptor.
 const MESSAGE_MAX: usize = 256;

@@ -24,26 +24,26 @@ const WRITE_SLOT: usize = MAX_DATAGRAM + 64;
 type AncillaryBuffer = [u64; 8];
 
 /// The buffers of one call. The vectors never grow, so the pointers into them stay valid.
-struct Messages {
+struct MmsgBuffers {
     bytes: Vec<u8>,
     iovecs: Vec<iovec>,
     headers: Vec<mmsghdr>,
 }
 
 /// Receives frames.
-pub(crate) struct Reader {
-    messages: Messages,
+pub(crate) struct FrameBatchReader {
+    messages: MmsgBuffers,
     controls: Vec<AncillaryBuffer>,
 }
 
 /// Collects frames for one trunk.
-pub(crate) struct Writer {
-    messages: Messages,
+pub(crate) struct FrameBatchWriter {
+    messages: MmsgBuffers,
     frames: usize,
     used: usize,
 }
 
-impl Messages {
+impl MmsgBuffers {
     fn new(slot: usize) -> Self {
         // SAFETY: these are plain C structs for which all zeros is valid.
         let (vector, header) = unsafe { (std::mem::zeroed(), std::mem::zeroed()) };
@@ -64,10 +64,10 @@ impl Messages {
     }
 }
 
-impl Reader {
+impl FrameBatchReader {
     pub(crate) fn new() -> Self {
         Self {
-            messages: Messages::new(READ_SLOT),
+            messages: MmsgBuffers::new(READ_SLOT),
             controls: vec![AncillaryBuffer::default(); FRAMES],
         }
     }
@@ -153,10 +153,10 @@ impl Reader {
     }
 }
 
-impl Writer {
+impl FrameBatchWriter {
     pub(crate) fn new() -> Self {
         Self {
-            messages: Messages::new(WRITE_SLOT),
+            messages: MmsgBuffers::new(WRITE_SLOT),
             frames: 0,
             used: 0,
         }

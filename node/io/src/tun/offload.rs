@@ -13,7 +13,7 @@ const UDP: c_uint = TUN_F_USO4 | TUN_F_USO6;
 
 /// The offloads that are enabled on a TUN device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Offload {
+pub struct EnabledOffloads {
     /// Packets in both directions are preceded by a [`VnetHeader`](holdfast_dataplane::offload::VnetHeader).
     pub header: bool,
     /// The kernel delivers several TCP segments as one GSO packet.
@@ -26,9 +26,13 @@ pub struct Offload {
 
 /// If `wanted`, enables all supported offloads through `set`, and logs the missing ones. `header` is whether
 /// the device uses virtio-net headers.
-pub(super) fn negotiate(wanted: bool, header: bool, set: impl Fn(c_uint) -> io::Result<()>) -> Offload {
+pub(super) fn negotiate(
+    wanted: bool,
+    header: bool,
+    set: impl Fn(c_uint) -> io::Result<()>,
+) -> EnabledOffloads {
     if !wanted {
-        return Offload::default();
+        return EnabledOffloads::default();
     }
     if !header {
         tracing::warn!(
@@ -36,12 +40,12 @@ pub(super) fn negotiate(wanted: bool, header: bool, set: impl Fn(c_uint) -> io::
             "the kernel's TUN driver does not support the virtio header: each packet to or from the core \
              needs its own system call, which more than halves TCP throughput"
         );
-        return Offload {
+        return EnabledOffloads {
             lacks: 3,
-            ..Offload::default()
+            ..EnabledOffloads::default()
         };
     }
-    let mut offload = Offload {
+    let mut offload = EnabledOffloads {
         header,
         tcp: true,
         udp: true,
@@ -77,7 +81,7 @@ mod tests {
 
     /// Negotiates with a mock kernel that supports `features`. Returns the result and the requested feature
     /// sets.
-    fn negotiate_with_mock(wanted: bool, header: bool, features: c_uint) -> (Offload, Vec<c_uint>) {
+    fn negotiate_with_mock(wanted: bool, header: bool, features: c_uint) -> (EnabledOffloads, Vec<c_uint>) {
         let asked = RefCell::new(Vec::new());
         let offload = negotiate(wanted, header, |all| {
             asked.borrow_mut().push(all);
@@ -93,7 +97,7 @@ mod tests {
 
     #[test]
     fn negotiation_enables_all_offloads_that_the_kernel_supports() {
-        let offload = |header, tcp, udp| Offload {
+        let offload = |header, tcp, udp| EnabledOffloads {
             header,
             tcp,
             udp,
@@ -117,7 +121,7 @@ mod tests {
         );
         assert_eq!(
             negotiate_with_mock(false, false, 0x6f),
-            (Offload::default(), vec![])
+            (EnabledOffloads::default(), vec![])
         );
     }
 }

@@ -10,13 +10,13 @@ use holdfast_dataplane::offload::vnet::VNET_HEADER;
 use nix::errno::Errno;
 use nix::sys::uio::writev;
 
-use super::offload::Offload;
+use super::offload::EnabledOffloads;
 
 /// An open queue.
 #[derive(Debug)]
 pub(crate) struct TunQueue {
     descriptor: OwnedFd,
-    offload: Offload,
+    offload: EnabledOffloads,
 }
 
 impl AsFd for TunQueue {
@@ -27,7 +27,7 @@ impl AsFd for TunQueue {
 
 impl TunQueue {
     /// Wraps a queue of a device that was opened with `offload`.
-    pub(crate) fn new(descriptor: OwnedFd, offload: Offload) -> Self {
+    pub(crate) fn new(descriptor: OwnedFd, offload: EnabledOffloads) -> Self {
         Self { descriptor, offload }
     }
 
@@ -36,7 +36,7 @@ impl TunQueue {
     }
 
     /// Returns the offloads that are enabled on the queue.
-    pub(crate) fn offload(&self) -> Offload {
+    pub(crate) fn offload(&self) -> EnabledOffloads {
         self.offload
     }
 

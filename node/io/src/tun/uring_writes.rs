@@ -30,9 +30,9 @@ const MAX_IOVECS: usize = CAPACITY + MAX_WRITES;
 static UNAVAILABLE_LOGGED: Once = Once::new();
 
 /// An io_uring with its pending writes, for a TUN queue that uses virtio-net headers.
-pub(crate) struct WriteRing {
+pub(crate) struct UringWriter {
     ring: IoUring,
-    writes: Vec<Write>,
+    writes: Vec<PendingTunWrite>,
     /// Ranges of the packets' pieces in the caller's buffer.
     places: Vec<Range<usize>>,
     /// The iovecs for the kernel, rebuilt before each system call.
@@ -40,7 +40,7 @@ pub(crate) struct WriteRing {
     broken: bool,
 }
 
-struct Write {
+struct PendingTunWrite {
     header: [u8; VNET_HEADER],
     /// Range of this write's pieces in `places`.
     places: Range<usize>,
@@ -48,7 +48,7 @@ struct Write {
     packets: usize,
 }
 
-impl Write {
+impl PendingTunWrite {
     /// Returns the range of iovecs for the write at index `at`. Every write has one iovec per piece, and one
     /// for its header.
     fn vectors(&self, at: usize) -> Range<usize> {
@@ -70,7 +70,7 @@ impl std::ops::AddAssign for WriteCounts {
     }
 }
 
-impl WriteRing {
+impl UringWriter {
     /// Creates the ring. Returns `None`, and logs this once, if io_uring is unsupported or forbidden.
     pub(crate) fn open() -> Option<Self> {
         Self::new()
@@ -104,16 +104,16 @@ impl WriteRing {
         self.broken
     }
 
-    /// Whether [`WriteRing::write`] must come before `large` is added.
+    /// Whether [`UringWriter::write`] must come before `large` is added.
     pub(crate) fn is_full(&self, large: &CoalescedPacket<'_>) -> bool {
         self.writes.len() == MAX_WRITES || self.places.len() + large.packets > CAPACITY
     }
 
-    /// Adds a packet. Its pieces must be in the buffer that is later passed to [`WriteRing::write`].
+    /// Adds a packet. Its pieces must be in the buffer that is later passed to [`UringWriter::write`].
     pub(crate) fn add(&mut self, large: &CoalescedPacket<'_>) {
         let start = self.places.len();
         self.places.extend(large.pieces());
-        self.writes.push(Write {
+        self.writes.push(PendingTunWrite {
             header: large.header.encode(),
             places: start..self.places.len(),
             packets: large.packets,
@@ -224,7 +224,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::tun::Offload;
+    use crate::tun::EnabledOffloads;
 
     fn pair() -> (TunQueue, OwnedFd) {
         let (tun, core) = socketpair(
@@ -234,9 +234,9 @@ mod tests {
             SockFlag::SOCK_NONBLOCK,
         )
         .expect("a pair");
-        let offload = Offload {
+        let offload = EnabledOffloads {
             header: true,
-            ..Offload::default()
+            ..EnabledOffloads::default()
         };
         (TunQueue::new(tun, offload), core)
     }
@@ -255,7 +255,7 @@ mod tests {
     }
 
     /// Writes `count` packets through the ring, in as many batches as needed.
-    fn write(ring: &mut WriteRing, tun: &TunQueue, count: usize) -> WriteCounts {
+    fn write(ring: &mut UringWriter, tun: &TunQueue, count: usize) -> WriteCounts {
         let (mut octets, mut coalescer) = packets(count);
         let mut written = WriteCounts::default();
         while let Some(large) = coalescer.take(&mut octets) {
@@ -268,8 +268,8 @@ mod tests {
         written
     }
 
-    fn ring() -> WriteRing {
-        WriteRing::new().expect("io_uring is permitted where the tests run")
+    fn ring() -> UringWriter {
+        UringWriter::new().expect("io_uring is permitted where the tests run")
     }
 
     #[test]
@@ -336,7 +336,7 @@ mod tests {
             .write(true)
             .open("/proc/thread-self/comm")
             .expect("procfs");
-        let (tun, mut ring) = (TunQueue::new(file.into(), Offload::default()), ring());
+        let (tun, mut ring) = (TunQueue::new(file.into(), EnabledOffloads::default()), ring());
         let expected = WriteCounts { taken: 5, refused: 0 };
         assert_eq!(write(&mut ring, &tun, 5), expected);
         assert!(ring.is_broken());

@@ -10,7 +10,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use super::nic_health::ProbeResult;
-use super::ports::Ports;
+use super::ports::NicAttachments;
 use crate::clock;
 
 /// Number of requests to each next hop.
@@ -27,7 +27,7 @@ const BROADCAST: [u8; 6] = [0xff; 6];
 
 /// An ARP request to a next hop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Request {
+pub struct ArpRequest {
     pub vlan: Option<u16>,
     /// The addresses of the interface that leads to the next hop.
     pub own_mac: [u8; 6],
@@ -37,7 +37,7 @@ pub struct Request {
     pub next_hop: Ipv4Addr,
 }
 
-impl Request {
+impl ArpRequest {
     pub fn frame(&self) -> Vec<u8> {
         let mut frame = [self.next_hop_mac.unwrap_or(BROADCAST), self.own_mac].concat();
         if let Some(vlan) = self.vlan {
@@ -59,7 +59,7 @@ impl Request {
 ///
 /// # Errors
 /// The kernel refused to send the requests.
-pub fn test(ports: &mut Ports, card: u32, requests: &[Request]) -> io::Result<ProbeResult> {
+pub fn test(ports: &mut NicAttachments, card: u32, requests: &[ArpRequest]) -> io::Result<ProbeResult> {
     let Some(first) = requests.first() else {
         return Ok(ProbeResult::NoNextHop);
     };
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_request_comes_from_our_own_address() {
-        let request = Request {
+        let request = ArpRequest {
             vlan: None,
             own_mac: [2, 0, 0, 0, 0, 9],
             own: [10, 0, 0, 9].into(),
@@ -105,7 +105,7 @@ mod tests {
             plain[22..42],
             [2, 0, 0, 0, 0, 9, 10, 0, 0, 9, 0, 0, 0, 0, 0, 0, 10, 0, 0, 1]
         );
-        let tagged = Request {
+        let tagged = ArpRequest {
             vlan: Some(300),
             next_hop_mac: Some([4; 6]),
             ..request

@@ -6,10 +6,10 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::active_addresses::ActiveAddresses;
-use super::arp_probe::Request;
+use super::arp_probe::ArpRequest;
 use super::configured_addresses::ConfiguredAddresses;
 use super::neighbours::NextHop;
-use super::nic_selection::{EgressInterface, NetworkSide};
+use super::nic_selection::{EgressInterface, LacOrInternetRoutes};
 use crate::netlink::{Hop, INTERNET, INTERNET6, InterfaceAddress, Link, Neighbour, Netlink};
 
 /// Maximum number of next hops to probe in one test of a NIC.
@@ -23,7 +23,7 @@ pub struct HostNetwork {
     /// The kernel's neighbour table.
     pub neighbours: Vec<Neighbour>,
     /// The routes to the LACs that have tunnels, and to the internet.
-    pub sides: [NetworkSide; 2],
+    pub sides: [LacOrInternetRoutes; 2],
     /// The interfaces of the routes to the configured LACs and routers.
     pub expected: BTreeSet<u32>,
     /// The gateways of all these routes, and the directly connected LACs with tunnels. Next hops in use come
@@ -35,7 +35,7 @@ pub struct HostNetwork {
 }
 
 /// Looks up routes and collects their next hops.
-struct Routes {
+struct RouteResolver {
     netlink: Netlink,
     next_hops: Vec<NextHop>,
 }
@@ -47,7 +47,7 @@ impl HostNetwork {
     /// # Errors
     /// The kernel was too busy to answer.
     pub fn read(callers: &ActiveAddresses, expected: &ConfiguredAddresses, tun: u32) -> io::Result<Self> {
-        let mut routes = Routes {
+        let mut routes = RouteResolver {
             netlink: Netlink::open()?,
             next_hops: Vec::new(),
         };
@@ -72,13 +72,13 @@ impl HostNetwork {
         for config in expected.lac_side.iter().chain(internet) {
             configured.extend(routes.find_network(None, None, *config)?);
         }
-        let Routes {
+        let RouteResolver {
             mut netlink,
             mut next_hops,
         } = routes;
         let mut seen = BTreeSet::new();
         next_hops.retain(|next_hop| seen.insert(*next_hop));
-        let side = |name, hops, is_in_use| NetworkSide {
+        let side = |name, hops, is_in_use| LacOrInternetRoutes {
             name,
             hops,
             is_in_use,
@@ -116,7 +116,7 @@ impl HostNetwork {
     }
 
     /// Builds the ARP requests that test these egress interfaces.
-    pub fn probes(&self, exits: &[EgressInterface]) -> Vec<Request> {
+    pub fn probes(&self, exits: &[EgressInterface]) -> Vec<ArpRequest> {
         let request = |next_hop: &NextHop| {
             let exit = exits.iter().find(|exit| exit.interface == next_hop.interface)?;
             let IpAddr::V4(address) = next_hop.address else {
@@ -126,7 +126,7 @@ impl HostNetwork {
                 .neighbours
                 .iter()
                 .find(|known| NextHop::of(known) == *next_hop);
-            Some(Request {
+            Some(ArpRequest {
                 vlan: exit.vlan,
                 own_mac: self.link(exit.interface)?.address?,
                 own: self.own_address(exit.interface, address)?,
@@ -150,7 +150,7 @@ impl HostNetwork {
     }
 }
 
-impl Routes {
+impl RouteResolver {
     /// Looks up the route to a host that is known to exist. A directly connected host is its own next hop.
     fn find_host(&mut self, from: Option<IpAddr>, host: IpAddr) -> io::Result<Vec<Hop>> {
         let hops = self.netlink.find_hops(from, None, host)?;

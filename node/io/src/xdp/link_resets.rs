@@ -16,20 +16,20 @@ const RESET_ON_REPLACE: [&str; 1] = ["bnxt_en"];
 
 /// Whether a poll may attach the program to a NIC whose driver resets the link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Resets {
+pub enum LinkResetPolicy {
     Allowed,
     Forbidden,
 }
 
 /// The interfaces whose link was up before a reset, including bonds, their members and VLANs.
 #[derive(Debug)]
-pub struct LinkSnapshot {
+pub struct LinksBeforeReset {
     before: BTreeSet<u32>,
     /// The NICs that were reset.
     pub reset: Vec<String>,
 }
 
-impl LinkSnapshot {
+impl LinksBeforeReset {
     pub(super) fn capture() -> Self {
         let up = links().into_iter().filter(|link| link.has_carrier);
         Self {

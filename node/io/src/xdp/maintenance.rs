@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use holdfast_dataplane::SessionShared;
-use holdfast_dataplane::counters::XdpSlots;
+use holdfast_dataplane::SharedSessionState;
+use holdfast_dataplane::counters::SessionXdpSlots;
 
 use super::program::wait_for_packets;
-use super::{FastPathInner, MapState, lock};
+use super::{BpfMapState, FastPathInner, lock};
 use crate::clock;
 
 /// Interval for renewing the lease and reclaiming retired slots.
@@ -27,20 +27,20 @@ const WAITING_PER_ROUND: usize = 1_024;
 const FREED_PER_LOCK: usize = 256;
 
 /// Indexed by slot pair, so that a scan reads the slots in memory order. This thread keeps its own list,
-/// because holding the [`MapState`] lock for a long scan would block the session table's thread.
+/// because holding the [`BpfMapState`] lock for a long scan would block the session table's thread.
 type ActivityTrackers = Vec<Option<ActivityTracker>>;
 
 /// Detects upstream traffic of the session in one slot pair.
 pub(super) struct ActivityTracker {
     tunnel: u16,
-    shared: Arc<SessionShared>,
+    shared: Arc<SharedSessionState>,
     /// The upstream packet counter. `seen` is its value at the last poll.
     packets: &'static AtomicU64,
     seen: u64,
 }
 
 impl ActivityTracker {
-    pub(super) fn new(tunnel: u16, shared: Arc<SessionShared>, slots: XdpSlots) -> Self {
+    pub(super) fn new(tunnel: u16, shared: Arc<SharedSessionState>, slots: SessionXdpSlots) -> Self {
         Self {
             tunnel,
             shared,
@@ -85,17 +85,17 @@ pub(super) fn run(seen: &Weak<FastPathInner>) {
     }
 }
 
-fn exclude_traced_sessions(shared: &FastPathInner, state: &mut MapState) {
+fn exclude_traced_sessions(shared: &FastPathInner, state: &mut BpfMapState) {
     let changes = state.plan.leave_out(&shared.tap.traced_sessions());
     state.apply_map_updates(changes);
 }
 
-fn install_waiting_sessions(state: &mut MapState) {
+fn install_waiting_sessions(state: &mut BpfMapState) {
     let changes = state.plan.take_waiting(WAITING_PER_ROUND);
     state.apply_map_updates(changes);
 }
 
-fn reclaim_retired(state: &Mutex<MapState>, watched: &mut ActivityTrackers) {
+fn reclaim_retired(state: &Mutex<BpfMapState>, watched: &mut ActivityTrackers) {
     let pairs = std::mem::take(&mut lock(state).retired);
     // Take `written` second, so that every retired pair is known to the list.
     let written = std::mem::take(&mut lock(state).written);
@@ -114,7 +114,7 @@ fn reclaim_retired(state: &Mutex<MapState>, watched: &mut ActivityTrackers) {
     }
     wait_for_packets();
     for pairs in pairs.chunks(FREED_PER_LOCK) {
-        SessionShared::fetch_for_totals(pairs.iter().map(|(_, shared)| &**shared));
+        SharedSessionState::fetch_for_totals(pairs.iter().map(|(_, shared)| &**shared));
         let mut state = lock(state);
         for (pair, shared) in pairs {
             shared.end_fast(*pair, state.kernel.slots(*pair));
@@ -129,7 +129,7 @@ fn reclaim_retired(state: &Mutex<MapState>, watched: &mut ActivityTrackers) {
 
 /// Updates the receive times of the sessions and tunnels with fast-path traffic, which the packet threads
 /// never see.
-fn record_activity(state: &Mutex<MapState>, watched: &mut ActivityTrackers, now_ms: u64) {
+fn record_activity(state: &Mutex<BpfMapState>, watched: &mut ActivityTrackers, now_ms: u64) {
     let tunnels: BTreeSet<_> = watched
         .iter_mut()
         .flatten()

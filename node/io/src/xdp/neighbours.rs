@@ -25,18 +25,18 @@ pub struct NextHop {
 }
 
 /// `struct macs` of `node/bpf/maps.h`: the source and the destination of a frame.
-type Macs = [[u8; 6]; 2];
+type MacPair = [[u8; 6]; 2];
 
 /// The BPF map of the last known MAC addresses of next hops.
 pub struct NeighbourCache {
-    map: HashMap<MapData, [u8; 20], Macs>,
-    copy: Entries,
+    map: HashMap<MapData, [u8; 20], MacPair>,
+    copy: NeighbourMapCopy,
 }
 
 /// A user-space copy of the map's contents.
 #[derive(Debug, Default)]
-struct Entries {
-    resolved: BTreeMap<NextHop, Macs>,
+struct NeighbourMapCopy {
+    resolved: BTreeMap<NextHop, MacPair>,
     /// Next hops that were resolved at the previous poll but not at the latest. They stay in the map while
     /// the kernel resolves them again.
     lapsed: BTreeSet<NextHop>,
@@ -69,7 +69,7 @@ impl NeighbourCache {
         let map = program.take_map("last_known").expect("the object has it");
         Ok(Self {
             map: map.try_into().map_err(load_error)?,
-            copy: Entries::default(),
+            copy: NeighbourMapCopy::default(),
         })
     }
 
@@ -110,9 +110,9 @@ impl NeighbourCache {
     }
 }
 
-impl Entries {
+impl NeighbourMapCopy {
     /// Takes the neighbours that are resolved now. Returns the entries to write and the entries to remove.
-    fn update(&mut self, now: BTreeMap<NextHop, Macs>) -> (Vec<(NextHop, Macs)>, Vec<NextHop>) {
+    fn update(&mut self, now: BTreeMap<NextHop, MacPair>) -> (Vec<(NextHop, MacPair)>, Vec<NextHop>) {
         let changed = now
             .iter()
             .filter(|(hop, macs)| self.resolved.get(hop) != Some(macs));
@@ -130,12 +130,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_removed_after_two_polls_without_it() {
+    fn neighbour_missing_from_two_polls_is_removed() {
         let hop = NextHop {
             interface: 2,
             address: [10, 0, 0, 1].into(),
         };
-        let mut entries = Entries::default();
+        let mut entries = NeighbourMapCopy::default();
         let mut poll = |mac: Option<u8>| {
             let (written, removed) =
                 entries.update(mac.map(|mac| (hop, [[mac; 6]; 2])).into_iter().collect());

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_opens_only_the_nics_that_were_open() {
+    fn only_previously_verified_nics_are_usable_before_the_first_probe() {
         let judge = |mut trial: NicHealth| trial.record_probe(&ProbeResult::NotYet, Some(true)).is_ok();
         assert_eq!(
             [NicHealth::already_verified(), NicHealth::default()].map(judge),
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_probe_the_last_answer_or_the_driver_decides() {
+    fn unprobeable_nic_is_usable_if_verified_before_or_driver_supported() {
         for asked in [ProbeResult::NoNextHop, ProbeResult::Refused("no".to_owned())] {
             let judge = |sends| NicHealth::default().record_probe(&asked, sends).is_ok();
             assert_eq!([Some(true), Some(false), None].map(judge), [true, false, false]);

@@ -12,13 +12,13 @@ use std::time::Duration;
 use super::active_addresses::ActiveAddresses;
 use super::bpf_link::XdpAttachment;
 use super::host_network::HostNetwork;
-use super::link_resets::{self, Resets};
+use super::link_resets::{self, LinkResetPolicy};
 use super::neighbours::NeighbourCache;
 use super::nic_health::{NicHealth, ProbeResult};
 use super::nic_selection::{self, EgressInterface};
-use super::ports::{LIKELY_CAUSES, Ports, index_of};
+use super::ports::{LIKELY_CAUSES, NicAttachments, index_of};
 use super::program::{FastPathError, format_error_chain};
-use super::trunks::{self, TrunkPorts, UsableTrunk};
+use super::trunks::{self, TrunkBpfMaps, UsableTrunk};
 use super::{ConfiguredAddresses, FastPathConfig, FastPathStatus, arp_probe, bypass_checks, driver_features};
 use crate::netlink::{Bond, Link};
 
@@ -42,8 +42,8 @@ pub struct NicMonitor {
     tun: String,
     tun_index: u32,
     simulates_resets: bool,
-    ports: Ports,
-    trunks: TrunkPorts,
+    ports: NicAttachments,
+    trunks: TrunkBpfMaps,
     last_known: NeighbourCache,
     /// The NICs that have the program.
     cards: BTreeMap<u32, MonitoredNic>,
@@ -76,7 +76,7 @@ struct AttachFailure {
 
 /// The NICs that need the program.
 #[derive(Debug)]
-struct Choice {
+struct SelectedNics {
     /// NICs that are listed, or that the routes to the tunnels' LACs and to the internet use.
     used: BTreeSet<u32>,
     /// NICs on which the configuration expects LACs or routers.
@@ -88,8 +88,8 @@ struct Choice {
 impl NicMonitor {
     pub fn new(
         config: FastPathConfig<'_>,
-        ports: Ports,
-        trunks: TrunkPorts,
+        ports: NicAttachments,
+        trunks: TrunkBpfMaps,
         last_known: NeighbourCache,
     ) -> Result<Self, FastPathError> {
         let inherit = |hook: &XdpAttachment| MonitoredNic {
@@ -120,9 +120,9 @@ impl NicMonitor {
     }
 
     /// Polls once. `None` if the kernel was too busy to answer, in which case nothing changes.
-    pub fn poll(&mut self, callers: &ActiveAddresses, resets: Resets) -> Option<FastPathStatus> {
+    pub fn poll(&mut self, callers: &ActiveAddresses, resets: LinkResetPolicy) -> Option<FastPathStatus> {
         // A starting process cannot wait for the next poll.
-        let is_urgent = self.ports.is_inherited() || resets == Resets::Allowed;
+        let is_urgent = self.ports.is_inherited() || resets == LinkResetPolicy::Allowed;
         let attempts = if is_urgent { FAILED_POLLS_MAX } else { 1 };
         let standing = (0..attempts).find_map(|_| self.reconcile(callers, resets))?;
         // Replace the inherited program last, so that the first packet in the new one finds its egress
@@ -178,7 +178,7 @@ impl NicMonitor {
         }
     }
 
-    fn reconcile(&mut self, callers: &ActiveAddresses, resets: Resets) -> Option<FastPathStatus> {
+    fn reconcile(&mut self, callers: &ActiveAddresses, resets: LinkResetPolicy) -> Option<FastPathStatus> {
         let around = HostNetwork::read(callers, &self.expected, self.tun_index).and_then(|around| {
             self.bypassed_setting(&around.links)
                 .map(|obstacle| (around, obstacle))
@@ -261,11 +261,12 @@ impl NicMonitor {
 
     /// Attaches the XDP program to the selected NICs. Selects again after each attempt, because one failure
     /// can make the program useless on the other NICs.
-    fn attach_all(&mut self, around: &HostNetwork, resets: Resets) -> Result<Choice, String> {
+    fn attach_all(&mut self, around: &HostNetwork, resets: LinkResetPolicy) -> Result<SelectedNics, String> {
         loop {
             let choice = self.choose(around)?;
-            let is_allowed =
-                |link: &&Link| resets == Resets::Allowed || !self.attach_resets_link(link, &around.links);
+            let is_allowed = |link: &&Link| {
+                resets == LinkResetPolicy::Allowed || !self.attach_resets_link(link, &around.links)
+            };
             let Some(link) = self.unattached_nics(&choice, around).find(is_allowed) else {
                 return Ok(choice);
             };
@@ -276,7 +277,7 @@ impl NicMonitor {
     /// The chosen NICs that do not have the program.
     fn unattached_nics<'a>(
         &self,
-        choice: &Choice,
+        choice: &SelectedNics,
         around: &'a HostNetwork,
     ) -> impl Iterator<Item = &'a Link> {
         let lacking = choice
@@ -286,14 +287,14 @@ impl NicMonitor {
         lacking.filter_map(|index| around.link(*index))
     }
 
-    fn choose(&self, around: &HostNetwork) -> Result<Choice, String> {
+    fn choose(&self, around: &HostNetwork) -> Result<SelectedNics, String> {
         let (links, unfit) = (&around.links, |card: &Link| {
             self.unusable_reason(card, &around.links)
         });
         let mut expected = BTreeSet::new();
         if !self.named.is_empty() {
             let (used, why) = nic_selection::listed_nics(&self.named, links, unfit);
-            return Ok(Choice { used, expected, why });
+            return Ok(SelectedNics { used, expected, why });
         }
         let (used, mut why) = (nic_selection::choose(&around.sides, links, unfit)?, None);
         // An address in `[node] listen` can be on the TUN or on the loopback interface.
@@ -306,7 +307,7 @@ impl NicMonitor {
                 Err(reason) => why = Some(reason),
             }
         }
-        Ok(Choice { used, expected, why })
+        Ok(SelectedNics { used, expected, why })
     }
 
     /// Why a NIC cannot be used, as far as that is known without a new attempt.
@@ -377,7 +378,7 @@ impl NicMonitor {
     }
 
     /// Opens every NIC that has the program and passes the test, so that a route can move to it at any time.
-    fn open_all(&mut self, around: &HostNetwork, choice: Choice) -> FastPathStatus {
+    fn open_all(&mut self, around: &HostNetwork, choice: SelectedNics) -> FastPathStatus {
         let pending: Vec<_> = self
             .unattached_nics(&choice, around)
             .map(|link| link.name.clone())
@@ -466,7 +467,7 @@ impl NicMonitor {
         }
     }
 
-    fn probe(&mut self, card: u32, requests: &[arp_probe::Request]) -> ProbeResult {
+    fn probe(&mut self, card: u32, requests: &[arp_probe::ArpRequest]) -> ProbeResult {
         // The previous program would count the replies, and the start must not wait.
         if self.ports.is_inherited() {
             return ProbeResult::NotYet;

@@ -30,7 +30,7 @@ const NOT_SHAPING: &[&str] = &[
 
 /// The routes to one side of the LNS: the LACs or the internet.
 #[derive(Debug)]
-pub struct NetworkSide {
+pub struct LacOrInternetRoutes {
     /// The name used in messages.
     pub name: &'static str,
     /// The next hops of the routes to this side.
@@ -56,7 +56,7 @@ pub struct EgressInterface {
 /// A side has routes, but none through a usable NIC. All packets then take the slow path, so the XDP program
 /// is useless on the other NICs.
 pub fn choose(
-    sides: &[NetworkSide],
+    sides: &[LacOrInternetRoutes],
     links: &[Link],
     unfit: impl Fn(&Link) -> Option<String>,
 ) -> Result<BTreeSet<u32>, String> {
@@ -300,8 +300,8 @@ mod tests {
         ]
     }
 
-    fn sides(lacs: &[u32], core: &[u32]) -> [NetworkSide; 2] {
-        let side = |name, interfaces: &[u32]| NetworkSide {
+    fn sides(lacs: &[u32], core: &[u32]) -> [LacOrInternetRoutes; 2] {
+        let side = |name, interfaces: &[u32]| LacOrInternetRoutes {
             name,
             is_in_use: true,
             hops: interfaces
@@ -319,8 +319,8 @@ mod tests {
     fn nics_are_selected_from_the_routes_to_lacs_and_internet() {
         let unfit = |link: &Link| (link.index == 3).then(|| "it is old".to_owned());
         const SHAPED: &str = "a tc qdisc (htb) shapes the traffic of vlan50; the fast path would bypass this";
-        type Case<'a> = (&'a [u32], &'a [u32], Result<&'a [u32], &'a str>);
-        let cases: [Case<'_>; 10] = [
+        type NicSelectionCase<'a> = (&'a [u32], &'a [u32], Result<&'a [u32], &'a str>);
+        let cases: [NicSelectionCase<'_>; 10] = [
             (&[2], &[12], Err(SHAPED)),
             (&[2], &[11], Ok(&[2, 11])),
             (&[2], &[2], Ok(&[2])),
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listed_vlan_lists_its_nic() {
+    fn configuring_a_vlan_or_bond_selects_its_underlying_nic() {
         let names = ["vlan10", "bond0"].map(str::to_owned);
         let listed = [2, 3, 11].map(|card| is_listed(card, &names, &links()));
         assert_eq!(listed, [true, false, true]);

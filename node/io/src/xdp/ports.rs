@@ -37,28 +37,28 @@ unsafe impl Pod for EgressEntry {}
 
 /// The XDP program's NIC attachments and interface maps. Dropping it detaches the program, unless another
 /// process holds the BPF links.
-pub struct Ports {
+pub struct NicAttachments {
     program: Ebpf,
     own: HashMap<MapData, u32, u64>,
     ports: DevMapHash<MapData>,
     exits: HashMap<MapData, u32, EgressEntry>,
     answers: HashMap<MapData, [u8; 4], u64>,
     needs_tun: Array<MapData, u32>,
-    attached: BTreeMap<u32, Attached>,
+    attached: BTreeMap<u32, AttachedNic>,
     /// Whether the BPF links in `attached` still run the program of the previous process.
     is_inherited: bool,
 }
 
 /// A NIC that has the XDP program attached.
-struct Attached {
+struct AttachedNic {
     hook: XdpAttachment,
     /// The ingress interfaces on which the program sees the NIC's frames. `address` is the NIC's MAC address.
     ears: Vec<u32>,
     address: Option<[u8; 6]>,
 }
 
-impl Attached {
-    /// The program passes all frames to the kernel until [`Ports::set_ingress`] is called.
+impl AttachedNic {
+    /// The program passes all frames to the kernel until [`NicAttachments::set_ingress`] is called.
     fn from_attachment(hook: XdpAttachment) -> Self {
         Self {
             hook,
@@ -68,7 +68,7 @@ impl Attached {
     }
 }
 
-impl Ports {
+impl NicAttachments {
     /// Takes the program from `kernel`. The `inherited` BPF links run the previous process's program until
     /// [`Self::replace_inherited`].
     pub fn take(kernel: &mut XdpProgram, inherited: Vec<XdpAttachment>) -> Result<Self, FastPathError> {
@@ -85,7 +85,7 @@ impl Ports {
             is_inherited: !inherited.is_empty(),
             attached: inherited
                 .into_iter()
-                .map(|hook| (hook.card, Attached::from_attachment(hook)))
+                .map(|hook| (hook.card, AttachedNic::from_attachment(hook)))
                 .collect(),
         })
     }
@@ -132,7 +132,7 @@ impl Ports {
     /// Why the kernel or the driver refuses.
     pub fn attach(&mut self, card: u32) -> Result<(), String> {
         let hook = XdpAttachment::new(card, self.descriptor()).map_err(explain_attach_error)?;
-        self.attached.insert(card, Attached::from_attachment(hook));
+        self.attached.insert(card, AttachedNic::from_attachment(hook));
         Ok(())
     }
 
@@ -300,7 +300,7 @@ impl XdpProgram {
     pub fn attach(&mut self, interfaces: &[String]) -> Result<Vec<XdpAttachment>, String> {
         let links = crate::netlink::Netlink::open().and_then(|mut netlink| netlink.links());
         let links = links.map_err(|error| error.to_string())?;
-        let mut ports = Ports::take(self, Vec::new()).map_err(|error| error.to_string())?;
+        let mut ports = NicAttachments::take(self, Vec::new()).map_err(|error| error.to_string())?;
         for link in links.iter().filter(|link| interfaces.contains(&link.name)) {
             ports.attach(link.index)?;
             ports.set_ingress(

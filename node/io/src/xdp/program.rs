@@ -14,20 +14,20 @@ use aya::programs::Xdp;
 use aya::{Ebpf, EbpfLoader, Pod, include_bytes_aligned};
 use holdfast_cluster::limits::{ADDRESSES_PER_SESSION_MAX, SESSIONS_MAX};
 use holdfast_config::values::networks::ROUTES_MAX;
-use holdfast_dataplane::counters::{XdpSlot, XdpSlots};
+use holdfast_dataplane::counters::{SessionXdpSlots, XdpFlowSlot};
 use holdfast_dataplane::ledger::CacheLine;
-use holdfast_dataplane::protect::Protected;
+use holdfast_dataplane::protect::ProtectedAddresses;
 use holdfast_dataplane::rate::XdpAggregates;
 use holdfast_dataplane::xdp::{
-    CircuitKey, FlowEntry, FlowEntryPair, Ipv6Endpoints, MapUpdate, OUTER6, RuleList, V3HeaderFields,
-    VERSION_3,
+    FlowEntry, FlowEntryPair, Ipv6Endpoints, MapUpdate, OUTER6, RuleList, V3HeaderFields, VERSION_3,
+    XdpPseudowireKey,
 };
 use ipnet::IpNet;
 
 use super::FastPathConfig;
 use super::ports::index_of;
-use super::rings::Rings;
-use crate::shared_memory::Mapping;
+use super::rings::RingBufferMaps;
+use crate::shared_memory::SharedMapping;
 
 /// The BPF object file, compiled by `node/bpf/build.sh`.
 pub(super) static OBJECT: &[u8] = include_bytes_aligned!("../../../bpf/fast.bpf.o");
@@ -70,7 +70,7 @@ const LAST_KNOWN: u32 = ONWARD_TO + 1;
 
 /// The XDP program's packet counters since it was loaded.
 #[derive(Clone, Debug, Default)]
-pub struct OutcomeCounters {
+pub struct XdpPacketCounters {
     /// Packets per outcome, in the order of [`OUTCOMES`].
     pub outcomes: Vec<u64>,
     /// Packets forwarded from subscribers. As on the slow path, tunnel-switched packets are included in both
@@ -80,7 +80,7 @@ pub struct OutcomeCounters {
     pub down: u64,
 }
 
-impl OutcomeCounters {
+impl XdpPacketCounters {
     /// The packets with this outcome.
     ///
     /// # Panics
@@ -97,20 +97,20 @@ impl OutcomeCounters {
 /// A wrapper that lets aya copy a value into a map as raw bytes.
 #[derive(Clone, Copy)]
 #[repr(transparent)]
-struct Raw<T>(T);
+struct RawMapValue<T>(T);
 
 // SAFETY: the type consists of integers without padding, so any bit pattern is valid.
-unsafe impl Pod for Raw<Ipv6Endpoints> {}
+unsafe impl Pod for RawMapValue<Ipv6Endpoints> {}
 // SAFETY: the type consists of integers without padding, so any bit pattern is valid.
-unsafe impl Pod for Raw<V3HeaderFields> {}
+unsafe impl Pod for RawMapValue<V3HeaderFields> {}
 // SAFETY: the type consists of integers without padding, so any bit pattern is valid.
-unsafe impl Pod for Raw<RuleList> {}
+unsafe impl Pod for RawMapValue<RuleList> {}
 
 const LINE_WORDS: usize = size_of::<CacheLine>() / size_of::<u64>();
 
 /// Byte offset of the `traits` flags in a [`FlowEntry`].
 const TRAITS: usize = 28;
-const _: () = assert!(size_of::<XdpSlot>() == size_of::<FlowEntry>() && size_of::<FlowEntry>() == 64);
+const _: () = assert!(size_of::<XdpFlowSlot>() == size_of::<FlowEntry>() && size_of::<FlowEntry>() == 64);
 
 /// The reason why the fast path is unavailable.
 #[derive(Debug, thiserror::Error)]
@@ -146,7 +146,7 @@ pub(super) fn format_error_chain(error: impl std::error::Error) -> String {
 
 /// The maps that other processes access, including processes of other releases.
 #[derive(Clone, Debug)]
-pub struct Maps {
+pub struct SharedBpfMaps {
     /// The lease map. Its first word is the forwarding deadline, in nanoseconds since boot.
     pub lease: Arc<File>,
     /// The flow entries with their counters, in the format that [`holdfast_dataplane::ledger::read`] expects.
@@ -157,19 +157,19 @@ pub struct Maps {
 
 /// The loaded XDP program and its session maps.
 pub struct XdpProgram {
-    pub(super) maps: Maps,
-    /// `None` after [`super::ports::Ports`] has taken the program.
+    pub(super) maps: SharedBpfMaps,
+    /// `None` after [`super::ports::NicAttachments`] has taken the program.
     pub(super) program: Option<Ebpf>,
-    slots: &'static [XdpSlot],
-    /// One word for each slot: see [`XdpSlots::policed`].
+    slots: &'static [XdpFlowSlot],
+    /// One word for each slot: see [`SessionXdpSlots::policed`].
     policed: &'static [CacheLine],
     pub(super) aggregates: XdpAggregates,
     /// `None` after the rings have been opened.
-    pub(super) rings: Option<Rings>,
+    pub(super) rings: Option<RingBufferMaps>,
     memberships: Array<MapData, u32>,
-    ends6: HashMap<MapData, u32, Raw<Ipv6Endpoints>>,
-    extras: HashMap<MapData, u32, Raw<V3HeaderFields>>,
-    lists: Array<MapData, Raw<RuleList>>,
+    ends6: HashMap<MapData, u32, RawMapValue<Ipv6Endpoints>>,
+    extras: HashMap<MapData, u32, RawMapValue<V3HeaderFields>>,
+    lists: Array<MapData, RawMapValue<RuleList>>,
     list_of: Array<MapData, u32>,
     by_id: LookupMap,
     by_address: LookupMap,
@@ -206,7 +206,7 @@ impl XdpProgram {
         let (by_prefix4, by_prefix6, regions) = (take("by_prefix4"), take("by_prefix6"), take("regions"));
         let (lease, outcomes, extras) = (take("lease"), take("outcomes"), take("extras"));
         let protected = take("protected");
-        let maps = Maps {
+        let maps = SharedBpfMaps {
             lease: descriptor(&lease)?,
             slots: descriptor(&ways)?,
             lookups: [&by_id, &by_address, &by_prefix4, &by_prefix6]
@@ -234,7 +234,7 @@ impl XdpProgram {
             slots,
             policed,
             aggregates,
-            rings: Some(Rings::new(rings, &readers)?),
+            rings: Some(RingBufferMaps::new(rings, &readers)?),
             memberships: memberships.try_into().map_err(load_error)?,
             ends6: ends6.try_into().map_err(load_error)?,
             extras: extras.try_into().map_err(load_error)?,
@@ -261,8 +261,8 @@ impl XdpProgram {
     }
 
     /// Returns the memory-mapped counters and token buckets of a slot pair.
-    pub fn slots(&self, pair: u32) -> XdpSlots {
-        XdpSlots {
+    pub fn slots(&self, pair: u32) -> SessionXdpSlots {
+        SessionXdpSlots {
             directions: &self.slots.as_chunks().0[pair as usize],
             policed: self.policed(pair),
         }
@@ -296,11 +296,11 @@ impl XdpProgram {
     }
 
     /// The outcomes of all packets so far.
-    pub fn outcome_counts(&self) -> OutcomeCounters {
+    pub fn outcome_counts(&self) -> XdpPacketCounters {
         let mut all: Vec<u64> = (0..DOWN).map(|at| self.counter(at)).collect();
         let [up, down, onward] = [all[FAST as usize], self.counter(DOWN), self.counter(ONWARD_TO)];
         all[FAST as usize] = up + down + onward;
-        OutcomeCounters {
+        XdpPacketCounters {
             up: up + onward,
             down: down + onward,
             outcomes: all,
@@ -321,11 +321,11 @@ impl XdpProgram {
                 let key = Key::new(net.prefix_len().into(), net.network().octets());
                 set_prefix_key(&mut self.by_prefix6, &key, *slot)
             }
-            MapUpdate::Circuit(CircuitKey::Vlan(key), slot) => {
+            MapUpdate::Circuit(XdpPseudowireKey::Vlan(key), slot) => {
                 set_key(&mut self.by_vlan, key.to_ne_bytes(), *slot)
             }
-            MapUpdate::Circuit(CircuitKey::Peer(key), slot) => set_key(&mut self.by_peer, *key, *slot),
-            MapUpdate::List(at, list) => self.lists.set(*at, Raw(**list), 0),
+            MapUpdate::Circuit(XdpPseudowireKey::Peer(key), slot) => set_key(&mut self.by_peer, *key, *slot),
+            MapUpdate::List(at, list) => self.lists.set(*at, RawMapValue(**list), 0),
             MapUpdate::Filters(filters, list) => self.list_of.set(*filters, list, 0),
             MapUpdate::Protected(protected) => self.protect(protected),
             MapUpdate::Retire(..) | MapUpdate::RetireList(_) => Ok(()),
@@ -334,7 +334,7 @@ impl XdpProgram {
 
     /// Replaces the protected prefixes. Adds before it removes, so that an address that stays protected is
     /// never exposed in between.
-    fn protect(&mut self, protected: &Protected) -> Result<(), MapError> {
+    fn protect(&mut self, protected: &ProtectedAddresses) -> Result<(), MapError> {
         let key = |(bits, length): &(u128, u8)| Key::new((*length).into(), bits.to_be_bytes());
         let prefixes = protected.prefixes();
         for added in prefixes.difference(&self.protected_now) {
@@ -350,10 +350,10 @@ impl XdpProgram {
 
     fn write(&mut self, ways: &FlowEntryPair) -> Result<(), MapError> {
         if let Some(ends) = ways.ends {
-            self.ends6.insert(ways.pair(), Raw(ends), 0)?;
+            self.ends6.insert(ways.pair(), RawMapValue(ends), 0)?;
         }
         if let Some(extras) = ways.extras {
-            self.extras.insert(ways.pair(), Raw(extras), 0)?;
+            self.extras.insert(ways.pair(), RawMapValue(extras), 0)?;
         }
         if !ways.membership.is_empty() {
             self.memberships.set(ways.pair(), ways.membership.packed(), 0)?;
@@ -447,7 +447,7 @@ fn set_prefix_key<K: Pod>(
 
 /// Memory-maps the first `lines` cache lines of an array map for the lifetime of the process.
 pub(super) fn mapped(array: &Map, lines: usize) -> Result<&'static [CacheLine], FastPathError> {
-    let mapping = Mapping::of(&*descriptor(array)?, lines).map_err(load_error)?;
+    let mapping = SharedMapping::of(&*descriptor(array)?, lines).map_err(load_error)?;
     Ok(mapping.for_good())
 }
 
@@ -460,12 +460,12 @@ fn descriptor(map: &Map) -> Result<Arc<File>, FastPathError> {
 }
 
 /// Memory-maps the flow entries for the lifetime of the process.
-fn map_slots(ways: &File, pairs: u32) -> Result<&'static [XdpSlot], FastPathError> {
-    let lines = Mapping::of(ways, 2 * pairs as usize)
+fn map_slots(ways: &File, pairs: u32) -> Result<&'static [XdpFlowSlot], FastPathError> {
+    let lines = SharedMapping::of(ways, 2 * pairs as usize)
         .map_err(load_error)?
         .for_good();
     // SAFETY: a slot has the size of a cache line, and its fields are accessed only with atomic operations.
-    Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<XdpSlot>(), lines.len()) })
+    Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<XdpFlowSlot>(), lines.len()) })
 }
 
 /// Waits for an RCU grace period, after which no in-flight packet uses a removed map entry.
@@ -507,6 +507,6 @@ mod tests {
     #[test]
     #[should_panic(expected = "is not an outcome")]
     fn unknown_outcome_name_panics() {
-        OutcomeCounters::default().of("rate-up");
+        XdpPacketCounters::default().of("rate-up");
     }
 }

@@ -35,12 +35,12 @@ const PROMISE: Duration = Duration::from_millis(10);
 const GRACE: Duration = Duration::from_millis(2);
 
 /// The maps through which the XDP program finds the rings.
-pub(super) struct Rings {
+pub(super) struct RingBufferMaps {
     all: ArrayOfMaps<MapData, RingBuf<MapData>>,
     readers: &'static [CacheLine],
 }
 
-impl Rings {
+impl RingBufferMaps {
     pub(super) fn new(rings: Map, readers: &Map) -> Result<Self, FastPathError> {
         Ok(Self {
             all: rings.try_into().map_err(load_error)?,
@@ -50,19 +50,19 @@ impl Rings {
 
     /// Creates a ring for each packet thread, which takes an RCU grace period each. The program uses a ring
     /// after its first read.
-    pub(super) fn open(&mut self, threads: usize) -> Result<Vec<Ring>, FastPathError> {
+    pub(super) fn open(&mut self, threads: usize) -> Result<Vec<RingBufferReader>, FastPathError> {
         let open = |(number, CacheLine(words)): (u32, &'static CacheLine)| {
             let definition = aya_obj::Map::new_from_params(BPF_MAP_TYPE_RINGBUF as u32, 0, 0, RING_BYTES, 0);
             let map = MapData::create(definition, "ring", None).map_err(load_error)?;
             let records = RingBuf::try_from(Map::RingBuf(map)).map_err(load_error)?;
             self.all.set(number, &records, 0).map_err(load_error)?;
-            Ok(Ring {
+            Ok(RingBufferReader {
                 records,
                 polls_until: &words[POLLS_UNTIL],
                 last_packet: Duration::ZERO,
             })
         };
-        let rings: Vec<Ring> = (0..)
+        let rings: Vec<RingBufferReader> = (0..)
             .zip(self.readers)
             .take(threads)
             .map(open)
@@ -73,13 +73,13 @@ impl Rings {
 }
 
 /// A packet thread's end of its ring.
-pub(crate) struct Ring {
+pub(crate) struct RingBufferReader {
     records: RingBuf<MapData>,
     polls_until: &'static AtomicU64,
     last_packet: Duration,
 }
 
-impl Ring {
+impl RingBufferReader {
     /// Passes at most `limit` packets to `take`, and returns their number. `now` is the time since boot.
     pub(crate) fn read(&mut self, now: Duration, limit: usize, mut take: impl FnMut(&[u8])) -> usize {
         let mut count = 0;
@@ -119,7 +119,7 @@ impl Ring {
     }
 }
 
-impl AsFd for Ring {
+impl AsFd for RingBufferReader {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.records.as_fd()
     }

@@ -10,14 +10,14 @@ use std::process::Command;
 use std::sync::Arc;
 
 use etherparse::PacketBuilder;
-use holdfast_dataplane::uplink::ShardPolicy;
-use holdfast_dataplane::xdp::{MapUpdate, XdpPlanner};
-use holdfast_dataplane::{ForwardingTable, SessionEntry, SessionShared, TableUpdate, TunnelEntry};
+use holdfast_dataplane::uplink::ShardSettings;
+use holdfast_dataplane::xdp::{MapUpdate, XdpUpdateTranslator};
+use holdfast_dataplane::{ForwardingTable, SessionEntry, SharedSessionState, TableUpdate, TunnelEntry};
 use md5::{Digest, Md5};
 use nix::sched::{CloneFlags, unshare};
 
 use super::program::{OBJECT, XdpProgram, wait_for_packets};
-use super::{ConfiguredAddresses, FastPathConfig, RestartHandover, XdpAttachment};
+use super::{ConfiguredAddresses, FastPathConfig, XdpAttachment, XdpRestartState};
 use crate::samples::entries::tunnel;
 
 mod concurrent_updates;
@@ -45,7 +45,7 @@ const OWN: [u8; 6] = [2, 0, 0, 0, 0, 9];
 /// The MAC addresses of the LAC and of the core router.
 const LAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
 const ROUTER: [u8; 6] = [2, 0, 0, 0, 0, 2];
-const POLICY: ShardPolicy = ShardPolicy {
+const POLICY: ShardSettings = ShardSettings {
     shard: 0,
     shards: 1,
     own_address: std::net::Ipv4Addr::new(10, 0, 0, 254),
@@ -115,7 +115,8 @@ fn interfaces() -> [String; 2] {
     ["access", "core"].map(str::to_owned)
 }
 
-const CAPACITY: holdfast_dataplane::xdp::Capacity = holdfast_dataplane::xdp::Capacity::new(200_000);
+const CAPACITY: holdfast_dataplane::xdp::XdpSessionCapacity =
+    holdfast_dataplane::xdp::XdpSessionCapacity::new(200_000);
 
 /// Builds a configuration without a TUN device. Subscriber packets are routed as if they arrived on the
 /// access interface.
@@ -134,10 +135,10 @@ fn config<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> FastPathCon
 /// Test fixture: the XDP program and a slow-path forwarding table, which receive the same updates.
 struct XdpFixture {
     kernel: XdpProgram,
-    plan: XdpPlanner,
+    plan: XdpUpdateTranslator,
     table: ForwardingTable,
     /// Slot pairs that no map key points to any more.
-    retired: Vec<(u32, Arc<SessionShared>)>,
+    retired: Vec<(u32, Arc<SharedSessionState>)>,
     _hooks: Vec<XdpAttachment>,
 }
 
@@ -162,7 +163,7 @@ impl XdpFixture {
         Self {
             kernel,
             _hooks,
-            plan: XdpPlanner::new(&listen, CAPACITY).with_trunks(interfaces),
+            plan: XdpUpdateTranslator::new(&listen, CAPACITY).with_trunks(interfaces),
             table: ForwardingTable::new(&listen),
             retired: Vec::new(),
         }
@@ -231,7 +232,7 @@ fn ethernet(packet: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn the_object_was_compiled_from_this_source() {
+fn bpf_object_was_compiled_from_the_current_source() {
     let source = concat!(
         include_str!("../../../bpf/ethernet.h"),
         include_str!("../../../bpf/fast.h"),

@@ -15,7 +15,7 @@ use crate::netlink::Link;
 pub const TRUNKS_MAX: usize = 64;
 
 /// The fields of `struct trunk` in `node/bpf/fast.h`: number, port, MTU, and whether one pseudowire has the whole port.
-type Entry = [u32; 4];
+type TrunkMapEntry = [u32; 4];
 
 /// A trunk without any fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,17 +27,17 @@ pub struct UsableTrunk {
 }
 
 /// The BPF maps of the trunks.
-pub struct TrunkPorts {
+pub struct TrunkBpfMaps {
     /// The interfaces that may be trunks. The position of each is its number.
     names: Vec<String>,
     pub usable: Vec<UsableTrunk>,
-    trunks: Array<MapData, Entry>,
+    trunks: Array<MapData, TrunkMapEntry>,
     trunk_of: HashMap<MapData, u32, u32>,
     /// For each open NIC, its map entry and its ingress interfaces.
-    open: BTreeMap<u32, (Entry, Vec<u32>)>,
+    open: BTreeMap<u32, (TrunkMapEntry, Vec<u32>)>,
 }
 
-impl TrunkPorts {
+impl TrunkBpfMaps {
     /// Takes the maps from `kernel`.
     pub fn take(kernel: &mut XdpProgram, names: &[String]) -> Result<Self, FastPathError> {
         let program = kernel.program.as_mut().expect("it has not been taken yet");

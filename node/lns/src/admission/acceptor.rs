@@ -91,7 +91,7 @@ pub enum InitialMessage {
 
 /// Why an SCCRQ was rejected.
 #[derive(Debug)]
-pub enum Rejection {
+pub enum SccrqRejection {
     /// The message is dropped, because a reply is impossible or not allowed.
     Drop(&'static str),
     /// No profile allows this LAC.
@@ -121,7 +121,7 @@ pub fn parse_initial_message(
     datagram: &[u8],
     local: TunnelId,
     profile: impl Fn(&[u8]) -> Option<LacProfile>,
-) -> Result<InitialMessage, Rejection> {
+) -> Result<InitialMessage, SccrqRejection> {
     if let Some(opening) = Opening::of(datagram) {
         let known = opening.host_name().and_then(|name| profile(&name));
         if !opening.allows_fallback() || known.as_ref().is_some_and(|profile| profile.allows_v3) {
@@ -129,10 +129,10 @@ pub fn parse_initial_message(
         }
     }
     let Ok(Packet::Control(packet)) = header::decode(datagram) else {
-        return Err(Rejection::Drop("not a control message"));
+        return Err(SccrqRejection::Drop("not a control message"));
     };
     if packet.is_zlb() {
-        return Err(Rejection::Drop("ZLB with tunnel ID 0"));
+        return Err(SccrqRejection::Drop("ZLB with tunnel ID 0"));
     }
     // Two passes: the secret that unhides AVPs is found by the host name, which is never hidden.
     let known = Sccrq::peek_host_name(packet.body).and_then(profile);
@@ -143,26 +143,26 @@ pub fn parse_initial_message(
     let sccrq = match Message::decode(packet.body, &context) {
         // The SCCRQ is the first message of the control channel, so no Ns other than 0 could be acknowledged.
         Ok(Message::Sccrq(_)) if packet.header.ns != 0 => {
-            return Err(Rejection::Drop("SCCRQ whose Ns is not 0"));
+            return Err(SccrqRejection::Drop("SCCRQ whose Ns is not 0"));
         }
         Ok(Message::Sccrq(sccrq)) => sccrq,
         Ok(Message::StopCcn(stop)) => {
             let named = stop
                 .assigned_tunnel_id
                 .map(|id| InitialMessage::Stop(id.get().into()));
-            return named.ok_or(Rejection::Drop("StopCCN without an Assigned Tunnel ID"));
+            return named.ok_or(SccrqRejection::Drop("StopCCN without an Assigned Tunnel ID"));
         }
-        Ok(_) => return Err(Rejection::Drop("tunnel ID 0 in a message other than SCCRQ")),
+        Ok(_) => return Err(SccrqRejection::Drop("tunnel ID 0 in a message other than SCCRQ")),
         Err(fault) => {
             let refusal = Refusal::of_fault(local, &fault);
             return Err(refusal.map_or(
-                Rejection::Drop("malformed SCCRQ; if the LAC hides AVPs, check the tunnel secret"),
-                Rejection::Refused,
+                SccrqRejection::Drop("malformed SCCRQ; if the LAC hides AVPs, check the tunnel secret"),
+                SccrqRejection::Refused,
             ));
         }
     };
     match known.filter(|profile| profile.allowed) {
-        Some(profile) if !profile.allows_v2 => Err(Rejection::Refused(Refusal::new(
+        Some(profile) if !profile.allows_v2 => Err(SccrqRejection::Refused(Refusal::new(
             local,
             sccrq.assigned_tunnel_id,
             unsupported_version(3),
@@ -174,7 +174,7 @@ pub fn parse_initial_message(
             hash: hash(datagram),
             offers_ecn: Connection::offers_ecn(datagram),
         }))),
-        None => Err(Rejection::NotAllowed {
+        None => Err(SccrqRejection::NotAllowed {
             refusal: Refusal::new(local, sccrq.assigned_tunnel_id, unknown_lac()),
             host_name: sccrq.host_name,
         }),
@@ -186,9 +186,9 @@ fn parse_initial_message_v3(
     datagram: &[u8],
     local: TunnelId,
     known: Option<LacProfile>,
-) -> Result<InitialMessage, Rejection> {
-    const UNREADABLE: Rejection =
-        Rejection::Drop("malformed L2TPv3 SCCRQ, or another message without a Control Connection ID");
+) -> Result<InitialMessage, SccrqRejection> {
+    const UNREADABLE: SccrqRejection =
+        SccrqRejection::Drop("malformed L2TPv3 SCCRQ, or another message without a Control Connection ID");
     let secrets = known.as_ref().map(LacProfile::secrets).unwrap_or_default();
     let host_name = opening.host_name().unwrap_or_default();
     let read = opening.read(
@@ -205,16 +205,18 @@ fn parse_initial_message_v3(
     let refuse = |result| opening.refuse(local, &signer, result).ok_or(UNREADABLE);
     match (read, known.filter(|profile| profile.allowed)) {
         (Ok(v3::First::Stop(id)), _) => Ok(InitialMessage::Stop(id)),
-        (_, None) => Err(Rejection::NotAllowed {
+        (_, None) => Err(SccrqRejection::NotAllowed {
             refusal: refuse(unknown_lac())?,
             host_name,
         }),
-        (_, Some(profile)) if !profile.allows_v3 => Err(Rejection::Refused(refuse(unsupported_version(2))?)),
+        (_, Some(profile)) if !profile.allows_v3 => {
+            Err(SccrqRejection::Refused(refuse(unsupported_version(2))?))
+        }
         (Ok(v3::First::Request(request)), Some(profile))
             if profile.requires_digest && !request.is_authenticated() =>
         {
             let text = "message digest authentication is required";
-            Err(Rejection::Refused(refuse(ResultCode::with_error(
+            Err(SccrqRejection::Refused(refuse(ResultCode::with_error(
                 stop_result::NOT_AUTHORIZED,
                 error_code::NONE,
                 text,
@@ -230,8 +232,8 @@ fn parse_initial_message_v3(
                 offers_ecn: Connection::offers_ecn(datagram),
             })))
         }
-        (Err(v3::Rejection::Digest(error)), _) => Err(Rejection::Unauthentic { host_name, error }),
-        (Err(v3::Rejection::Refused(refusal)), _) => Err(Rejection::Refused(refusal)),
+        (Err(v3::Rejection::Digest(error)), _) => Err(SccrqRejection::Unauthentic { host_name, error }),
+        (Err(v3::Rejection::Refused(refusal)), _) => Err(SccrqRejection::Refused(refusal)),
         _ => Err(UNREADABLE),
     }
 }
@@ -259,13 +261,13 @@ pub fn first_row(
     candidate: &ValidatedSccrq,
     from: SocketAddr,
     to: SocketAddr,
-) -> Result<TunnelRow, Rejection> {
+) -> Result<TunnelRow, SccrqRejection> {
     let previous = candidate.profile.previous_secret.clone();
     let connection = match &candidate.v3 {
         Some(request) => Connection::respond_v3(settings, previous, now.monotonic, (local, fresh), request),
         None => Connection::respond(settings, now.monotonic, local, &candidate.sccrq),
     };
-    let mut connection = connection.map_err(Rejection::Refused)?;
+    let mut connection = connection.map_err(SccrqRejection::Refused)?;
     if candidate.offers_ecn {
         connection.offer_ecn();
     }
@@ -424,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn v_07_the_profile_decides_the_version() {
+    fn v_07_lac_profile_selects_the_l2tp_version() {
         let offer = |fallback| {
             let offer = v3::Offer {
                 digest: None,
@@ -445,7 +447,7 @@ mod tests {
             };
             match parse_initial_message(datagram, id(9), profile) {
                 Ok(InitialMessage::Request(candidate)) => Ok(2 + u8::from(candidate.v3.is_some())),
-                Err(Rejection::Refused(refusal)) => Err(refusal.result.result),
+                Err(SccrqRejection::Refused(refusal)) => Err(refusal.result.result),
                 other => panic!("{other:?}"),
             }
         };
@@ -501,7 +503,7 @@ mod tests {
         ));
         assert!(matches!(
             parse_initial_message(&v3_sccrq("s", None), id(9), strict),
-            Err(Rejection::Refused(_))
+            Err(SccrqRejection::Refused(_))
         ));
     }
 
@@ -512,7 +514,7 @@ mod tests {
             id(9),
             allow_any_lac(Some(Secret::new(secret))),
         ) {
-            Err(Rejection::Refused(refusal)) => refusal.octets,
+            Err(SccrqRejection::Refused(refusal)) => refusal.octets,
             other => panic!("{other:?}"),
         };
         assert_eq!(refusal("one"), refusal("two"));
@@ -520,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_row_holds_the_sccrp() {
+    fn new_tunnel_is_stored_with_its_unacknowledged_sccrp() {
         let row = row(0x2002, &request(&sccrq(0x1001, Settings::default())), LAC);
         assert_eq!((row.ns, row.nr), (1, 1));
         assert_eq!(row.unacknowledged.len(), 1);
@@ -529,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn s_12_s_13_another_id_or_another_port_is_another_tunnel() {
+    fn s_12_s_13_sccrq_with_a_different_id_or_port_opens_a_separate_tunnel() {
         let (first, second) = (
             sccrq(0x1001, Settings::default()),
             sccrq(0x1002, Settings::default()),
@@ -554,7 +556,7 @@ mod tests {
     }
 
     #[test]
-    fn s_19_challenge_without_a_secret_is_refused_before_any_proposal() {
+    fn s_19_challenge_without_a_secret_is_refused_before_storing_state() {
         let lac = Settings {
             secret: Some(Secret::new(b"secret")),
             challenge: Some([7; 16]),
@@ -570,7 +572,7 @@ mod tests {
             address(LAC),
             address(LNS),
         );
-        let Err(Rejection::Refused(refusal)) = refused else {
+        let Err(SccrqRejection::Refused(refusal)) = refused else {
             panic!("{refused:?}");
         };
         assert_eq!(refusal.result.result, stop_result::NOT_AUTHORIZED);
@@ -592,7 +594,7 @@ mod tests {
         let mut datagram = sccrq(0x1001, Settings::default());
         datagram[8..10].copy_from_slice(&5u16.to_be_bytes());
         let read = parse_initial_message(&datagram, id(9), allow_any_lac(None));
-        assert!(matches!(read, Err(Rejection::Drop(_))), "{read:?}");
+        assert!(matches!(read, Err(SccrqRejection::Drop(_))), "{read:?}");
     }
 
     #[test]
@@ -600,11 +602,11 @@ mod tests {
         let read_for = |datagram: &[u8]| parse_initial_message(datagram, id(9), |_| None);
         let unknown = read_for(&sccrq(0x1001, Settings::default()));
         assert!(
-            matches!(unknown, Err(Rejection::NotAllowed { .. })),
+            matches!(unknown, Err(SccrqRejection::NotAllowed { .. })),
             "{unknown:?}"
         );
         let zlb = [0xc8, 0x02, 0, 12, 0, 0, 0, 0, 0, 1, 0, 0];
-        assert!(matches!(read_for(&zlb), Err(Rejection::Drop(_))));
+        assert!(matches!(read_for(&zlb), Err(SccrqRejection::Drop(_))));
     }
 
     #[test]
@@ -627,6 +629,6 @@ mod tests {
             )
         };
         assert!(matches!(stop(Some(id(0x1001))), Ok(InitialMessage::Stop(peer)) if peer == 0x1001));
-        assert!(matches!(stop(None), Err(Rejection::Drop(_))));
+        assert!(matches!(stop(None), Err(SccrqRejection::Drop(_))));
     }
 }

@@ -35,13 +35,13 @@ pub const LINES_MAX: usize = 65_536;
 /// The login rate limits of all access lines. Lines are keyed by a hash that an attacker cannot predict.
 #[derive(Debug, Default)]
 pub struct LoginThrottle {
-    recent: HashMap<u64, RedialState>,
-    earlier: HashMap<u64, RedialState>,
+    recent: HashMap<u64, AccessLineCalls>,
+    earlier: HashMap<u64, AccessLineCalls>,
 }
 
 /// The recent calls of one access line.
 #[derive(Debug, Default)]
-struct RedialState {
+struct AccessLineCalls {
     pace: TokenBucket,
     /// Each active call holds a clone, so the reference count gives the number of calls.
     calls: Arc<()>,
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn redial_loop_is_throttled_without_delaying_other_lines() {
+    fn redial_loop_is_throttled_without_delaying_other_subscribers() {
         let mut redials = LoginThrottle::default();
         let of_one = login_times(&mut redials, "broken", s(100), s(200));
         assert!(of_one[4] < s(101), "{of_one:?}");
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn indistinguishable_lines_can_reconnect_together_repeatedly() {
+    fn subscribers_sharing_one_throttle_key_can_reconnect_together() {
         let mut redials = LoginThrottle::default();
         for wave in 0..LOGIN_BURST {
             let now = s(u64::from(wave));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn line_is_keyed_by_circuit_id_and_user_but_not_by_speed() {
+    fn throttle_key_uses_circuit_id_and_user_but_not_line_speed() {
         let mut redials = LoginThrottle::default();
         let row = |circuit: &[u8], speed: u8| SessionRow {
             line: [(1, circuit), (129, &[speed])]
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn tracked_lines_are_bounded_and_active_lines_are_not_evicted() {
+    fn throttle_table_is_bounded_and_keeps_active_subscribers() {
         let mut redials = LoginThrottle::default();
         for line in 0..3 * LINES_MAX {
             redials.register_login(line, s(1));

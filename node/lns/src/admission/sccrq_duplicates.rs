@@ -1,10 +1,10 @@
 //! Distinguishes a duplicate SCCRQ from the SCCRQ of a restarted LAC (S-10, S-11, S-13).
 //!
 //! An SCCRQ has no local tunnel ID, so it is identified by its source and the tunnel ID that the LAC assigned
-//! ([`PeerKey`]). An identical SCCRQ with the same key is a duplicate, which the tunnel's control channel
-//! acknowledges. A restarted LAC may reuse the key. Its SCCRQ then either differs, or keeps arriving although
-//! the tunnel is established. The new tunnel is accepted, but the old one is closed only when the new one is
-//! established, because an SCCRQ can be forged.
+//! ([`PeerAddressAndTunnelId`]). An identical SCCRQ with the same key is a duplicate, which the tunnel's
+//! control channel acknowledges. A restarted LAC may reuse the key. Its SCCRQ then either differs, or keeps
+//! arriving although the tunnel is established. The new tunnel is accepted, but the old one is closed only
+//! when the new one is established, because an SCCRQ can be forged.
 //!
 //! The caller maintains the index from keys to tunnels.
 
@@ -14,7 +14,7 @@ use holdfast_cluster::records::{TunnelRow, TunnelState};
 use holdfast_protocol::TunnelId;
 
 /// Identifies an SCCRQ: the peer's address and port, and the tunnel ID that it assigned (32 bits in L2TPv3).
-pub type PeerKey = (SocketAddr, u32);
+pub type PeerAddressAndTunnelId = (SocketAddr, u32);
 
 /// Duplicates of an SCCRQ that are tolerated after the SCCCN, because the network may reorder one.
 const LATE_DUPLICATES: u32 = 1;
@@ -31,9 +31,9 @@ pub enum RepeatedSccrq {
     Restarted,
 }
 
-/// The tunnel that currently holds a [`PeerKey`].
+/// The tunnel that currently holds a [`PeerAddressAndTunnelId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PeerKeyHolder {
+pub struct ExistingPeerTunnel {
     /// The local tunnel ID.
     pub tunnel: TunnelId,
     /// Hash of the tunnel's SCCRQ.
@@ -45,19 +45,19 @@ pub struct PeerKeyHolder {
     /// Duplicates of the SCCRQ received after the SCCCN.
     late: u32,
     /// The established tunnel that held the key before.
-    supersedes: Option<Superseded>,
+    supersedes: Option<SupersededTunnel>,
 }
 
 /// An established tunnel whose key a newer tunnel has taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Superseded {
+struct SupersededTunnel {
     tunnel: TunnelId,
     sccrq_hash: u64,
     created_ms: u64,
     late: u32,
 }
 
-impl PeerKeyHolder {
+impl ExistingPeerTunnel {
     /// Creates the entry for a tunnel that is about to be proposed.
     pub fn claimed(tunnel: TunnelId, sccrq_hash: u64, now_ms: u64) -> Self {
         Self {
@@ -109,7 +109,7 @@ impl PeerKeyHolder {
             return false;
         }
         *self = Self {
-            supersedes: Some(Superseded {
+            supersedes: Some(SupersededTunnel {
                 tunnel: self.tunnel,
                 sccrq_hash: self.sccrq_hash,
                 created_ms: self.created_ms,
@@ -173,12 +173,12 @@ mod tests {
         TunnelId::new(id).expect("not zero")
     }
 
-    fn half_open(id: u16, hash: u64) -> PeerKeyHolder {
-        PeerKeyHolder::claimed(tunnel(id), hash, 0)
+    fn half_open(id: u16, hash: u64) -> ExistingPeerTunnel {
+        ExistingPeerTunnel::claimed(tunnel(id), hash, 0)
     }
 
-    fn established(id: u16, hash: u64) -> PeerKeyHolder {
-        PeerKeyHolder {
+    fn established(id: u16, hash: u64) -> ExistingPeerTunnel {
+        ExistingPeerTunnel {
             established: true,
             ..half_open(id, hash)
         }
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn s_11_withdrawn_claim_restores_the_previous_holder() {
+    fn s_11_abandoned_replacement_tunnel_restores_the_previous_entry() {
         let mut known = established(1, 7);
         known.judge(7);
         let before = known;
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn s_11_superseded_tunnel_is_found_after_a_restart_in_either_order() {
         let old = established(9, 7);
-        let new = PeerKeyHolder {
+        let new = ExistingPeerTunnel {
             created_ms: 5,
             ..established(2, 8)
         };

@@ -57,7 +57,7 @@ pub struct PendingSccrq {
 /// The queue of SCCRQs that wait for admission. Messages are keyed by a hash that an attacker cannot predict.
 #[derive(Debug, Default)]
 pub struct SccrqQueue {
-    waiters: HashMap<u64, Entry>,
+    waiters: HashMap<u64, QueuedSccrq>,
     repeated: FairQueue,
     single: FairQueue,
     /// The first arrival time of each message, in a current and a previous generation.
@@ -65,7 +65,7 @@ pub struct SccrqQueue {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct QueuedSccrq {
     waiter: PendingSccrq,
     /// When the entry expires, unless the message is retransmitted.
     expires: Duration,
@@ -124,7 +124,7 @@ impl SccrqQueue {
             return false;
         }
         self.queue(is_repeated).push(waiter.from.ip(), digest);
-        let entry = Entry {
+        let entry = QueuedSccrq {
             waiter: waiter.clone(),
             expires,
             is_repeated,
@@ -216,7 +216,7 @@ impl SccrqQueue {
     }
 
     fn remove(&mut self, digest: u64) -> Option<PendingSccrq> {
-        let Entry {
+        let QueuedSccrq {
             waiter, is_repeated, ..
         } = self.waiters.remove(&digest)?;
         self.queue(is_repeated).remove(waiter.from.ip(), digest);

@@ -38,7 +38,7 @@ pub struct CachedAddresses {
 
 /// Whether the caller has to resolve the name now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lookup {
+pub enum DnsLookupDecision {
     /// The cache is fresh, or a lookup is running.
     NotNeeded,
     /// The caller must resolve the name and call [`DnsCache::handle_result`].
@@ -50,12 +50,12 @@ pub enum Lookup {
 /// Caches the addresses of DNS names, and limits concurrent lookups.
 #[derive(Debug, Default)]
 pub struct DnsCache {
-    entries: BTreeMap<Arc<str>, Entry>,
+    entries: BTreeMap<Arc<str>, DnsCacheEntry>,
     running: usize,
 }
 
 #[derive(Debug, Default)]
-struct Entry {
+struct DnsCacheEntry {
     addresses: Vec<IpAddr>,
     error: Option<String>,
     is_running: bool,
@@ -66,13 +66,13 @@ struct Entry {
 
 impl DnsCache {
     /// Starts a lookup if the name is unknown or its addresses are old.
-    pub fn refresh(&mut self, now: Duration, host: &Arc<str>) -> Lookup {
+    pub fn refresh(&mut self, now: Duration, host: &Arc<str>) -> DnsLookupDecision {
         let known = self.entries.get(host);
         if known.is_some_and(|entry| entry.is_running || now < entry.fresh_until) {
-            return Lookup::NotNeeded;
+            return DnsLookupDecision::NotNeeded;
         }
         if self.running >= LOOKUPS_MAX {
-            return Lookup::Deferred;
+            return DnsLookupDecision::Deferred;
         }
         if known.is_none() && self.entries.len() >= NAMES_MAX {
             self.evict();
@@ -80,7 +80,7 @@ impl DnsCache {
         let entry = self.entries.entry(host.clone()).or_default();
         (entry.is_running, entry.started) = (true, now);
         self.running += 1;
-        Lookup::Start
+        DnsLookupDecision::Start
     }
 
     /// Returns the cached result for `host`.
@@ -155,19 +155,19 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_resolved_once_and_again_when_it_is_old_or_has_failed() {
+    fn hostname_is_resolved_again_only_after_expiry_or_failure() {
         let (mut names, host) = (DnsCache::default(), Arc::from("lns.example"));
-        assert_eq!(names.refresh(at(0), &host), Lookup::Start);
-        assert_eq!(names.refresh(at(0), &host), Lookup::NotNeeded);
+        assert_eq!(names.refresh(at(0), &host), DnsLookupDecision::Start);
+        assert_eq!(names.refresh(at(0), &host), DnsLookupDecision::NotNeeded);
         assert!(names.answer(at(0), &host).is_pending);
         names.handle_result(at(0), &host, Ok(vec![A, A, [0, 0, 0, 0].into()]));
         assert_eq!(names.answer(at(0), &host).addresses, [A]);
-        assert_eq!(names.refresh(at(59), &host), Lookup::NotNeeded);
-        assert_eq!(names.refresh(at(60), &host), Lookup::Start);
+        assert_eq!(names.refresh(at(59), &host), DnsLookupDecision::NotNeeded);
+        assert_eq!(names.refresh(at(60), &host), DnsLookupDecision::Start);
         names.handle_result(at(60), &host, Ok(vec![A]));
         names.expire(&host);
-        assert_eq!(names.refresh(at(61), &host), Lookup::NotNeeded);
-        assert_eq!(names.refresh(at(62), &host), Lookup::Start);
+        assert_eq!(names.refresh(at(61), &host), DnsLookupDecision::NotNeeded);
+        assert_eq!(names.refresh(at(62), &host), DnsLookupDecision::Start);
     }
 
     #[test]
@@ -184,13 +184,16 @@ mod tests {
     }
 
     #[test]
-    fn lookups_and_names_are_limited() {
+    fn dns_lookups_and_cached_hostnames_are_bounded() {
         let mut names = DnsCache::default();
         let host = |number: usize| Arc::from(format!("lns{number}.example"));
         for number in 0..LOOKUPS_MAX {
-            assert_eq!(names.refresh(at(0), &host(number)), Lookup::Start);
+            assert_eq!(names.refresh(at(0), &host(number)), DnsLookupDecision::Start);
         }
-        assert_eq!(names.refresh(at(0), &host(LOOKUPS_MAX)), Lookup::Deferred);
+        assert_eq!(
+            names.refresh(at(0), &host(LOOKUPS_MAX)),
+            DnsLookupDecision::Deferred
+        );
         for number in 0..NAMES_MAX + 10 {
             names.refresh(at(1), &host(number));
             names.handle_result(at(1), &host(number), Ok(vec![A]));

@@ -13,7 +13,7 @@ const NAME_MAX: usize = 253;
 
 /// An LNS that can be dialled.
 #[derive(Clone, PartialEq, Eq)]
-pub enum Endpoint {
+pub enum LnsAddressOrHostname {
     /// An IP address and port.
     Address(SocketAddr),
     /// A DNS name, which is resolved when a tunnel is needed.
@@ -25,7 +25,7 @@ pub enum Endpoint {
     },
 }
 
-/// Why a text is not an [`Endpoint`].
+/// Why a text is not an [`LnsAddressOrHostname`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParseEndpointError {
     /// The text is neither an address nor a DNS name.
@@ -34,7 +34,7 @@ pub enum ParseEndpointError {
     NoDestination,
 }
 
-impl Endpoint {
+impl LnsAddressOrHostname {
     /// Returns the address, or `None` for a DNS name.
     pub fn address(&self) -> Option<SocketAddr> {
         match self {
@@ -60,7 +60,7 @@ impl Endpoint {
     }
 }
 
-impl FromStr for Endpoint {
+impl FromStr for LnsAddressOrHostname {
     type Err = ParseEndpointError;
 
     fn from_str(text: &str) -> Result<Self, ParseEndpointError> {
@@ -79,7 +79,7 @@ impl FromStr for Endpoint {
     }
 }
 
-impl Display for Endpoint {
+impl Display for LnsAddressOrHostname {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(address) => Display::fmt(address, f),
@@ -89,7 +89,7 @@ impl Display for Endpoint {
 }
 
 /// The same as [`Display`]: members compare digests of this text, and earlier releases print a plain address this way.
-impl Debug for Endpoint {
+impl Debug for LnsAddressOrHostname {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         Display::fmt(self, f)
     }
@@ -119,12 +119,12 @@ pub fn is_host_name(text: &str) -> bool {
             .is_some_and(|last| last.contains(|c: char| c.is_ascii_alphabetic()))
 }
 
-fn parse_dns_endpoint(text: &str) -> Option<Endpoint> {
+fn parse_dns_endpoint(text: &str) -> Option<LnsAddressOrHostname> {
     let (host, port) = match text.split_once(':') {
         Some((host, port)) => (host, port.parse().ok()?),
         None => (text, UDP_PORT),
     };
-    is_host_name(host).then(|| Endpoint::Name {
+    is_host_name(host).then(|| LnsAddressOrHostname::Name {
         host: host.to_ascii_lowercase().into(),
         port,
     })
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parses_addresses_and_names_with_and_without_a_port() {
+    fn parses_addresses_and_hostnames_with_and_without_a_port() {
         for (text, expected) in [
             ("192.0.2.1", Ok("192.0.2.1:1701")),
             ("192.0.2.1:1702", Ok("192.0.2.1:1702")),
@@ -152,7 +152,9 @@ mod tests {
             ("224.0.0.1", Err(ParseEndpointError::NoDestination)),
             ("lns.example:0", Err(ParseEndpointError::NoDestination)),
         ] {
-            let parsed = text.parse::<Endpoint>().map(|endpoint| endpoint.to_string());
+            let parsed = text
+                .parse::<LnsAddressOrHostname>()
+                .map(|endpoint| endpoint.to_string());
             assert_eq!(parsed, expected.map(str::to_owned), "{text}");
         }
     }

@@ -10,7 +10,7 @@ use holdfast_cluster::records::Reason;
 use holdfast_protocol::{Secret, TunnelId};
 
 use crate::dialling::dns_cache::DnsCache;
-use crate::subscriber_profile::Priority;
+use crate::subscriber_profile::LnsPriority;
 
 /// How long an LNS that did not answer is tried last.
 const UNRESPONSIVE_PENALTY: Duration = Duration::from_secs(30);
@@ -32,14 +32,14 @@ pub type TunnelCredentials = (Option<Secret>, Option<String>);
 
 /// What sessions must have in common to share a tunnel.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Destination {
+pub struct TunnelDestination {
     name: String,
     address: SocketAddr,
     /// A hash of the [`TunnelCredentials`].
     credentials: u64,
 }
 
-impl Destination {
+impl TunnelDestination {
     /// `name` is that of a `[[forward]]` or `[[site]]`, or is made from a Tunnel-Assignment-ID.
     pub fn new(name: &str, address: SocketAddr, (secret, host_name): &TunnelCredentials) -> Self {
         let mut hasher = DefaultHasher::new();
@@ -63,9 +63,9 @@ pub struct EndpointHealth {
     chosen: BTreeMap<SocketAddr, u64>,
     choices: u64,
     /// The end and the reason of each destination's hold-down.
-    refused: BTreeMap<Destination, (Duration, Reason)>,
+    refused: BTreeMap<TunnelDestination, (Duration, Reason)>,
     /// The tunnel that was most recently proposed for each destination, and when.
-    opening: BTreeMap<Destination, (Duration, TunnelId)>,
+    opening: BTreeMap<TunnelDestination, (Duration, TunnelId)>,
     /// Tunnels that this process has opened. The tunnel ID space bounds the map.
     opened: BTreeMap<TunnelId, OpenedTunnel>,
     /// When each tunnel stops getting new calls, unless its peer answers first.
@@ -74,7 +74,7 @@ pub struct EndpointHealth {
 
 #[derive(Debug)]
 struct OpenedTunnel {
-    destination: Destination,
+    destination: TunnelDestination,
     offer: TunnelCredentials,
     at: Duration,
     has_answered_a_call: bool,
@@ -88,7 +88,7 @@ impl EndpointHealth {
         &mut self,
         now: Duration,
         lnss: &mut [T],
-        place: impl Fn(&T) -> (Priority, Option<SocketAddr>),
+        place: impl Fn(&T) -> (LnsPriority, Option<SocketAddr>),
     ) {
         lnss.sort_by_key(|lns| {
             let (priority, address) = place(lns);
@@ -107,13 +107,13 @@ impl EndpointHealth {
     }
 
     /// Returns the reason for the LNS's last refusal, if the destination is still in hold-down.
-    pub fn refusal(&self, now: Duration, destination: &Destination) -> Option<&Reason> {
+    pub fn refusal(&self, now: Duration, destination: &TunnelDestination) -> Option<&Reason> {
         let (until, reason) = self.refused.get(destination)?;
         (now < *until).then_some(reason)
     }
 
     /// The tunnel that was just proposed for this destination. Sessions wait for it instead of opening one each.
-    pub fn opening(&self, now: Duration, destination: &Destination) -> Option<TunnelId> {
+    pub fn opening(&self, now: Duration, destination: &TunnelDestination) -> Option<TunnelId> {
         let (since, tunnel) = self.opening.get(destination)?;
         (now < *since + PROPOSAL_TIMEOUT).then_some(*tunnel)
     }
@@ -123,7 +123,7 @@ impl EndpointHealth {
         &mut self,
         now: Duration,
         tunnel: TunnelId,
-        destination: Destination,
+        destination: TunnelDestination,
         offer: TunnelCredentials,
     ) {
         self.opening
@@ -146,7 +146,7 @@ impl EndpointHealth {
     }
 
     /// Whether this process opened the tunnel for exactly this destination.
-    pub fn was_opened_for(&self, tunnel: TunnelId, destination: &Destination) -> bool {
+    pub fn was_opened_for(&self, tunnel: TunnelId, destination: &TunnelDestination) -> bool {
         let opened = self.opened.get(&tunnel);
         opened.is_some_and(|opened| opened.destination == *destination)
     }
@@ -171,7 +171,7 @@ impl EndpointHealth {
 
     /// Records that the LNS has accepted or refused a call in this tunnel, which proves that the tunnel
     /// works.
-    pub fn note_answer(&mut self, tunnel: TunnelId, destination: &Destination) {
+    pub fn note_answer(&mut self, tunnel: TunnelId, destination: &TunnelDestination) {
         self.silent.remove(&destination.address);
         self.refused.remove(destination);
         if let Some(opened) = self.opened.get_mut(&tunnel) {
@@ -222,15 +222,15 @@ mod tests {
         ([192, 0, 2, last], 1701).into()
     }
 
-    fn destination(last: u8, secret: &str) -> Destination {
-        Destination::new("shop", address(last), &(Some(Secret::new(secret)), None))
+    fn destination(last: u8, secret: &str) -> TunnelDestination {
+        TunnelDestination::new("shop", address(last), &(Some(Secret::new(secret)), None))
     }
 
     /// `lnss` are pairs of a preference and the last byte of an address.
     fn order(endpoints: &mut EndpointHealth, seconds: u64, lnss: &[(u32, u8)]) -> Vec<u8> {
         let mut lnss = lnss.to_vec();
         endpoints.sort(at(seconds), &mut lnss, |&(preference, last)| {
-            (Priority { preference, group: 0 }, Some(address(last)))
+            (LnsPriority { preference, group: 0 }, Some(address(last)))
         });
         lnss.into_iter().map(|(_, last)| last).collect()
     }
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_tunnel_holds_down_only_the_same_credentials() {
+    fn refused_tunnel_backs_off_redialling_only_for_the_same_credentials() {
         let (mut endpoints, wrong) = (EndpointHealth::default(), destination(1, "wrong"));
         for (now, until) in [(0, 5), (5, 15), (15, 25)] {
             endpoints.note_opening(at(now), TUNNEL, wrong.clone(), TunnelCredentials::default());
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn an_lns_that_closes_a_used_or_an_old_tunnel_is_dialled_again_at_once() {
+    fn close_of_a_used_or_long_lived_tunnel_causes_no_redial_backoff() {
         let (mut endpoints, lns) = (EndpointHealth::default(), destination(1, "s"));
         endpoints.note_opening(at(0), TUNNEL, lns.clone(), TunnelCredentials::default());
         endpoints.note_answer(TUNNEL, &lns);
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tables_are_bounded() {
+    fn endpoint_health_tables_are_bounded() {
         let mut endpoints = EndpointHealth::default();
         for port in 1..=ENTRIES_MAX as u16 + 10 {
             endpoints.note_silent(Duration::from_millis(port.into()), ([192, 0, 2, 1], port).into());

@@ -2,7 +2,7 @@
 
 /// An IPv6 event that is counted in the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Counter {
+pub enum Ipv6Counter {
     /// A Router Advertisement was sent.
     RouterAdvertisements,
     /// A Router Solicitation was received.

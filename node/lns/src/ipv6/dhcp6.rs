@@ -26,7 +26,7 @@ use std::net::Ipv6Addr;
 
 use ipnet::Ipv6Net;
 
-use self::options::{Options, Writer, code, status};
+use self::options::{MessageBuilder, Options, code, status};
 use super::ra::{PREFERRED_LIFETIME_S, VALID_LIFETIME_S};
 
 pub use client::Client;
@@ -81,7 +81,7 @@ pub struct Server<'a> {
 
 /// Why a message is discarded without a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Discard {
+pub enum DiscardReason {
     /// The message cannot be parsed.
     Malformed,
     /// The message is for another server, comes from a server, lacks a required identifier, has a forbidden
@@ -91,7 +91,7 @@ pub enum Discard {
 
 /// An identity association of a request.
 #[derive(Clone, Copy, Debug)]
-struct Association<'a> {
+struct IdentityAssociation<'a> {
     code: u16,
     id: [u8; 4],
     options: Options<'a>,
@@ -111,15 +111,15 @@ struct Request<'a> {
 ///
 /// # Errors
 /// The message must be discarded without a reply.
-pub fn build_reply(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, Discard> {
-    let request = Request::parse(octets).ok_or(Discard::Malformed)?;
+pub fn build_reply(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, DiscardReason> {
+    let request = Request::parse(octets).ok_or(DiscardReason::Malformed)?;
     request.check_identifiers(server)?;
     let rapid = request.kind == message::SOLICIT && request.options.find(code::RAPID_COMMIT).is_some();
     let kind = match request.kind {
         message::SOLICIT if !rapid => message::ADVERTISE,
         _ => message::REPLY,
     };
-    let mut reply = Writer::new(kind, request.transaction);
+    let mut reply = MessageBuilder::new(kind, request.transaction);
     if let Some(client) = request.client {
         reply.option(code::CLIENT_ID, client);
     }
@@ -140,7 +140,7 @@ pub fn build_reply(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, Discar
         message::CONFIRM => {
             let on_link = request
                 .are_addresses_on_link(server.link)
-                .ok_or(Discard::NotForUs)?;
+                .ok_or(DiscardReason::NotForUs)?;
             reply.status(if on_link {
                 status::SUCCESS
             } else {
@@ -169,12 +169,12 @@ impl<'a> Request<'a> {
         let associations = options
             .all()
             .filter(|(code, _)| code::is_association(*code))
-            .all(|(code, value)| Association::parse(code, value).is_some());
+            .all(|(code, value)| IdentityAssociation::parse(code, value).is_some());
         (client && associations).then_some(request)
     }
 
     /// Checks the Client and Server Identifier options against the rules for the message type (RFC 8415 §16).
-    fn check_identifiers(&self, server: &Server<'_>) -> Result<(), Discard> {
+    fn check_identifiers(&self, server: &Server<'_>) -> Result<(), DiscardReason> {
         let ours = self.server == Some(&server.duid.0);
         let right = match self.kind {
             message::SOLICIT | message::CONFIRM | message::REBIND => {
@@ -188,19 +188,23 @@ impl<'a> Request<'a> {
             }
             _ => false,
         };
-        if right { Ok(()) } else { Err(Discard::NotForUs) }
+        if right {
+            Ok(())
+        } else {
+            Err(DiscardReason::NotForUs)
+        }
     }
 
-    fn associations(&self) -> impl Iterator<Item = Association<'a>> {
+    fn associations(&self) -> impl Iterator<Item = IdentityAssociation<'a>> {
         self.options
             .all()
-            .filter_map(|(code, value)| Association::parse(code, value))
+            .filter_map(|(code, value)| IdentityAssociation::parse(code, value))
     }
 
     /// Returns the IAID of the IA_PD that gets the prefix.
     fn select_ia_pd(&self, delegated: Ipv6Net) -> Option<[u8; 4]> {
         let mut prefixes = self.associations().filter(|ia| ia.code == code::IA_PD);
-        let names = |ia: &Association<'_>| ia.prefixes().any(|prefix| prefix == delegated);
+        let names = |ia: &IdentityAssociation<'_>| ia.prefixes().any(|prefix| prefix == delegated);
         let first = self.associations().find(|ia| ia.code == code::IA_PD);
         prefixes.find(names).or(first).map(|ia| ia.id)
     }
@@ -218,7 +222,7 @@ impl<'a> Request<'a> {
     }
 }
 
-impl<'a> Association<'a> {
+impl<'a> IdentityAssociation<'a> {
     /// Returns `None` if the option is not an IA or is malformed.
     fn parse(code: u16, value: &'a [u8]) -> Option<Self> {
         let (id, rest) = value.split_first_chunk::<4>()?;
@@ -251,7 +255,7 @@ impl<'a> Association<'a> {
 }
 
 /// Adds the DNS servers to the reply, unless the client's Option Request option omits them.
-fn write_dns_servers(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) {
+fn write_dns_servers(server: &Server<'_>, request: &Request<'_>, reply: &mut MessageBuilder) {
     let wants = request.options.find(code::OPTION_REQUEST).is_none_or(|codes| {
         codes
             .chunks_exact(2)
@@ -264,7 +268,7 @@ fn write_dns_servers(server: &Server<'_>, request: &Request<'_>, reply: &mut Wri
 }
 
 /// Adds an IA to the reply for each IA in the request.
-fn write_associations(server: &Server<'_>, request: &Request<'_>, reply: &mut Writer) {
+fn write_associations(server: &Server<'_>, request: &Request<'_>, reply: &mut MessageBuilder) {
     let mut chosen = server
         .delegated
         .and_then(|delegated| request.select_ia_pd(delegated));
@@ -305,7 +309,12 @@ fn write_associations(server: &Server<'_>, request: &Request<'_>, reply: &mut Wr
 
 /// Revokes the prefixes that the client renews but does not own, with lifetimes of zero. In a Solicit or
 /// Request, such prefixes are only hints and are ignored.
-fn revoke_other_prefixes(value: &mut Vec<u8>, ia: Association<'_>, keeps: Option<Ipv6Net>, renews: bool) {
+fn revoke_other_prefixes(
+    value: &mut Vec<u8>,
+    ia: IdentityAssociation<'_>,
+    keeps: Option<Ipv6Net>,
+    renews: bool,
+) {
     /// Maximum per IA. A client has only a few prefixes.
     const REVOKED_PREFIXES_MAX: usize = 8;
     let others = ia.prefixes().filter(|prefix| Some(*prefix) != keeps);

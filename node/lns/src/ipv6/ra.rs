@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use ipnet::Ipv6Net;
 
-use super::super::entropy::Entropy;
+use super::super::entropy::SeededRng;
 use super::MIN_MTU;
 
 /// Number of unsolicited advertisements after the link opens. Several are sent in case one is lost.
@@ -94,17 +94,17 @@ impl Advertisement {
 
 /// The timer for a link's Router Advertisements.
 #[derive(Debug)]
-pub struct Schedule {
+pub struct AdvertisementTimer {
     next: Duration,
     last: Option<Duration>,
     /// Number of initial advertisements still to send.
     left: u8,
-    entropy: Entropy,
+    entropy: SeededRng,
 }
 
-impl Schedule {
+impl AdvertisementTimer {
     /// Starts the schedule for a link that has just opened.
-    pub fn begin(now: Duration, entropy: Entropy) -> Self {
+    pub fn begin(now: Duration, entropy: SeededRng) -> Self {
         Self {
             next: now + FIRST_DELAY,
             last: None,
@@ -115,7 +115,7 @@ impl Schedule {
 
     /// Resumes the schedule for a link that was already open. The first advertisement is at a random time
     /// within the maximum interval, to avoid a burst after a failover.
-    pub fn go_on(now: Duration, entropy: Entropy) -> Self {
+    pub fn go_on(now: Duration, entropy: SeededRng) -> Self {
         let mut schedule = Self {
             left: 0,
             ..Self::begin(now, entropy)
@@ -167,7 +167,7 @@ mod tests {
     }
 
     /// Returns the times of the unsolicited advertisements until `end`.
-    fn times(mut schedule: Schedule, end: Duration) -> Vec<Duration> {
+    fn times(mut schedule: AdvertisementTimer, end: Duration) -> Vec<Duration> {
         let mut times = Vec::new();
         while schedule.next() <= end {
             let now = schedule.next();
@@ -213,7 +213,10 @@ mod tests {
     #[test]
     fn three_initial_advertisements_then_one_every_200_to_600_seconds() {
         for seed in 0..50 {
-            let times = times(Schedule::begin(seconds(100), Entropy::new(seed)), seconds(7300));
+            let times = times(
+                AdvertisementTimer::begin(seconds(100), SeededRng::new(seed)),
+                seconds(7300),
+            );
             assert_eq!(times[..3], [seconds(101), seconds(117), seconds(133)]);
             for pair in times[2..].windows(2) {
                 let gap = pair[1] - pair[0];
@@ -224,7 +227,7 @@ mod tests {
 
     #[test]
     fn advertisements_are_spread_out_after_a_failover() {
-        let first = |seed| Schedule::go_on(seconds(100), Entropy::new(seed)).next();
+        let first = |seed| AdvertisementTimer::go_on(seconds(100), SeededRng::new(seed)).next();
         let mut firsts: Vec<_> = (0..1000).map(first).collect();
         assert!(firsts.iter().all(|at| *at <= seconds(100) + MAX_INTERVAL));
         firsts.sort();
@@ -234,7 +237,7 @@ mod tests {
 
     #[test]
     fn solicitations_are_answered_promptly_but_rate_limited() {
-        let mut schedule = Schedule::go_on(seconds(100), Entropy::new(1));
+        let mut schedule = AdvertisementTimer::go_on(seconds(100), SeededRng::new(1));
         schedule.solicited(seconds(101));
         assert!(schedule.next() <= seconds(101) + MAX_DELAY);
         let mut sent = Vec::new();

@@ -70,7 +70,7 @@ fn dhcp(message: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn advertisement_has_our_link_local_source_and_the_rows_values() {
+fn advertisement_has_our_link_local_source_and_the_session_settings() {
     let mut services = Ipv6Services::begin(SECOND, 1);
     assert_eq!(services.handle_timeout(SECOND, &row()), Ipv6Output::default());
     let answer = services.handle_timeout(services.poll_timeout(), &row());
@@ -88,11 +88,11 @@ fn advertisement_has_our_link_local_source_and_the_rows_values() {
         "MTU 1400"
     );
     assert!(message.windows(4).any(|part| part == [3, 4, 64, 0xc0]));
-    assert_eq!(answer.count, Some(Counter::RouterAdvertisements));
+    assert_eq!(answer.count, Some(Ipv6Counter::RouterAdvertisements));
 }
 
 #[test]
-fn policy_lowers_the_mtu_and_o_flag_needs_dns_or_a_delegated_prefix() {
+fn advertised_mtu_and_o_flag_follow_the_session_settings() {
     let mut row = row();
     row.dns6.clear();
     row.service = Some(holdfast_cluster::records::Service {
@@ -122,7 +122,7 @@ fn solicitation_triggers_an_early_advertisement() {
         .write(&mut packet, &[])
         .expect("a vector takes it");
     let answer = services.handle_packet(SECOND, &row(), duid(), &packet);
-    assert_eq!(answer.count, Some(Counter::RouterSolicitations));
+    assert_eq!(answer.count, Some(Ipv6Counter::RouterSolicitations));
     assert!(services.poll_timeout() <= SECOND * 2);
 }
 
@@ -141,7 +141,7 @@ fn dhcpv6_reply_is_unicast_to_the_client() {
     assert_eq!(datagram[..4], [0x02, 0x23, 0x02, 0x22]);
     assert_eq!(datagram[8..12], [2, 1, 2, 3], "an Advertise");
     assert!(datagram.windows(4).any(|part| part == [0x20, 1, 0x0d, 0xb8]));
-    assert_eq!(answer.count, Some(Counter::Dhcp6Answered));
+    assert_eq!(answer.count, Some(Ipv6Counter::Dhcp6Answered));
 }
 
 #[test]
@@ -152,9 +152,9 @@ fn invalid_packets_are_counted_and_dropped() {
         assert_eq!(answer.frame, None);
         answer.count
     };
-    assert_eq!(count(&dhcp(&[1, 2])), Some(Counter::Dhcp6Malformed));
-    assert_eq!(count(&dhcp(&[7, 1, 2, 3])), Some(Counter::Dhcp6Ignored));
-    assert_eq!(count(&[0x60]), Some(Counter::Ipv6Malformed));
+    assert_eq!(count(&dhcp(&[1, 2])), Some(Ipv6Counter::Dhcp6Malformed));
+    assert_eq!(count(&dhcp(&[7, 1, 2, 3])), Some(Ipv6Counter::Dhcp6Ignored));
+    assert_eq!(count(&[0x60]), Some(Ipv6Counter::Ipv6Malformed));
 }
 
 /// Restores a session from its row.
@@ -189,7 +189,7 @@ fn frames(session: &mut Session) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn any_node_renews_a_delegated_prefix_from_the_row() {
+fn any_node_renews_a_delegated_prefix_from_replicated_session_state() {
     let renew = |kind: u8, server: bool| {
         let solicit = [
             0, 1, 0, 3, 0, 3, 7, 0, 25, 0, 12, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 0,

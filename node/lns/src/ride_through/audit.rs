@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_cluster::records::{AuditDue, SessionRow};
 use holdfast_protocol::{SessionId, TunnelId};
 
-use crate::rows::session_kind::{Leg, SessionKind};
+use crate::rows::session_kind::{SessionKind, SwitchedCallLeg};
 
 /// A packet proves that a session has outlived the outage only if it arrives this long after the audit has begun. The
 /// table's clock and the fast path's arrival times each have a resolution of one second.
@@ -41,16 +41,16 @@ pub fn has_outlived(audit: AuditDue, heard_ms: u64) -> bool {
 /// its own timeout.
 pub fn gets_echoes(row: &SessionRow) -> bool {
     match SessionKind::of(row) {
-        SessionKind::Terminated | SessionKind::Site(_) | SessionKind::Switched(Leg::Inbound(_)) => {
-            row.is_open()
-        }
-        SessionKind::Switched(Leg::Outbound(_)) | SessionKind::Ethernet => false,
+        SessionKind::Terminated
+        | SessionKind::Site(_)
+        | SessionKind::Switched(SwitchedCallLeg::Inbound(_)) => row.is_open(),
+        SessionKind::Switched(SwitchedCallLeg::Outbound(_)) | SessionKind::Ethernet => false,
     }
 }
 
 /// The observed traffic of a session's subscriber.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Activity {
+pub struct SubscriberActivity {
     /// When this node last received anything from the subscriber.
     pub heard_at: Option<Duration>,
     /// The subscriber's packets that other nodes have reported.
@@ -74,7 +74,7 @@ pub enum Action {
 
 /// The audit of one tunnel.
 #[derive(Debug)]
-pub struct Audit {
+pub struct SessionLivenessAudit {
     /// A packet received from this time on proves that its session is alive.
     proof_from: Duration,
     interval: Duration,
@@ -97,7 +97,7 @@ struct UnverifiedSession {
     probed_at: Option<Duration>,
 }
 
-impl Audit {
+impl SessionLivenessAudit {
     /// `keepalive` and `failures` are `[ppp] echo_interval` and `echo_failures`. The echoes of all sessions and tunnels
     /// are spread evenly over one interval.
     pub fn new(
@@ -147,7 +147,7 @@ impl Audit {
     pub fn poll_output(
         &mut self,
         now: Duration,
-        activity: impl Fn(SessionId) -> Option<Activity>,
+        activity: impl Fn(SessionId) -> Option<SubscriberActivity>,
     ) -> Option<Action> {
         while self.poll_timeout() <= now {
             let Some(mut silent) = self.silent.pop_first() else {
@@ -202,9 +202,12 @@ mod tests {
     const SESSION: SessionId = SessionId::new(1).expect("not zero");
 
     /// All actions with their times, for keepalives that are off and three failures.
-    fn run(sessions: &[SessionId], activity: impl Fn(Duration) -> Activity) -> Vec<(Duration, Action)> {
+    fn run(
+        sessions: &[SessionId],
+        activity: impl Fn(Duration) -> SubscriberActivity,
+    ) -> Vec<(Duration, Action)> {
         let tunnel = TunnelId::new(5).expect("not zero");
-        let mut audit = Audit::new(Duration::ZERO, tunnel, sessions, Duration::ZERO, 3);
+        let mut audit = SessionLivenessAudit::new(Duration::ZERO, tunnel, sessions, Duration::ZERO, 3);
         let mut actions = Vec::new();
         loop {
             let now = audit.poll_timeout();
@@ -218,7 +221,7 @@ mod tests {
     fn actions(activity: impl Fn(Duration) -> (Duration, u64)) -> Vec<Action> {
         let actions = run(&[SESSION], |now| {
             let (heard_at, packets_elsewhere) = activity(now);
-            Activity {
+            SubscriberActivity {
                 heard_at: Some(heard_at),
                 packets_elsewhere,
                 reported_until: now,
@@ -229,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_was_last_active_during_the_outage_is_cleared() {
+    fn session_silent_since_the_outage_is_cleared_after_three_echoes() {
         let late_report = |now: Duration| (Duration::from_secs(1), now.as_secs().min(20));
         let echo = Action::Echo(SESSION);
         assert_eq!(actions(late_report), [echo, echo, echo, Action::Clear(SESSION)]);
@@ -247,7 +250,7 @@ mod tests {
     #[test]
     fn switched_session_gets_echoes_only_if_no_node_sees_its_traffic() {
         let actions = |packets_per_second: u64| {
-            let actions = run(&[SESSION], |now| Activity {
+            let actions = run(&[SESSION], |now| SubscriberActivity {
                 heard_at: None,
                 packets_elsewhere: packets_per_second * now.as_secs(),
                 reported_until: now,
@@ -265,12 +268,12 @@ mod tests {
         let back = Duration::from_secs(300);
         let cleared_at = |packets_per_second: u64| {
             let actions = run(&[SESSION], |now| match now < back {
-                true => Activity::default(),
+                true => SubscriberActivity::default(),
                 // Its first report has packets from the time of the outage, which prove nothing.
-                false => Activity {
+                false => SubscriberActivity {
                     packets_elsewhere: 7 + packets_per_second * now.as_secs(),
                     reported_until: now,
-                    ..Activity::default()
+                    ..SubscriberActivity::default()
                 },
             });
             actions
@@ -285,9 +288,9 @@ mod tests {
     #[test]
     fn the_echoes_of_a_large_tunnel_are_evenly_spaced() {
         let sessions: Vec<_> = (1..=3_000).filter_map(SessionId::new).collect();
-        let actions = run(&sessions, |now| Activity {
+        let actions = run(&sessions, |now| SubscriberActivity {
             reported_until: now,
-            ..Activity::default()
+            ..SubscriberActivity::default()
         });
         assert_eq!(actions.len(), 4 * 3_000);
         assert!(

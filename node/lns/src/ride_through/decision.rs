@@ -24,7 +24,7 @@ pub const UPSTREAM_ONLY_MAX: Duration = Duration::from_secs(30);
 
 /// The inputs of the decision. Times are since boot.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Observation {
+pub struct RideThroughInputs {
     /// `[cluster] ride_through`.
     pub is_configured: bool,
     /// The version of the session table.
@@ -49,7 +49,7 @@ pub struct Observation {
 
 /// The subscriber packets that this node has forwarded so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Forwarded {
+pub struct ForwardedPacketCounts {
     /// From subscribers.
     pub upstream: u64,
     /// To subscribers.
@@ -58,7 +58,7 @@ pub struct Forwarded {
 
 /// What this node does with control messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mode {
+pub enum RideThroughMode {
     /// The node has a quorum, has only just lost it, or can reach a node that can serve in its place.
     #[default]
     Normal,
@@ -68,12 +68,12 @@ pub enum Mode {
         until: Duration,
     },
     /// The node would have to ride through, and cannot.
-    Unable(UnavailableReason),
+    Unable(NoRideThroughReason),
 }
 
 /// Why a node without a quorum does not ride through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UnavailableReason {
+pub enum NoRideThroughReason {
     /// `[cluster] ride_through` is `false`.
     SwitchedOff,
     /// An owner of the previous release could not skip the gap.
@@ -86,22 +86,22 @@ pub enum UnavailableReason {
     UpstreamOnly,
 }
 
-impl Mode {
+impl RideThroughMode {
     /// Whether this node's tunnels must stay silent. Their outdated Nr would undo the acknowledgements of
     /// this node or of another survivor, and their retransmission timers would close them.
     pub const fn pauses_tunnels(self) -> bool {
         !matches!(
             self,
-            Self::Normal | Self::Unable(UnavailableReason::SwitchedOff | UnavailableReason::NotFinalized)
+            Self::Normal | Self::Unable(NoRideThroughReason::SwitchedOff | NoRideThroughReason::NotFinalized)
         )
     }
 }
 
 /// The result of one observation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Decision {
+pub struct RideThroughDecision {
     /// What this node does.
-    pub mode: Mode,
+    pub mode: RideThroughMode,
     /// Whether the configuration and the table version allow ride-through.
     pub is_enabled: bool,
     /// The latest period in which some member may have been riding through.
@@ -110,27 +110,27 @@ pub struct Decision {
 
 /// Turns a series of observations into decisions.
 #[derive(Debug, Default)]
-pub struct Decider {
+pub struct RideThroughDecider {
     /// The last time at which this node was seen to have a lease.
     leased_at: Duration,
     /// Since when this node has had neither a lease nor a better member.
     alone_since: Option<Duration>,
-    forwarded: Forwarded,
+    forwarded: ForwardedPacketCounts,
     /// From the first to the last upstream packet since the last downstream packet.
     upstream_only: Option<Range<Duration>>,
     doubt: Range<Duration>,
     is_in_doubt: bool,
 }
 
-impl Decider {
+impl RideThroughDecider {
     /// Decides the current mode. Call this several times per second. `forwarded` is called only while the
     /// node has neither a lease nor a better member.
     pub fn decide(
         &mut self,
         now: Duration,
-        seen: &Observation,
-        forwarded: impl FnOnce() -> Forwarded,
-    ) -> Decision {
+        seen: &RideThroughInputs,
+        forwarded: impl FnOnce() -> ForwardedPacketCounts,
+    ) -> RideThroughDecision {
         let has_lease = now < seen.lease_until;
         self.leased_at = self.leased_at.max(seen.lease_until.min(now));
         // A member that can reach a fully healthy node with a leader does not ride through.
@@ -142,34 +142,34 @@ impl Decider {
             self.alone_since.get_or_insert(now);
             self.track_upstream_only_traffic(now, forwarded());
         }
-        Decision {
+        RideThroughDecision {
             mode: self.mode(now, seen),
             is_enabled: seen.is_configured && seen.table_version >= RIDE_THROUGH_FROM,
             doubt: self.doubt.clone(),
         }
     }
 
-    fn mode(&self, now: Duration, seen: &Observation) -> Mode {
+    fn mode(&self, now: Duration, seen: &RideThroughInputs) -> RideThroughMode {
         // A node that is cut off stays a preferred route for up to three failure timeouts. Until the routers have moved
         // away from it, it would discard calls that a working majority can take.
         let delay = DELAY.max(3 * seen.failure_timeout + CONVERGENCE);
         if self.alone_since.is_none_or(|since| now < since + HEARTBEAT_WAIT) || now < self.leased_at + delay {
-            return Mode::Normal;
+            return RideThroughMode::Normal;
         }
         let until = seen.forward_until.min(self.leased_at + DURATION_MAX);
         let upstream_only = self
             .upstream_only
             .as_ref()
             .map(|period| period.end - period.start);
-        Mode::Unable(match () {
-            () if !seen.is_configured => UnavailableReason::SwitchedOff,
-            () if seen.table_version < RIDE_THROUGH_FROM => UnavailableReason::NotFinalized,
-            () if now >= until => UnavailableReason::Expired,
-            () if seen.routes.perhaps() < Extent::Whole => UnavailableReason::NoRoute,
+        RideThroughMode::Unable(match () {
+            () if !seen.is_configured => NoRideThroughReason::SwitchedOff,
+            () if seen.table_version < RIDE_THROUGH_FROM => NoRideThroughReason::NotFinalized,
+            () if now >= until => NoRideThroughReason::Expired,
+            () if seen.routes.perhaps() < Extent::Whole => NoRideThroughReason::NoRoute,
             () if seen.is_majority_possible && upstream_only >= Some(UPSTREAM_ONLY_MAX) => {
-                UnavailableReason::UpstreamOnly
+                NoRideThroughReason::UpstreamOnly
             }
-            () => return Mode::Riding { until },
+            () => return RideThroughMode::Riding { until },
         })
     }
 
@@ -181,7 +181,7 @@ impl Decider {
         }
     }
 
-    fn track_upstream_only_traffic(&mut self, now: Duration, forwarded: Forwarded) {
+    fn track_upstream_only_traffic(&mut self, now: Duration, forwarded: ForwardedPacketCounts) {
         let before = std::mem::replace(&mut self.forwarded, forwarded);
         // Occasional stray packets are not evidence.
         self.upstream_only
@@ -204,83 +204,86 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    const RIDING: Mode = Mode::Riding { until: at(700) };
+    const RIDING: RideThroughMode = RideThroughMode::Riding { until: at(700) };
 
     /// A node that loses its lease at second 100.
-    fn survivor() -> Observation {
-        Observation {
+    fn survivor() -> RideThroughInputs {
+        RideThroughInputs {
             is_configured: true,
             table_version: RIDE_THROUGH_FROM,
             lease_until: at(100),
             forward_until: at(700),
             is_majority_possible: true,
-            ..Observation::default()
+            ..RideThroughInputs::default()
         }
     }
 
     /// The mode at second `end`, with the upstream and downstream packet counts of each second.
-    fn mode_with(seen: Observation, end: u64, packets: fn(u64) -> (u64, u64)) -> Mode {
-        let mut decider = Decider::default();
-        (99..=end).fold(Mode::Normal, |_, second| {
+    fn mode_with(seen: RideThroughInputs, end: u64, packets: fn(u64) -> (u64, u64)) -> RideThroughMode {
+        let mut decider = RideThroughDecider::default();
+        (99..=end).fold(RideThroughMode::Normal, |_, second| {
             let (upstream, downstream) = packets(second);
             decider
-                .decide(at(second), &seen, || Forwarded { upstream, downstream })
+                .decide(at(second), &seen, || ForwardedPacketCounts {
+                    upstream,
+                    downstream,
+                })
                 .mode
         })
     }
 
-    fn mode(end: u64, change: impl FnOnce(&mut Observation)) -> Mode {
+    fn mode(end: u64, change: impl FnOnce(&mut RideThroughInputs)) -> RideThroughMode {
         let mut seen = survivor();
         change(&mut seen);
         mode_with(seen, end, |second| (second, second))
     }
 
     #[test]
-    fn a_survivor_rides_through_from_five_seconds_until_its_isolation_limit() {
+    fn ride_through_starts_after_5_seconds_and_ends_at_the_forwarding_deadline() {
         let modes = [104, 105, 699, 700].map(|end| mode(end, |_| ()));
         assert_eq!(
             modes,
             [
-                Mode::Normal,
+                RideThroughMode::Normal,
                 RIDING,
                 RIDING,
-                Mode::Unable(UnavailableReason::Expired)
+                RideThroughMode::Unable(NoRideThroughReason::Expired)
             ]
         );
         let until = at(100) + DURATION_MAX;
         assert_eq!(
             mode(105, |seen| seen.forward_until = at(86_400)),
-            Mode::Riding { until }
+            RideThroughMode::Riding { until }
         );
     }
 
     #[test]
-    fn a_long_failure_timeout_delays_the_start() {
+    fn long_failure_timeout_delays_the_start_of_ride_through() {
         let modes = [108, 109].map(|end| mode(end, |seen| seen.failure_timeout = at(2)));
-        assert_eq!(modes, [Mode::Normal, RIDING]);
+        assert_eq!(modes, [RideThroughMode::Normal, RIDING]);
     }
 
     #[test]
     fn each_unmet_condition_prevents_ride_through() {
         assert_eq!(
             mode(110, |seen| seen.is_configured = false),
-            Mode::Unable(UnavailableReason::SwitchedOff)
+            RideThroughMode::Unable(NoRideThroughReason::SwitchedOff)
         );
         assert_eq!(
             mode(110, |seen| seen.table_version = 11),
-            Mode::Unable(UnavailableReason::NotFinalized)
+            RideThroughMode::Unable(NoRideThroughReason::NotFinalized)
         );
         assert_eq!(
             mode(110, |seen| seen.routes.core = Way::Lost),
-            Mode::Unable(UnavailableReason::NoRoute)
+            RideThroughMode::Unable(NoRideThroughReason::NoRoute)
         );
         assert_eq!(
             mode(110, |seen| seen.forward_until = Duration::ZERO),
-            Mode::Normal
+            RideThroughMode::Normal
         );
         assert_eq!(
             mode(110, |seen| seen.best_other = Some(Extent::Whole)),
-            Mode::Normal
+            RideThroughMode::Normal
         );
         assert_eq!(mode(110, |seen| seen.best_other = Some(Extent::Part)), RIDING);
     }
@@ -291,14 +294,14 @@ mod tests {
         assert_eq!(mode_with(survivor(), 129, one_way), RIDING);
         assert_eq!(
             mode_with(survivor(), 130, one_way),
-            Mode::Unable(UnavailableReason::UpstreamOnly)
+            RideThroughMode::Unable(NoRideThroughReason::UpstreamOnly)
         );
         assert_eq!(
             mode_with(survivor(), 150, |second| (second, second / 150)),
             RIDING
         );
         assert_eq!(mode_with(survivor(), 400, |second| (second / 40, 0)), RIDING);
-        let of_pair = Observation {
+        let of_pair = RideThroughInputs {
             is_majority_possible: false,
             ..survivor()
         };
@@ -307,24 +310,27 @@ mod tests {
 
     #[test]
     fn a_resumed_process_first_listens_for_the_other_members() {
-        let mut decider = Decider::default();
-        let modes =
-            [99, 130, 131].map(|second| decider.decide(at(second), &survivor(), Forwarded::default).mode);
-        assert_eq!(modes, [Mode::Normal, Mode::Normal, RIDING]);
+        let mut decider = RideThroughDecider::default();
+        let modes = [99, 130, 131].map(|second| {
+            decider
+                .decide(at(second), &survivor(), ForwardedPacketCounts::default)
+                .mode
+        });
+        assert_eq!(modes, [RideThroughMode::Normal, RideThroughMode::Normal, RIDING]);
     }
 
     #[test]
-    fn doubt_lasts_while_a_member_is_missing() {
-        let mut decider = Decider::default();
+    fn peer_ride_through_is_suspected_while_a_cluster_member_is_missing() {
+        let mut decider = RideThroughDecider::default();
         for second in 1..50 {
             let is_member_missing = (10..20).contains(&second);
             decider.decide(
                 at(second),
-                &Observation {
+                &RideThroughInputs {
                     is_member_missing,
                     ..survivor()
                 },
-                Forwarded::default,
+                ForwardedPacketCounts::default,
             );
         }
         assert_eq!(decider.doubt, at(10)..at(20));

@@ -29,7 +29,7 @@ const CANDIDATES_MAX: usize = 256;
 
 /// Watches the sequence numbers of one tunnel's peer.
 #[derive(Debug)]
-pub struct GapDetector {
+pub struct SequenceGapDetector {
     restored_at: Duration,
     in_order_at: Duration,
     /// The latest period in which a member may have been riding through, or `None` if ride-through is not
@@ -39,13 +39,13 @@ pub struct GapDetector {
     previous: Option<(Duration, u16)>,
     /// Sorted by ascending Ns. Tracking only the lowest is not enough: if routes flap, another node may have
     /// acknowledged it since.
-    candidates: Vec<SkipCandidate>,
+    candidates: Vec<MessageAfterGap>,
 }
 
 /// A message with a higher Ns than expected. Its count of copies restarts whenever an earlier message
 /// arrives.
 #[derive(Debug)]
-struct SkipCandidate {
+struct MessageAfterGap {
     ahead: u16,
     /// xl2tpd retransmits the first copy's Nr, however many messages it has received since.
     nr: u16,
@@ -53,7 +53,7 @@ struct SkipCandidate {
     first_at: Duration,
 }
 
-impl GapDetector {
+impl SequenceGapDetector {
     /// Creates the detector for a tunnel that has just been restored from its row.
     pub const fn new(now: Duration) -> Self {
         Self {
@@ -110,7 +110,7 @@ impl GapDetector {
                 if !is_in_burst {
                     self.candidates
                         .drain(..self.candidates.len().saturating_sub(CANDIDATES_MAX));
-                    self.candidates.push(SkipCandidate {
+                    self.candidates.push(MessageAfterGap {
                         ahead,
                         nr,
                         copies: 1,
@@ -137,20 +137,20 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn restored() -> GapDetector {
-        let mut detector = GapDetector::new(at(0));
+    fn restored() -> SequenceGapDetector {
+        let mut detector = SequenceGapDetector::new(at(0));
         detector.set_doubt(Some(at(0)..at(0)));
         detector
     }
 
     /// The first of these arrivals, as second and Ns, that causes a skip.
-    fn skip(detector: &mut GapDetector, arrivals: &[(u64, u16)]) -> Option<(u64, u16)> {
+    fn skip(detector: &mut SequenceGapDetector, arrivals: &[(u64, u16)]) -> Option<(u64, u16)> {
         let mut arrivals = arrivals.iter().copied();
         arrivals.find(|(second, ns)| detector.handle_input(at(*second), OWN, *ns, 5))
     }
 
     #[test]
-    fn the_third_copy_of_the_oldest_message_causes_a_skip() {
+    fn ns_gap_is_skipped_when_the_message_after_it_arrives_three_times() {
         let arrivals = [(0, 21), (0, 20), (1, 21), (1, 20), (3, 21), (3, 20)];
         assert_eq!(skip(&mut restored(), &arrivals), Some((3, 20)));
     }
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn network_duplicates_and_older_retransmissions_cause_no_skip() {
+    fn network_duplicates_and_older_retransmissions_do_not_skip_an_ns_gap() {
         assert_eq!(skip(&mut restored(), &[(0, 20), (0, 20), (1, 20), (1, 20)]), None);
         assert_eq!(
             skip(&mut restored(), &[(0, 20), (1, 20), (2, 65_529), (3, 20)]),
@@ -174,13 +174,13 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_another_node_has_acknowledged_since_does_not_block_the_skip() {
+    fn ns_gap_is_skipped_even_if_another_node_acknowledged_more_meanwhile() {
         let arrivals = [(0, 20), (1, 20), (5, 21), (9, 22), (10, 22), (12, 22)];
         assert_eq!(skip(&mut restored(), &arrivals), Some((12, 22)));
     }
 
     #[test]
-    fn copies_with_the_first_nr_count_while_the_owner_keeps_sending() {
+    fn retransmissions_with_a_stale_nr_count_towards_skipping_an_ns_gap() {
         let mut detector = restored();
         let skips = [(0, 5), (1, 200), (3, 400)].map(|(second, sent)| {
             let own = Progress {
@@ -194,9 +194,9 @@ mod tests {
     }
 
     #[test]
-    fn a_skip_needs_doubt_and_plausible_numbers() {
+    fn ns_gap_is_skipped_only_after_an_outage_and_with_a_plausible_nr() {
         let copies = [(100, 20), (101, 20), (103, 20)];
-        assert_eq!(skip(&mut GapDetector::new(at(0)), &copies), None);
+        assert_eq!(skip(&mut SequenceGapDetector::new(at(0)), &copies), None);
         let mut detector = restored();
         assert!((0..9).all(|second| !detector.handle_input(at(second), OWN, 20, 500)));
         detector.note_in_order(at(60));

@@ -20,7 +20,7 @@ const MISSED_MAX: u16 = 8;
 
 /// Why a datagram is not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unanswered {
+pub enum NoAckReason {
     /// The message needs no acknowledgement, is not authentic, or is a StopCCN, whose retransmission may
     /// still reach an owner.
     NotEligible,
@@ -39,11 +39,11 @@ pub fn progress(row: &TunnelRow) -> Progress {
 
 /// Acknowledges the messages of one tunnel during one outage.
 #[derive(Debug, Default)]
-pub struct Responder {
+pub struct OutageAckResponder {
     highest_ns: Option<u16>,
 }
 
-impl Responder {
+impl OutageAckResponder {
     /// The acknowledgements for a datagram from the peer of a tunnel.
     ///
     /// # Errors
@@ -53,15 +53,15 @@ impl Responder {
         tunnel: Acknowledger<'_>,
         row: Progress,
         datagram: &[u8],
-    ) -> Result<Vec<Vec<u8>>, Unanswered> {
+    ) -> Result<Vec<Vec<u8>>, NoAckReason> {
         let message = tunnel
             .read(datagram)
             .filter(|message| message.kind != Some(MessageType::StopCcn));
-        let message = message.ok_or(Unanswered::NotEligible)?;
+        let message = message.ok_or(NoAckReason::NotEligible)?;
         let nr = match message.ns.wrapping_sub(row.received) {
-            _ if !is_plausible(row, message.nr) => return Err(Unanswered::OutOfRange),
+            _ if !is_plausible(row, message.nr) => return Err(NoAckReason::OutOfRange),
             ..DISCARDED_MAX => message.ns.wrapping_add(1),
-            DISCARDED_MAX..0x8000 => return Err(Unanswered::OutOfRange),
+            DISCARDED_MAX..0x8000 => return Err(NoAckReason::OutOfRange),
             0x8000.. => row.received,
         };
         let is_repeated = self
@@ -122,7 +122,7 @@ mod tests {
     }
 
     /// The Ns and Nr of each reply.
-    fn replies(responder: &mut Responder, datagram: &[u8]) -> Result<Vec<(u16, u16)>, Unanswered> {
+    fn replies(responder: &mut OutageAckResponder, datagram: &[u8]) -> Result<Vec<(u16, u16)>, NoAckReason> {
         let numbers = |reply: &Vec<u8>| match header::decode(reply) {
             Ok(Packet::Control(zlb)) if zlb.is_zlb() && zlb.header.tunnel == Some(PEER) => {
                 (zlb.header.ns, zlb.header.nr)
@@ -136,20 +136,23 @@ mod tests {
             .collect())
     }
 
-    fn hello(ns: u16, nr: u16) -> Result<Vec<(u16, u16)>, Unanswered> {
-        replies(&mut Responder::default(), &encode(&Message::Hello, LOCAL, ns, nr))
+    fn hello(ns: u16, nr: u16) -> Result<Vec<(u16, u16)>, NoAckReason> {
+        replies(
+            &mut OutageAckResponder::default(),
+            &encode(&Message::Hello, LOCAL, ns, nr),
+        )
     }
 
     #[test]
-    fn the_reply_mirrors_the_message_and_never_falls_behind_the_row() {
+    fn ack_follows_the_peers_ns_but_never_falls_behind_the_stored_nr() {
         assert_eq!(hello(65_000, 10), Ok(vec![(10, 65_001)]));
         assert_eq!(hello(65_535, 12), Ok(vec![(12, 0), (10, 0)]));
         assert_eq!(hello(64_990, 10), Ok(vec![(10, 65_000)]));
     }
 
     #[test]
-    fn only_a_retransmission_gets_guesses_of_the_expected_ns() {
-        let mut responder = Responder::default();
+    fn only_a_retransmission_is_acknowledged_with_a_range_of_ns_values() {
+        let mut responder = OutageAckResponder::default();
         let mut hello = |ns| replies(&mut responder, &encode(&Message::Hello, LOCAL, ns, 10));
         assert_eq!(hello(65_535), Ok(vec![(10, 0)]));
         assert_eq!(hello(65_535), Ok((10..=18).map(|ns| (ns, 0)).collect()));
@@ -157,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_far_from_the_row_get_no_reply() {
+    fn sequence_numbers_far_from_the_stored_ones_get_no_reply() {
         let limit = ROW.received.wrapping_add(DISCARDED_MAX);
         for (inside, outside) in [
             ((limit - 1, 10), (limit, 10)),
@@ -165,7 +168,7 @@ mod tests {
             ((0, 65_480), (0, 65_479)),
         ] {
             assert!(hello(inside.0, inside.1).is_ok(), "{inside:?}");
-            assert_eq!(hello(outside.0, outside.1), Err(Unanswered::OutOfRange));
+            assert_eq!(hello(outside.0, outside.1), Err(NoAckReason::OutOfRange));
         }
     }
 
@@ -182,8 +185,8 @@ mod tests {
             vec![0xc8],
         ] {
             assert_eq!(
-                replies(&mut Responder::default(), &datagram),
-                Err(Unanswered::NotEligible)
+                replies(&mut OutageAckResponder::default(), &datagram),
+                Err(NoAckReason::NotEligible)
             );
         }
     }

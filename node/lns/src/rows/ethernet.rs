@@ -10,7 +10,7 @@ use holdfast_cluster::overloaded::Opened;
 use holdfast_cluster::records::{
     ControlRow, EthernetRow, Identity, PppRow, Service, SessionRow, TunnelRow, TunnelState,
 };
-use holdfast_dataplane::ethernet::{Attachment, Vlan};
+use holdfast_dataplane::ethernet::{TrunkAttachment, Vlan};
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::v3::Pseudowire;
 
@@ -25,7 +25,7 @@ pub const STATIC_PREFIX: &str = "static:";
 
 /// The configuration of an Ethernet pseudowire.
 #[derive(Clone, Debug, PartialEq)]
-pub struct CircuitSettings {
+pub struct PseudowireSettings {
     /// The Ethernet part of the session's row.
     pub ethernet: EthernetRow,
     /// The rate limits.
@@ -41,7 +41,7 @@ pub struct CircuitSettings {
     pub cookie: Option<crate::rows::v3::CookieLength>,
 }
 
-impl CircuitSettings {
+impl PseudowireSettings {
     /// Writes the settings into a session's row. Values that were fixed when the session began are preserved.
     pub fn write(&self, row: &mut SessionRow) {
         let mut ethernet = self.ethernet.clone();
@@ -72,8 +72,8 @@ pub fn display_name(name: &str) -> String {
 }
 
 /// Returns the trunk and VLAN that the pseudowire is attached to.
-pub fn attachment(row: &EthernetRow) -> Attachment {
-    Attachment {
+pub fn attachment(row: &EthernetRow) -> TrunkAttachment {
+    TrunkAttachment {
         trunk: row.trunk.as_str().into(),
         vlan: u16::try_from(row.vlan).ok().and_then(Vlan::new),
     }

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn expiry_as_timeout_is_relative_to_session_start_and_never_zero() {
+    fn expiry_time_becomes_a_nonzero_timeout_from_session_start() {
         let now = Now {
             monotonic: Duration::ZERO,
             table_ms: 110_000,

@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use holdfast_cluster::records::{Identity as IdentityRow, PppRow, Prefix, Service as ServiceRow};
 use ipnet::{IpNet, Ipv6Net};
 
-use crate::session::Grant;
-use crate::subscriber_profile::{Identity, Service};
+use crate::session::AuthorizedLogin;
+use crate::subscriber_profile::{RadiusIdentity, ServiceSettings};
 
 /// Writes a grant into the row of a link that opens.
-pub fn write(ppp: &mut PppRow, grant: &Grant) {
+pub fn write(ppp: &mut PppRow, grant: &AuthorizedLogin) {
     let profile = &grant.profile;
     let prefix = |net: Option<Ipv6Net>| net.map(|net| prefix(net.into()));
     ppp.link_prefix = prefix(grant.link_prefix);
@@ -40,7 +40,7 @@ pub fn write(ppp: &mut PppRow, grant: &Grant) {
 
 /// Returns the addresses and prefixes that must be unique in the cluster. The table accepts each network only
 /// once, so a prefix that lies inside the subscriber's other prefix is omitted.
-fn exclusive_prefixes(grant: &Grant) -> Vec<Prefix> {
+fn exclusive_prefixes(grant: &AuthorizedLogin) -> Vec<Prefix> {
     let [link, delegated] = [grant.link_prefix, grant.delegated_prefix];
     let link = link.filter(|link| delegated.is_none_or(|delegated| !delegated.contains(link)));
     let delegated = delegated.filter(|delegated| link.is_none_or(|link| !link.contains(delegated)));
@@ -78,8 +78,8 @@ pub fn prefix(net: IpNet) -> Prefix {
 
 /// Converts a service to its stored form. Returns `None` for a session without limits, which is the common
 /// case and saves space.
-pub fn service_row(service: &Service) -> Option<ServiceRow> {
-    (*service != Service::default()).then(|| ServiceRow {
+pub fn service_row(service: &ServiceSettings) -> Option<ServiceRow> {
+    (*service != ServiceSettings::default()).then(|| ServiceRow {
         policy: service.policy.clone(),
         rate_up: service.rate_up,
         rate_down: service.rate_down,
@@ -91,9 +91,9 @@ pub fn service_row(service: &Service) -> Option<ServiceRow> {
     })
 }
 
-/// Reads a session's limits from its row, except for those that [`crate::line_rate::LineRate::of`] reads.
-pub fn service(row: Option<&ServiceRow>) -> Service {
-    row.map_or_else(Service::default, |row| Service {
+/// Reads a session's limits from its row, except for those that [`crate::line_rate::LineRatePolicy::of`] reads.
+pub fn service(row: Option<&ServiceRow>) -> ServiceSettings {
+    row.map_or_else(ServiceSettings::default, |row| ServiceSettings {
         policy: row.policy.clone(),
         rate_up: row.rate_up,
         rate_down: row.rate_down,
@@ -102,11 +102,11 @@ pub fn service(row: Option<&ServiceRow>) -> Service {
         filters: row.filters.clone(),
         rules: row.rules.clone(),
         mtu: u16::try_from(row.mtu).unwrap_or(u16::MAX),
-        ..Service::default()
+        ..ServiceSettings::default()
     })
 }
 
-pub(crate) fn identity_row(identity: &Identity) -> Option<IdentityRow> {
+pub(crate) fn identity_row(identity: &RadiusIdentity) -> Option<IdentityRow> {
     let row = IdentityRow {
         accounted_user: identity.accounted_user.clone(),
         chargeable_user: identity.chargeable_user.clone(),
@@ -120,21 +120,21 @@ pub(crate) fn identity_row(identity: &Identity) -> Option<IdentityRow> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subscriber_profile::{Profile, Route};
+    use crate::subscriber_profile::{Route, SubscriberProfile};
 
-    fn grant() -> Grant {
-        let service = Service {
+    fn grant() -> AuthorizedLogin {
+        let service = ServiceSettings {
             rate_up: 1_000_000,
             filters: vec!["voice".to_owned()],
             mtu: 1400,
-            ..Service::default()
+            ..ServiceSettings::default()
         };
-        let identity = Identity {
+        let identity = RadiusIdentity {
             classes: vec![vec![1], vec![2]],
             chargeable_user: vec![7],
-            ..Identity::default()
+            ..RadiusIdentity::default()
         };
-        let profile = Profile {
+        let profile = SubscriberProfile {
             routes: vec![Route {
                 net: "192.0.2.0/28".parse().expect("a network"),
                 metric: 5,
@@ -145,9 +145,9 @@ mod tests {
             interim_interval_s: 900,
             service,
             identity,
-            ..Profile::default()
+            ..SubscriberProfile::default()
         };
-        Grant {
+        AuthorizedLogin {
             profile,
             address: Some([100, 64, 0, 9].into()),
             link_prefix: Some("2001:db8:1::/64".parse().expect("a network")),
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_route_of_a_wide_netmask_is_found_in_the_row() {
+    fn wide_netmask_route_is_distinguished_from_framed_routes() {
         let (wide, narrow) = ("100.64.0.0/27", "100.64.0.0/28");
         for (framed, netmask, expected) in [
             (None, Some(wide), Some(wide)),
@@ -214,7 +214,7 @@ mod tests {
             let (link_prefix, delegated_prefix) = (net(link), net(delegated));
             write(
                 &mut row,
-                &Grant {
+                &AuthorizedLogin {
                     link_prefix,
                     delegated_prefix,
                     ..grant()
@@ -234,8 +234,8 @@ mod tests {
     #[test]
     fn grant_without_limits_stores_only_the_address() {
         let mut row = PppRow::default();
-        let grant = Grant {
-            profile: Profile::default(),
+        let grant = AuthorizedLogin {
+            profile: SubscriberProfile::default(),
             link_prefix: None,
             delegated_prefix: None,
             ..grant()

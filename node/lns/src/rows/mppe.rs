@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use holdfast_cluster::overloaded::MppeKeys;
 use holdfast_cluster::records::PppRow;
-use holdfast_dataplane::mppe::{Checkpoint, KeyChain, OVERHEAD};
+use holdfast_dataplane::mppe::{KeyChain, KeyCheckpoint, OVERHEAD};
 use holdfast_ppp::Direction;
 use holdfast_ppp::frame::Frame;
 use holdfast_ppp::iana::{code, protocol};
 use holdfast_protocol::avp::DisconnectCause;
 
-use crate::subscriber_profile::Profile;
+use crate::subscriber_profile::SubscriberProfile;
 
 /// The reason for rejecting a login that requires MPPE but would be switched.
 pub const REJECT_SWITCHED: &str =
@@ -28,7 +28,7 @@ const ERROR_REPORTS_MIN: u64 = 10;
 const ERROR_RESET_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Whether the login has used MS-CHAPv2, and still has no keys.
-pub fn lacks_keys(profile: &Profile) -> bool {
+pub fn lacks_keys(profile: &SubscriberProfile) -> bool {
     profile.ms_chap_success.is_some() && profile.mppe_keys.is_none()
 }
 
@@ -46,19 +46,19 @@ pub fn overhead(ppp: &PppRow) -> u16 {
 ///
 /// # Panics
 /// If the keys are undecodable. Continuing without them would send clear text.
-pub fn checkpoint(ppp: &PppRow) -> Option<Checkpoint> {
+pub fn checkpoint(ppp: &PppRow) -> Option<KeyCheckpoint> {
     let keys = ppp
         .mppe_keys()
         .expect("a session with undecodable keys is not served")?;
     let chain = |bytes| KeyChain::from_bytes(bytes).expect("a chain has 40 bytes");
-    Some(Checkpoint {
+    Some(KeyCheckpoint {
         send: chain(&keys.send),
         receive: chain(&keys.receive),
     })
 }
 
 /// Replaces the stored state.
-pub fn store(ppp: &mut PppRow, checkpoint: &Checkpoint) {
+pub fn store(ppp: &mut PppRow, checkpoint: &KeyCheckpoint) {
     let bytes = |chain: &KeyChain| chain.to_bytes().try_into().expect("a chain has 40 bytes");
     ppp.set_mppe_keys(&MppeKeys {
         send: bytes(&checkpoint.send),
@@ -93,14 +93,14 @@ pub fn is_decryption_error(frame: &[u8]) -> bool {
 /// former reports an error for nearly every packet. This happens after more than 2,048 consecutive lost
 /// packets, and only a new login repairs it.
 #[derive(Debug)]
-pub struct DesyncDetector {
+pub struct KeyDesyncDetector {
     since: Duration,
     last: Duration,
     count: u64,
     sent_before: u64,
 }
 
-impl DesyncDetector {
+impl KeyDesyncDetector {
     /// Starts counting. `sent` is the number of packets that the session has sent so far.
     pub fn new(now: Duration, sent: u64) -> Self {
         Self {
@@ -133,9 +133,9 @@ mod tests {
 
     #[test]
     fn stored_keys_neither_open_the_session_nor_appear_in_debug_output() {
-        let (mut ppp, stored) = (PppRow::default(), Checkpoint::new(&[201; 16], &[202; 16]));
+        let (mut ppp, stored) = (PppRow::default(), KeyCheckpoint::new(&[201; 16], &[202; 16]));
         assert_eq!(checkpoint(&ppp), None);
-        store(&mut ppp, &Checkpoint::new(&[1; 16], &[2; 16]));
+        store(&mut ppp, &KeyCheckpoint::new(&[1; 16], &[2; 16]));
         store(&mut ppp, &stored);
         assert_eq!(
             (checkpoint(&ppp), ppp.ncps.len(), ppp.is_open()),
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn desync_is_detected_only_if_most_packets_cause_errors() {
         let is_lost = |interval_ms: u64, sent_per_ten: u64| {
-            let mut complaints = DesyncDetector::new(Duration::ZERO, 500);
+            let mut complaints = KeyDesyncDetector::new(Duration::ZERO, 500);
             (0..1_000).any(|at| {
                 complaints.note(
                     Duration::from_millis(at * interval_ms),

@@ -31,7 +31,7 @@ pub enum SessionKind<'a> {
     /// A subscriber whose PPP ends here. Every call from a LAC has this kind until another LNS has accepted it.
     Terminated,
     /// One of the two calls of a subscriber whose PPP ends at another LNS.
-    Switched(Leg<'a>),
+    Switched(SwitchedCallLeg<'a>),
     /// A site-to-site link that this side has dialled.
     Site(&'a Site),
     /// An Ethernet pseudowire.
@@ -40,7 +40,7 @@ pub enum SessionKind<'a> {
 
 /// Which of a switched session's two calls a row describes.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Leg<'a> {
+pub enum SwitchedCallLeg<'a> {
     /// The call from the LAC, with the LNS that has accepted the session.
     Inbound(&'a Onward),
     /// The call to the next LNS, with the inbound leg that it belongs to.
@@ -75,8 +75,8 @@ impl<'a> SessionKind<'a> {
         match (&row.site, &row.caller, &row.onward) {
             (None, None, None) if row.is_ethernet() => Self::Ethernet,
             (None, None, None) => Self::Terminated,
-            (None, None, Some(onward)) => Self::Switched(Leg::Inbound(onward)),
-            (None, Some(caller), _) => Self::Switched(Leg::Outbound(caller)),
+            (None, None, Some(onward)) => Self::Switched(SwitchedCallLeg::Inbound(onward)),
+            (None, Some(caller), _) => Self::Switched(SwitchedCallLeg::Outbound(caller)),
             (Some(site), _, _) => Self::Site(site),
         }
     }
@@ -102,8 +102,11 @@ impl<'a> SessionKind<'a> {
     /// Whether the row appears in lists, counts and the history. A switched session appears once, as its inbound leg.
     pub fn is_listed(self) -> bool {
         match self {
-            Self::Terminated | Self::Switched(Leg::Inbound(_)) | Self::Site(_) | Self::Ethernet => true,
-            Self::Switched(Leg::Outbound(_)) => false,
+            Self::Terminated
+            | Self::Switched(SwitchedCallLeg::Inbound(_))
+            | Self::Site(_)
+            | Self::Ethernet => true,
+            Self::Switched(SwitchedCallLeg::Outbound(_)) => false,
         }
     }
 
@@ -123,16 +126,22 @@ impl<'a> SessionKind<'a> {
     /// For an inbound leg: the LNS that has accepted the session.
     pub fn next_lns(self) -> Option<&'a Onward> {
         match self {
-            Self::Switched(Leg::Inbound(onward)) => Some(onward),
-            Self::Terminated | Self::Switched(Leg::Outbound(_)) | Self::Site(_) | Self::Ethernet => None,
+            Self::Switched(SwitchedCallLeg::Inbound(onward)) => Some(onward),
+            Self::Terminated
+            | Self::Switched(SwitchedCallLeg::Outbound(_))
+            | Self::Site(_)
+            | Self::Ethernet => None,
         }
     }
 
     /// For an outbound leg: the IDs of its inbound leg, and the number of the attempt that placed the call.
     pub fn caller(self) -> Option<(SessionIds, u32)> {
         match self {
-            Self::Switched(Leg::Outbound(caller)) => Some((caller.ids()?, caller.attempt)),
-            Self::Terminated | Self::Switched(Leg::Inbound(_)) | Self::Site(_) | Self::Ethernet => None,
+            Self::Switched(SwitchedCallLeg::Outbound(caller)) => Some((caller.ids()?, caller.attempt)),
+            Self::Terminated
+            | Self::Switched(SwitchedCallLeg::Inbound(_))
+            | Self::Site(_)
+            | Self::Ethernet => None,
         }
     }
 }
@@ -144,11 +153,11 @@ impl L2tpCall {
             SessionKind::Ethernet if row.ethernet().is_some_and(|circuit| circuit.is_dialled) => {
                 (Initiator::Local, CallRole::Lac)
             }
-            SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) | SessionKind::Ethernet => {
-                (Initiator::Peer, CallRole::Lns)
-            }
+            SessionKind::Terminated
+            | SessionKind::Switched(SwitchedCallLeg::Inbound(_))
+            | SessionKind::Ethernet => (Initiator::Peer, CallRole::Lns),
             SessionKind::Site(_) if !row.called_number.is_empty() => (Initiator::Local, CallRole::Lns),
-            SessionKind::Switched(Leg::Outbound(_)) | SessionKind::Site(_) => {
+            SessionKind::Switched(SwitchedCallLeg::Outbound(_)) | SessionKind::Site(_) => {
                 (Initiator::Local, CallRole::Lac)
             }
         };

@@ -9,17 +9,17 @@ use holdfast_ppp::{IpcpConfig, Ipv6cpConfig, Verdict};
 use ipnet::Ipv6Net;
 
 use super::{Command, INTERFACE_ID, Session, random_interface_id};
-use crate::address_reuse::ReusedNetwork;
-use crate::subscriber_profile::Profile;
+use crate::address_reuse::ReusedPrefix;
+use crate::subscriber_profile::SubscriberProfile;
 use crate::tunnel::SessionRequest;
 use crate::{Now, ipv6, reason};
 
 /// The result of a successful authentication and address allocation.
 #[derive(Clone, Debug)]
-pub struct Grant {
+pub struct AuthorizedLogin {
     /// The authorized settings. They are stored in the row, except for the address assignments, whose results
     /// are in the fields below.
-    pub profile: Profile,
+    pub profile: SubscriberProfile,
     /// The subscriber's address; `None` gives no IPv4.
     pub address: Option<Ipv4Addr>,
     /// The prefix announced on the link.
@@ -33,13 +33,13 @@ pub struct Grant {
     /// A stale session of the same user that this session replaces.
     pub replaces: Option<SessionKey>,
     /// Granted networks that are still in hold-down for another user.
-    pub inherits: Vec<ReusedNetwork>,
+    pub inherits: Vec<ReusedPrefix>,
 }
 
-impl Grant {
+impl AuthorizedLogin {
     /// Creates a grant without addresses, for a subscriber that is switched to another LNS
-    /// ([`Profile::next`]).
-    pub fn elsewhere(profile: Profile) -> Self {
+    /// ([`SubscriberProfile::next`]).
+    pub fn elsewhere(profile: SubscriberProfile) -> Self {
         Self {
             profile,
             address: None,
@@ -55,7 +55,7 @@ impl Grant {
 
 /// A rejected login: the reply to the subscriber and the reason for operators.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Denial {
+pub struct LoginDenial {
     /// The message in the CHAP Failure or PAP Nak.
     pub message: Vec<u8>,
     /// The MS-CHAP `E=` error code, or `None` for the default.
@@ -66,7 +66,7 @@ pub struct Denial {
     pub reason: Reason,
 }
 
-impl Denial {
+impl LoginDenial {
     /// Creates a denial. `message` is sent to the subscriber; `why` and `detail` are recorded for support
     /// staff.
     pub fn new(message: impl Into<Vec<u8>>, why: Why, detail: impl AsRef<[u8]>) -> Self {
@@ -78,7 +78,7 @@ impl Denial {
     }
 }
 
-impl From<Vec<u8>> for Denial {
+impl From<Vec<u8>> for LoginDenial {
     fn from(message: Vec<u8>) -> Self {
         Self {
             message,
@@ -89,7 +89,7 @@ impl From<Vec<u8>> for Denial {
 
 impl Session {
     /// Accepts the login and starts the NCPs with the granted addresses.
-    pub fn handle_grant(&mut self, now: Now, serial: u32, mut grant: Grant) {
+    pub fn handle_grant(&mut self, now: Now, serial: u32, mut grant: AuthorizedLogin) {
         if !self.prepare_mppe(now, serial, &mut grant) {
             return;
         }
@@ -115,7 +115,7 @@ impl Session {
 
     /// Returns the IPV6CP settings if the grant has a prefix or an interface identifier, and the MTU is large
     /// enough (RFC 8200 §5). The local identifier is the same in all sessions.
-    pub(super) fn ipv6cp_config(&mut self, grant: &mut Grant) -> Option<Ipv6cpConfig> {
+    pub(super) fn ipv6cp_config(&mut self, grant: &mut AuthorizedLogin) -> Option<Ipv6cpConfig> {
         let set = grant.profile.interface_id;
         let has_prefix = grant.link_prefix.is_some() || grant.delegated_prefix.is_some();
         if !has_prefix && set.is_none() {
@@ -133,7 +133,7 @@ impl Session {
     }
 
     /// Returns whether the link's MTU is large enough for IPv6, and reports it if not.
-    pub(super) fn check_ipv6_mtu(&mut self, grant: &Grant) -> bool {
+    pub(super) fn check_ipv6_mtu(&mut self, grant: &AuthorizedLogin) -> bool {
         let held = Some(grant.profile.service.mtu).filter(|mtu| *mtu > 0);
         let overhead = match grant.profile.mppe.unwrap_or_default() {
             Mode::Off => 0,
@@ -148,8 +148,8 @@ impl Session {
     }
 
     /// Rejects the login and sends the denial's message to the subscriber.
-    pub fn handle_refusal(&mut self, now: Now, serial: u32, denial: impl Into<Denial>) {
-        let Denial {
+    pub fn handle_refusal(&mut self, now: Now, serial: u32, denial: impl Into<LoginDenial>) {
+        let LoginDenial {
             message,
             ms_chap_error,
             is_temporary,
@@ -178,7 +178,7 @@ impl Session {
 }
 
 /// Returns the IPCP settings if the grant has an IPv4 address.
-fn ipcp_config(grant: &Grant) -> Option<IpcpConfig> {
+fn ipcp_config(grant: &AuthorizedLogin) -> Option<IpcpConfig> {
     grant.address.map(|peer| IpcpConfig {
         local: grant.local,
         peer,

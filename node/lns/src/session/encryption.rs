@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use holdfast_cluster::records::{PppRow, Reason, Why};
-use holdfast_dataplane::mppe::{Checkpoint, Request};
+use holdfast_dataplane::mppe::{KeyCheckpoint, KeyCheckpointRequest};
 use holdfast_ppp::mppe::{Mode, Status};
 use holdfast_ppp::{AuthMethod, Cause, Link, LinkConfig};
 
-use super::{Denial, Grant, ProposalOrigin, Session};
-use crate::rows::mppe::{self, DesyncDetector};
+use super::{AuthorizedLogin, LoginDenial, ProposalOrigin, Session};
+use crate::rows::mppe::{self, KeyDesyncDetector};
 use crate::{Now, reason};
 
 /// A request from the packet thread can arrive just before the acceptance of the one before it. Without a
@@ -40,7 +40,7 @@ pub fn preferring_ms_chap(config: &LinkConfig) -> Option<LinkConfig> {
 
 impl Session {
     /// Commits what the packet thread has requested.
-    pub fn store_checkpoint(&mut self, now: Now, request: &Request) {
+    pub fn store_checkpoint(&mut self, now: Now, request: &KeyCheckpointRequest) {
         let in_flight = self
             .asked
             .iter()
@@ -65,7 +65,7 @@ impl Session {
         }
         let complaints = self
             .complaints
-            .get_or_insert_with(|| Box::new(DesyncDetector::new(now.monotonic, sent)));
+            .get_or_insert_with(|| Box::new(KeyDesyncDetector::new(now.monotonic, sent)));
         if complaints.note(now.monotonic, sent) {
             self.give_reason(self.mppe_reason(KEYS_LOST));
             self.close(now, Cause::NoNcp(None));
@@ -74,7 +74,7 @@ impl Session {
 
     /// Prepares the link for the MPPE that the grant demands. Returns `false` if the login cannot go on with
     /// this grant.
-    pub(super) fn prepare_mppe(&mut self, now: Now, serial: u32, grant: &mut Grant) -> bool {
+    pub(super) fn prepare_mppe(&mut self, now: Now, serial: u32, grant: &mut AuthorizedLogin) -> bool {
         // The link ignores a late grant. Restarting LCP for it would revive a link that is being closed.
         if !self.link.awaits_verdict(serial) {
             return true;
@@ -94,7 +94,7 @@ impl Session {
             return false;
         }
         if lacks_keys && mode == Mode::Required {
-            let denial = Denial::new("Encryption is required", Why::NoCommonMethod, NO_KEYS);
+            let denial = LoginDenial::new("Encryption is required", Why::NoCommonMethod, NO_KEYS);
             self.handle_refusal(now, serial, denial);
             return false;
         }
@@ -109,7 +109,7 @@ impl Session {
         let checkpoint = match self
             .link
             .mppe_keys()
-            .map(|keys| Checkpoint::new(keys.send(), keys.receive()))
+            .map(|keys| KeyCheckpoint::new(keys.send(), keys.receive()))
         {
             Some(new) if stored.is_none_or(|stored| !stored.send.is_same(&new.send)) => Some(new),
             _ => stored.filter(|_| self.link.mppe_status() != Status::Off),

@@ -9,7 +9,7 @@ use crate::tunnel::SessionRequest;
 
 /// What a call is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub enum CallSetupPhase {
     /// Waiting for the CPE to finish LCP.
     Lcp,
     /// Waiting for the CPE's user name and password.
@@ -28,16 +28,16 @@ pub enum Phase {
 
 /// The setup status of a call that is not online yet.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Progress {
+pub struct CallSetupProgress {
     /// What the call is waiting for.
-    pub phase: Phase,
+    pub phase: CallSetupPhase,
     /// The name that the CPE has sent, authenticated or not.
     pub user: Vec<u8>,
     /// The failure reason, if one is already known.
     pub problem: Option<Reason>,
 }
 
-impl Phase {
+impl CallSetupPhase {
     /// The name in JSON and between nodes.
     pub const fn key(self) -> &'static str {
         match self {
@@ -54,17 +54,19 @@ impl Phase {
 
 impl Session {
     /// Returns the call's setup status. `is_at_radius` is whether the Access-Request has been sent.
-    pub fn progress(&self, is_at_radius: bool) -> Progress {
+    pub fn progress(&self, is_at_radius: bool) -> CallSetupProgress {
         let is_established = self.link.is_established();
         let phase = match () {
-            () if self.is_judged && is_established && is_at_radius => Phase::Radius,
-            () if self.is_judged && is_established => Phase::Held,
-            () if self.reason.is_some() || terminating::cause(&self.row).is_some() => Phase::Terminating,
-            () if !is_established => Phase::Lcp,
-            () if self.grant.is_some() || self.row.is_open() => Phase::Ncp,
-            () => Phase::Authentication,
+            () if self.is_judged && is_established && is_at_radius => CallSetupPhase::Radius,
+            () if self.is_judged && is_established => CallSetupPhase::Held,
+            () if self.reason.is_some() || terminating::cause(&self.row).is_some() => {
+                CallSetupPhase::Terminating
+            }
+            () if !is_established => CallSetupPhase::Lcp,
+            () if self.grant.is_some() || self.row.is_open() => CallSetupPhase::Ncp,
+            () => CallSetupPhase::Authentication,
         };
-        Progress {
+        CallSetupProgress {
             phase,
             user: self.name.clone(),
             problem: self.reason.as_deref().cloned(),

@@ -1,6 +1,6 @@
 //! The PPP client side of a site-to-site tunnel, where this node acts as a subscriber of the remote LNS.
 //!
-//! The link's settings come from the configuration, in the form of a [`Grant`]. The remote LNS assigns the
+//! The link's settings come from the configuration, in the form of a [`AuthorizedLogin`]. The remote LNS assigns the
 //! addresses, so the grant only determines which addresses are requested.
 
 use std::net::Ipv4Addr;
@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use holdfast_cluster::records::Why;
 use holdfast_ppp::{IpcpConfig, Ipv6cpConfig, Ncp};
 
-use super::{Command, Grant, ProposalOrigin, Session, random_interface_id};
+use super::{AuthorizedLogin, Command, ProposalOrigin, Session, random_interface_id};
 use crate::ipv6::{PrefixDelegationClient, to_ipv6_net};
 use crate::rows::grant_row;
 use crate::rows::session_kind::{PppRole, SessionKind};
@@ -30,7 +30,10 @@ impl Session {
     }
 
     /// Returns the settings of the NCPs that the client requests.
-    pub(super) fn client_ncp_configs(&mut self, grant: &Grant) -> (Option<IpcpConfig>, Option<Ipv6cpConfig>) {
+    pub(super) fn client_ncp_configs(
+        &mut self,
+        grant: &AuthorizedLogin,
+    ) -> (Option<IpcpConfig>, Option<Ipv6cpConfig>) {
         let ipcp = grant.profile.ipv4.as_ref().map(|_| UNSPECIFIED_IPCP);
         let wants_ipv6 = grant.profile.link_prefix.is_some() && self.check_ipv6_mtu(grant);
         let ipv6cp = wants_ipv6.then(|| Ipv6cpConfig {

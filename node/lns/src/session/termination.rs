@@ -6,7 +6,7 @@ use holdfast_ppp::mppe::Status;
 use holdfast_protocol::message::Cdn;
 
 use super::{Command, Session};
-use crate::reason::{self, SessionEnd};
+use crate::reason::{self, SessionEndCause};
 use crate::rows::mppe;
 use crate::tunnel::SessionRequest;
 use crate::{Now, rows};
@@ -59,13 +59,13 @@ impl Session {
     }
 
     /// Builds the CDN for the LAC, and the cause and reason for accounting and the history.
-    fn build_cdn_and_reason(&self, cause: Cause) -> (Cdn, SessionEnd) {
+    fn build_cdn_and_reason(&self, cause: Cause) -> (Cdn, SessionEndCause) {
         let (mut cdn, terminate_cause) = rows::cdn(cause);
         if self.link.mppe_status() == Status::Refused {
             cdn.disconnect = vec![mppe::refusal_cause()];
         }
         let reason = self.reason(cause);
-        let end = SessionEnd {
+        let end = SessionEndCause {
             terminate_cause,
             reason,
         };

@@ -1,7 +1,7 @@
 use holdfast_cluster::records::NcpRow;
 
 use super::*;
-use crate::subscriber_profile::Profile;
+use crate::subscriber_profile::SubscriberProfile;
 
 const NOW: Now = Now {
     monotonic: Duration::from_secs(1),
@@ -100,13 +100,13 @@ fn liveness_check_ends_the_session_unless_the_subscriber_replies() {
 }
 
 #[test]
-fn change_of_an_open_session_applies_once_its_row_is_accepted() {
+fn change_to_an_open_session_applies_once_the_cluster_accepts_it() {
     let mut session = open_session();
     proposed_serials(&mut session);
-    let change = Change {
+    let change = SessionSettingsChange {
         rate_down: Some(8_000_000),
         session_timeout_s: Some(60),
-        ..Change::default()
+        ..SessionSettingsChange::default()
     };
     session.change(NOW, &change);
     let serial = proposed_serials(&mut session)[0];
@@ -135,9 +135,9 @@ fn change_of_an_open_session_applies_once_its_row_is_accepted() {
 #[test]
 fn a_session_that_is_not_open_does_not_change() {
     let mut session = new_session(1);
-    let change = Change {
+    let change = SessionSettingsChange {
         session_timeout_s: Some(60),
-        ..Change::default()
+        ..SessionSettingsChange::default()
     };
     session.change(NOW, &change);
     assert!(proposed_serials(&mut session).is_empty() && session.asked.is_empty());
@@ -153,9 +153,9 @@ fn ipv6_needs_an_mtu_of_1280_bytes() {
     ] {
         let mut session = new_session(1);
         session.set_carried(carried);
-        let mut profile = Profile::default();
+        let mut profile = SubscriberProfile::default();
         profile.service.mtu = held;
-        let mut grant = Grant {
+        let mut grant = AuthorizedLogin {
             profile,
             address: Some([100, 64, 0, 2].into()),
             link_prefix: Some("2001:db8::/64".parse().expect("a prefix")),
@@ -178,7 +178,7 @@ fn ipv6_needs_an_mtu_of_1280_bytes() {
 }
 
 #[test]
-fn acceptance_for_an_earlier_instance_is_ignored() {
+fn commit_confirmation_for_an_earlier_session_instance_is_ignored() {
     let mut earlier = new_session(1 << 32);
     earlier.reserve_sequence(NOW);
     let stale = proposed_serials(&mut earlier)[0];

@@ -28,11 +28,14 @@ const TUNNEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const FRAMES_MAX: usize = 8;
 
 /// The number of a switching attempt, and the outbound call that it placed.
-pub type Attempt = (u32, SessionIds);
+pub type SwitchingAttempt = (u32, SessionIds);
 
 /// Given two outbound calls for one session, returns the call of the older attempt, which is unused and must
 /// be cleared. Attempt numbers wrap around.
-pub fn superseded_call((latest, known): Attempt, (attempt, call): Attempt) -> Option<SessionIds> {
+pub fn superseded_call(
+    (latest, known): SwitchingAttempt,
+    (attempt, call): SwitchingAttempt,
+) -> Option<SessionIds> {
     let is_older = attempt.wrapping_sub(latest) > u32::MAX / 2;
     (known != call).then_some(if is_older { call } else { known })
 }
@@ -357,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_buffered_until_accepted_and_session_ends_with_the_call() {
+    fn frames_are_buffered_until_the_next_lns_accepts_the_call() {
         let mut passed = LnsSelection::begin(VecDeque::from(['a']), 1);
         drain_commands(&mut passed);
         passed.handle_tunnel(at(0), Some(CALL.0));

@@ -18,10 +18,10 @@ use holdfast_protocol::iana::{VENDOR_ADSL_FORUM, call_result, error_code, proxy_
 use holdfast_protocol::message::{Cdn, Iccn, Icrq, Message, Proxy};
 use holdfast_protocol::{CloseReason, Dial, NOT_IN_TIME, SessionId};
 
-use crate::reason::{self, SessionEnd};
+use crate::reason::{self, SessionEndCause};
 use crate::rows::grant_row::identity_row;
-use crate::session_change::Change;
-use crate::subscriber_profile::Identity;
+use crate::session_change::SessionSettingsChange;
+use crate::subscriber_profile::RadiusIdentity;
 use crate::{Now, rows, terminate_cause};
 
 /// The largest frame that is treated as a keepalive: an LCP echo with its magic number and four bytes of
@@ -113,7 +113,7 @@ pub fn switched_row(
     before: &SessionRow,
     onward: Onward,
     user: &[u8],
-    terms: &SwitchedSettings,
+    terms: &SwitchedSessionSettings,
     now: Now,
 ) -> SessionRow {
     let mut ppp = PppRow {
@@ -138,9 +138,9 @@ pub fn switched_row(
 
 /// The accounting and the time limits of a switched session.
 #[derive(Clone, Debug, Default)]
-pub struct SwitchedSettings {
+pub struct SwitchedSessionSettings {
     /// The subscriber's RADIUS identity.
-    pub identity: Identity,
+    pub identity: RadiusIdentity,
     /// Seconds between interim accounting records, or 0 for the configured interval.
     pub interim_interval_s: u32,
     /// Session timeout in seconds, or 0 for none.
@@ -153,8 +153,8 @@ pub struct SwitchedSettings {
 
 /// Returns whether a change affects only time limits and accounting. Nothing else can be applied to a
 /// switched session.
-pub fn can_apply(change: &Change) -> bool {
-    let rest = Change {
+pub fn can_apply(change: &SessionSettingsChange) -> bool {
+    let rest = SessionSettingsChange {
         session_timeout_s: None,
         expires_unix_s: None,
         idle_timeout_s: None,
@@ -214,7 +214,7 @@ pub fn describe_tunnel_close(closed: &CloseReason) -> Vec<u8> {
 
 /// Returns the terminate cause and reason for a session that the next LNS ended, or that no LNS accepted. The
 /// PPP Disconnect Cause (RFC 3145) in the CDN distinguishes the same causes as for a local session.
-pub fn session_end(reason: &Reason) -> SessionEnd {
+pub fn session_end(reason: &Reason) -> SessionEndCause {
     let told = cdn_from_next_lns(reason)
         .map(|cdn| cdn.disconnect)
         .unwrap_or_default();
@@ -240,7 +240,7 @@ pub fn session_end(reason: &Reason) -> SessionEnd {
         }
         _ => reason::of(reason.why(), &reason.detail),
     };
-    SessionEnd {
+    SessionEndCause {
         terminate_cause: cause.map_or(terminate_cause::LOST_SERVICE, |cause| rows::cdn(cause).1),
         reason,
     }

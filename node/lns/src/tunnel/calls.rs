@@ -6,8 +6,8 @@ use holdfast_protocol::message::{Iccn, Icrq};
 use holdfast_protocol::v3::iana::pseudowire_type::PPP;
 use holdfast_protocol::{CallEnd, SessionId};
 
-use super::{CallRefusal, Command, Purpose, Tunnel, TunnelCounter, outbound, put};
-use crate::reason::{self, SessionEnd};
+use super::{CallRefusal, Command, Tunnel, TunnelCounter, TunnelPurpose, outbound, put};
+use crate::reason::{self, SessionEndCause};
 use crate::rows::session_kind::L2tpCall;
 use crate::rows::v3;
 use crate::{Now, rows, terminate_cause};
@@ -76,11 +76,12 @@ impl Tunnel {
     pub(super) fn call_refusal(&self) -> Option<CallRefusal> {
         let full = (self.sessions.len() >= self.max_sessions).then_some(CallRefusal::TunnelSessions);
         let foreign = match self.purpose {
-            Purpose::Access => None,
+            TunnelPurpose::Access => None,
             // No `[[lac]]` has admitted the peer of these tunnels.
-            Purpose::Switching | Purpose::Site | Purpose::Ethernet | Purpose::Static => {
-                Some(CallRefusal::NotAllowed)
-            }
+            TunnelPurpose::Switching
+            | TunnelPurpose::Site
+            | TunnelPurpose::Ethernet
+            | TunnelPurpose::Static => Some(CallRefusal::NotAllowed),
         };
         foreign.or(self.calls_refused).or(full)
     }
@@ -137,15 +138,15 @@ impl Tunnel {
         let is_outgoing = |row| L2tpCall::of(row).is_outgoing();
         let reason = match self.purpose {
             _ if self.waiting.get(&session).is_some_and(is_outgoing) => reason::of_unanswered_call(how),
-            Purpose::Access if self.site_calls.contains_key(&session) || self.is_circuit(session) => {
+            TunnelPurpose::Access if self.site_calls.contains_key(&session) || self.is_circuit(session) => {
                 reason::of_site_call(how)
             }
-            Purpose::Access => reason::of_call(how, was_connected),
-            Purpose::Ethernet | Purpose::Static => reason::of_site_call(how),
-            Purpose::Switching => outbound::reason_of_outbound_leg(how),
-            Purpose::Site => reason::of_site_call(how),
+            TunnelPurpose::Access => reason::of_call(how, was_connected),
+            TunnelPurpose::Ethernet | TunnelPurpose::Static => reason::of_site_call(how),
+            TunnelPurpose::Switching => outbound::reason_of_outbound_leg(how),
+            TunnelPurpose::Site => reason::of_site_call(how),
         };
-        let end = self.ending.remove(&session).unwrap_or_else(|| SessionEnd {
+        let end = self.ending.remove(&session).unwrap_or_else(|| SessionEndCause {
             terminate_cause: terminate_cause::of_call(how),
             reason: self.refusals.remove(&session).unwrap_or(reason),
         });

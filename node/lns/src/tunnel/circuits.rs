@@ -12,17 +12,17 @@ use holdfast_protocol::v3::iana::circuit_status::{ACTIVE, ATTACHMENT_FAULT};
 use holdfast_protocol::v3::{Cookie, Pseudowire};
 
 use super::outbound::{LocalCallRequest, minimal_call};
-use super::{CallRefusal, Command, Purpose, Tunnel, put};
-use crate::reason::SessionEnd;
-use crate::rows::ethernet::{self, CircuitSettings};
+use super::{CallRefusal, Command, Tunnel, TunnelPurpose, put};
+use crate::reason::SessionEndCause;
+use crate::rows::ethernet::{self, PseudowireSettings};
 use crate::rows::v3;
 use crate::{Now, rows};
 
 /// Finds the `[[pseudowire]]` that a tunnel's peer requests.
-pub trait CircuitPolicy: Debug {
+pub trait PseudowireLookup: Debug {
     /// # Errors
     /// The result code for the CDN.
-    fn find(&self, requested: &Pseudowire) -> Result<CircuitSettings, ResultCode>;
+    fn find(&self, requested: &Pseudowire) -> Result<PseudowireSettings, ResultCode>;
 
     /// Returns the name of the requested pseudowire, even if the request is refused.
     fn name(&self, _requested: &Pseudowire) -> Option<String> {
@@ -32,20 +32,20 @@ pub trait CircuitPolicy: Debug {
 
 impl Tunnel {
     /// Without a policy, the tunnel refuses all Ethernet pseudowires.
-    pub fn set_circuit_policy(&mut self, policy: Box<dyn CircuitPolicy>) {
+    pub fn set_circuit_policy(&mut self, policy: Box<dyn PseudowireLookup>) {
         self.circuits = Some(policy);
     }
 
     /// Requests a pseudowire from the peer, or opens the static one. Does nothing if the tunnel has it already.
-    pub fn open_circuit(&mut self, now: Now, circuit: &CircuitSettings) {
+    pub fn open_circuit(&mut self, now: Now, circuit: &PseudowireSettings) {
         let is_there = self.circuit_names.contains_key(&circuit.ethernet.name);
         if is_there || self.state_now() != TunnelState::Established || !self.is_v3() {
             return;
         }
         let placed = match self.purpose {
-            Purpose::Static => self.open_static(now, circuit),
-            Purpose::Access | Purpose::Ethernet => self.dial_circuit(now, circuit),
-            Purpose::Switching | Purpose::Site => None,
+            TunnelPurpose::Static => self.open_static(now, circuit),
+            TunnelPurpose::Access | TunnelPurpose::Ethernet => self.dial_circuit(now, circuit),
+            TunnelPurpose::Switching | TunnelPurpose::Site => None,
         };
         self.circuit_names
             .extend(placed.map(|session| (circuit.ethernet.name.clone(), session)));
@@ -54,14 +54,15 @@ impl Tunnel {
 
     /// Applies changed settings to an open pseudowire, and reports a change of its attachment circuit to the
     /// peer (V-42).
-    pub fn update_circuit(&mut self, now: Now, session: SessionId, circuit: &CircuitSettings) {
+    pub fn update_circuit(&mut self, now: Now, session: SessionId, circuit: &PseudowireSettings) {
         let Some(before) = self.pseudowires.row(session).filter(|row| row.is_open()) else {
             return;
         };
         let mut row = SessionRow::clone(&before);
         circuit.write(&mut row);
         let is_down = circuit.ethernet.is_down;
-        if self.purpose != Purpose::Static && before.ethernet().is_some_and(|known| known.is_down != is_down)
+        if self.purpose != TunnelPurpose::Static
+            && before.ethernet().is_some_and(|known| known.is_down != is_down)
         {
             let status = if is_down { ATTACHMENT_FAULT } else { ACTIVE };
             if self.connection.send_circuit_status(session, status).is_err() {
@@ -93,7 +94,7 @@ impl Tunnel {
         now: Now,
         peer: SessionId,
         requested: &Pseudowire,
-    ) -> Option<CircuitSettings> {
+    ) -> Option<PseudowireSettings> {
         let found = match &self.circuits {
             _ if self.sessions.len() >= self.max_sessions => {
                 Err(CallRefusal::TunnelSessions.incoming_result())
@@ -161,14 +162,14 @@ impl Tunnel {
     }
 
     /// Removes a static pseudowire's tunnel. There is no control connection, so the peer is not notified.
-    pub(super) fn end_static(&mut self, end: SessionEnd) {
+    pub(super) fn end_static(&mut self, end: SessionEndCause) {
         if !std::mem::replace(&mut self.abandoned, true) {
             self.end = end;
             self.drop_sessions();
         }
     }
 
-    fn dial_circuit(&mut self, now: Now, circuit: &CircuitSettings) -> Option<SessionId> {
+    fn dial_circuit(&mut self, now: Now, circuit: &PseudowireSettings) -> Option<SessionId> {
         let mut wire = circuit.wire.clone();
         wire.receive.cookie = circuit
             .cookie
@@ -187,7 +188,7 @@ impl Tunnel {
         })
     }
 
-    fn open_static(&mut self, now: Now, circuit: &CircuitSettings) -> Option<SessionId> {
+    fn open_static(&mut self, now: Now, circuit: &PseudowireSettings) -> Option<SessionId> {
         let session = self.draw_session_id()?;
         let mut row = rows::session_from_icrq(
             self.id,

@@ -12,8 +12,8 @@ use holdfast_protocol::{CloseReason, SessionId};
 
 #[cfg(doc)]
 use super::Tunnel;
-use crate::address_reuse::ReusedNetwork;
-use crate::reason::SessionEnd;
+use crate::address_reuse::ReusedPrefix;
+use crate::reason::SessionEndCause;
 use crate::rows::expiry::ExpiryChange;
 
 /// An output of the tunnel. The caller must execute the commands in order.
@@ -76,7 +76,7 @@ pub enum Command {
     /// [`Tunnel::take_life`].
     TakeLife,
     /// The table refused a change of this session. Other sessions are unaffected.
-    Refused(Box<RefusedSession>),
+    Refused(Box<RefusedSessionChange>),
     /// Another actor or owner has taken over. Discard this instance and restore the tunnel from its row.
     Rebirth(String),
     /// The tombstone has been removed.
@@ -87,7 +87,7 @@ pub enum Command {
 
 /// A session whose change the table has refused.
 #[derive(Debug)]
-pub struct RefusedSession {
+pub struct RefusedSessionChange {
     /// The local session ID.
     pub session: SessionId,
     /// The user name in the refused row, or empty if there was none yet.
@@ -214,14 +214,14 @@ pub enum SessionRequest {
         /// A stale session of the same user that this session replaces.
         replaces: Option<SessionKey>,
         /// The row's networks that are still in hold-down for another user.
-        inherits: Vec<ReusedNetwork>,
+        inherits: Vec<ReusedPrefix>,
         /// Committed together with the row.
         expiry: ExpiryChange,
     },
     /// The session has restarted after [`Command::Refused`]. All later requests come from the new instance.
     BegunAnew,
     /// The link is terminating. Use this reason if the LAC clears the call first.
-    Ending(SessionEnd),
+    Ending(SessionEndCause),
     /// The login was rejected, but the subscriber may retry. Use this reason if the LAC clears the call now.
     /// `None` withdraws the reason.
     Refused(Option<Reason>),
@@ -230,6 +230,6 @@ pub enum SessionRequest {
         /// The CDN to send to the peer.
         cdn: Cdn,
         /// The cause and reason for accounting and the history.
-        end: SessionEnd,
+        end: SessionEndCause,
     },
 }

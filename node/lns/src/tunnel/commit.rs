@@ -9,7 +9,7 @@ use holdfast_cluster::limits::{SESSION_CHANGES_MAX, TOMBSTONE_MS};
 use holdfast_cluster::records::{QueuedMessage, TunnelState};
 use holdfast_protocol::Progress;
 
-use super::{Command, HeldOutput, Tunnel};
+use super::{Command, OutputAwaitingCommit, Tunnel};
 use crate::{Now, rows};
 
 impl Tunnel {
@@ -72,7 +72,7 @@ impl Tunnel {
                 ),
                 false => Default::default(),
             };
-            let release = HeldOutput {
+            let release = OutputAwaitingCommit {
                 progress,
                 effects,
                 extensions,

@@ -8,9 +8,9 @@ use holdfast_cluster::extensions::{Extension, Extensions, Undecodable};
 use holdfast_cluster::records::{Expiry, TunnelState, Why};
 use holdfast_protocol::SessionId;
 
-use super::{Command, HeldOutput, Tunnel};
-use crate::proposals::InFlight;
-use crate::reason::{self, SessionEnd};
+use super::{Command, OutputAwaitingCommit, Tunnel};
+use crate::proposals::InFlightProposal;
+use crate::reason::{self, SessionEndCause};
 use crate::rows::expiry::ExpiryChange;
 use crate::{Now, terminate_cause};
 
@@ -48,7 +48,7 @@ impl Tunnel {
             .retain(|command| matches!(command, Command::Propose(_)));
         self.abandoned = true;
         if self.state != TunnelState::Closed {
-            self.end = SessionEnd {
+            self.end = SessionEndCause {
                 terminate_cause: terminate_cause::NAS_ERROR,
                 reason: reason::of(Why::Internal, format!("cannot decode the tunnel's {what}")),
             };
@@ -79,7 +79,7 @@ impl Tunnel {
     }
 }
 
-impl HeldOutput {
+impl OutputAwaitingCommit {
     /// Builds the command that proposes `change` together with these extension changes.
     pub(super) fn proposal(&self, change: Arc<ChangeTunnel>) -> Command {
         match self.extensions.is_empty() {
@@ -90,6 +90,6 @@ impl HeldOutput {
 }
 
 /// The command that proposes a change again.
-pub(super) fn resubmit(pending: &InFlight<Arc<ChangeTunnel>, HeldOutput>) -> Command {
+pub(super) fn resubmit(pending: &InFlightProposal<Arc<ChangeTunnel>, OutputAwaitingCommit>) -> Command {
     pending.on_accept.proposal(pending.change.clone())
 }

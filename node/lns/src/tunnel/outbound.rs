@@ -22,10 +22,10 @@ use holdfast_protocol::message::{Cdn, Iccn, Icrq, Message, Ocrq, Sccrq};
 use holdfast_protocol::v3::{Local, Offer, Pseudowire};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Dial, SessionId, SessionIds, Settings, TunnelId};
 
-use super::{Command, Purpose, Tunnel, TunnelCounter, outgoing, put};
-use crate::dialling::endpoint::Endpoint;
-use crate::reason::{self, SessionEnd};
-use crate::rows::session_kind::{L2tpCall, Leg, SessionKind};
+use super::{Command, Tunnel, TunnelCounter, TunnelPurpose, outgoing, put};
+use crate::dialling::endpoint::LnsAddressOrHostname;
+use crate::reason::{self, SessionEndCause};
+use crate::rows::session_kind::{L2tpCall, SessionKind, SwitchedCallLeg};
 use crate::rows::v3;
 use crate::switching::relayed_avps;
 use crate::{Now, rows, terminate_cause};
@@ -62,7 +62,7 @@ pub(super) enum LocalCallRequest {
 
 /// The state that only an outbound tunnel needs.
 #[derive(Debug)]
-pub(super) struct OutboundState {
+pub(super) struct OutboundTunnelState {
     peer: Option<SocketAddr>,
     /// Whether the peer has answered from a different port than the dialled one.
     has_moved: bool,
@@ -72,7 +72,7 @@ pub(super) struct OutboundState {
     stalls: Option<(u16, Duration)>,
 }
 
-impl OutboundState {
+impl OutboundTunnelState {
     pub(super) fn new(row: &TunnelRow) -> Self {
         Self {
             peer: rows::peer(row),
@@ -84,20 +84,20 @@ impl OutboundState {
 }
 
 /// Stores the dialled endpoint in a tunnel's first row, because `peer` cannot hold a DNS name.
-pub fn store_dialled_endpoint(row: &mut TunnelRow, endpoint: &Endpoint) {
+pub fn store_dialled_endpoint(row: &mut TunnelRow, endpoint: &LnsAddressOrHostname) {
     row.set_dialled_endpoint(endpoint.to_string());
 }
 
 /// Returns the endpoint that [`store_dialled_endpoint`] stored, or the peer's address for a row of an earlier release.
 /// Returns `None` for a tunnel that a LAC opened.
-pub fn dialled_endpoint(row: &TunnelRow) -> Option<Endpoint> {
+pub fn dialled_endpoint(row: &TunnelRow) -> Option<LnsAddressOrHostname> {
     let peer = row
         .peer
         .as_ref()
         .filter(|_| row.initiator() == Initiator::Local)?
         .to_std()?;
     let noted = row.dialled_endpoint().and_then(|text| text.parse().ok());
-    Some(noted.unwrap_or(Endpoint::Address(peer)))
+    Some(noted.unwrap_or(LnsAddressOrHostname::Address(peer)))
 }
 
 /// Builds the first row of the outbound tunnel `local`, including the SCCRQ. `name` is the name of its
@@ -129,7 +129,7 @@ impl Tunnel {
     /// is then used for the rest of the tunnel (RFC 2661 §8.1).
     pub fn handle_input_from(&mut self, now: Now, from: SocketAddr, datagram: &[u8]) {
         // A static pseudowire accepts no control messages (V-49).
-        if self.purpose == Purpose::Static {
+        if self.purpose == TunnelPurpose::Static {
             return self.count(TunnelCounter::ControlDropped);
         }
         let has_answered = |tunnel: &Self| tunnel.connection.progress().received != 0;
@@ -225,7 +225,7 @@ impl Tunnel {
     /// Marks an outbound tunnel as dedicated to one site's call.
     pub(super) fn mark_as_site_tunnel(&mut self) {
         if self.dialling.is_some() {
-            self.purpose = Purpose::Site;
+            self.purpose = TunnelPurpose::Site;
         }
     }
 
@@ -280,8 +280,11 @@ impl Tunnel {
     /// at another address.
     pub(super) fn close_if_site_call_ended(&mut self, now: Now) {
         let has_one_call = match self.purpose {
-            Purpose::Site => true,
-            Purpose::Access | Purpose::Switching | Purpose::Ethernet | Purpose::Static => false,
+            TunnelPurpose::Site => true,
+            TunnelPurpose::Access
+            | TunnelPurpose::Switching
+            | TunnelPurpose::Ethernet
+            | TunnelPurpose::Static => false,
         };
         if has_one_call && self.sessions.is_empty() && self.is_up() {
             // Propose the call's removal first, so that it keeps its own reason instead of getting the
@@ -299,7 +302,7 @@ impl Tunnel {
             error_code::NONE,
             reason::REDUNDANT_LINK_TEXT,
         );
-        let end = SessionEnd {
+        let end = SessionEndCause {
             terminate_cause: terminate_cause::ADMIN_RESET,
             reason: reason::of(Why::SiteSpare, ""),
         };
@@ -321,7 +324,7 @@ impl Tunnel {
                 now,
                 id,
                 cdn,
-                SessionEnd {
+                SessionEndCause {
                     terminate_cause: terminate_cause::LOST_CARRIER,
                     reason: end,
                 },
@@ -365,12 +368,12 @@ impl Tunnel {
         self.end.reason = reason::of(why, relayed_avps::describe_tunnel_close(closed));
         for row in self.unsaid.iter().filter_map(|id| self.waiting.get(id)) {
             match SessionKind::of(row) {
-                SessionKind::Switched(Leg::Outbound(&caller)) => {
+                SessionKind::Switched(SwitchedCallLeg::Outbound(&caller)) => {
                     let reason = self.end.reason.clone();
                     self.held.push(Command::NotBrought { caller, reason });
                 }
                 SessionKind::Terminated
-                | SessionKind::Switched(Leg::Inbound(_))
+                | SessionKind::Switched(SwitchedCallLeg::Inbound(_))
                 | SessionKind::Site(_)
                 | SessionKind::Ethernet => {}
             }
@@ -410,7 +413,7 @@ impl Tunnel {
         for id in unanswered {
             let cdn = Cdn::new(ResultCode::new(call_result::ADMINISTRATIVE));
             let _ = self.connection.close_call(now.monotonic, id, cdn);
-            let end = SessionEnd {
+            let end = SessionEndCause {
                 terminate_cause: terminate_cause::NAS_REBOOT,
                 // The empty reason blames no peer, and makes the requester retry immediately.
                 reason: Reason::default(),

@@ -14,18 +14,18 @@ use holdfast_protocol::iana::{bearer, framing};
 use holdfast_protocol::message::{Iccn, Icrq, Occn, Ocrq};
 
 use super::outbound::{LocalCallRequest, NOMINAL_SPEED};
-use super::{CallRefusal, Command, Purpose, Tunnel, TunnelCounter};
+use super::{CallRefusal, Command, Tunnel, TunnelCounter, TunnelPurpose};
 use crate::{Now, rows};
 
 /// Decides which numbers a tunnel's peer may call.
-pub trait NumberPolicy: Debug {
+pub trait CalledNumberFilter: Debug {
     /// Why a call to this number is refused, if it is.
     fn refusal(&self, number: &[u8]) -> Option<CallRefusal>;
 }
 
 impl Tunnel {
     /// Without a policy, the tunnel refuses all outgoing calls.
-    pub fn set_number_policy(&mut self, policy: Box<dyn NumberPolicy>) {
+    pub fn set_number_policy(&mut self, policy: Box<dyn CalledNumberFilter>) {
         self.numbers = Some(policy);
     }
 
@@ -85,9 +85,9 @@ impl Tunnel {
     /// the site is closed with the call.
     pub fn call_site(&mut self, now: Now, site: Site, number: &[u8]) {
         let may_call = match self.purpose {
-            Purpose::Access => self.state == TunnelState::Established && self.calls_refused.is_none(),
-            Purpose::Switching | Purpose::Site => self.sessions.is_empty(),
-            Purpose::Ethernet | Purpose::Static => false,
+            TunnelPurpose::Access => self.state == TunnelState::Established && self.calls_refused.is_none(),
+            TunnelPurpose::Switching | TunnelPurpose::Site => self.sessions.is_empty(),
+            TunnelPurpose::Ethernet | TunnelPurpose::Static => false,
         };
         if may_call && self.is_up() && !self.site_calls.values().any(|name| *name == site.name) {
             let ocrq = build_ocrq(self.entropy.next_u64() as u32, number);

@@ -21,7 +21,7 @@ use crate::rows::session_kind::{self, L2tpCall};
 
 /// The calls of a tunnel that are being set up.
 #[derive(Debug, Default)]
-pub(super) struct PendingSetups {
+pub(super) struct PendingCallSetups {
     /// Whether the ICRPs of new calls are held back.
     holds_calls: bool,
     /// Calls whose ICRP has been sent and whose ICCN has not arrived.
@@ -30,7 +30,7 @@ pub(super) struct PendingSetups {
     negotiating: BTreeSet<SessionId>,
 }
 
-impl PendingSetups {
+impl PendingCallSetups {
     /// Tracks a restored call. A call that waits for its ICCN is treated as answered, because its ICRP is
     /// sent now at the latest.
     pub(super) fn adopt(&mut self, session: SessionId, row: &SessionRow) {
@@ -71,7 +71,7 @@ impl Tunnel {
     /// Returns whether a proposal, a call setup or a PPP negotiation is in progress that a new owner would
     /// have to restart.
     pub fn has_under_way(&self) -> bool {
-        let PendingSetups {
+        let PendingCallSetups {
             answered,
             negotiating,
             ..

@@ -12,7 +12,7 @@ use holdfast_protocol::v3::{Format, Secrets};
 use holdfast_protocol::{Connection, SessionId, Settings};
 
 use super::{RestoreParams, Tunnel, put};
-use crate::rows::ethernet::CircuitSettings;
+use crate::rows::ethernet::PseudowireSettings;
 use crate::rows::v3::{self, CookieLength};
 use crate::{Now, rows};
 
@@ -27,7 +27,7 @@ pub struct V3Settings {
 
 /// The L2TPv3 state that a tunnel keeps for its sessions.
 #[derive(Debug, Default)]
-pub(super) struct Pseudowires {
+pub(super) struct V3SessionStates {
     cookie: Option<CookieLength>,
     /// The last row of each session. The row must change together with the acknowledgement of an SLI, so the tunnel
     /// cannot leave that to the session.
@@ -57,7 +57,7 @@ pub(super) fn restore(now: Now, mut settings: Settings, birth: &RestoreParams<'_
     connection
 }
 
-impl Pseudowires {
+impl V3SessionStates {
     /// Caches the row of an L2TPv3 session.
     pub(super) fn adopt(&mut self, session: SessionId, row: &Arc<SessionRow>) {
         // Rewriting an undecodable row would turn the substituted defaults into valid state.
@@ -94,7 +94,7 @@ impl Tunnel {
 
     /// Returns the data format that the peer must send in the call that it has requested. `circuit` is the
     /// call's Ethernet pseudowire, if any.
-    pub(super) fn format_for(&mut self, peer: SessionId, circuit: Option<&CircuitSettings>) -> Format {
+    pub(super) fn format_for(&mut self, peer: SessionId, circuit: Option<&PseudowireSettings>) -> Format {
         let cookie = circuit
             .and_then(|circuit| circuit.cookie)
             .or(self.pseudowires.cookie);

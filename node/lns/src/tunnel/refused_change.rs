@@ -24,7 +24,7 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
 
-use super::{Command, RefusedSession, Tunnel, extensions};
+use super::{Command, RefusedSessionChange, Tunnel, extensions};
 use crate::{Now, terminate_cause};
 
 /// How often the request for a new generation is repeated, because a proposal can be lost.
@@ -115,12 +115,13 @@ impl Tunnel {
                     .retain(|change| !unknown || change.id() != Some(session));
             }
         }
-        self.commands.push_back(Command::Refused(Box::new(RefusedSession {
-            session,
-            user,
-            refusal,
-            row,
-        })));
+        self.commands
+            .push_back(Command::Refused(Box::new(RefusedSessionChange {
+                session,
+                user,
+                refusal,
+                row,
+            })));
     }
 
     /// Removes a session's rows and held output from all pending changes. If the table has no row for the
@@ -265,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_call_is_cleared_and_others_continue_in_a_new_generation() {
+    fn call_refused_by_the_cluster_is_cleared_and_other_calls_continue() {
         let mut tunnel = with_calls(&[1, 2, 3]);
         tunnel.handle_verdict(NOW, 2, None);
         tunnel.handle_verdict(NOW, 3, refusal(2));
@@ -285,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn generation_request_is_retried_and_blocks_other_proposals() {
+    fn tunnel_proposes_no_change_while_it_retries_for_a_new_generation() {
         let mut tunnel = with_calls(&[1]);
         tunnel.handle_verdict(NOW, 2, refusal(1));
         drain(&mut tunnel);
@@ -318,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn extension_changes_are_proposed_again_except_those_of_the_refused_session() {
+    fn extension_changes_are_resubmitted_unless_their_session_was_refused() {
         let mark = holdfast_cluster::records::AuditDue::new(7, 8);
         let set = ExtensionChange::set(&mark);
         let mut tunnel = with_calls(&[1]);

@@ -8,14 +8,14 @@ use holdfast_cluster::{Initiator, Life};
 use holdfast_ppp::Seed;
 use holdfast_protocol::Settings;
 
-use super::outbound::OutboundState;
-use super::pending_setups::PendingSetups;
-use super::pseudowires::Pseudowires;
-use super::{ExtensionLists, Purpose, Tunnel, V3Settings, pseudowires};
-use crate::entropy::Entropy;
-use crate::proposals::Proposals;
-use crate::reason::SessionEnd;
-use crate::ride_through::gap::GapDetector;
+use super::outbound::OutboundTunnelState;
+use super::pending_setups::PendingCallSetups;
+use super::pseudowires::V3SessionStates;
+use super::{ExtensionLists, Tunnel, TunnelPurpose, V3Settings, pseudowires};
+use crate::entropy::SeededRng;
+use crate::proposals::PendingProposals;
+use crate::reason::SessionEndCause;
+use crate::ride_through::gap::SequenceGapDetector;
 use crate::rows::session_kind::SessionKind;
 use crate::rows::{ethernet, terminating};
 use crate::{Now, rows, terminate_cause};
@@ -48,25 +48,28 @@ impl Tunnel {
         let mut connection = pseudowires::restore(now, settings, birth);
         connection.report_outgoing_calls();
         let (purpose, dialling) = match birth.row.initiator() {
-            Initiator::Peer => (Purpose::Access, None),
+            Initiator::Peer => (TunnelPurpose::Access, None),
             Initiator::Local if ethernet::is_static(birth.row) => {
-                (Purpose::Static, Some(OutboundState::new(birth.row)))
+                (TunnelPurpose::Static, Some(OutboundTunnelState::new(birth.row)))
             }
             Initiator::Local if birth.row.is_v3() && birth.row.profile.starts_with(ethernet::PREFIX) => {
-                (Purpose::Ethernet, Some(OutboundState::new(birth.row)))
+                (TunnelPurpose::Ethernet, Some(OutboundTunnelState::new(birth.row)))
             }
-            Initiator::Local => (Purpose::Switching, Some(OutboundState::new(birth.row))),
+            Initiator::Local => (
+                TunnelPurpose::Switching,
+                Some(OutboundTunnelState::new(birth.row)),
+            ),
         };
         let mut tunnel = Self {
             id,
             life: birth.life,
             proposed: connection.progress(),
             connection,
-            gap: GapDetector::new(now.monotonic),
+            gap: SequenceGapDetector::new(now.monotonic),
             catch_up_until: None,
             state: birth.row.state(),
             deadline_ms: birth.row.deadline_ms,
-            proposals: Proposals::new(birth.row.revision),
+            proposals: PendingProposals::new(birth.row.revision),
             interruption: None,
             beginning_anew: BTreeSet::new(),
             changes: VecDeque::new(),
@@ -76,20 +79,20 @@ impl Tunnel {
             after_occn: BTreeMap::new(),
             waiting: BTreeMap::new(),
             sessions: BTreeSet::new(),
-            under_way: PendingSetups::default(),
-            pseudowires: Pseudowires::default(),
+            under_way: PendingCallSetups::default(),
+            pseudowires: V3SessionStates::default(),
             resting: BTreeMap::new(),
             // An expired tombstone must send nothing, because its LAC may have restarted and forgotten the
             // tunnel.
             abandoned: birth.row.state() == TunnelState::Closed && birth.row.deadline_ms <= now.table_ms,
             heard: false,
             max_sessions: birth.max_sessions,
-            entropy: Entropy::new(birth.seed),
+            entropy: SeededRng::new(birth.seed),
             accounting_prefix: birth.accounting_prefix,
             removal_at: None,
             calls_refused: None,
             next_to_send: birth.row.ns as u16,
-            end: SessionEnd {
+            end: SessionEndCause {
                 terminate_cause: terminate_cause::LOST_CARRIER,
                 reason: Reason::default(),
             },

@@ -12,14 +12,14 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
 
-use super::{Command, Purpose, Tunnel, TunnelCounter, control_ns};
-use crate::reason::{self, SessionEnd};
+use super::{Command, Tunnel, TunnelCounter, TunnelPurpose, control_ns};
+use crate::reason::{self, SessionEndCause};
 use crate::ride_through::audit;
 use crate::ride_through::gap::DOUBT_TIMEOUT;
 use crate::{Now, terminate_cause};
 
 impl Tunnel {
-    /// See [`crate::ride_through::gap::GapDetector::set_doubt`].
+    /// See [`crate::ride_through::gap::SequenceGapDetector::set_doubt`].
     pub fn set_doubt(&mut self, doubt: Option<Range<Duration>>) {
         self.gap.set_doubt(doubt);
     }
@@ -94,7 +94,7 @@ impl Tunnel {
 
     fn mark_audit(&mut self, audit: AuditDue) {
         let has_calls = self.state == TunnelState::Established && !self.sessions.is_empty();
-        if !has_calls || self.purpose == Purpose::Static || is_planted(Bug::NoAudit) {
+        if !has_calls || self.purpose == TunnelPurpose::Static || is_planted(Bug::NoAudit) {
             return;
         }
         let before = self.extension(None);
@@ -115,7 +115,7 @@ impl Tunnel {
         self.forget_session(
             now,
             session,
-            SessionEnd {
+            SessionEndCause {
                 terminate_cause,
                 reason,
             },

@@ -15,14 +15,14 @@ use super::{Tunnel, TunnelCounter, put};
 use crate::access_line;
 
 /// Reads the rows of a tunnel's sessions, of which the tunnel keeps no copy.
-pub trait StoredRows: Debug {
+pub trait SessionRowReader: Debug {
     /// Returns the session's row. It must include every change whose acceptance the tunnel has received.
     fn row(&self, session: SessionId) -> Option<Arc<SessionRow>>;
 }
 
 impl Tunnel {
     /// Without these rows, the tunnel ignores speed updates.
-    pub fn set_stored_rows(&mut self, rows: Box<dyn StoredRows>) {
+    pub fn set_stored_rows(&mut self, rows: Box<dyn SessionRowReader>) {
         self.stored_rows = Some(rows);
     }
 

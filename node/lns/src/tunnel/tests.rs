@@ -50,7 +50,7 @@ fn session(id: u16) -> SessionId {
 }
 
 #[test]
-fn split_change_holds_its_output_until_the_last_part_is_accepted() {
+fn commands_wait_until_all_parts_of_a_split_change_are_accepted() {
     let mut tunnel = restore_tunnel(&row(TunnelState::Established));
     for _ in 0..=SESSION_CHANGES_MAX {
         tunnel.changes.push_back(PutSession::default().into());
@@ -73,7 +73,7 @@ fn split_change_holds_its_output_until_the_last_part_is_accepted() {
 }
 
 #[test]
-fn expired_tombstone_sends_nothing() {
+fn closed_tunnel_past_its_deadline_is_removed_without_retransmitting() {
     let mut over = row(TunnelState::Closed);
     over.deadline_ms = NOW.table_ms;
     over.ns = 2;
@@ -150,14 +150,14 @@ const STOP_CCN: [(u8, &[u8]); 3] = [(0, &[0, 4]), (9, &[0, 9]), (1, b"\0\x02\0\0
 #[test]
 fn ppp_starts_when_the_occn_is_sent() {
     #[derive(Debug)]
-    struct AnyNumber;
-    impl NumberPolicy for AnyNumber {
+    struct AllowAnyCalledNumber;
+    impl CalledNumberFilter for AllowAnyCalledNumber {
         fn refusal(&self, _: &[u8]) -> Option<CallRefusal> {
             None
         }
     }
     let mut tunnel = restore_tunnel(&row(TunnelState::Established));
-    tunnel.set_number_policy(Box::new(AnyNumber));
+    tunnel.set_number_policy(Box::new(AllowAnyCalledNumber));
     let mut ocrq: Vec<(u8, &[u8])> = vec![(0, &[0, 7]), (14, &[0, 5]), (21, b"1")];
     ocrq.extend((15..=19).map(|attribute| (attribute, &[0, 0, 0, 1][..])));
     let starts = |commands: Vec<Command>| {

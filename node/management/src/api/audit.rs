@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 use nix::unistd::{Uid, User};
 use tokio::net::UnixStream;
 
@@ -17,12 +17,12 @@ const UNSET_LOGIN_UID: u32 = u32::MAX;
 
 /// The user and process at the other end of a control socket connection.
 #[derive(Clone, Copy, Debug)]
-pub struct Operator {
+pub struct OperatorIdentity {
     uid: u32,
     process: Option<i32>,
 }
 
-impl Operator {
+impl OperatorIdentity {
     /// Reads the peer credentials of the socket from the kernel.
     pub fn of(stream: &UnixStream) -> Option<Self> {
         let peer = stream.peer_cred().ok()?;
@@ -47,7 +47,7 @@ impl Operator {
 }
 
 /// Logs a request that concerns a subscriber or changes something.
-pub fn log_request(operator: Option<Operator>, request: &Request) {
+pub fn log_request(operator: Option<OperatorIdentity>, request: &Request) {
     let (what, who) = match request {
         Request::Why { who, all: false } => {
             ("asked why a subscriber is offline or has problems", who.clone())
@@ -58,11 +58,11 @@ pub fn log_request(operator: Option<Operator>, request: &Request) {
             format!("{address} at {at_unix_s}"),
         ),
         Request::Series {
-            of: super::SeriesSubject::Session(id),
+            of: super::QualityQueryTarget::Session(id),
             ..
         } => ("looked at the graph of a line", id.to_string()),
         Request::Series {
-            of: super::SeriesSubject::Line { user, .. },
+            of: super::QualityQueryTarget::Line { user, .. },
             ..
         } => ("looked at the graph of a line", user.clone()),
         Request::Find { who } => ("searched for sessions", who.clone()),
@@ -95,8 +95,8 @@ pub fn log_request(operator: Option<Operator>, request: &Request) {
         _ => None,
     };
     tokio::task::spawn_blocking(move || {
-        let operator = operator.map_or_else(|| "unknown".to_owned(), Operator::name);
-        let reason = reason.map(|reason| Escaped(reason.as_bytes()).to_string());
-        tracing::info!(target: LOG_TARGET, operator, reason, who = %Escaped(who.as_bytes()), "an operator {what}");
+        let operator = operator.map_or_else(|| "unknown".to_owned(), OperatorIdentity::name);
+        let reason = reason.map(|reason| EscapedText(reason.as_bytes()).to_string());
+        tracing::info!(target: LOG_TARGET, operator, reason, who = %EscapedText(who.as_bytes()), "an operator {what}");
     });
 }

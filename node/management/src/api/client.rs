@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::types::{ApiError, Envelope, Reply, Request, VERSION};
+use super::types::{ApiError, Reply, Request, VERSION, VersionedRequest};
 
 /// A node that does not respond for this long is considered hung.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -110,7 +110,7 @@ impl Client {
     }
 
     fn send(&mut self, request: Request) -> Result<(), ClientError> {
-        let mut line = serde_json::to_vec(&Envelope {
+        let mut line = serde_json::to_vec(&VersionedRequest {
             version: VERSION,
             request,
         })

@@ -3,14 +3,14 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::Target;
+use super::TunnelOrSessionId;
 
 /// The line or LAC whose time series is requested.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum SeriesSubject {
+pub enum QualityQueryTarget {
     /// The line of a current session.
-    Session(Target),
+    Session(TunnelOrSessionId),
     /// A `[[lac]]` by its name, or a connected LAC by its host name or address.
     Lac(String),
     /// A user's line, online or not. `line` is the first non-empty value among the site name, circuit ID,

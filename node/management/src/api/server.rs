@@ -22,11 +22,11 @@ use super::cluster::{ClusterOperation, ClusterStatus};
 use super::pseudowire::EthernetInfo;
 use super::site::SiteInfo;
 use super::types::{
-    ApiError, Envelope, ErrorCode, Fault, Page, ReloadReport, Reply, Request, SessionInfo, StatusReport,
-    Target, TunnelInfo, VERSION,
+    ApiError, ErrorCode, InjectedFault, Page, ReloadReport, Reply, Request, SessionInfo, StatusReport,
+    TunnelInfo, TunnelOrSessionId, VERSION, VersionedRequest,
 };
 use super::why::{TraceLine, WhyReport};
-use super::{HolderReport, LacInfo, Listener, SeriesReport, SeriesSubject, audit};
+use super::{HolderReport, LacInfo, Listener, QualityQueryTarget, SeriesReport, audit};
 
 const LOG_TARGET: &str = "holdfast::api::server";
 
@@ -48,7 +48,7 @@ const SHUTDOWN_CLIENT_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The node's handlers for control socket requests. They run on the API's own runtime, so a slow handler
 /// delays only its own connection.
-pub trait Backend: Send + Sync + 'static {
+pub trait ApiBackend: Send + Sync + 'static {
     /// Returns the status report, including all counters if `counters` is set.
     fn status(&self, counters: bool) -> impl Future<Output = Result<StatusReport, ApiError>> + Send;
 
@@ -60,7 +60,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns up to `limit` tunnels, ordered by ID and starting after the cursor `after`.
     fn tunnels(
         &self,
-        after: Option<Target>,
+        after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> impl Future<Output = Result<Page<TunnelInfo>, ApiError>> + Send;
 
@@ -69,7 +69,7 @@ pub trait Backend: Send + Sync + 'static {
     fn sessions(
         &self,
         user: Option<&str>,
-        after: Option<Target>,
+        after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> impl Future<Output = Result<Page<SessionInfo>, ApiError>> + Send;
 
@@ -89,7 +89,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the measurements of a line or LAC for the last `seconds`.
     fn series(
         &self,
-        of: SeriesSubject,
+        of: QualityQueryTarget,
         seconds: u64,
     ) -> impl Future<Output = Result<SeriesReport, ApiError>> + Send;
 
@@ -109,7 +109,7 @@ pub trait Backend: Send + Sync + 'static {
     fn forget(&self, user: &str) -> impl Future<Output = Result<Reply, ApiError>> + Send;
 
     /// Starts disconnecting a tunnel or a session, and returns the number of affected sessions.
-    fn disconnect(&self, id: Target) -> impl Future<Output = Result<u64, ApiError>> + Send;
+    fn disconnect(&self, id: TunnelOrSessionId) -> impl Future<Output = Result<u64, ApiError>> + Send;
 
     /// Starts the shutdown, and returns the number of sessions that are disconnected or kept. The client then
     /// waits for the connection to close when the process exits.
@@ -147,11 +147,11 @@ pub trait Backend: Send + Sync + 'static {
     ) -> impl Future<Output = Result<ClusterStatus, ApiError>> + Send;
 
     /// Injects a fault, if the process was started with fault injection enabled.
-    fn inject(&self, fault: Fault) -> impl Future<Output = Result<(), ApiError>> + Send;
+    fn inject(&self, fault: InjectedFault) -> impl Future<Output = Result<(), ApiError>> + Send;
 }
 
 /// Serves the control socket until the future is dropped. Requires a tokio runtime with I/O and timers.
-pub async fn serve<B: Backend>(
+pub async fn serve<B: ApiBackend>(
     listener: &Listener,
     backend: Arc<B>,
     metrics: Arc<Metrics>,
@@ -206,8 +206,8 @@ async fn refuse_connection(stream: UnixStream) {
     let _ = writer.flush().await;
 }
 
-async fn handle_connection<B: Backend>(stream: UnixStream, backend: &B) -> io::Result<()> {
-    let operator = audit::Operator::of(&stream);
+async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io::Result<()> {
+    let operator = audit::OperatorIdentity::of(&stream);
     let (reader, writer) = stream.into_split();
     let mut reader = BufReader::new(reader);
     let mut writer = ReplyWriter::new(writer);
@@ -249,10 +249,10 @@ fn parse_request(line: &[u8], oversized: bool) -> Result<Request, ApiError> {
     }
     // Check the version first, because a request of another version may have a different structure.
     #[derive(serde::Deserialize)]
-    struct Version {
+    struct RequestVersion {
         version: u32,
     }
-    let Version { version } =
+    let RequestVersion { version } =
         serde_json::from_slice(line).map_err(|error| bad(format!("invalid request: {error}")))?;
     if version != VERSION {
         return Err(bad(format!(
@@ -260,7 +260,7 @@ fn parse_request(line: &[u8], oversized: bool) -> Result<Request, ApiError> {
              holdfast binary as the running daemon"
         )));
     }
-    let envelope: Envelope =
+    let envelope: VersionedRequest =
         serde_json::from_slice(line).map_err(|error| bad(format!("invalid request: {error}")))?;
     Ok(envelope.request)
 }
@@ -283,7 +283,7 @@ async fn stream_all<T>(
 }
 
 /// Sends all replies to a request except the final `End` or `Error`, and returns their number.
-async fn handle_request<B: Backend>(
+async fn handle_request<B: ApiBackend>(
     request: Request,
     backend: &B,
     writer: &mut ReplyWriter,
@@ -362,7 +362,7 @@ async fn handle_request<B: Backend>(
 }
 
 async fn stream_pages<T, F>(
-    mut page: impl FnMut(Option<Target>) -> F,
+    mut page: impl FnMut(Option<TunnelOrSessionId>) -> F,
     reply: impl Fn(T) -> Reply,
     writer: &mut ReplyWriter,
 ) -> io::Result<Result<u64, ApiError>>

@@ -221,7 +221,7 @@ pub struct SessionInfo {
 /// The kind of a [`SessionInfo`], whose JSON form only implies it. The daemon decodes rows into
 /// `holdfast_lns::rows::session_kind::SessionKind` instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReportedKind {
+pub enum ReportedSessionKind {
     /// A subscriber whose PPP session terminates on this LNS.
     Terminated,
     /// A subscriber whose session is switched to another LNS.
@@ -232,11 +232,11 @@ pub enum ReportedKind {
 
 impl SessionInfo {
     /// Derives the kind of session from the fields `site` and `onward`.
-    pub fn kind(&self) -> ReportedKind {
+    pub fn kind(&self) -> ReportedSessionKind {
         match (self.site.is_empty(), self.onward.is_empty()) {
-            (true, true) => ReportedKind::Terminated,
-            (true, false) => ReportedKind::Switched,
-            (false, _) => ReportedKind::Site,
+            (true, true) => ReportedSessionKind::Terminated,
+            (true, false) => ReportedSessionKind::Switched,
+            (false, _) => ReportedSessionKind::Site,
         }
     }
 }

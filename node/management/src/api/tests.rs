@@ -26,17 +26,17 @@ fn ids(index: u32) -> SessionIds {
     (tunnel, session)
 }
 
-fn index_after(after: Option<Target>) -> u32 {
+fn index_after(after: Option<TunnelOrSessionId>) -> u32 {
     match after {
         None => 0,
-        Some(Target::Tunnel(tunnel)) => (u32::from(tunnel.get()) - 255) * PER_TUNNEL,
-        Some(Target::Session(tunnel, session)) => {
+        Some(TunnelOrSessionId::Tunnel(tunnel)) => (u32::from(tunnel.get()) - 255) * PER_TUNNEL,
+        Some(TunnelOrSessionId::Session(tunnel, session)) => {
             (u32::from(tunnel.get()) - 256) * PER_TUNNEL + u32::from(session.get())
         }
     }
 }
 
-impl Backend for FakeBackend {
+impl ApiBackend for FakeBackend {
     async fn status(&self, counters: bool) -> Result<StatusReport, ApiError> {
         let counters = if counters {
             Metrics::default().counters()
@@ -50,7 +50,7 @@ impl Backend for FakeBackend {
         })
     }
 
-    async fn tunnels(&self, _: Option<Target>, _: usize) -> Result<Page<TunnelInfo>, ApiError> {
+    async fn tunnels(&self, _: Option<TunnelOrSessionId>, _: usize) -> Result<Page<TunnelInfo>, ApiError> {
         Err(ApiError::new(ErrorCode::Unavailable, "still starting"))
     }
 
@@ -58,7 +58,7 @@ impl Backend for FakeBackend {
         Ok(Default::default())
     }
 
-    async fn series(&self, _: super::SeriesSubject, _: u64) -> Result<super::SeriesReport, ApiError> {
+    async fn series(&self, _: super::QualityQueryTarget, _: u64) -> Result<super::SeriesReport, ApiError> {
         Ok(Default::default())
     }
 
@@ -77,7 +77,7 @@ impl Backend for FakeBackend {
     async fn sessions(
         &self,
         user: Option<&str>,
-        after: Option<Target>,
+        after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
         let start = index_after(after);
@@ -97,7 +97,7 @@ impl Backend for FakeBackend {
         let last = end.checked_sub(1).filter(|_| end < SESSIONS).map(ids);
         Ok(Page {
             items,
-            after: last.map(|(tunnel, session)| Target::Session(tunnel, session)),
+            after: last.map(|(tunnel, session)| TunnelOrSessionId::Session(tunnel, session)),
         })
     }
 
@@ -117,10 +117,10 @@ impl Backend for FakeBackend {
         Err(ApiError::new(ErrorCode::NotFound, user))
     }
 
-    async fn disconnect(&self, id: Target) -> Result<u64, ApiError> {
+    async fn disconnect(&self, id: TunnelOrSessionId) -> Result<u64, ApiError> {
         match id {
-            Target::Tunnel(_) => Ok(2),
-            Target::Session(..) => Err(ApiError::new(
+            TunnelOrSessionId::Tunnel(_) => Ok(2),
+            TunnelOrSessionId::Session(..) => Err(ApiError::new(
                 ErrorCode::NotFound,
                 format!("there is no session {id}"),
             )),
@@ -147,19 +147,19 @@ impl Backend for FakeBackend {
         Err(ApiError::new(ErrorCode::NotFound, "alone"))
     }
 
-    async fn inject(&self, _: Fault) -> Result<(), ApiError> {
+    async fn inject(&self, _: InjectedFault) -> Result<(), ApiError> {
         Err(ApiError::new(ErrorCode::NotAllowed, "not for fault injection"))
     }
 }
 
 /// A server that runs on its own thread until it is dropped.
-struct Server {
+struct TestServer {
     folder: tempfile::TempDir,
     metrics: Arc<Metrics>,
     runtime: Option<tokio::runtime::Runtime>,
 }
 
-impl Server {
+impl TestServer {
     fn start() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let listener = Listener::bind(&folder.path().join("h.sock"), 0o600).expect("bound");
@@ -193,7 +193,7 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for TestServer {
     fn drop(&mut self) {
         self.stop();
     }
@@ -209,7 +209,7 @@ fn replies(client: &mut Client, request: Request) -> Result<Vec<Reply>, ClientEr
 }
 
 /// Sends raw bytes, and reads until the server closes the connection.
-fn send_raw(server: &Server, octets: &[u8]) -> String {
+fn send_raw(server: &TestServer, octets: &[u8]) -> String {
     let mut stream = UnixStream::connect(server.path()).expect("connected");
     stream
         .set_read_timeout(Some(Duration::from_secs(10)))
@@ -224,7 +224,7 @@ fn send_raw(server: &Server, octets: &[u8]) -> String {
 
 #[test]
 fn one_connection_carries_several_requests() {
-    let server = Server::start();
+    let server = TestServer::start();
     let mut client = server.client();
     let status = replies(&mut client, Request::Status { counters: true }).expect("answered");
     assert!(matches!(&status[..], [Reply::Status(report)] if !report.counters.is_empty()));
@@ -254,7 +254,7 @@ fn one_connection_carries_several_requests() {
 
 #[test]
 fn listing_100_000_sessions_returns_each_once_in_order() {
-    let server = Server::start();
+    let server = TestServer::start();
     let all = replies(&mut server.client(), Request::Sessions { user: None }).expect("answered");
     assert_eq!(all.len(), SESSIONS as usize);
     let key = |reply: &Reply| match reply {
@@ -277,7 +277,7 @@ fn listing_100_000_sessions_returns_each_once_in_order() {
 
 #[test]
 fn early_client_disconnect_does_not_affect_the_server() {
-    let server = Server::start();
+    let server = TestServer::start();
     let mut stream = UnixStream::connect(server.path()).expect("connected");
     stream
         .write_all(b"{\"version\":1,\"request\":\"sessions\"}\n")
@@ -290,7 +290,7 @@ fn early_client_disconnect_does_not_affect_the_server() {
 
 #[test]
 fn invalid_requests_get_an_error_reply() {
-    let server = Server::start();
+    let server = TestServer::start();
     let cases: [(&[u8], &str); 5] = [
         (b"hello\n", "invalid request"),
         (b"{\"version\":1,\"request\":\"explode\"}\n", "invalid request"),
@@ -322,7 +322,7 @@ fn invalid_requests_get_an_error_reply() {
 
 #[test]
 fn connection_over_the_limit_gets_an_error() {
-    let server = Server::start();
+    let server = TestServer::start();
     let mut open: Vec<Client> = (0..MAX_CONNECTIONS).map(|_| server.client()).collect();
     for client in &mut open {
         replies(client, Request::Reload).expect("answered");
@@ -334,7 +334,7 @@ fn connection_over_the_limit_gets_an_error() {
 
 #[test]
 fn client_detects_shutdown_when_the_connection_closes() {
-    let mut server = Server::start();
+    let mut server = TestServer::start();
     let mut client = server.client();
     let answer = replies(&mut client, Request::Shutdown { disconnect: true }).expect("answered");
     assert_eq!(

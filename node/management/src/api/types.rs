@@ -14,9 +14,11 @@ use utoipa::ToSchema;
 
 use super::address_history::HolderReport;
 use super::cluster::{ClusterOperation, ClusterStatus};
-use super::line_quality::{LacInfo, SeriesReport, SeriesSubject};
+use super::line_quality::{LacInfo, QualityQueryTarget, SeriesReport};
 use super::pseudowire::EthernetInfo;
-pub use super::sessions::{LineLimit, PseudowireInfo, ReportedKind, SessionInfo, TunnelInfo, TunnelIpsec};
+pub use super::sessions::{
+    LineLimit, PseudowireInfo, ReportedSessionKind, SessionInfo, TunnelInfo, TunnelIpsec,
+};
 use super::site::SiteInfo;
 pub use super::status::{
     FastPathStatus, IpsecStatus, PoolStatus, PrefixPoolStatus, RadiusStatus, ShardStatus, StateCount,
@@ -29,7 +31,7 @@ pub const VERSION: u32 = 1;
 
 /// A request with its protocol version, which the client sends as one JSON line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Envelope {
+pub struct VersionedRequest {
     /// [`VERSION`] of the sender.
     pub version: u32,
     #[serde(flatten)]
@@ -81,7 +83,7 @@ pub enum Request {
     /// Gets the measurements of a line or a LAC over time. Answered by [`Reply::Series`].
     Series {
         /// The line or LAC.
-        of: SeriesSubject,
+        of: QualityQueryTarget,
         /// How far back the series goes, in seconds. Bins are hourly if 100-second bins are not kept that long.
         seconds: u64,
     },
@@ -106,7 +108,7 @@ pub enum Request {
     /// Disconnects a tunnel or a session. Answered by [`Reply::Disconnected`].
     Disconnect {
         /// A tunnel with all its sessions, or one session.
-        id: Target,
+        id: TunnelOrSessionId,
     },
     /// Stops the daemon. Answered by [`Reply::ShuttingDown`], after which the process exits.
     Shutdown {
@@ -140,18 +142,18 @@ pub enum Request {
     /// injection enabled.
     Inject {
         /// The fault to inject.
-        fault: Fault,
+        fault: InjectedFault,
     },
 }
 
 /// A fault that [`Request::Inject`] can inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Fault {
+pub enum InjectedFault {
     /// The root actor of the shard with this index panics.
     ShardPanic(u32),
     /// The actor of a tunnel or of a session panics.
-    ActorPanic(Target),
+    ActorPanic(TunnelOrSessionId),
     /// The pools treat this address as free and assign it again, although it is in use in the session table.
     ForgetAddress(Ipv4Addr),
 }
@@ -256,7 +258,7 @@ pub enum ErrorCode {
 
 /// A tunnel or a session, as given to `disconnect`: `TUNNEL` or `TUNNEL/SESSION`, using local IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Target {
+pub enum TunnelOrSessionId {
     /// A tunnel with all its sessions.
     Tunnel(TunnelId),
     /// One session.
@@ -269,7 +271,7 @@ pub struct Page<T> {
     /// The items, ordered by ID; may be empty.
     pub items: Vec<T>,
     /// The cursor for the next page, which starts just after this ID. `None` on the last page.
-    pub after: Option<Target>,
+    pub after: Option<TunnelOrSessionId>,
 }
 
 /// The result of a configuration reload by `holdfast reload` or SIGHUP.
@@ -293,7 +295,7 @@ impl ApiError {
     }
 }
 
-impl Target {
+impl TunnelOrSessionId {
     /// Creates a session target from the IDs in a report. Returns `None` if either ID is 0.
     pub fn session(tunnel_id: u16, session_id: u16) -> Option<Self> {
         Some(Self::Session(
@@ -303,7 +305,7 @@ impl Target {
     }
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for TunnelOrSessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Tunnel(tunnel) => write!(f, "{tunnel}"),
@@ -312,7 +314,7 @@ impl fmt::Display for Target {
     }
 }
 
-impl FromStr for Target {
+impl FromStr for TunnelOrSessionId {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -338,13 +340,13 @@ impl FromStr for Target {
     }
 }
 
-impl Serialize for Target {
+impl Serialize for TunnelOrSessionId {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for Target {
+impl<'de> Deserialize<'de> for TunnelOrSessionId {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?
             .parse()
@@ -358,7 +360,7 @@ mod tests {
 
     #[test]
     fn requests_round_trip_through_json() {
-        let target: Target = "4711/23".parse().unwrap();
+        let target: TunnelOrSessionId = "4711/23".parse().unwrap();
         let cases = [
             (
                 Request::Status { counters: true },
@@ -380,18 +382,19 @@ mod tests {
             (Request::Reload, r#"{"version":1,"request":"reload"}"#),
         ];
         for (request, text) in cases {
-            let envelope = Envelope {
+            let envelope = VersionedRequest {
                 version: VERSION,
                 request,
             };
             assert_eq!(serde_json::to_string(&envelope).unwrap(), text);
-            assert_eq!(serde_json::from_str::<Envelope>(text).unwrap(), envelope);
+            assert_eq!(serde_json::from_str::<VersionedRequest>(text).unwrap(), envelope);
         }
     }
 
     #[test]
     fn an_older_client_may_leave_out_fields() {
-        let envelope: Envelope = serde_json::from_str(r#"{"version":1,"request":"sessions"}"#).unwrap();
+        let envelope: VersionedRequest =
+            serde_json::from_str(r#"{"version":1,"request":"sessions"}"#).unwrap();
         assert_eq!(envelope.request, Request::Sessions { user: None });
     }
 
@@ -416,7 +419,7 @@ mod tests {
 
     #[test]
     fn target_parses_tunnel_and_session_ids_and_rejects_other_text() {
-        let text = |text: &str| text.parse::<Target>().map(|target| target.to_string());
+        let text = |text: &str| text.parse::<TunnelOrSessionId>().map(|target| target.to_string());
         assert_eq!(text("4711").as_deref(), Ok("4711"));
         assert_eq!(text("4711/23").as_deref(), Ok("4711/23"));
         for wrong in ["", "0", "1/0", "65536", "1/2/3", "a", "1/", "/1", "-1"] {

@@ -11,7 +11,7 @@ use holdfast_protocol::SessionIds;
 
 /// The packets of one session that were dropped for one reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Dropped {
+pub struct DropSample {
     pub reason: DropReason,
     pub packets: u64,
     /// The time since boot of the first sample that had this count.
@@ -20,11 +20,11 @@ pub struct Dropped {
 
 /// The last sample of each session that has drops.
 #[derive(Debug, Default)]
-pub struct DropTimes(DashMap<SessionIds, Box<[Dropped]>>);
+pub struct SessionDropSamples(DashMap<SessionIds, Box<[DropSample]>>);
 
-impl DropTimes {
+impl SessionDropSamples {
     /// Takes a sample at `now`, and returns the counters that are not zero.
-    pub fn sample(&self, session: SessionIds, totals: &SessionTotals, now: Duration) -> Box<[Dropped]> {
+    pub fn sample(&self, session: SessionIds, totals: &SessionTotals, now: Duration) -> Box<[DropSample]> {
         let before = self
             .0
             .get(&session)
@@ -34,15 +34,15 @@ impl DropTimes {
         let dropped = counted
             .filter(|(_, packets)| *packets > 0)
             .map(|(reason, packets)| {
-                let is_same = |known: &&Dropped| known.reason == reason && known.packets == packets;
+                let is_same = |known: &&DropSample| known.reason == reason && known.packets == packets;
                 let last = before.iter().find(is_same).map_or(now, |known| known.last);
-                Dropped {
+                DropSample {
                     reason,
                     packets,
                     last,
                 }
             });
-        let dropped: Box<[Dropped]> = dropped.collect();
+        let dropped: Box<[DropSample]> = dropped.collect();
         if dropped != before {
             self.0.insert(session, dropped.clone());
         }
@@ -62,9 +62,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_counter_that_grew_gets_a_new_time() {
+    fn last_drop_time_is_updated_only_when_its_counter_increases() {
         let session = TunnelId::new(1).zip(SessionId::new(1)).expect("not zero");
-        let (times, mut totals) = (DropTimes::default(), SessionTotals::default());
+        let (times, mut totals) = (SessionDropSamples::default(), SessionTotals::default());
         let sample = |totals: &SessionTotals, now| -> Vec<_> {
             let dropped = times.sample(session, totals, Duration::from_secs(now));
             dropped

@@ -1,10 +1,10 @@
 //! Bloom filters that speed up subscriber searches by skipping calls that cannot match, without decoding
 //! them.
 //!
-//! An index stores the [`Term`]s of a session, or of a block of past calls, in a [`TermSet`]. For substring
-//! searches, the set also has all four-byte fragments of the calls' texts. A [`RecordPrefilter`] then scans the encoded
-//! records for the text. Both steps can have false positives, which [`SubscriberQuery::matches`] removes, but no false
-//! negatives.
+//! An index stores the [`SearchTermHash`]s of a session, or of a block of past calls, in a
+//! [`SearchBloomFilters`]. For substring searches, the set also has all four-byte fragments of the calls'
+//! texts. A [`RecordPrefilter`] then scans the encoded records for the text. Both steps can have false
+//! positives, which [`SubscriberQuery::matches`] removes, but no false negatives.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -13,15 +13,15 @@ use ipnet::IpNet;
 use memchr::memmem::Finder;
 
 use super::subscriber_match::{DIGITS_MIN, NUMBER_PUNCTUATION, fold, login, phone_digits};
-use super::{CallIdentity, LineIds, MatchQuality, SubscriberQuery};
+use super::{AccessLineIds, MatchQuality, SearchableCallFields, SubscriberQuery};
 
 /// The hash of a name, an ID, a number or an address. It is never stored on disk or sent to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Term(u64);
+pub struct SearchTermHash(u64);
 
 /// Part of the hash, so that equal texts of different kinds give different terms.
 #[derive(Clone, Copy)]
-enum TermKind {
+enum SearchTermKind {
     Name = 1,
     Whole,
     Number,
@@ -29,32 +29,32 @@ enum TermKind {
     Unnamed,
 }
 
-impl Term {
+impl SearchTermHash {
     /// Returns the term for calls from this line that sent no user name.
-    pub fn unnamed(line: LineIds<'_>) -> Self {
-        Self::of(TermKind::Unnamed, &line.all().concat())
+    pub fn unnamed(line: AccessLineIds<'_>) -> Self {
+        Self::of(SearchTermKind::Unnamed, &line.all().concat())
     }
 
     /// Returns the term for a user name or site name.
     pub fn name(name: &[u8]) -> Self {
-        Self::folded(TermKind::Name, name, names::folded)
+        Self::folded(SearchTermKind::Name, name, names::folded)
     }
 
     fn whole(text: &[u8]) -> Self {
-        Self::folded(TermKind::Whole, text.trim_ascii(), fold)
+        Self::folded(SearchTermKind::Whole, text.trim_ascii(), fold)
     }
 
     /// Returns the term for a telephone number. It uses only the last digits, because notations differ in
     /// their prefix.
     fn number(digits: &[u8]) -> Self {
-        Self::of(TermKind::Number, last_digits(digits))
+        Self::of(SearchTermKind::Number, last_digits(digits))
     }
 
     fn address(address: Ipv4Addr) -> Self {
-        Self::of(TermKind::Address, &address.octets())
+        Self::of(SearchTermKind::Address, &address.octets())
     }
 
-    fn folded(kind: TermKind, text: &[u8], fold: fn(&[u8]) -> Vec<u8>) -> Self {
+    fn folded(kind: SearchTermKind, text: &[u8], fold: fn(&[u8]) -> Vec<u8>) -> Self {
         match text.is_ascii() {
             true => Self::of(kind, text),
             false => Self::of(kind, &fold(text)),
@@ -62,7 +62,7 @@ impl Term {
     }
 
     /// Hashes with FNV-1a, ignoring ASCII case. A final mixing step makes all bits depend on the last bytes.
-    fn of(kind: TermKind, bytes: &[u8]) -> Self {
+    fn of(kind: SearchTermKind, bytes: &[u8]) -> Self {
         let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
         let start = step(0xcbf2_9ce4_8422_2325, kind as u8);
         let hash = bytes.iter().map(u8::to_ascii_lowercase).fold(start, step);
@@ -79,11 +79,11 @@ impl Term {
 
 /// The hash of [`FRAGMENT_BYTES`] consecutive bytes of a text, without regard to the case of ASCII letters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fragment(u32);
+pub struct SubstringHash(u32);
 
 const FRAGMENT_BYTES: usize = 4;
 
-impl Fragment {
+impl SubstringHash {
     fn all(text: &[u8]) -> impl Iterator<Item = Self> {
         let hash = |bytes: &[u8; FRAGMENT_BYTES]| {
             let hash =
@@ -103,22 +103,22 @@ impl Fragment {
 /// Two Bloom filters, with a false positive rate of about 1 % for terms and up to a third for fragments. A
 /// filter of size zero matches everything.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct TermSet<Terms, Fragments> {
+pub struct SearchBloomFilters<Terms, Fragments> {
     terms: Terms,
     fragments: Fragments,
 }
 
 /// The terms of one call.
-pub type CallTerms = TermSet<[u64; 2], [u64; 4]>;
+pub type CallBloomFilters = SearchBloomFilters<[u64; 2], [u64; 4]>;
 /// The terms of a few hundred calls.
-pub type BlockTerms = TermSet<Box<[u64]>, Box<[u64]>>;
+pub type BlockBloomFilters = SearchBloomFilters<Box<[u64]>, Box<[u64]>>;
 
 const TERMS_PER_WORD: usize = 5;
 const BLOCK_FRAGMENT_WORDS: usize = 256;
 
-impl<Terms: AsRef<[u64]>, Fragments: AsRef<[u64]>> TermSet<Terms, Fragments> {
+impl<Terms: AsRef<[u64]>, Fragments: AsRef<[u64]>> SearchBloomFilters<Terms, Fragments> {
     /// Returns whether any of these terms may have been added.
-    pub fn may_contain(&self, terms: &[Term]) -> bool {
+    pub fn may_contain(&self, terms: &[SearchTermHash]) -> bool {
         let words = self.terms.as_ref();
         terms
             .iter()
@@ -126,7 +126,7 @@ impl<Terms: AsRef<[u64]>, Fragments: AsRef<[u64]>> TermSet<Terms, Fragments> {
     }
 
     /// Returns whether all of these fragments may have been added.
-    fn may_contain_all(&self, fragments: &[Fragment]) -> bool {
+    fn may_contain_all(&self, fragments: &[SubstringHash]) -> bool {
         let words = self.fragments.as_ref();
         fragments
             .iter()
@@ -143,16 +143,16 @@ fn is_set(words: &[u64], (at, bits): (usize, u64)) -> bool {
     words.get(at).is_none_or(|word| word & bits == bits)
 }
 
-fn add_terms(words: &mut [u64], terms: impl IntoIterator<Item = Term>) {
+fn add_terms(words: &mut [u64], terms: impl IntoIterator<Item = SearchTermHash>) {
     for term in terms {
         let (at, bits) = term.bloom_position(words.len());
         words[at] |= bits;
     }
 }
 
-fn add_fragments(words: &mut [u64], call: &CallIdentity<'_>) {
+fn add_fragments(words: &mut [u64], call: &SearchableCallFields<'_>) {
     let mut add = |text: &[u8]| {
-        for fragment in Fragment::all(text) {
+        for fragment in SubstringHash::all(text) {
             let (at, bit) = fragment.bloom_position(words.len());
             words[at] |= bit;
         }
@@ -164,8 +164,8 @@ fn add_fragments(words: &mut [u64], call: &CallIdentity<'_>) {
         .for_each(|digits| add(&digits));
 }
 
-impl CallTerms {
-    pub fn of_call(call: &CallIdentity<'_>) -> Self {
+impl CallBloomFilters {
+    pub fn of_call(call: &SearchableCallFields<'_>) -> Self {
         let mut set = Self::default();
         add_terms(&mut set.terms, call.terms());
         add_fragments(&mut set.fragments, call);
@@ -173,47 +173,47 @@ impl CallTerms {
     }
 }
 
-/// Collects the calls for [`BlockTerms`].
+/// Collects the calls for [`BlockBloomFilters`].
 #[derive(Debug, Default)]
-pub struct BlockTermsBuilder {
-    terms: Vec<Term>,
+pub struct BlockBloomFiltersBuilder {
+    terms: Vec<SearchTermHash>,
     fragments: Vec<u64>,
 }
 
-impl BlockTermsBuilder {
-    pub fn add(&mut self, call: &CallIdentity<'_>) {
+impl BlockBloomFiltersBuilder {
+    pub fn add(&mut self, call: &SearchableCallFields<'_>) {
         self.terms.extend(call.terms());
         self.fragments.resize(BLOCK_FRAGMENT_WORDS, 0);
         add_fragments(&mut self.fragments, call);
     }
 
     /// Builds a set whose size fits the number of distinct terms.
-    pub fn build(mut self) -> BlockTerms {
+    pub fn build(mut self) -> BlockBloomFilters {
         self.terms.sort_unstable();
         self.terms.dedup();
         let mut terms = vec![0; self.terms.len() / TERMS_PER_WORD + 1];
         add_terms(&mut terms, self.terms);
-        TermSet {
+        SearchBloomFilters {
             terms: terms.into(),
             fragments: self.fragments.into(),
         }
     }
 }
 
-impl CallIdentity<'_> {
+impl SearchableCallFields<'_> {
     /// All terms by which the call can be looked up.
-    fn terms(&self) -> impl Iterator<Item = Term> {
+    fn terms(&self) -> impl Iterator<Item = SearchTermHash> {
         let is_set = |text: &&[u8]| !text.is_empty();
         let names = [self.user, self.site.as_bytes()].into_iter().filter(is_set);
         let texts = self.texts().into_iter().chain([login(self.user)]).filter(is_set);
         let numbers = self.numbers().into_iter().filter_map(phone_digits);
         let addresses = self.networks.into_iter().flatten().filter_map(ipv4_host);
         let is_unnamed = self.user.is_empty() && self.line.is_known();
-        (names.map(Term::name))
-            .chain(texts.map(Term::whole))
-            .chain(numbers.map(|digits| Term::number(&digits)))
-            .chain(addresses.map(Term::address))
-            .chain(is_unnamed.then(|| Term::unnamed(self.line)))
+        (names.map(SearchTermHash::name))
+            .chain(texts.map(SearchTermHash::whole))
+            .chain(numbers.map(|digits| SearchTermHash::number(&digits)))
+            .chain(addresses.map(SearchTermHash::address))
+            .chain(is_unnamed.then(|| SearchTermHash::unnamed(self.line)))
     }
 }
 
@@ -221,9 +221,9 @@ impl CallIdentity<'_> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IndexQuery {
     /// The calls that have at least one of these terms.
-    AnyOf(Vec<Term>),
+    AnyOf(Vec<SearchTermHash>),
     /// The calls that have all fragments of at least one of these texts.
-    Parts(Vec<Vec<Fragment>>),
+    Parts(Vec<Vec<SubstringHash>>),
     All,
 }
 
@@ -234,7 +234,7 @@ impl IndexQuery {
     }
 
     /// Whether calls with these terms must be compared.
-    pub fn includes(&self, set: &TermSet<impl AsRef<[u64]>, impl AsRef<[u64]>>) -> bool {
+    pub fn includes(&self, set: &SearchBloomFilters<impl AsRef<[u64]>, impl AsRef<[u64]>>) -> bool {
         match self {
             Self::AnyOf(terms) => set.may_contain(terms),
             Self::Parts(parts) => parts.iter().any(|part| set.may_contain_all(part)),
@@ -247,23 +247,23 @@ impl SubscriberQuery {
     /// Returns the index query that finds the calls with this match quality.
     pub fn lookup(&self, quality: MatchQuality) -> IndexQuery {
         let is_loose = !self.is_exact && self.net.is_none();
-        let whole = Term::whole(&self.name);
+        let whole = SearchTermHash::whole(&self.name);
         let terms = match (quality, &self.line, self.net) {
             (MatchQuality::Number | MatchQuality::Part, ..) if !is_loose => Vec::new(),
             // Search by the line ID, because thousands of lines may share a login.
-            (_, Some(line), _) if !line.is_empty() => vec![Term::whole(line)],
-            (MatchQuality::Name, ..) => vec![Term::name(&self.name)],
+            (_, Some(line), _) if !line.is_empty() => vec![SearchTermHash::whole(line)],
+            (MatchQuality::Name, ..) => vec![SearchTermHash::name(&self.name)],
             (MatchQuality::Whole, _, None) => vec![whole],
             (MatchQuality::Whole, _, Some(net)) => match ipv4_host(net) {
-                Some(address) => vec![whole, Term::address(address)],
+                Some(address) => vec![whole, SearchTermHash::address(address)],
                 None => return IndexQuery::All,
             },
-            (MatchQuality::Number, ..) => Vec::from_iter(self.number.as_deref().map(Term::number)),
+            (MatchQuality::Number, ..) => Vec::from_iter(self.number.as_deref().map(SearchTermHash::number)),
             // The index ignores only ASCII case, so it cannot be used for other letters.
             (MatchQuality::Part, ..) if !self.folded.is_ascii() => return IndexQuery::All,
             (MatchQuality::Part, ..) => {
                 let parts = [&self.folded].into_iter().chain(&self.number);
-                return IndexQuery::Parts(parts.map(|part| Fragment::all(part).collect()).collect());
+                return IndexQuery::Parts(parts.map(|part| SubstringHash::all(part).collect()).collect());
             }
         };
         IndexQuery::AnyOf(terms)
@@ -331,7 +331,7 @@ fn last_digits(digits: &[u8]) -> &[u8] {
     &digits[digits.len() - DIGITS_MIN..]
 }
 
-/// Returns the address of an IPv4 /32. Every IPv4 network of an [`CallIdentity`] is a /32.
+/// Returns the address of an IPv4 /32. Every IPv4 network of an [`SearchableCallFields`] is a /32.
 fn ipv4_host(net: IpNet) -> Option<Ipv4Addr> {
     match net.addr() {
         IpAddr::V4(address) if net.prefix_len() == 32 => Some(address),
@@ -360,10 +360,10 @@ mod tests {
             line in proptest::option::of(proptest::option::of(2..5usize)),
         ) {
             let [user, site, calling, circuit, remote, lac] = &texts;
-            let call = CallIdentity {
+            let call = SearchableCallFields {
                 user: user.as_bytes(),
                 site,
-                line: LineIds {
+                line: AccessLineIds {
                     calling_number: calling.as_bytes(),
                     circuit_id: circuit.as_bytes(),
                     remote_id: remote.as_bytes(),
@@ -378,7 +378,7 @@ mod tests {
                 who = who.exactly(line.map(|at| texts[at].clone().into_bytes()));
             }
             if let Some(quality) = who.matches(&call) {
-                prop_assert!(who.lookup(quality).includes(&CallTerms::of_call(&call)), "{quality:?}");
+                prop_assert!(who.lookup(quality).includes(&CallBloomFilters::of_call(&call)), "{quality:?}");
                 prop_assert!(who.sieve().passes(texts.join("\x12").as_bytes()), "{quality:?}");
             }
         }
@@ -387,12 +387,12 @@ mod tests {
     #[test]
     fn index_and_prefilter_have_few_false_positives() {
         let name = |number: usize| format!("user{}@isp.example", number * 7_919 % 1_000_000);
-        let mut block = BlockTermsBuilder::default();
+        let mut block = BlockBloomFiltersBuilder::default();
         for user in (0..250).map(name) {
             let user = user.as_bytes();
-            block.add(&CallIdentity {
+            block.add(&SearchableCallFields {
                 user,
-                ..CallIdentity::default()
+                ..SearchableCallFields::default()
             });
         }
         let set = block.build();

@@ -58,7 +58,7 @@ impl MatchQuality {
 
 /// The identifiers of an access line, as sent by the LAC. Each may be empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LineIds<'a> {
+pub struct AccessLineIds<'a> {
     pub calling_number: &'a [u8],
     pub circuit_id: &'a [u8],
     pub remote_id: &'a [u8],
@@ -66,11 +66,11 @@ pub struct LineIds<'a> {
 
 /// The searchable fields of a call.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct CallIdentity<'a> {
+pub struct SearchableCallFields<'a> {
     pub user: &'a [u8],
     /// The `[[site]]` that the call was dialled for.
     pub site: &'a str,
-    pub line: LineIds<'a>,
+    pub line: AccessLineIds<'a>,
     /// The LAC's host name.
     pub lac: &'a [u8],
     /// The LAC's address, and the subscriber's address and prefixes.
@@ -88,7 +88,7 @@ pub enum SubscriberKey {
     Line([Vec<u8>; 3]),
 }
 
-impl<'a> CallIdentity<'a> {
+impl<'a> SearchableCallFields<'a> {
     /// The texts that a search text is compared with.
     pub(super) fn texts(&self) -> [&'a [u8]; 6] {
         let [calling, circuit, remote] = self.line.all();
@@ -122,7 +122,7 @@ impl<'a> CallIdentity<'a> {
     }
 }
 
-impl<'a> LineIds<'a> {
+impl<'a> AccessLineIds<'a> {
     /// Reads the line identifiers from a session's row.
     pub fn of(row: &'a SessionRow) -> Self {
         let attribute = |number| {
@@ -202,7 +202,7 @@ impl SubscriberQuery {
     }
 
     /// Returns how well a call matches, ignoring letter case, or `None` if it does not match.
-    pub fn matches(&self, call: &CallIdentity<'_>) -> Option<MatchQuality> {
+    pub fn matches(&self, call: &SearchableCallFields<'_>) -> Option<MatchQuality> {
         let is_on_line = self
             .line
             .as_ref()
@@ -210,7 +210,7 @@ impl SubscriberQuery {
         is_on_line.then(|| self.match_quality(call)).flatten()
     }
 
-    fn match_quality(&self, call: &CallIdentity<'_>) -> Option<MatchQuality> {
+    fn match_quality(&self, call: &SearchableCallFields<'_>) -> Option<MatchQuality> {
         let names = [call.user, call.site.as_bytes()];
         if names.iter().any(|name| is_same_user(&self.name, name)) {
             return Some(MatchQuality::Name);
@@ -246,7 +246,7 @@ impl SubscriberQuery {
         }
     }
 
-    fn has_number(&self, call: &CallIdentity<'_>, fits: fn(&[u8], &[u8]) -> bool) -> bool {
+    fn has_number(&self, call: &SearchableCallFields<'_>, fits: fn(&[u8], &[u8]) -> bool) -> bool {
         self.number.as_ref().is_some_and(|wanted| {
             let mut numbers = call.numbers().into_iter().filter_map(phone_digits);
             numbers.any(|number| fits(&number, wanted))
@@ -304,7 +304,7 @@ pub(super) fn phone_digits(text: &[u8]) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn matches(who: &str, call: &CallIdentity<'_>) -> Option<MatchQuality> {
+    fn matches(who: &str, call: &SearchableCallFields<'_>) -> Option<MatchQuality> {
         who.parse::<SubscriberQuery>()
             .expect("a search text")
             .matches(call)
@@ -313,15 +313,15 @@ mod tests {
     fn match_user(who: &str, user: &[u8]) -> Option<MatchQuality> {
         matches(
             who,
-            &CallIdentity {
+            &SearchableCallFields {
                 user,
-                ..CallIdentity::default()
+                ..SearchableCallFields::default()
             },
         )
     }
 
     #[test]
-    fn full_name_ranks_above_login_and_login_above_substring() {
+    fn exact_user_name_ranks_above_match_without_realm_and_substring() {
         assert_eq!(match_user("ann", b"ANN"), Some(MatchQuality::Name));
         assert_eq!(match_user("ann", b"ann@isp.example"), Some(MatchQuality::Whole));
         assert_eq!(match_user("ann", br"CORP\ann"), Some(MatchQuality::Whole));
@@ -340,15 +340,15 @@ mod tests {
     #[test]
     fn phone_number_matches_in_any_notation() {
         let of_line = |who: &str, number: &str| {
-            let line = LineIds {
+            let line = AccessLineIds {
                 calling_number: number.as_bytes(),
-                ..LineIds::default()
+                ..AccessLineIds::default()
             };
             matches(
                 who,
-                &CallIdentity {
+                &SearchableCallFields {
                     line,
-                    ..CallIdentity::default()
+                    ..SearchableCallFields::default()
                 },
             )
         };
@@ -368,15 +368,15 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_found_by_circuit_id_and_remote_id() {
-        let line = LineIds {
+    fn subscriber_is_found_by_agent_circuit_id_and_remote_id() {
+        let line = AccessLineIds {
             circuit_id: b"dslam-7 eth 1/1/30",
             remote_id: b"10.0.0.15",
-            ..LineIds::default()
+            ..AccessLineIds::default()
         };
-        let call = CallIdentity {
+        let call = SearchableCallFields {
             line,
-            ..CallIdentity::default()
+            ..SearchableCallFields::default()
         };
         assert_eq!(matches("DSLAM-7 eth 1/1/30", &call), Some(MatchQuality::Whole));
         assert_eq!(matches("dslam-7 eth 1/1/3", &call), Some(MatchQuality::Part));

@@ -10,7 +10,7 @@ use holdfast_cluster::NodeId;
 use ipnet::{IpNet, Ipv6Net};
 use tokio::sync::mpsc;
 
-use super::{CallIdentity, LineIds, SubscriberQuery, TraceEvent};
+use super::{AccessLineIds, SearchableCallFields, SubscriberQuery, TraceEvent};
 
 /// Maximum number of concurrent traces. Every event is matched against each of them.
 pub const ACTIVE_TRACES_MAX: usize = 16;
@@ -47,10 +47,10 @@ impl TraceSubject {
     fn matches(&self, who: &SubscriberQuery) -> bool {
         let [lac, own] = [self.lac_address, self.address].map(|address| address.map(IpNet::from));
         let [link, delegated] = self.prefixes.map(|prefix| prefix.map(IpNet::V6));
-        let call = CallIdentity {
+        let call = SearchableCallFields {
             user: &self.user,
             site: &self.site,
-            line: LineIds {
+            line: AccessLineIds {
                 calling_number: &self.calling_number,
                 circuit_id: &self.circuit_id,
                 remote_id: &self.remote_id,

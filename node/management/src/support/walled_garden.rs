@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use holdfast_dataplane::filter::flow::Transport;
+use holdfast_dataplane::filter::flow::TransportFields;
 use holdfast_dataplane::filter::rule::{ACK, SYN};
 use holdfast_dataplane::filter::{Direction, Filter, Flow};
 use holdfast_dataplane::ip::TCP;
@@ -38,7 +38,7 @@ fn tcp_flow(from: (IpAddr, u16), to: (IpAddr, u16), flags: u8) -> Flow {
         source: from.0,
         destination: to.0,
         protocol: TCP,
-        transport: Transport::Tcp {
+        transport: TransportFields::Tcp {
             source: from.1,
             destination: to.1,
             flags,

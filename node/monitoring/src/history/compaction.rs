@@ -39,25 +39,25 @@ const NAMES_MAX: usize = 10_000;
 
 /// Schedules and runs this node's compaction rounds.
 #[derive(Debug)]
-pub(super) struct Compaction {
+pub(super) struct CompactionScheduler {
     file: PathBuf,
-    state: Mutex<State>,
+    state: Mutex<CompactionState>,
     /// Wakes [`Self::run`] between rounds.
     requested: Notify,
 }
 
 #[derive(Debug)]
-struct State {
+struct CompactionState {
     /// The Unix time at which the next round starts.
     due: Duration,
-    round: Option<Round>,
+    round: Option<CompactionRound>,
     /// Counts the rounds that were started.
     started: u64,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Round {
-    stage: RoundPhase,
+struct CompactionRound {
+    stage: CompactionPhase,
     /// The user names to erase, in lower case.
     names: Arc<BTreeSet<Vec<u8>>>,
     /// Added to the age of each free address, because table time does not advance while a node is stopped.
@@ -66,7 +66,7 @@ struct Round {
 
 /// What the next compaction waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum RoundPhase {
+enum CompactionPhase {
     #[default]
     Start,
     /// Waits for the table time `until_ms`, when the hold-down has ended for all addresses that were free at
@@ -84,7 +84,7 @@ enum RoundPhase {
     Done,
 }
 
-impl Compaction {
+impl CompactionScheduler {
     /// Loads the time of the next round from the data directory.
     pub(super) fn load(data_dir: &Path, now: Duration) -> Self {
         let file = data_dir.join(FILE);
@@ -95,7 +95,7 @@ impl Compaction {
                 now + INTERVAL
             }
         };
-        let state = State {
+        let state = CompactionState {
             due,
             round: None,
             started: 0,
@@ -140,7 +140,7 @@ impl Compaction {
 
     /// Returns the round in progress and its number. Starts a round if one is due, or if the clock was set
     /// back.
-    fn current(&self, now: Duration) -> Option<(u64, Round)> {
+    fn current(&self, now: Duration) -> Option<(u64, CompactionRound)> {
         let mut state = self.state();
         if now >= state.due || state.due > now + 2 * INTERVAL {
             let overdue = now.saturating_sub(state.due);
@@ -152,12 +152,12 @@ impl Compaction {
     }
 
     /// Records the progress of a round, unless `forget` has started another meanwhile.
-    fn record_progress(&self, number: u64, stage: RoundPhase) {
+    fn record_progress(&self, number: u64, stage: CompactionPhase) {
         let mut state = self.state();
         if state.started != number {
             return;
         }
-        if stage == RoundPhase::Done {
+        if stage == CompactionPhase::Done {
             state.round = None;
             schedule(&self.file, state.due);
             tracing::info!(target: LOG_TARGET, "ended sessions were erased from the session table's files");
@@ -166,44 +166,46 @@ impl Compaction {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, CompactionState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl CompactionState {
     /// Starts a round. A round in progress starts over, and keeps its list of names to erase.
-    fn start_round(&mut self) -> &mut Round {
+    fn start_round(&mut self) -> &mut CompactionRound {
         self.started += 1;
         let round = self.round.get_or_insert_default();
-        round.stage = RoundPhase::Start;
+        round.stage = CompactionPhase::Start;
         round
     }
 }
 
-impl Round {
+impl CompactionRound {
     /// Compacts if the current phase has finished waiting, and returns the next phase. `keep` is
     /// `[history] days`.
-    fn step(&self, replica: &mut Replica, keep: Duration) -> RoundPhase {
+    fn step(&self, replica: &mut Replica, keep: Duration) -> CompactionPhase {
         if replica.is_compacting() {
             return self.stage;
         }
         let table = replica.table();
         let is_delivered = |owed| table.outbox().next().is_none_or(|oldest| oldest.sequence >= owed);
         let next = match self.stage {
-            RoundPhase::Start => RoundPhase::Hold {
+            CompactionPhase::Start => CompactionPhase::Hold {
                 // One step longer than the hold-down, to cover a session whose end this node has not applied
                 // yet.
                 until_ms: table.now_ms() + ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS,
                 owed: table.next_owed(),
             },
-            RoundPhase::Hold { until_ms, .. } if table.now_ms() < until_ms => return self.stage,
-            RoundPhase::Hold { owed, .. } | RoundPhase::Accounting { owed } if is_delivered(owed) => {
-                RoundPhase::Last
+            CompactionPhase::Hold { until_ms, .. } if table.now_ms() < until_ms => return self.stage,
+            CompactionPhase::Hold { owed, .. } | CompactionPhase::Accounting { owed }
+                if is_delivered(owed) =>
+            {
+                CompactionPhase::Last
             }
-            RoundPhase::Hold { owed, .. } => RoundPhase::Accounting { owed },
-            RoundPhase::Accounting { .. } => return self.stage,
-            RoundPhase::Last | RoundPhase::Done => return RoundPhase::Done,
+            CompactionPhase::Hold { owed, .. } => CompactionPhase::Accounting { owed },
+            CompactionPhase::Accounting { .. } => return self.stage,
+            CompactionPhase::Last | CompactionPhase::Done => return CompactionPhase::Done,
         };
         let is_forgotten = |user: &[u8]| self.names.contains(&user.to_ascii_lowercase());
         replica.compact(|user, age| age.saturating_add(self.overdue) >= keep || is_forgotten(user));
@@ -237,9 +239,9 @@ mod tests {
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
     #[test]
-    fn a_round_is_due_each_day_however_often_the_node_restarts() {
+    fn compaction_is_due_daily_regardless_of_restarts() {
         let directory = tempfile::tempdir().unwrap();
-        let after_restart = |now| Compaction::load(directory.path(), now).current(now);
+        let after_restart = |now| CompactionScheduler::load(directory.path(), now).current(now);
         assert!(after_restart(NOW).is_none());
         assert!(after_restart(NOW + INTERVAL / 2).is_none());
         let (_, round) = after_restart(NOW + 30 * INTERVAL).unwrap();
@@ -251,14 +253,14 @@ mod tests {
     }
 
     #[test]
-    fn forget_request_survives_restarts_until_its_round_is_done() {
+    fn erasure_request_survives_restarts_until_compaction_finishes() {
         let directory = tempfile::tempdir().unwrap();
-        let after_restart = || Compaction::load(directory.path(), NOW).current(NOW);
-        let compaction = Compaction::load(directory.path(), NOW);
+        let after_restart = || CompactionScheduler::load(directory.path(), NOW).current(NOW);
+        let compaction = CompactionScheduler::load(directory.path(), NOW);
         compaction.forget(b"Ada").unwrap();
         let (first, _) = compaction.current(NOW).unwrap();
         compaction.forget(b"j\xfcrgen").unwrap();
-        compaction.record_progress(first, RoundPhase::Done);
+        compaction.record_progress(first, CompactionPhase::Done);
         assert_eq!(
             after_restart().unwrap().1.overdue,
             NOW,
@@ -266,15 +268,15 @@ mod tests {
         );
         let (second, round) = compaction.current(NOW).unwrap();
         assert!(round.names.iter().eq([&b"ada"[..], b"j\xfcrgen"]));
-        compaction.record_progress(second, RoundPhase::Done);
+        compaction.record_progress(second, CompactionPhase::Done);
         assert!(compaction.current(NOW).is_none() && after_restart().is_none());
     }
 
     #[test]
-    fn round_compacts_immediately_and_again_after_the_hold_down() {
+    fn compaction_runs_immediately_and_again_after_the_hold_down() {
         let config = ReplicaConfig::single(NodeId::new(1), 1);
         let (mut replica, _) = Replica::open(config, MemoryLog::new()).unwrap();
-        let (mut round, mut snapshots_ms) = (Round::default(), Vec::new());
+        let (mut round, mut snapshots_ms) = (CompactionRound::default(), Vec::new());
         for second in (0..45).map(Duration::from_secs) {
             round.stage = round.step(&mut replica, INTERVAL);
             replica.tick(second, NOW + second).unwrap();
@@ -285,6 +287,9 @@ mod tests {
                 }
             }
         }
-        assert_eq!((round.stage, snapshots_ms), (RoundPhase::Done, vec![0, 33_000]));
+        assert_eq!(
+            (round.stage, snapshots_ms),
+            (CompactionPhase::Done, vec![0, 33_000])
+        );
     }
 }

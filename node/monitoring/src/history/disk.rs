@@ -13,7 +13,7 @@ use std::time::Duration;
 use prost::Message;
 use prost::bytes::Bytes;
 
-use super::Record;
+use super::CallRecord;
 
 /// The first bytes of every file. The digit is the format version.
 pub(super) const FILE_MAGIC: &[u8; 8] = b"HFHIST 1";
@@ -92,9 +92,9 @@ impl HistoryFiles {
     }
 
     /// Appends records, with one write per file.
-    pub fn append(&mut self, mut records: &[Record]) -> io::Result<()> {
+    pub fn append(&mut self, mut records: &[CallRecord]) -> io::Result<()> {
         while let Some(first) = records.first() {
-            let is_near = |record: &Record, begun_ms: u64| record.over_ms.abs_diff(begun_ms) <= DAY_MS;
+            let is_near = |record: &CallRecord, begun_ms: u64| record.over_ms.abs_diff(begun_ms) <= DAY_MS;
             if self.octets >= FILE_BYTES_MAX
                 || self.begun_ms.is_some_and(|begun_ms| !is_near(first, begun_ms))
             {
@@ -144,19 +144,19 @@ impl HistoryFiles {
 
     /// Passes every record to `keeps`, which may edit it, and deletes those for which it returns false.
     /// Returns the number of deleted records.
-    pub fn retain(&mut self, keeps: impl Fn(&mut Record) -> bool) -> io::Result<u64> {
+    pub fn retain(&mut self, keeps: impl Fn(&mut CallRecord) -> bool) -> io::Result<u64> {
         let files = files(&self.folder)?.into_iter();
         files.map(|(number, _)| self.rewrite(number, &keeps)).sum()
     }
 
     /// Applies [`Self::retain`] to one file. Damaged records are deleted too, because their user cannot be
     /// determined.
-    fn rewrite(&mut self, number: u64, keeps: impl Fn(&mut Record) -> bool) -> io::Result<u64> {
+    fn rewrite(&mut self, number: u64, keeps: impl Fn(&mut CallRecord) -> bool) -> io::Result<u64> {
         let path = path(&self.folder, number);
         let old = fs::read(&path)?;
         let (mut new, mut deleted, mut oldest_ms) = (FILE_MAGIC.to_vec(), 0, None);
         for octets in records(&old).0 {
-            let Ok(original) = Record::decode(octets) else {
+            let Ok(original) = CallRecord::decode(octets) else {
                 continue;
             };
             let mut record = original.clone();
@@ -215,9 +215,9 @@ impl HistoryFiles {
 }
 
 /// Reads all records, the newest first. A damaged record is skipped with the rest of its file.
-pub fn newest_first(folder: &Path, mut take: impl FnMut(&Record)) -> io::Result<()> {
+pub fn newest_first(folder: &Path, mut take: impl FnMut(&CallRecord)) -> io::Result<()> {
     // There may be millions of records, so reuse one allocation and decode directly from the file's buffer.
-    let mut record = Record::default();
+    let mut record = CallRecord::default();
     for (number, _) in files(folder)?.into_iter().rev() {
         let text = match fs::read(path(folder, number)) {
             Ok(text) => text,
@@ -259,10 +259,10 @@ fn replace(path: &Path, octets: &[u8]) -> io::Result<()> {
 
 /// Returns the end time of an encoded record, or 0 if it cannot be decoded.
 fn decode_end_time_ms(octets: &[u8]) -> u64 {
-    Record::decode(octets).map_or(0, |record| record.over_ms)
+    CallRecord::decode(octets).map_or(0, |record| record.over_ms)
 }
 
-fn framed(record: &Record) -> Vec<u8> {
+fn framed(record: &CallRecord) -> Vec<u8> {
     frame(&record.encode_to_vec())
 }
 
@@ -353,11 +353,11 @@ pub(super) fn path(folder: &Path, number: u64) -> PathBuf {
 mod tests {
     use super::*;
 
-    fn record(over_ms: u64, user: &str) -> Record {
-        Record {
+    fn record(over_ms: u64, user: &str) -> CallRecord {
+        CallRecord {
             over_ms,
             user: user.as_bytes().to_vec(),
-            ..Record::default()
+            ..CallRecord::default()
         }
     }
 
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn forget_cleans_damaged_files_and_size_limit_deletes_oldest_files() {
+    fn erasure_covers_damaged_files_and_size_limit_deletes_oldest_files() {
         let folder = tempfile::tempdir().expect("a folder");
         let folder = folder.path();
         let mut disk = HistoryFiles::open(folder).expect("a new one");

@@ -12,11 +12,11 @@ use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use holdfast_management::support::{BlockTerms, BlockTermsBuilder, RecordPrefilter};
+use holdfast_management::support::{BlockBloomFilters, BlockBloomFiltersBuilder, RecordPrefilter};
 use prost::Message;
 use prost::bytes::Bytes;
 
-use super::Record;
+use super::CallRecord;
 use super::disk::{self, FILE_MAGIC, RECORD_HEADER_BYTES};
 
 /// The memory limit for search terms, which take about 12 % of the size of the files. Above the limit, the
@@ -27,19 +27,19 @@ const BLOCK_BYTES: u64 = 32 * 1024;
 
 /// Consecutive records of one file.
 #[derive(Debug)]
-pub struct Block {
-    /// The lowest and the highest [`Record::over_ms`]. Records are not always in the order of their times.
+pub struct IndexedRecordBlock {
+    /// The lowest and the highest [`CallRecord::over_ms`]. Records are not always in the order of their times.
     pub oldest_ms: u64,
     pub newest_ms: u64,
-    pub terms: BlockTerms,
-    /// Whether the block contains a rejected tunnel. See [`Record::is_lac_turned_away`].
+    pub terms: BlockBloomFilters,
+    /// Whether the block contains a rejected tunnel. See [`CallRecord::is_lac_turned_away`].
     pub has_turned_away: bool,
     bytes: Range<u64>,
 }
 
 /// The block index of all history files.
 #[derive(Debug)]
-pub struct Index {
+pub struct HistoryBlockIndex {
     folder: PathBuf,
     files: BTreeMap<u64, IndexedFile>,
     terms_bytes_max: usize,
@@ -52,10 +52,10 @@ struct IndexedFile {
     /// The offset and header of the last record, used to detect a rewrite. An inode may be reused, but
     /// deleting any record moves the last one.
     last: Option<(u64, [u8; RECORD_HEADER_BYTES])>,
-    blocks: Vec<Block>,
+    blocks: Vec<IndexedRecordBlock>,
 }
 
-impl Index {
+impl HistoryBlockIndex {
     pub fn new(folder: PathBuf) -> Self {
         Self {
             folder,
@@ -82,9 +82,9 @@ impl Index {
     /// `is_wanted` selects, and decodes only the records that pass the prefilter `sieve`.
     pub fn read(
         &mut self,
-        mut is_wanted: impl FnMut(&Block) -> bool,
+        mut is_wanted: impl FnMut(&IndexedRecordBlock) -> bool,
         mut sieve: RecordPrefilter,
-        mut take: impl FnMut(&Record) -> ControlFlow<()>,
+        mut take: impl FnMut(&CallRecord) -> ControlFlow<()>,
     ) -> io::Result<()> {
         let files = BTreeMap::from_iter(disk::files(&self.folder)?);
         self.files.retain(|number, _| files.contains_key(number));
@@ -100,7 +100,7 @@ impl Index {
             for block in indexed.blocks.iter_mut().rev() {
                 terms_bytes += block.terms.bytes();
                 if terms_bytes > self.terms_bytes_max {
-                    block.terms = BlockTerms::default();
+                    block.terms = BlockBloomFilters::default();
                 }
                 if is_wanted(block) {
                     buffer.resize((block.bytes.end - block.bytes.start) as usize, 0);
@@ -118,9 +118,9 @@ impl Index {
 fn decode(
     block: &[u8],
     sieve: &mut RecordPrefilter,
-    take: &mut impl FnMut(&Record) -> ControlFlow<()>,
+    take: &mut impl FnMut(&CallRecord) -> ControlFlow<()>,
 ) -> ControlFlow<()> {
-    let (block, mut record) = (Bytes::copy_from_slice(block), Record::default());
+    let (block, mut record) = (Bytes::copy_from_slice(block), CallRecord::default());
     let passed = Vec::from_iter(disk::frames(&block).filter(|frame| sieve.passes(frame)));
     for body in passed.into_iter().rev().filter_map(disk::body) {
         record.clear();
@@ -158,9 +158,9 @@ impl IndexedFile {
     /// Adds the records that begin at `start`, up to the first damaged one.
     fn append(&mut self, start: u64, tail: &Bytes) {
         let (mut block, mut terms, mut record) = (
-            Block::starting_at(start),
-            BlockTermsBuilder::default(),
-            Record::default(),
+            IndexedRecordBlock::starting_at(start),
+            BlockBloomFiltersBuilder::default(),
+            CallRecord::default(),
         );
         for (frame, body) in disk::frames(tail).map_while(|frame| Some((frame, disk::body(frame)?))) {
             self.last = frame.first_chunk().map(|head| (block.bytes.end, *head));
@@ -171,7 +171,7 @@ impl IndexedFile {
                 terms.add(&record.identity());
             }
             if block.bytes.end - block.bytes.start >= BLOCK_BYTES {
-                let next = Block::starting_at(block.bytes.end);
+                let next = IndexedRecordBlock::starting_at(block.bytes.end);
                 self.blocks.push(block.with_terms(take(&mut terms)));
                 block = next;
             }
@@ -182,24 +182,24 @@ impl IndexedFile {
     }
 }
 
-impl Block {
+impl IndexedRecordBlock {
     fn starting_at(start: u64) -> Self {
         Self {
             oldest_ms: u64::MAX,
             newest_ms: 0,
-            terms: BlockTerms::default(),
+            terms: BlockBloomFilters::default(),
             has_turned_away: false,
             bytes: start..start,
         }
     }
 
-    fn add(&mut self, record: &Record) {
+    fn add(&mut self, record: &CallRecord) {
         self.oldest_ms = self.oldest_ms.min(record.over_ms);
         self.newest_ms = self.newest_ms.max(record.over_ms);
         self.has_turned_away |= record.is_lac_turned_away();
     }
 
-    fn with_terms(self, terms: BlockTermsBuilder) -> Self {
+    fn with_terms(self, terms: BlockBloomFiltersBuilder) -> Self {
         let terms = terms.build();
         Self { terms, ..self }
     }
@@ -214,40 +214,40 @@ fn has_bytes_at<const N: usize>(file: &File, at: u64, expected: [u8; N]) -> bool
 mod tests {
     use std::fs;
 
-    use holdfast_management::support::Term;
+    use holdfast_management::support::SearchTermHash;
 
     use super::super::HistoryFiles;
     use super::*;
 
-    fn calls(numbers: Range<u64>) -> Vec<Record> {
-        let call = |number| Record {
+    fn calls(numbers: Range<u64>) -> Vec<CallRecord> {
+        let call = |number| CallRecord {
             over_ms: number,
             user: format!("user{}@isp.example", number % 10_000).into(),
-            ..Record::default()
+            ..CallRecord::default()
         };
         numbers.map(call).collect()
     }
 
     /// The times of a user's calls, and how many records were read for them.
-    fn find(index: &mut Index, number: u64) -> (Vec<u64>, usize) {
+    fn find(index: &mut HistoryBlockIndex, number: u64) -> (Vec<u64>, usize) {
         let (user, mut times, mut read) = (format!("user{number}@isp.example").into_bytes(), Vec::new(), 0);
-        let take = |record: &Record| {
+        let take = |record: &CallRecord| {
             times.extend((record.user == user).then_some(record.over_ms));
             read += 1;
             ControlFlow::Continue(())
         };
-        let is_wanted = |block: &Block| block.terms.may_contain(&[Term::name(&user)]);
+        let is_wanted = |block: &IndexedRecordBlock| block.terms.may_contain(&[SearchTermHash::name(&user)]);
         index
             .read(is_wanted, RecordPrefilter::default(), take)
             .expect("readable");
         (times, read)
     }
 
-    fn history(count: u64) -> (tempfile::TempDir, HistoryFiles, Index) {
+    fn history(count: u64) -> (tempfile::TempDir, HistoryFiles, HistoryBlockIndex) {
         let folder = tempfile::tempdir().expect("a directory");
         let mut disk = HistoryFiles::open(folder.path()).expect("a new history");
         disk.append(&calls(0..count)).expect("room");
-        let index = Index::new(folder.path().into());
+        let index = HistoryBlockIndex::new(folder.path().into());
         (folder, disk, index)
     }
 

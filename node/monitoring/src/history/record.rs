@@ -5,14 +5,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::support::{CallIdentity, LineIds, disconnect_reasons};
+use holdfast_management::support::{AccessLineIds, SearchableCallFields, disconnect_reasons};
 use holdfast_runtime::table::forwarding::{address, route_sync};
-use holdfast_runtime::traffic::Totals;
+use holdfast_runtime::traffic::TrafficTotals;
 use ipnet::{IpNet, Ipv6Net};
 
 /// The stored form of a call. Text fields hold the unescaped bytes that the peer sent.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Record {
+pub struct CallRecord {
     /// When the call ended, in milliseconds since 1970.
     #[prost(uint64, tag = "1")]
     pub over_ms: u64,
@@ -73,7 +73,7 @@ pub struct Record {
     pub routes: Vec<Vec<u8>>,
 }
 
-impl Record {
+impl CallRecord {
     /// Builds the record of a session that was removed from the table.
     pub fn of_session(row: &SessionRow, reason: Option<&Reason>, table_ms: u64, elapsed_ms: u64) -> Self {
         let ppp = row
@@ -83,7 +83,7 @@ impl Record {
         let unnamed = reason.map_or(&[][..], |reason| &reason.user);
         let [link_prefix, delegated_prefix] =
             prefixes_of_row(row).map(|net| net.map_or_else(Vec::new, |net| octets_of_net(net.into())));
-        let (kind, line) = (SessionKind::of(row), LineIds::of(row));
+        let (kind, line) = (SessionKind::of(row), AccessLineIds::of(row));
         Self {
             circuit_id: line.circuit_id.to_vec(),
             remote_id: line.remote_id.to_vec(),
@@ -126,7 +126,7 @@ impl Record {
     }
 
     /// Sets the traffic totals.
-    pub fn having_moved(self, totals: Totals) -> Self {
+    pub fn having_moved(self, totals: TrafficTotals) -> Self {
         Self {
             rx_octets: totals.rx_octets,
             tx_octets: totals.tx_octets,
@@ -140,10 +140,10 @@ impl Record {
     }
 
     /// Returns the fields by which the record can be searched.
-    pub fn identity(&self) -> CallIdentity<'_> {
+    pub fn identity(&self) -> SearchableCallFields<'_> {
         let [lac, own] = [self.lac_address(), ip(&self.address)].map(|address| address.map(IpNet::from));
         let [link, delegated] = self.prefixes().map(|prefix| prefix.map(IpNet::V6));
-        CallIdentity {
+        SearchableCallFields {
             user: &self.user,
             site: &self.site,
             line: self.line(),
@@ -153,8 +153,8 @@ impl Record {
     }
 
     /// Returns the identifiers of the subscriber's access line.
-    pub fn line(&self) -> LineIds<'_> {
-        LineIds {
+    pub fn line(&self) -> AccessLineIds<'_> {
+        AccessLineIds {
             calling_number: &self.calling_number,
             circuit_id: &self.circuit_id,
             remote_id: &self.remote_id,

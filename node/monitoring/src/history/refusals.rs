@@ -8,9 +8,9 @@ use std::sync::Arc;
 use holdfast_config::{Config, PseudowireConfig, Signalling};
 use holdfast_lns::reason;
 use holdfast_lns::rows::ethernet;
-use holdfast_runtime::table::indexes::pseudowires::CircuitIndex;
+use holdfast_runtime::table::indexes::pseudowires::PseudowireIndex;
 
-use super::Record;
+use super::CallRecord;
 
 /// The same refusal is recorded once in this period.
 const PERIOD_MS: u64 = 60_000;
@@ -30,7 +30,7 @@ pub struct RecentRefusals {
 
 impl RecentRefusals {
     /// Whether the refusal is to be recorded.
-    pub fn is_new(&mut self, now_ms: u64, record: &Record) -> bool {
+    pub fn is_new(&mut self, now_ms: u64, record: &CallRecord) -> bool {
         if now_ms.abs_diff(self.since_ms) >= PERIOD_MS {
             *self = Self {
                 since_ms: now_ms,
@@ -58,7 +58,7 @@ impl RecentRefusals {
 
 /// Stores the reason for the refusal in the status of each pseudowire that waits for a call from the refused
 /// peer.
-pub fn explain_pseudowires(config: &Config, index: &CircuitIndex, record: &Record) {
+pub fn explain_pseudowires(config: &Config, index: &PseudowireIndex, record: &CallRecord) {
     let name = record.user.strip_prefix(ethernet::PREFIX.as_bytes());
     let Some(peer) = record
         .lac_address()
@@ -98,11 +98,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_line_is_recorded_once_in_a_period_up_to_the_limit() {
+    fn refusals_are_recorded_once_per_caller_and_period_up_to_a_limit() {
         let mut recent = RecentRefusals::default();
-        let call = |line: usize| Record {
+        let call = |line: usize| CallRecord {
             calling_number: line.to_string().into(),
-            ..Record::default()
+            ..CallRecord::default()
         };
         for (now_ms, expected) in [(0, DETAILED_MAX), (PERIOD_MS - 1, 0), (PERIOD_MS, DETAILED_MAX)] {
             let recorded = (0..4 * DETAILED_MAX).filter(|number| recent.is_new(now_ms, &call(number / 2)));

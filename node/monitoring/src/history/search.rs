@@ -6,12 +6,12 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::path::Path;
 
 use holdfast_management::support::{
-    MatchQuality, RecordPrefilter, SubscriberKey, SubscriberQuery, Term, is_same_user,
+    MatchQuality, RecordPrefilter, SearchTermHash, SubscriberKey, SubscriberQuery, is_same_user,
 };
 use tokio::sync::OwnedMutexGuard;
 
-use super::index::{Block, Index};
-use super::{Record, disk};
+use super::index::{HistoryBlockIndex, IndexedRecordBlock};
+use super::{CallRecord, disk};
 
 /// Calls that end within this time of each other are attributed to the same outage.
 const SAME_OUTAGE_WINDOW_MS: u64 = 60_000;
@@ -24,20 +24,20 @@ const SUBSCRIBERS_MAX: usize = 10_000;
 
 /// The calls that match a search text.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Matches {
+pub struct MatchingCalls {
     /// The newest matching calls, newest first.
-    pub records: Vec<Record>,
+    pub records: Vec<CallRecord>,
     /// The number of matching calls that are not in `records`.
     pub more: u64,
     /// The newest call of each subscriber, for at most [`SUBSCRIBERS_MAX`] of them.
-    pub subscribers: BTreeMap<SubscriberKey, Record>,
+    pub subscribers: BTreeMap<SubscriberKey, CallRecord>,
     /// Whether `subscribers` reached its limit. If so, `more` is a lower bound.
     pub has_more_subscribers: bool,
 }
 
-impl Matches {
+impl MatchingCalls {
     /// Adds a record, which must be older than all records added before.
-    fn add(&mut self, record: &Record, limit: usize, subscribers_max: usize) {
+    fn add(&mut self, record: &CallRecord, limit: usize, subscribers_max: usize) {
         match self.records.len() < limit {
             true => self.records.push(record.clone()),
             false => self.more += 1,
@@ -54,25 +54,25 @@ impl Matches {
 /// Exclusive read access to the history. Only one search runs at a time, because a search can occupy a CPU
 /// core for seconds. All methods block.
 #[derive(Debug)]
-pub struct Reader {
-    pub(super) index: OwnedMutexGuard<Index>,
+pub struct HistoryReader {
+    pub(super) index: OwnedMutexGuard<HistoryBlockIndex>,
     /// The current time in milliseconds since 1970, like all times in this module.
     pub(super) now_ms: u64,
     /// Older records have expired, but may still be in their files.
     pub(super) kept_from_ms: u64,
 }
 
-impl Reader {
+impl HistoryReader {
     /// Finds the calls whose match quality is exactly `quality`, and returns the newest `limit` of them.
     pub fn matching(
         &mut self,
         who: &SubscriberQuery,
         quality: MatchQuality,
         limit: usize,
-    ) -> io::Result<Matches> {
+    ) -> io::Result<MatchingCalls> {
         let (lookup, kept_from_ms, mut matches) =
-            (who.lookup(quality), self.kept_from_ms, Matches::default());
-        let take = |record: &Record| {
+            (who.lookup(quality), self.kept_from_ms, MatchingCalls::default());
+        let take = |record: &CallRecord| {
             if record.over_ms >= kept_from_ms && who.matches(&record.identity()) == Some(quality) {
                 matches.add(record, limit, who.enough().min(SUBSCRIBERS_MAX));
             }
@@ -91,10 +91,10 @@ impl Reader {
 
     /// Returns the newest call without a user name that came from the same access line as `named`, and after
     /// it.
-    pub fn later_unnamed(&mut self, named: &Record) -> io::Result<Option<Record>> {
+    pub fn later_unnamed(&mut self, named: &CallRecord) -> io::Result<Option<CallRecord>> {
         let (line, mut later) = (named.line(), None);
-        let terms = [Term::unnamed(line), Term::name(&named.user)];
-        let take = |record: &Record| {
+        let terms = [SearchTermHash::unnamed(line), SearchTermHash::name(&named.user)];
+        let take = |record: &CallRecord| {
             later = (record.user.is_empty() && record.line() == line).then(|| record.clone());
             if later.is_some() || record == named {
                 Break(())
@@ -114,18 +114,18 @@ impl Reader {
 
     /// Counts the calls of the same LAC that ended for the same reason within a minute of `with`, including
     /// `with` itself.
-    pub fn together(&mut self, with: &Record) -> io::Result<u64> {
+    pub fn together(&mut self, with: &CallRecord) -> io::Result<u64> {
         let (from_ms, until_ms) = (
             with.over_ms.saturating_sub(SAME_OUTAGE_WINDOW_MS),
             with.over_ms.saturating_add(SAME_OUTAGE_WINDOW_MS),
         );
-        let is_same = |record: &Record| {
+        let is_same = |record: &CallRecord| {
             record.why == with.why
                 && record.lac_address == with.lac_address
                 && record.lac == with.lac
                 && record.was_online() == with.was_online()
         };
-        let is_near = |block: &Block| block.oldest_ms <= until_ms && block.newest_ms >= from_ms;
+        let is_near = |block: &IndexedRecordBlock| block.oldest_ms <= until_ms && block.newest_ms >= from_ms;
         let mut count = 0;
         self.index
             .read(is_near, RecordPrefilter::of(&with.lac), |record| {
@@ -136,16 +136,16 @@ impl Reader {
     }
 
     /// Returns one record for each LAC whose tunnel was rejected recently, newest first.
-    pub fn turned_away(&mut self) -> io::Result<Vec<Record>> {
+    pub fn turned_away(&mut self) -> io::Result<Vec<CallRecord>> {
         let from_ms = self
             .now_ms
             .saturating_sub(REJECTED_LAC_WINDOW_MS)
             .max(self.kept_from_ms);
-        let is_wanted = |block: &Block| block.has_turned_away && block.newest_ms >= from_ms;
+        let is_wanted = |block: &IndexedRecordBlock| block.has_turned_away && block.newest_ms >= from_ms;
         let mut lacs = Vec::new();
         self.index.read(is_wanted, RecordPrefilter::default(), |record| {
             let is_known =
-                |known: &Record| (&known.lac_address, &known.lac) == (&record.lac_address, &record.lac);
+                |known: &CallRecord| (&known.lac_address, &known.lac) == (&record.lac_address, &record.lac);
             if record.is_lac_turned_away() && record.over_ms >= from_ms && !lacs.iter().any(is_known) {
                 lacs.push(record.clone());
             }
@@ -161,7 +161,7 @@ impl Reader {
     /// The time of the oldest call.
     pub fn since_ms(&mut self) -> io::Result<Option<u64>> {
         let (kept, mut of_blocks, mut of_records) = (self.kept_from_ms..u64::MAX, Vec::new(), Vec::new());
-        let is_partly_expired = |block: &Block| {
+        let is_partly_expired = |block: &IndexedRecordBlock| {
             of_blocks.push(block.oldest_ms);
             !kept.contains(&block.oldest_ms) && kept.contains(&block.newest_ms)
         };
@@ -178,7 +178,7 @@ impl Reader {
     }
 
     /// Calls `take` with every call, the newest first.
-    pub fn each(&self, mut take: impl FnMut(&Record)) -> io::Result<()> {
+    pub fn each(&self, mut take: impl FnMut(&CallRecord)) -> io::Result<()> {
         disk::newest_first(self.index.directory(), |record| {
             if record.over_ms >= self.kept_from_ms {
                 take(record);
@@ -187,7 +187,7 @@ impl Reader {
     }
 
     /// All calls of a user, the newest first.
-    pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<Record>> {
+    pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<CallRecord>> {
         let (is_of_user, mut records) = (of_user(self.index.directory(), user)?, Vec::new());
         self.each(|record| records.extend(is_of_user(record).then(|| record.clone())))?;
         Ok(records)
@@ -196,7 +196,7 @@ impl Reader {
 
 /// Returns a predicate for the calls of a user: those with the user's name, and those without a name from the
 /// user's access lines.
-pub fn of_user(folder: &Path, user: &[u8]) -> io::Result<impl Fn(&Record) -> bool + use<>> {
+pub fn of_user(folder: &Path, user: &[u8]) -> io::Result<impl Fn(&CallRecord) -> bool + use<>> {
     let user = user.to_vec();
     let (mut numbers, mut lines) = (BTreeSet::new(), BTreeSet::new());
     disk::newest_first(folder, |record| {
@@ -206,7 +206,7 @@ pub fn of_user(folder: &Path, user: &[u8]) -> io::Result<impl Fn(&Record) -> boo
         }
     })?;
     Ok(
-        move |record: &Record| match (&record.user[..], &record.calling_number[..]) {
+        move |record: &CallRecord| match (&record.user[..], &record.calling_number[..]) {
             ([], []) => lines.contains(&record.line().key()),
             ([], number) => numbers.contains(number),
             (name, _) => is_same_user(&user, name),
@@ -223,13 +223,15 @@ mod tests {
     use super::super::HistoryFiles;
     use super::*;
 
-    fn reader(records: &[Record]) -> (tempfile::TempDir, Reader) {
+    fn reader(records: &[CallRecord]) -> (tempfile::TempDir, HistoryReader) {
         let folder = tempfile::tempdir().expect("a directory");
         HistoryFiles::open(folder.path())
             .and_then(|mut disk| disk.append(records))
             .expect("room");
-        let index = Arc::new(tokio::sync::Mutex::new(Index::new(folder.path().into())));
-        let reader = Reader {
+        let index = Arc::new(tokio::sync::Mutex::new(HistoryBlockIndex::new(
+            folder.path().into(),
+        )));
+        let reader = HistoryReader {
             index: index.try_lock_owned().expect("not in use"),
             now_ms: 0,
             kept_from_ms: 0,
@@ -237,18 +239,18 @@ mod tests {
         (folder, reader)
     }
 
-    fn call(over_ms: u64, user: &str, calling_number: &str) -> Record {
-        Record {
+    fn call(over_ms: u64, user: &str, calling_number: &str) -> CallRecord {
+        CallRecord {
             over_ms,
             user: user.into(),
             calling_number: calling_number.into(),
-            ..Record::default()
+            ..CallRecord::default()
         }
     }
 
     #[test]
     fn call_is_found_by_each_searchable_field() {
-        let record = Record {
+        let record = CallRecord {
             user: b"Ada@isp.example".to_vec(),
             calling_number: b"+49 30 1234567".to_vec(),
             circuit_id: b"olt-3 pon 1/2".to_vec(),
@@ -257,7 +259,7 @@ mod tests {
             lac_address: vec![10, 0, 0, 7],
             address: vec![100, 64, 0, 9],
             delegated_prefix: [&[0x20, 1, 0xd, 0xb8][..], &[0; 12], &[48]].concat(),
-            ..Record::default()
+            ..CallRecord::default()
         };
         let (_folder, mut reader) = reader(&[record]);
         let mut is_found = |who: &str| {
@@ -287,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn only_calls_of_the_requested_match_quality_are_counted() {
+    fn search_for_whole_user_names_does_not_count_substring_matches() {
         let (_folder, mut reader) =
             reader(&["ANN@a", "ann@b", "hannah", "ann@a", "joanna"].map(|user| call(1, user, "")));
         let matches = reader
@@ -312,11 +314,11 @@ mod tests {
             assert_eq!(reader.together(call).expect("readable"), 121);
         }
         let expired = reader.matching(&"user5".parse().expect("a text"), MatchQuality::Name, 1);
-        assert_eq!(expired.expect("readable"), Matches::default());
+        assert_eq!(expired.expect("readable"), MatchingCalls::default());
     }
 
     #[test]
-    fn call_without_user_name_is_found_only_after_the_named_call() {
+    fn later_call_without_user_name_is_found_by_its_calling_number() {
         let calls = [
             call(1, "", "1"),
             call(1, "ada", "1"),

@@ -2,9 +2,9 @@
 
 use holdfast_management::support::disconnect_reasons::{FaultLocation, describe_reason};
 use holdfast_protocol::SessionIds;
-use holdfast_telemetry::logging::{Escaped, Throttle};
+use holdfast_telemetry::logging::{EscapedText, Throttle};
 
-use super::Record;
+use super::CallRecord;
 
 /// The rate limit for these lines. The failure of a large LAC exceeds it: the next line then has the number
 /// of dropped lines in `suppressed`, and the history still has every call.
@@ -14,7 +14,7 @@ const LINES_PER_SECOND: usize = 1_000;
 const LOG_TARGET: &str = "holdfast::table::online";
 
 /// Logs the end of a call. Only the node that served the call does this.
-pub fn log_call_end((tunnel, session): SessionIds, record: &Record) {
+pub fn log_call_end((tunnel, session): SessionIds, record: &CallRecord) {
     static THROTTLE: Throttle = Throttle::allowing(LINES_PER_SECOND);
     let Some(suppressed) = THROTTLE.admit(|| None) else {
         return;
@@ -23,9 +23,9 @@ pub fn log_call_end((tunnel, session): SessionIds, record: &Record) {
     let words = describe_reason(record.why());
     let cause = record.cause();
     let (user, calling, lac) = (
-        Escaped(&record.user),
-        Escaped(&record.calling_number),
-        Escaped(&record.lac),
+        EscapedText(&record.user),
+        EscapedText(&record.calling_number),
+        EscapedText(&record.lac),
     );
     let address = record
         .address()
@@ -35,7 +35,7 @@ pub fn log_call_end((tunnel, session): SessionIds, record: &Record) {
         .strip_prefix(holdfast_lns::rows::ethernet::PREFIX.as_bytes())
         .filter(|_| record.was_online())
     {
-        let (pseudowire, seconds) = (Escaped(name), record.online_ms / 1_000);
+        let (pseudowire, seconds) = (EscapedText(name), record.online_ms / 1_000);
         tracing::warn!(target: LOG_TARGET, suppressed, %tunnel, session = session.get(), %pseudowire, seconds, "pseudowire is down: {cause}");
     } else if record.is_line {
         let seconds = record.online_ms / 1_000;

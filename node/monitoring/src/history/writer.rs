@@ -15,7 +15,7 @@ use holdfast_protocol::SessionIds;
 use holdfast_runtime::accounting::CounterCheckpoint;
 use holdfast_runtime::members::call_history;
 use holdfast_runtime::table::RuntimeHandles;
-use holdfast_runtime::table::ended_calls::{EndedCall, HistoryEvent, RefusedSetup};
+use holdfast_runtime::table::ended_calls::{EndedCall, HistoryEvent, RefusedTunnelOrCall};
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::{names, throttled};
 use prost::Message;
@@ -23,12 +23,12 @@ use tokio::runtime::Handle;
 use tokio::sync::broadcast;
 use tokio::sync::mpsc::Receiver;
 
-use super::compaction::Compaction;
+use super::compaction::CompactionScheduler;
 use super::disk::{HistoryFiles, Retention};
-use super::index::{Index, TERMS_BYTES_MAX};
-use super::search::{Reader, of_user};
-use super::{Record, backups, disk, refusals, session_log};
-use crate::quality::Quality;
+use super::index::{HistoryBlockIndex, TERMS_BYTES_MAX};
+use super::search::{HistoryReader, of_user};
+use super::{CallRecord, backups, disk, refusals, session_log};
+use crate::quality::LineQualityHandle;
 
 const LOG_TARGET: &str = "holdfast::history::keeper";
 
@@ -44,38 +44,38 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// committed while this node was down or disconnected.
 const LIVE_EVENT_MAX_SKEW_S: u64 = 5;
 
-/// The maximum number of events queued for the slowest receiver from [`History::follow`].
+/// The maximum number of events queued for the slowest receiver from [`CallHistory::follow`].
 const EVENT_STREAM_CAPACITY: usize = 16_384;
 
 /// A subscriber has come online, or a call has ended.
 #[derive(Clone, Debug)]
 pub enum CallEvent {
     Online(SessionIds, Arc<SessionRow>),
-    Ended(Arc<Record>),
+    Ended(Arc<CallRecord>),
     /// This many logins were not reported.
     Missed(u64),
 }
 
 /// Handle of the call history: controls the writer thread, and provides searches and the event stream.
 #[derive(Debug)]
-pub struct History {
+pub struct CallHistory {
     common: RuntimeHandles,
     thread: Mutex<Option<JoinHandle<()>>>,
-    index: Arc<tokio::sync::Mutex<Index>>,
+    index: Arc<tokio::sync::Mutex<HistoryBlockIndex>>,
     followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
 }
 
-impl History {
+impl CallHistory {
     /// Starts the writer thread, which also records the events that are already queued. Must be called inside
     /// a tokio runtime.
     pub fn start(
         common: RuntimeHandles,
         checkpoint: Arc<CounterCheckpoint>,
-        quality: Arc<Quality>,
+        quality: Arc<LineQualityHandle>,
     ) -> io::Result<Self> {
         let data_dir = common.config.load().node.data_dir.clone();
         let folder = data_dir.join(HISTORY_DIR);
-        let compaction = Arc::new(Compaction::load(&data_dir, clock::unix()));
+        let compaction = Arc::new(CompactionScheduler::load(&data_dir, clock::unix()));
         tokio::spawn(compaction.clone().run(common.clone()));
         let followers = Arc::new(OnceLock::new());
         let writer = HistoryWriter {
@@ -102,7 +102,7 @@ impl History {
         Ok(Self {
             common,
             thread: Mutex::new(Some(thread)),
-            index: Arc::new(Index::new(folder).into()),
+            index: Arc::new(HistoryBlockIndex::new(folder).into()),
             followers,
         })
     }
@@ -126,14 +126,14 @@ impl History {
     }
 
     /// Returns a reader as soon as no other search is running. The wait does not block a thread.
-    pub async fn reader(&self) -> Reader {
+    pub async fn reader(&self) -> HistoryReader {
         let (index, metrics) = (self.index.clone().lock_owned().await, &self.common.metrics);
         let (bytes, is_full) = index.usage();
         metrics.set_current(Limit::HistoryIndex, (bytes >> 20) as u64);
         if is_full {
             metrics.hit(Limit::HistoryIndex);
         }
-        Reader {
+        HistoryReader {
             index,
             now_ms: now_ms(),
             kept_from_ms: limits(&self.common.config.load()).expired_before(now_ms()),
@@ -153,8 +153,8 @@ struct HistoryWriter {
     followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
     common: RuntimeHandles,
     checkpoint: Arc<CounterCheckpoint>,
-    quality: Arc<Quality>,
-    compaction: Arc<Compaction>,
+    quality: Arc<LineQualityHandle>,
+    compaction: Arc<CompactionScheduler>,
     folder: PathBuf,
     /// `None` if opening or writing failed. The next write opens the files again.
     disk: Option<HistoryFiles>,
@@ -199,13 +199,13 @@ impl HistoryWriter {
         }
     }
 
-    fn record(&mut self, event: HistoryEvent) -> Option<Record> {
+    fn record(&mut self, event: HistoryEvent) -> Option<CallRecord> {
         match event {
             HistoryEvent::Over(over) => self.record_ended_call(&over),
             HistoryEvent::TurnedAway(away) => self.record_rejection(*away, &SessionRow::default()),
             HistoryEvent::CallRefused(away, call) => self.record_rejection(*away, &call),
             HistoryEvent::Told(octets) => {
-                let record = Record::decode(&*octets).ok()?;
+                let record = CallRecord::decode(&*octets).ok()?;
                 self.note_refusal(&record).then_some(record)
             }
             HistoryEvent::Online(..) | HistoryEvent::Forget(..) | HistoryEvent::Look | HistoryEvent::Stop => {
@@ -214,7 +214,7 @@ impl HistoryWriter {
         }
     }
 
-    fn record_ended_call(&self, over: &EndedCall) -> Option<Record> {
+    fn record_ended_call(&self, over: &EndedCall) -> Option<CallRecord> {
         let reason = over.reason.as_deref();
         let ids = (over.tunnel, over.row.id()?);
         // This call was already recorded when the other session replaced it, with details that its row no
@@ -222,7 +222,7 @@ impl HistoryWriter {
         if over.row.ppp.is_none() && reason.is_some_and(|reason| reason.why() == Why::Replaced) {
             return None;
         }
-        let mut record = Record::of_session(&over.row, reason, over.table_ms, over.elapsed_ms);
+        let mut record = CallRecord::of_session(&over.row, reason, over.table_ms, over.elapsed_ms);
         record.over_ms = event_time_ms(over.unix_s);
         if let Some((lac, host_name)) = &over.lac {
             record = record.by(*lac, host_name);
@@ -236,11 +236,11 @@ impl HistoryWriter {
         Some(record)
     }
 
-    fn record_rejection(&mut self, away: RefusedSetup, call: &SessionRow) -> Option<Record> {
-        let record = Record {
+    fn record_rejection(&mut self, away: RefusedTunnelOrCall, call: &SessionRow) -> Option<CallRecord> {
+        let record = CallRecord {
             over_ms: now_ms(),
             calling_number: away.calling_number,
-            ..Record::of_session(call, Some(&away.reason), 0, 0)
+            ..CallRecord::of_session(call, Some(&away.reason), 0, 0)
         };
         let record = record.by(away.lac, &away.host_name);
         if !self.note_refusal(&record) {
@@ -255,7 +255,7 @@ impl HistoryWriter {
     }
 
     /// Returns whether the refusal is to be recorded.
-    fn note_refusal(&mut self, record: &Record) -> bool {
+    fn note_refusal(&mut self, record: &CallRecord) -> bool {
         refusals::explain_pseudowires(
             &self.common.config.load(),
             self.common.directory.circuits(),
@@ -264,7 +264,7 @@ impl HistoryWriter {
         self.noted.is_new(now_ms(), record)
     }
 
-    fn write(&mut self, records: &[Record]) {
+    fn write(&mut self, records: &[CallRecord]) {
         if records.is_empty() || limits(&self.common.config.load()).keep.is_zero() {
             return;
         }
@@ -394,7 +394,7 @@ fn prune(folder: &Path, disk: &mut Option<HistoryFiles>, limits: Retention) {
 
 /// Returns whether `record` is an address conflict of another subscriber that names `user` as the holder of
 /// the address or prefix.
-fn names_as_holder(record: &Record, user: &[u8]) -> bool {
+fn names_as_holder(record: &CallRecord, user: &[u8]) -> bool {
     let is_named = |name: &[u8]| backups::contains(&record.detail, &[b"\"", name, b"\""].concat());
     record.why() == Why::AddressInUse
         && (is_named(user)

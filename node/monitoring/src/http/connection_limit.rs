@@ -21,7 +21,7 @@ const EVICTION_GRACE: Duration = Duration::from_millis(100);
 
 /// The connection slots of one server. Each open connection holds one.
 #[derive(Debug)]
-pub struct Slots {
+pub struct ConnectionSlots {
     free: Arc<Semaphore>,
     open: Mutex<OpenConnections>,
     metrics: Arc<Metrics>,
@@ -30,8 +30,8 @@ pub struct Slots {
 
 /// One connection's slot; dropping it frees the slot.
 #[derive(Debug)]
-pub struct Slot {
-    slots: Arc<Slots>,
+pub struct ConnectionSlot {
+    slots: Arc<ConnectionSlots>,
     number: u64,
     eviction: Arc<Notify>,
     _permit: OwnedSemaphorePermit,
@@ -48,12 +48,12 @@ struct OpenConnections {
 struct Connection {
     client: IpAddr,
     accepted: Instant,
-    /// See [`Slot::protecting`].
+    /// See [`ConnectionSlot::protecting`].
     is_protected: bool,
     eviction: Arc<Notify>,
 }
 
-impl Slots {
+impl ConnectionSlots {
     /// Creates the slots, all free. Their usage is reported in the metric `limit`.
     pub fn new(metrics: Arc<Metrics>, limit: Limit) -> Arc<Self> {
         metrics.set_limit(limit, MAX_CONNECTIONS as u64);
@@ -66,7 +66,7 @@ impl Slots {
     }
 
     /// Returns a slot for a connection from `client`, if necessary after another connection has been closed.
-    pub(super) async fn take(self: &Arc<Self>, client: IpAddr) -> Slot {
+    pub(super) async fn take(self: &Arc<Self>, client: IpAddr) -> ConnectionSlot {
         let permit = loop {
             if let Ok(permit) = self.free.clone().try_acquire_owned() {
                 break permit;
@@ -87,7 +87,7 @@ impl Slots {
         open.next_number += 1;
         open.connections.insert(number, connection);
         self.publish(&open);
-        Slot {
+        ConnectionSlot {
             slots: self.clone(),
             number,
             eviction,
@@ -145,7 +145,7 @@ impl OpenConnections {
     }
 }
 
-impl Slot {
+impl ConnectionSlot {
     /// Completes when the connection has to be closed for a new one.
     pub(super) async fn evicted(&self) {
         self.eviction.notified().await;
@@ -171,7 +171,7 @@ impl Slot {
     }
 }
 
-impl Drop for Slot {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         let mut open = self.slots.open();
         open.connections.remove(&self.number);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn oldest_connection_is_evicted_after_grace_period_and_probes_last() {
+    fn eviction_takes_oldest_connection_after_grace_and_health_probes_last() {
         let start = Instant::now();
         let mut open = full(start, |number| number as u8);
         assert_eq!(open.victim(start), Err(start + EVICTION_GRACE));
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn client_with_most_slots_has_its_own_connections_evicted() {
+    fn client_with_the_most_connections_is_evicted_first() {
         let start = Instant::now();
         let open = full(start, |number| u8::from(number >= 10));
         assert_eq!(open.victim(start + EVICTION_GRACE), Ok(10));

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
 
-use super::{Certificate, Slot, Slots};
+use super::{ConnectionSlot, ConnectionSlots, ReloadingCertificate};
 
 const LOG_TARGET: &str = "holdfast::http::connections";
 
@@ -52,9 +52,9 @@ pub fn http1() -> http1::Builder {
 /// for a new one.
 pub async fn accept<F: Future<Output = ()> + Send>(
     listener: TcpListener,
-    certificate: Option<Arc<Certificate>>,
-    slots: Arc<Slots>,
-    speak: impl Fn(Box<dyn Stream>, SocketAddr, Arc<Slot>) -> F + Clone + Send + Sync + 'static,
+    certificate: Option<Arc<ReloadingCertificate>>,
+    slots: Arc<ConnectionSlots>,
+    speak: impl Fn(Box<dyn Stream>, SocketAddr, Arc<ConnectionSlot>) -> F + Clone + Send + Sync + 'static,
 ) {
     loop {
         let (stream, client) = match listener.accept().await {
@@ -88,7 +88,10 @@ pub async fn accept<F: Future<Output = ()> + Send>(
     }
 }
 
-async fn handshake_if_tls(stream: TcpStream, certificate: Option<&Certificate>) -> Option<Box<dyn Stream>> {
+async fn handshake_if_tls(
+    stream: TcpStream,
+    certificate: Option<&ReloadingCertificate>,
+) -> Option<Box<dyn Stream>> {
     // A response in several TLS records must not wait for a delayed ACK.
     let _ = stream.set_nodelay(true);
     let Some(certificate) = certificate else {

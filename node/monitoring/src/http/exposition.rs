@@ -20,19 +20,19 @@ pub type Labels<'a> = &'a [(&'a str, &'a str)];
 /// Collects metrics for one scrape. Samples with the same name are grouped, whatever the order in which they
 /// were added.
 #[derive(Debug, Default)]
-pub struct Exposition {
-    families: BTreeMap<String, Family>,
+pub struct MetricsPageBuilder {
+    families: BTreeMap<String, MetricFamily>,
 }
 
 #[derive(Debug)]
-struct Family {
+struct MetricFamily {
     kind: &'static str,
     help: String,
     /// The formatted labels and value of each sample.
     samples: Vec<(String, String)>,
 }
 
-impl Exposition {
+impl MetricsPageBuilder {
     /// Adds a gauge. The name must include the unit.
     pub fn gauge(&mut self, name: &str, help: &str, labels: Labels<'_>, value: impl Display) {
         self.add("gauge", name, help, format_labels(labels.iter().copied()), &value);
@@ -60,7 +60,7 @@ impl Exposition {
 
     fn add(&mut self, kind: &'static str, name: &str, help: &str, labels: String, value: &dyn Display) {
         let family = self.families.entry(format!("{PREFIX}{name}"));
-        let family = family.or_insert_with(|| Family {
+        let family = family.or_insert_with(|| MetricFamily {
             kind,
             help: help.replace('\\', "\\\\").replace('\n', "\\n"),
             samples: Vec::new(),
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn samples_are_grouped_by_name_and_labels_are_escaped() {
-        let mut exposition = Exposition::default();
+        let mut exposition = MetricsPageBuilder::default();
         exposition.gauge("sessions", "Open.", &[("lac", "a \"b\"\\\nc")], 3);
         exposition.counter("calls_total", "Calls\nso far.", &[], 7);
         exposition.gauge("sessions", "Open.", &[("lac", "d")], 0.5);

@@ -34,7 +34,7 @@ async fn start(is_ready: bool, config: HttpConfig) -> (SocketAddr, Arc<Metrics>)
     let metrics = Arc::new(Metrics::default());
     for entrance in sockets.serve(
         &Arc::new(FakeNode(is_ready)),
-        &Slots::new(metrics.clone(), Limit::HttpConnections),
+        &ConnectionSlots::new(metrics.clone(), Limit::HttpConnections),
     ) {
         tokio::spawn(entrance);
     }
@@ -105,7 +105,7 @@ async fn stalled(address: SocketAddr, count: usize, bytes: &[u8]) -> Vec<TcpStre
 }
 
 #[tokio::test]
-async fn probe_is_served_despite_stalled_connections_from_its_address() {
+async fn health_probe_is_served_despite_stalled_connections_from_its_address() {
     let scrapes = "GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n".repeat(100);
     for (bytes, holds_slot) in [
         ("", true),

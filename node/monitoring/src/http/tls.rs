@@ -17,20 +17,20 @@ const LOG_TARGET: &str = "holdfast::http::tls";
 const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A server certificate that is periodically reloaded from its files.
-pub struct Certificate {
+pub struct ReloadingCertificate {
     /// The section of the configuration that names the files.
     section: &'static str,
     files: TlsFiles,
     read: Mutex<(Instant, TlsAcceptor)>,
 }
 
-impl std::fmt::Debug for Certificate {
+impl std::fmt::Debug for ReloadingCertificate {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Certificate").field(&self.files).finish()
     }
 }
 
-impl Certificate {
+impl ReloadingCertificate {
     /// Loads the certificate and its key.
     ///
     /// # Errors

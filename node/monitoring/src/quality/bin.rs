@@ -1,6 +1,6 @@
 //! The measurements of one line or LAC in one period, and their stored form.
 
-use holdfast_dataplane::probe::{EchoBehaviour, Reading};
+use holdfast_dataplane::probe::{EchoBehaviour, LineQualitySample};
 use prost::encoding::{decode_varint, encode_varint};
 
 /// Round-trip times are stored in this unit, which keeps usual ones within two bytes.
@@ -30,7 +30,7 @@ impl BinWidth {
 
 /// The measurements of one line or LAC in one time interval. Arrays have the downstream direction first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Bin {
+pub struct MeasurementBin {
     /// For how long the line was online and observed.
     pub seconds: u64,
     /// The part of `seconds` that only nodes other than the owner observed. The times of successive owners
@@ -53,8 +53,8 @@ pub struct Bin {
     pub limits_echoes: bool,
 }
 
-impl Bin {
-    pub(super) fn from_reading(reading: &Reading, seconds: u64, is_own: bool) -> Self {
+impl MeasurementBin {
+    pub(super) fn from_reading(reading: &LineQualitySample, seconds: u64, is_own: bool) -> Self {
         Self {
             seconds,
             foreign_seconds: if is_own { 0 } else { seconds },
@@ -205,14 +205,14 @@ pub(super) mod tests {
     use super::*;
 
     /// The mean rates in bit/s.
-    fn rates(bin: Bin) -> [u64; 2] {
+    fn rates(bin: MeasurementBin) -> [u64; 2] {
         bin.bytes.map(|bytes| bytes * 8 / bin.seconds)
     }
 
     /// Returns a full 100-second bin with this loss in percent and this round-trip time.
-    pub fn bin(lost: u64, milliseconds: u64) -> Bin {
+    pub fn bin(lost: u64, milliseconds: u64) -> MeasurementBin {
         let us = milliseconds * 1_000;
-        Bin {
+        MeasurementBin {
             seconds: 100,
             probes: 100,
             lost,
@@ -221,17 +221,17 @@ pub(super) mod tests {
             round_trip_min_us: us,
             round_trip_max_us: us,
             bytes: [25_000_000, 1_250_000],
-            ..Bin::default()
+            ..MeasurementBin::default()
         }
     }
 
     #[test]
     fn bins_add_up_across_nodes_and_across_time() {
-        let traffic_only = Bin {
+        let traffic_only = MeasurementBin {
             seconds: 100,
             foreign_seconds: 100,
             bytes: [25_000_000, 0],
-            ..Bin::default()
+            ..MeasurementBin::default()
         };
         let whole = bin(4, 10).beside(traffic_only);
         assert_eq!(
@@ -254,11 +254,11 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_usual_bin_takes_16_bytes_and_every_field_is_stored() {
+    fn typical_bin_encodes_to_16_bytes_and_all_fields_round_trip() {
         let mut bytes = Vec::new();
         bin(0, 12).encode(&mut bytes);
         assert_eq!(bytes.len(), 16);
-        let full = Bin {
+        let full = MeasurementBin {
             drops: [1, 2],
             foreign_seconds: 7,
             lines: 3,
@@ -271,7 +271,7 @@ pub(super) mod tests {
         full.encode(&mut bytes);
         let mut rest = &bytes[..];
         assert_eq!(
-            [(); 3].map(|()| Bin::decode(&mut rest)),
+            [(); 3].map(|()| MeasurementBin::decode(&mut rest)),
             [Some(bin(0, 12)), Some(full), None]
         );
     }

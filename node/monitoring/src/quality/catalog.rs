@@ -17,7 +17,7 @@ const HOUR_S: u64 = BinWidth::Hour.seconds();
 
 /// Identifies the measurements of one node in one hour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct NodeHour {
+pub struct NodeAndHour {
     /// The start of the hour, in seconds since 1970.
     pub hour: u64,
     pub origin: NodeId,
@@ -26,14 +26,14 @@ pub struct NodeHour {
 /// The name of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FileName {
-    pub slice: NodeHour,
+    pub slice: NodeAndHour,
     pub serial: u64,
     /// The bin width of a merged file, or `None` for a part.
     pub merged: Option<BinWidth>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct CatalogEntry {
     pub bytes: u64,
     /// No other member has a copy yet.
     pub is_local: bool,
@@ -48,7 +48,7 @@ pub struct Retention {
 
 /// The measurement files on this node.
 #[derive(Debug, Default)]
-pub struct Catalog(pub BTreeMap<FileName, Entry>);
+pub struct MeasurementFileCatalog(pub BTreeMap<FileName, CatalogEntry>);
 
 impl fmt::Display for FileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -70,7 +70,7 @@ impl FileName {
         let (numbers, kind) = text.split_once('.')?;
         let mut numbers = numbers.split('-').map(|number| number.parse().ok());
         let name = Self {
-            slice: NodeHour {
+            slice: NodeAndHour {
                 hour: numbers.next()??,
                 origin: NodeId::new(numbers.next()??),
             },
@@ -85,7 +85,7 @@ impl FileName {
     }
 }
 
-impl NodeHour {
+impl NodeAndHour {
     pub fn end(self) -> u64 {
         self.hour.saturating_add(HOUR_S)
     }
@@ -109,23 +109,23 @@ impl Retention {
         }
     }
 
-    pub fn keeps(self, slice: NodeHour, width: BinWidth, now_s: u64) -> bool {
+    pub fn keeps(self, slice: NodeAndHour, width: BinWidth, now_s: u64) -> bool {
         let kept = self.seconds(Some(width));
         kept > 0 && now_s < slice.end().saturating_add(kept)
     }
 }
 
-impl Catalog {
+impl MeasurementFileCatalog {
     pub fn bytes(&self) -> u64 {
         self.0.values().map(|entry| entry.bytes).sum()
     }
 
-    pub fn slices(&self) -> BTreeSet<NodeHour> {
+    pub fn slices(&self) -> BTreeSet<NodeAndHour> {
         self.0.keys().map(|name| name.slice).collect()
     }
 
     /// Returns the files that together contain each bin of `slice` exactly once.
-    pub fn sources(&self, slice: NodeHour, width: BinWidth) -> Vec<FileName> {
+    pub fn sources(&self, slice: NodeAndHour, width: BinWidth) -> Vec<FileName> {
         let merged = self.files(slice).rfind(|name| name.merged == Some(width));
         let is_later = |name: &FileName| {
             name.merged.is_none() && merged.is_none_or(|merged| name.serial > merged.serial)
@@ -142,7 +142,7 @@ impl Catalog {
         retention: Retention,
         now_s: u64,
         ended_before: u64,
-    ) -> Option<(NodeHour, BinWidth)> {
+    ) -> Option<(NodeAndHour, BinWidth)> {
         let parts = self
             .0
             .keys()
@@ -170,7 +170,7 @@ impl Catalog {
         };
         let mut files: Vec<_> = self.0.iter().collect();
         files.sort_by(|one, other| used(other.0).total_cmp(&used(one.0)));
-        let is_needed = |(_, entry): &(&FileName, &Entry)| {
+        let is_needed = |(_, entry): &(&FileName, &CatalogEntry)| {
             let left = bytes.saturating_sub(entry.bytes);
             std::mem::replace(&mut bytes, left) > 0
         };
@@ -186,7 +186,7 @@ impl Catalog {
     }
 
     /// Returns the files of `slice`, ordered by serial number.
-    fn files(&self, slice: NodeHour) -> impl DoubleEndedIterator<Item = FileName> {
+    fn files(&self, slice: NodeAndHour) -> impl DoubleEndedIterator<Item = FileName> {
         let bound = |serial, merged| FileName {
             slice,
             serial,
@@ -207,12 +207,12 @@ mod tests {
         hourly_s: 720 * HOUR_S,
     };
 
-    fn catalog(names: &str) -> Catalog {
-        let entry = Entry {
+    fn catalog(names: &str) -> MeasurementFileCatalog {
+        let entry = CatalogEntry {
             bytes: 10,
             is_local: false,
         };
-        Catalog(
+        MeasurementFileCatalog(
             names
                 .split(' ')
                 .map(|name| (FileName::parse(name).unwrap(), entry))
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn an_interrupted_merge_counts_nothing_twice() {
         let catalog = catalog("0-1-1.part 0-1-2.part 0-1-2.fine 0-1-3.part 0-2-9.part");
-        let slice = NodeHour {
+        let slice = NodeAndHour {
             hour: 0,
             origin: NodeId::new(1),
         };

@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::{Bin, BinWidth, Series};
+use super::{BinWidth, MeasurementBin, TimeSeries};
 
 /// This many consecutive good bins end an episode.
 const GOOD_BINS: usize = 4;
@@ -21,11 +21,11 @@ const SHARED_BY_ONE_IN: u64 = 10;
 
 /// A period of packet loss or high latency.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Episode {
+pub struct PoorQualityPeriod {
     /// The starts of its first and last bins.
     pub bins: RangeInclusive<u64>,
     pub is_current: bool,
-    pub sum: Bin,
+    pub sum: MeasurementBin,
     /// The other lines of the LAC that were measured, and how many of them had loss.
     pub other_lines: u64,
     pub other_lossy_lines: u64,
@@ -34,9 +34,9 @@ pub struct Episode {
 }
 
 /// The current period of loss, or else the worst one.
-pub fn loss(line: &Series, lac: &Series, now_s: u64) -> Option<Episode> {
+pub fn loss(line: &TimeSeries, lac: &TimeSeries, now_s: u64) -> Option<PoorQualityPeriod> {
     let periods = periods(line, now_s, |bin| bin.loss().is_some_and(|loss| loss > 0.0));
-    let is_notable = |it: &Episode| it.sum.lost >= LOST_MIN && it.sum.loss() >= Some(LOSS_MIN);
+    let is_notable = |it: &PoorQualityPeriod| it.sum.lost >= LOST_MIN && it.sum.loss() >= Some(LOSS_MIN);
     let mut episode = periods
         .into_iter()
         .filter(is_notable)
@@ -50,15 +50,16 @@ pub fn loss(line: &Series, lac: &Series, now_s: u64) -> Option<Episode> {
 }
 
 /// The current period of high latency, or else the longest one, with the line's usual latency in microseconds.
-pub fn delay(line: &Series, lac: &Series, now_s: u64) -> Option<(Episode, u64)> {
+pub fn delay(line: &TimeSeries, lac: &TimeSeries, now_s: u64) -> Option<(PoorQualityPeriod, u64)> {
     let usual = usual_us(line)?;
-    let is_high =
-        |bin: &Bin| mean_us(bin).is_some_and(|mean| mean >= usual.saturating_add(usual.max(RISE_MIN_US)));
+    let is_high = |bin: &MeasurementBin| {
+        mean_us(bin).is_some_and(|mean| mean >= usual.saturating_add(usual.max(RISE_MIN_US)))
+    };
     let mut episode = periods(line, now_s, is_high)
         .into_iter()
         .max_by_key(|it| (it.is_current, it.sum.seconds))?;
     let others = compare_with_other_lines(&mut episode, line, lac);
-    let rise = |bin: &Bin, usual: Option<u64>| {
+    let rise = |bin: &MeasurementBin, usual: Option<u64>| {
         mean_us(bin)
             .zip(usual)
             .map_or(0, |(mean, usual)| mean.saturating_sub(usual))
@@ -68,23 +69,27 @@ pub fn delay(line: &Series, lac: &Series, now_s: u64) -> Option<(Episode, u64)> 
     Some((episode, usual))
 }
 
-fn mean_us(bin: &Bin) -> Option<u64> {
+fn mean_us(bin: &MeasurementBin) -> Option<u64> {
     bin.round_trip_mean_us().filter(|_| bin.replies >= REPLIES_MIN)
 }
 
 /// Returns the usual latency: the 10th percentile of the bins' mean latencies.
-fn usual_us(series: &Series) -> Option<u64> {
+fn usual_us(series: &TimeSeries) -> Option<u64> {
     let mut means: Vec<u64> = series.0.values().filter_map(mean_us).collect();
     means.sort_unstable();
     means.get(means.len() / 10).copied()
 }
 
-fn periods(line: &Series, now_s: u64, is_bad: impl Fn(&Bin) -> bool) -> Vec<Episode> {
+fn periods(
+    line: &TimeSeries,
+    now_s: u64,
+    is_bad: impl Fn(&MeasurementBin) -> bool,
+) -> Vec<PoorQualityPeriod> {
     let bad = line.0.iter().filter(|(_, bin)| is_bad(bin));
     let bad: Vec<u64> = bad.map(|(start, _)| *start).collect();
     let episode = |starts: &[u64]| {
         let (first, last) = (starts[0], starts[starts.len() - 1]);
-        Episode {
+        PoorQualityPeriod {
             bins: first..=last,
             is_current: last + CURRENT_S > now_s,
             sum: line.sum(first..=last),
@@ -99,8 +104,12 @@ fn periods(line: &Series, now_s: u64, is_bad: impl Fn(&Bin) -> bool) -> Vec<Epis
 
 /// Stores in `episode` how many other lines of the LAC were measured and lossy in its median bin. Returns
 /// those lines' probes and replies over the whole episode.
-fn compare_with_other_lines(episode: &mut Episode, line: &Series, lac: &Series) -> Bin {
-    let others = |(start, all): (&u64, &Bin)| {
+fn compare_with_other_lines(
+    episode: &mut PoorQualityPeriod,
+    line: &TimeSeries,
+    lac: &TimeSeries,
+) -> MeasurementBin {
+    let others = |(start, all): (&u64, &MeasurementBin)| {
         let own = line.0.get(start).filter(|own| own.probes > 0)?;
         Some((
             all.lossy_lines.saturating_sub(own.is_lossy().into()),
@@ -112,12 +121,12 @@ fn compare_with_other_lines(episode: &mut Episode, line: &Series, lac: &Series) 
     (episode.other_lossy_lines, episode.other_lines) =
         counts.get(counts.len() / 2).copied().unwrap_or_default();
     let (all, own) = (lac.sum(episode.bins.clone()), episode.sum);
-    Bin {
+    MeasurementBin {
         probes: all.probes.saturating_sub(own.probes),
         lost: all.lost.saturating_sub(own.lost),
         replies: all.replies.saturating_sub(own.replies),
         round_trip_sum_us: all.round_trip_sum_us.saturating_sub(own.round_trip_sum_us),
-        ..Bin::default()
+        ..MeasurementBin::default()
     }
 }
 
@@ -129,8 +138,8 @@ mod tests {
     const NOW: u64 = 9_950;
 
     /// Returns a series of 100 bins, in which those in the range `bad` have the value `trouble`.
-    fn line(bad: std::ops::Range<u64>, trouble: Bin) -> Series {
-        Series(
+    fn line(bad: std::ops::Range<u64>, trouble: MeasurementBin) -> TimeSeries {
+        TimeSeries(
             (0..100)
                 .map(|at| (at * 100, if bad.contains(&at) { trouble } else { bin(0, 10) }))
                 .collect(),
@@ -138,18 +147,18 @@ mod tests {
     }
 
     /// Returns the series of a LAC with 300 lines, of which `same` behave like `line`.
-    fn lac(line: &Series, same: usize) -> Series {
-        let counted = |bin: Bin| Bin {
+    fn lac(line: &TimeSeries, same: usize) -> TimeSeries {
+        let counted = |bin: MeasurementBin| MeasurementBin {
             lines: 1,
             lossy_lines: bin.is_lossy().into(),
             ..bin
         };
-        let all = |own: Bin| {
+        let all = |own: MeasurementBin| {
             (0..300)
                 .map(|at| counted(if at < same { own } else { bin(0, 10) }))
-                .fold(Bin::default(), Bin::beside)
+                .fold(MeasurementBin::default(), MeasurementBin::beside)
         };
-        Series(line.0.iter().map(|(start, own)| (*start, all(*own))).collect())
+        TimeSeries(line.0.iter().map(|(start, own)| (*start, all(*own))).collect())
     }
 
     #[test]
@@ -172,16 +181,16 @@ mod tests {
     fn an_earlier_outage_does_not_make_a_single_loss_an_episode() {
         let mut line = line(10..12, bin(100, 0));
         line.0.insert(9_900, bin(1, 10));
-        let found = loss(&line, &Series::default(), NOW).unwrap();
+        let found = loss(&line, &TimeSeries::default(), NOW).unwrap();
         assert_eq!((found.bins, found.is_current), (1_000..=1_100, false));
         assert_eq!(
-            loss(&self::line(99..100, bin(2, 10)), &Series::default(), NOW),
+            loss(&self::line(99..100, bin(2, 10)), &TimeSeries::default(), NOW),
             None
         );
     }
 
     #[test]
-    fn high_latency_is_relative_to_the_usual_one() {
+    fn high_latency_is_detected_relative_to_the_baseline_latency() {
         let slow = line(30..100, bin(0, 80));
         let (shared, usual) = delay(&slow, &lac(&slow, 250), NOW).unwrap();
         assert_eq!(
@@ -189,9 +198,12 @@ mod tests {
             (3_000..=9_900, true, 10_000)
         );
         assert!(!delay(&slow, &lac(&slow, 1), NOW).unwrap().0.is_shared);
-        assert_eq!(delay(&line(30..100, bin(0, 25)), &Series::default(), NOW), None);
         assert_eq!(
-            delay(&line(0..100, bin(0, 600)), &Series::default(), NOW),
+            delay(&line(30..100, bin(0, 25)), &TimeSeries::default(), NOW),
+            None
+        );
+        assert_eq!(
+            delay(&line(0..100, bin(0, 600)), &TimeSeries::default(), NOW),
             None,
             "a satellite link"
         );

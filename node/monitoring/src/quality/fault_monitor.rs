@@ -9,12 +9,12 @@ use holdfast_cluster::NodeId;
 use holdfast_dataplane::DropReason;
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::table::indexes::directory::TunnelFacts;
+use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 
-use super::loss_attribution::{ClusterFaults, Fault, LossAttribution};
+use super::loss_attribution::{ClusterFaults, MemberFault, ProbeLossClassifier};
 use super::messages::Message;
-use super::prober_election::Candidate;
-use super::{Quality, lock};
+use super::prober_election::ProberCandidate;
+use super::{LineQualityHandle, lock};
 
 /// If no packet of a tunnel arrives for this long, its packets may be arriving at another node. This is
 /// longer than the gap from one lost probe on a tunnel's only line, and shorter than the probe timeout of 4
@@ -27,7 +27,7 @@ const LOSS_COUNTING_VALIDITY: Duration = Duration::from_secs(3);
 /// Holds the cluster's state from the previous second, in order to detect changes.
 #[derive(Debug, Default)]
 pub struct FaultMonitor {
-    tunnels: BTreeMap<TunnelId, LossAttribution>,
+    tunnels: BTreeMap<TunnelId, ProbeLossClassifier>,
     /// The conditions that determine how this node announces its routes.
     state: Option<[bool; 5]>,
     /// The members that are unreachable, but may still be running.
@@ -39,10 +39,10 @@ pub struct FaultMonitor {
 impl FaultMonitor {
     pub fn update(
         &mut self,
-        quality: &Quality,
+        quality: &LineQualityHandle,
         now: Duration,
-        tunnels: &BTreeMap<TunnelId, TunnelFacts>,
-        candidates: &[Candidate],
+        tunnels: &BTreeMap<TunnelId, TunnelIndexEntry>,
+        candidates: &[ProberCandidate],
     ) {
         let me = quality.common.table.published().me();
         let (view, mut before) = (self.view(quality, me, now), take(&mut self.tunnels));
@@ -51,7 +51,8 @@ impl FaultMonitor {
                 .shared
                 .last_received()
                 .is_some_and(|at| now < at + TUNNEL_IDLE_TIMEOUT);
-            let hears = |it: &&Candidate| it.node != me && it.claims.get(id).is_some_and(|claim| claim.hears);
+            let hears =
+                |it: &&ProberCandidate| it.node != me && it.claims.get(id).is_some_and(|claim| claim.hears);
             let receivers = candidates
                 .iter()
                 .filter(hears)
@@ -66,7 +67,7 @@ impl FaultMonitor {
         }
     }
 
-    fn view(&mut self, quality: &Quality, me: NodeId, now: Duration) -> ClusterFaults {
+    fn view(&mut self, quality: &LineQualityHandle, me: NodeId, now: Duration) -> ClusterFaults {
         let shards = quality.common.dataplane.totals();
         let dropped = |reason| shards.iter().map(|shard| shard.dropped(reason)).sum::<u64>();
         let drops = [DropReason::Backlog, DropReason::SocketFull, DropReason::PassFull]
@@ -93,7 +94,7 @@ impl FaultMonitor {
             ];
             view.faults = faults(quality, members, now, has_lease);
             let is_cut_off =
-                |node: &NodeId| view.faults[node] == Fault::Unreliable && !members.is_alive(*node);
+                |node: &NodeId| view.faults[node] == MemberFault::Unreliable && !members.is_alive(*node);
             let before = replace(
                 &mut self.cut_off,
                 view.faults.keys().copied().filter(is_cut_off).collect(),
@@ -110,7 +111,12 @@ impl FaultMonitor {
 
 /// Returns the faults of the other serving members. Without a lease, all of them are unreliable: they may
 /// consider this node dead and forward nothing to it.
-fn faults(quality: &Quality, members: &Members, now: Duration, has_lease: bool) -> BTreeMap<NodeId, Fault> {
+fn faults(
+    quality: &LineQualityHandle,
+    members: &Members,
+    now: Duration,
+    has_lease: bool,
+) -> BTreeMap<NodeId, MemberFault> {
     let (me, group) = (quality.common.table.published().me(), members.group());
     let (peers, claims) = (members.peers().status(), lock(&quality.claims));
     let fault = |node| {
@@ -119,9 +125,9 @@ fn faults(quality: &Quality, members: &Members, now: Duration, has_lease: bool) 
             .any(|peer| peer.member.id == node && peer.refuses_connections());
         let works = members.is_alive(node) && claims.is_reliable(now, node);
         match (has_lease, is_down, works) {
-            (true, true, _) => Some((node, Fault::Down)),
+            (true, true, _) => Some((node, MemberFault::Down)),
             (true, false, true) => None,
-            _ => Some((node, Fault::Unreliable)),
+            _ => Some((node, MemberFault::Unreliable)),
         }
     };
     let serving = group

@@ -18,7 +18,7 @@ use std::path::Path;
 
 use prost::encoding::{decode_varint, encode_varint};
 
-use super::Key;
+use super::SeriesKey;
 
 /// The first bytes of every file. The digit is the format version.
 const FILE_MAGIC: &[u8; 8] = b"HFLINE 1";
@@ -33,16 +33,16 @@ const TRAILER: u64 = 8;
 const UNSYNCED_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Writes a new file.
-pub struct Writer {
+pub struct SeriesFileWriter {
     file: File,
     index: Vec<u8>,
     page: Vec<u8>,
-    last: Key,
+    last: SeriesKey,
     written: u64,
     synced: u64,
 }
 
-impl Writer {
+impl SeriesFileWriter {
     pub fn create(path: &Path) -> io::Result<Self> {
         let mut file = File::create(path)?;
         file.write_all(FILE_MAGIC)?;
@@ -50,14 +50,14 @@ impl Writer {
             file,
             index: Vec::new(),
             page: Vec::new(),
-            last: Key::default(),
+            last: SeriesKey::default(),
             written: FILE_MAGIC.len() as u64,
             synced: 0,
         })
     }
 
     /// Appends a record. Keys must be added in ascending order.
-    pub fn add(&mut self, key: Key, series: &[u8]) -> io::Result<()> {
+    pub fn add(&mut self, key: SeriesKey, series: &[u8]) -> io::Result<()> {
         let is_same_user = self.last.siblings().contains(&key);
         if self.page.len()
             >= if is_same_user {
@@ -110,15 +110,15 @@ impl Writer {
 }
 
 /// An open file.
-pub struct Reader {
+pub struct SeriesFileReader {
     file: File,
     /// The lowest key and the offset of each page.
-    index: Vec<(Key, u64)>,
+    index: Vec<(SeriesKey, u64)>,
     /// Where the last page ends.
     end: u64,
 }
 
-impl Reader {
+impl SeriesFileReader {
     pub fn open(path: &Path) -> io::Result<Self> {
         Self::from_file(File::open(path)?)
     }
@@ -139,7 +139,7 @@ impl Reader {
                 entry.first_chunk().expect("16 of 24"),
                 entry.last_chunk().expect("8 of 24"),
             );
-            (Key(u128::from_le_bytes(*key)), u64::from_le_bytes(*offset))
+            (SeriesKey(u128::from_le_bytes(*key)), u64::from_le_bytes(*offset))
         };
         let index = index.as_chunks().0.iter().map(entry).collect();
         Ok(Self { file, index, end })
@@ -148,8 +148,8 @@ impl Reader {
     /// Calls `take` with each record in a range, until it breaks.
     pub fn scan(
         &self,
-        keys: &RangeInclusive<Key>,
-        mut take: impl FnMut(Key, &[u8]) -> ControlFlow<()>,
+        keys: &RangeInclusive<SeriesKey>,
+        mut take: impl FnMut(SeriesKey, &[u8]) -> ControlFlow<()>,
     ) -> io::Result<()> {
         for number in self.pages(keys) {
             let page = self.page(number)?;
@@ -162,7 +162,7 @@ impl Reader {
     }
 
     /// All records. A page that cannot be read gives one error.
-    pub fn into_records(self) -> impl Iterator<Item = io::Result<(Key, Vec<u8>)>> {
+    pub fn into_records(self) -> impl Iterator<Item = io::Result<(SeriesKey, Vec<u8>)>> {
         (0..self.index.len()).flat_map(move |number| match self.page(number) {
             Ok(page) => records(&page)
                 .map(|(key, series)| Ok((key, series.to_vec())))
@@ -171,8 +171,8 @@ impl Reader {
         })
     }
 
-    fn pages(&self, keys: &RangeInclusive<Key>) -> std::ops::Range<usize> {
-        let behind = |key: &Key| self.index.partition_point(|(first, _)| first <= key);
+    fn pages(&self, keys: &RangeInclusive<SeriesKey>) -> std::ops::Range<usize> {
+        let behind = |key: &SeriesKey| self.index.partition_point(|(first, _)| first <= key);
         behind(keys.start()).saturating_sub(1)..behind(keys.end())
     }
 
@@ -201,8 +201,8 @@ impl Reader {
 }
 
 /// Overwrites the records in a range, and any damaged page that may have held one.
-pub fn erase(path: &Path, keys: &RangeInclusive<Key>) -> io::Result<()> {
-    let reader = Reader::from_file(OpenOptions::new().read(true).write(true).open(path)?)?;
+pub fn erase(path: &Path, keys: &RangeInclusive<SeriesKey>) -> io::Result<()> {
+    let reader = SeriesFileReader::from_file(OpenOptions::new().read(true).write(true).open(path)?)?;
     let mut has_changed = false;
     for number in reader.pages(keys) {
         let (page, mut kept) = (reader.page(number).ok(), Vec::new());
@@ -227,18 +227,18 @@ pub fn erase(path: &Path, keys: &RangeInclusive<Key>) -> io::Result<()> {
 }
 
 /// Appends a record.
-pub fn put_record(out: &mut Vec<u8>, key: Key, series: &[u8]) {
+pub fn put_record(out: &mut Vec<u8>, key: SeriesKey, series: &[u8]) {
     out.extend(key.0.to_le_bytes());
     encode_varint(series.len() as u64, out);
     out.extend(series);
 }
 
 /// Iterates over the records that [`put_record`] has written.
-pub fn records(mut bytes: &[u8]) -> impl Iterator<Item = (Key, &[u8])> {
+pub fn records(mut bytes: &[u8]) -> impl Iterator<Item = (SeriesKey, &[u8])> {
     std::iter::from_fn(move || {
-        let key = bytes.split_off(..size_of::<Key>())?.try_into().ok()?;
+        let key = bytes.split_off(..size_of::<SeriesKey>())?.try_into().ok()?;
         let length = usize::try_from(decode_varint(&mut bytes).ok()?).ok()?;
-        Some((Key(u128::from_le_bytes(key)), bytes.split_off(..length)?))
+        Some((SeriesKey(u128::from_le_bytes(key)), bytes.split_off(..length)?))
     })
 }
 
@@ -272,20 +272,21 @@ mod tests {
 
     use super::*;
 
-    fn write(path: &Path, users: u32) -> Vec<Key> {
-        let lines = |user: u32| [b"a", b"b"].map(|line| Key::of_line(user.to_string().as_bytes(), line));
-        let mut keys: Vec<Key> = (0..users).flat_map(lines).collect();
+    fn write(path: &Path, users: u32) -> Vec<SeriesKey> {
+        let lines =
+            |user: u32| [b"a", b"b"].map(|line| SeriesKey::of_line(user.to_string().as_bytes(), line));
+        let mut keys: Vec<SeriesKey> = (0..users).flat_map(lines).collect();
         keys.sort();
-        let mut writer = Writer::create(path).unwrap();
+        let mut writer = SeriesFileWriter::create(path).unwrap();
         keys.iter()
             .for_each(|key| writer.add(*key, &[key.0 as u8; 500]).unwrap());
         assert_eq!(writer.finish().unwrap(), path.metadata().unwrap().len());
         keys
     }
 
-    fn find(path: &Path, keys: &RangeInclusive<Key>) -> io::Result<Vec<Key>> {
+    fn find(path: &Path, keys: &RangeInclusive<SeriesKey>) -> io::Result<Vec<SeriesKey>> {
         let mut found = Vec::new();
-        Reader::open(path)?.scan(keys, |key, series| {
+        SeriesFileReader::open(path)?.scan(keys, |key, series| {
             assert_eq!(series, [key.0 as u8; 500]);
             found.push(key);
             ControlFlow::Continue(())
@@ -302,7 +303,7 @@ mod tests {
             erase(path, &lines[0].siblings()).unwrap();
             let user = &lines[0].0.to_le_bytes()[8..];
             assert!(!std::fs::read(path).unwrap().windows(8).any(|part| part == user));
-            let rest = Reader::open(path)
+            let rest = SeriesFileReader::open(path)
                 .unwrap()
                 .into_records()
                 .map(|record| record.unwrap().0);
@@ -324,7 +325,7 @@ mod tests {
                 _ => bytes.truncate(at),
             }
             std::fs::write(file.path(), bytes).unwrap();
-            prop_assert!(find(file.path(), &(Key(0)..=Key(u128::MAX))).is_err());
+            prop_assert!(find(file.path(), &(SeriesKey(0)..=SeriesKey(u128::MAX))).is_err());
         }
     }
 }

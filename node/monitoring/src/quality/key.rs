@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::support::LineIds;
+use holdfast_management::support::AccessLineIds;
 use holdfast_telemetry::names;
 use ring::digest::{Context, SHA256};
 
@@ -16,9 +16,9 @@ const PROFILES: u64 = 1;
 /// The key of a series. The upper 64 bits identify the user and the lower 64 bits the access line, so a
 /// user's series are adjacent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Key(pub(super) u128);
+pub struct SeriesKey(pub(super) u128);
 
-impl Key {
+impl SeriesKey {
     /// The key range of all LACs.
     pub const LACS: RangeInclusive<Self> = Self::new(LACS, 0).siblings();
 
@@ -29,7 +29,7 @@ impl Key {
 
     /// Returns the ID that distinguishes a session's line from the user's other lines.
     pub fn line_id(row: &SessionRow) -> &[u8] {
-        let line = LineIds::of(row);
+        let line = AccessLineIds::of(row);
         let ids = [
             SessionKind::of(row).site_name().as_bytes(),
             line.circuit_id,
@@ -92,13 +92,13 @@ mod tests {
 
     /// Existing files use these keys, so they must stay the same.
     #[test]
-    fn keys_do_not_change() {
-        let key = Key::of_line(b"ABC", b"");
+    fn series_key_values_are_stable_across_releases() {
+        let key = SeriesKey::of_line(b"ABC", b"");
         assert_eq!(key.0, 0xba78_16bf_8f01_cfea_e3b0_c442_98fc_1c14);
-        assert!(Key::of_user(b"abc").contains(&key) && !Key::of_user(b"abd").contains(&key));
-        assert_eq!(Key::of_profile("abc").0, 0x1_ba78_16bf_8f01_cfea);
-        let lac = Key::of_lac([192, 0, 2, 1].into(), b"bras");
+        assert!(SeriesKey::of_user(b"abc").contains(&key) && !SeriesKey::of_user(b"abd").contains(&key));
+        assert_eq!(SeriesKey::of_profile("abc").0, 0x1_ba78_16bf_8f01_cfea);
+        let lac = SeriesKey::of_lac([192, 0, 2, 1].into(), b"bras");
         assert_eq!(lac.0, digest(&[b"192.0.2.1 bras"]).into());
-        assert!(Key::LACS.contains(&lac));
+        assert!(SeriesKey::LACS.contains(&lac));
     }
 }

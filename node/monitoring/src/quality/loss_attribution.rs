@@ -20,7 +20,7 @@ const DETOUR_MAX: Duration = Duration::from_millis(3_500);
 
 /// Why another member may fail to forward probe replies to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum MemberFault {
     /// The member's process has exited, so the routers send it no more tunnels.
     Down,
     /// The member is unreachable, stalls or drops packets. The routers may still use it.
@@ -30,7 +30,7 @@ pub enum Fault {
 /// This node's view of the cluster's faults in one second.
 #[derive(Debug, Default)]
 pub struct ClusterFaults {
-    pub faults: BTreeMap<NodeId, Fault>,
+    pub faults: BTreeMap<NodeId, MemberFault>,
     /// This node has no route to the LACs, or the announcement of this node or of an unreachable member is changing.
     pub is_unsettled: bool,
     /// The kernel has refused to send datagrams, perhaps because this node's own link is down.
@@ -39,17 +39,20 @@ pub struct ClusterFaults {
 
 /// Tracks for one tunnel whether unanswered probes can be counted as loss.
 #[derive(Debug, Default)]
-pub struct LossAttribution {
+pub struct ProbeLossClassifier {
     /// The members that last received the tunnel's packets.
     receivers: BTreeSet<NodeId>,
     doubt_until: Duration,
 }
 
-impl LossAttribution {
+impl ProbeLossClassifier {
     /// Updates the state with the members that now receive the tunnel's packets. Returns whether unanswered
     /// probes are counted as loss.
     pub fn update(&mut self, now: Duration, view: &ClusterFaults, receivers: BTreeSet<NodeId>) -> bool {
-        let is_any_unreliable = view.faults.values().any(|fault| *fault == Fault::Unreliable);
+        let is_any_unreliable = view
+            .faults
+            .values()
+            .any(|fault| *fault == MemberFault::Unreliable);
         let is_known = !self.receivers.is_empty();
         let has_faulty_receiver = receivers
             .union(&self.receivers)
@@ -78,8 +81,8 @@ mod tests {
     /// Simulates one second per character of `receivers`: the member that receives the tunnel, or `-` for
     /// none. Member 3 has the fault from the third second on. The result has `L` for each second in which
     /// loss is counted.
-    fn loss_timeline(fault: Option<Fault>, receivers: &str) -> String {
-        let mut trust = LossAttribution::default();
+    fn loss_timeline(fault: Option<MemberFault>, receivers: &str) -> String {
+        let mut trust = ProbeLossClassifier::default();
         let verdict = |(second, receiver): (u64, char)| {
             let mut view = ClusterFaults::default();
             view.faults
@@ -99,15 +102,18 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_is_loss_unless_an_unreliable_member_may_have_the_replies() {
+    fn outage_counts_as_packet_loss_unless_a_member_is_unreliable() {
         assert_eq!(loss_timeline(None, "111---111"), "LLLLLLLLL");
-        assert_eq!(loss_timeline(Some(Fault::Down), "111---111"), "LLLLLLLLL");
-        assert_eq!(loss_timeline(Some(Fault::Unreliable), "111---111"), "LLL????LL");
+        assert_eq!(loss_timeline(Some(MemberFault::Down), "111---111"), "LLLLLLLLL");
+        assert_eq!(
+            loss_timeline(Some(MemberFault::Unreliable), "111---111"),
+            "LLL????LL"
+        );
     }
 
     #[test]
-    fn the_tunnels_of_a_failed_member_have_a_gap_until_they_arrive_elsewhere() {
-        for fault in [Fault::Down, Fault::Unreliable] {
+    fn loss_is_not_counted_until_traffic_of_a_failed_member_is_rerouted() {
+        for fault in [MemberFault::Down, MemberFault::Unreliable] {
             assert_eq!(loss_timeline(Some(fault), "333---1111"), "LL??????LL");
             assert_eq!(loss_timeline(Some(fault), "------1111"), "LL?????LLL");
             assert_eq!(loss_timeline(Some(fault), "2222222222"), "LLLLLLLLLL");
@@ -116,8 +122,8 @@ mod tests {
 
     #[test]
     fn route_change_in_a_partition_suspends_loss_counting() {
-        let (mut trust, mut view) = (LossAttribution::default(), ClusterFaults::default());
-        view.faults.insert(NodeId::new(3), Fault::Unreliable);
+        let (mut trust, mut view) = (ProbeLossClassifier::default(), ClusterFaults::default());
+        view.faults.insert(NodeId::new(3), MemberFault::Unreliable);
         let counts = [0, 1, 4, 5].map(|second| {
             view.is_unsettled = second == 1;
             trust.update(Duration::from_secs(second), &view, [NodeId::new(1)].into())
@@ -134,7 +140,7 @@ mod tests {
                 has_send_errors,
                 ..ClusterFaults::default()
             };
-            assert!(!LossAttribution::default().update(Duration::ZERO, &view, BTreeSet::new()));
+            assert!(!ProbeLossClassifier::default().update(Duration::ZERO, &view, BTreeSet::new()));
         }
     }
 }

@@ -5,36 +5,36 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::packed::PackedBin;
-use super::{Bin, Key};
+use super::{MeasurementBin, SeriesKey};
 
 /// The maximum number of finished blocks that wait for a slow disk. Above it, the oldest is dropped.
 const UNWRITTEN_MAX: usize = 2;
 
 /// The fine bins of all lines and LACs for one period.
 #[derive(Clone, Debug, Default)]
-pub struct Block {
+pub struct BinsOfPeriod {
     /// The start of the period, in seconds since 1970.
     pub start: u64,
     /// How much of the period has been recorded.
     pub seconds: u64,
-    pub bins: BTreeMap<Key, PackedBin>,
+    pub bins: BTreeMap<SeriesKey, PackedBin>,
 }
 
 /// The block that is being recorded, and the finished blocks that wait to be written.
 #[derive(Debug, Default)]
 pub struct BinBuffer {
-    pub open: Block,
+    pub open: BinsOfPeriod,
     /// The finished blocks, oldest first.
-    pub unwritten: VecDeque<Arc<Block>>,
+    pub unwritten: VecDeque<Arc<BinsOfPeriod>>,
     /// Recently erased key ranges, each with the number of recorder passes for which its results are still
     /// discarded.
-    erased: Vec<(RangeInclusive<Key>, u8)>,
+    erased: Vec<(RangeInclusive<SeriesKey>, u8)>,
 }
 
-impl Block {
+impl BinsOfPeriod {
     /// Adds to a line's bin. Returns by how much that changes the numbers of measured and of lossy lines.
-    pub fn add_line(&mut self, key: Key, more: Bin) -> [i64; 2] {
-        let counts = |bin: &Bin| [i64::from(bin.probes > 0), i64::from(bin.is_lossy())];
+    pub fn add_line(&mut self, key: SeriesKey, more: MeasurementBin) -> [i64; 2] {
+        let counts = |bin: &MeasurementBin| [i64::from(bin.probes > 0), i64::from(bin.is_lossy())];
         let packed = self.bins.entry(key).or_default();
         let before = packed.bin();
         let mut bin = before.then(more);
@@ -46,10 +46,10 @@ impl Block {
     }
 
     /// Adds to the bin of a LAC or a profile. `lines` is the sum of what [`Self::add_line`] has returned for its lines.
-    pub fn add_group(&mut self, key: Key, more: Bin, lines: [i64; 2]) {
+    pub fn add_group(&mut self, key: SeriesKey, more: MeasurementBin, lines: [i64; 2]) {
         let packed = self.bins.entry(key).or_default();
         let bin = packed.bin();
-        *packed = PackedBin::of(Bin {
+        *packed = PackedBin::of(MeasurementBin {
             lines: bin.lines.saturating_add_signed(lines[0]),
             lossy_lines: bin.lossy_lines.saturating_add_signed(lines[1]),
             ..bin.then(more)
@@ -63,9 +63,9 @@ impl BinBuffer {
     pub fn rotate(&mut self, start: u64) -> usize {
         let finished = std::mem::replace(
             &mut self.open,
-            Block {
+            BinsOfPeriod {
                 start,
-                ..Block::default()
+                ..BinsOfPeriod::default()
             },
         );
         self.unwritten
@@ -74,12 +74,12 @@ impl BinBuffer {
         dropped.flatten().map_or(0, |block| block.bins.len())
     }
 
-    pub fn blocks(&self) -> impl Iterator<Item = &Block> {
+    pub fn blocks(&self) -> impl Iterator<Item = &BinsOfPeriod> {
         self.unwritten.iter().map(Arc::as_ref).chain([&self.open])
     }
 
-    /// As [`Block::add_line`], for the open block.
-    pub fn add_line(&mut self, key: Key, more: Bin) -> [i64; 2] {
+    /// As [`BinsOfPeriod::add_line`], for the open block.
+    pub fn add_line(&mut self, key: SeriesKey, more: MeasurementBin) -> [i64; 2] {
         match self.erased.iter().any(|(keys, _)| keys.contains(&key)) {
             true => [0; 2],
             false => self.open.add_line(key, more),
@@ -94,7 +94,7 @@ impl BinBuffer {
 
     /// Erases these series, and discards their results in the current and the next pass. Otherwise a session
     /// that has just ended would recreate its series.
-    pub fn erase(&mut self, keys: &RangeInclusive<Key>) {
+    pub fn erase(&mut self, keys: &RangeInclusive<SeriesKey>) {
         self.erased.push((keys.clone(), 2));
         for block in self
             .unwritten

@@ -3,7 +3,7 @@
 use prost::Message as _;
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Envelope {
+struct QualityMessageEnvelope {
     #[prost(oneof = "Message", tags = "1, 2, 3, 4, 5, 6")]
     message: Option<Message>,
 }
@@ -18,9 +18,9 @@ pub enum Message {
     #[prost(message, tag = "3")]
     Answer(SeriesReply),
     #[prost(message, tag = "4")]
-    Chunk(Chunk),
+    Chunk(FileChunk),
     #[prost(message, tag = "5")]
-    Receipt(Receipt),
+    Receipt(FileChunkAck),
     /// The sender has dropped packets in the last second, which may have been replies to the receiver's probes.
     #[prost(message, tag = "6")]
     Dropped(()),
@@ -61,7 +61,7 @@ pub struct SeriesReply {
 
 /// A chunk of a file that is replicated to the receiver.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Chunk {
+pub struct FileChunk {
     #[prost(string, tag = "1")]
     pub name: String,
     #[prost(uint64, tag = "2")]
@@ -72,9 +72,9 @@ pub struct Chunk {
     pub bytes: Vec<u8>,
 }
 
-/// The acknowledgement of a [`Chunk`].
+/// The acknowledgement of a [`FileChunk`].
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Receipt {
+pub struct FileChunkAck {
     #[prost(string, tag = "1")]
     pub name: String,
     /// The bytes of the file that have been written. `None` if the receiver refuses the file.
@@ -94,6 +94,6 @@ impl Message {
     }
 
     pub fn parse(bytes: &[u8]) -> Option<Self> {
-        Envelope::decode(bytes).ok()?.message
+        QualityMessageEnvelope::decode(bytes).ok()?.message
     }
 }

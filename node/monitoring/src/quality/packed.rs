@@ -4,7 +4,7 @@
 use prost::encoding::{decode_varint, encode_varint};
 use smallvec::SmallVec;
 
-use super::Bin;
+use super::MeasurementBin;
 
 const FIELDS: usize = 15;
 const VARINT_BYTES_MAX: usize = 10;
@@ -16,7 +16,7 @@ const INLINE_BYTES: usize = 31;
 pub struct PackedBin(SmallVec<[u8; INLINE_BYTES]>);
 
 impl PackedBin {
-    pub fn of(bin: Bin) -> Self {
+    pub fn of(bin: MeasurementBin) -> Self {
         let fields: [u64; FIELDS] = [
             bin.seconds,
             bin.foreign_seconds,
@@ -43,13 +43,13 @@ impl PackedBin {
         Self(SmallVec::from_slice(&bytes[..length]))
     }
 
-    pub fn bin(&self) -> Bin {
+    pub fn bin(&self) -> MeasurementBin {
         if self.0.is_empty() {
-            return Bin::default();
+            return MeasurementBin::default();
         }
         let mut bytes = &self.0[..];
         let mut next = || decode_varint(&mut bytes).expect("this process has encoded it");
-        let bin = Bin {
+        let bin = MeasurementBin {
             seconds: next(),
             foreign_seconds: next(),
             probes: next(),
@@ -66,7 +66,7 @@ impl PackedBin {
             limits_echoes: false,
         };
         let echoes = next();
-        Bin {
+        MeasurementBin {
             ignores_echoes: echoes & 1 != 0,
             limits_echoes: echoes & 2 != 0,
             ..bin
@@ -80,9 +80,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_field_is_kept_exactly_and_a_usual_bin_needs_no_allocation() {
+    fn packing_is_lossless_and_a_typical_bin_needs_no_allocation() {
         for (base, ignores_echoes) in [(0, true), (u64::MAX - 14, false)] {
-            let full = Bin {
+            let full = MeasurementBin {
                 seconds: base + 1,
                 foreign_seconds: base + 2,
                 probes: base + 3,
@@ -100,7 +100,7 @@ mod tests {
             };
             assert_eq!(PackedBin::of(full).bin(), full);
         }
-        assert_eq!(PackedBin::default().bin(), Bin::default());
+        assert_eq!(PackedBin::default().bin(), MeasurementBin::default());
         assert!(!PackedBin::of(bin(3, 40)).0.spilled());
     }
 }

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use holdfast_cluster::limits::PASSED_DATAGRAMS_FROM;
 use holdfast_cluster::{Initiator, NodeId};
-use holdfast_dataplane::probe::ProbePlan;
+use holdfast_dataplane::probe::ProbeSettings;
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::table::indexes::directory::TunnelFacts;
+use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 use holdfast_telemetry::metrics::Limit;
 
 use super::cpu_budget::CpuBudget;
 use super::fault_monitor::FaultMonitor;
 use super::messages::Message;
-use super::prober_election::{self, Candidate, Claim};
-use super::{Quality, lock};
+use super::prober_election::{self, ProberCandidate, ProberClaim};
+use super::{LineQualityHandle, lock};
 
 /// This node receives a tunnel's traffic if a packet has arrived within this time.
 const RECEIVING_WINDOW: Duration = Duration::from_secs(3);
@@ -34,15 +34,15 @@ const REDIAL_PAUSE: Duration = Duration::from_secs(5);
 /// Why probing is paused. A member of an older release would relay every probe reply that it receives to the
 /// session's actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pause {
+pub enum ProbingPauseReason {
     Starting,
     OlderMember(NodeId),
 }
 
 /// The state of probing, for `holdfast status`.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Status {
-    pub pause: Option<Pause>,
+pub struct ProbingStatus {
+    pub pause: Option<ProbingPauseReason>,
     pub slowdown: u16,
 }
 
@@ -65,10 +65,15 @@ pub struct ProbePlanner {
 impl ProbePlanner {
     /// Updates the probe plan of each established tunnel in `tunnels`, and sends this node's claims to the
     /// other members.
-    pub fn plan(&mut self, quality: &Quality, now: Duration, tunnels: &BTreeMap<TunnelId, TunnelFacts>) {
+    pub fn plan(
+        &mut self,
+        quality: &LineQualityHandle,
+        now: Duration,
+        tunnels: &BTreeMap<TunnelId, TunnelIndexEntry>,
+    ) {
         let (common, config) = (&quality.common, quality.common.config.load());
         let (published, members) = (common.table.published(), common.members.as_deref());
-        let status = Status {
+        let status = ProbingStatus {
             slowdown: self.slowdown(quality, now),
             pause: members.and_then(|members| self.pause(quality, members, now)),
         };
@@ -97,7 +102,7 @@ impl ProbePlanner {
             } else {
                 interval
             };
-            facts.shared.set_plan(ProbePlan {
+            facts.shared.set_plan(ProbeSettings {
                 node: published.me().get() as u32,
                 interval_s: if may_probe {
                     interval.as_secs() as u16 * status.slowdown
@@ -124,8 +129,12 @@ impl ProbePlanner {
         now < self.redial_until
     }
 
-    fn claims(&self, now: Duration, tunnels: &BTreeMap<TunnelId, TunnelFacts>) -> BTreeMap<TunnelId, Claim> {
-        let claim = |id, facts: &TunnelFacts| Claim {
+    fn claims(
+        &self,
+        now: Duration,
+        tunnels: &BTreeMap<TunnelId, TunnelIndexEntry>,
+    ) -> BTreeMap<TunnelId, ProberClaim> {
+        let claim = |id, facts: &TunnelIndexEntry| ProberClaim {
             hears: facts
                 .shared
                 .last_received()
@@ -138,7 +147,7 @@ impl ProbePlanner {
             .collect()
     }
 
-    fn slowdown(&mut self, quality: &Quality, now: Duration) -> u16 {
+    fn slowdown(&mut self, quality: &LineQualityHandle, now: Duration) -> u16 {
         let (common, percent) = (&quality.common, quality.common.config.load().quality.cpu_percent);
         let used: Duration = common.dataplane.totals().iter().map(|shard| shard.probing).sum();
         let (then, before) = self.measured.replace((now, used)).unwrap_or((now, used));
@@ -151,7 +160,12 @@ impl ProbePlanner {
         slowdown
     }
 
-    fn pause(&mut self, quality: &Quality, members: &Members, now: Duration) -> Option<Pause> {
+    fn pause(
+        &mut self,
+        quality: &LineQualityHandle,
+        members: &Members,
+        now: Duration,
+    ) -> Option<ProbingPauseReason> {
         let published = quality.common.table.published();
         let mut silent = members.alive();
         silent.remove(&published.me());
@@ -168,22 +182,22 @@ impl ProbePlanner {
             .find(|(_, since)| now >= **since + OLDER_RELEASE_TIMEOUT);
         self.has_begun |= self.silent.is_empty() && published.version() >= PASSED_DATAGRAMS_FROM;
         match older {
-            Some((node, _)) => Some(Pause::OlderMember(*node)),
-            None => (!self.has_begun).then_some(Pause::Starting),
+            Some((node, _)) => Some(ProbingPauseReason::OlderMember(*node)),
+            None => (!self.has_begun).then_some(ProbingPauseReason::Starting),
         }
     }
 }
 
 /// Returns the candidates for probing: this node and the live members that send claims, except witnesses.
 fn candidates(
-    quality: &Quality,
+    quality: &LineQualityHandle,
     members: &Members,
     now: Duration,
-    own: &BTreeMap<TunnelId, Claim>,
-) -> Vec<Candidate> {
+    own: &BTreeMap<TunnelId, ProberClaim>,
+) -> Vec<ProberCandidate> {
     let (me, heard) = (quality.common.table.published().me(), lock(&quality.claims));
     let others = heard.senders(now).filter(|node| members.is_alive(*node));
-    let candidate = |node| Candidate {
+    let candidate = |node| ProberCandidate {
         node,
         has_route: !members.ways(node).lacs.is_absent(),
         claims: if node == me { own.clone() } else { heard.of(node) },

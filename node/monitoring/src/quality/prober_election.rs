@@ -20,7 +20,7 @@ const RELIABILITY_WINDOW: Duration = Duration::from_secs(2);
 
 /// A member's claim to probe one tunnel. The sort order is the rank in the election.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Claim {
+pub struct ProberClaim {
     /// The member has recently received datagrams of the tunnel.
     pub hears: bool,
     /// The member is the current prober. It stays the prober while no member receives the tunnel, so that it
@@ -30,23 +30,23 @@ pub struct Claim {
 
 /// A member that could probe.
 #[derive(Debug)]
-pub struct Candidate {
+pub struct ProberCandidate {
     pub node: NodeId,
     /// The probes of a member without a route to the LACs would look like loss.
     pub has_route: bool,
-    pub claims: BTreeMap<TunnelId, Claim>,
+    pub claims: BTreeMap<TunnelId, ProberClaim>,
 }
 
 /// The latest claims of the other members, with their arrival times.
 #[derive(Debug, Default)]
-pub struct Claims {
+pub struct ReceivedProberClaims {
     last: BTreeMap<NodeId, (Duration, Vec<u8>)>,
     dropped_at: BTreeMap<NodeId, Duration>,
 }
 
 /// Returns the member that should probe a tunnel.
-pub fn prober(candidates: &[Candidate], tunnel: TunnelId, owner: NodeId) -> Option<NodeId> {
-    let rank = |it: &&Candidate| {
+pub fn prober(candidates: &[ProberCandidate], tunnel: TunnelId, owner: NodeId) -> Option<NodeId> {
+    let rank = |it: &&ProberCandidate| {
         let claim = it.claims.get(&tunnel).copied().unwrap_or_default();
         (claim, it.node == owner, Reverse(it.node))
     };
@@ -59,9 +59,12 @@ pub fn prober(candidates: &[Candidate], tunnel: TunnelId, owner: NodeId) -> Opti
 
 /// Encodes claims as one varint per tunnel, with the difference from the previous tunnel ID and two flags.
 /// The result is at most 65,535 bytes.
-pub fn encode(claims: &BTreeMap<TunnelId, Claim>) -> Vec<u8> {
+pub fn encode(claims: &BTreeMap<TunnelId, ProberClaim>) -> Vec<u8> {
     let (mut bytes, mut last) = (Vec::new(), 0);
-    for (tunnel, claim) in claims.iter().filter(|(_, claim)| **claim != Claim::default()) {
+    for (tunnel, claim) in claims
+        .iter()
+        .filter(|(_, claim)| **claim != ProberClaim::default())
+    {
         let distance = tunnel.get() - std::mem::replace(&mut last, tunnel.get());
         encode_varint(
             u64::from(distance) << 2 | u64::from(claim.hears) << 1 | u64::from(claim.probes),
@@ -71,7 +74,7 @@ pub fn encode(claims: &BTreeMap<TunnelId, Claim>) -> Vec<u8> {
     bytes
 }
 
-impl Claims {
+impl ReceivedProberClaims {
     pub fn receive(&mut self, now: Duration, from: NodeId, claims: Vec<u8>) {
         self.last.insert(from, (now, claims));
     }
@@ -95,13 +98,13 @@ impl Claims {
             .map(|(node, _)| *node)
     }
 
-    pub fn of(&self, node: NodeId) -> BTreeMap<TunnelId, Claim> {
+    pub fn of(&self, node: NodeId) -> BTreeMap<TunnelId, ProberClaim> {
         let (mut bytes, mut last) = (self.last.get(&node).map_or(&[][..], |(_, bytes)| bytes), 0u16);
         let next = || {
             let word = decode_varint(&mut bytes).ok()?;
             last = last.checked_add((word >> 2).try_into().ok()?)?;
             let (hears, probes) = (word & 2 != 0, word & 1 != 0);
-            Some((TunnelId::new(last)?, Claim { hears, probes }))
+            Some((TunnelId::new(last)?, ProberClaim { hears, probes }))
         };
         std::iter::from_fn(next).collect()
     }
@@ -118,12 +121,12 @@ mod tests {
     /// Runs the election among three members until it is stable. Node 2 owns the tunnel.
     fn settle(probes: &mut [bool; 3], hears: [bool; 3], has_route: [bool; 3]) -> Vec<u64> {
         for _ in 0..2 {
-            let candidate = |at: usize| Candidate {
+            let candidate = |at: usize| ProberCandidate {
                 node: NodeId::new(at as u64 + 1),
                 has_route: has_route[at],
                 claims: [(
                     TUNNEL,
-                    Claim {
+                    ProberClaim {
                         hears: hears[at],
                         probes: probes[at],
                     },
@@ -140,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_prober_follows_the_packets_and_stays_through_an_outage() {
+    fn node_receiving_the_traffic_is_elected_and_probes_through_an_outage() {
         let (mut probes, all, none) = ([false; 3], [true; 3], [false; 3]);
         assert_eq!(settle(&mut probes, none, all), [2], "the owner begins");
         assert_eq!(settle(&mut probes, [false, false, true], all), [3]);
@@ -155,8 +158,8 @@ mod tests {
     }
 
     #[test]
-    fn the_claims_for_all_tunnels_fit_into_a_frame_and_expire() {
-        let claim = Claim {
+    fn prober_claims_for_all_tunnels_fit_in_one_frame_and_expire() {
+        let claim = ProberClaim {
             hears: true,
             probes: false,
         };
@@ -164,7 +167,7 @@ mod tests {
             .filter_map(TunnelId::new)
             .map(|id| (id, claim))
             .collect();
-        let (mut heard, node) = (Claims::default(), NodeId::new(1));
+        let (mut heard, node) = (ReceivedProberClaims::default(), NodeId::new(1));
         assert_eq!(encode(&all).len(), 65_535);
         heard.receive(Duration::ZERO, node, encode(&all));
         assert_eq!(heard.of(node), all);
@@ -179,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_member_is_unreliable_while_it_is_late_or_drops_packets() {
-        let (mut heard, node) = (Claims::default(), NodeId::new(1));
+        let (mut heard, node) = (ReceivedProberClaims::default(), NodeId::new(1));
         heard.note_drops(Duration::ZERO, node);
         heard.receive(RELIABILITY_WINDOW / 2, node, Vec::new());
         assert_eq!(
@@ -192,7 +195,7 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_bytes_decode_to_at_most_one_claim_per_byte(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
-            let mut heard = Claims::default();
+            let mut heard = ReceivedProberClaims::default();
             heard.receive(Duration::ZERO, NodeId::new(1), bytes.clone());
             prop_assert!(heard.of(NodeId::new(1)).len() <= bytes.len());
         }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::messages::{CHUNK_BYTES, Message, SeriesQuery, SeriesReply};
 use super::store::StoredSeries;
-use super::{Bin, BinWidth, Key, Quality, Series, file, lock};
+use super::{BinWidth, LineQualityHandle, MeasurementBin, SeriesKey, TimeSeries, file, lock};
 
 /// How long the other members may take to answer.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -27,13 +27,13 @@ const READS_MAX: usize = 4;
 
 /// Selects the first `most` series in a range of keys.
 #[derive(Clone, Debug)]
-pub struct Range {
-    pub keys: RangeInclusive<Key>,
+pub struct SeriesKeyRange {
+    pub keys: RangeInclusive<SeriesKey>,
     pub most: usize,
 }
 
-impl Range {
-    pub fn one(key: Key) -> Self {
+impl SeriesKeyRange {
+    pub fn one(key: SeriesKey) -> Self {
         Self {
             keys: key..=key,
             most: 1,
@@ -44,7 +44,7 @@ impl Range {
 /// The result of a query.
 #[derive(Debug, Default)]
 pub struct QueryResult {
-    pub series: BTreeMap<Key, Series>,
+    pub series: BTreeMap<SeriesKey, TimeSeries>,
     /// The members that were asked but did not answer.
     pub missing: BTreeSet<NodeId>,
 }
@@ -94,7 +94,7 @@ impl PendingQueries {
     }
 }
 
-impl Quality {
+impl LineQualityHandle {
     /// Returns the best bin width for a period of `seconds`.
     pub fn width_for(&self, seconds: u64) -> BinWidth {
         let retention = self.retention();
@@ -105,7 +105,12 @@ impl Quality {
     }
 
     /// Returns the bins of the last `seconds`, combined from all members that reply.
-    pub async fn query(self: &Arc<Self>, range: Range, width: BinWidth, seconds: u64) -> QueryResult {
+    pub async fn query(
+        self: &Arc<Self>,
+        range: SeriesKeyRange,
+        width: BinWidth,
+        seconds: u64,
+    ) -> QueryResult {
         let kept = self.retention().seconds(Some(width));
         if kept == 0 {
             return QueryResult::default();
@@ -147,14 +152,14 @@ impl Quality {
     }
 
     async fn read(self: &Arc<Self>, question: &SeriesQuery) -> StoredSeries {
-        let key = |bytes: &[u8]| Some(Key(u128::from_le_bytes(bytes.try_into().ok()?)));
+        let key = |bytes: &[u8]| Some(SeriesKey(u128::from_le_bytes(bytes.try_into().ok()?)));
         let Some((first, last)) = key(&question.first)
             .zip(key(&question.last))
             .filter(|(first, last)| first <= last)
         else {
             return StoredSeries::new();
         };
-        let range = Range {
+        let range = SeriesKeyRange {
             keys: first..=last,
             most: question.most as usize,
         };
@@ -173,7 +178,7 @@ impl Quality {
 }
 
 /// Handles the queries of other members. Spawn it as a task.
-pub async fn serve(quality: Arc<Quality>) {
+pub async fn serve(quality: Arc<LineQualityHandle>) {
     let Some(mut inbox) = lock(&quality.exchange.inbox).take() else {
         return;
     };
@@ -219,10 +224,10 @@ fn decode(bytes: &[u8], width: BinWidth) -> StoredSeries {
 }
 
 /// Selects the most complete copy of each node's bin, and sums the bins over the nodes.
-fn add_up(holdings: Vec<StoredSeries>) -> BTreeMap<Key, Series> {
-    let fuller: fn(Bin, Bin) -> Bin =
+fn add_up(holdings: Vec<StoredSeries>) -> BTreeMap<SeriesKey, TimeSeries> {
+    let fuller: fn(MeasurementBin, MeasurementBin) -> MeasurementBin =
         |one, other| std::cmp::max_by_key(other, one, |bin| (bin.seconds, bin.replies, bin.bytes));
-    let mut measured = BTreeMap::<(Key, NodeId), Series>::new();
+    let mut measured = BTreeMap::<(SeriesKey, NodeId), TimeSeries>::new();
     for (key, origins) in holdings.into_iter().flatten() {
         for (origin, series) in origins {
             let best = measured.entry((key, origin)).or_default();
@@ -232,12 +237,13 @@ fn add_up(holdings: Vec<StoredSeries>) -> BTreeMap<Key, Series> {
                 .for_each(|(start, bin)| best.add(start, bin, fuller));
         }
     }
-    let mut all = BTreeMap::<Key, Series>::new();
+    let mut all = BTreeMap::<SeriesKey, TimeSeries>::new();
     for ((key, _), series) in measured {
-        series
-            .0
-            .into_iter()
-            .for_each(|(start, bin)| all.entry(key).or_default().add(start, bin, Bin::beside));
+        series.0.into_iter().for_each(|(start, bin)| {
+            all.entry(key)
+                .or_default()
+                .add(start, bin, MeasurementBin::beside)
+        });
     }
     all
 }
@@ -250,14 +256,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copies_count_once_and_nodes_add_up() {
-        let held = |parts: &[(u64, Bin)]| {
+    fn bins_are_summed_over_nodes_without_counting_replicas_twice() {
+        let held = |parts: &[(u64, MeasurementBin)]| {
             let origins = parts
                 .iter()
-                .map(|(node, bin)| (NodeId::new(*node), Series([(100, *bin)].into())));
-            decode(&encode(&[(Key(5), origins.collect())].into()), BinWidth::Fine)
+                .map(|(node, bin)| (NodeId::new(*node), TimeSeries([(100, *bin)].into())));
+            decode(
+                &encode(&[(SeriesKey(5), origins.collect())].into()),
+                BinWidth::Fine,
+            )
         };
-        let partial = Bin {
+        let partial = MeasurementBin {
             seconds: 40,
             ..bin(1, 10)
         };
@@ -267,8 +276,8 @@ mod tests {
             held(&[(2, bin(0, 30))]),
         ]);
         assert_eq!(
-            all[&Key(5)],
-            Series([(100, bin(4, 10).beside(bin(0, 30)))].into())
+            all[&SeriesKey(5)],
+            TimeSeries([(100, bin(4, 10).beside(bin(0, 30)))].into())
         );
     }
 
@@ -276,7 +285,7 @@ mod tests {
         #[test]
         fn arbitrary_reply_bytes_decode_without_a_panic(series in prop::collection::vec(any::<u8>(), 0..200)) {
             let mut bytes = Vec::new();
-            file::put_record(&mut bytes, Key(5), &series);
+            file::put_record(&mut bytes, SeriesKey(5), &series);
             let all = add_up(vec![decode(&bytes, BinWidth::Hour), decode(&bytes, BinWidth::Hour)]);
             prop_assert!(all.values().all(|found| found.0.len() <= series.len()));
         }

@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, TunnelState};
-use holdfast_dataplane::SessionShared;
+use holdfast_dataplane::SharedSessionState;
 use holdfast_io::clock;
 use holdfast_lns::rows;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::table::indexes::directory::{Directory, PrefetchedSession, TunnelFacts};
+use holdfast_runtime::table::indexes::directory::{PrefetchedSession, TunnelIndexEntry, TunnelSessionIndex};
 use holdfast_telemetry::metrics::Counter;
 
 use super::memory::BinBuffer;
 use super::probe_planner::ProbePlanner;
 use super::writer::Event;
-use super::{Bin, BinWidth, Key, Quality, lock};
+use super::{BinWidth, LineQualityHandle, MeasurementBin, SeriesKey, lock};
 
 /// The average number of sessions read per second. With more sessions, each is read less often, but at least
 /// every [`SAMPLE_PERIOD_MAX_S`].
@@ -30,8 +30,8 @@ const LAC_SESSIONS_MIN: usize = 2;
 
 /// The summed measurements of a set of lines.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Totals {
-    pub bin: Bin,
+pub struct LineQualityTotals {
+    pub bin: MeasurementBin,
     /// Downstream and upstream.
     pub packets: [u64; 2],
     sessions: usize,
@@ -39,9 +39,9 @@ pub struct Totals {
     lines: [i64; 2],
 }
 
-pub type TotalsByLac = BTreeMap<Arc<str>, Totals>;
+pub type TotalsByLac = BTreeMap<Arc<str>, LineQualityTotals>;
 
-impl Totals {
+impl LineQualityTotals {
     fn add(&mut self, other: &Self) {
         self.bin = self.bin.beside(other.bin);
         self.sessions += other.sessions;
@@ -53,7 +53,7 @@ impl Totals {
 }
 
 /// Runs until `stop` is closed.
-pub fn run(quality: &Quality, stop: &Receiver<()>) {
+pub fn run(quality: &LineQualityHandle, stop: &Receiver<()>) {
     let (directory, mut planner) = (&quality.common.directory, ProbePlanner::default());
     let (mut sampled_s, mut is_last) = (clock::unix().as_secs(), false);
     quality.store.memory().rotate(BinWidth::Fine.start(sampled_s));
@@ -92,7 +92,7 @@ pub fn run(quality: &Quality, stop: &Receiver<()>) {
 }
 
 /// The tunnels that can have sessions.
-fn established(directory: &Directory) -> BTreeMap<TunnelId, TunnelFacts> {
+fn established(directory: &TunnelSessionIndex) -> BTreeMap<TunnelId, TunnelIndexEntry> {
     let ids = directory.tunnels_where(|facts| facts.state == TunnelState::Established);
     ids.into_iter()
         .filter_map(|id| Some((id, directory.tunnel(id)?)))
@@ -100,14 +100,14 @@ fn established(directory: &Directory) -> BTreeMap<TunnelId, TunnelFacts> {
 }
 
 /// Reads the measurements of all sessions. `seconds` is the time since the last pass.
-fn sample(quality: &Quality, tunnels: BTreeMap<TunnelId, TunnelFacts>, seconds: Option<u64>) {
+fn sample(quality: &LineQualityHandle, tunnels: BTreeMap<TunnelId, TunnelIndexEntry>, seconds: Option<u64>) {
     let (directory, published) = (&quality.common.directory, quality.common.table.published());
     let (ids, mut tunnels): (Vec<_>, Vec<_>) = tunnels.into_iter().unzip();
     // After a suspension or a clock step, the results cannot be assigned to bins.
     let is_kept = quality.retention().seconds(None) > 0;
     let seconds = seconds.filter(|seconds| is_kept && *seconds <= BinWidth::Fine.seconds());
     quality.store.memory().open.seconds += seconds.unwrap_or(0);
-    let mut by_tunnel = vec![Totals::default(); tunnels.len()];
+    let mut by_tunnel = vec![LineQualityTotals::default(); tunnels.len()];
     directory.walk(|batch| {
         rows::prefetch(batch.iter().map(|session| &session.row));
         batch.iter().for_each(|session| session.shared.fetch_for_probe());
@@ -139,8 +139,13 @@ fn sample(quality: &Quality, tunnels: BTreeMap<TunnelId, TunnelFacts>, seconds: 
 }
 
 /// Adds the sums of the tunnels to their LACs and profiles.
-fn add_groups(quality: &Quality, tunnels: &[TunnelFacts], by_tunnel: &[Totals], seconds: Option<u64>) {
-    let (mut lacs, mut profiles) = (BTreeMap::<_, Totals>::new(), TotalsByLac::new());
+fn add_groups(
+    quality: &LineQualityHandle,
+    tunnels: &[TunnelIndexEntry],
+    by_tunnel: &[LineQualityTotals],
+    seconds: Option<u64>,
+) {
+    let (mut lacs, mut profiles) = (BTreeMap::<_, LineQualityTotals>::new(), TotalsByLac::new());
     for (facts, totals) in tunnels
         .iter()
         .zip(by_tunnel)
@@ -158,10 +163,10 @@ fn add_groups(quality: &Quality, tunnels: &[TunnelFacts], by_tunnel: &[Totals], 
     drop(all);
     let lacs = lacs
         .into_iter()
-        .map(|((address, host_name), totals)| (Key::of_lac(address, host_name), totals));
+        .map(|((address, host_name), totals)| (SeriesKey::of_lac(address, host_name), totals));
     let profiles = profiles
         .into_iter()
-        .map(|(name, totals)| (Key::of_profile(&name), totals));
+        .map(|(name, totals)| (SeriesKey::of_profile(&name), totals));
     let mut memory = quality.store.memory();
     memory.end_pass();
     let Some(seconds) = seconds else { return };
@@ -170,7 +175,7 @@ fn add_groups(quality: &Quality, tunnels: &[TunnelFacts], by_tunnel: &[Totals], 
         .filter(|(_, totals)| totals.sessions >= LAC_SESSIONS_MIN)
     {
         // Every node observes a LAC, and none owns it.
-        let bin = Bin {
+        let bin = MeasurementBin {
             seconds,
             foreign_seconds: seconds,
             ..totals.bin
@@ -183,25 +188,25 @@ fn add_groups(quality: &Quality, tunnels: &[TunnelFacts], by_tunnel: &[Totals], 
 /// owner records that a line was online even if it was idle.
 fn read(
     row: &SessionRow,
-    shared: &SessionShared,
+    shared: &SharedSessionState,
     is_own: bool,
     seconds: Option<u64>,
     memory: &mut BinBuffer,
-) -> Totals {
+) -> LineQualityTotals {
     let kind = SessionKind::of(row);
     if !kind.is_listed() {
-        return Totals::default();
+        return LineQualityTotals::default();
     }
     let reading = shared.meter.take(&shared.totals());
     shared.meter.remember(&reading, seconds.unwrap_or(1));
     let is_online = row.is_open() || kind.next_lns().is_some();
     let seconds = seconds.filter(|_| reading != Default::default() || (is_online && is_own));
-    let bin = Bin::from_reading(&reading, seconds.unwrap_or(0), is_own);
-    Totals {
+    let bin = MeasurementBin::from_reading(&reading, seconds.unwrap_or(0), is_own);
+    LineQualityTotals {
         lines: seconds
-            .map(|_| memory.add_line(Key::of_session(row), bin))
+            .map(|_| memory.add_line(SeriesKey::of_session(row), bin))
             .unwrap_or_default(),
-        bin: Bin {
+        bin: MeasurementBin {
             seconds: 0,
             foreign_seconds: 0,
             ignores_echoes: false,

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
-use super::catalog::{Entry, FileName};
-use super::messages::{CHUNK_BYTES, Chunk, Receipt};
-use super::store::Store;
-use super::{Key, file};
+use super::catalog::{CatalogEntry, FileName};
+use super::messages::{CHUNK_BYTES, FileChunk, FileChunkAck};
+use super::store::MeasurementStore;
+use super::{SeriesKey, file};
 
 /// How long a receipt may take. The receiver may be merging files.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,8 +31,8 @@ const UNSYNCED_CHUNKS_MAX: u64 = 16;
 
 /// The sending side.
 #[derive(Debug, Default)]
-pub struct Sender {
-    transfer: Option<Transfer>,
+pub struct FileSender {
+    transfer: Option<OutgoingFile>,
     /// Until when each member is skipped.
     skipped_until: BTreeMap<NodeId, Duration>,
     failures: u64,
@@ -41,7 +41,7 @@ pub struct Sender {
 }
 
 #[derive(Debug)]
-struct Transfer {
+struct OutgoingFile {
     name: FileName,
     to: NodeId,
     file: File,
@@ -51,16 +51,17 @@ struct Transfer {
     deadline: Option<Duration>,
 }
 
-impl Sender {
+impl FileSender {
     /// Returns the next chunk to send. `members` lists the possible receivers, in order of preference.
     pub fn poll(
         &mut self,
-        store: &Store,
+        store: &MeasurementStore,
         members: &[NodeId],
         now: Duration,
-    ) -> io::Result<Option<(NodeId, Chunk)>> {
-        let has_failed =
-            |it: &Transfer| !members.contains(&it.to) || it.deadline.is_some_and(|deadline| now >= deadline);
+    ) -> io::Result<Option<(NodeId, FileChunk)>> {
+        let has_failed = |it: &OutgoingFile| {
+            !members.contains(&it.to) || it.deadline.is_some_and(|deadline| now >= deadline)
+        };
         if self.transfer.as_ref().is_some_and(has_failed) {
             self.fail(now);
         }
@@ -75,7 +76,7 @@ impl Sender {
             return Ok(None);
         };
         transfer.deadline = Some(now + RECEIPT_TIMEOUT);
-        let mut chunk = Chunk {
+        let mut chunk = FileChunk {
             name: transfer.name.to_string(),
             offset: transfer.sent,
             size: transfer.size,
@@ -86,9 +87,15 @@ impl Sender {
         Ok(Some((transfer.to, chunk)))
     }
 
-    pub fn handle_receipt(&mut self, store: &Store, from: NodeId, receipt: &Receipt, now: Duration) -> io::Result<()> {
+    pub fn handle_receipt(
+        &mut self,
+        store: &MeasurementStore,
+        from: NodeId,
+        receipt: &FileChunkAck,
+        now: Duration,
+    ) -> io::Result<()> {
         let is_meant =
-            |transfer: &&mut Transfer| transfer.to == from && transfer.name.to_string() == receipt.name;
+            |transfer: &&mut OutgoingFile| transfer.to == from && transfer.name.to_string() == receipt.name;
         let Some(transfer) = self.transfer.as_mut().filter(is_meant) else {
             return Ok(());
         };
@@ -132,7 +139,12 @@ impl Sender {
 
     /// Starts the next transfer. The newest file goes first, so that a backlog does not leave the current
     /// measurements without a copy.
-    fn begin(&self, store: &Store, members: &[NodeId], now: Duration) -> io::Result<Option<Transfer>> {
+    fn begin(
+        &self,
+        store: &MeasurementStore,
+        members: &[NodeId],
+        now: Duration,
+    ) -> io::Result<Option<OutgoingFile>> {
         let to = members
             .iter()
             .find(|member| self.skipped_until.get(member).is_none_or(|until| now >= *until));
@@ -142,7 +154,7 @@ impl Sender {
         else {
             return Ok(None);
         };
-        Ok(Some(Transfer {
+        Ok(Some(OutgoingFile {
             name: *name,
             to: *to,
             file: File::open(store.path(*name, *entry))?,
@@ -164,9 +176,9 @@ impl Sender {
 
 /// The receiving side.
 #[derive(Debug, Default)]
-pub struct Receiver {
+pub struct FileReceiver {
     arriving: BTreeMap<NodeId, IncomingFile>,
-    forgotten: Vec<(RangeInclusive<Key>, Duration)>,
+    forgotten: Vec<(RangeInclusive<SeriesKey>, Duration)>,
 }
 
 #[derive(Debug)]
@@ -176,31 +188,31 @@ struct IncomingFile {
     written: u64,
 }
 
-impl Receiver {
+impl FileReceiver {
     /// Stores a chunk and returns its receipt. `make_room` frees space for a file of the given size, and
     /// returns whether the file fits.
     pub fn store_chunk(
         &mut self,
-        store: &Store,
+        store: &MeasurementStore,
         from: NodeId,
-        chunk: &Chunk,
+        chunk: &FileChunk,
         now: Duration,
         make_room: impl FnOnce(u64) -> bool,
-    ) -> Receipt {
+    ) -> FileChunkAck {
         self.forgotten.retain(|(_, until)| now < *until);
         let has_room = chunk.offset > 0 || make_room(chunk.size);
         let written = has_room.then(|| self.write(store, from, chunk).ok()).flatten();
         if written.is_none() {
             self.abandon(store, from);
         }
-        Receipt {
+        FileChunkAck {
             name: chunk.name.clone(),
             written,
         }
     }
 
     /// Aborts all incoming transfers, and erases these series from the files that arrive in the next minutes.
-    pub fn forget(&mut self, store: &Store, keys: RangeInclusive<Key>, now: Duration) {
+    pub fn forget(&mut self, store: &MeasurementStore, keys: RangeInclusive<SeriesKey>, now: Duration) {
         Vec::from_iter(self.arriving.keys().copied())
             .into_iter()
             .for_each(|from| self.abandon(store, from));
@@ -208,13 +220,13 @@ impl Receiver {
         self.forgotten.push((keys, now + ERASE_INCOMING_FOR));
     }
 
-    fn abandon(&mut self, store: &Store, from: NodeId) {
+    fn abandon(&mut self, store: &MeasurementStore, from: NodeId) {
         self.arriving.remove(&from);
         // If this fails, the next start deletes the file.
         let _ = fs::remove_file(store.temporary_path(from));
     }
 
-    fn write(&mut self, store: &Store, from: NodeId, chunk: &Chunk) -> io::Result<u64> {
+    fn write(&mut self, store: &MeasurementStore, from: NodeId, chunk: &FileChunk) -> io::Result<u64> {
         let name = FileName::parse(&chunk.name)
             .filter(|name| name.slice.origin == from)
             .ok_or_else(file::damaged)?;
@@ -245,7 +257,7 @@ impl Receiver {
                 .iter()
                 .try_for_each(|(keys, _)| file::erase(&store.temporary_path(from), keys))?;
             self.arriving.remove(&from);
-            store.adopt(from, name, Entry { bytes, is_local })?;
+            store.adopt(from, name, CatalogEntry { bytes, is_local })?;
         }
         Ok(bytes)
     }

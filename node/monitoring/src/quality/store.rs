@@ -16,11 +16,11 @@ use holdfast_cluster::NodeId;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use holdfast_telemetry::throttled;
 
-use super::catalog::{Catalog, Entry, FileName, NodeHour, Retention};
-use super::file::{self, Reader, Writer};
-use super::memory::{BinBuffer, Block};
-use super::query::Range;
-use super::{Bin, BinWidth, Key, Series, lock};
+use super::catalog::{CatalogEntry, FileName, MeasurementFileCatalog, NodeAndHour, Retention};
+use super::file::{self, SeriesFileReader, SeriesFileWriter};
+use super::memory::{BinBuffer, BinsOfPeriod};
+use super::query::SeriesKeyRange;
+use super::{BinWidth, MeasurementBin, SeriesKey, TimeSeries, lock};
 
 const LOG_TARGET: &str = "holdfast::quality::store";
 
@@ -32,22 +32,22 @@ const LOCAL_SUFFIX: &str = ".local";
 const TEMP_SUFFIX: &str = ".new";
 
 /// The series that one node stores, by key and then by the node that measured them.
-pub type StoredSeries = BTreeMap<Key, BTreeMap<NodeId, Series>>;
+pub type StoredSeries = BTreeMap<SeriesKey, BTreeMap<NodeId, TimeSeries>>;
 
 /// This node's measurement files, and the bins that are not written yet.
 #[derive(Debug)]
-pub struct Store {
+pub struct MeasurementStore {
     folder: PathBuf,
     me: NodeId,
     metrics: Arc<Metrics>,
     /// Held while files are read, so that none is replaced or erased meanwhile. Lock it before `memory`.
-    catalog: RwLock<Catalog>,
+    catalog: RwLock<MeasurementFileCatalog>,
     memory: Mutex<BinBuffer>,
     warning: Mutex<Option<String>>,
     is_closing: AtomicBool,
 }
 
-impl Store {
+impl MeasurementStore {
     /// Creates a store whose catalog is empty until [`Self::load`] is called.
     pub fn new(folder: PathBuf, me: NodeId, metrics: Arc<Metrics>) -> Self {
         Self {
@@ -64,14 +64,14 @@ impl Store {
     /// Lists the files, and deletes unfinished ones.
     pub fn load(&self) -> io::Result<()> {
         fs::create_dir_all(&self.folder)?;
-        let mut found = Catalog::default();
+        let mut found = MeasurementFileCatalog::default();
         for entry in fs::read_dir(&self.folder)? {
             let entry = entry?;
             let text = entry.file_name().to_string_lossy().into_owned();
             let local = text.strip_suffix(LOCAL_SUFFIX);
             if let Some(name) = FileName::parse(local.unwrap_or(&text)) {
                 let (bytes, is_local) = (entry.metadata()?.len(), local.is_some());
-                found.0.insert(name, Entry { bytes, is_local });
+                found.0.insert(name, CatalogEntry { bytes, is_local });
             } else if text.ends_with(TEMP_SUFFIX) {
                 fs::remove_file(entry.path())?;
             }
@@ -80,7 +80,7 @@ impl Store {
         Ok(())
     }
 
-    pub fn catalog(&self) -> RwLockReadGuard<'_, Catalog> {
+    pub fn catalog(&self) -> RwLockReadGuard<'_, MeasurementFileCatalog> {
         self.catalog.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -108,7 +108,7 @@ impl Store {
 
     /// Reads the series that `range` selects, in bins of this width from `since` on. Damaged files are
     /// skipped and counted.
-    pub fn read(&self, range: &Range, width: BinWidth, since: u64) -> StoredSeries {
+    pub fn read(&self, range: &SeriesKeyRange, width: BinWidth, since: u64) -> StoredSeries {
         let (catalog, mut held) = (self.catalog(), StoredSeries::new());
         for slice in catalog.slices().into_iter().filter(|slice| slice.end() > since) {
             for name in catalog.sources(slice, width) {
@@ -117,7 +117,7 @@ impl Store {
                     series.read(slice.hour, bytes, width);
                     ControlFlow::Continue(())
                 };
-                let read = Reader::open(&self.path(name, catalog.0[&name]))
+                let read = SeriesFileReader::open(&self.path(name, catalog.0[&name]))
                     .and_then(|file| file.scan(&range.keys, take));
                 read.unwrap_or_else(|error| self.note_damage(name, &error));
             }
@@ -127,7 +127,7 @@ impl Store {
                 series_within_limit(&mut held, range, *key, self.me)?.add(
                     width.start(block.start),
                     bin.bin(),
-                    Bin::then,
+                    MeasurementBin::then,
                 );
                 ControlFlow::Continue(())
             });
@@ -140,8 +140,8 @@ impl Store {
 
     /// Writes a block as a part. Its serial number is at least `now_ms`, so it exceeds those that this node
     /// used before losing a disk.
-    pub fn write(&self, block: &Arc<Block>, now_ms: u64) -> io::Result<()> {
-        let slice = NodeHour {
+    pub fn write(&self, block: &Arc<BinsOfPeriod>, now_ms: u64) -> io::Result<()> {
+        let slice = NodeAndHour {
             hour: BinWidth::Hour.start(block.start),
             origin: self.me,
         };
@@ -157,13 +157,16 @@ impl Store {
             serial: own.map_or(0, |serial| serial + 1).max(now_ms),
             merged: None,
         };
-        let (mut writer, mut bytes) = (Writer::create(&self.temporary_path(self.me))?, Vec::new());
+        let (mut writer, mut bytes) = (
+            SeriesFileWriter::create(&self.temporary_path(self.me))?,
+            Vec::new(),
+        );
         for (key, bin) in &block.bins {
             bytes.clear();
-            Series([(block.start, bin.bin())].into()).encode(slice.hour, &mut bytes);
+            TimeSeries([(block.start, bin.bin())].into()).encode(slice.hour, &mut bytes);
             writer.add(*key, &bytes)?;
         }
-        let entry = Entry {
+        let entry = CatalogEntry {
             bytes: writer.finish()?,
             is_local: true,
         };
@@ -175,13 +178,13 @@ impl Store {
     }
 
     /// Removes a block from memory.
-    pub fn discard(&self, block: &Arc<Block>) {
+    pub fn discard(&self, block: &Arc<BinsOfPeriod>) {
         self.memory().unwritten.retain(|other| !Arc::ptr_eq(other, block));
     }
 
     /// Merges the source files of `slice` into one file, with one page of each source in memory. With
     /// `wants_copy`, the new file is replicated even if its sources already were.
-    pub fn merge(&self, slice: NodeHour, width: BinWidth, wants_copy: bool) -> io::Result<()> {
+    pub fn merge(&self, slice: NodeAndHour, width: BinWidth, wants_copy: bool) -> io::Result<()> {
         let catalog = self.catalog();
         let sources: Vec<_> = catalog
             .sources(slice, width)
@@ -193,18 +196,21 @@ impl Store {
         for (name, entry) in &sources {
             let intact =
                 move |record: io::Result<_>| record.map_err(|error| self.note_damage(*name, &error)).ok();
-            match Reader::open(&self.path(*name, *entry)) {
+            match SeriesFileReader::open(&self.path(*name, *entry)) {
                 Ok(file) => inputs.push(file.into_records().filter_map(intact).peekable()),
                 Err(error) if is_unusable(&error) => self.note_damage(*name, &error),
                 Err(error) => return Err(error),
             }
         }
-        let (mut writer, mut bytes) = (Writer::create(&self.temporary_path(self.me))?, Vec::new());
+        let (mut writer, mut bytes) = (
+            SeriesFileWriter::create(&self.temporary_path(self.me))?,
+            Vec::new(),
+        );
         while let Some(key) = inputs.iter_mut().filter_map(|input| Some(input.peek()?.0)).min() {
             if self.is_closing.load(Relaxed) {
                 return fs::remove_file(self.temporary_path(self.me));
             }
-            let mut series = Series::default();
+            let mut series = TimeSeries::default();
             for (_, part) in inputs
                 .iter_mut()
                 .filter_map(|input| input.next_if(|record| record.0 == key))
@@ -220,7 +226,7 @@ impl Store {
             serial: sources.iter().map(|(name, _)| name.serial).max().unwrap_or(0),
             merged: Some(width),
         };
-        let entry = Entry {
+        let entry = CatalogEntry {
             bytes: writer.finish()?,
             is_local: wants_copy || sources.iter().any(|(_, entry)| entry.is_local),
         };
@@ -229,7 +235,7 @@ impl Store {
 
     /// Renames the temporary file at [`Self::temporary_path`] to `name`. If a file with that name exists, the
     /// larger one is kept.
-    pub fn adopt(&self, writer: NodeId, name: FileName, entry: Entry) -> io::Result<()> {
+    pub fn adopt(&self, writer: NodeId, name: FileName, entry: CatalogEntry) -> io::Result<()> {
         let mut catalog = self.catalog_mut();
         if catalog
             .0
@@ -251,7 +257,7 @@ impl Store {
         let Some(entry) = catalog.0.get_mut(&name) else {
             return Ok(());
         };
-        let copied = Entry {
+        let copied = CatalogEntry {
             is_local: false,
             ..*entry
         };
@@ -282,7 +288,7 @@ impl Store {
 
     /// Erases the series in a key range from memory and from all files. An unreadable file is deleted,
     /// because it may contain them.
-    pub fn erase(&self, keys: &RangeInclusive<Key>) -> io::Result<()> {
+    pub fn erase(&self, keys: &RangeInclusive<SeriesKey>) -> io::Result<()> {
         self.memory().erase(keys);
         let files = self.catalog().0.clone();
         for (name, entry) in files {
@@ -298,7 +304,7 @@ impl Store {
         Ok(())
     }
 
-    pub fn path(&self, name: FileName, entry: Entry) -> PathBuf {
+    pub fn path(&self, name: FileName, entry: CatalogEntry) -> PathBuf {
         self.folder.join(format!(
             "{name}{}",
             if entry.is_local { LOCAL_SUFFIX } else { "" }
@@ -311,7 +317,7 @@ impl Store {
         self.folder.join(format!("{writer}{TEMP_SUFFIX}"))
     }
 
-    fn catalog_mut(&self) -> RwLockWriteGuard<'_, Catalog> {
+    fn catalog_mut(&self) -> RwLockWriteGuard<'_, MeasurementFileCatalog> {
         self.catalog.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -336,10 +342,10 @@ fn is_unusable(error: &io::Error) -> bool {
 /// beyond that limit.
 fn series_within_limit<'a>(
     held: &'a mut StoredSeries,
-    range: &Range,
-    key: Key,
+    range: &SeriesKeyRange,
+    key: SeriesKey,
     origin: NodeId,
-) -> ControlFlow<(), &'a mut Series> {
+) -> ControlFlow<(), &'a mut TimeSeries> {
     if held.len() >= range.most && !held.contains_key(&key) {
         match held.last_entry() {
             Some(last) if *last.key() > key => drop(last.remove()),

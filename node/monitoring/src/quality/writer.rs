@@ -10,9 +10,9 @@ use holdfast_io::clock;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 
-use super::messages::{Chunk, Message, Receipt};
-use super::replication::{Receiver, Sender};
-use super::{BinWidth, Key, Quality, lock};
+use super::messages::{FileChunk, FileChunkAck, Message};
+use super::replication::{FileReceiver, FileSender};
+use super::{BinWidth, LineQualityHandle, SeriesKey, lock};
 use crate::watchers::disk_space;
 
 const LOG_TARGET: &str = "holdfast::quality::writer";
@@ -34,35 +34,35 @@ const LAST_COPY_TIMEOUT: Duration = Duration::from_millis(500);
 pub enum Event {
     /// The recorder has finished a block.
     Block,
-    Chunk(NodeId, Chunk),
-    Receipt(NodeId, Receipt),
-    Forget(RangeInclusive<Key>, mpsc::Sender<io::Result<()>>),
+    Chunk(NodeId, FileChunk),
+    Receipt(NodeId, FileChunkAck),
+    Forget(RangeInclusive<SeriesKey>, mpsc::Sender<io::Result<()>>),
     Stop,
 }
 
-struct Writer<'a> {
-    quality: &'a Quality,
-    sender: Sender,
-    receiver: Receiver,
+struct MeasurementWriter<'a> {
+    quality: &'a LineQualityHandle,
+    sender: FileSender,
+    receiver: FileReceiver,
     /// Whether the catalog matches the directory. Cleared after any error, so that the catalog is reloaded.
     is_loaded: bool,
 }
 
-pub fn run(quality: &Quality, events: &mpsc::Receiver<Event>) {
-    let mut writer = Writer {
+pub fn run(quality: &LineQualityHandle, events: &mpsc::Receiver<Event>) {
+    let mut writer = MeasurementWriter {
         quality,
-        sender: Sender::default(),
-        receiver: Receiver::default(),
+        sender: FileSender::default(),
+        receiver: FileReceiver::default(),
         is_loaded: false,
     };
     let (mut next_upkeep, mut stop_at) = (Duration::ZERO, None);
     loop {
         if stop_at.is_none() && clock::since_boot() >= next_upkeep {
-            writer.attempt(Writer::maintain_files);
+            writer.attempt(MeasurementWriter::maintain_files);
             next_upkeep = clock::since_boot() + MAINTENANCE_INTERVAL;
         }
-        writer.attempt(Writer::write_blocks);
-        writer.attempt(Writer::copy);
+        writer.attempt(MeasurementWriter::write_blocks);
+        writer.attempt(MeasurementWriter::copy);
         let now = clock::since_boot();
         if stop_at.is_some_and(|deadline| writer.sender.is_idle() || now >= deadline) {
             return;
@@ -77,7 +77,7 @@ pub fn run(quality: &Quality, events: &mpsc::Receiver<Event>) {
     }
 }
 
-impl Writer<'_> {
+impl MeasurementWriter<'_> {
     fn attempt(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) {
         if let Err(error) = work(self) {
             self.is_loaded = false;
@@ -105,10 +105,14 @@ impl Writer<'_> {
                 let make_room = |bytes| {
                     quality.retention().seconds(None) > 0 && free_space_for(quality, bytes).unwrap_or(false)
                 };
-                let receipt = self.receiver.store_chunk(&quality.store, from, &chunk, now, make_room);
+                let receipt = self
+                    .receiver
+                    .store_chunk(&quality.store, from, &chunk, now, make_room);
                 quality.send(from, &Message::Receipt(receipt));
             }
-            Event::Receipt(from, receipt) => self.sender.handle_receipt(&quality.store, from, &receipt, now)?,
+            Event::Receipt(from, receipt) => {
+                self.sender.handle_receipt(&quality.store, from, &receipt, now)?
+            }
             Event::Forget(keys, done) => {
                 self.sender.restart();
                 self.receiver.forget(&quality.store, keys.clone(), now);
@@ -193,7 +197,7 @@ impl Writer<'_> {
 /// Deletes old files until `bytes` more fit within the quota and the Raft log's reserve stays free. Returns
 /// `false` if they would not fit even with all files deleted. In that case, it deletes only what already
 /// exceeds the limits.
-fn free_space_for(quality: &Quality, bytes: u64) -> io::Result<bool> {
+fn free_space_for(quality: &LineQualityHandle, bytes: u64) -> io::Result<bool> {
     let (common, store) = (&quality.common, &quality.store);
     let (quota_mib, used) = (common.config.load().quality.megabytes, store.catalog().bytes());
     common.metrics.set_limit(Limit::QualityDisk, quota_mib);

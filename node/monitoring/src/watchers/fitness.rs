@@ -11,8 +11,8 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::Condition;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::config_diff::KeyDigests;
-use holdfast_runtime::members::fitness::{AssessmentInputs, Deficiency, FitnessReport};
+use holdfast_runtime::members::config_diff::SettingDigests;
+use holdfast_runtime::members::fitness::{FitnessInputs, FitnessReport, MissingCapability};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
 use tokio::time::{Instant, sleep};
@@ -46,7 +46,7 @@ pub async fn send_config_digests(common: RuntimeHandles) {
     loop {
         let config = common.config.load_full();
         let copy = config.clone();
-        let Ok(settings) = tokio::task::spawn_blocking(move || KeyDigests::of(&copy)).await else {
+        let Ok(settings) = tokio::task::spawn_blocking(move || SettingDigests::of(&copy)).await else {
             return;
         };
         let mut due = Instant::now();
@@ -61,14 +61,14 @@ pub async fn send_config_digests(common: RuntimeHandles) {
 }
 
 /// Returns what a member or a standalone node is missing, such as a filter or a reachable RADIUS server.
-pub fn lacks(common: &RuntimeHandles, node: NodeId) -> BTreeSet<Deficiency> {
+pub fn lacks(common: &RuntimeHandles, node: NodeId) -> BTreeSet<MissingCapability> {
     match &common.members {
         Some(members) => members.lacks(node),
         None => common
             .directory
             .missing_filters()
             .into_iter()
-            .map(|name| Deficiency::Filter { name })
+            .map(|name| MissingCapability::Filter { name })
             .collect(),
     }
 }
@@ -80,7 +80,7 @@ pub fn conditions(common: &RuntimeHandles, node: NodeId) -> Vec<Condition> {
         Some(_) => ". It keeps its tunnels while no healthy member is better off",
         None => "",
     };
-    let describe = |lack: &Deficiency| {
+    let describe = |lack: &MissingCapability| {
         let mut condition = lack.condition(format_args!("node {node}"));
         condition.node = node.get();
         if lack.affects_tunnels() {
@@ -96,10 +96,10 @@ fn gather_inputs(
     members: &Members,
     config: &Config,
     is_reloaded: bool,
-) -> AssessmentInputs {
+) -> FitnessInputs {
     let me = config.node.id;
     let others = members.group().all().into_iter().filter(|node| *node != me);
-    AssessmentInputs {
+    FitnessInputs {
         me,
         is_witness: members.is_witness(me),
         owns_groups: shared.table.published().own_groups().next().is_some(),

@@ -5,7 +5,9 @@ use holdfast_cluster::liveness::Health;
 use holdfast_io::anycast::AnnouncementLevel;
 use holdfast_io::clock;
 use holdfast_management::api::TableFailure;
-use holdfast_runtime::members::frozen::{ExitReason, FREEZE_REPORT_INTERVAL, ForwardingRank, FreezeReport};
+use holdfast_runtime::members::frozen::{
+    ExitReason, FREEZE_REPORT_INTERVAL, ForwardingAbility, FreezeReport,
+};
 
 use super::readiness::{NotAnnouncedReason, ReadinessInputs, ReadinessSources};
 
@@ -66,16 +68,16 @@ pub async fn run_until_exit(sources: ReadinessSources) -> Option<String> {
     Some(format!("{}; {why}", failure.cause))
 }
 
-fn rank(facts: &ReadinessInputs) -> ForwardingRank {
+fn rank(facts: &ReadinessInputs) -> ForwardingAbility {
     let is_unannounced = facts
         .silence
         .as_ref()
         .is_some_and(|why| *why != NotAnnouncedReason::Unknown);
     match () {
         () if facts.is_witness || facts.standing() == AnnouncementLevel::Withdrawn => {
-            ForwardingRank::NotForwarding
+            ForwardingAbility::NotForwarding
         }
-        () if is_unannounced || facts.health == Health::Hung => ForwardingRank::Impaired,
+        () if is_unannounced || facts.health == Health::Hung => ForwardingAbility::Impaired,
         () => facts.ways.unwrap_or_default().now().into(),
     }
 }
@@ -87,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frozen_member_outranks_members_that_routers_cannot_use() {
+    fn frozen_member_has_higher_forwarding_rank_than_unusable_members() {
         let well = || ReadinessInputs {
             ways: Some(Ways {
                 lacs: Way::There,
@@ -102,14 +104,14 @@ mod tests {
         };
         assert_eq!(
             (frozen.standing(), rank(&frozen)),
-            (AnnouncementLevel::LastResort, ForwardingRank::Full)
+            (AnnouncementLevel::LastResort, ForwardingAbility::Full)
         );
         assert_eq!(
             rank(&ReadinessInputs {
                 is_lonely: true,
                 ..well()
             }),
-            ForwardingRank::Full
+            ForwardingAbility::Full
         );
         for facts in [
             ReadinessInputs {
@@ -129,7 +131,7 @@ mod tests {
                 ..well()
             },
         ] {
-            assert!(rank(&facts) < ForwardingRank::Full, "{facts:?}");
+            assert!(rank(&facts) < ForwardingAbility::Full, "{facts:?}");
         }
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use holdfast_cluster::liveness::{Health, Monitor};
 use holdfast_io::anycast::AnycastService;
 use holdfast_io::{HealthAssessment, ThreadProgressRegistry, clock};
-use holdfast_lns::ride_through::decision::Decider;
+use holdfast_lns::ride_through::decision::RideThroughDecider;
 use holdfast_telemetry::metrics::Counter;
 
 use super::readiness::{ReadinessSources, ServiceProblem};
@@ -52,7 +52,7 @@ impl HealthMonitor {
     pub fn start(sources: ReadinessSources, presence: Option<Arc<AnycastService>>) -> io::Result<Self> {
         let (stop, stopped) = mpsc::channel();
         let thread = std::thread::Builder::new().name("health".into()).spawn(move || {
-            let mut checks = Checks::default();
+            let mut checks = HealthCheckState::default();
             loop {
                 checks.run(&sources);
                 if let Some(presence) = &presence {
@@ -78,15 +78,15 @@ impl Drop for HealthMonitor {
 }
 
 #[derive(Debug, Default)]
-struct Checks {
+struct HealthCheckState {
     monitor: Monitor,
-    ride_through: Decider,
+    ride_through: RideThroughDecider,
     /// The number of consecutive checks that found a thread's heartbeat overdue.
     late: u32,
     is_unwatched: bool,
 }
 
-impl Checks {
+impl HealthCheckState {
     fn run(&mut self, ReadinessSources { common, pulses, .. }: &ReadinessSources) {
         let now = clock::since_boot();
         for pause in pulses.take_pauses() {

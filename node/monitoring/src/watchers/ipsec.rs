@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_dataplane::ipsec::{Channels, Interface, Mark, Mode};
+use holdfast_dataplane::ipsec::{InterfaceIndex, Mark, Mode, SasAndInterfaces};
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::messages::TunnelCommand;
 use tokio::task::spawn_blocking;
@@ -44,7 +44,11 @@ pub async fn run(shared: Arc<NodeHandles>) {
 /// After a crash of either IKE daemon, the kernel still has an SA that the peer has replaced. Each tunnel
 /// therefore tries a newer SA, but only once, because a peer may prefer the older one. `successors` records
 /// these attempts.
-fn confirm_associations(shared: &NodeHandles, channels: &Channels, successors: &mut HashMap<TunnelId, Mark>) {
+fn confirm_associations(
+    shared: &NodeHandles,
+    channels: &SasAndInterfaces,
+    successors: &mut HashMap<TunnelId, Mark>,
+) {
     let tried = std::mem::take(successors);
     for (id, tunnel) in shared.directory.ipsec_tunnels(Mode::Transport) {
         let (channel, tried) = (tunnel.shared.channel(), tried.get(&id).copied());
@@ -72,7 +76,9 @@ fn update_routed_interfaces(shared: &NodeHandles) {
         let route = routes.entry((local, peer));
         // If the route lookup fails, it is safe to keep the previous interface.
         if let Ok(interface) = route.or_insert_with(|| shared.ipsec.interface_to(local, peer)) {
-            tunnel.shared.set_channel(interface.map_or(0, Interface::get));
+            tunnel
+                .shared
+                .set_channel(interface.map_or(0, InterfaceIndex::get));
         }
     }
 }

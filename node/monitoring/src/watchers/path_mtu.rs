@@ -8,7 +8,7 @@ use holdfast_dataplane::{TableUpdate, path_mtu};
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::forwarding::path_mtu::{PathKey, PathMtuLookup};
-use holdfast_runtime::table::indexes::directory::TunnelFacts;
+use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 use tokio::time::MissedTickBehavior;
 
 const LOG_TARGET: &str = "holdfast::watchers::path_mtu";
@@ -69,7 +69,7 @@ pub fn max_packet_size(common: &RuntimeHandles, tunnel: TunnelId, row: &SessionR
 }
 
 /// Logs that the path limits packets to less than `[ppp] mtu`, once for each distinct size.
-fn log_small_mtu(tunnel: &TunnelFacts, mtu: u16, wanted: u16, said: &mut BTreeSet<u16>) {
+fn log_small_mtu(tunnel: &TunnelIndexEntry, mtu: u16, wanted: u16, said: &mut BTreeSet<u16>) {
     let overhead = path_mtu::overhead(&tunnel.peer);
     let room = path_mtu::inner_mtu(mtu, overhead);
     if room >= wanted || said.len() >= MAX_LOGGED_MTUS || !said.insert(room) {

@@ -20,7 +20,7 @@ use holdfast_cluster::table::Table;
 use holdfast_config::Config;
 use holdfast_config::values::networks;
 use holdfast_dataplane::filter::Rule;
-use holdfast_dataplane::{Protected, TableUpdate};
+use holdfast_dataplane::{ProtectedAddresses, TableUpdate};
 use holdfast_io::netlink::{INTERNET, INTERNET6, Netlink};
 use holdfast_runtime::members::{Members, host_addresses};
 use holdfast_runtime::table::RuntimeHandles;
@@ -45,7 +45,7 @@ const MAX_LOGGED_NETWORKS: usize = 12;
 
 /// The addresses to protect, and the rules that exempt traffic from the protection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct ProtectedSet {
+struct ProtectedAddressSet {
     networks: BTreeSet<IpNet>,
     lacs: BTreeSet<IpAddr>,
     open: Vec<Rule>,
@@ -75,7 +75,7 @@ pub async fn install_initial(common: &RuntimeHandles, table: &Table) {
     // Ignore the error, because the exit of a packet thread stops the node anyway.
     let _ = common
         .dataplane
-        .update(ProtectedSet::collect(common, &config, beside, lacs).to_table_update());
+        .update(ProtectedAddressSet::collect(common, &config, beside, lacs).to_table_update());
 }
 
 /// Spawns the polling task, and returns once it has sent the LACs of all tunnels to the packet threads.
@@ -92,7 +92,11 @@ async fn run(
     outlook: Arc<ArcSwap<RoutingStatus>>,
     mut first: Option<oneshot::Sender<()>>,
 ) {
-    let (mut host, mut told, mut said) = (HostAddresses::default(), ProtectedSet::default(), Vec::new());
+    let (mut host, mut told, mut said) = (
+        HostAddresses::default(),
+        ProtectedAddressSet::default(),
+        Vec::new(),
+    );
     let mut is_failing = false;
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -111,7 +115,7 @@ async fn run(
                 said = order;
             }
         }
-        let wanted = ProtectedSet::collect(&common, &config, beside, lacs);
+        let wanted = ProtectedAddressSet::collect(&common, &config, beside, lacs);
         if wanted != told {
             log_change(&told.networks, &wanted.networks);
             told = wanted;
@@ -123,7 +127,7 @@ async fn run(
     }
 }
 
-impl ProtectedSet {
+impl ProtectedAddressSet {
     fn collect(
         common: &RuntimeHandles,
         config: &Config,
@@ -139,7 +143,11 @@ impl ProtectedSet {
 
     fn to_table_update(&self) -> TableUpdate {
         let (networks, lacs) = (self.networks.iter().copied(), self.lacs.iter().copied());
-        TableUpdate::Protected(Arc::new(Protected::new(networks, lacs, self.open.clone())))
+        TableUpdate::Protected(Arc::new(ProtectedAddresses::new(
+            networks,
+            lacs,
+            self.open.clone(),
+        )))
     }
 }
 
@@ -245,7 +253,7 @@ fn format_networks<'a>(networks: impl Iterator<Item = &'a IpNet>) -> String {
 #[cfg(test)]
 mod tests {
     use holdfast_config::test_config;
-    use holdfast_io::anycast::bird_client::Router;
+    use holdfast_io::anycast::bird_client::BgpNeighbourState;
 
     use super::*;
 
@@ -266,7 +274,7 @@ mod tests {
         };
         let outlook = RoutingStatus {
             speaker: Some(BirdStatus::Routers(
-                [(IpAddr::from([10, 3, 1, 1]), Router::default())].into(),
+                [(IpAddr::from([10, 3, 1, 1]), BgpNeighbourState::default())].into(),
             )),
             ..RoutingStatus::default()
         };

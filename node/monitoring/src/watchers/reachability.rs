@@ -20,12 +20,12 @@ use arc_swap::ArcSwap;
 use holdfast_cluster::limits::{WAY_FAILED_LOOKS, WAY_LOOK_INTERVAL_MS};
 use holdfast_cluster::ways::{Found, Lookout, Sample, Way, Ways};
 use holdfast_config::Config;
-use holdfast_io::anycast::bird_client::Routers;
+use holdfast_io::anycast::bird_client::BgpNeighbours;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::time::MissedTickBehavior;
 
-use self::route_evaluation::{RouteSnapshot, RouterSides};
+use self::route_evaluation::{LacAndCoreRouters, RouteSnapshot};
 use self::route_query::RouteQuerier;
 
 const LOG_TARGET: &str = "holdfast::watchers::ways";
@@ -52,7 +52,7 @@ pub enum BirdStatus {
     /// This process has no permission to open BIRD's control socket.
     Forbidden,
     /// BIRD has reported the state of its BGP neighbours.
-    Routers(Routers),
+    Routers(BgpNeighbours),
 }
 
 /// The state of the TUN device, through which subscribers are reached.
@@ -176,7 +176,7 @@ impl RoutingStatus {
 struct ReachabilityTracker {
     device: TunState,
     is_member: bool,
-    sides: RouterSides,
+    sides: LacAndCoreRouters,
     /// The index of the TUN device. A route through it cannot lead to a LAC.
     tun: Option<u32>,
     lacs: Lookout,
@@ -254,12 +254,12 @@ impl ReachabilityTracker {
     }
 }
 
-fn sides(config: &Config) -> RouterSides {
+fn sides(config: &Config) -> LacAndCoreRouters {
     let of = |list: fn(&holdfast_config::AnycastConfig) -> &Vec<IpAddr>| {
         let list = config.anycast.as_ref().map(list);
         list.into_iter().flatten().copied().collect()
     };
-    RouterSides {
+    LacAndCoreRouters {
         lacs: of(|anycast| &anycast.lac_neighbours),
         core: of(|anycast| &anycast.core_neighbours),
     }

@@ -16,7 +16,7 @@ use holdfast_io::ThreadProgressRegistry;
 use holdfast_io::anycast::AnnouncementLevel;
 use holdfast_management::api::{Condition, ConditionCode, TableFailure};
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_runtime::members::fitness::Deficiency;
+use holdfast_runtime::members::fitness::MissingCapability;
 use holdfast_runtime::table::RuntimeHandles;
 use tokio::time::MissedTickBehavior;
 
@@ -67,7 +67,7 @@ pub struct ReadinessInputs {
     /// Why BIRD does not announce the node's routes. `None` if there is no known problem.
     pub silence: Option<NotAnnouncedReason>,
     /// Why the node is unfit to own tunnels. Empty if it is fit.
-    pub unfit: Vec<Deficiency>,
+    pub unfit: Vec<MissingCapability>,
     /// Sessions use a filter that this node lacks but a healthy member has.
     pub drops_sessions: bool,
 }
@@ -107,7 +107,7 @@ pub enum ServiceProblem {
     /// The session table has failed, and the node only forwards.
     Frozen(TableFailure),
     /// The node lacks something that it needs to own tunnels.
-    Unfit(Deficiency),
+    Unfit(MissingCapability),
 }
 
 /// The shared state from which the [`ReadinessInputs`] are read.
@@ -159,7 +159,7 @@ fn gather_inputs(common: &RuntimeHandles, gate: &AdmissionState, outlook: &Routi
             .into_iter()
             .filter(|members| members.is_unfit(node))
             .flat_map(|members| members.lacks(node))
-            .filter(Deficiency::affects_tunnels)
+            .filter(MissingCapability::affects_tunnels)
             .collect(),
         drops_sessions: says(&|members| members.fitness().is_last_resort()),
     }
@@ -375,7 +375,7 @@ mod tests {
 
     use holdfast_cluster::ways::Way;
     use holdfast_config::test_config;
-    use holdfast_io::anycast::bird_client::{Router, Routers};
+    use holdfast_io::anycast::bird_client::{BgpNeighbourState, BgpNeighbours};
 
     use super::*;
 
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sick_node_is_the_last_resort_and_never_withdrawn() {
+    fn unhealthy_node_announces_last_resort_routes_instead_of_withdrawing() {
         let standing = |health, healthy_others| {
             let facts = ReadinessInputs {
                 health,
@@ -499,8 +499,11 @@ mod tests {
             not_announced_reason(&config, &outlook)
         };
         let routers = |address: &str, is_up, announced| {
-            let router = (address.parse().expect("an address"), Router { is_up, announced });
-            Some(BirdStatus::Routers(Routers::from([router])))
+            let router = (
+                address.parse().expect("an address"),
+                BgpNeighbourState { is_up, announced },
+            );
+            Some(BirdStatus::Routers(BgpNeighbours::from([router])))
         };
         assert_eq!(says(None), None);
         let dead = Some(BirdStatus::Nothing("refused".into()));

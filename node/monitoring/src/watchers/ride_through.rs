@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use holdfast_cluster::liveness::Health;
 use holdfast_io::{Dataplane, clock};
-use holdfast_lns::ride_through::decision::{Decider, Forwarded, Mode, Observation, UnavailableReason};
+use holdfast_lns::ride_through::decision::{
+    ForwardedPacketCounts, NoRideThroughReason, RideThroughDecider, RideThroughInputs, RideThroughMode,
+};
 use holdfast_management::api::{Condition, ConditionCode};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_service::human;
@@ -14,10 +16,10 @@ use holdfast_telemetry::metrics::Counter;
 const LOG_TARGET: &str = "holdfast::watchers::ride_through";
 
 /// Decides whether the node rides through, publishes the decision, and logs any change.
-pub(super) fn check(decider: &mut Decider, common: &RuntimeHandles, health: Health) {
+pub(super) fn check(decider: &mut RideThroughDecider, common: &RuntimeHandles, health: Health) {
     let Some(members) = &common.members else { return };
     let (published, config) = (common.table.published(), common.config.load());
-    let seen = Observation {
+    let seen = RideThroughInputs {
         is_configured: config
             .cluster
             .as_ref()
@@ -29,14 +31,14 @@ pub(super) fn check(decider: &mut Decider, common: &RuntimeHandles, health: Heal
     let decision = decider.decide(clock::since_boot(), &seen, || forwarded(&common.dataplane));
     let mode = decision.mode;
     match (published.ride_through.decide(decision), mode) {
-        (Mode::Riding { .. }, Mode::Riding { .. }) => {}
-        (Mode::Riding { .. }, Mode::Normal) => {
+        (RideThroughMode::Riding { .. }, RideThroughMode::Riding { .. }) => {}
+        (RideThroughMode::Riding { .. }, RideThroughMode::Normal) => {
             tracing::info!(target: LOG_TARGET, "ride-through has ended: the cluster is working again")
         }
         (before, _) if before != mode => {
             common.metrics.add(
                 Counter::RideThroughs,
-                u64::from(matches!(mode, Mode::Riding { .. })),
+                u64::from(matches!(mode, RideThroughMode::Riding { .. })),
             );
             condition(common).inspect(|condition| tracing::warn!(target: LOG_TARGET, "{}", condition.text));
         }
@@ -47,16 +49,16 @@ pub(super) fn check(decider: &mut Decider, common: &RuntimeHandles, health: Heal
 /// Returns the remaining ride-through time, or `None` if this node is not riding through.
 pub fn remaining(common: &RuntimeHandles) -> Option<Duration> {
     match common.table.published().ride_through.decision().mode {
-        Mode::Riding { until } => Some(Duration::from_secs(
+        RideThroughMode::Riding { until } => Some(Duration::from_secs(
             until.checked_sub(clock::since_boot())?.as_secs() + 1,
         )),
-        Mode::Normal | Mode::Unable(_) => None,
+        RideThroughMode::Normal | RideThroughMode::Unable(_) => None,
     }
 }
 
 /// Returns a status warning if this node is riding through, or has lost its quorum and cannot ride through.
 pub fn condition(common: &RuntimeHandles) -> Option<Condition> {
-    if let Mode::Unable(obstacle) = common.table.published().ride_through.decision().mode {
+    if let RideThroughMode::Unable(obstacle) = common.table.published().ride_through.decision().mode {
         return Some(ConditionCode::NoRideThrough.with(format!(
             "this node cannot ride through the loss of its quorum, because {}. LACs give up the tunnels that no other \
              node serves after about 31 seconds; restore a quorum",
@@ -77,26 +79,26 @@ pub fn condition(common: &RuntimeHandles) -> Option<Condition> {
     )))
 }
 
-const fn cause(obstacle: UnavailableReason) -> &'static str {
+const fn cause(obstacle: NoRideThroughReason) -> &'static str {
     match obstacle {
-        UnavailableReason::SwitchedOff => "[cluster] ride_through is false",
-        UnavailableReason::NotFinalized => "the last upgrade has not been finalized",
-        UnavailableReason::Expired => {
+        NoRideThroughReason::SwitchedOff => "[cluster] ride_through is false",
+        NoRideThroughReason::NotFinalized => "the last upgrade has not been finalized",
+        NoRideThroughReason::Expired => {
             "the outage has lasted longer than [cluster] isolation_limit or two hours"
         }
-        UnavailableReason::NoRoute => "it has no route to the LACs or to the core",
-        UnavailableReason::UpstreamOnly => {
+        NoRideThroughReason::NoRoute => "it has no route to the LACs or to the core",
+        NoRideThroughReason::UpstreamOnly => {
             "it gets no traffic from the core, which suggests that the other members are working"
         }
     }
 }
 
-fn forwarded(dataplane: &Dataplane) -> Forwarded {
+fn forwarded(dataplane: &Dataplane) -> ForwardedPacketCounts {
     let (fast, slow) = (
         dataplane.fast().map(|fast| fast.counted()).unwrap_or_default(),
         dataplane.totals(),
     );
-    Forwarded {
+    ForwardedPacketCounts {
         upstream: fast.up + slow.iter().map(|shard| shard.uplink).sum::<u64>(),
         downstream: fast.down + slow.iter().map(|shard| shard.downlink).sum::<u64>(),
     }

@@ -11,7 +11,7 @@ use holdfast_dataplane::ethernet::Vlan;
 use holdfast_io::netlink::{Link, Netlink, guard_ports};
 use holdfast_io::trunk::{Trunk, TrunkSockets};
 use holdfast_runtime::table::RuntimeHandles;
-use holdfast_runtime::table::indexes::pseudowires::{TrunkFaults, TrunkView};
+use holdfast_runtime::table::indexes::pseudowires::{ClusterTrunkFaults, TrunkFaults};
 use holdfast_telemetry::throttled;
 use tokio::time::MissedTickBehavior;
 
@@ -76,7 +76,7 @@ pub async fn run(common: RuntimeHandles) {
                 .into_iter()
                 .filter(|(node, _)| members.can_own(*node) && members.is_alive(*node))
         });
-        common.directory.circuits().set_trunks(TrunkView {
+        common.directory.circuits().set_trunks(ClusterTrunkFaults {
             own: watch.faults.clone(),
             others: others.collect(),
         });
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_port_is_refused_if_the_host_uses_it() {
+    fn whole_port_pseudowire_is_refused_if_the_host_uses_the_port() {
         let usable =
             |host: HostInterfaces| [false, true].map(|is_whole| host.usable("eth3", is_whole).is_ok());
         assert_eq!(usable(host(|_| {})), [true, true]);

@@ -4,23 +4,25 @@ use holdfast_cluster::records::{TunnelRow, TunnelState};
 use holdfast_cluster::{Initiator, NodeId, Table};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::api::{Target, TunnelInfo};
+use holdfast_management::api::{TunnelInfo, TunnelOrSessionId};
 use holdfast_protocol::TunnelId;
 use holdfast_telemetry::names;
 
 use crate::queries::search::FoundSession;
 
-pub(super) fn rows_after(table: &Table, after: Option<Target>, limit: usize) -> Vec<FoundSession> {
+pub(super) fn rows_after(table: &Table, after: Option<TunnelOrSessionId>, limit: usize) -> Vec<FoundSession> {
     let first = match after {
         None => None,
-        Some(Target::Tunnel(tunnel) | Target::Session(tunnel, _)) => Some(tunnel),
+        Some(TunnelOrSessionId::Tunnel(tunnel) | TunnelOrSessionId::Session(tunnel, _)) => Some(tunnel),
     };
     table
         .tunnels()
         .filter(|(id, _)| first.is_none_or(|first| *id >= first))
         .flat_map(|(id, entry)| entry.sessions().map(move |(session, row)| (id, session, row)))
         .filter(|(_, _, row)| SessionKind::of(row).is_listed())
-        .filter(|(id, session, _)| after.is_none_or(|after| Target::Session(*id, *session) > after))
+        .filter(|(id, session, _)| {
+            after.is_none_or(|after| TunnelOrSessionId::Session(*id, *session) > after)
+        })
         .take(limit)
         .map(|(id, session, row)| ((id, session), row.clone()))
         .collect()
@@ -41,8 +43,12 @@ pub(crate) fn list_sessions(shared: &NodeHandles, user: Option<&[u8]>) -> Vec<Fo
 }
 
 /// Returns the first `limit` sessions whose IDs follow `after`, sorted by ID.
-pub(crate) fn page_of(mut all: Vec<FoundSession>, after: Option<Target>, limit: usize) -> Vec<FoundSession> {
-    all.retain(|((tunnel, session), _)| Some(Target::Session(*tunnel, *session)) > after);
+pub(crate) fn page_of(
+    mut all: Vec<FoundSession>,
+    after: Option<TunnelOrSessionId>,
+    limit: usize,
+) -> Vec<FoundSession> {
+    all.retain(|((tunnel, session), _)| Some(TunnelOrSessionId::Session(*tunnel, *session)) > after);
     all.sort_unstable_by_key(|(ids, _)| *ids);
     all.truncate(limit);
     all

@@ -9,7 +9,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{PoolStatus, PrefixPoolStatus, RadiusStatus, ShardStatus, StateCount};
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::table::indexes::directory::Directory;
+use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_telemetry::metrics::Limit;
 
 use super::{NodeBackend, tunnel_state};
@@ -96,7 +96,7 @@ pub(super) struct StateCounts {
 }
 
 impl StateCounts {
-    pub(super) fn from_directory(directory: &Directory) -> Self {
+    pub(super) fn from_directory(directory: &TunnelSessionIndex) -> Self {
         let mut census = Self {
             tunnels: BTreeMap::new(),
             sessions: BTreeMap::new(),

@@ -8,7 +8,7 @@ use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_management::api::ClusterOperation;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::joining::{MembershipStep, MembershipView};
+use holdfast_runtime::members::joining::{MembershipSnapshot, NextMembershipChange};
 use tokio::time::sleep;
 
 use super::leader_commands;
@@ -39,8 +39,8 @@ pub async fn reconcile_membership(shared: Arc<NodeHandles>) {
             continue;
         };
         let order = match step {
-            MembershipStep::Add(node) => ClusterOperation::Add { node },
-            MembershipStep::Remove(node) => ClusterOperation::Remove { node },
+            NextMembershipChange::Add(node) => ClusterOperation::Add { node },
+            NextMembershipChange::Remove(node) => ClusterOperation::Remove { node },
         };
         let step = leader_commands::describe_command(order);
         match leader_commands::execute_on_leader(&shared, members, order).await {
@@ -64,12 +64,12 @@ pub async fn reconcile_membership(shared: Arc<NodeHandles>) {
     }
 }
 
-fn membership_view(shared: &NodeHandles, members: &Members) -> MembershipView {
+fn membership_view(shared: &NodeHandles, members: &Members) -> MembershipSnapshot {
     let config = shared.config.load();
     let listed = config.members.iter().map(|member| member.id);
     let differs = |node: &NodeId| members.agreements().has_other_members(*node);
     let group = members.group();
-    MembershipView {
+    MembershipSnapshot {
         me: config.node.id,
         leader: shared.table.published().status().leader_id,
         listed: listed.clone().collect(),

@@ -15,13 +15,13 @@ use holdfast_management::api::{
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::placement::plan_moves;
 use holdfast_runtime::peers::revocation::Revocation;
-use holdfast_runtime::table::ReplyTo;
+use holdfast_runtime::table::ProposalReplyTarget;
 use tokio::sync::oneshot;
 use tokio::time::{Duration, timeout};
 
 use super::{frozen, handover, leader_commands, rolling_restart, status};
 use crate::backend::ProcessState;
-use crate::recovery::promotion::Candidate;
+use crate::recovery::promotion::PromotionCandidate;
 
 /// How long to wait for the table to accept or reject a move.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,7 +45,7 @@ pub async fn execute(
         ClusterOperation::Show => 0,
         ClusterOperation::Promote { force } => {
             let (config, table) = (&shared.config.load_full(), &shared.table);
-            return Candidate {
+            return PromotionCandidate {
                 config,
                 members,
                 table,
@@ -231,7 +231,7 @@ fn require_member(shared: &NodeHandles, members: &Members, node: NodeId) -> Resu
 /// Proposes a move to the table, and waits for the result.
 pub(crate) async fn propose(shared: &NodeHandles, command: Move) -> Result<(), ApiError> {
     let (waiter, verdict) = oneshot::channel();
-    shared.table.propose(ReplyTo::Waiter(waiter), command);
+    shared.table.propose(ProposalReplyTarget::Waiter(waiter), command);
     match timeout(MOVE_TIMEOUT, verdict).await {
         Ok(Ok(Verdict::Accepted { .. })) => Ok(()),
         Ok(Ok(Verdict::Refused(refusal))) => Err(ApiError::new(ErrorCode::Unavailable, refusal.to_string())),

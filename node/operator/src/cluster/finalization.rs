@@ -21,13 +21,13 @@ use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{ApiError, ErrorCode, Finalized, PendingFinalization};
-use holdfast_monitoring::http::exposition::Exposition;
-use holdfast_runtime::table::ReplyTo;
+use holdfast_monitoring::http::exposition::MetricsPageBuilder;
+use holdfast_runtime::table::ProposalReplyTarget;
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use self::countdown::{Due, Obstacle, Report, Survey};
+use self::countdown::{AutoFinalizeTime, FinalizationBlocker, FinalizationPollResult, FinalizationReadiness};
 use self::stored::StoredCountdown;
 use super::member_rpc::{MemberRequest, MemberRpc};
 
@@ -49,18 +49,18 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// This node's state for finalizing an upgrade.
 #[derive(Debug)]
-pub struct Finalization {
-    state: Mutex<State>,
+pub struct UpgradeFinalizer {
+    state: Mutex<FinalizerState>,
     members: OnceLock<Weak<MemberRpc>>,
 }
 
 #[derive(Debug)]
-struct State {
+struct FinalizerState {
     stored: StoredCountdown,
-    last_survey: Option<Survey>,
+    last_survey: Option<FinalizationPollResult>,
 }
 
-impl Finalization {
+impl UpgradeFinalizer {
     /// Reads the stored countdown, and keeps `replica` from raising the table version too far.
     pub fn open(config: &Config, replica: &mut Replica) -> Self {
         let (node, table) = (&config.node, replica.table());
@@ -74,7 +74,7 @@ impl Finalization {
             false => VersionCeiling::At(ROLLBACK_VERSION),
         });
         Self {
-            state: Mutex::new(State {
+            state: Mutex::new(FinalizerState {
                 stored,
                 last_survey: None,
             }),
@@ -104,9 +104,9 @@ impl Finalization {
     }
 
     /// This node's answer in a survey.
-    pub(crate) async fn report(&self, shared: &NodeHandles) -> Report {
+    pub(crate) async fn report(&self, shared: &NodeHandles) -> FinalizationReadiness {
         let obstacle = own_obstacle(shared).await;
-        Report {
+        FinalizationReadiness {
             version: COMMAND_VERSION,
             remaining: self
                 .state()
@@ -121,8 +121,10 @@ impl Finalization {
     pub(crate) fn pending(&self, shared: &NodeHandles) -> Option<PendingFinalization> {
         let table_version = shared.table.published().version();
         let remaining = match self.state().last_survey {
-            Some(Ok(Due::In(time))) => Ok(time),
-            Some(Ok(Due::Never(node))) => Err(format!("[node] auto_finalize is \"never\" on node {node}")),
+            Some(Ok(AutoFinalizeTime::In(time))) => Ok(time),
+            Some(Ok(AutoFinalizeTime::Never(node))) => {
+                Err(format!("[node] auto_finalize is \"never\" on node {node}"))
+            }
             Some(Err(obstacle)) => Err(obstacle.to_string()),
             None => Err("this node has only just started".to_owned()),
         };
@@ -137,7 +139,7 @@ impl Finalization {
         })
     }
 
-    pub(crate) fn metrics(&self, out: &mut Exposition, shared: &NodeHandles) {
+    pub(crate) fn metrics(&self, out: &mut MetricsPageBuilder, shared: &NodeHandles) {
         let pending = self.pending(shared);
         let help = "1 while an upgrade is not finalized and can be rolled back.";
         out.gauge("finalization_pending", help, &[], u8::from(pending.is_some()));
@@ -161,7 +163,7 @@ impl Finalization {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, FinalizerState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -183,7 +185,7 @@ pub async fn run_countdown(all: Arc<MemberRpc>) {
     }
     while published.version() < COMMAND_VERSION {
         let survey = survey(&all).await;
-        if survey == Ok(Due::In(Duration::ZERO))
+        if survey == Ok(AutoFinalizeTime::In(Duration::ZERO))
             && published.leads()
             && let Err(error) = raise_table_version(shared, "auto_finalize").await
         {
@@ -209,7 +211,7 @@ pub async fn run_countdown(all: Arc<MemberRpc>) {
 }
 
 /// Queries every member, including witnesses and learners.
-async fn survey(all: &Arc<MemberRpc>) -> Survey {
+async fn survey(all: &Arc<MemberRpc>) -> FinalizationPollResult {
     let shared = &all.backend.shared;
     let group = || shared.members.iter().flat_map(|members| members.group().all());
     let mut nodes = std::collections::BTreeSet::from_iter(group());
@@ -220,11 +222,14 @@ async fn survey(all: &Arc<MemberRpc>) -> Survey {
         .collect();
     let mut answers = asking.join_all().await;
     let added_meanwhile = group().filter(|node| !nodes.contains(node));
-    answers.extend(added_meanwhile.map(|node| (node, Err(Obstacle::NoAnswer(node)))));
+    answers.extend(added_meanwhile.map(|node| (node, Err(FinalizationBlocker::NoAnswer(node)))));
     countdown::evaluate(answers)
 }
 
-async fn query_member(all: Arc<MemberRpc>, node: NodeId) -> (NodeId, Result<Report, Obstacle>) {
+async fn query_member(
+    all: Arc<MemberRpc>,
+    node: NodeId,
+) -> (NodeId, Result<FinalizationReadiness, FinalizationBlocker>) {
     // An older release does not support this query, but sends its version when it connects.
     let peers = all
         .backend
@@ -240,35 +245,37 @@ async fn query_member(all: Arc<MemberRpc>, node: NodeId) -> (NodeId, Result<Repo
         .and_then(|peer| peer.hello)
         .is_some_and(|hello| hello.newest_version < COMMAND_VERSION)
     {
-        return (node, Err(Obstacle::OlderRelease(node)));
+        return (node, Err(FinalizationBlocker::OlderRelease(node)));
     }
     let answer = all.ask(Some(node), MemberRequest::Finalization).await;
-    (node, answer.map_err(|_| Obstacle::NoAnswer(node)))
+    (node, answer.map_err(|_| FinalizationBlocker::NoAnswer(node)))
 }
 
-async fn own_obstacle(shared: &NodeHandles) -> Option<Obstacle> {
+async fn own_obstacle(shared: &NodeHandles) -> Option<FinalizationBlocker> {
     let (published, members) = (shared.table.published(), shared.members.as_ref());
     // Never finalize with a failed session table, because that failure is a reason to roll back.
     let is_working = timeout(TABLE_TIMEOUT, shared.table.peek(|_| ())).await == Ok(Some(()));
     if shared.engine.gate.closing.load(Relaxed) || members.is_some_and(|members| members.is_any_stopping()) {
-        return Some(Obstacle::MemberStopping);
+        return Some(FinalizationBlocker::MemberStopping);
     }
     if !is_working
         || published.status().leader_id == NodeId::NONE
         || members.is_some_and(|members| members.is_lonely())
     {
-        return Some(Obstacle::NotInSync(published.me()));
+        return Some(FinalizationBlocker::NotInSync(published.me()));
     }
     // After a downgrade of the package, the newer process keeps running until its turn to restart, or
     // indefinitely if the older release rejects a configuration key.
     let is_replaced =
         std::env::current_exe().is_ok_and(|path| path.to_string_lossy().ends_with(" (deleted)"));
-    is_replaced.then_some(Obstacle::BinaryReplaced(published.me()))
+    is_replaced.then_some(FinalizationBlocker::BinaryReplaced(published.me()))
 }
 
 async fn raise_table_version(shared: &NodeHandles, cause: &str) -> Result<(), ApiError> {
     let (version, (waiter, verdict)) = (COMMAND_VERSION, oneshot::channel());
-    shared.table.propose(ReplyTo::Waiter(waiter), Raise { version });
+    shared
+        .table
+        .propose(ProposalReplyTarget::Waiter(waiter), Raise { version });
     let Ok(Ok(Verdict::Accepted { .. })) = timeout(COMMIT_TIMEOUT, verdict).await else {
         let text = "the finalization was not confirmed in time, but may still take effect; do not roll back until \
                     \"holdfast status\" on the leader shows the outcome";

@@ -8,13 +8,13 @@ use holdfast_cluster::liveness::Health;
 use holdfast_cluster::{Initiator, NodeId};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_management::api::{
-    ApiError, Condition, ConditionCode, ErrorCode, NodeStatus, TableFailure, Target, TunnelInfo,
+    ApiError, Condition, ConditionCode, ErrorCode, NodeStatus, TableFailure, TunnelInfo, TunnelOrSessionId,
 };
-use holdfast_monitoring::http::exposition::Exposition;
+use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::watchers::frozen::text;
 use holdfast_protocol::{Group, TunnelId};
 use holdfast_runtime::table::RuntimeHandles;
-use holdfast_runtime::table::indexes::directory::TunnelFacts;
+use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 use holdfast_telemetry::names;
 
 use crate::ProcessState;
@@ -44,7 +44,7 @@ pub(crate) fn refuse_if_frozen(common: &RuntimeHandles) -> Result<(), ApiError> 
 }
 
 /// The tunnels in the order of their IDs, each with its number of sessions.
-pub(crate) fn tunnels(common: &RuntimeHandles) -> Vec<(TunnelId, TunnelFacts, u64)> {
+pub(crate) fn tunnels(common: &RuntimeHandles) -> Vec<(TunnelId, TunnelIndexEntry, u64)> {
     let mut all = BTreeMap::new();
     common
         .directory
@@ -56,9 +56,13 @@ pub(crate) fn tunnels(common: &RuntimeHandles) -> Vec<(TunnelId, TunnelFacts, u6
 }
 
 /// One page of `holdfast tunnels`. The directory lacks the peer's vendor name and receive window.
-pub(crate) fn tunnel_infos(shared: &NodeHandles, after: Option<Target>, limit: usize) -> Vec<TunnelInfo> {
+pub(crate) fn tunnel_infos(
+    shared: &NodeHandles,
+    after: Option<TunnelOrSessionId>,
+    limit: usize,
+) -> Vec<TunnelInfo> {
     let published = shared.table.published();
-    let info = |(id, facts, sessions): (TunnelId, TunnelFacts, u64)| TunnelInfo {
+    let info = |(id, facts, sessions): (TunnelId, TunnelIndexEntry, u64)| TunnelInfo {
         tunnel_id: id.get(),
         peer_tunnel_id: facts.peer_tunnel,
         version: if facts.is_v3 { 3 } else { 2 },
@@ -88,7 +92,7 @@ pub(crate) fn tunnel_infos(shared: &NodeHandles, after: Option<Target>, limit: u
     };
     let rest = tunnels(shared)
         .into_iter()
-        .filter(|(id, ..)| Some(Target::Tunnel(*id)) > after);
+        .filter(|(id, ..)| Some(TunnelOrSessionId::Tunnel(*id)) > after);
     rest.take(limit).map(info).collect()
 }
 
@@ -137,7 +141,7 @@ pub(crate) fn mark_frozen_members(common: &RuntimeHandles, nodes: &mut [NodeStat
 }
 
 /// Adds the metrics about a failure of the session table. They are 0 if `failure` is `None`.
-pub fn metrics(out: &mut Exposition, failure: Option<&TableFailure>) {
+pub fn metrics(out: &mut MetricsPageBuilder, failure: Option<&TableFailure>) {
     let help = "1 if the session table has stopped after a panic or a disk error.";
     out.gauge("table_failed", help, &[], u8::from(failure.is_some()));
     let help = "Index of the Raft log entry at which the session table panicked; 0 if there is none.";

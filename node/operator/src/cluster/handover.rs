@@ -16,13 +16,13 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_lns::handover::{FINISH_TIMEOUT, Handover, Phase, TRANSFER_TIMEOUT};
+use holdfast_lns::handover::{FINISH_TIMEOUT, HandoverPhase, HandoverProgress, TRANSFER_TIMEOUT};
 use holdfast_management::api::{ApiError, ClusterOperation, ClusterStatus, ErrorCode};
 use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::handover::{HandoverMessage, HandoverRequest};
 use holdfast_runtime::peers::Frame;
-use holdfast_runtime::table::ReplyTo;
+use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;
 use tokio::time::{Instant, sleep};
 
@@ -243,14 +243,14 @@ pub async fn hand_over_while_unfit(shared: Arc<NodeHandles>) {
 /// they have moved, or when the handover has failed.
 async fn hand_over(shared: &NodeHandles, wanted: PlannedOwners) {
     let Some(members) = &shared.members else { return };
-    let claims = ClaimedGroups::new(shared, wanted.keys().copied());
+    let claims = GroupHandoverGuard::new(shared, wanted.keys().copied());
     if claims.groups.is_empty() {
         return;
     }
     let published = shared.table.published();
     let is_here = |group| published.owner(group) == published.me();
     let is_under_way = |group| shared.engine.gate.departures.has_under_way(group);
-    let mut handover = Handover::new(clock::since_boot(), claims.groups.iter().copied());
+    let mut handover = HandoverProgress::new(clock::since_boot(), claims.groups.iter().copied());
     let mut proposed = Duration::ZERO;
     let mut due: Vec<Group> = Vec::new();
     loop {
@@ -305,7 +305,7 @@ fn propose_moves(
         // No reply is needed: the caller sees the result in the table.
         shared
             .table
-            .propose(ReplyTo::Nobody, Move { groups, to: to.get() });
+            .propose(ProposalReplyTarget::Nobody, Move { groups, to: to.get() });
     }
     true
 }
@@ -347,12 +347,12 @@ fn report_handover_result(shared: &NodeHandles, gone: usize, kept: usize) {
 
 /// The groups that one task is handing over. Dropping it releases the claims, whether or not the groups have
 /// moved.
-struct ClaimedGroups<'a> {
+struct GroupHandoverGuard<'a> {
     shared: &'a NodeHandles,
     groups: Vec<Group>,
 }
 
-impl<'a> ClaimedGroups<'a> {
+impl<'a> GroupHandoverGuard<'a> {
     fn new(shared: &'a NodeHandles, groups: impl Iterator<Item = Group>) -> Self {
         let published = shared.table.published();
         let is_here = |group: &Group| published.owner(*group) == published.me();
@@ -363,14 +363,14 @@ impl<'a> ClaimedGroups<'a> {
         }
     }
 
-    fn set_phases(&self, phases: impl Iterator<Item = (Group, Phase)>) {
+    fn set_phases(&self, phases: impl Iterator<Item = (Group, HandoverPhase)>) {
         for (group, phase) in phases {
             self.shared.engine.gate.departures.set_phase(group, phase);
         }
     }
 }
 
-impl Drop for ClaimedGroups<'_> {
+impl Drop for GroupHandoverGuard<'_> {
     fn drop(&mut self) {
         for group in &self.groups {
             self.shared.engine.gate.departures.release(*group);

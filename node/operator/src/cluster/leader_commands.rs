@@ -9,7 +9,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::leader_commands::{
-    LeaderMessage, LeaderReply, LeaderRequest, Outcome, QueuedRequest,
+    LeaderCommandOutcome, LeaderMessage, LeaderReply, LeaderRequest, QueuedRequest,
 };
 use holdfast_runtime::peers::Frame;
 use holdfast_telemetry::metrics::{Counter, Metrics};
@@ -49,8 +49,8 @@ pub async fn execute_on_leader(
             forward_to_leader(members, leader, order, until).await?
         };
         match outcome {
-            Outcome::Done { groups_moved } => return Ok(moved + groups_moved),
-            Outcome::HandedOver { groups_moved } => moved += groups_moved,
+            LeaderCommandOutcome::Done { groups_moved } => return Ok(moved + groups_moved),
+            LeaderCommandOutcome::HandedOver { groups_moved } => moved += groups_moved,
         }
     }
     Err(ApiError::new(
@@ -103,7 +103,7 @@ async fn execute_forwarded(
     members: &Members,
     order: ClusterOperation,
     until: Instant,
-) -> Result<Outcome, ApiError> {
+) -> Result<LeaderCommandOutcome, ApiError> {
     let is_for_leader = matches!(
         order,
         ClusterOperation::Add { .. } | ClusterOperation::Remove { .. } | ClusterOperation::TakeTurn { .. }
@@ -138,18 +138,18 @@ async fn execute(
     members: &Members,
     order: ClusterOperation,
     until: Instant,
-) -> Result<Outcome, ApiError> {
+) -> Result<LeaderCommandOutcome, ApiError> {
     match order {
         ClusterOperation::Add { node } => {
             membership::add(shared, members, node, until).await?;
-            Ok(Outcome::Done { groups_moved: 0 })
+            Ok(LeaderCommandOutcome::Done { groups_moved: 0 })
         }
         ClusterOperation::Remove { node } => membership::remove(shared, members, node, until).await,
         ClusterOperation::TakeTurn { node } => {
             rolling_restart::grant_lock(shared, members, node)?;
-            Ok(Outcome::Done { groups_moved: 0 })
+            Ok(LeaderCommandOutcome::Done { groups_moved: 0 })
         }
-        _ => Ok(Outcome::Done { groups_moved: 0 }),
+        _ => Ok(LeaderCommandOutcome::Done { groups_moved: 0 }),
     }
 }
 
@@ -175,7 +175,7 @@ pub(crate) async fn forward_to_leader(
     leader: NodeId,
     order: ClusterOperation,
     until: Instant,
-) -> Result<Outcome, ApiError> {
+) -> Result<LeaderCommandOutcome, ApiError> {
     let (token, answer) = members.leader_orders().expect();
     let remaining = until.saturating_duration_since(Instant::now()).as_millis();
     let asked = LeaderRequest {

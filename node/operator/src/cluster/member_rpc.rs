@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_management::api::{ApiError, Backend, ClusterOperation, Condition, ErrorCode, WorstLine};
-use holdfast_runtime::members::topics::{Listener, Topic};
+use holdfast_management::api::{ApiBackend, ApiError, ClusterOperation, Condition, ErrorCode, WorstLine};
+use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::peers::Frame;
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -160,9 +160,12 @@ impl MemberRpc {
             .flat_map(|members| members.peers().connected())
         {
             let (all, question) = (self.clone(), question.clone());
-            others.spawn(async move { all.ask::<Vec<quality::RankedLine>>(Some(node), question).await });
+            others.spawn(async move {
+                all.ask::<Vec<quality::SessionQualityRank>>(Some(node), question)
+                    .await
+            });
         }
-        let mut named: Vec<quality::RankedLine> = self.ask(None, question).await?;
+        let mut named: Vec<quality::SessionQualityRank> = self.ask(None, question).await?;
         named.extend(others.join_all().await.into_iter().flatten().flatten());
         Ok(quality::worst(shared, &process.quality, named).await)
     }
@@ -214,7 +217,7 @@ impl MemberRpc {
         let question = serde_json::from_slice(question).map_err(internal);
         self.runtime.spawn(async move {
             if let Ok(MemberRequest::Reload { operator } | MemberRequest::Shutdown { operator, .. }) = &question {
-                let operator = Escaped(operator.as_bytes());
+                let operator = EscapedText(operator.as_bytes());
                 tracing::info!(target: LOG_TARGET, %operator, through = from.get(), "an operator sent a command through another member");
             }
             let answer = json!(async { handle_request(backend.clone(), question?).await }.await).to_string();
@@ -229,7 +232,7 @@ impl MemberRpc {
     }
 }
 
-impl Listener for MemberRpc {
+impl TopicListener for MemberRpc {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         let Some(([kind, number @ ..], body)) = message.split_first_chunk::<9>() else {
             return;

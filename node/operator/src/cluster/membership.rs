@@ -12,7 +12,7 @@ use holdfast_cluster::{NodeId, Replica};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::leader_commands::Outcome;
+use holdfast_runtime::members::leader_commands::LeaderCommandOutcome;
 use holdfast_runtime::members::placement::check_removal;
 use holdfast_runtime::table::TableHandle;
 use tokio::time::{Instant, sleep};
@@ -87,7 +87,7 @@ pub async fn remove(
     members: &Members,
     node: NodeId,
     given_up: Instant,
-) -> Result<Outcome, ApiError> {
+) -> Result<LeaderCommandOutcome, ApiError> {
     let group = members.group();
     if !group.contains(node) {
         let text = format!("node {node} is not a member");
@@ -97,7 +97,7 @@ pub async fn remove(
     let moved = move_groups(shared, members, ClusterOperation::Remove { node }).await?;
     if node == shared.config.load().node.id {
         return match transfer_leadership(shared).await {
-            Some(_) => Ok(Outcome::HandedOver { groups_moved: moved }),
+            Some(_) => Ok(LeaderCommandOutcome::HandedOver { groups_moved: moved }),
             None => Err(ApiError::new(
                 ErrorCode::NotAllowed,
                 "cannot remove the leader: its tunnel groups were handed over, but no other node took over \
@@ -110,7 +110,7 @@ pub async fn remove(
         !group.contains(node)
     })
     .await?;
-    Ok(Outcome::Done { groups_moved: moved })
+    Ok(LeaderCommandOutcome::Done { groups_moved: moved })
 }
 
 /// If this node is the leader, transfers the leadership to the voter with the most complete log. Returns the

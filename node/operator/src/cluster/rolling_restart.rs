@@ -11,7 +11,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::reclaim::{Reclaim, ShareAmong};
+use holdfast_runtime::members::reclaim::{RebalanceScope, TunnelGroupReclaimer};
 use tokio::time::{Instant, sleep};
 
 use super::handover::failback::{move_share, next_request};
@@ -158,10 +158,10 @@ async fn take_share_as(shared: &NodeHandles, members: &Members, is_new: bool) {
     let config = shared.config.load_full();
     let (node, folder) = (config.node.id, &config.node.data_dir);
     let among = match is_new {
-        true => ShareAmong::AllMembers,
-        false => ShareAmong::FitMembers,
+        true => RebalanceScope::AllMembers,
+        false => RebalanceScope::FitMembers,
     };
-    let mut reclaim = Reclaim::rejoin(clock::since_boot(), among, config.is_automatic());
+    let mut reclaim = TunnelGroupReclaimer::rejoin(clock::since_boot(), among, config.is_automatic());
     while let Some(among) = next_request(shared, members, &mut reclaim, None).await {
         let moved = match members.is_witness(node) {
             true => Ok(0),

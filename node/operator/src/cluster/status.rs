@@ -22,7 +22,7 @@ use holdfast_runtime::peers::{PeerStatus, credentials};
 
 use super::frozen;
 use crate::backend::ProcessState;
-use crate::queries::conditions::{self, Scope};
+use crate::queries::conditions::{self, ProblemScope};
 
 /// State of a member that answers.
 const ALIVE: &str = "alive";
@@ -96,7 +96,7 @@ pub async fn show(
         let texts = node.disagreements.iter();
         texts.map(|text| Code::MemberDisagrees.about(node.id, text))
     }));
-    process.onsets.stamp(Scope::Cluster, &mut conditions);
+    process.onsets.stamp(ProblemScope::Cluster, &mut conditions);
     Ok(ClusterStatus {
         cluster_id: config
             .cluster

@@ -8,7 +8,7 @@ use holdfast_cluster::limits::L2TPV3_FROM;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_runtime::members::{Members, trunks};
-use holdfast_runtime::table::indexes::pseudowires::CircuitStatus;
+use holdfast_runtime::table::indexes::pseudowires::PseudowireState;
 use holdfast_runtime::table::thread::trunk_moves;
 use holdfast_telemetry::metrics::Counter;
 use tokio::time::sleep;
@@ -38,7 +38,7 @@ pub async fn report(shared: Arc<NodeHandles>) {
             .filter(|_| shared.table.published().version() >= L2TPV3_FROM);
         let state = (view.own.clone(), members.map(Members::alive));
         let is_full = now >= repeat_at || state != reported;
-        let is_here = |status: &CircuitStatus| {
+        let is_here = |status: &PseudowireState| {
             status
                 .sessions
                 .last()

@@ -11,15 +11,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_aaa::coa::acl_merge::ReplacedScopes;
+use holdfast_aaa::coa::acl_merge::ReplacedFilterScopes;
 use holdfast_aaa::coa::{
     CoaAction, CoaDropReason, ErrorCause, NakReason, Request, Server, SessionSelector, change,
     immutable_attributes, server, session_match,
 };
 use holdfast_aaa::radius::attribute_results::AttributeResult;
-use holdfast_aaa::radius::items::Item;
+use holdfast_aaa::radius::items::ClassifiedAttribute;
 use holdfast_aaa::radius::request::NasIdentity;
-use holdfast_aaa::radius::service::Context;
+use holdfast_aaa::radius::service::AttributeContext;
 use holdfast_cluster::limits::{EXPIRY_FROM, ORDERS_FROM};
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::radius_attributes::dictionary::attribute;
@@ -30,13 +30,13 @@ use holdfast_control::engine::session_commands;
 use holdfast_io::clock;
 use holdfast_io::coa_socket::{CoaSocket, Datagram};
 use holdfast_lns::coa_replay::REPLAY_HISTORY_MAX;
-use holdfast_lns::rows::session_kind::{Leg, SessionKind};
+use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use holdfast_lns::rows::{expiry, grant_row};
-use holdfast_lns::session_change::Change;
+use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::switching::relayed_avps;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::members::remote_session_commands::{Outcome, RemoteCommand};
-use holdfast_telemetry::logging::Escaped;
+use holdfast_runtime::members::remote_session_commands::{RemoteCommandOutcome, RemoteSessionCommand};
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 use tokio::sync::{Semaphore, mpsc};
@@ -73,7 +73,7 @@ pub fn start(shared: &Arc<NodeHandles>, sockets: Vec<CoaSocket>) -> Vec<JoinHand
     ] {
         metrics.set_limit(limit, bound as u64);
     }
-    let listener = Rc::new(Listener {
+    let listener = Rc::new(CoaListener {
         shared: shared.clone(),
         server: RefCell::default(),
         room: Arc::new(Semaphore::new(REQUESTS_MAX)),
@@ -87,7 +87,7 @@ pub fn start(shared: &Arc<NodeHandles>, sockets: Vec<CoaSocket>) -> Vec<JoinHand
 }
 
 /// The state that all CoA sockets share.
-struct Listener {
+struct CoaListener {
     shared: Arc<NodeHandles>,
     server: RefCell<Server>,
     room: Arc<Semaphore>,
@@ -127,7 +127,7 @@ async fn execute_forwarded_requests(shared: Arc<NodeHandles>) {
     }
 }
 
-async fn listen(listener: Rc<Listener>, mut socket: CoaSocket) {
+async fn listen(listener: Rc<CoaListener>, mut socket: CoaSocket) {
     let (answers, mut ready) = mpsc::channel::<QueuedReply>(REQUESTS_MAX);
     loop {
         tokio::select! {
@@ -149,7 +149,7 @@ async fn listen(listener: Rc<Listener>, mut socket: CoaSocket) {
     }
 }
 
-impl Listener {
+impl CoaListener {
     /// Handles a datagram, and returns the reply if it is available immediately. Otherwise the reply arrives
     /// later through `answers`, or the datagram is dropped.
     fn on_datagram(
@@ -245,7 +245,7 @@ impl Listener {
             false => "CoA-Request",
         };
         let user = request.packet().first(attribute::USER_NAME).map(|a| a.value);
-        let user = Escaped(user.unwrap_or_default());
+        let user = EscapedText(user.unwrap_or_default());
         let (reply, why) = match outcome {
             Ok(()) => (Some(Ok(())), String::new()),
             Err(RequestError::Refused(refusal)) => {
@@ -282,10 +282,17 @@ type MatchedSession = (SessionIds, Arc<SessionRow>);
 fn parse_requested_change<'r>(
     shared: &NodeHandles,
     request: &'r Request,
-) -> Result<(Change, ReplacedScopes, Vec<Item<'r>>), NakReason> {
+) -> Result<
+    (
+        SessionSettingsChange,
+        ReplacedFilterScopes,
+        Vec<ClassifiedAttribute<'r>>,
+    ),
+    NakReason,
+> {
     let packet = request.packet();
     let (config, policies) = (shared.config.load(), shared.engine.subscribers.policies.load());
-    let context = Context {
+    let context = AttributeContext {
         policies: &policies,
         settings: &config.aaa.attributes,
         time: shared.engine.wall_time(),
@@ -312,7 +319,7 @@ fn report_attribute_findings(shared: &NodeHandles, request: &Request, findings: 
 fn check_unchangeable_attributes(
     shared: &NodeHandles,
     request: &Request,
-    repeated: &[Item<'_>],
+    repeated: &[ClassifiedAttribute<'_>],
     has_effect: bool,
     found: &[MatchedSession],
 ) -> Result<(), NakReason> {
@@ -402,8 +409,12 @@ fn plan(
     shared: &NodeHandles,
     request: &Request,
     found: Vec<MatchedSession>,
-    (mut change, replaced, repeated): (Change, ReplacedScopes, Vec<Item<'_>>),
-) -> Result<(Vec<MatchedSession>, Change), NakReason> {
+    (mut change, replaced, repeated): (
+        SessionSettingsChange,
+        ReplacedFilterScopes,
+        Vec<ClassifiedAttribute<'_>>,
+    ),
+) -> Result<(Vec<MatchedSession>, SessionSettingsChange), NakReason> {
     let end = request.is_disconnect();
     let has_effect = end || !change.is_empty();
     let most = if end { SESSIONS_MAX } else { 1 };
@@ -428,8 +439,8 @@ fn plan(
         SessionKind::Terminated
         | SessionKind::Site(_)
         | SessionKind::Ethernet
-        | SessionKind::Switched(Leg::Outbound(_)) => true,
-        SessionKind::Switched(Leg::Inbound(_)) => relayed_avps::can_apply(&change),
+        | SessionKind::Switched(SwitchedCallLeg::Outbound(_)) => true,
+        SessionKind::Switched(SwitchedCallLeg::Inbound(_)) => relayed_avps::can_apply(&change),
     };
     if !end && !found.iter().all(|(_, row)| can_apply(row)) {
         let why =
@@ -457,7 +468,7 @@ fn plan(
 }
 
 /// Converts an expiry date to a session timeout while the table cannot store dates.
-fn make_expiry_storable(shared: &NodeHandles, change: &mut Change, row: &SessionRow) {
+fn make_expiry_storable(shared: &NodeHandles, change: &mut SessionSettingsChange, row: &SessionRow) {
     if shared.table.published().version() < EXPIRY_FROM
         && let Some(date) = change.expires_unix_s.take()
     {
@@ -499,13 +510,13 @@ async fn send_to_owners_and_wait(
     shared: &NodeHandles,
     request: &mut Request,
     found: &[MatchedSession],
-    change: &Change,
+    change: &SessionSettingsChange,
     until: Instant,
 ) -> Result<(), RequestError> {
     let end = request.is_disconnect();
     let mut waiting = Vec::new();
     for (ids, row) in found {
-        let order = RemoteCommand::new(*ids, row, change.clone(), end);
+        let order = RemoteSessionCommand::new(*ids, row, change.clone(), end);
         waiting.push((*ids, row, order));
     }
     let mut next = Instant::now();
@@ -513,13 +524,13 @@ async fn send_to_owners_and_wait(
         let mut still = Vec::new();
         for (ids, row, order) in waiting {
             match session_commands::outcome(&shared.engine, &order) {
-                Some(Outcome::Done) => log(ids, row, end),
-                Some(Outcome::Gone) if has_expired(shared, row, change) => log(ids, row, end),
-                Some(Outcome::Gone) => {
+                Some(RemoteCommandOutcome::Done) => log(ids, row, end),
+                Some(RemoteCommandOutcome::Gone) if has_expired(shared, row, change) => log(ids, row, end),
+                Some(RemoteCommandOutcome::Gone) => {
                     let why = "the session ended before the change was applied";
                     return Err(NakReason::new(ErrorCause::SessionContextNotFound, why).into());
                 }
-                Some(Outcome::Outdated) => {
+                Some(RemoteCommandOutcome::Outdated) => {
                     shared.metrics.count(Counter::CoaReplayed);
                     let why = format!(
                         "the request is older than the last {REPLAY_HISTORY_MAX} requests applied to the \
@@ -551,7 +562,7 @@ async fn send_to_owners_and_wait(
 }
 
 /// Whether the change sets a Session-Timeout or expiry date that has passed, and so ends the session at once.
-fn has_expired(shared: &NodeHandles, row: &SessionRow, change: &Change) -> bool {
+fn has_expired(shared: &NodeHandles, row: &SessionRow, change: &SessionSettingsChange) -> bool {
     let lasted = row
         .ppp
         .as_ref()
@@ -564,7 +575,7 @@ fn has_expired(shared: &NodeHandles, row: &SessionRow, change: &Change) -> bool 
 }
 
 fn log((tunnel, session): SessionIds, row: &SessionRow, end: bool) {
-    let user = Escaped(row.user().unwrap_or_default());
+    let user = EscapedText(row.user().unwrap_or_default());
     let (what, request) = match end {
         true => ("ended", "Disconnect-Request"),
         false => ("changed", "CoA-Request"),

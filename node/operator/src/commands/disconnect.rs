@@ -9,11 +9,11 @@ use std::time::Duration;
 use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::session_commands;
-use holdfast_lns::session_change::Change;
-use holdfast_management::api::{ApiError, ErrorCode, Target};
+use holdfast_lns::session_change::SessionSettingsChange;
+use holdfast_management::api::{ApiError, ErrorCode, TunnelOrSessionId};
 use holdfast_protocol::{SessionId, TunnelId};
 use holdfast_runtime::members::relay_codec;
-use holdfast_runtime::members::remote_session_commands::RemoteCommand;
+use holdfast_runtime::members::remote_session_commands::RemoteSessionCommand;
 use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
 use holdfast_runtime::peers::Frame;
 use tokio::time::{Instant, sleep};
@@ -32,17 +32,17 @@ const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// The owner did not act in time.
-pub async fn execute(shared: &NodeHandles, target: Target) -> Result<(), ApiError> {
+pub async fn execute(shared: &NodeHandles, target: TunnelOrSessionId) -> Result<(), ApiError> {
     let (tunnel, session) = match target {
-        Target::Tunnel(tunnel) => (tunnel, None),
-        Target::Session(tunnel, session) => (tunnel, Some(session)),
+        TunnelOrSessionId::Tunnel(tunnel) => (tunnel, None),
+        TunnelOrSessionId::Session(tunnel, session) => (tunnel, Some(session)),
     };
     let end = session.map(|session| {
         let row = shared.directory.session(tunnel, session)?.row;
-        Some(RemoteCommand::new(
+        Some(RemoteSessionCommand::new(
             (tunnel, session),
             &row,
-            Change::default(),
+            SessionSettingsChange::default(),
             true,
         ))
     });

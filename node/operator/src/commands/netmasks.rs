@@ -16,7 +16,7 @@ use holdfast_config::NetmaskRoutes;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{ApiError, Condition, ConditionCode, ErrorCode};
-use holdfast_runtime::table::ReplyTo;
+use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_runtime::table::indexes::netmasks::key;
 use holdfast_telemetry::metrics::Limit;
 use ipnet::Ipv4Net;
@@ -190,7 +190,9 @@ fn can_store(shared: &NodeHandles) -> bool {
 
 async fn commit(shared: &NodeHandles, command: ExtendedCommand) -> bool {
     let (waiter, verdict) = oneshot::channel();
-    shared.table.propose_extended(ReplyTo::Waiter(waiter), command);
+    shared
+        .table
+        .propose_extended(ProposalReplyTarget::Waiter(waiter), command);
     matches!(
         timeout(COMMIT_TIMEOUT, verdict).await,
         Ok(Ok(Verdict::Accepted { .. }))

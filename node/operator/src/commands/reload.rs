@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use holdfast_aaa::address_conflict::UserNameMatcher;
-use holdfast_aaa::filters::Scope;
+use holdfast_aaa::filters::FilterScope;
 use holdfast_aaa::radius::client::Settings;
 use holdfast_aaa::{Filters, LocalUsers, Policies};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::SessionRow;
-use holdfast_config::{Config, MemberConfig, Reload};
+use holdfast_config::{Config, MemberConfig, ReloadDiff};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::admission_limits;
 use holdfast_io::xdp;
@@ -19,7 +19,7 @@ use holdfast_management::api::ReloadReport;
 use holdfast_monitoring::watchers::version_check;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::forwarding::route_sync::PoolNetworks;
-use holdfast_telemetry::logging::{Escaped, LogControl};
+use holdfast_telemetry::logging::{EscapedText, LogLevelHandle};
 use holdfast_telemetry::metrics::Counter;
 
 const LOG_TARGET: &str = "holdfast::operator::reload";
@@ -33,14 +33,14 @@ const LOG_TARGET: &str = "holdfast::operator::reload";
 pub fn apply(
     shared: &NodeHandles,
     filters: &ArcSwap<Filters>,
-    log: &LogControl,
+    log: &LogLevelHandle,
     file: &Config,
 ) -> Result<ReloadReport, String> {
-    let Reload {
+    let ReloadDiff {
         config,
         mut applied,
         mut needs_restart,
-    } = Reload::between(&shared.config.load(), file);
+    } = ReloadDiff::between(&shared.config.load(), file);
     if let Some(members) = &shared.members {
         let own = config.node.id;
         let group = members.group();
@@ -191,7 +191,7 @@ fn filter_in_use(shared: &NodeHandles, config: &Config) -> Option<String> {
         let mut names = service
             .filters
             .iter()
-            .filter_map(|name| Scope::resolve(name, |name| known.contains(name)));
+            .filter_map(|name| FilterScope::resolve(name, |name| known.contains(name)));
         names
             .find(|(name, _)| gone.contains(name))
             .map(|(name, _)| name.to_owned())
@@ -204,7 +204,7 @@ fn filter_in_use(shared: &NodeHandles, config: &Config) -> Option<String> {
     Some(format!(
         "filter: [[filter]] \"{name}\" was removed, but sessions still use it, for example that of user \
          \"{}\": keep the filter until no session uses it (rules = [] permits everything)",
-        Escaped(row.user().unwrap_or_default())
+        EscapedText(row.user().unwrap_or_default())
     ))
 }
 

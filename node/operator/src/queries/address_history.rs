@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{HolderReport, Tenure};
-use holdfast_monitoring::history::{Reader, Record};
+use holdfast_monitoring::history::{CallRecord, HistoryReader};
 use holdfast_telemetry::names;
 use ipnet::IpNet;
 
@@ -14,7 +14,7 @@ const HOLDERS_MAX: usize = 100;
 
 /// Collects the sessions that had the address before, at and after the requested time.
 #[derive(Debug)]
-struct Search {
+struct AddressHolderSearch {
     address: IpAddr,
     report: HolderReport,
     /// The longest matching prefix length among the holders found so far. Only the longest match receives the
@@ -25,18 +25,18 @@ struct Search {
 /// Searches the current sessions and the history. Blocks.
 pub fn find(
     shared: &NodeHandles,
-    history: &Reader,
+    history: &HistoryReader,
     address: IpAddr,
     at_unix_s: u64,
 ) -> std::io::Result<HolderReport> {
     let (published, now) = (shared.table.published(), clock::unix());
-    let mut search = Search::new(address.to_canonical(), at_unix_s, now.as_secs());
+    let mut search = AddressHolderSearch::new(address.to_canonical(), at_unix_s, now.as_secs());
     for ((tunnel, _), row) in shared
         .directory
         .select(usize::MAX, |_, facts| facts.row.is_open())
     {
         let row = shared.directory.netmasks().effective(&row);
-        let mut record = Record::of_session(&row, None, published.table_ms(), published.elapsed_ms());
+        let mut record = CallRecord::of_session(&row, None, published.table_ms(), published.elapsed_ms());
         record.over_ms = now.as_millis() as u64;
         if search.network(&record).is_some() {
             record.lac = shared
@@ -53,7 +53,7 @@ pub fn find(
     Ok(search.report)
 }
 
-impl Search {
+impl AddressHolderSearch {
     fn new(address: IpAddr, at_unix_s: u64, now_unix_s: u64) -> Self {
         let report = HolderReport {
             now_unix_s,
@@ -67,7 +67,7 @@ impl Search {
         }
     }
 
-    fn network(&self, record: &Record) -> Option<IpNet> {
+    fn network(&self, record: &CallRecord) -> Option<IpNet> {
         let containing = record
             .networks()
             .filter(|network| network.contains(&self.address));
@@ -76,7 +76,7 @@ impl Search {
             .filter(|_| record.was_online())
     }
 
-    fn add(&mut self, record: &Record, is_online: bool) {
+    fn add(&mut self, record: &CallRecord, is_online: bool) {
         let Some(network) = self.network(record) else {
             return;
         };
@@ -111,7 +111,7 @@ impl Search {
     }
 }
 
-fn holding_period(record: &Record, network: IpNet, is_online: bool) -> Tenure {
+fn holding_period(record: &CallRecord, network: IpNet, is_online: bool) -> Tenure {
     Tenure {
         user: names::text(&record.user),
         site: record.site.clone(),
@@ -130,20 +130,20 @@ fn holding_period(record: &Record, network: IpNet, is_online: bool) -> Tenure {
 mod tests {
     use super::*;
 
-    fn call(user: &str, network: &[u8], from_s: u64, until_s: u64) -> Record {
-        Record {
+    fn call(user: &str, network: &[u8], from_s: u64, until_s: u64) -> CallRecord {
+        CallRecord {
             user: user.into(),
             session: user.into(),
             routes: vec![network.to_vec()],
             online_ms: (until_s - from_s) * 1_000,
             over_ms: until_s * 1_000,
             lac_address: vec![10, 0, 0, 1],
-            ..Record::default()
+            ..CallRecord::default()
         }
     }
 
     #[test]
-    fn holder_is_the_longest_prefix_match_at_the_given_time() {
+    fn address_lookup_finds_the_longest_prefix_assigned_at_that_time() {
         let calls = [
             call("last", &[10, 0, 0, 1, 32], 500, 600),
             call("next", &[10, 0, 0, 1, 32], 400, 500),
@@ -154,7 +154,7 @@ mod tests {
             call("first", &[10, 0, 0, 1, 32], 10, 20),
         ];
         let at = |at| {
-            let mut search = Search::new([10, 0, 0, 1].into(), at, 1_000);
+            let mut search = AddressHolderSearch::new([10, 0, 0, 1].into(), at, 1_000);
             calls.iter().for_each(|call| search.add(call, false));
             let HolderReport {
                 holders,

@@ -25,7 +25,7 @@ const LAC_LOSSY_LINES_MIN: u64 = 3;
 
 /// A set of problems that is always determined as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Scope {
+pub enum ProblemScope {
     Node,
     Cluster,
     Links,
@@ -33,17 +33,17 @@ pub enum Scope {
 
 /// When each current problem was first observed, in seconds since 1970.
 #[derive(Debug, Default)]
-pub struct ConditionStartTimes(Mutex<BTreeMap<Scope, StartTimeByCondition>>);
+pub struct ProblemStartTimes(Mutex<BTreeMap<ProblemScope, StartTimeByProblem>>);
 
-type StartTimeByCondition = BTreeMap<(u64, String, String), u64>;
+type StartTimeByProblem = BTreeMap<(u64, String, String), u64>;
 
-impl ConditionStartTimes {
+impl ProblemStartTimes {
     /// Sets the start time of each condition, and forgets the scope's conditions that have ended.
-    pub fn stamp(&self, scope: Scope, conditions: &mut [Condition]) {
+    pub fn stamp(&self, scope: ProblemScope, conditions: &mut [Condition]) {
         self.stamp_at(clock::unix().as_secs(), scope, conditions);
     }
 
-    fn stamp_at(&self, now_s: u64, scope: Scope, conditions: &mut [Condition]) {
+    fn stamp_at(&self, now_s: u64, scope: ProblemScope, conditions: &mut [Condition]) {
         let mut scopes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for condition in conditions.iter_mut() {
             let known = scopes
@@ -75,7 +75,7 @@ pub fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (Vec<Str
     all.extend(radius_conditions(shared));
     all.iter_mut().for_each(|it| it.node = config.node.id.get());
     all.extend(pool_conditions(shared));
-    process.onsets.stamp(Scope::Node, &mut all);
+    process.onsets.stamp(ProblemScope::Node, &mut all);
     (texts, all)
 }
 
@@ -116,7 +116,7 @@ pub fn link_conditions(
         .chain(sites)
         .chain(wires)
         .collect();
-    process.onsets.stamp(Scope::Links, &mut all);
+    process.onsets.stamp(ProblemScope::Links, &mut all);
     all
 }
 
@@ -230,24 +230,24 @@ mod tests {
 
     #[test]
     fn start_time_survives_text_changes_and_resets_when_condition_ends() {
-        let onsets = ConditionStartTimes::default();
+        let onsets = ProblemStartTimes::default();
         let since = |now_s, scope, mut conditions: Vec<Condition>| {
             onsets.stamp_at(now_s, scope, &mut conditions);
             Vec::from_iter(conditions.iter().map(|it| it.since_unix_s))
         };
         let silent = |node: u8, text: &str| Code::MemberUnresponsive.about(node, text);
-        assert_eq!(since(10, Scope::Cluster, vec![silent(2, "one")]), [10]);
-        assert_eq!(since(20, Scope::Node, vec![]), [0; 0]);
+        assert_eq!(since(10, ProblemScope::Cluster, vec![silent(2, "one")]), [10]);
+        assert_eq!(since(20, ProblemScope::Node, vec![]), [0; 0]);
         assert_eq!(
-            since(30, Scope::Cluster, vec![silent(2, "other"), silent(3, "")]),
+            since(30, ProblemScope::Cluster, vec![silent(2, "other"), silent(3, "")]),
             [10, 30]
         );
-        assert_eq!(since(40, Scope::Cluster, vec![silent(3, "")]), [30]);
-        assert_eq!(since(50, Scope::Cluster, vec![silent(2, "one")]), [50]);
+        assert_eq!(since(40, ProblemScope::Cluster, vec![silent(3, "")]), [30]);
+        assert_eq!(since(50, ProblemScope::Cluster, vec![silent(2, "one")]), [50]);
     }
 
     #[test]
-    fn a_few_lossy_lines_do_not_raise_a_lac_warning() {
+    fn packet_loss_of_a_few_subscribers_raises_no_lac_warning() {
         let lac = |sessions, lossy, loss| LacInfo {
             sessions,
             lossy_lines: Some(lossy),

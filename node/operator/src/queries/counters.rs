@@ -2,7 +2,7 @@
 
 use holdfast_aaa::Filters;
 use holdfast_dataplane::DropReason;
-use holdfast_io::xdp::{OUTCOMES, OutcomeCounters};
+use holdfast_io::xdp::{OUTCOMES, XdpPacketCounters};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::CounterRow;
 
@@ -123,7 +123,7 @@ pub fn rows(common: &RuntimeHandles, filters: &Filters) -> Vec<CounterRow> {
     rows
 }
 
-fn trunk_counters(trunks: &holdfast_io::trunk::Trunks) -> [CounterRow; 3] {
+fn trunk_counters(trunks: &holdfast_io::trunk::SharedTrunkState) -> [CounterRow; 3] {
     [
         (
             "ethernet_fragmented_total",
@@ -148,7 +148,7 @@ fn trunk_counters(trunks: &holdfast_io::trunk::Trunks) -> [CounterRow; 3] {
 
 /// Returns the fast path's outcome counters, and its traffic as the shard "kernel", so that a sum over all
 /// shards covers both paths.
-fn fast_path_counters(counted: &OutcomeCounters) -> Vec<CounterRow> {
+fn fast_path_counters(counted: &XdpPacketCounters) -> Vec<CounterRow> {
     let shard = || ("shard", "kernel".to_owned());
     let drops = |reason: DropReason| {
         let labels = [shard(), ("reason", reason.name().to_owned())];

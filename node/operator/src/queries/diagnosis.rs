@@ -16,7 +16,7 @@ use holdfast_management::support::disconnect_reasons;
 use holdfast_management::support::walled_garden::denies_by_default;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{SessionId, TunnelId};
-use holdfast_runtime::members::diagnostic_queries::{DiagnosticQuery, SessionObservation};
+use holdfast_runtime::members::diagnostic_queries::{DiagnosticQuery, SessionDiagnostics};
 use holdfast_telemetry::names;
 use ipnet::IpNet;
 use tokio::time::{Instant, timeout_at};
@@ -33,16 +33,19 @@ const MEASURED_MAX: usize = 4;
 
 /// The replies of all nodes to one query.
 #[derive(Debug, Default)]
-pub(crate) struct Answers {
-    pub observations: Vec<SessionObservation>,
+pub(crate) struct CollectedDiagnostics {
+    pub observations: Vec<SessionDiagnostics>,
     /// The members that were queried but did not reply.
     missing: BTreeSet<NodeId>,
     answered: BTreeSet<NodeId>,
 }
 
 /// Queries this node and all connected members.
-pub(crate) async fn query_all_nodes(shared: &Arc<NodeHandles>, question: &DiagnosticQuery) -> Answers {
-    let mut all = Answers::default();
+pub(crate) async fn query_all_nodes(
+    shared: &Arc<NodeHandles>,
+    question: &DiagnosticQuery,
+) -> CollectedDiagnostics {
+    let mut all = CollectedDiagnostics::default();
     let deadline = Instant::now() + MEMBER_TIMEOUT;
     let others = shared.members.as_ref().map(|members| {
         let number = rand::random();
@@ -130,8 +133,8 @@ async fn measure(
     lines
 }
 
-fn merged(info: &SessionInfo, observed: &[&SessionObservation]) -> Diagnosis {
-    let most = |of: fn(&SessionObservation) -> u32| observed.iter().map(|one| of(one)).max().unwrap_or(0);
+fn merged(info: &SessionInfo, observed: &[&SessionDiagnostics]) -> Diagnosis {
+    let most = |of: fn(&SessionDiagnostics) -> u32| observed.iter().map(|one| of(one)).max().unwrap_or(0);
     let phase = observed
         .iter()
         .map(|one| one.phase.as_str())
@@ -170,7 +173,7 @@ fn problem(reason: &Reason) -> Problem {
 
 /// Sums the nodes' drop counters by reason. `total` is the count that they reported earlier, without reasons.
 /// Any excess is listed as "unknown".
-fn dropped(total: u64, observed: &[&SessionObservation]) -> Vec<DropCount> {
+fn dropped(total: u64, observed: &[&SessionDiagnostics]) -> Vec<DropCount> {
     let mut by_reason: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     for drops in observed.iter().flat_map(|one| &one.drops) {
         let (packets, ago) = by_reason.entry(&drops.reason).or_insert((0, u64::MAX));
@@ -226,20 +229,20 @@ mod tests {
     use holdfast_aaa::radius::client::DiscardedReply;
     use holdfast_cluster::records::Why;
     use holdfast_lns::reason;
-    use holdfast_runtime::members::diagnostic_queries::Drops;
+    use holdfast_runtime::members::diagnostic_queries::DroppedPacketCount;
     use holdfast_runtime::radius_sockets::RadiusFailure;
 
     use super::*;
 
     #[test]
     fn drops_are_summed_over_nodes_and_the_remainder_is_unknown() {
-        let at_node = |reason: &str, packets, last_seconds_ago| SessionObservation {
-            drops: vec![Drops {
+        let at_node = |reason: &str, packets, last_seconds_ago| SessionDiagnostics {
+            drops: vec![DroppedPacketCount {
                 reason: reason.to_owned(),
                 packets,
                 last_seconds_ago,
             }],
-            ..SessionObservation::default()
+            ..SessionDiagnostics::default()
         };
         let all = dropped(
             10,

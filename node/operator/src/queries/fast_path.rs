@@ -4,9 +4,9 @@
 use std::cmp::Reverse;
 
 use holdfast_io::Dataplane;
-use holdfast_io::xdp::{OUTCOMES, OutcomeCounters};
+use holdfast_io::xdp::{OUTCOMES, XdpPacketCounters};
 use holdfast_management::api::FastPathStatus;
-use holdfast_runtime::keeper::{Deposit, LingerStatus};
+use holdfast_runtime::keeper::{ForwardingAfterExit, KeeperDescriptorSync};
 
 /// The outcomes that are not reasons for using the slow path: the packet was forwarded, was not addressed to
 /// us, or was dropped.
@@ -15,7 +15,7 @@ const NON_SLOW_PATH_OUTCOMES: [&str; 4] = ["fast", "not_ours", "rate_up", "rate_
 const REASONS_SHOWN: usize = 3;
 
 /// Builds the fast path's status. Returns `None` if the fast path is not enabled.
-pub fn build_status(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<FastPathStatus> {
+pub fn build_status(dataplane: &Dataplane, deposit: Option<&KeeperDescriptorSync>) -> Option<FastPathStatus> {
     let off = |why: String| FastPathStatus {
         text: format!("off: {why}"),
         ..FastPathStatus::default()
@@ -39,12 +39,12 @@ pub fn build_status(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<
         (true, None) => share,
         (true, Some(why)) => format!("{share}; coverage is limited: {why}"),
     };
-    let prospect = deposit.map(Deposit::prospect).unwrap_or_default();
+    let prospect = deposit.map(KeeperDescriptorSync::prospect).unwrap_or_default();
     Some(FastPathStatus {
         keeper: prospect.to_string(),
         linger_s: match prospect {
-            LingerStatus::GoesOn(time) => time.as_secs(),
-            LingerStatus::Idle | LingerStatus::Ends(_) => 0,
+            ForwardingAfterExit::GoesOn(time) => time.as_secs(),
+            ForwardingAfterExit::Idle | ForwardingAfterExit::Ends(_) => 0,
         },
         interfaces: standing.cards,
         on,
@@ -56,7 +56,7 @@ pub fn build_status(dataplane: &Dataplane, deposit: Option<&Deposit>) -> Option<
 }
 
 /// Formats the most frequent reasons for using the slow path, as a suffix for the status line.
-fn reasons(counted: &OutcomeCounters) -> String {
+fn reasons(counted: &XdpPacketCounters) -> String {
     let all = OUTCOMES.iter().zip(&counted.outcomes);
     let mut all: Vec<_> = all
         .filter(|(name, packets)| **packets > 0 && !NON_SLOW_PATH_OUTCOMES.contains(name))
@@ -106,8 +106,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_frequent_reasons_are_named() {
-        assert_eq!(reasons(&OutcomeCounters::default()), "");
+    fn most_frequent_slow_path_reasons_are_listed() {
+        assert_eq!(reasons(&XdpPacketCounters::default()), "");
         let packets = |outcome| match outcome {
             "fast" | "not_ours" | "rate_up" => 1000,
             "ppp" => 7,
@@ -115,9 +115,9 @@ mod tests {
             "size" => 8,
             _ => 1,
         };
-        let counted = OutcomeCounters {
+        let counted = XdpPacketCounters {
             outcomes: OUTCOMES.map(packets).into(),
-            ..OutcomeCounters::default()
+            ..XdpPacketCounters::default()
         };
         assert_eq!(
             reasons(&counted),
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_explains_every_outcome() {
+    fn manual_documents_every_fast_path_outcome() {
         let manual = include_str!("../../../../docs/fast-path.md");
         for outcome in OUTCOMES {
             assert!(manual.contains(&format!("`{outcome}`")), "{outcome}");

@@ -6,7 +6,7 @@ use holdfast_io::ipsec::{IpsecSnapshot, has_ike_daemon};
 use holdfast_management::api::{IpsecStatus, TunnelIpsec};
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::table::forwarding::ipsec_holder::HOLDER_GROUP;
-use holdfast_runtime::table::indexes::directory::TunnelFacts;
+use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 
 /// Returns this node's IPsec status, or `None` if neither the configuration nor a tunnel uses IPsec.
 pub fn status(shared: &NodeHandles) -> Option<IpsecStatus> {
@@ -56,7 +56,7 @@ fn describe(
     shared: &NodeHandles,
     view: &IpsecSnapshot,
     id: TunnelId,
-    tunnel: &TunnelFacts,
+    tunnel: &TunnelIndexEntry,
 ) -> Option<TunnelIpsec> {
     let protection = match tunnel.initiator {
         holdfast_cluster::Initiator::Local => tunnel.ipsec.into(),

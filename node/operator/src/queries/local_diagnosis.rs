@@ -9,11 +9,11 @@ use std::time::Duration;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::rows::session_kind::is_connecting;
-use holdfast_lns::session::Progress;
-use holdfast_management::support::{CallIdentity, SubscriberQuery};
+use holdfast_lns::session::CallSetupProgress;
+use holdfast_management::support::{SearchableCallFields, SubscriberQuery};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use holdfast_runtime::members::diagnostic_queries::{
-    DiagnosticQuery, DiagnosticReply, Drops, SessionObservation, Unserved,
+    DiagnosticQuery, DiagnosticReply, DroppedPacketCount, SessionDiagnostics, UnservedSessionReport,
 };
 use holdfast_runtime::messages::{SessionCommand, TunnelCommand};
 use holdfast_runtime::peers::Frame;
@@ -110,7 +110,7 @@ pub(crate) async fn answer(shared: &Arc<NodeHandles>, question: &DiagnosticQuery
 
 /// Returns this node's calls in setup whose user name matches, best match first. The actors are queried,
 /// because the table stores the name only at the end of the setup.
-async fn find_connecting_calls(shared: &Arc<NodeHandles>, who: &SubscriberQuery) -> Vec<SessionObservation> {
+async fn find_connecting_calls(shared: &Arc<NodeHandles>, who: &SubscriberQuery) -> Vec<SessionDiagnostics> {
     let node = shared.clone();
     let select = move || {
         let is_ours = |tunnel| node.table.published().owns(tunnel);
@@ -120,20 +120,22 @@ async fn find_connecting_calls(shared: &Arc<NodeHandles>, who: &SubscriberQuery)
     };
     let calls = spawn_blocking(select).await.unwrap_or_default();
     let calls = progress(shared, calls.into_iter().map(|(ids, _)| ids).collect()).await;
-    let matching = calls.into_iter().filter_map(|(ids, Progress { user, .. })| {
-        let quality = who.matches(&CallIdentity {
-            user: &user,
-            ..CallIdentity::default()
-        })?;
-        Some((
-            quality,
-            SessionObservation {
-                session: pack_session_ids(ids),
-                user,
-                ..SessionObservation::default()
-            },
-        ))
-    });
+    let matching = calls
+        .into_iter()
+        .filter_map(|(ids, CallSetupProgress { user, .. })| {
+            let quality = who.matches(&SearchableCallFields {
+                user: &user,
+                ..SearchableCallFields::default()
+            })?;
+            Some((
+                quality,
+                SessionDiagnostics {
+                    session: pack_session_ids(ids),
+                    user,
+                    ..SessionDiagnostics::default()
+                },
+            ))
+        });
     let mut matching: Vec<_> = matching.collect();
     matching.sort_by_key(|(quality, _)| Reverse(*quality));
     matching
@@ -143,7 +145,7 @@ async fn find_connecting_calls(shared: &Arc<NodeHandles>, who: &SubscriberQuery)
         .collect()
 }
 
-async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionObservation> {
+async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDiagnostics> {
     let directory = &shared.directory;
     let is_ours = |tunnel: &TunnelId| shared.table.published().owns(*tunnel);
     let is_pending = |ids: &SessionIds| {
@@ -173,9 +175,9 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionOb
         let undecodable = legs
             .clone()
             .find_map(|leg| directory.undecodable().of_session(leg));
-        SessionObservation {
+        SessionDiagnostics {
             session: pack_session_ids(*ids),
-            unserved: undecodable.map(|what| Unserved {
+            unserved: undecodable.map(|what| UnservedSessionReport {
                 node: shared.table.published().me().get(),
                 undecodable: what.to_string(),
             }),
@@ -194,7 +196,7 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionOb
 }
 
 /// Samples a session's drop counters.
-fn drops(shared: &NodeHandles, (tunnel, session): SessionIds) -> Vec<Drops> {
+fn drops(shared: &NodeHandles, (tunnel, session): SessionIds) -> Vec<DroppedPacketCount> {
     let Some(facts) = shared.directory.session(tunnel, session) else {
         return Vec::new();
     };
@@ -204,7 +206,7 @@ fn drops(shared: &NodeHandles, (tunnel, session): SessionIds) -> Vec<Drops> {
         .published()
         .drop_times
         .sample((tunnel, session), &facts.shared.totals(), now);
-    let dropped = dropped.iter().map(|dropped| Drops {
+    let dropped = dropped.iter().map(|dropped| DroppedPacketCount {
         reason: dropped.reason.name().to_owned(),
         packets: dropped.packets,
         last_seconds_ago: now.saturating_sub(dropped.last).as_secs(),
@@ -223,7 +225,10 @@ fn is_shaped(shared: &NodeHandles, (tunnel, session): SessionIds) -> bool {
     })
 }
 
-async fn progress(shared: &NodeHandles, sessions: Vec<SessionIds>) -> BTreeMap<SessionIds, Progress> {
+async fn progress(
+    shared: &NodeHandles,
+    sessions: Vec<SessionIds>,
+) -> BTreeMap<SessionIds, CallSetupProgress> {
     let ask = |(tunnel, session), answer| {
         let order = SessionCommand::Describe(answer);
         shared.engine.order_session((tunnel, session), order);

@@ -9,8 +9,8 @@ use holdfast_management::api::EthernetInfo;
 use holdfast_management::support::disconnect_reasons;
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::accounting::CounterCheckpoint;
-use holdfast_runtime::table::indexes::directory::SessionFacts;
-use holdfast_runtime::table::indexes::pseudowires::{CircuitStatus, TrunkFaults};
+use holdfast_runtime::table::indexes::directory::SessionIndexEntry;
+use holdfast_runtime::table::indexes::pseudowires::{PseudowireState, TrunkFaults};
 use holdfast_telemetry::names;
 
 /// Returns the status of all pseudowires, in the order of the configuration.
@@ -97,7 +97,7 @@ fn why_not_forwarding(
     shared: &NodeHandles,
     wire: &PseudowireConfig,
     (tunnel, _): SessionIds,
-    facts: &SessionFacts,
+    facts: &SessionIndexEntry,
 ) -> Option<String> {
     let owner = shared.table.published().owner(tunnel.group());
     let of_peer = || {
@@ -126,7 +126,7 @@ fn why_closed(
     shared: &NodeHandles,
     config: &Config,
     wire: &PseudowireConfig,
-    status: &CircuitStatus,
+    status: &PseudowireState,
 ) -> String {
     if let Some(why) = blocking_reason(&shared.engine, config, wire) {
         return why.to_owned();

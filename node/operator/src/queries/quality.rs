@@ -10,12 +10,14 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{
-    ApiError, EchoQuirk, ErrorCode, LacInfo, LineQuality, Measurement, SeriesReport, SeriesSubject, Target,
-    Trouble, WorstLine,
+    ApiError, EchoQuirk, ErrorCode, LacInfo, LineQuality, Measurement, QualityQueryTarget, SeriesReport,
+    Trouble, TunnelOrSessionId, WorstLine,
 };
-use holdfast_monitoring::http::exposition::Exposition;
-use holdfast_monitoring::quality::episodes::{self, Episode};
-use holdfast_monitoring::quality::{Bin, BinWidth, Key, Quality, QueryResult, Range, Series, of_line};
+use holdfast_monitoring::http::exposition::MetricsPageBuilder;
+use holdfast_monitoring::quality::episodes::{self, PoorQualityPeriod};
+use holdfast_monitoring::quality::{
+    BinWidth, LineQualityHandle, MeasurementBin, QueryResult, SeriesKey, SeriesKeyRange, TimeSeries, of_line,
+};
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_telemetry::names;
 use tokio::task::JoinSet;
@@ -36,11 +38,11 @@ const EXPORTED_MAX: usize = 100;
 const WORST_MAX: usize = 10;
 
 /// The loss and latency by which a session is ranked, and its packed IDs.
-pub type RankedLine = ((u32, u32), u32);
+pub type SessionQualityRank = ((u32, u32), u32);
 
 /// A connected LAC.
 #[derive(Debug)]
-struct Lac {
+struct ConnectedLac {
     profile: Arc<str>,
     tunnels: Vec<TunnelId>,
 }
@@ -48,16 +50,16 @@ struct Lac {
 /// The series of a line or a LAC.
 pub async fn series(
     shared: &NodeHandles,
-    quality: &Arc<Quality>,
-    of: SeriesSubject,
+    quality: &Arc<LineQualityHandle>,
+    of: QualityQueryTarget,
     seconds: u64,
 ) -> Result<SeriesReport, ApiError> {
     let width = quality.width_for(seconds);
     let (series, found) = match of {
-        SeriesSubject::Session(id) => {
+        QualityQueryTarget::Session(id) => {
             let facts = match id {
-                Target::Session(tunnel, session) => shared.directory.session(tunnel, session),
-                Target::Tunnel(_) => None,
+                TunnelOrSessionId::Session(tunnel, session) => shared.directory.session(tunnel, session),
+                TunnelOrSessionId::Tunnel(_) => None,
             };
             let missing = || {
                 ApiError::new(
@@ -67,20 +69,26 @@ pub async fn series(
             };
             query_joined_series(
                 quality,
-                Key::of_session(&facts.ok_or_else(missing)?.row),
+                SeriesKey::of_session(&facts.ok_or_else(missing)?.row),
                 width,
                 seconds,
             )
             .await
         }
-        SeriesSubject::Lac(name) => {
+        QualityQueryTarget::Lac(name) => {
             query_one_series(quality, resolve_lac(shared, &name)?.0, width, seconds).await
         }
-        SeriesSubject::Line { user, line: id } => {
+        QualityQueryTarget::Line { user, line: id } => {
             let user = names::bytes(&user);
             match id {
                 Some(id) => {
-                    query_one_series(quality, Key::of_line(&user, &names::bytes(&id)), width, seconds).await
+                    query_one_series(
+                        quality,
+                        SeriesKey::of_line(&user, &names::bytes(&id)),
+                        width,
+                        seconds,
+                    )
+                    .await
                 }
                 None => {
                     query_joined_series(
@@ -100,14 +108,14 @@ pub async fn series(
 /// Returns the line quality of a session for `why`, or `None` if nothing has been recorded.
 pub async fn of_session(
     shared: &NodeHandles,
-    quality: &Arc<Quality>,
+    quality: &Arc<LineQualityHandle>,
     (tunnel, session): SessionIds,
 ) -> Option<LineQuality> {
-    let key = Key::of_session(&shared.directory.session(tunnel, session)?.row);
+    let key = SeriesKey::of_session(&shared.directory.session(tunnel, session)?.row);
     let lac = shared
         .directory
         .tunnel(tunnel)
-        .map(|facts| Key::of_lac(facts.peer.ip(), &facts.host_name))?;
+        .map(|facts| SeriesKey::of_lac(facts.peer.ip(), &facts.host_name))?;
     let ((line, _), (lac, _)) = tokio::join!(
         query_joined_series(quality, key, BinWidth::Fine, WHY_WINDOW_S),
         query_one_series(quality, lac, BinWidth::Fine, WHY_WINDOW_S)
@@ -123,7 +131,7 @@ pub async fn of_session(
 }
 
 /// The sessions of a LAC with the highest loss and latency among those that this node probes.
-pub fn worst_local_lines(shared: &NodeHandles, name: &str) -> Result<Vec<RankedLine>, ApiError> {
+pub fn worst_local_lines(shared: &NodeHandles, name: &str) -> Result<Vec<SessionQualityRank>, ApiError> {
     let (tunnels, mut lines) = (resolve_lac(shared, name)?.1, Vec::new());
     shared.directory.for_each_session(|ids, facts| {
         if tunnels.contains(&ids.0) {
@@ -147,8 +155,8 @@ pub fn worst_local_lines(shared: &NodeHandles, name: &str) -> Result<Vec<RankedL
 /// shows.
 pub async fn worst(
     shared: &NodeHandles,
-    quality: &Arc<Quality>,
-    mut named: Vec<RankedLine>,
+    quality: &Arc<LineQualityHandle>,
+    mut named: Vec<SessionQualityRank>,
 ) -> Vec<WorstLine> {
     named.sort_unstable_by_key(|line| Reverse(*line));
     let (mut seen, mut reads) = (BTreeSet::new(), JoinSet::new());
@@ -164,12 +172,12 @@ pub async fn worst(
         let (quality, row) = (quality.clone(), facts.row);
         reads.spawn(async move {
             let (series, _) =
-                query_one_series(&quality, Key::of_session(&row), BinWidth::Fine, RECENT_S).await;
+                query_one_series(&quality, SeriesKey::of_session(&row), BinWidth::Fine, RECENT_S).await;
             WorstLine {
                 tunnel_id: tunnel.get(),
                 session_id: session.get(),
                 user: names::text(row.user().unwrap_or_default()),
-                line: names::text(Key::line_id(&row)),
+                line: names::text(SeriesKey::line_id(&row)),
                 recent: recent(&series, clock::unix().as_secs()),
             }
         });
@@ -185,11 +193,11 @@ pub async fn worst(
 }
 
 /// Returns the series of a user, and whether some were omitted because of the limit.
-pub async fn export(quality: &Arc<Quality>, user: &[u8]) -> (Vec<SeriesReport>, bool) {
+pub async fn export(quality: &Arc<LineQualityHandle>, user: &[u8]) -> (Vec<SeriesReport>, bool) {
     let (mut reports, mut has_more) = (Vec::new(), false);
     for width in [BinWidth::Fine, BinWidth::Hour] {
-        let range = Range {
-            keys: Key::of_user(user),
+        let range = SeriesKeyRange {
+            keys: SeriesKey::of_user(user),
             most: EXPORTED_MAX + 1,
         };
         let found = quality.query(range, width, u64::MAX).await;
@@ -205,9 +213,9 @@ pub async fn export(quality: &Arc<Quality>, user: &[u8]) -> (Vec<SeriesReport>, 
 }
 
 /// Returns the connected LACs with their recent measurements.
-pub async fn lacs(shared: &NodeHandles, quality: &Arc<Quality>) -> Vec<LacInfo> {
-    let range = Range {
-        keys: Key::LACS,
+pub async fn lacs(shared: &NodeHandles, quality: &Arc<LineQualityHandle>) -> Vec<LacInfo> {
+    let range = SeriesKeyRange {
+        keys: SeriesKey::LACS,
         most: u16::MAX.into(),
     };
     let (found, now) = (
@@ -218,10 +226,10 @@ pub async fn lacs(shared: &NodeHandles, quality: &Arc<Quality>) -> Vec<LacInfo> 
     for ((tunnel, _), count) in shared.directory.census().counts() {
         *sessions.entry(tunnel).or_default() += count;
     }
-    let info = |((host_name, address), lac): ((Arc<[u8]>, IpAddr), Lac)| {
+    let info = |((host_name, address), lac): ((Arc<[u8]>, IpAddr), ConnectedLac)| {
         let recent = found
             .series
-            .get(&Key::of_lac(address, &host_name))
+            .get(&SeriesKey::of_lac(address, &host_name))
             .map(|series| recent(series, now));
         let rates = recent
             .as_ref()
@@ -248,7 +256,7 @@ pub async fn lacs(shared: &NodeHandles, quality: &Arc<Quality>) -> Vec<LacInfo> 
 
 /// Adds the per-LAC metrics. Each node reports only what it has forwarded and measured. Every LAC profile has
 /// its series even before it has traffic.
-pub fn metrics(out: &mut Exposition, shared: &NodeHandles, quality: &Quality) {
+pub fn metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles, quality: &LineQualityHandle) {
     let mut all = quality.totals();
     for lac in &shared.config.load().lacs {
         all.entry(lac.name.as_str().into()).or_default();
@@ -310,28 +318,28 @@ pub fn metrics(out: &mut Exposition, shared: &NodeHandles, quality: &Quality) {
 }
 
 async fn query_one_series(
-    quality: &Arc<Quality>,
-    key: Key,
+    quality: &Arc<LineQualityHandle>,
+    key: SeriesKey,
     width: BinWidth,
     seconds: u64,
-) -> (Series, QueryResult) {
-    let mut found = quality.query(Range::one(key), width, seconds).await;
+) -> (TimeSeries, QueryResult) {
+    let mut found = quality.query(SeriesKeyRange::one(key), width, seconds).await;
     (found.series.remove(&key).unwrap_or_default(), found)
 }
 
 async fn query_joined_series(
-    quality: &Arc<Quality>,
-    key: Key,
+    quality: &Arc<LineQualityHandle>,
+    key: SeriesKey,
     width: BinWidth,
     seconds: u64,
-) -> (Series, QueryResult) {
-    let range = Range {
+) -> (TimeSeries, QueryResult) {
+    let range = SeriesKeyRange {
         keys: key.siblings(),
         most: JOINED_MAX + 1,
     };
     let found = quality.query(range, width, seconds).await;
     // Sessions without a user name have nothing in common.
-    match found.series.len() > JOINED_MAX || Key::of_user(b"").contains(&key) {
+    match found.series.len() > JOINED_MAX || SeriesKey::of_user(b"").contains(&key) {
         true => query_one_series(quality, key, width, seconds).await,
         false => (of_line(key, &found.series, width), found),
     }
@@ -339,13 +347,13 @@ async fn query_joined_series(
 
 /// The line of a user that has the newest bin.
 async fn last_measured(
-    quality: &Arc<Quality>,
+    quality: &Arc<LineQualityHandle>,
     user: &[u8],
     width: BinWidth,
     seconds: u64,
-) -> Result<Key, ApiError> {
-    let range = Range {
-        keys: Key::of_user(user),
+) -> Result<SeriesKey, ApiError> {
+    let range = SeriesKeyRange {
+        keys: SeriesKey::of_user(user),
         most: JOINED_MAX + 1,
     };
     let found = quality.query(range, width, seconds).await;
@@ -358,15 +366,15 @@ async fn last_measured(
         .series
         .iter()
         .max_by_key(|(_, series)| series.0.keys().next_back());
-    Ok(newest.map_or_else(|| Key::of_line(user, b""), |(key, _)| *key))
+    Ok(newest.map_or_else(|| SeriesKey::of_line(user, b""), |(key, _)| *key))
 }
 
 /// Returns the connected LACs, keyed by host name and address.
-fn connected(shared: &NodeHandles) -> BTreeMap<(Arc<[u8]>, IpAddr), Lac> {
+fn connected(shared: &NodeHandles) -> BTreeMap<(Arc<[u8]>, IpAddr), ConnectedLac> {
     let mut lacs = BTreeMap::new();
     shared.directory.for_each_tunnel(|id, facts| {
         if facts.initiator == Initiator::Peer && facts.state == TunnelState::Established {
-            let new = || Lac {
+            let new = || ConnectedLac {
                 profile: facts.profile.clone(),
                 tunnels: Vec::new(),
             };
@@ -380,17 +388,17 @@ fn connected(shared: &NodeHandles) -> BTreeMap<(Arc<[u8]>, IpAddr), Lac> {
 }
 
 /// Returns the series key and the tunnels of the LAC or `[[lac]]` with this name.
-fn resolve_lac(shared: &NodeHandles, name: &str) -> Result<(Key, BTreeSet<TunnelId>), ApiError> {
+fn resolve_lac(shared: &NodeHandles, name: &str) -> Result<(SeriesKey, BTreeSet<TunnelId>), ApiError> {
     if shared.config.load().lac_named(name).is_some() {
         let tunnels = shared.directory.tunnels_where(|facts| *facts.profile == *name);
-        return Ok((Key::of_profile(name), tunnels));
+        return Ok((SeriesKey::of_profile(name), tunnels));
     }
     let (host, at) = name
         .rsplit_once('@')
         .filter(|(_, at)| at.parse::<IpAddr>().is_ok())
         .unwrap_or((name, name));
     let (is_both, wanted, at) = (host != name, names::bytes(host), at.parse::<IpAddr>().ok());
-    let is_meant = |((host_name, address), _): &((Arc<[u8]>, IpAddr), Lac)| {
+    let is_meant = |((host_name, address), _): &((Arc<[u8]>, IpAddr), ConnectedLac)| {
         let fits = [
             names::eq_folded(host_name, &wanted),
             at == Some(address.to_canonical()),
@@ -403,12 +411,12 @@ fn resolve_lac(shared: &NodeHandles, name: &str) -> Result<(Key, BTreeSet<Tunnel
     };
     match &Vec::from_iter(connected(shared).into_iter().filter(is_meant))[..] {
         [((host_name, address), lac)] => Ok((
-            Key::of_lac(*address, host_name),
+            SeriesKey::of_lac(*address, host_name),
             lac.tunnels.iter().copied().collect(),
         )),
         // The series of a LAC outlives its tunnels.
         [] if let Some(address) = at.filter(|_| is_both) => {
-            Ok((Key::of_lac(address, &wanted), BTreeSet::new()))
+            Ok((SeriesKey::of_lac(address, &wanted), BTreeSet::new()))
         }
         [] => Err(ApiError::new(
             ErrorCode::NotFound,
@@ -428,7 +436,7 @@ fn resolve_lac(shared: &NodeHandles, name: &str) -> Result<(Key, BTreeSet<Tunnel
     }
 }
 
-fn report(series: &Series, width: BinWidth, found: &QueryResult) -> SeriesReport {
+fn report(series: &TimeSeries, width: BinWidth, found: &QueryResult) -> SeriesReport {
     SeriesReport {
         now_unix_s: clock::unix().as_secs(),
         bin_seconds: width.seconds(),
@@ -441,12 +449,12 @@ fn report(series: &Series, width: BinWidth, found: &QueryResult) -> SeriesReport
     }
 }
 
-fn recent(series: &Series, now_s: u64) -> Measurement {
+fn recent(series: &TimeSeries, now_s: u64) -> Measurement {
     let start = BinWidth::Fine.start(now_s.saturating_sub(RECENT_S));
     measurement(start, &series.sum(start..))
 }
 
-fn trouble(episode: Episode) -> Trouble {
+fn trouble(episode: PoorQualityPeriod) -> Trouble {
     Trouble {
         measured: measurement(*episode.bins.start(), &episode.sum),
         until_unix_s: (!episode.is_current).then(|| episode.bins.end() + BinWidth::Fine.seconds()),
@@ -456,7 +464,7 @@ fn trouble(episode: Episode) -> Trouble {
     }
 }
 
-fn measurement(from_unix_s: u64, bin: &Bin) -> Measurement {
+fn measurement(from_unix_s: u64, bin: &MeasurementBin) -> Measurement {
     let (is_timed, has_lines) = (bin.replies > 0, bin.lines > 0);
     let quirks = [
         (bin.limits_echoes, EchoQuirk::RateLimited),

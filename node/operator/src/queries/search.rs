@@ -7,7 +7,7 @@ use std::sync::Arc;
 use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::support::{CallIdentity, MatchQuality, SubscriberQuery};
+use holdfast_management::support::{MatchQuality, SearchableCallFields, SubscriberQuery};
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::table::indexes::search_fields;
 
@@ -71,10 +71,10 @@ pub(crate) fn matching(
 
 fn tunnels(shared: &NodeHandles, who: &SubscriberQuery, quality: MatchQuality) -> BTreeSet<TunnelId> {
     shared.directory.tunnels_where(|facts| {
-        let lac = CallIdentity {
+        let lac = SearchableCallFields {
             lac: &facts.host_name,
             networks: [Some(facts.peer.ip().into()), None, None, None],
-            ..CallIdentity::default()
+            ..SearchableCallFields::default()
         };
         who.matches(&lac) == Some(quality)
     })
@@ -85,9 +85,9 @@ pub(crate) fn identity<'a>(
     ids: SessionIds,
     row: &'a SessionRow,
     names: &'a ConnectingUserNames,
-) -> CallIdentity<'a> {
+) -> SearchableCallFields<'a> {
     let stored = search_fields::of_session(row);
-    CallIdentity {
+    SearchableCallFields {
         user: names
             .get(&pack_session_ids(ids))
             .map_or(stored.user, Vec::as_slice),

@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_cluster::records::{Onward, SessionRow, SocketAddress};
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_dataplane::rate::{Limit, Medium, Membership};
-use holdfast_lns::line_rate::LineRate;
+use holdfast_dataplane::rate::{AggregateMembership, Limit, Medium};
+use holdfast_lns::line_rate::LineRatePolicy;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{grant_row, mppe};
 use holdfast_lns::{access_line, rows};
 use holdfast_management::api::{AggregateUse, LineLimit, SessionAggregate, SessionInfo};
-use holdfast_management::support::LineIds;
+use holdfast_management::support::AccessLineIds;
 use holdfast_monitoring::watchers::path_mtu;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::SessionIds;
@@ -48,9 +48,9 @@ pub fn build(
         .and_then(|ppp| rows::auth_method(ppp.auth_method))
         .map(config_method);
     let service = grant_row::service(ppp.and_then(|ppp| ppp.service.as_ref()));
-    let line = LineIds::of(row);
+    let line = AccessLineIds::of(row);
     let (speeds, actual) = (access_line::speeds(row), access_line::actual_rates(row));
-    let ([line_up, line_down], limits) = (LineRate::of(row), forwarding::limits(row));
+    let ([line_up, line_down], limits) = (LineRatePolicy::of(row), forwarding::limits(row));
     let ip_rate = |limit: Option<Limit>, fixed| {
         limit
             .filter(|_| ppp.is_some())
@@ -127,7 +127,7 @@ pub fn build(
     }
 }
 
-fn aggregates(shared: &NodeHandles, membership: Membership) -> Vec<SessionAggregate> {
+fn aggregates(shared: &NodeHandles, membership: AggregateMembership) -> Vec<SessionAggregate> {
     let share = |side: AggregateUse| Some(side.share_bits_per_second? * u64::from(membership.weight));
     let known = shared
         .directory
@@ -144,7 +144,7 @@ fn aggregates(shared: &NodeHandles, membership: Membership) -> Vec<SessionAggreg
         .collect()
 }
 
-fn line_limit(row: &SessionRow, terms: LineRate, speed: u64, fixed: u64) -> Option<LineLimit> {
+fn line_limit(row: &SessionRow, terms: LineRatePolicy, speed: u64, fixed: u64) -> Option<LineLimit> {
     let line = terms.line(row, speed);
     let line_type = line.map_or("", |line| match line.medium {
         Medium::Ethernet => "ethernet",

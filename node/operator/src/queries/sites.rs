@@ -3,7 +3,7 @@
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::SiteConfig;
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_control::engine::sites::{self, CallableTunnels};
+use holdfast_control::engine::sites::{self, OutgoingCallTunnels};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::{ipv6, rows};
 use holdfast_management::api::SiteInfo;
@@ -11,7 +11,7 @@ use holdfast_management::support::disconnect_reasons;
 
 /// Returns the status of all sites, in the order of the configuration.
 pub fn list(shared: &NodeHandles, elapsed_ms: u64) -> Vec<SiteInfo> {
-    let (config, callable) = (shared.config.load(), CallableTunnels::default());
+    let (config, callable) = (shared.config.load(), OutgoingCallTunnels::default());
     config
         .sites
         .iter()
@@ -24,7 +24,12 @@ pub fn is_connected(info: &SiteInfo) -> bool {
     matches!(info.state.as_str(), "up" | "called")
 }
 
-fn info(shared: &NodeHandles, site: &SiteConfig, callable: &CallableTunnels, elapsed_ms: u64) -> SiteInfo {
+fn info(
+    shared: &NodeHandles,
+    site: &SiteConfig,
+    callable: &OutgoingCallTunnels,
+    elapsed_ms: u64,
+) -> SiteInfo {
     let directory = &shared.directory;
     let line = directory.lines().get(&site.name);
     let session = line

@@ -4,19 +4,19 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
 use holdfast_management::api::Subscriber;
-use holdfast_management::support::{CallIdentity, LineIds, SubscriberKey};
-use holdfast_monitoring::history::Record;
+use holdfast_management::support::{AccessLineIds, SearchableCallFields, SubscriberKey};
+use holdfast_monitoring::history::CallRecord;
 use holdfast_telemetry::names;
 
 /// A call that matches the search.
 pub(crate) enum MatchedCall<'a> {
-    Online(CallIdentity<'a>),
-    Connecting(CallIdentity<'a>),
-    Past(&'a Record),
+    Online(SearchableCallFields<'a>),
+    Connecting(SearchableCallFields<'a>),
+    Past(&'a CallRecord),
 }
 
 impl MatchedCall<'_> {
-    fn identity(&self) -> CallIdentity<'_> {
+    fn identity(&self) -> SearchableCallFields<'_> {
         match self {
             Self::Online(identity) | Self::Connecting(identity) => *identity,
             Self::Past(record) => record.identity(),
@@ -33,7 +33,7 @@ impl MatchedCall<'_> {
     }
 
     fn subscriber(&self) -> Subscriber {
-        let CallIdentity { user, site, line, .. } = self.identity();
+        let SearchableCallFields { user, site, line, .. } = self.identity();
         let (state, past) = match self {
             Self::Online(_) => ("online", None),
             Self::Connecting(_) => ("connecting", None),
@@ -66,7 +66,7 @@ pub(crate) fn group_calls(mut calls: Vec<MatchedCall<'_>>, most: usize) -> (Vec<
     }
     // A call without a user name counts as a subscriber only if its line is known, and no named subscriber
     // has that line.
-    unnamed.remove(&LineIds::default());
+    unnamed.remove(&AccessLineIds::default());
     if !unnamed.is_empty() {
         let named = calls
             .iter()
@@ -86,11 +86,11 @@ mod tests {
 
     #[test]
     fn a_subscriber_is_listed_once_and_those_online_come_first() {
-        let past = |user: &str, number: &str, over_ms| Record {
+        let past = |user: &str, number: &str, over_ms| CallRecord {
             user: user.into(),
             calling_number: number.into(),
             over_ms,
-            ..Record::default()
+            ..CallRecord::default()
         };
         let records = [
             past("bob", "2", 1),
@@ -99,9 +99,9 @@ mod tests {
             past("", "3", 7),
             past("", "", 8),
         ];
-        let online = MatchedCall::Online(CallIdentity {
+        let online = MatchedCall::Online(SearchableCallFields {
             user: b"ann",
-            ..CallIdentity::default()
+            ..SearchableCallFields::default()
         });
         let (shown, total) = group_calls(records.iter().map(MatchedCall::Past).chain([online]).collect(), 2);
         let shown: Vec<_> = shown

@@ -5,12 +5,12 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use holdfast_management::api::{
-    ApiError, Backend, ClusterOperation, Condition, ErrorCode, LacInfo, Page, PastCall, SessionInfo, Target,
-    WhyReport,
+    ApiBackend, ApiError, ClusterOperation, Condition, ErrorCode, LacInfo, Page, PastCall, SessionInfo,
+    TunnelOrSessionId, WhyReport,
 };
 use holdfast_monitoring::history::CallEvent;
 use holdfast_runtime::table::RuntimeHandles;
-use holdfast_service::top_sessions::Ranking;
+use holdfast_service::top_sessions::TopSessionsCollector;
 use holdfast_telemetry::names;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
@@ -26,7 +26,7 @@ const SEARCH_COUNTED: usize = 2_000;
 
 /// Something that happened to a call.
 #[derive(Debug)]
-pub enum CallChange {
+pub enum CallNotification {
     Online(Box<SessionInfo>),
     Ended(Box<PastCall>),
     /// This many events were lost because the reader was too slow.
@@ -35,7 +35,7 @@ pub enum CallChange {
 
 /// A stream of the logins and ended calls of the whole cluster.
 #[derive(Debug)]
-pub struct CallChanges {
+pub struct CallNotificationStream {
     backend: Arc<NodeBackend>,
     events: broadcast::Receiver<CallEvent>,
 }
@@ -51,7 +51,7 @@ impl MemberRpc {
         &self.backend.shared.common
     }
 
-    /// All current problems, the newest first. `lacs` is the answer of [`Backend::lacs`].
+    /// All current problems, the newest first. `lacs` is the answer of [`ApiBackend::lacs`].
     pub async fn problems(&self, lacs: &[LacInfo]) -> Result<Vec<Condition>, ApiError> {
         let backend = &*self.backend;
         let (_, mut all) = conditions::node_conditions(&backend.shared, &backend.process);
@@ -79,8 +79,8 @@ impl MemberRpc {
     }
 
     /// Subscribes to future logins and ended calls.
-    pub fn follow_calls(&self) -> CallChanges {
-        CallChanges {
+    pub fn follow_calls(&self) -> CallNotificationStream {
+        CallNotificationStream {
             backend: self.backend.clone(),
             events: self.backend.process.history.follow(),
         }
@@ -89,14 +89,14 @@ impl MemberRpc {
 
 impl NodeBackend {
     /// One session with its diagnosis.
-    pub async fn session(&self, id: Target) -> Result<SessionInfo, ApiError> {
+    pub async fn session(&self, id: TunnelOrSessionId) -> Result<SessionInfo, ApiError> {
         let there = match id {
-            Target::Session(tunnel, session) => self
+            TunnelOrSessionId::Session(tunnel, session) => self
                 .shared
                 .directory
                 .session(tunnel, session)
                 .map(|facts| ((tunnel, session), facts.row)),
-            Target::Tunnel(_) => None,
+            TunnelOrSessionId::Tunnel(_) => None,
         };
         let there = there
             .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("session {id} does not exist")))?;
@@ -106,14 +106,16 @@ impl NodeBackend {
         Ok(info)
     }
 
-    /// As [`Backend::why`], for a text that names a subscriber exactly, and optionally one of the subscriber's lines.
+    /// As [`ApiBackend::why`], for a text that names a subscriber exactly, and optionally one of the
+    /// subscriber's lines.
     pub async fn why_exactly(&self, text: &str, line: Option<&str>) -> Result<WhyReport, ApiError> {
         let who = why::parse_search_text(text)?.exactly(line.map(names::bytes));
         self.update_counters().await;
         why::build_report(&self.shared, &self.process, text, who).await
     }
 
-    /// As [`Backend::why`], but it stops counting at [`SEARCH_COUNTED`], so that a vague text is answered quickly too.
+    /// As [`ApiBackend::why`], but it stops counting at [`SEARCH_COUNTED`], so that a vague text is answered
+    /// quickly too.
     pub async fn search(&self, text: &str) -> Result<WhyReport, ApiError> {
         let who = why::parse_search_text(text)?.stopping_at(SEARCH_COUNTED);
         why::build_report(&self.shared, &self.process, text, who).await
@@ -123,7 +125,7 @@ impl NodeBackend {
     pub async fn find_page(
         &self,
         who: &str,
-        after: Option<Target>,
+        after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
         self.with_sessions(Some(who), None, move |node, found| {
@@ -142,7 +144,7 @@ impl NodeBackend {
         &self,
         who: Option<&str>,
         user: Option<&str>,
-        mut ranking: Ranking,
+        mut ranking: TopSessionsCollector,
     ) -> Result<Vec<SessionInfo>, ApiError> {
         self.with_sessions(who, user, move |node, found| {
             let all = found
@@ -181,16 +183,16 @@ impl NodeBackend {
     }
 }
 
-impl CallChanges {
+impl CallNotificationStream {
     /// Waits for the next event. Returns `None` when the node stops.
-    pub async fn next(&mut self) -> Option<CallChange> {
+    pub async fn next(&mut self) -> Option<CallNotification> {
         let NodeBackend { shared, process, .. } = &*self.backend;
         Some(match self.events.recv().await {
             Ok(CallEvent::Online(ids, row)) => {
-                CallChange::Online(why::session_info_builder(shared, process)(&(ids, row)).into())
+                CallNotification::Online(why::session_info_builder(shared, process)(&(ids, row)).into())
             }
-            Ok(CallEvent::Ended(record)) => CallChange::Ended(why::past_call(&record).into()),
-            Ok(CallEvent::Missed(count)) | Err(RecvError::Lagged(count)) => CallChange::Missed(count),
+            Ok(CallEvent::Ended(record)) => CallNotification::Ended(why::past_call(&record).into()),
+            Ok(CallEvent::Missed(count)) | Err(RecvError::Lagged(count)) => CallNotification::Missed(count),
             Err(RecvError::Closed) => return None,
         })
     }

@@ -12,20 +12,21 @@ use holdfast_io::clock;
 use holdfast_lns::rows::ethernet::display_name;
 use holdfast_lns::rows::session_kind::is_connecting;
 use holdfast_management::api::{
-    ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, Reply, SessionInfo, SiteInfo, Target,
-    WhyReport,
+    ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, Reply, SessionInfo, SiteInfo,
+    TunnelOrSessionId, WhyReport,
 };
 use holdfast_management::support::{
-    CallIdentity, LineIds, MatchQuality, SubscriberQuery, Term, disconnect_reasons, is_same_user,
+    AccessLineIds, MatchQuality, SearchTermHash, SearchableCallFields, SubscriberQuery, disconnect_reasons,
+    is_same_user,
 };
-use holdfast_monitoring::history::{Matches, Reader, Record};
+use holdfast_monitoring::history::{CallRecord, HistoryReader, MatchingCalls};
 use holdfast_monitoring::watchers::fitness;
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_runtime::members::call_history;
 use holdfast_runtime::members::diagnostic_queries::DiagnosticQuery;
-use holdfast_runtime::members::fitness::Deficiency;
+use holdfast_runtime::members::fitness::MissingCapability;
 use holdfast_runtime::table::ended_calls::HistoryEvent;
-use holdfast_runtime::table::indexes::directory::{SessionFacts, TunnelFacts};
+use holdfast_runtime::table::indexes::directory::{SessionIndexEntry, TunnelIndexEntry};
 use holdfast_telemetry::names;
 use tokio::sync::oneshot;
 
@@ -55,7 +56,8 @@ pub async fn build_report(
         blocking(move || search_locally(&node, &own, &mut history, &who, &names).map_err(unreadable)).await?;
     diagnosis::add_to_sessions(shared, process, &mut report.sessions).await;
     diagnosis::add_to_sessions(shared, process, report.unnamed_session.as_mut_slice()).await;
-    // If the call has a user name by now, it belongs to another user. Otherwise it would have matched.
+    // Drop the unnamed call if it has a name by now: the search did not match that name, so the call is
+    // another user's.
     report.unnamed_session.take_if(|session| !session.user.is_empty());
     Ok(report)
 }
@@ -141,10 +143,10 @@ fn unreadable(error: io::Error) -> ApiError {
 /// pseudowire.
 fn best_sessions_and_calls(
     shared: &NodeHandles,
-    history: &mut Reader,
+    history: &mut HistoryReader,
     (who, names): (&SubscriberQuery, &ConnectingUserNames),
     is_configured: bool,
-) -> io::Result<(Vec<FoundSession>, Matches)> {
+) -> io::Result<(Vec<FoundSession>, MatchingCalls)> {
     for quality in MatchQuality::BEST_FIRST {
         let there = search::matching(shared, who, names, quality);
         let past = history.matching(who, quality, SHOWN)?;
@@ -158,7 +160,7 @@ fn best_sessions_and_calls(
 fn search_locally(
     shared: &NodeHandles,
     process: &ProcessState,
-    history: &mut Reader,
+    history: &mut HistoryReader,
     who: &SubscriberQuery,
     names: &ConnectingUserNames,
 ) -> io::Result<WhyReport> {
@@ -220,9 +222,9 @@ fn search_locally(
 /// The `[[site]]` that has this name. One that has never come up has no session and no history.
 fn site(shared: &NodeHandles, who: &SubscriberQuery) -> Option<SiteInfo> {
     let is_meant = |site: &SiteInfo| {
-        who.matches(&CallIdentity {
+        who.matches(&SearchableCallFields {
             site: &site.name,
-            ..CallIdentity::default()
+            ..SearchableCallFields::default()
         }) == Some(MatchQuality::Name)
     };
     sites::list(shared, shared.table.published().elapsed_ms())
@@ -233,9 +235,9 @@ fn site(shared: &NodeHandles, who: &SubscriberQuery) -> Option<SiteInfo> {
 /// The `[[pseudowire]]` that has this name, with or without the prefix that it has in session lists.
 fn pseudowire(shared: &NodeHandles, process: &ProcessState, who: &SubscriberQuery) -> Option<EthernetInfo> {
     let is_name = |name: &str| {
-        who.matches(&CallIdentity {
+        who.matches(&SearchableCallFields {
             site: name,
-            ..CallIdentity::default()
+            ..SearchableCallFields::default()
         }) == Some(MatchQuality::Name)
     };
     let config = shared.config.load();
@@ -253,15 +255,16 @@ fn pseudowire(shared: &NodeHandles, process: &ProcessState, who: &SubscriberQuer
 }
 
 /// A call from this line that is not online yet.
-fn connecting_on(shared: &NodeHandles, line: LineIds<'_>) -> Option<FoundSession> {
-    let is_meant =
-        |_, facts: &SessionFacts| line.is_known() && facts.is_connecting && LineIds::of(&facts.row) == line;
+fn connecting_on(shared: &NodeHandles, line: AccessLineIds<'_>) -> Option<FoundSession> {
+    let is_meant = |_, facts: &SessionIndexEntry| {
+        line.is_known() && facts.is_connecting && AccessLineIds::of(&facts.row) == line
+    };
     shared.directory.select(1, is_meant).pop()
 }
 
 /// Returns whether a LAC that was rejected has since established a tunnel.
-fn has_tunnel(shared: &NodeHandles, lac: &Record) -> bool {
-    let serves = |tunnel: &TunnelFacts| {
+fn has_tunnel(shared: &NodeHandles, lac: &CallRecord) -> bool {
+    let serves = |tunnel: &TunnelIndexEntry| {
         let is_same = Some(tunnel.peer.ip()) == lac.lac_address()
             && (lac.lac.is_empty() || *tunnel.host_name == *lac.lac);
         is_same && tunnel.state == TunnelState::Established
@@ -299,9 +302,9 @@ fn missing_resources(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<Stri
         .map(|member| member.id)
         .chain([config.node.id])
         .collect();
-    let matters = |lack: &Deficiency| match lack {
+    let matters = |lack: &MissingCapability| match lack {
         _ if sessions.is_empty() => lack.affects_tunnels(),
-        Deficiency::Filter { name } => sessions.iter().any(|session| session.filters.contains(name)),
+        MissingCapability::Filter { name } => sessions.iter().any(|session| session.filters.contains(name)),
         _ => false,
     };
     let of_node = |node| {
@@ -311,7 +314,8 @@ fn missing_resources(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<Stri
     nodes.into_iter().flat_map(of_node).collect()
 }
 
-/// Returns a warning for each other owner of these sessions that has no route to the core or the LACs.
+/// Returns a warning for each other node that owns one of these sessions that has no route to the core or the
+/// LACs.
 fn reachability_warnings(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<String> {
     let Some(members) = &shared.members else {
         return Vec::new();
@@ -370,7 +374,7 @@ pub async fn find(
     let who = parse_search_text(text)?;
     // A calling number or a circuit ID may look like IDs, too.
     let by_ids = match text.parse() {
-        Ok(Target::Session(tunnel, session)) => {
+        Ok(TunnelOrSessionId::Session(tunnel, session)) => {
             let facts = shared.directory.session(tunnel, session);
             facts.map(|facts| vec![((tunnel, session), facts.row)])
         }
@@ -404,13 +408,13 @@ pub(crate) fn session_info_builder(
 /// Returns up to `most` sessions of one user.
 fn of_user(shared: &NodeHandles, name: &[u8], most: usize) -> Vec<FoundSession> {
     let is_meant = |row: &SessionRow| row.user().is_some_and(|user| is_same_user(name, user));
-    let term = [Term::name(name)];
+    let term = [SearchTermHash::name(name)];
     shared.directory.select(most, |_, facts| {
         facts.terms.may_contain(&term) && is_meant(&facts.row)
     })
 }
 
-pub(crate) fn past_call(record: &Record) -> PastCall {
+pub(crate) fn past_call(record: &CallRecord) -> PastCall {
     let why = record.why();
     let [link_prefix, delegated_prefix] = record.prefixes().map(|net| net.map(|net| net.to_string()));
     PastCall {

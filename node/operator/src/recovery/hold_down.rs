@@ -17,7 +17,7 @@ use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{Condition, ConditionCode};
-use holdfast_runtime::members::topics::{Listener, Topic};
+use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_service::human;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -32,9 +32,9 @@ const INTERVAL: Duration = Duration::from_millis(200);
 
 /// The latest end of the hold-down that another member has announced, in milliseconds of table time.
 #[derive(Debug, Default)]
-struct AnnouncedEnd(AtomicU64);
+struct AnnouncedHoldDownEnd(AtomicU64);
 
-impl Listener for AnnouncedEnd {
+impl TopicListener for AnnouncedHoldDownEnd {
     fn on_message(&self, _from: NodeId, message: &[u8]) {
         if let Some(end_ms) = message.first_chunk() {
             self.0.fetch_max(u64::from_be_bytes(*end_ms), Relaxed);
@@ -127,7 +127,7 @@ async fn apply(shared: &Arc<NodeHandles>, end_ms: Option<u64>) -> u64 {
 
 async fn sync_with_members(shared: Arc<NodeHandles>, mut end_ms: u64) {
     let Some(members) = &shared.members else { return };
-    let announced = Arc::new(AnnouncedEnd::default());
+    let announced = Arc::new(AnnouncedHoldDownEnd::default());
     members.topics().listen(Topic::HoldDown, announced.clone());
     let mut is_active = end_ms > 0;
     while is_running(&shared) {

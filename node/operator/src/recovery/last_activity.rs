@@ -7,23 +7,23 @@ use std::fs;
 use std::path::Path;
 
 use holdfast_protocol::{SessionId, TunnelId};
-use holdfast_runtime::table::indexes::directory::Directory;
+use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 
 const LOG_TARGET: &str = "holdfast::recovery::last_heard";
 
 const FILE: &str = "last-heard";
 
 /// Tunnel ID, session ID, and milliseconds since boot.
-type Entry = (u16, u16, u64);
+type SessionLastPacketTime = (u16, u16, u64);
 
 /// The time of each session's last packet, as saved by the previous process.
 #[derive(Debug, Default)]
-pub struct LastActivity(Vec<Entry>);
+pub struct SavedLastPacketTimes(Vec<SessionLastPacketTime>);
 
-impl LastActivity {
+impl SavedLastPacketTimes {
     /// Writes the file. It is not synced, because it is of no use after a reboot.
-    pub fn save(data_dir: &Path, directory: &Directory) {
-        let mut entries: Vec<Entry> = Vec::new();
+    pub fn save(data_dir: &Path, directory: &TunnelSessionIndex) {
+        let mut entries: Vec<SessionLastPacketTime> = Vec::new();
         directory.for_each_session(|(tunnel, session), facts| {
             let heard = facts.shared.last_received();
             entries.extend(heard.map(|at| (tunnel.get(), session.get(), at.as_millis() as u64)));
@@ -43,7 +43,7 @@ impl LastActivity {
     }
 
     /// Copies the saved times into the sessions. Call this after the directory has been filled.
-    pub fn restore(self, directory: &Directory) {
+    pub fn restore(self, directory: &TunnelSessionIndex) {
         for (tunnel, session, heard_ms) in self.0 {
             let ids = TunnelId::new(tunnel).zip(SessionId::new(session));
             let facts = ids.and_then(|(tunnel, session)| directory.session(tunnel, session));

@@ -11,7 +11,7 @@ use holdfast_cluster::replica::Lineage;
 use holdfast_config::{Config, MemberAddress};
 use holdfast_runtime::members::config_consistency::ConfigDigests;
 use holdfast_runtime::members::frozen::FreezeReport;
-use holdfast_runtime::peers::{Frame, Hello, PeerEvents, Peers, PeersConfig};
+use holdfast_runtime::peers::{Frame, Hello, PeerEventHandler, PeerTransport, PeersConfig};
 
 /// How long a member may take to accept a connection. A lost SYN is retransmitted after a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -19,11 +19,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const FROZEN_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Members with their cluster addresses.
-pub type Addresses = BTreeMap<NodeId, MemberAddress>;
+pub type MemberAddresses = BTreeMap<NodeId, MemberAddress>;
 
 /// How to treat a member whose host name cannot be resolved because no DNS server answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OnDnsFailure {
+pub enum DnsFailurePolicy {
     /// Assume that the member is running, because there is no other information.
     MayRun,
     /// Ignore the member, because the caller also checks its own connections. The DNS server may have failed
@@ -35,7 +35,7 @@ pub enum OnDnsFailure {
 ///
 /// # Errors
 /// A member is missing from the configuration.
-pub fn addresses(config: &Config, nodes: &[NodeId]) -> Result<Addresses, String> {
+pub fn addresses(config: &Config, nodes: &[NodeId]) -> Result<MemberAddresses, String> {
     let address = |node: &NodeId| {
         let member = config.members.iter().find(|member| member.id == *node);
         let known = member.map(|member| (*node, member.address.clone()));
@@ -52,10 +52,12 @@ pub fn addresses(config: &Config, nodes: &[NodeId]) -> Result<Addresses, String>
 }
 
 /// Returns the members whose cluster address accepts a connection. Blocks.
-pub fn reachable_members(addresses: &Addresses, without_dns: OnDnsFailure) -> Addresses {
+pub fn reachable_members(addresses: &MemberAddresses, without_dns: DnsFailurePolicy) -> MemberAddresses {
     let connects = |address: &MemberAddress| match address.to_string().to_socket_addrs() {
         Ok(mut found) => found.any(|address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok()),
-        Err(error) => without_dns == OnDnsFailure::MayRun && error.to_string().contains("Temporary failure"),
+        Err(error) => {
+            without_dns == DnsFailurePolicy::MayRun && error.to_string().contains("Temporary failure")
+        }
     };
     thread::scope(|scope| {
         let asked: Vec<_> = addresses
@@ -72,7 +74,7 @@ pub fn reachable_members(addresses: &Addresses, without_dns: OnDnsFailure) -> Ad
 }
 
 /// Names the members that answer, for an error message.
-pub fn describe(answering: &Addresses) -> String {
+pub fn describe(answering: &MemberAddresses) -> String {
     let each = |(node, address)| format!("node {node} answers at {address}");
     answering.iter().map(each).collect::<Vec<_>>().join(", ")
 }
@@ -81,7 +83,7 @@ pub fn describe(answering: &Addresses) -> String {
 ///
 /// # Errors
 /// This node's cluster address or certificate cannot be used.
-pub fn frozen_members(config: &Config, answering: &Addresses) -> Result<BTreeSet<NodeId>, String> {
+pub fn frozen_members(config: &Config, answering: &MemberAddresses) -> Result<BTreeSet<NodeId>, String> {
     // Connect as a node without data, which neither supersedes a member nor is refused by one.
     let fresh = Lineage {
         generation: 0,
@@ -92,7 +94,7 @@ pub fn frozen_members(config: &Config, answering: &Addresses) -> Result<BTreeSet
         return Ok(BTreeSet::new());
     };
     let (sender, reports) = mpsc::channel();
-    let peers = Peers::start(peers, FailureReports(sender))
+    let peers = PeerTransport::start(peers, FrozenMemberListener(sender))
         .map_err(|error| format!("cannot check whether the other members are frozen: {error}"))?;
     let (deadline, mut frozen) = (Instant::now() + FROZEN_REPORT_TIMEOUT, BTreeSet::new());
     while !answering.keys().all(|node| frozen.contains(node))
@@ -104,9 +106,9 @@ pub fn frozen_members(config: &Config, answering: &Addresses) -> Result<BTreeSet
     Ok(frozen)
 }
 
-struct FailureReports(mpsc::Sender<NodeId>);
+struct FrozenMemberListener(mpsc::Sender<NodeId>);
 
-impl PeerEvents for FailureReports {
+impl PeerEventHandler for FrozenMemberListener {
     fn on_frame(&self, from: NodeId, frame: Frame) {
         if let Frame::Order(order) = frame
             && FreezeReport::from_payload(&order).is_some_and(|note| note.failure.is_some())

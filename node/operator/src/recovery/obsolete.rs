@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::log::LOCK_FILE;
 use holdfast_config::Config;
-use holdfast_runtime::peers::{Frame, Hello, PeerEvents};
+use holdfast_runtime::peers::{Frame, Hello, PeerEventHandler};
 
 use super::hold_down;
 
@@ -81,12 +81,12 @@ fn move_table(data_dir: &Path) -> io::Result<PathBuf> {
 
 /// Wraps a peer event handler, and writes the marker file before the event that makes the daemon exit.
 #[derive(Debug)]
-pub struct MarkWhenSuperseded<E> {
+pub struct SupersededMarkerWriter<E> {
     pub events: E,
     pub data_dir: PathBuf,
 }
 
-impl<E: PeerEvents> PeerEvents for MarkWhenSuperseded<E> {
+impl<E: PeerEventHandler> PeerEventHandler for SupersededMarkerWriter<E> {
     fn on_frame(&self, from: NodeId, frame: Frame) {
         self.events.on_frame(from, frame);
     }

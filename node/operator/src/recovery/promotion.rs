@@ -27,8 +27,8 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use super::last_activity::LastActivity;
-use super::member_check::{self, OnDnsFailure};
+use super::last_activity::SavedLastPacketTimes;
+use super::member_check::{self, DnsFailurePolicy};
 use super::{hold_down, obsolete};
 
 const LOG_TARGET: &str = "holdfast::recovery::promotion";
@@ -57,13 +57,13 @@ struct PromotionMarker {
 
 /// The node to promote. It may still be waiting for a quorum to start.
 #[derive(Clone, Copy, Debug)]
-pub struct Candidate<'a> {
+pub struct PromotionCandidate<'a> {
     pub config: &'a Config,
     pub members: &'a Members,
     pub table: &'a TableHandle,
 }
 
-impl Candidate<'_> {
+impl PromotionCandidate<'_> {
     /// Checks that the node may be promoted, and with `force` begins the restart. The returned status
     /// contains only the node ID.
     ///
@@ -151,7 +151,8 @@ impl Candidate<'_> {
         sleep(lease().min(Timers::TIMEOUT_MAX)).await;
         let addresses = running.clone();
         let answering =
-            spawn_blocking(move || member_check::reachable_members(&addresses, OnDnsFailure::Ignore)).await;
+            spawn_blocking(move || member_check::reachable_members(&addresses, DnsFailurePolicy::Ignore))
+                .await;
         let answering = answering.map_err(|error| error.to_string())?;
         running.retain(|node, _| {
             answering.contains_key(node) || self.members.peers().connected().contains(node)
@@ -213,7 +214,7 @@ pub fn restart_if_due() -> Result<(), String> {
 ///
 /// # Errors
 /// The log cannot be recovered. The marker is used up, so the next start is an ordinary one.
-pub fn complete(config: &Config) -> Result<Option<LastActivity>, String> {
+pub fn complete(config: &Config) -> Result<Option<SavedLastPacketTimes>, String> {
     let data_dir = &config.node.data_dir;
     let Ok(text) = fs::read(data_dir.join(MARKER)) else {
         return Ok(None);
@@ -221,7 +222,7 @@ pub fn complete(config: &Config) -> Result<Option<LastActivity>, String> {
     let failed = |error: &dyn std::fmt::Display| format!("the promotion failed: {error}");
     let log = DiskLog::open(data_dir).map_err(|error| failed(&error))?;
     super::remove_file(data_dir, MARKER).map_err(|error| failed(&error))?;
-    let last_heard = LastActivity::take(data_dir);
+    let last_heard = SavedLastPacketTimes::take(data_dir);
     let marker = serde_json::from_slice::<PromotionMarker>(&text).ok();
     let is_valid = |it: &PromotionMarker| {
         it.is_current(&boot_id(), clock::since_boot()) && !obsolete::is_marked(data_dir)
@@ -274,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_marker_expires_and_does_not_survive_a_reboot() {
+    fn promotion_marker_expires_and_does_not_survive_a_reboot() {
         let checked = Duration::from_secs(500);
         let marker = PromotionMarker {
             boot: "a".into(),

@@ -3,12 +3,12 @@
 use std::pin::Pin;
 
 use holdfast_aaa::accounting::Request;
-use holdfast_aaa::radius::TooLong;
+use holdfast_aaa::radius::AttributeTooLong;
 use holdfast_cluster::table::Owed;
 
 /// The result of an accounting request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum AccountingOutcome {
     /// A server of the group has acknowledged the request.
     Confirmed,
     /// No server has answered any retransmission.
@@ -16,13 +16,13 @@ pub enum Outcome {
     /// The request is no longer needed.
     Cancelled,
     /// The request is too long for a RADIUS packet, so a retry cannot help.
-    Impossible(TooLong),
+    Impossible(AttributeTooLong),
     /// No node has a server for the request. If a record is lost, the client has logged and counted it.
     Discarded,
 }
 
 /// A future that resolves to the outcome of a request.
-pub type Delivery = Pin<Box<dyn Future<Output = Outcome> + Send>>;
+pub type AccountingFuture = Pin<Box<dyn Future<Output = AccountingOutcome> + Send>>;
 
 /// The RADIUS client as used by accounting. All methods reflect the current configuration.
 pub trait AccountingClient: Send + Sync + 'static {
@@ -38,5 +38,5 @@ pub trait AccountingClient: Send + Sync + 'static {
     /// Returns the default seconds between Interim-Updates, or 0 for none.
     fn interim_interval_s(&self) -> u32;
     /// Sends a request to a server group, with retransmissions and failover between its servers.
-    fn deliver(&self, group: &str, request: Request) -> Delivery;
+    fn deliver(&self, group: &str, request: Request) -> AccountingFuture;
 }

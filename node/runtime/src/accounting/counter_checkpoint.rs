@@ -26,9 +26,9 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::table::RuntimeHandles;
-use crate::traffic::counter_files::{CounterFiles, FILE, KEEPER_FILE};
-use crate::traffic::tally::Incarnation;
-use crate::traffic::{CounterStore, Sums, Totals};
+use crate::traffic::counter_files::{CounterFileContents, FILE, KEEPER_FILE};
+use crate::traffic::tally::ProcessIncarnation;
+use crate::traffic::{CounterStore, TotalsBySession, TrafficTotals};
 
 const LOG_TARGET: &str = "holdfast::accounting::checkpoint";
 
@@ -82,24 +82,24 @@ const RATE_PERIOD_MIN: Duration = Duration::from_secs(4);
 #[derive(Debug, Default)]
 struct TotalsSnapshot {
     at: Duration,
-    sums: Arc<Sums>,
+    sums: Arc<TotalsBySession>,
 }
 
 impl TotalsSnapshot {
-    fn of(&self, id: &str) -> Totals {
+    fn of(&self, id: &str) -> TrafficTotals {
         self.sums.get(id).unwrap_or_default().shown
     }
 }
 
 /// The state that is carried from one round of collecting, reporting and writing to the next.
 #[derive(Debug, Default)]
-struct Round {
-    reported: Arc<Sums>,
+struct CheckpointRoundState {
+    reported: Arc<TotalsBySession>,
     swept_at: Duration,
 }
 
 /// The Stop records without final counters, and the index of the last applied log entry.
-type OpenStops = (Vec<Arc<Owed>>, u64);
+type UnfinalizedStopRecords = (Vec<Arc<Owed>>, u64);
 
 /// Collects, reports and persists the traffic counters of all sessions.
 #[derive(Debug)]
@@ -108,7 +108,7 @@ pub struct CounterCheckpoint {
     reports: Arc<CounterStore>,
     loaded_at: Duration,
     /// Held for a whole round, so that older totals never replace newer ones.
-    round: Arc<tokio::sync::Mutex<Round>>,
+    round: Arc<tokio::sync::Mutex<CheckpointRoundState>>,
     /// Held while the files are written, which outlasts the round if the disk stalls.
     writing: Arc<tokio::sync::Mutex<()>>,
     /// How often this process has updated the totals, not counting early reports.
@@ -127,7 +127,7 @@ impl CounterCheckpoint {
     pub fn load(common: RuntimeHandles) -> Self {
         let folder = common.config.load().node.data_dir.clone();
         let published = common.table.published();
-        let incarnation = Incarnation {
+        let incarnation = ProcessIncarnation {
             generation: published.generation(),
             number: published.incarnation(),
         };
@@ -157,7 +157,7 @@ impl CounterCheckpoint {
     }
 
     /// A session's totals as last written, by its accounting id.
-    pub fn totals(&self, id: &str) -> Totals {
+    pub fn totals(&self, id: &str) -> TrafficTotals {
         lock(&self.shown).of(id)
     }
 
@@ -265,7 +265,7 @@ impl CounterCheckpoint {
         Some(())
     }
 
-    fn count_live(&self) -> Vec<(CompactString, Totals)> {
+    fn count_live(&self) -> Vec<(CompactString, TrafficTotals)> {
         let mut live = Vec::with_capacity(self.common.directory.entries());
         self.common.directory.walk(|batch| {
             // Read the IDs in a separate pass, so that the cache misses overlap.
@@ -281,12 +281,21 @@ impl CounterCheckpoint {
         live
     }
 
-    fn count_ended(&self, counted: &mut Vec<(CompactString, Totals)>, stops: Option<&OpenStops>) {
+    fn count_ended(
+        &self,
+        counted: &mut Vec<(CompactString, TrafficTotals)>,
+        stops: Option<&UnfinalizedStopRecords>,
+    ) {
         let Some((stops, _)) = stops else {
             // Without the table, any session may still need its Stop.
             let departed = self.common.directory.ended_session_counters().into_iter();
             counted.extend(departed.map(|(id, shared)| (id.into(), totals(&shared.totals()))));
-            return counted.extend(self.reports.ids().into_iter().map(|id| (id, Totals::default())));
+            return counted.extend(
+                self.reports
+                    .ids()
+                    .into_iter()
+                    .map(|id| (id, TrafficTotals::default())),
+            );
         };
         counted.reserve_exact(stops.len());
         counted.extend(stops.iter().filter_map(|owed| {
@@ -299,8 +308,8 @@ impl CounterCheckpoint {
     /// to write.
     fn report(
         &self,
-        round: &mut Round,
-        counted: Vec<(CompactString, Totals)>,
+        round: &mut CheckpointRoundState,
+        counted: Vec<(CompactString, TrafficTotals)>,
         closed_before: u64,
     ) -> Vec<(&'static str, String)> {
         let planned = self
@@ -308,7 +317,8 @@ impl CounterCheckpoint {
             .members
             .as_ref()
             .map(|members| (members, members.plan_report(self.interval())));
-        let CounterFiles { text, others, sums } = CounterFiles::of(&self.reports, counted.into_iter());
+        let CounterFileContents { text, others, sums } =
+            CounterFileContents::of(&self.reports, counted.into_iter());
         let mut files = vec![(FILE, text)];
         if let Some((members, plan)) = planned {
             members.send_report(
@@ -323,7 +333,7 @@ impl CounterCheckpoint {
         files
     }
 
-    fn sweep(&self, round: &mut Round, applied: u64) {
+    fn sweep(&self, round: &mut CheckpointRoundState, applied: u64) {
         let (now, is_listed) = (clock::since_boot(), |id: &str| round.reported.get(id).is_some());
         self.common.directory.forget_departed(applied, is_listed);
         if now < round.swept_at + SWEEP_INTERVAL {
@@ -355,7 +365,7 @@ impl CounterCheckpoint {
         spawn_blocking(write).await?
     }
 
-    fn publish(&self, sums: Arc<Sums>) {
+    fn publish(&self, sums: Arc<TotalsBySession>) {
         let at = clock::since_boot();
         let before = std::mem::replace(&mut *lock(&self.shown), TotalsSnapshot { at, sums });
         let mut earlier = lock(&self.earlier);
@@ -367,19 +377,19 @@ impl CounterCheckpoint {
     }
 
     /// Returns the session's traffic that this process has counted.
-    fn counted(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
+    fn counted(&self, ids: SessionIds, acct_session_id: &str) -> TrafficTotals {
         let counted = self.common.directory.counted(ids, acct_session_id);
         counted.as_ref().map(totals).unwrap_or_default()
     }
 
     /// Returns the session's traffic that this node has counted, including earlier processes.
-    pub fn own_totals(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
+    pub fn own_totals(&self, ids: SessionIds, acct_session_id: &str) -> TrafficTotals {
         self.reports
             .count_own(acct_session_id, self.counted(ids, acct_session_id))
     }
 
     /// Returns the session's traffic on this node plus what the other members have reported.
-    pub fn all_totals(&self, ids: SessionIds, acct_session_id: &str) -> Totals {
+    pub fn all_totals(&self, ids: SessionIds, acct_session_id: &str) -> TrafficTotals {
         self.reports
             .count(acct_session_id, self.counted(ids, acct_session_id))
             .sum()
@@ -387,7 +397,7 @@ impl CounterCheckpoint {
 
     /// Returns the counters for Interim-Updates of these sessions. They are no lower than in any earlier
     /// record, and a majority of the members has stored them. Returns `None` if no majority has answered.
-    pub(super) async fn interim_totals(&self, ids: &[&str]) -> Option<Vec<Totals>> {
+    pub(super) async fn interim_totals(&self, ids: &[&str]) -> Option<Vec<TrafficTotals>> {
         let propose = |id: &&str| self.reports.bill(id, self.totals(id));
         let proposed: Vec<_> = ids.iter().map(propose).collect();
         self.query(ids).await.then_some(())?;
@@ -506,8 +516,8 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn totals(counted: &SessionTotals) -> Totals {
-    Totals {
+fn totals(counted: &SessionTotals) -> TrafficTotals {
+    TrafficTotals {
         rx_packets: counted.received_packets,
         rx_octets: counted.received_octets,
         tx_packets: counted.sent_packets,
@@ -516,7 +526,7 @@ fn totals(counted: &SessionTotals) -> Totals {
     }
 }
 
-fn open_stops(table: &Table) -> OpenStops {
+fn open_stops(table: &Table) -> UnfinalizedStopRecords {
     let open = table
         .outbox()
         .filter(|owed| owed.kind == AccountingKind::Stop && owed.traffic.is_none());

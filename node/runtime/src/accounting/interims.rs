@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use holdfast_aaa::accounting::{Interim, server_group};
+use holdfast_aaa::accounting::{InterimSnapshot, server_group};
 use holdfast_io::clock;
 
-use super::table_queries::DueInterim;
-use super::{DeliveryTask, JobResult, table_queries};
-use crate::traffic::{Totals, exchange};
+use super::table_queries::DueInterimUpdate;
+use super::{AccountingDeliveryTask, DeliveryJobResult, table_queries};
+use crate::traffic::{TrafficTotals, exchange};
 
 /// Maximum Interim-Updates created per iteration.
 const INTERIMS_PER_TURN: usize = 1_024;
 
-/// An Interim-Update whose counters no majority has confirmed is due again after this many milliseconds.
+/// The retry delay for an Interim-Update whose counters a quorum has not confirmed.
 const INTERIM_RETRY_MS: u64 = 1_000;
 
-impl DeliveryTask {
+impl AccountingDeliveryTask {
     pub(super) async fn make_interims(&mut self) {
         // Without a lease, another node may own these sessions already, and would send other counters.
         if self
@@ -56,14 +56,14 @@ impl DeliveryTask {
                 .map(|due| due.session.acct_session_id.as_str())
                 .collect();
             let totals = checkpoint.interim_totals(&ids).await;
-            JobResult::Counted(due, totals)
+            DeliveryJobResult::Counted(due, totals)
         });
     }
 
-    pub(super) fn send_interims(&mut self, due: Vec<DueInterim>, totals: Option<Vec<Totals>>) {
+    pub(super) fn send_interims(&mut self, due: Vec<DueInterimUpdate>, totals: Option<Vec<TrafficTotals>>) {
         self.is_counting = false;
         let published = self.common.table.published();
-        let ids = |due: &DueInterim| due.tunnel.id().zip(due.session.id());
+        let ids = |due: &DueInterimUpdate| due.tunnel.id().zip(due.session.id());
         let Some(totals) = totals else {
             let at_ms = published.table_ms() + INTERIM_RETRY_MS;
             return due
@@ -82,7 +82,7 @@ impl DeliveryTask {
             let Some(group) = server_group(session).filter(|group| self.courier.accounts(group)) else {
                 continue;
             };
-            let interim = Interim {
+            let interim = InterimSnapshot {
                 traffic: totals.into(),
                 tunnel: due.tunnel,
                 session: session.clone(),

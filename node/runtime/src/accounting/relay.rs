@@ -12,9 +12,9 @@ use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::{DirectClient, Outcome};
+use super::{AccountingOutcome, DirectAccountingClient};
 use crate::members::Members;
-use crate::members::topics::{Listener, Topic};
+use crate::members::topics::{Topic, TopicListener};
 use crate::peers::Frame;
 
 const LOG_TARGET: &str = "holdfast::accounting::relay";
@@ -24,7 +24,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(18);
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Message {
+enum RelayMessage {
     Send { id: u64, group: String, packet: Vec<u8> },
     Cancel { id: u64 },
     Done { id: u64, is_confirmed: bool },
@@ -32,7 +32,7 @@ enum Message {
 
 /// The relayed requests in flight. Both maps are bounded by the senders' windows.
 #[derive(Debug, Default)]
-struct Requests {
+struct RelayedRequests {
     /// This node's requests, keyed by the relaying member and the request ID.
     own: HashMap<(NodeId, u64), oneshot::Sender<bool>>,
     /// Requests relayed for other members. Removing an entry stops its retransmissions.
@@ -41,27 +41,27 @@ struct Requests {
 
 /// Relays accounting requests through other members, and on their behalf.
 #[derive(Clone, Debug)]
-pub(super) struct Relay {
+pub(super) struct AccountingRelay {
     /// Weak, because the members own their listeners.
     members: Weak<Members>,
-    servers: Arc<DirectClient>,
-    requests: Arc<Mutex<Requests>>,
+    servers: Arc<DirectAccountingClient>,
+    requests: Arc<Mutex<RelayedRequests>>,
 }
 
 /// Cancels a request that is dropped before its reply.
-struct Pending<'a>(&'a Relay, NodeId, u64);
+struct CancelRequestOnDrop<'a>(&'a AccountingRelay, NodeId, u64);
 
-impl Drop for Pending<'_> {
+impl Drop for CancelRequestOnDrop<'_> {
     fn drop(&mut self) {
         let Self(relay, node, id) = *self;
         if relay.requests().own.remove(&(node, id)).is_some() {
-            relay.send_message(node, &Message::Cancel { id });
+            relay.send_message(node, &RelayMessage::Cancel { id });
         }
     }
 }
 
-impl Relay {
-    pub(super) fn start(members: &Arc<Members>, servers: Arc<DirectClient>) -> Self {
+impl AccountingRelay {
+    pub(super) fn start(members: &Arc<Members>, servers: Arc<DirectAccountingClient>) -> Self {
         let relay = Self {
             members: Arc::downgrade(members),
             servers,
@@ -81,43 +81,43 @@ impl Relay {
         let id = rand::random();
         let (reply, replied) = oneshot::channel();
         self.requests().own.insert((node, id), reply);
-        let _pending = Pending(self, node, id);
+        let _pending = CancelRequestOnDrop(self, node, id);
         let group = group.to_owned();
-        self.send_message(node, &Message::Send { id, group, packet }) && replied.await == Ok(true)
+        self.send_message(node, &RelayMessage::Send { id, group, packet }) && replied.await == Ok(true)
     }
 
     fn send_for(&self, from: NodeId, id: u64, group: &str, packet: &[u8]) {
         let relay = self.clone();
         let done = move |outcome| {
             relay.requests().foreign.remove(&(from, id));
-            let is_confirmed = outcome == Outcome::Confirmed;
-            relay.send_message(from, &Message::Done { id, is_confirmed });
+            let is_confirmed = outcome == AccountingOutcome::Confirmed;
+            relay.send_message(from, &RelayMessage::Done { id, is_confirmed });
         };
         let Some(content) = RequestContent::from_accounting_packet(packet) else {
-            return done(Outcome::Unanswered);
+            return done(AccountingOutcome::Unanswered);
         };
         let wanted = Arc::downgrade(self.requests().foreign.entry((from, id)).or_default());
         self.servers.send_request(group, content, TIMEOUT, wanted, done);
     }
 
-    fn send_message(&self, node: NodeId, message: &Message) -> bool {
+    fn send_message(&self, node: NodeId, message: &RelayMessage) -> bool {
         let order = Topic::Records.encode(&serde_json::to_vec(message).expect("a message has no maps"));
         self.members
             .upgrade()
             .is_some_and(|members| members.peers().send(node, Frame::Order(order)))
     }
 
-    fn requests(&self) -> MutexGuard<'_, Requests> {
+    fn requests(&self) -> MutexGuard<'_, RelayedRequests> {
         self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Listener for Relay {
+impl TopicListener for AccountingRelay {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         match serde_json::from_slice(message) {
-            Ok(Message::Send { id, group, packet }) => self.send_for(from, id, &group, &packet),
-            Ok(Message::Cancel { id }) => drop(self.requests().foreign.remove(&(from, id))),
-            Ok(Message::Done { id, is_confirmed }) => {
+            Ok(RelayMessage::Send { id, group, packet }) => self.send_for(from, id, &group, &packet),
+            Ok(RelayMessage::Cancel { id }) => drop(self.requests().foreign.remove(&(from, id))),
+            Ok(RelayMessage::Done { id, is_confirmed }) => {
                 if let Some(reply) = self.requests().own.remove(&(from, id)) {
                     let _ = reply.send(is_confirmed);
                 }

@@ -9,11 +9,11 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::records::AccountingKind;
 use holdfast_cluster::table::Owed;
 use holdfast_io::clock;
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 
-use super::relay::{self, Relay};
-use super::{AccountingClient, Delivery, DirectClient, Outcome};
+use super::relay::{self, AccountingRelay};
+use super::{AccountingClient, AccountingFuture, AccountingOutcome, DirectAccountingClient};
 use crate::members::fitness::{AccountingRoute, FitnessAssessor};
 use crate::table::RuntimeHandles;
 
@@ -29,22 +29,22 @@ const SETTLED_WITHIN_MS: u64 = 2_000;
 
 /// The accounting client of a running node. It sends each record directly or through another member.
 #[derive(Clone, Debug)]
-pub struct RoutingClient {
+pub struct DirectOrRelayedClient {
     common: RuntimeHandles,
-    servers: Arc<DirectClient>,
-    relay: Option<Relay>,
+    servers: Arc<DirectAccountingClient>,
+    relay: Option<AccountingRelay>,
     /// When this client was created, in table time.
     started_ms: u64,
 }
 
-impl RoutingClient {
+impl DirectOrRelayedClient {
     /// Creates the client, and starts relaying the records of other members.
-    pub fn new(common: RuntimeHandles, servers: DirectClient) -> Self {
+    pub fn new(common: RuntimeHandles, servers: DirectAccountingClient) -> Self {
         let servers = Arc::new(servers);
         let relay = common
             .members
             .as_ref()
-            .map(|members| Relay::start(members, servers.clone()));
+            .map(|members| AccountingRelay::start(members, servers.clone()));
         Self {
             started_ms: common.table.published().table_ms(),
             common,
@@ -78,7 +78,7 @@ impl RoutingClient {
         }
     }
 
-    async fn send(&self, group: &str, request: &Request) -> Outcome {
+    async fn send(&self, group: &str, request: &Request) -> AccountingOutcome {
         loop {
             match self.route(group) {
                 AccountingRoute::Local => return self.send_directly(group, request).await,
@@ -88,7 +88,7 @@ impl RoutingClient {
                 }
                 AccountingRoute::Unaccounted if !matches!(request, Request::Owed(owed, _) if self.is_backlog(owed)) =>
                 {
-                    return Outcome::Discarded;
+                    return AccountingOutcome::Discarded;
                 }
                 AccountingRoute::Unaccounted | AccountingRoute::Hold | AccountingRoute::Discard => {
                     return self.discard(group, request);
@@ -99,31 +99,31 @@ impl RoutingClient {
 
     /// Sends a request directly, and falls back to another member. The direct attempt is cancelled first, so
     /// that no late copy follows the session's next record.
-    async fn send_directly(&self, group: &str, request: &Request) -> Outcome {
+    async fn send_directly(&self, group: &str, request: &Request) -> AccountingOutcome {
         let tried = clock::since_boot();
         let detour = |waited| self.assess(|it| it.fallback_relay(group, waited)).flatten();
         let helper = tokio::select! {
             biased;
             outcome = self.servers.deliver(group, request.clone()) => match outcome {
-                Outcome::Unanswered => detour(Duration::MAX),
+                AccountingOutcome::Unanswered => detour(Duration::MAX),
                 outcome => return outcome,
             },
             node = poll(|| detour(clock::since_boot().saturating_sub(tried))) => Some(node),
         };
         let Some(node) = helper else {
-            return Outcome::Unanswered;
+            return AccountingOutcome::Unanswered;
         };
         let outcome = self.send_through(node, group, request).await;
-        if outcome == Outcome::Confirmed {
+        if outcome == AccountingOutcome::Confirmed {
             self.assess(|it| it.handle_fallback_delivered(clock::since_boot(), group, tried));
         }
         outcome
     }
 
-    async fn send_through(&self, node: NodeId, group: &str, request: &Request) -> Outcome {
+    async fn send_through(&self, node: NodeId, group: &str, request: &Request) -> AccountingOutcome {
         let (relay, content) = match (&self.relay, self.servers.content(request)) {
             (Some(relay), Ok(content)) => (relay, content),
-            (_, content) => return content.err().unwrap_or(Outcome::Unanswered),
+            (_, content) => return content.err().unwrap_or(AccountingOutcome::Unanswered),
         };
         let is_gone = || self.assess(|it| it.report_of(node).is_none()) == Some(true);
         let is_confirmed = tokio::select! {
@@ -133,23 +133,23 @@ impl RoutingClient {
         };
         if !is_confirmed {
             self.assess(|it| it.handle_relay_failed(node));
-            return Outcome::Unanswered;
+            return AccountingOutcome::Unanswered;
         }
         self.common.metrics.count(Counter::AccountingRelayed);
-        Outcome::Confirmed
+        AccountingOutcome::Confirmed
     }
 
-    fn discard(&self, group: &str, request: &Request) -> Outcome {
+    fn discard(&self, group: &str, request: &Request) -> AccountingOutcome {
         let Request::Owed(owed, traffic) = request else {
             self.common.metrics.count(Counter::AccountingInterimsDropped);
-            return Outcome::Cancelled;
+            return AccountingOutcome::Cancelled;
         };
         self.common.metrics.count(Counter::AccountingNoServer);
         // Not throttled, because this log line is the only remaining data for billing.
         tracing::error!(
             target: LOG_TARGET,
             session = %owed.session.acct_session_id,
-            user = %Escaped(owed.session.user().unwrap_or_default()),
+            user = %EscapedText(owed.session.user().unwrap_or_default()),
             %group,
             kind = if owed.kind == AccountingKind::Stop { "Stop" } else { "Start" },
             seconds = traffic.map(|_| owed.lasted().as_secs()),
@@ -158,11 +158,11 @@ impl RoutingClient {
             "an accounting record is discarded: no node has an accounting server in its server group; keep a \
              group's [[radius]] sections until its sessions have ended"
         );
-        Outcome::Discarded
+        AccountingOutcome::Discarded
     }
 }
 
-impl AccountingClient for RoutingClient {
+impl AccountingClient for DirectOrRelayedClient {
     fn groups(&self) -> Vec<String> {
         self.servers.groups()
     }
@@ -186,7 +186,7 @@ impl AccountingClient for RoutingClient {
         }
     }
 
-    fn deliver(&self, group: &str, request: Request) -> Delivery {
+    fn deliver(&self, group: &str, request: Request) -> AccountingFuture {
         let tunnel = match &request {
             Request::On { .. } | Request::Off { .. } => None,
             Request::Owed(owed, _) => Some(owed.tunnel),
@@ -198,7 +198,8 @@ impl AccountingClient for RoutingClient {
         let (this, group) = (self.clone(), group.to_owned());
         Box::pin(async move {
             // A former owner's retransmission could reach the server after the new owner's later records.
-            let has_moved = || (!this.common.table.published().owns(tunnel)).then_some(Outcome::Cancelled);
+            let has_moved =
+                || (!this.common.table.published().owns(tunnel)).then_some(AccountingOutcome::Cancelled);
             tokio::select! {
                 outcome = this.send(&group, &request) => outcome,
                 outcome = poll(has_moved) => outcome,

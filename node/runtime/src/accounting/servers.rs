@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_aaa::accounting::Request;
-use holdfast_aaa::accounting::record::{self, Nas};
-use holdfast_aaa::radius::client::{Purpose, RadiusRequest, SubmitError};
+use holdfast_aaa::accounting::record::{self, NasAccountingSettings};
+use holdfast_aaa::radius::client::{AuthOrAccounting, RadiusRequest, SubmitError};
 use holdfast_aaa::radius::request::{NasIdentity, RequestContent};
 use holdfast_config::Config;
 use tokio::sync::oneshot;
 
-use super::client::{AccountingClient, Delivery, Outcome};
+use super::client::{AccountingClient, AccountingFuture, AccountingOutcome};
 use crate::radius_sockets::{RadiusFailure, RadiusHandle, RadiusOutcome};
 
 /// How long a Start or Stop is retried across the servers before the group is considered unresponsive.
@@ -37,13 +37,13 @@ const FIRST_SHUTDOWN_TOKEN: u64 = FIRST_TOKEN | 1 << 62;
 
 /// The accounting client that sends directly to this node's configured servers.
 #[derive(Debug)]
-pub struct DirectClient {
+pub struct DirectAccountingClient {
     config: Arc<ArcSwap<Config>>,
     radius: Arc<RadiusHandle>,
     next_token: AtomicU64,
 }
 
-impl DirectClient {
+impl DirectAccountingClient {
     /// Creates the client for normal operation.
     pub fn new(config: Arc<ArcSwap<Config>>, radius: Arc<RadiusHandle>) -> Self {
         Self {
@@ -63,21 +63,21 @@ impl DirectClient {
     }
 
     /// The attributes of a request, or the outcome of one that cannot be sent.
-    pub(super) fn content(&self, request: &Request) -> Result<RequestContent, Outcome> {
+    pub(super) fn content(&self, request: &Request) -> Result<RequestContent, AccountingOutcome> {
         let config = self.config.load();
         // RFC 2867 defines no interim record for tunnel links, and many servers open a new session for an
         // Interim-Update without a Start.
         if config.aaa.tunnel_links
             && matches!(request, Request::Interim(interim) if record::is_tunnel_link(&interim.session))
         {
-            return Err(Outcome::Cancelled);
+            return Err(AccountingOutcome::Cancelled);
         }
-        let nas = Nas {
+        let nas = NasAccountingSettings {
             identity: NasIdentity::of(&config),
             host_name: config.node.host_name.clone(),
             tunnel_links: config.aaa.tunnel_links,
         };
-        record::build_accounting_request(&nas, request).map_err(Outcome::Impossible)
+        record::build_accounting_request(&nas, request).map_err(AccountingOutcome::Impossible)
     }
 
     /// Sends a request until it is answered, times out, or `wanted` is gone. `done` must not block.
@@ -87,12 +87,12 @@ impl DirectClient {
         content: RequestContent,
         patience: Duration,
         wanted: Weak<()>,
-        done: impl FnOnce(Outcome) + Send + 'static,
+        done: impl FnOnce(AccountingOutcome) + Send + 'static,
     ) {
         let ask = RadiusRequest {
             token: self.next_token.fetch_add(1, Relaxed),
             groups: vec![group.into()],
-            purpose: Purpose::Accounting,
+            purpose: AuthOrAccounting::Accounting,
             content,
             patience,
             wanted: Some(wanted),
@@ -100,11 +100,11 @@ impl DirectClient {
         };
         let taker = move |given: RadiusOutcome| {
             done(match given {
-                RadiusOutcome::Reply { .. } => Outcome::Confirmed,
+                RadiusOutcome::Reply { .. } => AccountingOutcome::Confirmed,
                 RadiusOutcome::None(RadiusFailure::NotAsked(SubmitError::TooLong(why))) => {
-                    Outcome::Impossible(why)
+                    AccountingOutcome::Impossible(why)
                 }
-                RadiusOutcome::None(_) => Outcome::Unanswered,
+                RadiusOutcome::None(_) => AccountingOutcome::Unanswered,
             });
         };
         self.radius.ask(ask, Box::new(taker));
@@ -128,7 +128,7 @@ pub fn interim_interval_s(config: &Config) -> u32 {
     }
 }
 
-impl AccountingClient for DirectClient {
+impl AccountingClient for DirectAccountingClient {
     fn groups(&self) -> Vec<String> {
         let config = self.config.load();
         let mut groups: Vec<_> = config
@@ -153,7 +153,7 @@ impl AccountingClient for DirectClient {
     }
 
     /// Dropping the delivery stops its retransmissions.
-    fn deliver(&self, group: &str, request: Request) -> Delivery {
+    fn deliver(&self, group: &str, request: Request) -> AccountingFuture {
         let content = match self.content(&request) {
             Ok(content) => content,
             Err(outcome) => return Box::pin(async move { outcome }),
@@ -170,7 +170,7 @@ impl AccountingClient for DirectClient {
         );
         Box::pin(async move {
             let _wanted = wanted;
-            answered.await.unwrap_or(Outcome::Unanswered)
+            answered.await.unwrap_or(AccountingOutcome::Unanswered)
         })
     }
 }

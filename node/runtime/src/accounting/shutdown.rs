@@ -13,7 +13,7 @@ use holdfast_aaa::accounting::Request;
 use holdfast_io::clock;
 use tokio::time::{Instant, sleep};
 
-use super::{AccountingClient, DirectClient, Outcome};
+use super::{AccountingClient, AccountingOutcome, DirectAccountingClient};
 use crate::radius_sockets::RadiusHandle;
 use crate::table::RuntimeHandles;
 
@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The sessions and pending accounting records that remain in the table.
 #[derive(Clone, Copy, Debug)]
-struct Remaining {
+struct RemainingAccountingWork {
     /// Sessions of all nodes.
     sessions: usize,
     /// Pending records of all nodes.
@@ -83,9 +83,9 @@ fn has_connected_peers(common: &RuntimeHandles) -> bool {
     members.is_some_and(|members| !members.peers().connected().is_empty())
 }
 
-async fn count_remaining(common: &RuntimeHandles) -> Option<Remaining> {
+async fn count_remaining(common: &RuntimeHandles) -> Option<RemainingAccountingWork> {
     let own = common.clone();
-    let look = move |table: &holdfast_cluster::Table| Remaining {
+    let look = move |table: &holdfast_cluster::Table| RemainingAccountingWork {
         sessions: table.session_count(),
         records: table.outbox_len(),
         own_records: {
@@ -97,16 +97,18 @@ async fn count_remaining(common: &RuntimeHandles) -> Option<Remaining> {
 }
 
 async fn send_accounting_off(common: &RuntimeHandles, radius: &Arc<RadiusHandle>) {
-    let servers = DirectClient::for_the_end(common.config.clone(), radius.clone());
+    let servers = DirectAccountingClient::for_the_end(common.config.clone(), radius.clone());
     let unix_s = clock::unix().as_secs();
     for group in servers.groups() {
         let outcome = servers.deliver(&group, Request::Off { unix_s }).await;
         match outcome {
-            Outcome::Confirmed => tracing::info!(target: LOG_TARGET, group, "Accounting-Off acknowledged"),
-            Outcome::Impossible(why) => {
+            AccountingOutcome::Confirmed => {
+                tracing::info!(target: LOG_TARGET, group, "Accounting-Off acknowledged")
+            }
+            AccountingOutcome::Impossible(why) => {
                 tracing::warn!(target: LOG_TARGET, group, "cannot send the Accounting-Off: {why}")
             }
-            Outcome::Unanswered | Outcome::Cancelled | Outcome::Discarded => {
+            AccountingOutcome::Unanswered | AccountingOutcome::Cancelled | AccountingOutcome::Discarded => {
                 tracing::warn!(target: LOG_TARGET, group, "no server acknowledged the Accounting-Off")
             }
         }

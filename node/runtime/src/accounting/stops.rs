@@ -9,11 +9,11 @@ use holdfast_cluster::table::Owed;
 use holdfast_io::clock;
 use holdfast_protocol::SessionIds;
 
-use super::{DeliveryTask, FINALIZING_MAX, FinalizeResult, JobResult};
+use super::{AccountingDeliveryTask, DeliveryJobResult, FINALIZING_MAX, StopRecordStatus};
 use crate::peers::Frame;
-use crate::traffic::{Totals, reports};
+use crate::traffic::{TrafficTotals, reports};
 
-impl DeliveryTask {
+impl AccountingDeliveryTask {
     /// Reports this node's final counters for ended sessions to the other members.
     pub(super) fn report_final_counters(&mut self) {
         let desk = &self.common.table.published().accounting;
@@ -29,7 +29,7 @@ impl DeliveryTask {
             .filter_map(|owed| {
                 let name = &owed.session.acct_session_id;
                 let totals = self.checkpoint.own_totals(ids_of(owed)?, name);
-                (totals != Totals::default()).then(|| (name.clone(), totals))
+                (totals != TrafficTotals::default()).then(|| (name.clone(), totals))
             })
             .collect();
         let Some(members) = &self.common.members else {
@@ -86,7 +86,7 @@ impl DeliveryTask {
                 .iter()
                 .map(|owed| owed.session.acct_session_id.as_str())
                 .collect();
-            JobResult::Gathered(known, checkpoint.gather(&ids).await)
+            DeliveryJobResult::Gathered(known, checkpoint.gather(&ids).await)
         });
     }
 
@@ -139,10 +139,10 @@ impl DeliveryTask {
             let nothing = || {
                 sequences
                     .into_iter()
-                    .map(|sequence| (sequence, FinalizeResult::Nothing))
+                    .map(|sequence| (sequence, StopRecordStatus::Nothing))
                     .collect()
             };
-            JobResult::Finalized(told.unwrap_or_else(nothing))
+            DeliveryJobResult::Finalized(told.unwrap_or_else(nothing))
         });
     }
 
@@ -160,12 +160,12 @@ impl DeliveryTask {
     }
 }
 
-fn finalize_result(table: &Table, sequence: u64) -> (u64, FinalizeResult) {
+fn finalize_result(table: &Table, sequence: u64) -> (u64, StopRecordStatus) {
     let told = match table.owed(sequence) {
-        None => FinalizeResult::Gone,
-        Some(owed) => owed
-            .traffic
-            .map_or(FinalizeResult::Nothing, |_| FinalizeResult::Final(owed.clone())),
+        None => StopRecordStatus::Gone,
+        Some(owed) => owed.traffic.map_or(StopRecordStatus::Nothing, |_| {
+            StopRecordStatus::Final(owed.clone())
+        }),
     };
     (sequence, told)
 }

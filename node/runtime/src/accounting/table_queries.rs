@@ -65,7 +65,7 @@ pub(super) async fn read_page(table: &TableHandle, from: u64) -> Option<OutboxPa
 
 /// A session that is due for an Interim-Update.
 #[derive(Debug)]
-pub(super) struct DueInterim {
+pub(super) struct DueInterimUpdate {
     pub tunnel: Arc<TunnelRow>,
     pub session: Arc<SessionRow>,
     /// The table's elapsed time.
@@ -74,7 +74,10 @@ pub(super) struct DueInterim {
 }
 
 /// The rows of those due sessions for which this node sends an Interim-Update now.
-pub(super) async fn read_due_interims(common: &RuntimeHandles, these: Vec<SessionIds>) -> Vec<DueInterim> {
+pub(super) async fn read_due_interims(
+    common: &RuntimeHandles,
+    these: Vec<SessionIds>,
+) -> Vec<DueInterimUpdate> {
     let node = common.clone();
     let read = move |table: &holdfast_cluster::Table| {
         let own = these.iter().filter(|ids| claim_interim(&node, table, **ids));
@@ -87,7 +90,7 @@ pub(super) async fn read_due_interims(common: &RuntimeHandles, these: Vec<Sessio
                 .is_some();
             let tunnel = table.tunnel(*tunnel)?;
             let session = tunnel.session(*session).filter(|row| row.is_open())?;
-            Some(DueInterim {
+            Some(DueInterimUpdate {
                 tunnel: tunnel.row().clone(),
                 session: session.clone(),
                 elapsed_ms: table.elapsed_ms(),
@@ -96,7 +99,7 @@ pub(super) async fn read_due_interims(common: &RuntimeHandles, these: Vec<Sessio
         });
         found.collect()
     };
-    let due: Vec<DueInterim> = common.table.peek(read).await.unwrap_or_default();
+    let due: Vec<DueInterimUpdate> = common.table.peek(read).await.unwrap_or_default();
     // During an audit the other members cannot predict these records, and a next owner's Stop must not be earlier.
     if let Some(members) = &common.members {
         let audited = due.iter().filter(|due| due.is_audited);

@@ -7,7 +7,7 @@ use std::io;
 use holdfast_cluster::log::LOCK_FILE;
 use holdfast_config::Config;
 use holdfast_io::tun::{self, InheritedTun};
-use holdfast_io::xdp::{RestartHandover, XdpAttachment};
+use holdfast_io::xdp::{XdpAttachment, XdpRestartState};
 
 use super::connection::{ATTENDED, KeeperConnection, NAME, SHOW};
 use super::descriptors::{
@@ -24,23 +24,23 @@ const PROCESSES_MAX: usize = 16;
 /// A starting daemon's connection to the keeper. Open it before locking the data directory: the keeper
 /// releases its descriptors if a process that is not connected takes that lock.
 #[derive(Debug, Default)]
-pub struct PendingClaim(Option<KeeperConnection>);
+pub struct StartupKeeperConnection(Option<KeeperConnection>);
 
 /// The resources that this daemon adopts from the previous one.
 #[derive(Debug, Default)]
-pub struct Claim {
+pub struct InheritedResources {
     /// The TUN interface. Only a standalone node leaves one.
     pub tun: Option<InheritedTun>,
     /// The L2TP sockets.
     pub sockets: Vec<File>,
     /// The XDP hooks and state for the fast path.
-    pub succession: RestartHandover,
+    pub succession: XdpRestartState,
     pub(super) connection: Option<KeeperConnection>,
     /// The leases and counters of earlier daemons whose XDP program is still forwarding.
     pub(super) earlier: DescriptorSet,
 }
 
-impl PendingClaim {
+impl StartupKeeperConnection {
     /// Connects to the keeper, if one is running.
     pub fn place() -> Self {
         let connection = KeeperConnection::connect_to_end(NAME).inspect_err(|error| {
@@ -54,7 +54,7 @@ impl PendingClaim {
     /// Fetches the previous daemon's resources. Call it after locking the data directory, and before this
     /// node reports its table's progress to other members. `lingers` is true if this daemon uses the keeper,
     /// and `is_alone` if it is standalone.
-    pub fn claim(self, config: &Config, lingers: bool, is_alone: bool) -> Claim {
+    pub fn claim(self, config: &Config, lingers: bool, is_alone: bool) -> InheritedResources {
         let claimed = self
             .0
             .map(|connection| claim(connection, config, lingers, is_alone))
@@ -73,7 +73,7 @@ impl PendingClaim {
     }
 }
 
-impl Claim {
+impl InheritedResources {
     /// Ends the previous process's forwarding. The hooks stay, so that no link is reset.
     pub fn give_up(&mut self) {
         let given_up = std::mem::take(self);
@@ -91,14 +91,14 @@ fn claim(
     config: &Config,
     lingers: bool,
     is_alone: bool,
-) -> io::Result<Claim> {
+) -> io::Result<InheritedResources> {
     let (word, kept) = connection.request(SHOW, &DescriptorSet::default())?;
     let before = match (kept.one(NETWORK_SETUP), connection.check_user()) {
         (Some(before), Ok(())) => before,
         (Some(_), Err(why)) if word != ATTENDED => {
             return stop_previous_forwarding(connection, Vec::new(), &why.to_string());
         }
-        _ => return Ok(Claim::default()),
+        _ => return Ok(InheritedResources::default()),
     };
     let before: Option<NetworkSetup> = serde_json::from_str(&descriptors::text_of(before)?).ok();
     let now = NetworkSetup::of(config);
@@ -108,7 +108,7 @@ fn claim(
     let is_in_way = !kept.forwards() || before.as_ref().is_none_or(|before| before.conflicts_with(&now));
     let is_gone = |queue| !tun::is_queue_of(queue, &config.tun.name);
     let why = match before {
-        _ if !is_ours && (word == ATTENDED || !is_in_way) => return Ok(Claim::default()),
+        _ if !is_ours && (word == ATTENDED || !is_in_way) => return Ok(InheritedResources::default()),
         _ if !is_ours => "the previous process used a different data directory",
         _ if !lingers => "the fast path is now disabled or lacks capabilities, or [tun] linger is 0",
         _ if !is_alone && kept.one(TUN).is_some() => "the node has changed from standalone to cluster member",
@@ -130,22 +130,26 @@ fn stop_previous_forwarding(
     connection: KeeperConnection,
     hooks: Vec<XdpAttachment>,
     why: &str,
-) -> io::Result<Claim> {
+) -> io::Result<InheritedResources> {
     tracing::info!(target: LOG_TARGET, "stopping the fast path of the previous process: {why}");
     connection.end()?;
-    let mut claim = Claim::default();
+    let mut claim = InheritedResources::default();
     claim.succession.hooks = hooks;
     Ok(claim)
 }
 
-fn adopt(connection: KeeperConnection, mut kept: DescriptorSet, before: NetworkSetup) -> io::Result<Claim> {
+fn adopt(
+    connection: KeeperConnection,
+    mut kept: DescriptorSet,
+    before: NetworkSetup,
+) -> io::Result<InheritedResources> {
     let queue = kept.one(TUN).map(File::try_clone).transpose()?;
     let sockets = kept.all(SOCKET).map(|(_, socket)| socket.try_clone());
     let sockets = sockets.collect::<io::Result<_>>()?;
-    let succession = RestartHandover {
+    let succession = XdpRestartState {
         hooks: kept.bpf_links(),
         is_at_work: queue.is_some(),
-        ..RestartHandover::default()
+        ..XdpRestartState::default()
     };
     kept.retain(&[LEASE, LEDGER, SLOTS, LOOKUP, BASE_COUNTERS, TOTALS_FILE]);
     if !succession.is_at_work {
@@ -154,7 +158,7 @@ fn adopt(connection: KeeperConnection, mut kept: DescriptorSet, before: NetworkS
         close(&std::mem::take(&mut kept));
     }
     let routes = before.routes;
-    Ok(Claim {
+    Ok(InheritedResources {
         tun: queue.map(|queue| InheritedTun { queue, routes }),
         sockets,
         succession,

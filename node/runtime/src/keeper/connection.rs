@@ -11,7 +11,7 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
-use holdfast_io::process::unix_socket::{self, Search};
+use holdfast_io::process::unix_socket::{self, SocketSearchResult};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::{User, geteuid};
 use socket2::Socket;
@@ -73,7 +73,7 @@ impl KeeperConnection {
         Self::from_search(search)
     }
 
-    fn from_search(search: Search) -> io::Result<Self> {
+    fn from_search(search: SocketSearchResult) -> io::Result<Self> {
         match (search.found, search.other_users.first()) {
             (Some(socket), _) => Self::from_socket(socket),
             (None, None) => Err(io::ErrorKind::ConnectionRefused.into()),

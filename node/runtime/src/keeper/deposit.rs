@@ -12,11 +12,11 @@ use arc_swap::ArcSwap;
 use holdfast_cluster::limits::SESSIONS_MAX;
 use holdfast_cluster::log::LOCK_FILE;
 use holdfast_config::Config;
-use holdfast_dataplane::ledger::{self, Ledger, LedgerLayout};
-use holdfast_io::shared_memory::{self, Mapping};
+use holdfast_dataplane::ledger::{self, CounterMemoryLayout, SharedMemoryCounters};
+use holdfast_io::shared_memory::{self, SharedMapping};
 use holdfast_io::{Dataplane, SocketGroup, Tun, clock};
 
-use super::claim::{self, Claim};
+use super::claim::{self, InheritedResources};
 use super::connection::{DONE, END, KEEP, KeeperConnection, NAME};
 use super::descriptors::{
     BASE_COUNTERS, DescriptorSet, HOLD, LEASE, LEDGER, LOCK, LOOKUP, NETWORK_SETUP, SLOTS, SOCKET,
@@ -38,7 +38,7 @@ const ACCOUNTS_MAX: usize = 2 * SESSIONS_MAX;
 
 /// What happens to forwarding if this process exits now.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum LingerStatus {
+pub enum ForwardingAfterExit {
     /// The fast path is not forwarding.
     #[default]
     Idle,
@@ -50,9 +50,9 @@ pub enum LingerStatus {
 
 /// The descriptors that this process deposits, apart from those of its fast path.
 #[derive(Debug)]
-pub struct DaemonResources {
+pub struct DaemonDescriptors {
     /// The shared memory that holds the sessions' traffic counters.
-    pub ledger: Arc<Ledger>,
+    pub ledger: Arc<SharedMemoryCounters>,
     /// A random ID that distinguishes this process's descriptors from those of earlier processes.
     number: u64,
     always: DescriptorSet,
@@ -68,16 +68,16 @@ pub struct DaemonResources {
 
 /// Keeps the keeper's copy of the descriptors up to date, from a background thread.
 #[derive(Debug)]
-pub struct Deposit {
+pub struct KeeperDescriptorSync {
     dataplane: Arc<Dataplane>,
     /// `None` once the process ends.
-    state: Mutex<Option<State>>,
-    prospect: ArcSwap<LingerStatus>,
+    state: Mutex<Option<DescriptorSyncState>>,
+    prospect: ArcSwap<ForwardingAfterExit>,
 }
 
 #[derive(Debug)]
-struct State {
-    own: DaemonResources,
+struct DescriptorSyncState {
+    own: DaemonDescriptors,
     /// The counter files from before this process, and the ledgers and leases of earlier processes that are
     /// still forwarding.
     earlier: DescriptorSet,
@@ -87,7 +87,7 @@ struct State {
     retry_at: Duration,
 }
 
-impl DaemonResources {
+impl DaemonDescriptors {
     /// Creates the ledger and duplicates the descriptors. Call it before the sockets and the TUN are passed
     /// to the packet threads.
     ///
@@ -95,13 +95,13 @@ impl DaemonResources {
     /// The process is out of file descriptors or memory.
     pub fn new(config: &Config, sockets: &SocketGroup, tun: &Tun) -> io::Result<Self> {
         let (number, folder) = (rand::random(), config.node.data_dir.clone());
-        let shape = LedgerLayout {
+        let shape = CounterMemoryLayout {
             shards: sockets.shards(),
             pairs: holdfast_io::xdp::capacity(config).pairs() as usize,
         };
         let (file, lines) = (shared_memory::file(LEDGER)?, shape.lines(ACCOUNTS_MAX));
         file.set_len((lines * size_of::<ledger::CacheLine>()) as u64)?;
-        let ledger = Ledger::new(Mapping::of(&file, lines)?.for_good(), shape);
+        let ledger = SharedMemoryCounters::new(SharedMapping::of(&file, lines)?.for_good(), shape);
         let mut always = DescriptorSet::default();
         always.add(format!("{LEDGER} {number}"), file);
         always.add(LOCK, File::open(folder.join(LOCK_FILE))?);
@@ -153,14 +153,18 @@ impl DaemonResources {
     }
 }
 
-impl Deposit {
+impl KeeperDescriptorSync {
     /// Starts the background thread. Call it after the table's sessions have their ledger entries, and before
     /// their counters are first written.
     ///
     /// # Errors
     /// The process is out of threads, file descriptors or memory.
-    pub fn start(own: DaemonResources, claim: Claim, dataplane: Arc<Dataplane>) -> io::Result<Arc<Self>> {
-        let state = State {
+    pub fn start(
+        own: DaemonDescriptors,
+        claim: InheritedResources,
+        dataplane: Arc<Dataplane>,
+    ) -> io::Result<Arc<Self>> {
+        let state = DescriptorSyncState {
             earlier: match claim.earlier.is_empty() {
                 true => own.snapshot_counter_files()?,
                 false => claim.earlier,
@@ -193,7 +197,11 @@ impl Deposit {
     /// # Errors
     /// The process is out of file descriptors or memory.
     pub fn take_over(&self) -> io::Result<()> {
-        if !self.state().as_ref().is_some_and(State::is_taking_over) {
+        if !self
+            .state()
+            .as_ref()
+            .is_some_and(DescriptorSyncState::is_taking_over)
+        {
             return Ok(());
         }
         if let Some(fast) = self.dataplane.fast() {
@@ -212,14 +220,14 @@ impl Deposit {
     }
 
     /// Returns what would happen to forwarding if this process exited, as of the last poll.
-    pub fn prospect(&self) -> LingerStatus {
-        LingerStatus::clone(&self.prospect.load())
+    pub fn prospect(&self) -> ForwardingAfterExit {
+        ForwardingAfterExit::clone(&self.prospect.load())
     }
 
     /// Returns whether the node would keep forwarding without this process: it is standalone, and the keeper
     /// holds all descriptors.
     pub fn stands_in(&self) -> bool {
-        matches!(self.prospect(), LingerStatus::GoesOn(_)) && self.dataplane.forwards_for_ever()
+        matches!(self.prospect(), ForwardingAfterExit::GoesOn(_)) && self.dataplane.forwards_for_ever()
     }
 
     /// Ends forwarding and saves the counters. The keeper goes on holding the hooks whose closing would reset
@@ -261,21 +269,21 @@ impl Deposit {
         let wanted = state.descriptors_to_deposit(&self.dataplane);
         let now = state.send_to_keeper(wanted).unwrap_or_else(|error| {
             state.retry_at = clock::since_boot() + RETRY_DELAY;
-            LingerStatus::Ends(error.to_string())
+            ForwardingAfterExit::Ends(error.to_string())
         });
         let Some(fast) = loaded else { return };
         fast.note_deposited();
-        if *self.prospect.swap(Arc::new(now.clone())) != now && now != LingerStatus::Idle {
+        if *self.prospect.swap(Arc::new(now.clone())) != now && now != ForwardingAfterExit::Idle {
             tracing::info!(target: LOG_TARGET, "keeper: {now}");
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, Option<State>> {
+    fn state(&self) -> MutexGuard<'_, Option<DescriptorSyncState>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl DescriptorSyncState {
     fn is_taking_over(&self) -> bool {
         self.earlier.one(LEDGER).is_some()
     }
@@ -320,15 +328,18 @@ impl State {
         kept
     }
 
-    fn send_to_keeper(&mut self, wanted: DescriptorSet) -> io::Result<LingerStatus> {
+    fn send_to_keeper(&mut self, wanted: DescriptorSet) -> io::Result<ForwardingAfterExit> {
         let given = std::mem::take(&mut self.given);
         // The keeper never sends unsolicited messages, so a readable socket means that it has exited.
-        let connection = self.connection.take().filter(|connection| !connection.is_readable());
+        let connection = self
+            .connection
+            .take()
+            .filter(|connection| !connection.is_readable());
         if wanted.is_empty() {
             connection
                 .map(|mut connection| connection.request(KEEP, &wanted))
                 .transpose()?;
-            return Ok(LingerStatus::Idle);
+            return Ok(ForwardingAfterExit::Idle);
         }
         let has_all = connection.is_some() && given.is_same_as(&wanted);
         let mut connection = connection.map_or_else(find_keeper, Ok)?;
@@ -339,8 +350,8 @@ impl State {
         }
         (self.connection, self.given) = (Some(connection), wanted);
         Ok(match self.given.forwards() {
-            true => LingerStatus::GoesOn(self.own.linger),
-            false => LingerStatus::Idle,
+            true => ForwardingAfterExit::GoesOn(self.own.linger),
+            false => ForwardingAfterExit::Idle,
         })
     }
 }
@@ -357,7 +368,7 @@ fn find_keeper() -> io::Result<KeeperConnection> {
     })
 }
 
-impl std::fmt::Display for LingerStatus {
+impl std::fmt::Display for ForwardingAfterExit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Idle => Ok(()),

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime};
 
-use holdfast_dataplane::ledger::{self, CacheLine, Counts, LedgerLayout};
-use holdfast_io::shared_memory::{self, Mapping};
+use holdfast_dataplane::ledger::{self, CacheLine, CounterMemoryLayout, TrafficCounts};
+use holdfast_io::shared_memory::{self, SharedMapping};
 use holdfast_io::xdp::{XdpAttachment, wait_for_packets};
 
-use crate::traffic::{Totals, counter_files};
+use crate::traffic::{TrafficTotals, counter_files};
 
 /// The data directory's lock file, opened but not locked. It identifies the node that the descriptors belong
 /// to.
@@ -160,13 +160,14 @@ impl DescriptorSet {
         file.sync_data()
     }
 
-    fn leases(&self) -> impl Iterator<Item = Mapping> {
-        self.all(LEASE).filter_map(|(_, map)| Mapping::of(map, 1).ok())
+    fn leases(&self) -> impl Iterator<Item = SharedMapping> {
+        self.all(LEASE)
+            .filter_map(|(_, map)| SharedMapping::of(map, 1).ok())
     }
 
     /// Returns the traffic totals by Acct-Session-Id. Only sessions in the checkpoint or in a ledger are
     /// included, so sessions whose accounting is complete drop out.
-    fn sums(&self) -> io::Result<HashMap<String, Totals>> {
+    fn sums(&self) -> io::Result<HashMap<String, TrafficTotals>> {
         let parse = |file: &File| text_of(file).map(|text| counter_files::salvage(&text).0);
         let mut files = self
             .all(BASE_COUNTERS)
@@ -183,7 +184,7 @@ impl DescriptorSet {
                 let sum = sums
                     .entry(id)
                     .or_insert_with_key(|id| before.get(id).copied().unwrap_or_default());
-                *sum = sum.plus(Totals {
+                *sum = sum.plus(TrafficTotals {
                     rx_packets,
                     rx_octets,
                     tx_packets,
@@ -192,17 +193,17 @@ impl DescriptorSet {
                 });
             }
         }
-        sums.retain(|_, sum| *sum != Totals::default());
+        sums.retain(|_, sum| *sum != TrafficTotals::default());
         Ok(sums)
     }
 
-    fn read_ledger(&self, process: &str, ledger: &File) -> io::Result<Vec<(String, Counts)>> {
-        let lines = Mapping::of(ledger, ledger.metadata()?.len() as usize / size_of::<CacheLine>())?;
-        let shape = LedgerLayout::of(&lines)
+    fn read_ledger(&self, process: &str, ledger: &File) -> io::Result<Vec<(String, TrafficCounts)>> {
+        let lines = SharedMapping::of(ledger, ledger.metadata()?.len() as usize / size_of::<CacheLine>())?;
+        let shape = CounterMemoryLayout::of(&lines)
             .ok_or_else(|| io::Error::other("the counters were written by a newer version"))?;
         let slots = self.all(SLOTS).find(|(of, _)| *of == process);
         let slots = slots
-            .map(|(_, map)| Mapping::of(map, 2 * shape.pairs))
+            .map(|(_, map)| SharedMapping::of(map, 2 * shape.pairs))
             .transpose()?;
         Ok(ledger::read(shape, &lines, slots.as_deref().unwrap_or_default()))
     }

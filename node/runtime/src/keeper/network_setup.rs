@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn only_pool_changes_allow_adoption() {
+    fn network_setup_is_reusable_only_if_nothing_but_pools_changed() {
         assert_eq!(setup_with(&[]).change_to(&setup_with(&[("/16", "/15")])), None);
         for change in [
             ("1701", "1702"),
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn another_node_needs_its_own_tun_and_port() {
+    fn two_nodes_conflict_if_they_share_a_tun_device_or_listen_port() {
         let is_in_way = |changes: &[(&str, &str)]| setup_with(&[]).conflicts_with(&setup_with(changes));
         let (tun, port) = (("lns0", "lns1"), ("1701", "1702"));
         assert!(is_in_way(&[tun]) && is_in_way(&[port]) && is_in_way(&[tun, ("192.0.2.1", "0.0.0.0")]));

@@ -38,7 +38,7 @@ const LINKS_STAY: &str = "the XDP program stays attached without forwarding, so 
 /// # Errors
 /// `AddrInUse` if a keeper is already running.
 pub fn run(is_spawned: bool) -> io::Result<()> {
-    let mut keeper = Keeper::listen(NAME)?;
+    let mut keeper = DescriptorKeeper::listen(NAME)?;
     prctl::set_name(PROCESS_NAME)?;
     for set in [CapSet::Effective, CapSet::Permitted] {
         caps::clear(None, set).map_err(io::Error::other)?;
@@ -97,7 +97,7 @@ pub(super) fn spawn() -> io::Result<()> {
 }
 
 #[derive(Debug)]
-pub(super) struct Keeper {
+pub(super) struct DescriptorKeeper {
     listener: Socket,
     connections: Vec<KeeperConnection>,
     /// The total number of connections refused because of [`CONNECTIONS_MAX`].
@@ -110,7 +110,7 @@ pub(super) struct Keeper {
     idle_until: Option<Duration>,
 }
 
-impl Keeper {
+impl DescriptorKeeper {
     pub(super) fn listen(name: &str) -> io::Result<Self> {
         Ok(Self {
             listener: unix_socket::listen(name)?,
@@ -211,7 +211,8 @@ impl Keeper {
         let Some((word, given)) = connection.receive()? else {
             return Ok(());
         };
-        let is_anothers = !self.kept.is_empty() && given.one(LOCK).is_some_and(|lock| !self.kept.belongs_to(lock));
+        let is_anothers =
+            !self.kept.is_empty() && given.one(LOCK).is_some_and(|lock| !self.kept.belongs_to(lock));
         match word.as_str() {
             SHOW => {}
             KEEP if is_anothers => return connection.send(TAKEN, &DescriptorSet::default()),

@@ -7,22 +7,22 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, SystemTime};
 
-use holdfast_dataplane::SessionShared;
-use holdfast_dataplane::ledger::{Ledger, LedgerLayout};
+use holdfast_dataplane::SharedSessionState;
+use holdfast_dataplane::ledger::{CounterMemoryLayout, SharedMemoryCounters};
 use holdfast_io::process::unix_socket;
-use holdfast_io::shared_memory::{self, Mapping};
+use holdfast_io::shared_memory::{self, SharedMapping};
 use nix::poll::{PollFd, PollFlags, poll};
 use tempfile::TempDir;
 
 use super::connection::{ATTENDED, DONE, END, KEEP, KeeperConnection, SHOW, TAKEN};
 use super::descriptors::{BASE_COUNTERS, DescriptorSet, HOLD, HOOK, LEASE, LEDGER, LOCK, TOTALS_FILE};
-use super::process::Keeper;
+use super::process::DescriptorKeeper;
 
 /// How long to wait for an expected event, and how long to check that an event does not happen.
 const EVENT_TIMEOUT_MS: u16 = 30_000;
 const QUIET_PERIOD_MS: u16 = 200;
 
-struct Fixture {
+struct KeeperFixture {
     name: String,
     folder: TempDir,
     /// The descriptors given to the keeper, except for the pipe.
@@ -31,12 +31,12 @@ struct Fixture {
     stop: Option<PipeWriter>,
 }
 
-impl Fixture {
+impl KeeperFixture {
     /// Starts a keeper, and also returns the daemon's connection to it. The deposit has the ledgers of two
     /// processes, each with one packet of 100 bytes.
     fn new() -> (Self, KeeperConnection) {
         let name = format!("holdfast-test-{}", rand::random::<u64>());
-        let (keeper, (stopped, stop)) = (Keeper::listen(&name).unwrap(), pipe().unwrap());
+        let (keeper, (stopped, stop)) = (DescriptorKeeper::listen(&name).unwrap(), pipe().unwrap());
         std::thread::spawn(move || keeper.serve(stopped.as_fd()));
         let (folder, mut kept) = (tempfile::tempdir().unwrap(), DescriptorSet::default());
         for kind in [LOCK, TOTALS_FILE] {
@@ -101,18 +101,21 @@ impl Fixture {
 
 fn ledger() -> File {
     let (shape, file) = (
-        LedgerLayout { shards: 1, pairs: 0 },
+        CounterMemoryLayout { shards: 1, pairs: 0 },
         shared_memory::file(LEDGER).unwrap(),
     );
     file.set_len(4096).unwrap();
-    let ledger = Ledger::new(Mapping::of(&file, shape.lines(1)).unwrap().for_good(), shape);
-    SessionShared::in_ledger(ledger.open("a").unwrap(), Default::default()).count_received(0, 100);
+    let ledger = SharedMemoryCounters::new(
+        SharedMapping::of(&file, shape.lines(1)).unwrap().for_good(),
+        shape,
+    );
+    SharedSessionState::in_ledger(ledger.open("a").unwrap(), Default::default()).count_received(0, 100);
     file
 }
 
 #[test]
-fn every_end_of_forwarding_clears_the_lease_and_saves_the_counters() {
-    let ends: [fn(&mut Fixture); 5] = [
+fn keeper_clears_the_lease_and_saves_counters_whenever_forwarding_ends() {
+    let ends: [fn(&mut KeeperFixture); 5] = [
         |bed| bed.expire_lease(),
         |bed| bed.lock_data_directory(),
         |bed| drop(fs::remove_file(bed.folder.path().join(LOCK))),
@@ -120,7 +123,7 @@ fn every_end_of_forwarding_clears_the_lease_and_saves_the_counters() {
         |bed| bed.stop = None,
     ];
     for (number, end) in ends.into_iter().enumerate() {
-        let (mut bed, connection) = Fixture::new();
+        let (mut bed, connection) = KeeperFixture::new();
         drop(connection);
         assert!(!bed.releases_within(QUIET_PERIOD_MS));
         end(&mut bed);
@@ -132,15 +135,15 @@ fn every_end_of_forwarding_clears_the_lease_and_saves_the_counters() {
 }
 
 #[test]
-fn held_hooks_survive_lease_expiry_but_no_other_release() {
-    let ends: [fn(&mut Fixture); 4] = [
+fn held_bpf_hooks_outlive_the_lease_until_the_keeper_must_stop() {
+    let ends: [fn(&mut KeeperFixture); 4] = [
         |bed| bed.lock_data_directory(),
         |bed| drop(fs::remove_file(bed.folder.path().join(LOCK))),
         |bed| drop(bed.request(END, &DescriptorSet::default())),
         |bed| bed.stop = None,
     ];
     for (number, end) in ends.into_iter().enumerate() {
-        let (mut bed, mut connection) = Fixture::new();
+        let (mut bed, mut connection) = KeeperFixture::new();
         let ((link, hook), mut given) = (
             pipe().unwrap(),
             connection.request(SHOW, &DescriptorSet::default()).unwrap().1,
@@ -163,8 +166,8 @@ fn held_hooks_survive_lease_expiry_but_no_other_release() {
 
 /// Without [`HOLD`], this keeper behaves like an older one.
 #[test]
-fn an_endless_lease_makes_any_keeper_hold_its_descriptors() {
-    let (bed, mut connection) = Fixture::new();
+fn endless_lease_stops_an_older_keeper_from_closing_descriptors() {
+    let (bed, mut connection) = KeeperFixture::new();
     let mut given = connection.request(SHOW, &DescriptorSet::default()).unwrap().1;
     given.add_endless_lease().unwrap();
     assert_eq!(connection.request(KEEP, &given).unwrap().0, DONE);
@@ -174,8 +177,8 @@ fn an_endless_lease_makes_any_keeper_hold_its_descriptors() {
 }
 
 #[test]
-fn nothing_is_released_while_a_daemon_is_connected() {
-    let (bed, _line) = Fixture::new();
+fn no_descriptor_is_closed_while_a_daemon_is_connected() {
+    let (bed, _line) = KeeperFixture::new();
     bed.expire_lease();
     bed.lock_data_directory();
     assert_eq!(bed.request(SHOW, &DescriptorSet::default()).0, ATTENDED);
@@ -184,9 +187,9 @@ fn nothing_is_released_while_a_daemon_is_connected() {
 
 #[test]
 fn daemon_that_hangs_at_startup_does_not_extend_the_lease() {
-    let ends: [fn(&mut Fixture); 2] = [|bed| bed.expire_lease(), |bed| bed.stop = None];
+    let ends: [fn(&mut KeeperFixture); 2] = [|bed| bed.expire_lease(), |bed| bed.stop = None];
     for end in ends {
-        let (mut bed, connection) = Fixture::new();
+        let (mut bed, connection) = KeeperFixture::new();
         drop(connection);
         let _starting = KeeperConnection::connect(&bed.name).unwrap();
         bed.lock_data_directory();
@@ -199,15 +202,15 @@ fn daemon_that_hangs_at_startup_does_not_extend_the_lease() {
 
 #[test]
 fn stopping_the_keeper_does_not_end_a_running_daemons_lease() {
-    let (mut bed, _line) = Fixture::new();
+    let (mut bed, _line) = KeeperFixture::new();
     bed.stop = None;
     assert!(bed.releases_within(EVENT_TIMEOUT_MS));
     assert_eq!(bed.kept.lease(), Duration::from_nanos(u64::MAX));
 }
 
 #[test]
-fn foreign_partial_and_invalid_requests_change_nothing() {
-    let (bed, _line) = Fixture::new();
+fn invalid_partial_or_other_nodes_requests_leave_descriptors_unchanged() {
+    let (bed, _line) = KeeperFixture::new();
     let mut others = DescriptorSet::default();
     others.add(LOCK, tempfile::tempfile().unwrap());
     assert_eq!(bed.request(KEEP, &others).0, TAKEN);

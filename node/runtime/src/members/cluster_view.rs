@@ -9,7 +9,7 @@ use holdfast_cluster::{NodeId, Timers};
 
 use super::Members;
 use crate::peers::Frame;
-use crate::traffic::Totals;
+use crate::traffic::TrafficTotals;
 
 /// The other members, as this node sees them. No method blocks.
 pub trait ClusterView: Debug + Send + Sync {
@@ -36,7 +36,7 @@ pub trait ClusterView: Debug + Send + Sync {
     fn addresses(&self) -> Vec<IpAddr>;
 
     /// The traffic of a session that other nodes have forwarded and reported.
-    fn traffic_elsewhere(&self, acct_session_id: &str) -> Totals;
+    fn traffic_elsewhere(&self, acct_session_id: &str) -> TrafficTotals;
 
     /// The time up to which [`Self::traffic_elsewhere`] is complete.
     fn traffic_reported_until(&self) -> Duration {
@@ -84,7 +84,7 @@ impl ClusterView for Members {
         self.peers.addresses().into_iter().map(|(_, ip)| ip).collect()
     }
 
-    fn traffic_elsewhere(&self, acct_session_id: &str) -> Totals {
+    fn traffic_elsewhere(&self, acct_session_id: &str) -> TrafficTotals {
         self.reports().of(acct_session_id)
     }
 

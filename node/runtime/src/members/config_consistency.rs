@@ -1,11 +1,12 @@
 //! Compares the members' configurations: which settings must be equal, and which members differ.
 //!
-//! Each node sends digests of its configuration in its Hello, and again after a reload. Different pools could give one
-//! address to two subscribers, so a node refuses to start if its pools differ from the cluster's. A running node only
-//! warns, because stopping it would cost sessions. Every other difference, including that of the clocks, is only a
-//! warning, because no session depends on it.
+//! Each node sends digests of its configuration in its Hello, and again after a reload. Different pools could
+//! give one address to two subscribers, so a node refuses to start if its pools differ from the cluster's. A
+//! running node only warns, because stopping it would cost sessions. Every other difference, including that
+//! of the clocks, is only a warning, because no session depends on it.
 //!
-//! The three digests in the Hello are fixed, because earlier releases accept no others. [`KeyDigests`] covers all keys.
+//! The three digests in the Hello are fixed, because earlier releases accept no others. [`SettingDigests`]
+//! covers all keys.
 
 mod digests;
 
@@ -17,7 +18,7 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 
 pub use self::digests::ConfigDigests;
-use super::config_diff::KeyDigests;
+use super::config_diff::SettingDigests;
 use crate::peers::{Hello, StoredMembership};
 
 const LOG_TARGET: &str = "holdfast::members::agreement";
@@ -30,7 +31,7 @@ const FITNESS_FROM: u32 = 12;
 
 /// A difference between a member and this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Difference {
+pub enum MemberMismatch {
     /// The two nodes support no common session table version.
     Versions {
         /// The member's software version.
@@ -54,20 +55,20 @@ pub enum Difference {
 
 /// Compares this node's configuration digests with those that the other members last sent.
 #[derive(Debug)]
-pub struct ConfigConsistency(Mutex<State>);
+pub struct ConfigConsistencyChecker(Mutex<ConsistencyState>);
 
 #[derive(Debug)]
-struct State {
-    settings: KeyDigests,
+struct ConsistencyState {
+    settings: SettingDigests,
     ours: ConfigDigests,
     versions: (u32, u32),
-    heard: BTreeMap<NodeId, MemberReport>,
+    heard: BTreeMap<NodeId, MemberConfigReport>,
 }
 
 #[derive(Debug)]
-struct MemberReport {
+struct MemberConfigReport {
     boot: u64,
-    settings: KeyDigests,
+    settings: SettingDigests,
     /// The result of comparing `settings` with those of this node.
     sections: Vec<String>,
     program: String,
@@ -78,10 +79,10 @@ struct MemberReport {
     /// How many seconds the member's clock is ahead of ours, if the difference is large enough to report.
     ahead: Option<i64>,
     /// The differences that were last logged.
-    logged: Vec<Difference>,
+    logged: Vec<MemberMismatch>,
 }
 
-impl Difference {
+impl MemberMismatch {
     /// Returns whether this difference prevents a node from joining the cluster.
     pub fn is_grave(&self) -> bool {
         matches!(self, Self::Versions { .. } | Self::Pools)
@@ -144,12 +145,12 @@ pub fn format_rough_duration(seconds: u64) -> String {
     }
 }
 
-impl ConfigConsistency {
+impl ConfigConsistencyChecker {
     /// Creates the state with no member reports. `versions` holds the oldest and newest table versions that
     /// this release supports.
     pub fn new(ours: ConfigDigests, versions: (u32, u32)) -> Self {
-        Self(Mutex::new(State {
-            settings: KeyDigests::default(),
+        Self(Mutex::new(ConsistencyState {
+            settings: SettingDigests::default(),
             ours,
             versions,
             heard: BTreeMap::new(),
@@ -162,10 +163,10 @@ impl ConfigConsistency {
         let (logged, settings) = match state.heard.remove(&node) {
             Some(before) if before.boot == hello.boot => (before.logged, before.settings),
             // A new process may run a release that sends no settings.
-            Some(before) => (before.logged, KeyDigests::default()),
+            Some(before) => (before.logged, SettingDigests::default()),
             None => Default::default(),
         };
-        let heard = MemberReport {
+        let heard = MemberConfigReport {
             boot: hello.boot,
             sections: state.settings.differences(&settings),
             settings,
@@ -191,7 +192,7 @@ impl ConfigConsistency {
     }
 
     /// Records the per-key digests that a member has sent.
-    pub(super) fn set_settings_of(&self, node: NodeId, settings: KeyDigests) {
+    pub(super) fn set_settings_of(&self, node: NodeId, settings: SettingDigests) {
         let mut state = self.state();
         let sections = state.settings.differences(&settings);
         if let Some(heard) = state.heard.get_mut(&node) {
@@ -201,7 +202,7 @@ impl ConfigConsistency {
     }
 
     /// Sets the digests of this node's keys.
-    pub(super) fn set_own_settings(&self, settings: KeyDigests) {
+    pub(super) fn set_own_settings(&self, settings: SettingDigests) {
         let mut state = self.state();
         for heard in state.heard.values_mut() {
             heard.sections = settings.differences(&heard.settings);
@@ -245,13 +246,13 @@ impl ConfigConsistency {
     }
 
     /// Returns the known differences between a member and this node.
-    pub fn differences(&self, node: NodeId) -> Vec<Difference> {
+    pub fn differences(&self, node: NodeId) -> Vec<MemberMismatch> {
         self.state().differences(node)
     }
 
     /// Returns whether a member is known to have different `[[member]]` sections.
     pub fn has_other_members(&self, node: NodeId) -> bool {
-        self.differences(node).contains(&Difference::Members)
+        self.differences(node).contains(&MemberMismatch::Members)
     }
 
     /// Returns the cluster history that each member last reported. After a recovery, a joining node can also
@@ -259,7 +260,7 @@ impl ConfigConsistency {
     pub fn pasts(&self) -> BTreeMap<NodeId, StoredMembership> {
         let heard = &self.state().heard;
         let newest = heard.values().map(|heard| heard.generation).max();
-        let past = |heard: &MemberReport| match Some(heard.generation) == newest {
+        let past = |heard: &MemberConfigReport| match Some(heard.generation) == newest {
             true => heard.past.clone(),
             false => StoredMembership::default(),
         };
@@ -270,14 +271,14 @@ impl ConfigConsistency {
     /// counting itself. In a tie, the leader's side wins.
     pub fn refusal(&self, leader: NodeId) -> Option<String> {
         let state = self.state();
-        let grave = |node: NodeId| state.differences(node).into_iter().find(Difference::is_grave);
-        let against: Vec<(NodeId, Difference)> = state
+        let grave = |node: NodeId| state.differences(node).into_iter().find(MemberMismatch::is_grave);
+        let against: Vec<(NodeId, MemberMismatch)> = state
             .heard
             .keys()
             .filter_map(|node| grave(*node).map(|difference| (*node, difference)))
             .collect();
         let agreeing = state.heard.len() - against.len() + 1;
-        let leads = |found: &&(NodeId, Difference)| found.0 == leader;
+        let leads = |found: &&(NodeId, MemberMismatch)| found.0 == leader;
         let named = match against.len().cmp(&agreeing) {
             std::cmp::Ordering::Less => None,
             std::cmp::Ordering::Equal => against.iter().find(leads),
@@ -286,32 +287,32 @@ impl ConfigConsistency {
         named.map(|(node, difference)| difference.text(*node))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ConsistencyState> {
         self.0.lock().expect("nothing panics with the agreements locked")
     }
 }
 
-impl State {
-    fn differences(&self, node: NodeId) -> Vec<Difference> {
+impl ConsistencyState {
+    fn differences(&self, node: NodeId) -> Vec<MemberMismatch> {
         let Some(heard) = self.heard.get(&node) else {
             return Vec::new();
         };
         let mut found = Vec::new();
         if heard.versions.0 > self.versions.1 || heard.versions.1 < self.versions.0 {
-            found.push(Difference::Versions {
+            found.push(MemberMismatch::Versions {
                 program: heard.program.clone(),
                 theirs: heard.versions,
                 ours: self.versions,
             });
         }
-        found.extend(heard.ahead.map(Difference::Clock));
+        found.extend(heard.ahead.map(MemberMismatch::Clock));
         if let Some(theirs) = &heard.agreement {
             let parts = [
-                (theirs.pools != self.ours.pools, Difference::Pools),
-                (theirs.members != self.ours.members, Difference::Members),
+                (theirs.pools != self.ours.pools, MemberMismatch::Pools),
+                (theirs.members != self.ours.members, MemberMismatch::Members),
                 (
                     theirs.subscribers != self.ours.subscribers,
-                    Difference::Subscribers,
+                    MemberMismatch::Subscribers,
                 ),
             ];
             found.extend(
@@ -321,7 +322,7 @@ impl State {
             );
         }
         if !heard.sections.is_empty() {
-            found.push(Difference::Sections(heard.sections.clone()));
+            found.push(MemberMismatch::Sections(heard.sections.clone()));
         }
         found
     }

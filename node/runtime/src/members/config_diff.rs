@@ -12,8 +12,8 @@ use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
 use super::Members;
-use super::config_consistency::ConfigConsistency;
-use super::topics::{Listener, Topic};
+use super::config_consistency::ConfigConsistencyChecker;
+use super::topics::{Topic, TopicListener};
 
 const LOG_TARGET: &str = "holdfast::members::settings";
 
@@ -22,9 +22,9 @@ const NAMED_KEYS_MAX: usize = 3;
 
 /// The digest of each key, by section. A section that is absent is not compared.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct KeyDigests(BTreeMap<String, BTreeMap<String, u64>>);
+pub struct SettingDigests(BTreeMap<String, BTreeMap<String, u64>>);
 
-impl KeyDigests {
+impl SettingDigests {
     /// Computes the digests, in time proportional to the size of the configuration.
     pub fn of(config: &Config) -> Self {
         let mut contexts = BTreeMap::new();
@@ -67,13 +67,13 @@ impl KeyDigests {
     }
 }
 
-impl fmt::Debug for KeyDigests {
+impl fmt::Debug for SettingDigests {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Settings").finish_non_exhaustive()
     }
 }
 
-impl Listener for ConfigConsistency {
+impl TopicListener for ConfigConsistencyChecker {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         // The parser's error could quote a digest.
         match serde_json::from_slice(message) {
@@ -89,7 +89,7 @@ impl Listener for ConfigConsistency {
 
 impl Members {
     /// Stores this node's digests for the comparison, and sends them to the other members.
-    pub fn publish_key_digests(&self, settings: &KeyDigests) {
+    pub fn publish_key_digests(&self, settings: &SettingDigests) {
         self.agreements().set_own_settings(settings.clone());
         let message = serde_json::to_vec(settings).expect("all keys are strings");
         self.peers.order_all(&Topic::Settings.encode(&message));
@@ -105,8 +105,8 @@ mod tests {
     const BASE: &str = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"l\"\nhost_name = \"*\"\n\
                         [[user]]\nname = \"u\"\npassword = \"p\"\n[web]\n";
 
-    fn settings(more: &str) -> KeyDigests {
-        KeyDigests::of(&Config::parse(Path::new("h.toml"), &format!("{BASE}{more}"), []).expect("valid"))
+    fn settings(more: &str) -> SettingDigests {
+        SettingDigests::of(&Config::parse(Path::new("h.toml"), &format!("{BASE}{more}"), []).expect("valid"))
     }
 
     fn differences(one: &str, other: &str) -> Vec<String> {
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_compared_and_only_their_keys_are_named() {
+    fn differing_secret_is_reported_by_setting_name_only() {
         for section in ["[[radius]]", "[[coa_client]]"] {
             let with = |secret| format!("{section}\naddress = \"10.0.0.1\"\nsecret = \"{secret}\"\n");
             assert_eq!(

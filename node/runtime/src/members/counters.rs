@@ -10,10 +10,12 @@ use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::sync::Notify;
 
 use super::Members;
-use super::topics::{Listener, Topic};
+use super::topics::{Topic, TopicListener};
 use crate::peers::{Frame, PeerStatus, PeersHandle};
-use crate::traffic::exchange::{CounterExchange, Peer, ReportPlan, SUPPORTED_FROM, Scope};
-use crate::traffic::{Sums, reports};
+use crate::traffic::exchange::{
+    CounterExchange, CounterExchangePeer, ReportRecipients, ReportScope, SUPPORTED_FROM,
+};
+use crate::traffic::{TotalsBySession, reports};
 
 const LOG_TARGET: &str = "holdfast::table::incoming";
 
@@ -30,14 +32,14 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Receives counter messages. It listens from the first connection on, because a full report is sent only
 /// once.
 #[derive(Debug, Default)]
-pub(crate) struct CounterListener {
+pub(crate) struct CounterMessageListener {
     pub(crate) exchange: CounterExchange,
     pub(crate) peers: OnceLock<PeersHandle>,
     pub(crate) metrics: OnceLock<Arc<Metrics>>,
     received: Notify,
 }
 
-impl Listener for CounterListener {
+impl TopicListener for CounterMessageListener {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         let Some(handled) = self.exchange.handle_message(clock::since_boot(), from, message) else {
             return tracing::debug!(target: LOG_TARGET, from = from.get(), "ignoring a malformed traffic report");
@@ -81,7 +83,7 @@ impl Members {
     }
 
     /// See [`CounterExchange::plan`].
-    pub(crate) fn plan_report(&self, interval: Duration) -> ReportPlan {
+    pub(crate) fn plan_report(&self, interval: Duration) -> ReportRecipients {
         let (now, peers) = (clock::since_boot(), self.counter_peers());
         self.exchange()
             .freshness
@@ -92,13 +94,13 @@ impl Members {
     /// Sends a periodic report to each member, in the format that its release supports. This call blocks.
     pub(crate) fn send_report(
         &self,
-        plan: &ReportPlan,
-        [sums, before]: [&Sums; 2],
+        plan: &ReportRecipients,
+        [sums, before]: [&TotalsBySession; 2],
         closed_before: u64,
         mtus: impl IntoIterator<Item = (IpAddr, u16)>,
     ) {
-        let (nothing, mut reached) = (Sums::default(), Vec::new());
-        for scope in [Scope::Own, Scope::Changed, Scope::All] {
+        let (nothing, mut reached) = (TotalsBySession::default(), Vec::new());
+        for scope in [ReportScope::Own, ReportScope::Changed, ReportScope::All] {
             let [current, legacy] = [false, true].map(|is_legacy| {
                 let chosen = plan
                     .recipients
@@ -109,7 +111,11 @@ impl Members {
             let messages = self.exchange().report(plan, scope, sums, before);
             reached.extend(self.send_paced(current, messages.map(|message| frame(&message))));
             if !legacy.is_empty() {
-                let changed = sums.changed_since(if scope == Scope::All { &nothing } else { before });
+                let changed = sums.changed_since(if scope == ReportScope::All {
+                    &nothing
+                } else {
+                    before
+                });
                 let messages = reports::encode(clock::unix(), changed);
                 reached.extend(self.send_paced(legacy, messages.into_iter().map(Frame::Counters)));
             }
@@ -139,11 +145,11 @@ impl Members {
         nodes
     }
 
-    fn counter_peers(&self) -> Vec<Peer> {
+    fn counter_peers(&self) -> Vec<CounterExchangePeer> {
         let group = self.group();
         let peer = |status: PeerStatus| {
             let node = status.member.id;
-            Peer {
+            CounterExchangePeer {
                 node,
                 // The Hello tells which form of the report the member knows.
                 is_connected: status.connected.is_some() && status.hello.is_some(),

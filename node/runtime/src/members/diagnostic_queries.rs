@@ -37,17 +37,17 @@ pub struct DiagnosticQuery {
 #[derive(Clone, PartialEq, Message)]
 pub struct DiagnosticReply {
     #[prost(message, repeated, tag = "1")]
-    pub sessions: Vec<SessionObservation>,
+    pub sessions: Vec<SessionDiagnostics>,
 }
 
 /// What one member observes about one session. See [`holdfast_management::api::Diagnosis`].
 #[derive(Clone, PartialEq, Message)]
-pub struct SessionObservation {
+pub struct SessionDiagnostics {
     /// The session, as tunnel ID << 16 | session ID.
     #[prost(uint32, tag = "1")]
     pub session: u32,
     #[prost(message, repeated, tag = "2")]
-    pub drops: Vec<Drops>,
+    pub drops: Vec<DroppedPacketCount>,
     #[prost(bool, tag = "3")]
     pub is_shaped: bool,
     /// This field and the following ones come from the owner only.
@@ -67,12 +67,12 @@ pub struct SessionObservation {
     pub ipsec_to_next_lns: Option<IpsecState>,
     /// Set by any member that does not serve the session.
     #[prost(message, optional, tag = "11")]
-    pub unserved: Option<Unserved>,
+    pub unserved: Option<UnservedSessionReport>,
 }
 
 /// The wire form of [`holdfast_management::api::Unserved`].
 #[derive(Clone, PartialEq, Message)]
-pub struct Unserved {
+pub struct UnservedSessionReport {
     #[prost(uint64, tag = "1")]
     pub node: u64,
     #[prost(string, tag = "2")]
@@ -124,7 +124,7 @@ impl From<IpsecState> for TunnelIpsec {
 
 /// The packets that were dropped for one reason.
 #[derive(Clone, PartialEq, Message)]
-pub struct Drops {
+pub struct DroppedPacketCount {
     /// The reason's name, which is stable across releases.
     #[prost(string, tag = "1")]
     pub reason: String,

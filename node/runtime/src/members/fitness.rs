@@ -15,27 +15,27 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::ways::Extent;
 
-pub use self::assessor::{AccountingRoute, AssessmentInputs, FitnessAssessor, FitnessReport, Peer};
-pub use self::deficiency::Deficiency;
+pub use self::assessor::{AccountingRoute, FitnessAssessor, FitnessInputs, FitnessReport, OtherMemberState};
+pub use self::deficiency::MissingCapability;
 use holdfast_io::clock;
 
 use super::Members;
-use super::config_consistency::Difference;
-use super::topics::{Listener, Topic};
+use super::config_consistency::MemberMismatch;
+use super::topics::{Topic, TopicListener};
 
 const LOG_TARGET: &str = "holdfast::members::fitness";
 
 /// The [`FitnessAssessor`], shared between threads.
 #[derive(Debug, Default)]
-pub struct Fitness(Mutex<FitnessAssessor>);
+pub struct SharedFitnessAssessor(Mutex<FitnessAssessor>);
 
-impl Fitness {
+impl SharedFitnessAssessor {
     pub fn lock(&self) -> MutexGuard<'_, FitnessAssessor> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Listener for Fitness {
+impl TopicListener for SharedFitnessAssessor {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         match serde_json::from_slice(message) {
             Ok(note) => self.lock().handle_report(clock::since_boot(), from, note),
@@ -58,7 +58,7 @@ impl Members {
     }
 
     /// What a member, which may be this node, lacks. Empty if the member is unresponsive.
-    pub fn lacks(&self, node: NodeId) -> BTreeSet<Deficiency> {
+    pub fn lacks(&self, node: NodeId) -> BTreeSet<MissingCapability> {
         self.fitness()
             .report_of(node)
             .map(|note| note.lacks.clone())
@@ -68,7 +68,7 @@ impl Members {
     /// Returns whether a member is unfit and lacks a filter. Other nodes must not rely on it to forward their
     /// traffic.
     pub(super) fn drops_sessions(&self, node: NodeId) -> bool {
-        self.is_unfit(node) && self.lacks(node).iter().any(Deficiency::affects_forwarding)
+        self.is_unfit(node) && self.lacks(node).iter().any(MissingCapability::affects_forwarding)
     }
 
     /// Sends this node's note to the other members.
@@ -78,19 +78,19 @@ impl Members {
     }
 
     /// Builds the assessor's view of another member.
-    pub fn peer(&self, node: NodeId) -> Peer {
+    pub fn peer(&self, node: NodeId) -> OtherMemberState {
         let mut reports = self.heard.stand_ins.reports(clock::since_boot()).into_iter();
         // Slow service by a stalling member is better than none.
         let works =
             reports.any(|(of, it)| of == node && it.health != Health::Hung && it.extent == Extent::Whole);
-        Peer {
+        OtherMemberState {
             is_healthy: works && self.can_own(node) && !self.is_full(node),
             is_witness: self.is_witness(node),
             is_older: self.agreements().is_before_fitness(node),
             may_have_other_filters: self
                 .agreements()
                 .differences(node)
-                .contains(&Difference::Subscribers),
+                .contains(&MemberMismatch::Subscribers),
         }
     }
 }

@@ -15,13 +15,13 @@ use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 
 pub use self::restart_rules::{
-    ExitReason, ForwardingRank, FreezeState, FrozenView, OtherMember, RestartTurn,
+    ExitReason, ForwardingAbility, FreezeState, FrozenRestartInputs, OtherMemberStatus, RestartRequestState,
 };
 use holdfast_io::clock;
 use holdfast_management::api::TableFailure;
 
 use super::Members;
-use super::topics::{Listener, Topic};
+use super::topics::{Topic, TopicListener};
 
 /// Interval between a member's reports.
 pub const FREEZE_REPORT_INTERVAL: Duration = Duration::from_millis(250);
@@ -37,9 +37,9 @@ pub struct FreezeReport {
     /// Why the member is frozen, or `None` if it is not.
     pub failure: Option<TableFailure>,
     /// How well the member forwards.
-    pub rank: ForwardingRank,
+    pub rank: ForwardingAbility,
     /// Whether the member is about to be restarted.
-    pub turn: RestartTurn,
+    pub turn: RestartRequestState,
 }
 
 impl FreezeReport {
@@ -77,7 +77,7 @@ impl FreezeReports {
     }
 }
 
-impl Listener for FreezeReports {
+impl TopicListener for FreezeReports {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         if let Ok(note) = serde_json::from_slice(message) {
             lock(&self.notes).insert(from, (clock::since_boot(), note));
@@ -121,18 +121,18 @@ impl Members {
     }
 
     /// The cluster as this frozen node sees it.
-    pub fn frozen_view(&self, me: NodeId, rank: ForwardingRank) -> FrozenView {
+    pub fn frozen_view(&self, me: NodeId, rank: ForwardingAbility) -> FrozenRestartInputs {
         let (group, notes, running) = (self.group(), self.heard.frozen.current(), self.running());
         let (connected, stopping) = (self.peers.connected(), self.heard.stopping.load());
         let other = |node| match notes.get(&node) {
-            _ if stopping.contains(&node) || !connected.contains(&node) => OtherMember::Absent,
-            Some(note) if note.failure.is_some() => OtherMember::Frozen(note.rank, note.turn),
-            _ if !running.contains(&node) => OtherMember::Absent,
-            Some(note) => OtherMember::Running(note.rank),
-            None => OtherMember::Running(self.rank_of_older_release(node).unwrap_or_default()),
+            _ if stopping.contains(&node) || !connected.contains(&node) => OtherMemberStatus::Absent,
+            Some(note) if note.failure.is_some() => OtherMemberStatus::Frozen(note.rank, note.turn),
+            _ if !running.contains(&node) => OtherMemberStatus::Absent,
+            Some(note) => OtherMemberStatus::Running(note.rank),
+            None => OtherMemberStatus::Running(self.rank_of_older_release(node).unwrap_or_default()),
         };
         let others: BTreeSet<NodeId> = group.all().into_iter().filter(|node| *node != me).collect();
-        FrozenView {
+        FrozenRestartInputs {
             me,
             rank,
             is_isolated: self.is_isolated(),
@@ -143,7 +143,7 @@ impl Members {
 
     /// Estimates the rank of a member whose release sends no reports, since a rollback can be the remedy for
     /// a freeze. Such a member forwards if it is in sync with a leader.
-    fn rank_of_older_release(&self, node: NodeId) -> Option<ForwardingRank> {
+    fn rank_of_older_release(&self, node: NodeId) -> Option<ForwardingAbility> {
         let peer = self
             .peers
             .status()

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU8, AtomicU32};
 
 use holdfast_cluster::NodeId;
-use holdfast_lns::handover::Phase;
+use holdfast_lns::handover::HandoverPhase;
 use holdfast_protocol::Group;
 
 /// For each group, the handover phase and the number of tunnels with work in progress.
@@ -43,11 +43,11 @@ impl GroupHandovers {
     }
 
     /// Sets the handover phase. Only the caller that claimed the group may do this.
-    pub fn set_phase(&self, group: Group, phase: Phase) {
+    pub fn set_phase(&self, group: Group, phase: HandoverPhase) {
         let phase = match phase {
-            Phase::Finishing { holds_calls: false } => PHASE_FINISHING,
-            Phase::Finishing { holds_calls: true } => PHASE_HOLDING_CALLS,
-            Phase::Leaving => PHASE_LEAVING,
+            HandoverPhase::Finishing { holds_calls: false } => PHASE_FINISHING,
+            HandoverPhase::Finishing { holds_calls: true } => PHASE_HOLDING_CALLS,
+            HandoverPhase::Leaving => PHASE_LEAVING,
         };
         self.phases[group.index()].store(phase, Relaxed);
     }
@@ -83,13 +83,13 @@ impl GroupHandovers {
 
 /// One tunnel's entry in its group's count of tunnels with work in progress. Dropping the flag clears it.
 #[derive(Debug)]
-pub struct InProgressFlag {
+pub struct BusyTunnelGuard {
     departures: Arc<GroupHandovers>,
     group: Group,
     under_way: bool,
 }
 
-impl InProgressFlag {
+impl BusyTunnelGuard {
     /// Creates a cleared flag.
     pub fn new(departures: Arc<GroupHandovers>, group: Group) -> Self {
         Self {
@@ -111,7 +111,7 @@ impl InProgressFlag {
     }
 }
 
-impl Drop for InProgressFlag {
+impl Drop for BusyTunnelGuard {
     fn drop(&mut self) {
         self.set(false);
     }
@@ -217,13 +217,13 @@ mod tests {
     }
 
     #[test]
-    fn group_is_claimed_once_and_dropped_flags_clear_work_in_progress() {
+    fn group_has_one_handover_at_a_time_and_tracks_work_in_progress() {
         let departures = Arc::new(GroupHandovers::default());
         assert!(departures.claim(Group::new(7)) && !departures.claim(Group::new(7)));
         assert!(departures.is_going(Group::new(7)) && !departures.holds_calls(Group::new(7)));
-        departures.set_phase(Group::new(7), Phase::Leaving);
+        departures.set_phase(Group::new(7), HandoverPhase::Leaving);
         assert!(departures.is_leaving(Group::new(7)) && departures.holds_calls(Group::new(7)));
-        let mut words = [(); 2].map(|()| InProgressFlag::new(departures.clone(), Group::new(7)));
+        let mut words = [(); 2].map(|()| BusyTunnelGuard::new(departures.clone(), Group::new(7)));
         words.iter_mut().for_each(|word| word.set(true));
         words[0].set(true);
         words[0].set(false);

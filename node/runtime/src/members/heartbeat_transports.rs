@@ -16,7 +16,7 @@ const UDP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// When each member's heartbeats last arrived over UDP and over TCP, as time since boot.
 #[derive(Debug, Default)]
-pub struct HeartbeatTransports(Mutex<BTreeMap<NodeId, LastHeartbeats>>);
+pub struct HeartbeatArrivalTimes(Mutex<BTreeMap<NodeId, LastHeartbeats>>);
 
 #[derive(Clone, Copy, Debug)]
 struct LastHeartbeats {
@@ -27,7 +27,7 @@ struct LastHeartbeats {
     is_missed: bool,
 }
 
-impl HeartbeatTransports {
+impl HeartbeatArrivalTimes {
     /// Records a heartbeat that arrived over UDP.
     pub fn record_udp(&self, now: Duration, from: NodeId) {
         let mut members = self.lock();
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn warns_when_heartbeats_arrive_only_over_tcp() {
-        let (ways, node) = (HeartbeatTransports::default(), NodeId::new(2));
+        let (ways, node) = (HeartbeatArrivalTimes::default(), NodeId::new(2));
         let at = Duration::from_secs;
         ways.record_udp(at(1), node);
         for second in 2..=5 {

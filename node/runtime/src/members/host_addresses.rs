@@ -77,7 +77,7 @@ mod tests {
     use crate::members::config_consistency::ConfigDigests;
     use crate::members::handover::HandoverMessage;
     use crate::members::leader_commands::LeaderMessage;
-    use crate::members::remote_session_commands::{EchoAnswered, RemoteCommand};
+    use crate::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
 
     #[test]
     fn host_networks_round_trip_and_match_no_other_message_type() {
@@ -87,8 +87,8 @@ mod tests {
         assert_eq!(decode(&octets), Some(networks.to_vec()));
         assert_eq!(decode(&encode(&[])), Some(Vec::new()));
         assert!(ConfigDigests::decode(&octets).is_none() && HandoverMessage::decode(&octets).is_none());
-        assert!(LeaderMessage::decode(&octets).is_none() && RemoteCommand::decode(&octets).is_none());
-        assert!(EchoAnswered::decode(&octets).is_none());
+        assert!(LeaderMessage::decode(&octets).is_none() && RemoteSessionCommand::decode(&octets).is_none());
+        assert!(EchoReplyNotice::decode(&octets).is_none());
         assert_eq!(crate::members::relay_codec::decode_disconnect(&octets), None);
         for length in 0..octets.len() {
             assert!(

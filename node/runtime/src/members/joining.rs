@@ -71,7 +71,7 @@ impl JoinRequests {
 
 /// The cluster state from which the next automatic membership change is decided.
 #[derive(Clone, Debug, Default)]
-pub struct MembershipView {
+pub struct MembershipSnapshot {
     pub me: NodeId,
     /// [`NodeId::NONE`] while there is no leader.
     pub leader: NodeId,
@@ -88,15 +88,15 @@ pub struct MembershipView {
 
 /// The next change to the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MembershipStep {
+pub enum NextMembershipChange {
     Add(NodeId),
     Remove(NodeId),
 }
 
-impl MembershipView {
+impl MembershipSnapshot {
     /// Returns the next membership change. Returns `None` if no change is needed, if another node is
     /// responsible, or while the member lists of the remaining members still differ.
-    pub fn next_step(&self) -> Option<MembershipStep> {
+    pub fn next_step(&self) -> Option<NextMembershipChange> {
         let stays = |node: &&NodeId| self.group.contains(*node) && self.alive.contains(*node);
         // A leader that is being removed has an outdated or unrelated configuration, so another member acts.
         let acts = match self.listed.contains(&self.leader) {
@@ -120,8 +120,8 @@ impl MembershipView {
         let new = knocking().find(|(node, knock)| !knock.has_lost && !self.voters.contains(*node));
         let remove = lost.map(|(node, _)| *node).or(unlisted.copied());
         remove
-            .map(MembershipStep::Remove)
-            .or(new.map(|(node, _)| MembershipStep::Add(*node)))
+            .map(NextMembershipChange::Remove)
+            .or(new.map(|(node, _)| NextMembershipChange::Add(*node)))
     }
 }
 
@@ -134,15 +134,15 @@ mod tests {
     }
 
     /// Returns a view of three members with the same configuration and node 1 as leader.
-    fn view(listed: &[u64]) -> MembershipView {
-        MembershipView {
+    fn view(listed: &[u64]) -> MembershipSnapshot {
+        MembershipSnapshot {
             me: NodeId::new(1),
             leader: NodeId::new(1),
             listed: ids(listed),
             group: ids(&[1, 2, 3]),
             voters: ids(&[1, 2, 3]),
             alive: ids(&[1, 2, 3]),
-            ..MembershipView::default()
+            ..MembershipSnapshot::default()
         }
     }
 
@@ -150,8 +150,8 @@ mod tests {
         [(NodeId::new(node), JoinRequest { boot: 7, has_lost })].into()
     }
 
-    const ADD_4: Option<MembershipStep> = Some(MembershipStep::Add(NodeId::new(4)));
-    const REMOVE_3: Option<MembershipStep> = Some(MembershipStep::Remove(NodeId::new(3)));
+    const ADD_4: Option<NextMembershipChange> = Some(NextMembershipChange::Add(NodeId::new(4)));
+    const REMOVE_3: Option<NextMembershipChange> = Some(NextMembershipChange::Remove(NodeId::new(3)));
 
     #[test]
     fn no_change_without_a_join_request_or_an_unlisted_member() {
@@ -165,27 +165,27 @@ mod tests {
 
     #[test]
     fn configured_node_is_added_on_its_join_request() {
-        let grown = MembershipView {
+        let grown = MembershipSnapshot {
             knocks: join_requests(4, false),
             ..view(&[1, 2, 3, 4])
         };
         assert_eq!(grown.next_step(), ADD_4);
-        let half = MembershipView {
+        let half = MembershipSnapshot {
             group: ids(&[1, 2, 3, 4]),
             ..grown.clone()
         };
         assert_eq!(half.next_step(), ADD_4, "it has no vote yet");
-        let other = MembershipView {
+        let other = MembershipSnapshot {
             me: NodeId::new(2),
             ..grown.clone()
         };
         assert_eq!(other.next_step(), None, "the leader acts");
-        let strange = MembershipView {
+        let strange = MembershipSnapshot {
             listed: ids(&[1, 2, 3]),
             ..grown.clone()
         };
         assert_eq!(strange.next_step(), None, "it is in no file");
-        let unsettled = MembershipView {
+        let unsettled = MembershipSnapshot {
             differ: ids(&[3]),
             ..grown
         };
@@ -195,32 +195,32 @@ mod tests {
     #[test]
     fn unlisted_member_is_removed_once_the_other_configurations_agree() {
         assert_eq!(view(&[1, 2]).next_step(), REMOVE_3);
-        let its_file = MembershipView {
+        let its_file = MembershipSnapshot {
             differ: ids(&[3]),
             ..view(&[1, 2])
         };
         assert_eq!(its_file.next_step(), REMOVE_3, "its own file does not count");
-        let unsettled = MembershipView {
+        let unsettled = MembershipSnapshot {
             differ: ids(&[2]),
             ..view(&[1, 2])
         };
         assert_eq!(unsettled.next_step(), None);
-        let gone = MembershipView {
+        let gone = MembershipSnapshot {
             alive: ids(&[1, 2]),
             ..view(&[1, 2])
         };
         assert_eq!(gone.next_step(), REMOVE_3, "dead or alive");
-        let half_dead = MembershipView {
+        let half_dead = MembershipSnapshot {
             group: ids(&[1, 2, 3, 4, 5]),
             alive: ids(&[1, 2, 5]),
             ..view(&[1, 2, 3])
         };
         assert_eq!(
             half_dead.next_step(),
-            Some(MembershipStep::Remove(NodeId::new(4))),
+            Some(NextMembershipChange::Remove(NodeId::new(4))),
             "the dead first"
         );
-        let leads = |leader, me| MembershipView {
+        let leads = |leader, me| MembershipSnapshot {
             leader: NodeId::new(leader),
             me: NodeId::new(me),
             ..view(&[1, 2])
@@ -232,23 +232,23 @@ mod tests {
 
     #[test]
     fn member_that_lost_its_data_is_removed_before_it_rejoins() {
-        let lost = MembershipView {
+        let lost = MembershipSnapshot {
             knocks: join_requests(3, true),
             alive: ids(&[1, 2]),
             ..view(&[1, 2, 3])
         };
         assert_eq!(lost.next_step(), REMOVE_3);
-        let out = MembershipView {
+        let out = MembershipSnapshot {
             group: ids(&[1, 2]),
             voters: ids(&[1, 2]),
             ..lost.clone()
         };
         assert_eq!(out.next_step(), None, "it has to begin anew first");
-        let again = MembershipView {
+        let again = MembershipSnapshot {
             knocks: join_requests(3, false),
             ..out
         };
-        assert_eq!(again.next_step(), Some(MembershipStep::Add(NodeId::new(3))));
+        assert_eq!(again.next_step(), Some(NextMembershipChange::Add(NodeId::new(3))));
     }
 
     #[test]

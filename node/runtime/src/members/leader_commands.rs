@@ -34,7 +34,7 @@ const NOT_MEMBER_TAG: u8 = 4;
 /// The result of a command that the leader executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Outcome {
+pub enum LeaderCommandOutcome {
     /// The command has completed.
     Done {
         /// How many of the 256 groups are about to move.
@@ -49,7 +49,7 @@ pub enum Outcome {
 }
 
 /// The result that the requester receives.
-pub type LeaderResult = Result<Outcome, ApiError>;
+pub type LeaderResult = Result<LeaderCommandOutcome, ApiError>;
 
 /// A request to the leader, its reply, or a notice of removal.
 #[derive(Debug, PartialEq, Eq)]
@@ -124,7 +124,7 @@ impl LeaderMessage {
 
 /// This node's requests that await the leader's reply, and the queue of other nodes' requests.
 #[derive(Debug)]
-pub struct LeaderCommands {
+pub struct LeaderCommandQueues {
     next: AtomicU64,
     waiting: Mutex<BTreeMap<u64, oneshot::Sender<LeaderResult>>>,
     asked: mpsc::Sender<QueuedRequest>,
@@ -133,7 +133,7 @@ pub struct LeaderCommands {
     no_member: Mutex<Option<(NodeId, Instant)>>,
 }
 
-impl Default for LeaderCommands {
+impl Default for LeaderCommandQueues {
     fn default() -> Self {
         let (asked, inbox) = mpsc::channel(COMMANDS_MAX);
         Self {
@@ -146,7 +146,7 @@ impl Default for LeaderCommands {
     }
 }
 
-impl LeaderCommands {
+impl LeaderCommandQueues {
     /// Handles a message from another node. Returns `false` if a request was dropped because the queue is
     /// full.
     pub fn take(&self, from: NodeId, message: LeaderMessage) -> bool {
@@ -213,7 +213,7 @@ mod tests {
             }),
             LeaderMessage::Answered(LeaderReply {
                 token: 7,
-                answer: Ok(Outcome::Done { groups_moved: 3 }),
+                answer: Ok(LeaderCommandOutcome::Done { groups_moved: 3 }),
             }),
             LeaderMessage::Answered(LeaderReply {
                 token: 8,
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn request_queue_is_bounded() {
-        let desk = LeaderCommands::default();
+        let desk = LeaderCommandQueues::default();
         let ask = |token| {
             let order = ClusterOperation::Remove { node: NodeId::new(2) };
             let asked = LeaderRequest {

@@ -9,20 +9,20 @@ use holdfast_cluster::NodeId;
 use holdfast_io::TlsPacketSink;
 use tokio::sync::mpsc;
 
-use super::config_consistency::ConfigConsistency;
-use super::counters::CounterListener;
+use super::config_consistency::ConfigConsistencyChecker;
+use super::counters::CounterMessageListener;
 use super::diagnostic_queries::DiagnosticQueries;
 use super::failover_candidates::FailoverCandidates;
-use super::fitness::Fitness;
+use super::fitness::SharedFitnessAssessor;
 use super::frozen::FreezeReports;
 use super::handover::HandoverRequest;
-use super::heartbeat_transports::HeartbeatTransports;
+use super::heartbeat_transports::HeartbeatArrivalTimes;
 use super::host_addresses::MemberHostNetworks;
 use super::joining::JoinRequests;
-use super::leader_commands::LeaderCommands;
+use super::leader_commands::LeaderCommandQueues;
 use super::remote_session_commands::RemoteCommandQueue;
 use super::restart_lock::RestartLock;
-use super::topics::{Listeners, Topic};
+use super::topics::{Topic, TopicListeners};
 
 /// Maximum queued handover requests. Further requests are ignored, and their sender then moves the groups
 /// itself.
@@ -30,7 +30,7 @@ const HAND_OVERS_MAX: usize = 64;
 
 /// A message or state change of another member, for the table's thread.
 #[derive(Debug)]
-pub enum FromPeer {
+pub enum PeerNotification {
     /// A message of the Raft group.
     Raft(Vec<u8>),
     /// A heartbeat or its reply.
@@ -44,18 +44,18 @@ pub enum FromPeer {
 /// The state received from other members, shared with [`super::Members`].
 #[derive(Debug)]
 pub struct SharedPeerState {
-    pub(crate) agreements: Arc<ConfigConsistency>,
-    pub(crate) fitness: Arc<Fitness>,
-    pub(crate) counters: Arc<CounterListener>,
-    pub(crate) leader_orders: LeaderCommands,
+    pub(crate) agreements: Arc<ConfigConsistencyChecker>,
+    pub(crate) fitness: Arc<SharedFitnessAssessor>,
+    pub(crate) counters: Arc<CounterMessageListener>,
+    pub(crate) leader_orders: LeaderCommandQueues,
     pub(crate) remote_orders: RemoteCommandQueue,
     pub(crate) inquiries: DiagnosticQueries,
-    pub(crate) probe_ways: HeartbeatTransports,
+    pub(crate) probe_ways: HeartbeatArrivalTimes,
     pub(crate) stand_ins: FailoverCandidates,
     pub(crate) hosts: MemberHostNetworks,
     pub(crate) knocks: JoinRequests,
     pub(crate) trunks: super::trunks::TrunkReports,
-    pub(crate) topics: Listeners,
+    pub(crate) topics: TopicListeners,
     pub(crate) frozen: Arc<FreezeReports>,
     /// Set when a member connects, because it may have missed earlier reports.
     pub(crate) newcomer: AtomicBool,
@@ -77,14 +77,14 @@ pub struct SharedPeerState {
 }
 
 impl SharedPeerState {
-    pub fn new(agreements: ConfigConsistency) -> Self {
+    pub fn new(agreements: ConfigConsistencyChecker) -> Self {
         let (hand_overs, ordered) = mpsc::channel(HAND_OVERS_MAX);
-        let (topics, frozen) = (Listeners::default(), Arc::<FreezeReports>::default());
-        let (agreements, fitness) = (Arc::new(agreements), Arc::<Fitness>::default());
+        let (topics, frozen) = (TopicListeners::default(), Arc::<FreezeReports>::default());
+        let (agreements, fitness) = (Arc::new(agreements), Arc::<SharedFitnessAssessor>::default());
         topics.listen(Topic::Settings, agreements.clone());
         topics.listen(Topic::Fitness, fitness.clone());
         topics.listen(Topic::Frozen, frozen.clone());
-        let counters = Arc::<CounterListener>::default();
+        let counters = Arc::<CounterMessageListener>::default();
         topics.listen(Topic::Counters, counters.clone());
         Self {
             stopping: ArcSwap::default(),
@@ -95,10 +95,10 @@ impl SharedPeerState {
             agreements,
             fitness,
             counters,
-            leader_orders: LeaderCommands::default(),
+            leader_orders: LeaderCommandQueues::default(),
             remote_orders: RemoteCommandQueue::default(),
             inquiries: DiagnosticQueries::default(),
-            probe_ways: HeartbeatTransports::default(),
+            probe_ways: HeartbeatArrivalTimes::default(),
             stand_ins: FailoverCandidates::default(),
             hosts: MemberHostNetworks::default(),
             knocks: JoinRequests::default(),
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn stopping_flag_survives_reconnects_but_not_a_restart() {
         let own = ConfigDigests::decode(&[&[1_u8][..], &[0; 48]].concat()).expect("three digests");
-        let heard = SharedPeerState::new(ConfigConsistency::new(own, (1, 1)));
+        let heard = SharedPeerState::new(ConfigConsistencyChecker::new(own, (1, 1)));
         let is_stopping = |node| heard.stopping.load().contains(&node);
         heard.handle_connected(NodeId::new(2), 70);
         heard.handle_connected(NodeId::new(3), 80);

@@ -7,15 +7,20 @@ use holdfast_cluster::table::Shares;
 use holdfast_cluster::ways::{Extent, Ways};
 
 /// Tunnel groups by their new owner.
-pub type Moves = BTreeMap<NodeId, Vec<u32>>;
+pub type GroupsByNewOwner = BTreeMap<NodeId, Vec<u32>>;
 
 /// Drains `from`, or else rebalances all groups, over `owners`. With `to`, returns only the moves to that node.
-pub fn plan_moves(shares: &Shares, owners: &[NodeId], from: Option<NodeId>, to: Option<NodeId>) -> Moves {
+pub fn plan_moves(
+    shares: &Shares,
+    owners: &[NodeId],
+    from: Option<NodeId>,
+    to: Option<NodeId>,
+) -> GroupsByNewOwner {
     let planned = match from {
         Some(from) => shares.drain(from, owners),
         None => shares.rebalance(owners),
     };
-    let mut moves = Moves::new();
+    let mut moves = GroupsByNewOwner::new();
     for (group, owner) in planned {
         if to.is_none_or(|to| to == owner) {
             moves.entry(owner).or_default().push(group.get().into());

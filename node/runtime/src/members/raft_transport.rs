@@ -9,16 +9,16 @@ use crate::peers::{Frame, PeersHandle};
 
 /// The Raft transport over the peer connections.
 #[derive(Clone, Debug, Default)]
-pub struct PeersTransport(Arc<OnceLock<PeersHandle>>);
+pub struct PeerRaftTransport(Arc<OnceLock<PeersHandle>>);
 
-impl PeersTransport {
+impl PeerRaftTransport {
     /// Sets the connections to use. Messages sent before this call are dropped.
     pub fn connect(&self, peers: PeersHandle) {
         self.0.get_or_init(|| peers);
     }
 }
 
-impl Transport for PeersTransport {
+impl Transport for PeerRaftTransport {
     fn send(&mut self, to: NodeId, message: Vec<u8>) {
         if let Some(peers) = self.0.get() {
             // Raft retransmits lost messages.

@@ -37,7 +37,7 @@ pub struct NodeState {
 
 /// The members over which the groups are divided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ShareAmong {
+pub enum RebalanceScope {
     /// All voters that serve subscribers, whether they run or not.
     AllMembers,
     /// The members that can own groups now.
@@ -46,7 +46,7 @@ pub enum ShareAmong {
 
 /// The retry state of one node.
 #[derive(Debug)]
-pub struct Reclaim {
+pub struct TunnelGroupReclaimer {
     state: State,
     poll_at: Duration,
 }
@@ -61,14 +61,14 @@ enum State {
     Monitoring(FailbackState),
     /// Asks until the first success. `deadline` is `None` once an automatic member has missed it.
     Rejoining {
-        among: ShareAmong,
+        among: RebalanceScope,
         is_automatic: bool,
         deadline: Option<Duration>,
     },
     Done,
 }
 
-impl Reclaim {
+impl TunnelGroupReclaimer {
     /// Runs for the life of a process. The leader of a new cluster distributes the groups over the nodes that
     /// run at that moment, and unevenly if the table has not reached its newest version yet, so a founder
     /// first asks for its share.
@@ -81,7 +81,7 @@ impl Reclaim {
     }
 
     /// Runs once after a restart, a link reset or a change of role. An automatic member never gives up.
-    pub fn rejoin(now: Duration, among: ShareAmong, is_automatic: bool) -> Self {
+    pub fn rejoin(now: Duration, among: RebalanceScope, is_automatic: bool) -> Self {
         Self {
             state: State::Rejoining {
                 among,
@@ -111,7 +111,7 @@ impl Reclaim {
     }
 
     /// Returns the share to ask for now, if any.
-    pub fn handle_timeout(&mut self, now: Duration, node: NodeState) -> Option<ShareAmong> {
+    pub fn handle_timeout(&mut self, now: Duration, node: NodeState) -> Option<RebalanceScope> {
         if now < self.poll_at {
             return None;
         }
@@ -119,11 +119,11 @@ impl Reclaim {
             State::AwaitingOwners if node.has_unowned_groups => None,
             State::AwaitingOwners | State::Founding => {
                 self.state = State::Founding;
-                Some(ShareAmong::AllMembers)
+                Some(RebalanceScope::AllMembers)
             }
             State::Monitoring(comeback) => {
                 let is_due = comeback.is_due(now, node.overall_health(), node.owns_groups);
-                is_due.then_some(ShareAmong::FitMembers)
+                is_due.then_some(RebalanceScope::FitMembers)
             }
             State::Rejoining { deadline, .. } if node.is_held_down => {
                 *deadline = deadline.and(Some(now + REJOIN_TIMEOUT));

@@ -2,20 +2,20 @@
 //! tunnel.
 
 use holdfast_cluster::Epoch;
-use holdfast_io::Inbound;
+use holdfast_io::InboundMessage;
 use holdfast_protocol::{SessionId, TunnelId};
 
-use crate::peers::Relay;
+use crate::peers::RelayedControlMessage;
 
 /// Returns the tunnel that a packet is for, or `None` for an SCCRQ.
-pub fn tunnel_of(packet: &Inbound) -> Option<TunnelId> {
+pub fn tunnel_of(packet: &InboundMessage) -> Option<TunnelId> {
     match packet {
-        Inbound::Control { tunnel, .. } => TunnelId::new(*tunnel),
-        Inbound::Ppp { tunnel, .. }
-        | Inbound::SequenceLow { tunnel, .. }
-        | Inbound::Mppe { tunnel, .. }
-        | Inbound::Disconnect { tunnel, .. } => Some(*tunnel),
-        Inbound::Relayed { message, .. } => tunnel_of(message),
+        InboundMessage::Control { tunnel, .. } => TunnelId::new(*tunnel),
+        InboundMessage::Ppp { tunnel, .. }
+        | InboundMessage::SequenceLow { tunnel, .. }
+        | InboundMessage::Mppe { tunnel, .. }
+        | InboundMessage::Disconnect { tunnel, .. } => Some(*tunnel),
+        InboundMessage::Relayed { message, .. } => tunnel_of(message),
     }
 }
 
@@ -27,31 +27,31 @@ pub fn encode_disconnect(tunnel: TunnelId, session: Option<SessionId>) -> Vec<u8
 }
 
 /// Decodes a disconnect command. Returns `None` if it is malformed.
-pub fn decode_disconnect(order: &[u8]) -> Option<Inbound> {
+pub fn decode_disconnect(order: &[u8]) -> Option<InboundMessage> {
     let [a, b, c, d] = *order else { return None };
-    Some(Inbound::Disconnect {
+    Some(InboundMessage::Disconnect {
         tunnel: TunnelId::new(u16::from_be_bytes([a, b]))?,
         session: SessionId::new(u16::from_be_bytes([c, d])),
     })
 }
 
 /// Converts a packet that another node relayed. Returns `None` if an ID or the epoch is out of range.
-pub fn from_relay(relay: Relay) -> Option<Inbound> {
+pub fn from_relay(relay: RelayedControlMessage) -> Option<InboundMessage> {
     let tunnel = u16::try_from(relay.tunnel).ok()?;
     let message = match relay.session {
-        Some(session) => Inbound::Ppp {
+        Some(session) => InboundMessage::Ppp {
             tunnel: TunnelId::new(tunnel)?,
             session: SessionId::new(u16::try_from(session).ok()?)?,
             frame: relay.octets,
         },
-        None => Inbound::Control {
+        None => InboundMessage::Control {
             from: relay.from,
             to: relay.to,
             tunnel,
             datagram: relay.octets,
         },
     };
-    Some(Inbound::Relayed {
+    Some(InboundMessage::Relayed {
         epoch: Epoch::new(u32::try_from(relay.epoch).ok()?),
         message: Box::new(message),
     })

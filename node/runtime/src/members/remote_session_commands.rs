@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::terminating;
-use holdfast_lns::session_change::Change;
+use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -22,14 +22,14 @@ const TAG: u8 = 0xd2;
 /// A command to a session's owner to change, end or check the session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct RemoteCommand {
+pub struct RemoteSessionCommand {
     tunnel: u16,
     session: u16,
     /// Identifies the session, because its tunnel and session IDs may have been reused.
     pub acct_session_id: String,
     /// The session's new rate limits, filters or timeouts.
-    #[serde(default, skip_serializing_if = "Change::is_empty")]
-    pub change: Change,
+    #[serde(default, skip_serializing_if = "SessionSettingsChange::is_empty")]
+    pub change: SessionSettingsChange,
     /// Whether to end the session.
     #[serde(default)]
     pub end: bool,
@@ -40,12 +40,12 @@ pub struct RemoteCommand {
 
 /// Reports that a subscriber has answered an echo check. Releases that do not support the message ignore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EchoAnswered(pub SessionIds);
+pub struct EchoReplyNotice(pub SessionIds);
 
 /// The message's type octet, which the tunnel ID and the session ID follow.
 const ECHO_ANSWERED_TAG: u8 = 0xd3;
 
-impl EchoAnswered {
+impl EchoReplyNotice {
     pub fn encode(self) -> Vec<u8> {
         let (tunnel, session) = self.0;
         let ([a, b], [c, d]) = (tunnel.get().to_be_bytes(), session.get().to_be_bytes());
@@ -62,9 +62,14 @@ impl EchoAnswered {
     }
 }
 
-impl RemoteCommand {
+impl RemoteSessionCommand {
     /// Creates a command that changes or ends the session with this row.
-    pub fn new((tunnel, session): SessionIds, row: &SessionRow, change: Change, end: bool) -> Self {
+    pub fn new(
+        (tunnel, session): SessionIds,
+        row: &SessionRow,
+        change: SessionSettingsChange,
+        end: bool,
+    ) -> Self {
         Self {
             tunnel: tunnel.get(),
             session: session.get(),
@@ -79,7 +84,7 @@ impl RemoteCommand {
     pub fn probe(ids: SessionIds, row: &SessionRow) -> Self {
         Self {
             probe: true,
-            ..Self::new(ids, row, Change::default(), false)
+            ..Self::new(ids, row, SessionSettingsChange::default(), false)
         }
     }
 
@@ -90,22 +95,27 @@ impl RemoteCommand {
 
     /// Derives the command's result from the session's current row. Returns `None` while the command is
     /// pending.
-    pub fn outcome(&self, row: Option<&SessionRow>) -> Option<Outcome> {
+    pub fn outcome(&self, row: Option<&SessionRow>) -> Option<RemoteCommandOutcome> {
         let Some(row) = row else {
             return Some(match self.end || self.probe {
-                true => Outcome::Done,
-                false => Outcome::Gone,
+                true => RemoteCommandOutcome::Done,
+                false => RemoteCommandOutcome::Gone,
             });
         };
         match self.end || self.probe {
             // Once the row has a cause, any owner ends the session. Leaving the open state is not enough,
             // because the link could be renegotiated.
-            true => terminating::cause(row).is_some().then_some(Outcome::Done),
+            true => terminating::cause(row)
+                .is_some()
+                .then_some(RemoteCommandOutcome::Done),
             // A new timeout can end the session at once.
             false if (row.is_open() || terminating::cause(row).is_some()) && self.change.is_in(row) => {
-                Some(Outcome::Done)
+                Some(RemoteCommandOutcome::Done)
             }
-            false => self.change.is_outdated(row).then_some(Outcome::Outdated),
+            false => self
+                .change
+                .is_outdated(row)
+                .then_some(RemoteCommandOutcome::Outdated),
         }
     }
 
@@ -123,9 +133,9 @@ impl RemoteCommand {
     }
 }
 
-/// The result of a [`RemoteCommand`].
+/// The result of a [`RemoteSessionCommand`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum RemoteCommandOutcome {
     /// The session table shows the command's effect.
     Done,
     /// The session has ended meanwhile.
@@ -137,8 +147,8 @@ pub enum Outcome {
 /// The queue of commands from other nodes.
 #[derive(Debug)]
 pub struct RemoteCommandQueue {
-    sender: mpsc::Sender<RemoteCommand>,
-    inbox: Mutex<Option<mpsc::Receiver<RemoteCommand>>>,
+    sender: mpsc::Sender<RemoteSessionCommand>,
+    inbox: Mutex<Option<mpsc::Receiver<RemoteSessionCommand>>>,
 }
 
 impl Default for RemoteCommandQueue {
@@ -153,12 +163,12 @@ impl Default for RemoteCommandQueue {
 
 impl RemoteCommandQueue {
     /// Queues a command. Returns `false` if it was dropped because the queue is full.
-    pub fn take(&self, act: RemoteCommand) -> bool {
+    pub fn take(&self, act: RemoteSessionCommand) -> bool {
         self.sender.try_send(act).is_ok()
     }
 
     /// Takes the queue's receiver. Later calls return `None`.
-    pub fn inbox(&self) -> Option<mpsc::Receiver<RemoteCommand>> {
+    pub fn inbox(&self) -> Option<mpsc::Receiver<RemoteSessionCommand>> {
         self.inbox.lock().expect("held for a take").take()
     }
 }
@@ -192,19 +202,19 @@ mod tests {
         }
     }
 
-    fn change(session_timeout_s: u32) -> Change {
-        Change {
+    fn change(session_timeout_s: u32) -> SessionSettingsChange {
+        SessionSettingsChange {
             session_timeout_s: Some(session_timeout_s),
-            ..Change::default()
+            ..SessionSettingsChange::default()
         }
     }
 
     #[test]
     fn commands_round_trip_and_match_no_other_message_type() {
         for act in [
-            RemoteCommand::new(ids(), &open_row(0), change(60), false),
-            RemoteCommand::new(ids(), &open_row(0), Change::default(), true),
-            RemoteCommand::probe(ids(), &open_row(0)),
+            RemoteSessionCommand::new(ids(), &open_row(0), change(60), false),
+            RemoteSessionCommand::new(ids(), &open_row(0), SessionSettingsChange::default(), true),
+            RemoteSessionCommand::probe(ids(), &open_row(0)),
         ] {
             let octets = act.encode();
             assert!(octets.len() > 4);
@@ -213,30 +223,34 @@ mod tests {
                 None
             );
             assert_eq!(crate::members::handover::HandoverMessage::decode(&octets), None);
-            assert_eq!(RemoteCommand::decode(&octets), Some(act));
+            assert_eq!(RemoteSessionCommand::decode(&octets), Some(act));
         }
-        let there = EchoAnswered(ids()).encode();
-        assert_eq!(EchoAnswered::decode(&there), Some(EchoAnswered(ids())));
-        assert_eq!(RemoteCommand::decode(&there), None);
+        let there = EchoReplyNotice(ids()).encode();
+        assert_eq!(EchoReplyNotice::decode(&there), Some(EchoReplyNotice(ids())));
+        assert_eq!(RemoteSessionCommand::decode(&there), None);
         assert_eq!(
             crate::members::leader_commands::LeaderMessage::decode(&there),
             None
         );
         assert_eq!(crate::members::handover::HandoverMessage::decode(&there), None);
-        assert_eq!(RemoteCommand::decode(&[]), None);
-        assert_eq!(RemoteCommand::decode(&[1, 2, 0, 0]), None, "the end of a session");
+        assert_eq!(RemoteSessionCommand::decode(&[]), None);
+        assert_eq!(
+            RemoteSessionCommand::decode(&[1, 2, 0, 0]),
+            None,
+            "the end of a session"
+        );
         // A command from a newer release must not be executed partially.
         let newer =
             b"\xd2{\"tunnel\":258,\"session\":5,\"acct_session_id\":\"a\",\"end\":true,\"quietly\":true}";
-        assert_eq!(RemoteCommand::decode(newer), None);
+        assert_eq!(RemoteSessionCommand::decode(newer), None);
     }
 
     #[test]
-    fn a_change_is_done_when_the_open_row_has_it() {
-        let act = RemoteCommand::new(ids(), &open_row(0), change(60), false);
+    fn change_command_completes_when_the_open_session_has_the_new_value() {
+        let act = RemoteSessionCommand::new(ids(), &open_row(0), change(60), false);
         assert_eq!(act.outcome(Some(&open_row(0))), None);
-        assert_eq!(act.outcome(Some(&open_row(60))), Some(Outcome::Done));
-        assert_eq!(act.outcome(None), Some(Outcome::Gone));
+        assert_eq!(act.outcome(Some(&open_row(60))), Some(RemoteCommandOutcome::Done));
+        assert_eq!(act.outcome(None), Some(RemoteCommandOutcome::Gone));
         let mut closed = open_row(60);
         closed.ppp.as_mut().expect("set").ncps.clear();
         assert_eq!(
@@ -247,21 +261,21 @@ mod tests {
     }
 
     #[test]
-    fn disconnect_is_done_when_the_row_is_terminating_or_removed() {
-        let act = RemoteCommand::new(ids(), &open_row(0), Change::default(), true);
+    fn disconnect_completes_when_the_session_is_terminating_or_removed() {
+        let act = RemoteSessionCommand::new(ids(), &open_row(0), SessionSettingsChange::default(), true);
         assert_eq!(act.outcome(Some(&open_row(0))), None);
-        assert_eq!(act.outcome(None), Some(Outcome::Done));
+        assert_eq!(act.outcome(None), Some(RemoteCommandOutcome::Done));
         let mut left = open_row(0);
         terminating::mark_not_open(&mut left, None);
         assert_eq!(act.outcome(Some(&left)), None, "PPP begins anew");
         terminating::mark_not_open(&mut left, Some(Cause::Administrative));
-        assert_eq!(act.outcome(Some(&left)), Some(Outcome::Done));
+        assert_eq!(act.outcome(Some(&left)), Some(RemoteCommandOutcome::Done));
     }
 
     #[test]
     fn command_queue_is_bounded() {
         let acts = RemoteCommandQueue::default();
-        let act = RemoteCommand::new(ids(), &open_row(0), Change::default(), true);
+        let act = RemoteSessionCommand::new(ids(), &open_row(0), SessionSettingsChange::default(), true);
         assert!((0..COMMANDS_MAX).all(|_| acts.take(act.clone())));
         assert!(!acts.take(act));
     }

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn lock_expires_if_a_link_stays_down_but_not_if_a_restart_fails() {
+    fn lock_of_an_unreachable_member_expires_unless_it_is_restarting() {
         for (is_stopping, is_free) in [(false, true), (true, false)] {
             let (mut turns, mut voters) = (settled_lock(), voters(5));
             assert_eq!(turns.handle_wish(id(1), 7, &voters, START), Ok(()));

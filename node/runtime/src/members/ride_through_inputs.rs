@@ -4,18 +4,18 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_lns::ride_through::decision::Observation;
+use holdfast_lns::ride_through::decision::RideThroughInputs;
 
 use super::Members;
 
 impl Members {
     /// Returns an observation with only the cluster's fields set. It does not wait for the table's thread.
-    pub fn observe(&self, me: NodeId) -> Observation {
+    pub fn observe(&self, me: NodeId) -> RideThroughInputs {
         let (group, connected) = (self.group(), self.peers.connected());
         // A connected node with a quorum would appear in `best_other`, unless it is a witness.
         let is_unknown =
             |node: &&NodeId| **node != me && (!connected.contains(node) || self.is_witness(**node));
-        Observation {
+        RideThroughInputs {
             lease_until: self.fresh_until(),
             failure_timeout: self.timing().timers.timeout(),
             forward_until: Duration::from_millis(self.forward_until_ms.load(Relaxed)),
@@ -23,7 +23,7 @@ impl Members {
             best_other: self.best_stand_in(),
             is_member_missing: group.all().iter().any(|node| !self.is_alive(*node)),
             is_majority_possible: group.voters.iter().filter(is_unknown).count() > group.voters.len() / 2,
-            ..Observation::default()
+            ..RideThroughInputs::default()
         }
     }
 }

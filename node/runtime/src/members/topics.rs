@@ -37,13 +37,13 @@ pub enum Topic {
 }
 
 /// Receives the messages of a topic. It is called on the peers thread, and must not block.
-pub trait Listener: std::fmt::Debug + Send + Sync {
+pub trait TopicListener: std::fmt::Debug + Send + Sync {
     fn on_message(&self, from: NodeId, message: &[u8]);
 }
 
 /// The listener of each topic. Messages that arrive before their topic has a listener are dropped.
 #[derive(Debug, Default)]
-pub struct Listeners([OnceLock<Arc<dyn Listener>>; Topic::ALL.len()]);
+pub struct TopicListeners([OnceLock<Arc<dyn TopicListener>>; Topic::ALL.len()]);
 
 impl Topic {
     const ALL: [Self; 11] = [
@@ -82,9 +82,9 @@ impl Topic {
     }
 }
 
-impl Listeners {
+impl TopicListeners {
     /// Registers the listener of a topic. Later registrations are ignored.
-    pub fn listen(&self, topic: Topic, listener: Arc<dyn Listener>) {
+    pub fn listen(&self, topic: Topic, listener: Arc<dyn TopicListener>) {
         let _ = self.0[topic as usize].set(listener);
     }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use holdfast_cluster::NodeId;
 use holdfast_config::PSEUDOWIRES_MAX;
-use holdfast_dataplane::ethernet::{Attachment, Mac};
+use holdfast_dataplane::ethernet::{Mac, TrunkAttachment};
 use prost::Message;
 
 use crate::peers::proto::{Hosts, Trunk, TrunkReport};
@@ -20,7 +20,7 @@ impl TrunkFaults {
     pub const ALL: u16 = 0;
 
     /// Why the node cannot use this attachment.
-    pub fn of(&self, attachment: &Attachment) -> Option<&str> {
+    pub fn of(&self, attachment: &TrunkAttachment) -> Option<&str> {
         let Some(faults) = self.0.get(&attachment.trunk) else {
             return Some("is not in the configuration");
         };
@@ -36,10 +36,10 @@ const REPORT_BYTES: usize = 16 * 1024;
 
 /// The trunk faults and MAC addresses that the other members have reported.
 #[derive(Debug, Default)]
-pub struct TrunkReports(Mutex<ReceivedReports>);
+pub struct TrunkReports(Mutex<ReceivedTrunkReports>);
 
 #[derive(Debug, Default)]
-struct ReceivedReports {
+struct ReceivedTrunkReports {
     faults: BTreeMap<NodeId, TrunkFaults>,
     /// The MAC addresses behind each pseudowire, until `take_hosts` removes them.
     hosts: BTreeMap<String, Vec<Mac>>,
@@ -109,7 +109,7 @@ impl TrunkReports {
         std::mem::take(&mut self.lock().hosts)
     }
 
-    fn lock(&self) -> MutexGuard<'_, ReceivedReports> {
+    fn lock(&self) -> MutexGuard<'_, ReceivedTrunkReports> {
         self.0.lock().expect("nothing panics with the reports locked")
     }
 }

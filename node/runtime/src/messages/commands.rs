@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use holdfast_cluster::records::{Reason, Why};
-use holdfast_lns::rows::ethernet::CircuitSettings;
-use holdfast_lns::session::Progress;
-use holdfast_lns::session_change::Change;
+use holdfast_lns::rows::ethernet::PseudowireSettings;
+use holdfast_lns::session::CallSetupProgress;
+use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::terminate_cause;
-use holdfast_lns::tunnel::{OutboundCall, RefusedSession};
+use holdfast_lns::tunnel::{OutboundCall, RefusedSessionChange};
 use holdfast_ppp::AuthRequest;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
@@ -49,9 +49,9 @@ pub enum TunnelCommand {
     /// The peer is opening a tunnel to this node at the same time, and this tunnel has not won the tie break.
     Cross(Box<Sccrq>),
     /// Request this Ethernet pseudowire from the peer, or open it if it is static.
-    OpenCircuit(Box<CircuitSettings>),
+    OpenCircuit(Box<PseudowireSettings>),
     /// Apply these settings to an open Ethernet pseudowire.
-    UpdateCircuit(SessionId, Box<CircuitSettings>),
+    UpdateCircuit(SessionId, Box<PseudowireSettings>),
     /// Clear an Ethernet pseudowire for this reason, with a detail.
     ClearCircuit(SessionId, Why, &'static str),
     /// Reserve the block of an Ethernet pseudowire's sequence numbers that begins here.
@@ -82,16 +82,16 @@ pub enum SessionCommand {
     /// The table has accepted the row with this serial number.
     Accepted(u32),
     /// The RADIUS answer to the subscriber's Access-Request.
-    Judged(Box<AccessResult>),
+    Judged(Box<AccessRequestResult>),
     /// The table has rejected a change of this session. The session continues from its row, and the tunnel's other
     /// sessions are not affected.
-    Refused(Box<RefusedSession>),
+    Refused(Box<RefusedSessionChange>),
     /// Half of the reserved data sequence numbers are used.
     ReserveSequence,
     /// Reserve MPPE keys, or store the receive position.
-    Checkpoint(Box<holdfast_dataplane::mppe::Request>),
+    Checkpoint(Box<holdfast_dataplane::mppe::KeyCheckpointRequest>),
     /// Apply a change, such as a new rate limit. The sender sees the result in the table.
-    Change(Box<Change>),
+    Change(Box<SessionSettingsChange>),
     /// Whether the Accounting Stop of the subscriber's earlier session still waits for delivery.
     EarlierStop {
         /// Identifies the login attempt that sent the query.
@@ -106,7 +106,7 @@ pub enum SessionCommand {
     /// End the session for this reason: LCP Terminate-Request, then CDN.
     Close(Why),
     /// Report how far the call's setup has progressed.
-    Describe(oneshot::Sender<Progress>),
+    Describe(oneshot::Sender<CallSetupProgress>),
     /// Panic, to test that the panic is contained.
     InjectPanic,
 }
@@ -129,7 +129,7 @@ impl SessionCommand {
 
 /// The result of an Access-Request.
 #[derive(Debug)]
-pub struct AccessResult {
+pub struct AccessRequestResult {
     /// Identifies the login attempt that sent the request.
     pub question: u64,
     /// The subscriber's credentials.

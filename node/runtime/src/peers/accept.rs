@@ -15,13 +15,13 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::datagram::Key;
-use super::frame::{Reassembly, Received};
+use super::datagram::DatagramKeys;
+use super::frame::{DecodedFrame, RaftMessageReassembler};
 use super::handle::{Member, TransportState};
 use super::limits::{HANDSHAKES_MAX, SETUP_TIMEOUT};
-use super::refusal::Refusal;
+use super::refusal::ConnectionRefusal;
 use super::stream::{self, ConnectionError, PeerCertificateChain};
-use super::{Frame, Hello, PeerEvents, StreamPauses, revocation};
+use super::{Frame, Hello, PeerEventHandler, StreamPauseTracker, revocation};
 
 const LOG_TARGET: &str = "holdfast::peers::accept";
 
@@ -31,7 +31,7 @@ const DRAIN_BYTES_MAX: u64 = 64 * 1024;
 /// Accepts and authenticates connections from other members.
 pub(super) struct Acceptor {
     pub(super) shared: Arc<TransportState>,
-    pub(super) events: Arc<dyn PeerEvents>,
+    pub(super) events: Arc<dyn PeerEventHandler>,
     /// Handshake slots for unknown addresses and for members' addresses. They are separate so that unknown
     /// hosts cannot lock members out.
     pub(super) room: [Arc<Semaphore>; 2],
@@ -109,7 +109,8 @@ impl Acceptor {
                 }
                 Ok(Err(ended)) => ended,
                 Err(_) => {
-                    Refusal::Protocol("the peer did not send its Hello message in time".to_owned()).into()
+                    ConnectionRefusal::Protocol("the peer did not send its Hello message in time".to_owned())
+                        .into()
                 }
             };
             match ended {
@@ -134,8 +135,8 @@ impl Acceptor {
             .credentials
             .load()
             .server_config(self.shared.expected_peer(None));
-        let config =
-            config.map_err(|error| Refusal::Protocol(format!("local TLS configuration: {error}")))?;
+        let config = config
+            .map_err(|error| ConnectionRefusal::Protocol(format!("local TLS configuration: {error}")))?;
         let mut tls = match TlsAcceptor::from(config).accept(tcp).into_fallible().await {
             Ok(tls) => tls,
             Err((error, tcp)) => {
@@ -182,7 +183,7 @@ impl Acceptor {
         let expected = member.address().ip().to_canonical();
         if from != expected {
             let (node, found) = (hello.node, from);
-            let refusal = Refusal::Elsewhere {
+            let refusal = ConnectionRefusal::Elsewhere {
                 node,
                 expected,
                 found,
@@ -193,7 +194,7 @@ impl Acceptor {
                 .record(&self.shared.metrics, address, &refusal);
             return;
         }
-        let key = match Key::export(stream.get_ref().1) {
+        let key = match DatagramKeys::export(stream.get_ref().1) {
             Ok(key) => self.shared.openers.add(hello.node, key),
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, %address, "cannot derive the datagram key: {error}");
@@ -238,7 +239,7 @@ impl Acceptor {
     }
 
     fn reject_duplicate_node(&self, member: &Member, hello: &Hello, first: IpAddr, second: IpAddr) {
-        let refusal = Refusal::Doubled {
+        let refusal = ConnectionRefusal::Doubled {
             node: hello.node,
             first,
             second,
@@ -256,7 +257,7 @@ impl Acceptor {
         key: u64,
     ) {
         let node = member.config.load().id;
-        let _gone = InboundGuard {
+        let _gone = InboundConnectionGuard {
             member: &member,
             shared: &self.shared,
             key,
@@ -297,37 +298,41 @@ impl Acceptor {
     }
 
     async fn read(&self, node: NodeId, stream: &mut TlsStream<TcpStream>) -> ConnectionError {
-        let (mut assembly, mut pauses) = (Reassembly::default(), StreamPauses::new(clock::since_boot()));
+        let (mut assembly, mut pauses) = (
+            RaftMessageReassembler::default(),
+            StreamPauseTracker::new(clock::since_boot()),
+        );
         loop {
             let received = stream::read(stream).await;
             pauses.note_frame(clock::since_boot());
             match received {
-                Ok(Received::Beat) => {}
-                Ok(Received::LaneConfirmed(lane)) => {
+                Ok(DecodedFrame::Beat) => {}
+                Ok(DecodedFrame::LaneConfirmed(lane)) => {
                     if let Some(destination) = self.shared.packet_destination(node) {
                         destination.note_confirmed(lane);
                     }
                 }
-                Ok(Received::Frame(Frame::Relay(relay))) if pauses.is_stale(&relay) => {
+                Ok(DecodedFrame::Frame(Frame::Relay(relay))) if pauses.is_stale(&relay) => {
                     self.shared.metrics.count(Counter::SetupStale);
                     self.shared.metrics.count(Counter::PeersFramesReceived);
                 }
-                Ok(Received::Part(part, last)) => match assembly.add(part, last) {
+                Ok(DecodedFrame::Part(part, last)) => match assembly.add(part, last) {
                     Ok(None) => {}
                     Ok(Some(frame)) => {
                         self.events.on_frame(node, frame);
                         self.shared.metrics.count(Counter::PeersFramesReceived);
                     }
-                    Err(error) => return Refusal::Protocol(error.to_string()).into(),
+                    Err(error) => return ConnectionRefusal::Protocol(error.to_string()).into(),
                 },
-                Ok(Received::Frame(frame)) => {
+                Ok(DecodedFrame::Frame(frame)) => {
                     if !self.handle_revocations(&frame) {
                         self.events.on_frame(node, frame);
                     }
                     self.shared.metrics.count(Counter::PeersFramesReceived);
                 }
-                Ok(Received::Hello(_)) => {
-                    return Refusal::Protocol("the peer sent a second Hello message".to_owned()).into();
+                Ok(DecodedFrame::Hello(_)) => {
+                    return ConnectionRefusal::Protocol("the peer sent a second Hello message".to_owned())
+                        .into();
                 }
                 Err(ended) => return ended,
             }
@@ -348,13 +353,13 @@ async fn drain_and_close(mut tcp: TcpStream) {
 }
 
 /// Unregisters an inbound connection when its task ends, unless a newer connection has replaced it.
-struct InboundGuard<'m> {
+struct InboundConnectionGuard<'m> {
     member: &'m Member,
     shared: &'m TransportState,
     key: u64,
 }
 
-impl Drop for InboundGuard<'_> {
+impl Drop for InboundConnectionGuard<'_> {
     fn drop(&mut self) {
         self.shared.openers.remove(self.key);
         let mut inbound = self

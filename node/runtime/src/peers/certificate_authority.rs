@@ -10,7 +10,7 @@ use rcgen::{
 use time::{Date, Duration, OffsetDateTime};
 use zeroize::Zeroizing;
 
-use super::Identity;
+use super::CertificateIdentity;
 
 /// How long certificates are valid. The period is long because renewal is manual and easily forgotten.
 pub const VALIDITY: Duration = Duration::days(3650);
@@ -101,7 +101,7 @@ impl CertificateAuthority {
 
     /// Creates a key and a certificate for a node, valid for both TLS client and server use.
     pub fn issue(&self, node: NodeId, validity: Validity) -> Result<IssuedCertificate, rcgen::Error> {
-        let identity = Identity {
+        let identity = CertificateIdentity {
             cluster_id: self.cluster_id.clone(),
             node,
         };
@@ -111,7 +111,7 @@ impl CertificateAuthority {
     /// Issues a certificate for any identity, because a CA may serve several clusters.
     pub fn issue_to(
         &self,
-        identity: &Identity,
+        identity: &CertificateIdentity,
         validity: Validity,
     ) -> Result<IssuedCertificate, rcgen::Error> {
         let name = format!("node {} of {}", identity.node, identity.cluster_id);

@@ -13,9 +13,9 @@ use rustls::sign::CertifiedKey;
 use time::OffsetDateTime;
 
 use super::certificate_authority::CA_NAME_PREFIX;
-use super::refusal::Refusal;
+use super::refusal::ConnectionRefusal;
 use super::revocation::Fingerprint;
-use super::tls::{CLOCK_HINT, Credentials, Identity, Role, TrustStore, provider};
+use super::tls::{CLOCK_HINT, CertificateIdentity, Credentials, TlsRole, TrustStore, provider};
 
 /// A certificate that expires within this many days causes a warning.
 const EXPIRY_WARNING_DAYS: u32 = 30;
@@ -40,7 +40,7 @@ pub fn expiry_warning(cluster: &ClusterConfig, node: NodeId) -> Option<String> {
     let ended = |days: &u32| {
         let judged = credentials
             .trust
-            .verify(own, between, after(*days), Role::Dialler);
+            .verify(own, between, after(*days), TlsRole::Dialler);
         judged.is_err()
     };
     // The certificate is valid now. If it is still valid in a month, the days in between need no check.
@@ -86,8 +86,8 @@ pub fn cluster_of_ca(path: &Path) -> Result<String, String> {
 /// Returns the fingerprint and the node ID of the first certificate in a file.
 pub fn identify_certificate(path: &Path) -> Result<(Fingerprint, NodeId), String> {
     let certificates = pem::certificates(path)?;
-    let identity =
-        Identity::of(&certificates[0]).map_err(|refusal| format!("{}: {refusal}", path.display()))?;
+    let identity = CertificateIdentity::of(&certificates[0])
+        .map_err(|refusal| format!("{}: {refusal}", path.display()))?;
     Ok((Fingerprint::of(&certificates[0]), identity.node))
 }
 
@@ -96,7 +96,7 @@ pub fn identify_certificate(path: &Path) -> Result<(Fingerprint, NodeId), String
 pub fn verify_issued_by(ca: &Path, certificate: &str, node: NodeId) -> Result<(), String> {
     let trust = TrustStore::new(trust_anchors(ca)?);
     let own = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(|error| error.to_string())?;
-    for role in [Role::Dialler, Role::Acceptor] {
+    for role in [TlsRole::Dialler, TlsRole::Acceptor] {
         let identity = trust
             .verify(&own, &[], now(), role)
             .map_err(|refusal| refusal.to_string())?;
@@ -156,12 +156,16 @@ fn validate_chain(
     let Some((own, between)) = chain.split_first() else {
         return Err(format!("{path} contains no certificate"));
     };
-    let about = |refusal: Refusal| format!("{path}: {refusal}");
+    let about = |refusal: ConnectionRefusal| format!("{path}: {refusal}");
     let found = match trust {
-        None => Identity::of(own).map_err(about)?,
+        None => CertificateIdentity::of(own).map_err(about)?,
         Some(trust) => {
-            trust.verify(own, between, now(), Role::Acceptor).map_err(about)?;
-            trust.verify(own, between, now(), Role::Dialler).map_err(about)?
+            trust
+                .verify(own, between, now(), TlsRole::Acceptor)
+                .map_err(about)?;
+            trust
+                .verify(own, between, now(), TlsRole::Dialler)
+                .map_err(about)?
         }
     };
     if found.cluster_id != cluster.id {

@@ -36,7 +36,7 @@ const KEY_OCTETS: usize = 32;
 const KEY_ID_OCTETS: usize = 8;
 
 /// The keys exported from a TLS connection, with an ID that reveals nothing about them.
-pub(super) struct Key {
+pub(super) struct DatagramKeys {
     id: u64,
     key: LessSafeKey,
     packets: Arc<wire::Key>,
@@ -45,7 +45,7 @@ pub(super) struct Key {
 /// Encrypts datagrams on the side that opened the connection.
 #[derive(Debug)]
 pub(super) struct Encryptor {
-    key: Key,
+    key: DatagramKeys,
     next: AtomicU64,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct Encryptor {
 #[derive(Debug)]
 struct Decryptor {
     node: NodeId,
-    key: Key,
+    key: DatagramKeys,
     window: ReplayWindow,
 }
 
@@ -83,7 +83,7 @@ struct ReplayWindow {
     seen: u64,
 }
 
-impl Key {
+impl DatagramKeys {
     /// Exports the keys from an established TLS connection.
     pub(super) fn export<Data>(stream: &rustls::ConnectionCommon<Data>) -> Result<Self, rustls::Error> {
         let octets = [0_u8; KEY_OCTETS + KEY_ID_OCTETS];
@@ -100,7 +100,7 @@ impl Key {
     }
 }
 
-impl std::fmt::Debug for Key {
+impl std::fmt::Debug for DatagramKeys {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Key({:016x})", self.id)
     }
@@ -108,7 +108,7 @@ impl std::fmt::Debug for Key {
 
 impl Encryptor {
     /// Creates an encryptor that starts at sequence number 0.
-    pub(super) fn new(key: Key) -> Self {
+    pub(super) fn new(key: DatagramKeys) -> Self {
         Self {
             key,
             next: AtomicU64::new(0),
@@ -143,7 +143,7 @@ impl Encryptor {
 
 impl InboundKeys {
     /// Registers the datagram key of `node`, and returns the key's ID.
-    pub(super) fn add(&self, node: NodeId, key: Key) -> u64 {
+    pub(super) fn add(&self, node: NodeId, key: DatagramKeys) -> u64 {
         let id = key.id;
         let opener = Decryptor {
             node,
@@ -237,9 +237,9 @@ fn nonce(number: u64) -> Nonce {
 mod tests {
     use super::*;
 
-    fn key(id: u64) -> Key {
+    fn key(id: u64) -> DatagramKeys {
         let key = UnboundKey::new(&AES_256_GCM, &[7; KEY_OCTETS]).expect("32 octets");
-        Key {
+        DatagramKeys {
             id,
             key: LessSafeKey::new(key),
             packets: Arc::new(wire::Key::new(id, &[8; wire::KEY_BYTES])),

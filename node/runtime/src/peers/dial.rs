@@ -18,13 +18,13 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::datagram::{Encryptor, Key};
+use super::datagram::{DatagramKeys, Encryptor};
 use super::frame::{self, KEEPALIVE_FRAME as EMPTY};
 use super::handle::{Member, MemberConnection, TransportState};
 use super::limits::{KEEPALIVE_INTERVAL, RECONNECT_BACKOFF, SETUP_TIMEOUT};
-use super::refusal::Refusal;
+use super::refusal::ConnectionRefusal;
 use super::stream::{self, ConnectionError, PeerCertificateChain};
-use super::{Hello, PeerEvents};
+use super::{Hello, PeerEventHandler};
 
 const LOG_TARGET: &str = "holdfast::peers::dial";
 
@@ -36,7 +36,7 @@ pub(super) struct Dialler {
     pub(super) node: NodeId,
     pub(super) member: Arc<Member>,
     pub(super) shared: Arc<TransportState>,
-    pub(super) events: Arc<dyn PeerEvents>,
+    pub(super) events: Arc<dyn PeerEventHandler>,
 }
 
 impl Dialler {
@@ -141,12 +141,13 @@ impl Dialler {
             .credentials
             .load()
             .client_config(shared.expected_peer(Some(self.node)));
-        let config =
-            config.map_err(|error| Refusal::Protocol(format!("local TLS configuration: {error}")))?;
+        let config = config
+            .map_err(|error| ConnectionRefusal::Protocol(format!("local TLS configuration: {error}")))?;
         let mut tls = TlsConnector::from(config).connect(name, tcp).await?;
         let (certified, shown) = stream::peer_identity(tls.get_ref().1)?;
-        let sealer = Key::export(tls.get_ref().1)
-            .map_err(|error| Refusal::Protocol(format!("cannot derive the datagram key: {error}")))?;
+        let sealer = DatagramKeys::export(tls.get_ref().1).map_err(|error| {
+            ConnectionRefusal::Protocol(format!("cannot derive the datagram key: {error}"))
+        })?;
         stream::write_hello(&mut tls, &self.shared.hello.load_full()).await?;
         let hello = match stream::read_hello(&mut tls, &certified).await {
             // A peer that accepts the connection sends its Hello first.
@@ -184,7 +185,7 @@ impl Dialler {
             connection.send_revocations(&revoked);
         }
         member.connection.store(Some(connection.clone()));
-        let _down = OutboundGuard(member);
+        let _down = OutboundConnectionGuard(member);
         let node = self.node;
         tracing::info!(target: LOG_TARGET, node = node.get(), %address, program = hello.program, "connected to a member");
         member.with_details(|notes| {
@@ -232,9 +233,9 @@ impl Dialler {
 }
 
 /// Unregisters the outbound connection when its task ends.
-struct OutboundGuard<'m>(&'m Member);
+struct OutboundConnectionGuard<'m>(&'m Member);
 
-impl Drop for OutboundGuard<'_> {
+impl Drop for OutboundConnectionGuard<'_> {
     fn drop(&mut self) {
         self.0.connection.store(None);
     }
@@ -243,7 +244,10 @@ impl Drop for OutboundGuard<'_> {
 /// Waits for the connection to end. The peer sends nothing after its Hello, so any data is a protocol error.
 async fn wait_for_close(mut reader: impl AsyncRead + Unpin) -> ConnectionError {
     match reader.read_u8().await {
-        Ok(_) => Refusal::Protocol("the peer sent unexpected data on a one-way connection".to_owned()).into(),
+        Ok(_) => {
+            ConnectionRefusal::Protocol("the peer sent unexpected data on a one-way connection".to_owned())
+                .into()
+        }
         Err(error) => error.into(),
     }
 }
@@ -284,7 +288,7 @@ async fn write(
                     octets.extend_from_slice(&part);
                     *offset = next;
                 }
-                Err(error) => return Refusal::Protocol(error.to_string()).into(),
+                Err(error) => return ConnectionRefusal::Protocol(error.to_string()).into(),
             }
             if *offset == message.len() {
                 finished = message.len();

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::replica::Lineage;
-use holdfast_io::inter_node::Lane;
+use holdfast_io::inter_node::SenderThreadId;
 use prost::Message;
 
 use super::limits::{FRAME_OCTETS_MAX, LONG_OCTETS_MIN, PART_OCTETS, RAFT_FRAME_OCTETS_MAX, RAFT_OCTETS_MAX};
@@ -16,13 +16,13 @@ pub enum Frame {
     /// A message of the Raft group.
     Raft(Vec<u8>),
     /// A datagram for the owner of its group.
-    Relay(Relay),
+    Relay(RelayedControlMessage),
     /// A command or report outside the Raft log. The payload is opaque here.
     Order(Vec<u8>),
     /// Traffic counters; opaque here.
     Counters(Vec<u8>),
     /// A subscriber packet for the owner of an anchored session. It is never forwarded to a third node.
-    Passed(AnchoredPacket),
+    Passed(TcpForwardedPacket),
     /// A heartbeat or its reply; opaque here.
     Probe(Vec<u8>),
 }
@@ -30,7 +30,7 @@ pub enum Frame {
 /// A packet of an anchored session that is sent over TCP, because the packet threads cannot use UDP
 /// ([`holdfast_io::inter_node`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AnchoredPacket {
+pub struct TcpForwardedPacket {
     /// The local ID of the session's tunnel.
     pub tunnel: u32,
     /// The packet, unchanged from the packet thread.
@@ -39,7 +39,7 @@ pub struct AnchoredPacket {
 
 /// A control message or PPP control frame on its way to the owner of its group; never relayed again.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Relay {
+pub struct RelayedControlMessage {
     /// The group's epoch according to the sender.
     pub epoch: u64,
     /// The LAC's address.
@@ -73,13 +73,13 @@ pub enum FrameError {
 
 /// A decoded frame, including the frames that only the transport uses.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Received {
+pub(super) enum DecodedFrame {
     Hello(Hello),
     Frame(Frame),
     /// A piece of a Raft message, and whether it is the last.
     Part(Vec<u8>, bool),
     /// The member confirms that it receives the datagrams of this packet thread.
-    LaneConfirmed(Lane),
+    LaneConfirmed(SenderThreadId),
     /// An empty keepalive frame, or a frame of an unknown type from a newer release.
     Beat,
 }
@@ -94,27 +94,29 @@ pub(super) fn max_length(first: u8) -> usize {
 }
 
 impl Frame {
-    pub(super) fn encode(self) -> Result<Encoded, FrameError> {
+    pub(super) fn encode(self) -> Result<EncodedFrame, FrameError> {
         use proto::peer_frame::Kind;
         let kind = match self {
             Self::Raft(octets) if octets.len() > RAFT_OCTETS_MAX => {
                 return Err(FrameError::TooLong(octets.len()));
             }
-            Self::Raft(octets) if octets.len() > LONG_OCTETS_MIN => return Ok(Encoded::Long(octets)),
+            Self::Raft(octets) if octets.len() > LONG_OCTETS_MIN => return Ok(EncodedFrame::Long(octets)),
             Self::Raft(octets) => Kind::Raft(octets),
             Self::Relay(relay) => Kind::Relay(relay.into()),
             Self::Order(octets) => Kind::Order(octets),
             Self::Counters(octets) => Kind::Counters(octets),
             Self::Probe(octets) => Kind::Probe(octets),
-            Self::Passed(AnchoredPacket { tunnel, packet }) => Kind::Passed(proto::Passed { tunnel, packet }),
+            Self::Passed(TcpForwardedPacket { tunnel, packet }) => {
+                Kind::Passed(proto::Passed { tunnel, packet })
+            }
         };
-        encode(kind).map(Encoded::Frame)
+        encode(kind).map(EncodedFrame::Frame)
     }
 }
 
 /// A frame that is ready for the send queue.
 #[derive(Debug)]
-pub(super) enum Encoded {
+pub(super) enum EncodedFrame {
     /// A message with its length prefix.
     Frame(Vec<u8>),
     /// A long Raft message that [`encode_part`] splits, so that it does not delay other frames.
@@ -135,9 +137,9 @@ pub(super) fn encode_part(message: &[u8], offset: usize) -> Result<(Vec<u8>, usi
 
 /// Reassembles a long Raft message from its parts.
 #[derive(Debug, Default)]
-pub(super) struct Reassembly(Vec<u8>);
+pub(super) struct RaftMessageReassembler(Vec<u8>);
 
-impl Reassembly {
+impl RaftMessageReassembler {
     /// Appends a part, and returns the whole message after the last part.
     pub(super) fn add(&mut self, part: Vec<u8>, last: bool) -> Result<Option<Frame>, FrameError> {
         let length = self.0.len() + part.len();
@@ -155,7 +157,7 @@ pub(super) fn encode_hello(hello: &Hello) -> Result<Vec<u8>, FrameError> {
 }
 
 /// Encodes a confirmation that the datagrams of one of the member's packet threads arrive.
-pub(super) fn encode_confirmation(lane: Lane) -> Vec<u8> {
+pub(super) fn encode_confirmation(lane: SenderThreadId) -> Vec<u8> {
     encode(proto::peer_frame::Kind::LaneConfirmed(lane.into())).expect("one number is short enough")
 }
 
@@ -187,7 +189,7 @@ fn encode(kind: proto::peer_frame::Kind) -> Result<Vec<u8>, FrameError> {
 }
 
 /// Decodes a frame without its length prefix.
-pub(super) fn decode(octets: &[u8]) -> Result<Received, FrameError> {
+pub(super) fn decode(octets: &[u8]) -> Result<DecodedFrame, FrameError> {
     use proto::peer_frame::Kind;
     if octets.len()
         > octets
@@ -199,25 +201,25 @@ pub(super) fn decode(octets: &[u8]) -> Result<Received, FrameError> {
     let message =
         proto::PeerFrame::decode(octets).map_err(|error| FrameError::Malformed(error.to_string()))?;
     Ok(match message.kind {
-        None => Received::Beat,
-        Some(Kind::Hello(hello)) => Received::Hello(hello.into()),
+        None => DecodedFrame::Beat,
+        Some(Kind::Hello(hello)) => DecodedFrame::Hello(hello.into()),
         Some(Kind::LaneConfirmed(lane)) => {
-            Lane::try_from(lane).map_or(Received::Beat, Received::LaneConfirmed)
+            SenderThreadId::try_from(lane).map_or(DecodedFrame::Beat, DecodedFrame::LaneConfirmed)
         }
-        Some(Kind::Raft(octets)) => Received::Frame(Frame::Raft(octets)),
-        Some(Kind::Relay(relay)) => Received::Frame(Frame::Relay(relay.try_into()?)),
-        Some(Kind::RaftPart(part)) => Received::Part(part.octets, part.last),
-        Some(Kind::Order(octets)) => Received::Frame(Frame::Order(octets)),
-        Some(Kind::Counters(octets)) => Received::Frame(Frame::Counters(octets)),
-        Some(Kind::Probe(octets)) => Received::Frame(Frame::Probe(octets)),
+        Some(Kind::Raft(octets)) => DecodedFrame::Frame(Frame::Raft(octets)),
+        Some(Kind::Relay(relay)) => DecodedFrame::Frame(Frame::Relay(relay.try_into()?)),
+        Some(Kind::RaftPart(part)) => DecodedFrame::Part(part.octets, part.last),
+        Some(Kind::Order(octets)) => DecodedFrame::Frame(Frame::Order(octets)),
+        Some(Kind::Counters(octets)) => DecodedFrame::Frame(Frame::Counters(octets)),
+        Some(Kind::Probe(octets)) => DecodedFrame::Frame(Frame::Probe(octets)),
         Some(Kind::Passed(proto::Passed { tunnel, packet })) => {
-            Received::Frame(Frame::Passed(AnchoredPacket { tunnel, packet }))
+            DecodedFrame::Frame(Frame::Passed(TcpForwardedPacket { tunnel, packet }))
         }
     })
 }
 
-impl From<Relay> for proto::Relay {
-    fn from(relay: Relay) -> Self {
+impl From<RelayedControlMessage> for proto::Relay {
+    fn from(relay: RelayedControlMessage) -> Self {
         Self {
             epoch: relay.epoch,
             from: Some(relay.from.into()),
@@ -229,7 +231,7 @@ impl From<Relay> for proto::Relay {
     }
 }
 
-impl TryFrom<proto::Relay> for Relay {
+impl TryFrom<proto::Relay> for RelayedControlMessage {
     type Error = FrameError;
 
     fn try_from(relay: proto::Relay) -> Result<Self, FrameError> {

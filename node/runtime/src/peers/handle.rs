@@ -22,25 +22,26 @@ use tokio::sync::{Notify, oneshot};
 
 use super::accept::InboundConnection;
 use super::datagram::{Encryptor, InboundKeys};
-use super::frame::{self, Encoded};
+use super::frame::{self, EncodedFrame};
 use super::limits::{
     ANCHORED_QUEUE_BYTES_MAX, DUPLICATE_WARNING_LIFETIME, HANDSHAKES_MAX, HEARTBEAT_QUEUE_MAX,
     KEEPALIVE_INTERVAL, LONG_OCTETS_MAX, QUEUE_OCTETS_MAX,
 };
-use super::refusal::{Refusal, RefusalLog};
+use super::refusal::{ConnectionRefusal, RefusalLog};
 use super::revocation::{self, Fingerprint, Revocation, RevocationList};
 use super::stream::{PeerCertificateChain, map_to_local_family};
 use super::thread::{self, Sockets};
-use super::tls::{Credentials, ExpectedPeer, Role};
+use super::tls::{Credentials, ExpectedPeer, TlsRole};
 use super::{
-    Frame, Hello, Identity, PeerEvents, PeerStatus, PeersConfig, StartError, StoredMembership, credentials,
+    CertificateIdentity, Frame, Hello, PeerEventHandler, PeerStatus, PeersConfig, StartError,
+    StoredMembership, credentials,
 };
 
 const LOG_TARGET: &str = "holdfast::peers::handle";
 
-/// The entry point of the peer transport. See [`Peers::start`].
+/// The entry point of the peer transport. See [`PeerTransport::start`].
 #[derive(Debug)]
-pub struct Peers;
+pub struct PeerTransport;
 
 /// Sends frames and datagrams to other members. Clones are cheap.
 #[derive(Clone, Debug)]
@@ -66,7 +67,7 @@ pub(super) struct TransportState {
     /// changes.
     newcomers: Mutex<UnboundedSender<Arc<Member>>>,
     /// This node's identity.
-    pub(super) own: Identity,
+    pub(super) own: CertificateIdentity,
     /// This node's certificate and trusted CAs. A reload replaces them for new connections.
     pub(super) credentials: ArcSwap<Credentials>,
     /// The Hello for new connections. Its configuration digest can change.
@@ -99,12 +100,12 @@ pub(super) struct Member {
     pub(super) heard_of: Notify,
     /// Stops the outbound connection's task when the member is removed.
     pub(super) hang_up: Notify,
-    notes: Mutex<StatusDetails>,
+    notes: Mutex<MemberStatusDetails>,
 }
 
 /// Details about a member for status output.
 #[derive(Debug, Default)]
-pub(super) struct StatusDetails {
+pub(super) struct MemberStatusDetails {
     pub(super) hello: Option<Hello>,
     pub(super) heard: bool,
     pub(super) last_error: Option<String>,
@@ -123,7 +124,7 @@ pub(super) struct MemberConnection {
     /// The certificate chain that the member presented.
     pub(super) shown: PeerCertificateChain,
     /// Why the connection must close. It is set before `cut` is notified.
-    refusal: OnceLock<Refusal>,
+    refusal: OnceLock<ConnectionRefusal>,
     cut: Notify,
     sealer: Encryptor,
     /// Where the packet threads send their datagrams, or `None` if the member's release does not support
@@ -141,9 +142,9 @@ pub(super) struct SendQueue {
     pub(super) queued: AtomicUsize,
 }
 
-impl Peers {
+impl PeerTransport {
     /// Starts the peers thread, which listens and connects to all members until [`PeersHandle::stop`].
-    pub fn start(config: PeersConfig, events: impl PeerEvents) -> Result<PeersHandle, StartError> {
+    pub fn start(config: PeersConfig, events: impl PeerEventHandler) -> Result<PeersHandle, StartError> {
         let credentials = load(&config.cluster, config.node).map_err(StartError::Credentials)?;
         let revoked = RevocationList::open(config.revoked.clone())
             .map_err(|error| StartError::Credentials(error.to_string()))?;
@@ -161,7 +162,7 @@ impl Peers {
         let shared = Arc::new(TransportState {
             members: ArcSwap::default(),
             newcomers: Mutex::new(newcomers),
-            own: Identity {
+            own: CertificateIdentity {
                 cluster_id: config.cluster.id.clone(),
                 node: config.node,
             },
@@ -200,8 +201,8 @@ impl PeersHandle {
             _ => (QUEUE_OCTETS_MAX, Limit::PeerQueue),
         };
         let (octets, lane, limit) = match frame.encode() {
-            Ok(Encoded::Frame(octets)) => (octets, &connection.frames, limit),
-            Ok(Encoded::Long(octets)) => (octets, &connection.long, LONG_OCTETS_MAX),
+            Ok(EncodedFrame::Frame(octets)) => (octets, &connection.frames, limit),
+            Ok(EncodedFrame::Long(octets)) => (octets, &connection.long, LONG_OCTETS_MAX),
             Err(_) => {
                 metrics.count(Counter::PeersFramesDropped);
                 return false;
@@ -276,7 +277,7 @@ impl PeersHandle {
     }
 
     /// Confirms to a member that the datagrams of one of its packet threads arrive.
-    pub fn confirm_packets(&self, to: NodeId, lane: inter_node::Lane) {
+    pub fn confirm_packets(&self, to: NodeId, lane: inter_node::SenderThreadId) {
         let connection = self.shared.connection(to);
         if let Some(connection) =
             connection.filter(|connection| connection.frames.queued() < QUEUE_OCTETS_MAX)
@@ -378,7 +379,7 @@ impl PeersHandle {
         self.amend_hello(|hello| hello.lineage = lineage);
     }
 
-    /// Ends all connections and waits for the thread. Not to be called by [`PeerEvents`].
+    /// Ends all connections and waits for the thread. Not to be called by [`PeerEventHandler`].
     pub fn stop(&self) {
         let running = self
             .running
@@ -446,14 +447,14 @@ impl TransportState {
         };
         for member in self.members.load().values() {
             if let Some(connection) = member.connection.load_full()
-                && let Err(refusal) = judge(&connection.shown, Role::Acceptor)
+                && let Err(refusal) = judge(&connection.shown, TlsRole::Acceptor)
             {
                 let _ = connection.refusal.set(refusal);
                 connection.cut.notify_one();
             }
             let inbound = member.inbound.lock().expect("never poisoned: held for a swap");
             if let Some(inbound) = inbound.as_ref()
-                && let Err(refusal) = judge(inbound.peer_certificate(), Role::Dialler)
+                && let Err(refusal) = judge(inbound.peer_certificate(), TlsRole::Dialler)
             {
                 self.refusals.record(&self.metrics, member.address(), &refusal);
                 inbound.close();
@@ -510,7 +511,11 @@ impl TransportState {
 
     /// Checks that the peer belongs to this node's generation of the cluster. Notifies `events` if this node
     /// has been superseded.
-    pub(super) fn check_generation(&self, theirs: &Hello, events: &dyn PeerEvents) -> Result<(), Refusal> {
+    pub(super) fn check_generation(
+        &self,
+        theirs: &Hello,
+        events: &dyn PeerEventHandler,
+    ) -> Result<(), ConnectionRefusal> {
         let ours = self.hello.load().lineage;
         if ours.goes_with(theirs.lineage) {
             return Ok(());
@@ -518,7 +523,7 @@ impl TransportState {
         if ours.is_superseded_by(theirs.lineage) {
             events.on_superseded(theirs.node);
         }
-        Err(Refusal::Generation {
+        Err(ConnectionRefusal::Generation {
             node: theirs.node,
             earlier: theirs.lineage.is_superseded_by(ours),
         })
@@ -560,7 +565,7 @@ impl Member {
     }
 
     /// Runs `change` on the locked status details.
-    pub(super) fn with_details<T>(&self, change: impl FnOnce(&mut StatusDetails) -> T) -> T {
+    pub(super) fn with_details<T>(&self, change: impl FnOnce(&mut MemberStatusDetails) -> T) -> T {
         change(&mut self.notes.lock().expect("never poisoned: held for assignments"))
     }
 
@@ -624,14 +629,14 @@ impl MemberConnection {
 
     /// Sends a list of revoked certificates to the member.
     pub(super) fn send_revocations(&self, revocations: &[Revocation]) {
-        if let Ok(Encoded::Frame(order)) = Frame::Order(revocation::encode(revocations)).encode() {
+        if let Ok(EncodedFrame::Frame(order)) = Frame::Order(revocation::encode(revocations)).encode() {
             self.push(order);
         }
     }
 
     /// Completes shortly after the member's certificate has been rejected. The delay lets the revocation
     /// reach the member.
-    pub(super) async fn wait_for_rejection(&self) -> Refusal {
+    pub(super) async fn wait_for_rejection(&self) -> ConnectionRefusal {
         self.cut.notified().await;
         tokio::time::sleep(KEEPALIVE_INTERVAL).await;
         let refusal = self.refusal.get().cloned();

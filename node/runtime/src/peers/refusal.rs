@@ -14,7 +14,7 @@ const LOG_TARGET: &str = "holdfast::peers::refusal";
 
 /// Why a connection is rejected. The message includes the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum ConnectionRefusal {
     /// The peer's certificate is invalid or not from this cluster's CA.
     #[error("{0}")]
     Certificate(String),
@@ -86,7 +86,7 @@ fn generation_text(node: NodeId, earlier: bool) -> String {
     }
 }
 
-impl Refusal {
+impl ConnectionRefusal {
     pub(super) fn counter(&self) -> Counter {
         match self {
             Self::Certificate(_) | Self::Revoked(_) => Counter::PeersRefusedCertificate,
@@ -111,7 +111,7 @@ pub(super) struct RefusalLog {
 
 impl RefusalLog {
     /// Records that the peer at `address` was rejected.
-    pub(super) fn record(&self, metrics: &Metrics, address: SocketAddr, refusal: &Refusal) {
+    pub(super) fn record(&self, metrics: &Metrics, address: SocketAddr, refusal: &ConnectionRefusal) {
         let counter = refusal.counter();
         metrics.count(counter);
         if let Some(others) = self.check_rate_limit(counter) {

@@ -18,7 +18,7 @@ use holdfast_cluster::NodeId;
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
-use super::refusal::Refusal;
+use super::refusal::ConnectionRefusal;
 
 /// Maximum number of revoked certificates. The list never shrinks, but even one entry per year would be a
 /// lot.
@@ -132,9 +132,13 @@ impl RevocationList {
     }
 
     /// Returns an error if this certificate of `node` is revoked.
-    pub(super) fn check(&self, certificate: &CertificateDer<'_>, node: NodeId) -> Result<(), Refusal> {
+    pub(super) fn check(
+        &self,
+        certificate: &CertificateDer<'_>,
+        node: NodeId,
+    ) -> Result<(), ConnectionRefusal> {
         match self.contains(certificate) {
-            true => Err(Refusal::Revoked(node)),
+            true => Err(ConnectionRefusal::Revoked(node)),
             false => Ok(()),
         }
     }

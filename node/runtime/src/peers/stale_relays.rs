@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use holdfast_io::inbound::{SETUP_MESSAGE_MAX_AGE, is_setup_frame};
 
-use super::Relay;
+use super::RelayedControlMessage;
 
 /// Tracks the pauses of one inbound stream.
 #[derive(Debug)]
-pub struct StreamPauses {
+pub struct StreamPauseTracker {
     last_frame: Duration,
     /// When the last pause of [`SETUP_MESSAGE_MAX_AGE`] or more ended.
     resumed: Option<Duration>,
 }
 
-impl StreamPauses {
+impl StreamPauseTracker {
     /// Creates the state for a connection whose first frame arrived at `opened`.
     pub fn new(opened: Duration) -> Self {
         Self {
@@ -36,7 +36,7 @@ impl StreamPauses {
 
     /// Returns whether the most recent frame must be dropped. TCP needs several round trips to deliver its
     /// backlog, so frames are treated as old for [`SETUP_MESSAGE_MAX_AGE`] after a pause.
-    pub fn is_stale(&self, relay: &Relay) -> bool {
+    pub fn is_stale(&self, relay: &RelayedControlMessage) -> bool {
         self.resumed
             .is_some_and(|resumed| self.last_frame < resumed + SETUP_MESSAGE_MAX_AGE)
             && match relay.session {
@@ -53,9 +53,9 @@ mod tests {
     const CONFIGURE_REQUEST: [u8; 6] = [0xc0, 0x21, 1, 1, 0, 4];
     const ECHO_REQUEST: [u8; 6] = [0xc0, 0x21, 9, 1, 0, 4];
 
-    fn relay(tunnel: u32, session: Option<u32>, octets: &[u8]) -> Relay {
+    fn relay(tunnel: u32, session: Option<u32>, octets: &[u8]) -> RelayedControlMessage {
         let address = ([192, 0, 2, 1], 1701).into();
-        Relay {
+        RelayedControlMessage {
             epoch: 1,
             from: address,
             to: address,
@@ -65,8 +65,8 @@ mod tests {
         }
     }
 
-    fn after_frames_at(frames_ms: &[u64]) -> StreamPauses {
-        let mut pauses = StreamPauses::new(Duration::from_millis(frames_ms[0]));
+    fn after_frames_at(frames_ms: &[u64]) -> StreamPauseTracker {
+        let mut pauses = StreamPauseTracker::new(Duration::from_millis(frames_ms[0]));
         for at in &frames_ms[1..] {
             pauses.note_frame(Duration::from_millis(*at));
         }
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn setup_is_stale_for_a_second_after_a_long_pause() {
+    fn relayed_setup_messages_are_stale_for_a_second_after_a_stream_stall() {
         let request = relay(1, Some(1), &CONFIGURE_REQUEST);
         assert!(!after_frames_at(&[5_000]).is_stale(&request), "a new stream");
         assert!(
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn only_setup_messages_are_dropped_after_a_pause() {
+    fn only_setup_messages_are_dropped_after_a_stream_stall() {
         let pauses = after_frames_at(&[0, 5_000]);
         assert!(pauses.is_stale(&relay(0, None, b"SCCRQ")));
         assert!(!pauses.is_stale(&relay(1, None, b"HELLO")));

@@ -11,10 +11,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Hello;
-use super::frame::{self, LENGTH_OCTETS, Received};
+use super::frame::{self, DecodedFrame, LENGTH_OCTETS};
 use super::limits::{FRAME_OCTETS_MAX, RAFT_FRAME_OCTETS_MAX, READ_TIMEOUT, UNACKNOWLEDGED_TIMEOUT};
-use super::refusal::Refusal;
-use super::tls::{self, Identity};
+use super::refusal::ConnectionRefusal;
+use super::tls::{self, CertificateIdentity};
 
 /// A frame is read in chunks of this many bytes, so that its untrusted length prefix cannot force a large
 /// allocation.
@@ -48,7 +48,7 @@ pub(super) enum ConnectionError {
     Closed,
     /// This node rejected the peer.
     #[error("{0}")]
-    Refused(#[from] Refusal),
+    Refused(#[from] ConnectionRefusal),
 }
 
 impl From<io::Error> for ConnectionError {
@@ -83,12 +83,12 @@ pub(super) fn set_options(stream: &TcpStream) -> io::Result<()> {
 }
 
 /// Reads the next frame incrementally, and enforces the size limit for its type.
-pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Received, ConnectionError> {
+pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<DecodedFrame, ConnectionError> {
     let mut length = [0; LENGTH_OCTETS];
     read_exact_with_timeout(stream, &mut length).await?;
     let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
     if length == 0 {
-        return Ok(Received::Beat);
+        return Ok(DecodedFrame::Beat);
     }
     if length > RAFT_FRAME_OCTETS_MAX {
         return Err(too_long(length));
@@ -108,7 +108,7 @@ pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Receiv
             return Err(ConnectionError::Closed);
         }
     }
-    frame::decode(&octets).map_err(|error| Refusal::Protocol(error.to_string()).into())
+    frame::decode(&octets).map_err(|error| ConnectionRefusal::Protocol(error.to_string()).into())
 }
 
 async fn read_exact_with_timeout(
@@ -121,15 +121,16 @@ async fn read_exact_with_timeout(
 }
 
 fn too_long(length: usize) -> ConnectionError {
-    Refusal::Protocol(format!("a frame of {length} bytes is too long")).into()
+    ConnectionRefusal::Protocol(format!("a frame of {length} bytes is too long")).into()
 }
 
 pub(super) async fn write_hello(
     stream: &mut (impl AsyncWrite + Unpin),
     hello: &Hello,
 ) -> Result<(), ConnectionError> {
-    let octets = frame::encode_hello(hello)
-        .map_err(|error| Refusal::Protocol(format!("cannot encode the local Hello message: {error}")))?;
+    let octets = frame::encode_hello(hello).map_err(|error| {
+        ConnectionRefusal::Protocol(format!("cannot encode the local Hello message: {error}"))
+    })?;
     stream.write_all(&octets).await?;
     stream.flush().await?;
     Ok(())
@@ -138,20 +139,21 @@ pub(super) async fn write_hello(
 /// Reads the peer's Hello, and checks it against the identity in the peer's certificate.
 pub(super) async fn read_hello(
     stream: &mut (impl AsyncRead + Unpin),
-    certified: &Identity,
+    certified: &CertificateIdentity,
 ) -> Result<Hello, ConnectionError> {
-    let refuse = |text: &str| Err(Refusal::Protocol(text.to_owned()).into());
+    let refuse = |text: &str| Err(ConnectionRefusal::Protocol(text.to_owned()).into());
     match read(stream).await? {
-        Received::Hello(hello) if hello.node != certified.node => {
+        DecodedFrame::Hello(hello) if hello.node != certified.node => {
             refuse("the node ID in the peer's Hello message does not match its certificate")
         }
-        Received::Hello(hello) if hello.cluster_id != certified.cluster_id => {
+        DecodedFrame::Hello(hello) if hello.cluster_id != certified.cluster_id => {
             refuse("the cluster ID in the peer's Hello message does not match its certificate")
         }
-        Received::Hello(hello) => Ok(hello),
-        Received::Beat | Received::LaneConfirmed(_) | Received::Frame(_) | Received::Part(..) => {
-            refuse("the peer's first message was not a Hello")
-        }
+        DecodedFrame::Hello(hello) => Ok(hello),
+        DecodedFrame::Beat
+        | DecodedFrame::LaneConfirmed(_)
+        | DecodedFrame::Frame(_)
+        | DecodedFrame::Part(..) => refuse("the peer's first message was not a Hello"),
     }
 }
 
@@ -162,13 +164,16 @@ pub(super) struct PeerCertificateChain(pub(super) Vec<CertificateDer<'static>>);
 /// Returns the peer's identity and certificate chain.
 pub(super) fn peer_identity<Data>(
     connection: &rustls::ConnectionCommon<Data>,
-) -> Result<(Identity, PeerCertificateChain), ConnectionError> {
+) -> Result<(CertificateIdentity, PeerCertificateChain), ConnectionError> {
     let shown = connection.peer_certificates().unwrap_or_default();
     let certificate = shown.first();
-    let certificate =
-        certificate.ok_or_else(|| Refusal::Certificate("the peer presented no certificate".to_owned()))?;
+    let certificate = certificate
+        .ok_or_else(|| ConnectionRefusal::Certificate("the peer presented no certificate".to_owned()))?;
     let owned = shown.iter().map(|certificate| certificate.clone().into_owned());
-    Ok((Identity::of(certificate)?, PeerCertificateChain(owned.collect())))
+    Ok((
+        CertificateIdentity::of(certificate)?,
+        PeerCertificateChain(owned.collect()),
+    ))
 }
 
 /// Converts `address` to an IPv4-mapped address if it is IPv4 and `local` is IPv6.

@@ -16,7 +16,7 @@ use super::datagram::{DecryptError, SEALED_OCTETS_MAX};
 use super::dial::Dialler;
 use super::handle::{Member, TransportState};
 use super::limits::RECONNECT_BACKOFF;
-use super::{PeerEvents, StartError};
+use super::{PeerEventHandler, StartError};
 
 const LOG_TARGET: &str = "holdfast::peers::thread";
 
@@ -43,7 +43,7 @@ impl Sockets {
 pub(super) fn start(
     shared: Arc<TransportState>,
     sockets: Sockets,
-    events: Arc<dyn PeerEvents>,
+    events: Arc<dyn PeerEventHandler>,
     mut to_dial: UnboundedReceiver<Arc<Member>>,
     stop: oneshot::Receiver<()>,
 ) -> Result<JoinHandle<()>, StartError> {
@@ -88,7 +88,7 @@ pub(super) fn start(
         .map_err(StartError::Thread)
 }
 
-fn spawn_dialler(member: Arc<Member>, shared: Arc<TransportState>, events: Arc<dyn PeerEvents>) {
+fn spawn_dialler(member: Arc<Member>, shared: Arc<TransportState>, events: Arc<dyn PeerEventHandler>) {
     let dialler = Arc::new(Dialler {
         node: member.config.load().id,
         member,
@@ -119,7 +119,7 @@ where
 async fn receive(
     socket: Arc<tokio::net::UdpSocket>,
     shared: Arc<TransportState>,
-    events: Arc<dyn PeerEvents>,
+    events: Arc<dyn PeerEventHandler>,
 ) {
     // The extra byte reveals oversized datagrams.
     let mut buffer = [0; SEALED_OCTETS_MAX + 1];

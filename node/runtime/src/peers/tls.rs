@@ -19,17 +19,17 @@ use rustls::{
 };
 use webpki::{EndEntityCert, KeyUsage};
 
-use super::refusal::Refusal;
+use super::refusal::ConnectionRefusal;
 use super::revocation::RevocationList;
 
 /// The cluster and the node that a certificate names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
+pub struct CertificateIdentity {
     pub cluster_id: String,
     pub node: NodeId,
 }
 
-impl Identity {
+impl CertificateIdentity {
     /// Returns the URI for the certificate's subject alternative name.
     pub fn uri(&self) -> String {
         format!("holdfast://{}/node/{}", self.cluster_id, self.node)
@@ -47,18 +47,19 @@ impl Identity {
 
     /// Reads the identity from a certificate without verifying the signature. The certificate must name
     /// exactly one node.
-    pub(super) fn of(certificate: &CertificateDer<'_>) -> Result<Self, Refusal> {
-        let parsed = EndEntityCert::try_from(certificate)
-            .map_err(|error| Refusal::Certificate(format!("cannot parse the certificate: {error}")))?;
+    pub(super) fn of(certificate: &CertificateDer<'_>) -> Result<Self, ConnectionRefusal> {
+        let parsed = EndEntityCert::try_from(certificate).map_err(|error| {
+            ConnectionRefusal::Certificate(format!("cannot parse the certificate: {error}"))
+        })?;
         let mut found = parsed.valid_uri_names().filter_map(Self::parse);
         match (found.next(), found.next()) {
             (Some(identity), None) => Ok(identity),
-            (None, _) => Err(Refusal::Certificate(
+            (None, _) => Err(ConnectionRefusal::Certificate(
                 "the certificate names no node: it needs exactly one subject alternative name with the URI \
                  holdfast://CLUSTER/node/ID; \"holdfast cluster init\" creates such certificates"
                     .to_owned(),
             )),
-            (Some(_), Some(_)) => Err(Refusal::Certificate(
+            (Some(_), Some(_)) => Err(ConnectionRefusal::Certificate(
                 "the certificate names several nodes".to_owned(),
             )),
         }
@@ -67,7 +68,7 @@ impl Identity {
 
 /// Whether a certificate is used by the TLS client or the TLS server.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Role {
+pub(super) enum TlsRole {
     Dialler,
     Acceptor,
 }
@@ -91,13 +92,14 @@ impl TrustStore {
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-        role: Role,
-    ) -> Result<Identity, Refusal> {
-        let parsed = EndEntityCert::try_from(certificate)
-            .map_err(|error| Refusal::Certificate(format!("cannot parse the certificate: {error}")))?;
+        role: TlsRole,
+    ) -> Result<CertificateIdentity, ConnectionRefusal> {
+        let parsed = EndEntityCert::try_from(certificate).map_err(|error| {
+            ConnectionRefusal::Certificate(format!("cannot parse the certificate: {error}"))
+        })?;
         let usage = match role {
-            Role::Dialler => KeyUsage::client_auth(),
-            Role::Acceptor => KeyUsage::server_auth(),
+            TlsRole::Dialler => KeyUsage::client_auth(),
+            TlsRole::Acceptor => KeyUsage::server_auth(),
         };
         parsed
             .verify_for_usage(
@@ -109,8 +111,8 @@ impl TrustStore {
                 None,
                 None,
             )
-            .map_err(|error| Refusal::Certificate(explain(&error)))?;
-        Identity::of(certificate)
+            .map_err(|error| ConnectionRefusal::Certificate(explain(&error)))?;
+        CertificateIdentity::of(certificate)
     }
 }
 
@@ -179,7 +181,7 @@ fn rough_duration(seconds: u64) -> String {
 #[derive(Clone, Debug)]
 pub(super) struct ExpectedPeer {
     /// This node's identity.
-    pub(super) own: Identity,
+    pub(super) own: CertificateIdentity,
     /// Ids of the other members.
     pub(super) members: Arc<[NodeId]>,
     /// The member that an outbound connection must reach.
@@ -188,21 +190,21 @@ pub(super) struct ExpectedPeer {
 }
 
 impl ExpectedPeer {
-    fn check(&self, found: &Identity) -> Result<(), Refusal> {
+    fn check(&self, found: &CertificateIdentity) -> Result<(), ConnectionRefusal> {
         if found.cluster_id != self.own.cluster_id {
-            return Err(Refusal::Cluster {
+            return Err(ConnectionRefusal::Cluster {
                 ours: self.own.cluster_id.clone(),
                 found: found.cluster_id.clone(),
             });
         }
         if found.node == self.own.node {
-            return Err(Refusal::Ourselves(found.node));
+            return Err(ConnectionRefusal::Ourselves(found.node));
         }
         if !self.members.contains(&found.node) {
-            return Err(Refusal::Stranger(found.node));
+            return Err(ConnectionRefusal::Stranger(found.node));
         }
         match self.dialled {
-            Some(wanted) if wanted != found.node => Err(Refusal::OtherNode {
+            Some(wanted) if wanted != found.node => Err(ConnectionRefusal::OtherNode {
                 wanted,
                 found: found.node,
             }),
@@ -213,18 +215,18 @@ impl ExpectedPeer {
 
 /// Verifies the peer's certificate during the handshake, so that a rejected peer gets a TLS alert.
 #[derive(Debug)]
-struct Verifier {
+struct PeerCertificateVerifier {
     trust: Arc<TrustStore>,
     expected: ExpectedPeer,
 }
 
-impl Verifier {
+impl PeerCertificateVerifier {
     fn verify_certificate(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-        role: Role,
+        role: TlsRole,
     ) -> Result<(), Error> {
         self.trust
             .verify(certificate, intermediates, now, role)
@@ -245,7 +247,7 @@ impl Verifier {
     }
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for PeerCertificateVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -254,7 +256,7 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify_certificate(end_entity, intermediates, now, Role::Acceptor)
+        self.verify_certificate(end_entity, intermediates, now, TlsRole::Acceptor)
             .map(|()| ServerCertVerified::assertion())
     }
 
@@ -281,7 +283,7 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-impl ClientCertVerifier for Verifier {
+impl ClientCertVerifier for PeerCertificateVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
@@ -292,7 +294,7 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify_certificate(end_entity, intermediates, now, Role::Dialler)
+        self.verify_certificate(end_entity, intermediates, now, TlsRole::Dialler)
             .map(|()| ClientCertVerified::assertion())
     }
 
@@ -351,8 +353,8 @@ impl Credentials {
         Ok(Arc::new(config))
     }
 
-    fn verifier(&self, expected: ExpectedPeer) -> Arc<Verifier> {
-        Arc::new(Verifier {
+    fn verifier(&self, expected: ExpectedPeer) -> Arc<PeerCertificateVerifier> {
+        Arc::new(PeerCertificateVerifier {
             trust: self.trust.clone(),
             expected,
         })
@@ -365,13 +367,13 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 
 /// Returns why this node rejected a handshake, or `None` if the connection failed or the peer rejected this
 /// node.
-pub(super) fn refusal(error: &std::io::Error) -> Option<Refusal> {
+pub(super) fn refusal(error: &std::io::Error) -> Option<ConnectionRefusal> {
     let error = error.get_ref()?.downcast_ref::<Error>()?;
     Some(match error {
         Error::InvalidCertificate(CertificateError::Other(other)) => {
-            match other.0.downcast_ref::<Refusal>() {
+            match other.0.downcast_ref::<ConnectionRefusal>() {
                 Some(refusal) => refusal.clone(),
-                None => Refusal::Certificate(other.to_string()),
+                None => ConnectionRefusal::Certificate(other.to_string()),
             }
         }
         Error::InvalidCertificate(other) => {
@@ -381,13 +383,13 @@ pub(super) fn refusal(error: &std::io::Error) -> Option<Refusal> {
                 CertificateError::BadEncoding => "it is malformed".to_owned(),
                 other => other.to_string(),
             };
-            Refusal::Certificate(format!("the certificate is not accepted: {why}"))
+            ConnectionRefusal::Certificate(format!("the certificate is not accepted: {why}"))
         }
         Error::NoCertificatesPresented => {
-            Refusal::Certificate("the peer presented no certificate".to_owned())
+            ConnectionRefusal::Certificate("the peer presented no certificate".to_owned())
         }
         Error::AlertReceived(_) => return None,
-        other => Refusal::Protocol(format!("the peer does not speak valid TLS 1.3: {other}")),
+        other => ConnectionRefusal::Protocol(format!("the peer does not speak valid TLS 1.3: {other}")),
     })
 }
 
@@ -403,11 +405,14 @@ mod tests {
 
     #[test]
     fn only_the_canonical_identity_uri_is_accepted() {
-        let identity = Identity {
+        let identity = CertificateIdentity {
             cluster_id: "c-1".to_owned(),
             node: NodeId::new(7),
         };
-        assert_eq!(Identity::parse("holdfast://c-1/node/7"), Some(identity));
+        assert_eq!(
+            CertificateIdentity::parse("holdfast://c-1/node/7"),
+            Some(identity)
+        );
         for wrong in [
             "holdfast://c-1/node/07",
             "holdfast://c-1/node/+7",
@@ -415,7 +420,7 @@ mod tests {
             "holdfast://c-1/node/7/",
             "https://c-1/node/7",
         ] {
-            assert_eq!(Identity::parse(wrong), None, "{wrong}");
+            assert_eq!(CertificateIdentity::parse(wrong), None, "{wrong}");
         }
     }
 }

@@ -17,7 +17,7 @@ const COMMON_NAME: &[u8] = &[0x06, 3, 0x55, 0x04, 0x03];
 /// Verifies a server certificate. Matches the common name if the certificate has no subject alternative
 /// names.
 #[derive(Debug)]
-pub(super) struct Verifier {
+pub(super) struct ServerNameVerifier {
     /// The standard verifier, which checks the certificate chain.
     pub(super) usual: Arc<WebPkiServerVerifier>,
     /// The configured server name, or else the server's IP address.
@@ -30,7 +30,7 @@ pub(super) fn handshake_name(name: &str, address: SocketAddr) -> ServerName<'sta
     ServerName::try_from(name.to_owned()).unwrap_or(ServerName::IpAddress(address.ip().into()))
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for ServerNameVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,

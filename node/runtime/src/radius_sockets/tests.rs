@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 use std::sync::mpsc::{Receiver, channel};
 
-use holdfast_aaa::radius::client::{EndpointSettings, Purpose};
+use holdfast_aaa::radius::client::{AuthOrAccounting, EndpointSettings};
 use holdfast_aaa::radius::request::RequestContent;
 use holdfast_aaa::radius::{Builder, Code, Packet, verify_request};
 use holdfast_config::{Requirement, Secret, TlsSettings, Transport};
@@ -17,7 +17,7 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 fn settings(address: std::net::SocketAddr, transport: Transport) -> Settings {
     let endpoint = EndpointSettings {
         group: "main".to_owned(),
-        purpose: Purpose::Accounting,
+        purpose: AuthOrAccounting::Accounting,
         address,
         secret: Secret::new(SECRET),
         priority: 0,
@@ -41,7 +41,7 @@ fn send_request(radius: &RadiusHandle, token: u64, patience: Duration) -> Receiv
     let ask = RadiusRequest {
         token,
         groups: vec!["main".into()],
-        purpose: Purpose::Accounting,
+        purpose: AuthOrAccounting::Accounting,
         content: RequestContent::accounting(packet),
         patience,
         wanted: None,

@@ -22,7 +22,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::SocketEvent;
-use super::server_name::Verifier;
+use super::server_name::ServerNameVerifier;
 
 /// Time limit for the TCP connect and the TLS handshake together.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,7 +48,7 @@ pub fn config(files: &TlsSettings, address: SocketAddr) -> Result<Arc<ClientConf
     );
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
-    let verifier = Verifier {
+    let verifier = ServerNameVerifier {
         usual: usual.build().map_err(|error| wrong(&files.ca, &error))?,
         name: expected_name(files, address),
     };

@@ -12,7 +12,7 @@ use holdfast_cluster::{Effect, Table, panics};
 use holdfast_protocol::SessionIds;
 use tokio::sync::Notify;
 
-use super::stop_times::StopTimes;
+use super::stop_times::AccountingStopTimes;
 
 /// The accounting state that the table thread derives from applied changes.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub struct AccountingSchedule {
     lost: Mutex<Vec<u64>>,
     news: Notify,
     /// The actual end times of sessions that were cleared during an outage.
-    pub stop_times: Arc<StopTimes>,
+    pub stop_times: Arc<AccountingStopTimes>,
 }
 
 /// The Stops among this many recent records are remembered. The map is pruned at twice this size.

@@ -6,9 +6,9 @@ use holdfast_protocol::SessionIds;
 
 /// For each session that is being checked, whether its subscriber has answered.
 #[derive(Debug, Default)]
-pub struct EchoChecks(DashMap<SessionIds, bool>);
+pub struct PendingEchoChecks(DashMap<SessionIds, bool>);
 
-impl EchoChecks {
+impl PendingEchoChecks {
     /// Registers interest in an echo reply, until [`Self::forget`].
     pub fn expect(&self, ids: SessionIds) {
         self.0.insert(ids, false);

@@ -22,9 +22,9 @@ pub enum HistoryEvent {
     /// A session has left the table.
     Over(EndedCall),
     /// A tunnel or a call was refused before it had a row.
-    TurnedAway(Box<RefusedSetup>),
+    TurnedAway(Box<RefusedTunnelOrCall>),
     /// A call was refused. The row has the line attributes from its request.
-    CallRefused(Box<RefusedSetup>, Box<SessionRow>),
+    CallRefused(Box<RefusedTunnelOrCall>, Box<SessionRow>),
     /// The encoded record of a refusal on another member.
     Told(Vec<u8>),
     /// Delete all records of this user, as requested on this node or on another member.
@@ -55,7 +55,7 @@ pub struct EndedCall {
 
 /// A tunnel or a call that was refused.
 #[derive(Debug)]
-pub struct RefusedSetup {
+pub struct RefusedTunnelOrCall {
     pub lac: SocketAddr,
     /// The Host Name that the LAC sent.
     pub host_name: Vec<u8>,

@@ -27,9 +27,9 @@ use holdfast_protocol::{Group, TunnelId};
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 
 use super::ended_calls::{EndedCall, HistoryEvent};
-use super::forwarding::Forwarding;
-use super::thread::handle::{Query, ReplyTo, Request, TableReceiver};
-use super::thread::published::Published;
+use super::forwarding::ForwardingUpdater;
+use super::thread::handle::{ProposalReplyTarget, TableQuery, TableReceiver, TableRequest};
+use super::thread::published::PublishedTableState;
 use crate::members::ClusterView;
 use crate::messages::{ShardInput, ShardSender, TunnelCommand, TunnelSnapshot};
 
@@ -42,8 +42,8 @@ pub struct TableEngine {
     has_ended: bool,
     /// The last log entry whose effects have all been dispatched. The table can be one entry ahead.
     handed_out: u64,
-    published: Arc<Published>,
-    forwarding: Forwarding,
+    published: Arc<PublishedTableState>,
+    forwarding: ForwardingUpdater,
     shards: Vec<ShardSender>,
     /// This process has taken its groups, and so assigns the sequence numbers of their sequenced sessions.
     numbers: bool,
@@ -51,14 +51,14 @@ pub struct TableEngine {
     groups_changed: bool,
     /// See [`Self::take_decided_assigns`].
     decided_assigns: Vec<(NodeId, u64)>,
-    replies: BTreeMap<u64, ReplyTo>,
+    replies: BTreeMap<u64, ProposalReplyTarget>,
     next_token: u64,
     metrics: Arc<Metrics>,
 }
 
 /// What [`TableEngine::step`] has done.
 #[derive(Debug)]
-pub enum Step {
+pub enum EngineStepResult {
     /// This output of the replica was dispatched.
     Output(Output),
     /// A log entry was applied or a query was answered.
@@ -72,7 +72,7 @@ struct DeferredRequest {
     /// The token of the first proposal that came after it.
     before: u64,
     /// `None` ends the engine.
-    query: Option<Query>,
+    query: Option<TableQuery>,
 }
 
 impl std::fmt::Debug for TableEngine {
@@ -88,7 +88,7 @@ impl TableEngine {
     pub fn new(
         end: &TableReceiver,
         replica: Replica,
-        forwarding: Forwarding,
+        forwarding: ForwardingUpdater,
         shards: Vec<ShardSender>,
     ) -> Self {
         end.published.init_from(replica.table());
@@ -130,7 +130,7 @@ impl TableEngine {
         self.replica.is_idle() && self.deferred.is_empty()
     }
 
-    /// Whether a [`Request::Stop`] has been carried out.
+    /// Whether a [`TableRequest::Stop`] has been carried out.
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
@@ -142,25 +142,25 @@ impl TableEngine {
     }
 
     /// Takes a request from the queue.
-    pub fn handle_input(&mut self, request: Request) {
+    pub fn handle_input(&mut self, request: TableRequest) {
         let before = self.next_token;
         let mut defer = |query| self.deferred.push_back(DeferredRequest { before, query });
         match request {
-            Request::Query(query) => defer(Some(query)),
-            Request::Stop => defer(None),
-            Request::Propose(reply, command) => self.propose(reply, (*command).into()),
-            Request::ProposeExtended(reply, command) => self.propose(reply, *command),
-            Request::Steer(steer) => steer(&mut self.replica),
-            Request::Filters(filters) => self.forwarding.set_filters(filters),
-            Request::Regroup(sessions) => self.forwarding.regroup(&sessions),
-            Request::Pools(pools) => self.forwarding.set_pools(pools),
+            TableRequest::Query(query) => defer(Some(query)),
+            TableRequest::Stop => defer(None),
+            TableRequest::Propose(reply, command) => self.propose(reply, (*command).into()),
+            TableRequest::ProposeExtended(reply, command) => self.propose(reply, *command),
+            TableRequest::Steer(steer) => steer(&mut self.replica),
+            TableRequest::Filters(filters) => self.forwarding.set_filters(filters),
+            TableRequest::Regroup(sessions) => self.forwarding.regroup(&sessions),
+            TableRequest::Pools(pools) => self.forwarding.set_pools(pools),
         }
     }
 
     /// Proposes a command. Its result goes to `reply`.
-    pub fn propose(&mut self, reply: ReplyTo, mut command: ExtendedCommand) {
+    pub fn propose(&mut self, reply: ProposalReplyTarget, mut command: ExtendedCommand) {
         if is_planted(Bug::RevisionUnchecked)
-            && let (ReplyTo::Change { tunnel, .. }, Some(Kind::ChangeTunnel(change))) =
+            && let (ProposalReplyTarget::Change { tunnel, .. }, Some(Kind::ChangeTunnel(change))) =
                 (&reply, &mut command.kind)
             && let Some(found) = self.replica.table().tunnel(*tunnel)
         {
@@ -182,11 +182,11 @@ impl TableEngine {
     ///
     /// # Errors
     /// An entry cannot be applied. The node must stop.
-    pub fn step(&mut self, now: Duration) -> Result<Step, ReplicaError> {
+    pub fn step(&mut self, now: Duration) -> Result<EngineStepResult, ReplicaError> {
         self.start_sequencing();
         if let Some(output) = self.replica.poll_output() {
             self.on_output(now, &output);
-            return Ok(Step::Output(output));
+            return Ok(EngineStepResult::Output(output));
         }
         self.handed_out = self.replica.table().applied();
         self.metrics
@@ -195,11 +195,11 @@ impl TableEngine {
             self.forwarding.note_fenced(node);
         }
         if self.forwarding.update_netmask_routes(self.replica.table()) {
-            return Ok(Step::Progress);
+            return Ok(EngineStepResult::Progress);
         }
         Ok(match self.answer_next() || self.replica.apply_next()? {
-            true => Step::Progress,
-            false => Step::Idle,
+            true => EngineStepResult::Progress,
+            false => EngineStepResult::Idle,
         })
     }
 
@@ -244,14 +244,14 @@ impl TableEngine {
         true
     }
 
-    fn on_proposal_dropped(&mut self, reply: ReplyTo) {
+    fn on_proposal_dropped(&mut self, reply: ProposalReplyTarget) {
         self.metrics.count(Counter::ProposalsDropped);
         match reply {
-            ReplyTo::Birth {
+            ProposalReplyTarget::Birth {
                 tunnel,
                 key: Some(key),
             } => self.forwarding.claim_judged(&key, tunnel, false),
-            ReplyTo::Assign(from) => self.on_assign_decided(from),
+            ProposalReplyTarget::Assign(from) => self.on_assign_decided(from),
             _ => {}
         }
     }
@@ -553,14 +553,14 @@ impl TableEngine {
             Verdict::Refused(refusal) => Some(refusal.clone()),
         };
         let (tunnel, input) = match reply {
-            ReplyTo::Waiter(waiter) => {
+            ProposalReplyTarget::Waiter(waiter) => {
                 // The caller may have stopped waiting.
                 let _ = waiter.send(verdict.clone());
                 return;
             }
-            ReplyTo::Assign(from) => return self.on_assign_decided(from),
-            ReplyTo::Nobody => return,
-            ReplyTo::Change {
+            ProposalReplyTarget::Assign(from) => return self.on_assign_decided(from),
+            ProposalReplyTarget::Nobody => return,
+            ProposalReplyTarget::Change {
                 tunnel,
                 life,
                 revision,
@@ -573,8 +573,10 @@ impl TableEngine {
                     refusal,
                 },
             ),
-            ReplyTo::Removal { tunnel } => (tunnel, ShardInput::RemovalVerdict { tunnel, refusal }),
-            ReplyTo::Birth { tunnel, key } => {
+            ProposalReplyTarget::Removal { tunnel } => {
+                (tunnel, ShardInput::RemovalVerdict { tunnel, refusal })
+            }
+            ProposalReplyTarget::Birth { tunnel, key } => {
                 if let Some(key) = key {
                     self.forwarding.claim_judged(&key, tunnel, refusal.is_none());
                     if refusal.is_none() {

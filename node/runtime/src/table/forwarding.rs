@@ -22,35 +22,35 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
-use holdfast_aaa::{Filters, Pools, Prefixes};
+use holdfast_aaa::{Filters, Pools, PrefixAllocator};
 use holdfast_cluster::records::{Reason, SessionRow, TunnelRow, TunnelState};
 use holdfast_cluster::{Effect, Initiator};
 use holdfast_config::Config;
-use holdfast_dataplane::ipsec::{Interface, Mode};
-use holdfast_dataplane::ledger::Ledger;
+use holdfast_dataplane::ipsec::{InterfaceIndex, Mode};
+use holdfast_dataplane::ledger::SharedMemoryCounters;
 use holdfast_dataplane::rate::Limits;
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::table::NO_FILTERS;
 use holdfast_dataplane::{
-    Encapsulation, MagicNumbers, SessionEntry, SessionShared, TableUpdate, TunnelEntry,
+    Encapsulation, MagicNumbers, SessionEntry, SharedSessionState, TableUpdate, TunnelEntry,
 };
-use holdfast_lns::admission::Admission;
-use holdfast_lns::admission::sccrq_duplicates::PeerKey;
+use holdfast_lns::admission::TunnelAdmission;
+use holdfast_lns::admission::sccrq_duplicates::PeerAddressAndTunnelId;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{mppe, v3};
 use holdfast_lns::{ipv6, line_rate, reason, rows};
-use holdfast_management::support::CallTerms;
+use holdfast_management::support::CallBloomFilters;
 use holdfast_planted_bugs::{Bug, is_planted, table_panic};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use holdfast_telemetry::names;
 
-use super::indexes::directory::{Directory, SessionFacts};
-use super::site_status::LastEnd;
+use super::indexes::directory::{SessionIndexEntry, TunnelSessionIndex};
+use super::site_status::LastDisconnect;
 use dns_servers::DnsServerLists;
 use filter_sets::{FilterCombination, FilterCombinations};
-use packet_path::PacketPath;
+use packet_path::DataplaneControl;
 use route_sync::{PoolNetworks, RouteSync};
 use trunk_ownership::TrunkOwnership;
 
@@ -74,19 +74,19 @@ pub struct AddressPools {
     /// The IPv4 address pools.
     pub pools: Arc<Mutex<Pools>>,
     /// The IPv6 prefix pools.
-    pub prefixes: Arc<Mutex<Prefixes>>,
+    pub prefixes: Arc<Mutex<PrefixAllocator>>,
 }
 
 /// Keeps the forwarding tables, pools, routes and indexes in sync with the session table. The table's thread
 /// owns it.
 #[derive(Debug)]
-pub struct Forwarding {
-    packets: Box<dyn PacketPath>,
-    directory: Arc<Directory>,
-    admission: Arc<Mutex<Admission>>,
+pub struct ForwardingUpdater {
+    packets: Box<dyn DataplaneControl>,
+    directory: Arc<TunnelSessionIndex>,
+    admission: Arc<Mutex<TunnelAdmission>>,
     stocks: AddressPools,
     config: Arc<ArcSwap<Config>>,
-    ledger: Option<(Arc<Ledger>, Arc<Metrics>)>,
+    ledger: Option<(Arc<SharedMemoryCounters>, Arc<Metrics>)>,
     /// The kernel routes and the BGP announcements.
     reach: RouteSync,
     combinations: FilterCombinations,
@@ -100,18 +100,18 @@ pub struct Forwarding {
     /// The groups for whose sessions this node assigns data sequence numbers.
     numbered: [bool; 256],
     /// The sequenced sessions of all groups.
-    sequenced: BTreeMap<SessionIds, Arc<SessionShared>>,
+    sequenced: BTreeMap<SessionIds, Arc<SharedSessionState>>,
     holders: TrunkOwnership,
     /// See [`Self::take_undecodable`].
     undecodable: u64,
 }
 
-impl Forwarding {
+impl ForwardingUpdater {
     /// Creates an empty state. Call [`Self::rebuild`] to load the table.
     pub fn new(
-        packets: Box<dyn PacketPath>,
-        directory: Arc<Directory>,
-        admission: Arc<Mutex<Admission>>,
+        packets: Box<dyn DataplaneControl>,
+        directory: Arc<TunnelSessionIndex>,
+        admission: Arc<Mutex<TunnelAdmission>>,
         stocks: AddressPools,
         config: Arc<ArcSwap<Config>>,
         reach: RouteSync,
@@ -139,7 +139,7 @@ impl Forwarding {
     }
 
     /// Stores the counters of all later sessions in `ledger`, so that they survive a restart.
-    pub fn count_in(&mut self, ledger: Arc<Ledger>, metrics: Arc<Metrics>) {
+    pub fn count_in(&mut self, ledger: Arc<SharedMemoryCounters>, metrics: Arc<Metrics>) {
         self.ledger = Some((ledger, metrics));
     }
 
@@ -201,7 +201,7 @@ impl Forwarding {
     }
 
     /// The indexes that are kept up to date here.
-    pub fn directory(&self) -> &Directory {
+    pub fn directory(&self) -> &TunnelSessionIndex {
         &self.directory
     }
 
@@ -310,7 +310,7 @@ impl Forwarding {
             }
             if facts.ipsec == Some(Mode::Routed) {
                 let interface = self.packets.ipsec_interface(&facts);
-                facts.shared.set_channel(interface.map_or(0, Interface::get));
+                facts.shared.set_channel(interface.map_or(0, InterfaceIndex::get));
             }
             self.packets.update(TableUpdate::Tunnel(TunnelEntry {
                 ipsec: facts.ipsec,
@@ -326,7 +326,7 @@ impl Forwarding {
 
     /// Completes the admission of an SCCRQ once the table has accepted or rejected its tunnel. An accepted
     /// tunnel is then counted through its row.
-    pub fn claim_judged(&self, key: &PeerKey, tunnel: TunnelId, accepted: bool) {
+    pub fn claim_judged(&self, key: &PeerAddressAndTunnelId, tunnel: TunnelId, accepted: bool) {
         self.directory.claim_judged(key, tunnel, accepted);
         self.admission
             .lock()
@@ -389,7 +389,7 @@ impl Forwarding {
         }
         let is_policed = super::indexes::aggregates::is_policed(&config, row);
         let is_probed = config.probes_any_line();
-        let facts = SessionFacts {
+        let facts = SessionIndexEntry {
             encapsulation,
             membership,
             is_served,
@@ -397,14 +397,14 @@ impl Forwarding {
             is_probed,
             shared: shared.clone(),
             address: address(row),
-            terms: CallTerms::of_call(&super::indexes::search_fields::of_session(row)),
+            terms: CallBloomFilters::of_call(&super::indexes::search_fields::of_session(row)),
             is_connecting: holdfast_lns::rows::session_kind::is_connecting(row),
             row: row.clone(),
         };
         let now_held = facts.address;
         let before = self.directory.put_session(ids, facts);
         // The ICCN of an ordinary call changes nothing for the packet threads.
-        let is_same = |before: &SessionFacts| {
+        let is_same = |before: &SessionIndexEntry| {
             is_plain_call(&before.row)
                 && before.is_served
                 && (before.encapsulation, before.membership) == (encapsulation, membership)
@@ -457,7 +457,7 @@ impl Forwarding {
     /// Records the end of a site-to-site session in the site's status.
     fn record_site_session_end(&self, ids: SessionIds, row: &SessionRow, reason: Option<&Arc<Reason>>) {
         if let Some(site) = SessionKind::of(row).site() {
-            let end = LastEnd {
+            let end = LastDisconnect {
                 endpoint: self.directory.tunnel(ids.0).map(|tunnel| tunnel.peer),
                 reason: reason.cloned().unwrap_or_default(),
             };
@@ -468,7 +468,7 @@ impl Forwarding {
     /// Records why a site's outbound tunnel failed to open, so that operators can see why the site is down.
     fn record_site_tunnel_failure(&self, row: &TunnelRow, endpoint: SocketAddr) {
         if self.config.load().site(&row.profile).is_some() {
-            let end = LastEnd {
+            let end = LastDisconnect {
                 endpoint: Some(endpoint),
                 reason: Arc::new(reason::of_unopened_tunnel(row.close_reason.as_ref())),
             };
@@ -543,15 +543,15 @@ impl Forwarding {
     /// Creates the shared state of a session that is new to this process. Another process or node may have
     /// used the reserved sequence numbers, so this process starts after them, in a block that the row's next
     /// change reserves.
-    fn new_shared(&self, row: &SessionRow) -> Arc<SessionShared> {
+    fn new_shared(&self, row: &SessionRow) -> Arc<SharedSessionState> {
         let sequence = SendSequence::elsewhere(row.sequence_reserved);
         if let Some((ledger, metrics)) = &self.ledger {
             match ledger.open(&row.acct_session_id) {
-                Some(account) => return Arc::new(SessionShared::in_ledger(account, sequence)),
+                Some(account) => return Arc::new(SharedSessionState::in_ledger(account, sequence)),
                 None => metrics.count(Counter::LedgerFull),
             }
         }
-        Arc::new(SessionShared::new(self.packets.shards(), sequence))
+        Arc::new(SharedSessionState::new(self.packets.shards(), sequence))
     }
 
     /// Returns the number of the session's filter combination, after sending any new filter set to the packet
@@ -572,7 +572,7 @@ impl Forwarding {
         session: SessionId,
         encapsulation: Encapsulation,
         row: &SessionRow,
-        shared: Arc<SessionShared>,
+        shared: Arc<SharedSessionState>,
     ) -> SessionEntry {
         let ppp = row.ppp.as_ref();
         let config = self.config.load();

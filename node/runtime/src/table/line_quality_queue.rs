@@ -2,30 +2,32 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::indexes::directory::{SessionFacts, TunnelFacts};
+use super::indexes::directory::{SessionIndexEntry, TunnelIndexEntry};
 
 /// Maximum queued sessions. The queue is drained every few seconds.
 const WAITING_MAX: usize = 262_144;
 
 /// A bounded queue of ended sessions.
 #[derive(Debug, Default)]
-pub struct EndedSessions(Mutex<Option<EndedBatch>>);
+pub struct EndedSessionQueue(Mutex<Option<EndedSessionBatch>>);
 
 /// The sessions that have ended since they were last taken.
 #[derive(Debug, Default)]
-pub struct EndedBatch {
-    pub sessions: Vec<(TunnelFacts, SessionFacts)>,
+pub struct EndedSessionBatch {
+    pub sessions: Vec<(TunnelIndexEntry, SessionIndexEntry)>,
     /// How many sessions were dropped because the queue was full.
     pub dropped: u64,
 }
 
-impl EndedSessions {
+impl EndedSessionQueue {
     /// Drains the queue. Sessions are queued only after the first call.
-    pub fn take(&self) -> EndedBatch {
-        self.lock().replace(EndedBatch::default()).unwrap_or_default()
+    pub fn take(&self) -> EndedSessionBatch {
+        self.lock()
+            .replace(EndedSessionBatch::default())
+            .unwrap_or_default()
     }
 
-    pub(super) fn push(&self, tunnel: TunnelFacts, session: &SessionFacts) {
+    pub(super) fn push(&self, tunnel: TunnelIndexEntry, session: &SessionIndexEntry) {
         match &mut *self.lock() {
             Some(ended) if ended.sessions.len() < WAITING_MAX => {
                 ended.sessions.push((tunnel, session.clone()))
@@ -35,7 +37,7 @@ impl EndedSessions {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<EndedBatch>> {
+    fn lock(&self) -> MutexGuard<'_, Option<EndedSessionBatch>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

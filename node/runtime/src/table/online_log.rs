@@ -3,7 +3,7 @@
 use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::TunnelId;
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 use ipnet::Ipv6Net;
 
 use super::forwarding::address;
@@ -21,12 +21,12 @@ pub fn log_online(tunnel: TunnelId, lac: &[u8], row: &SessionRow) {
         target: LOG_TARGET,
         %tunnel,
         session = row.session_id,
-        user = %Escaped(&ppp.user),
+        user = %EscapedText(&ppp.user),
         address,
         link,
         delegated,
-        calling = %Escaped(&row.calling_number),
-        lac = %Escaped(lac),
+        calling = %EscapedText(&row.calling_number),
+        lac = %EscapedText(lac),
         "subscriber online"
     );
 }

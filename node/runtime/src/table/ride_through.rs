@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_cluster::Table;
 use holdfast_cluster::records::AuditDue;
 use holdfast_lns::ride_through::audit;
-use holdfast_lns::ride_through::decision::{DELAY, Decision, Mode};
+use holdfast_lns::ride_through::decision::{DELAY, RideThroughDecision, RideThroughMode};
 use holdfast_protocol::TunnelId;
 
 /// For this long after an outage, every tunnel is treated as under audit. By then each tunnel's row has its
@@ -16,24 +16,24 @@ const MARKING_TIME: Duration = Duration::from_secs(60);
 
 /// The latest decision and the latest outage.
 #[derive(Debug, Default)]
-pub struct RideThrough(Mutex<State>);
+pub struct SharedRideThroughState(Mutex<RideThroughState>);
 
 #[derive(Debug, Default)]
-struct State {
-    decision: Decision,
+struct RideThroughState {
+    decision: RideThroughDecision,
     /// How much time the table had missed in total when it was last seen.
     missed_ms: Option<u64>,
     outage: Option<AuditDue>,
 }
 
-impl RideThrough {
+impl SharedRideThroughState {
     /// Publishes a decision, and returns the previous mode.
-    pub fn decide(&self, decision: Decision) -> Mode {
+    pub fn decide(&self, decision: RideThroughDecision) -> RideThroughMode {
         std::mem::replace(&mut self.state().decision, decision).mode
     }
 
     /// The latest decision.
-    pub fn decision(&self) -> Decision {
+    pub fn decision(&self) -> RideThroughDecision {
         self.state().decision.clone()
     }
 
@@ -65,7 +65,7 @@ impl RideThrough {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, RideThroughState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -10,7 +10,7 @@ use holdfast_lns::Now;
 use holdfast_telemetry::metrics::Metrics;
 
 use super::TableHandle;
-use super::indexes::directory::Directory;
+use super::indexes::directory::TunnelSessionIndex;
 use crate::members::Members;
 
 /// Handles to the node's shared components. Clones are cheap.
@@ -21,7 +21,7 @@ pub struct RuntimeHandles {
     /// Sends proposals and queries to the session table.
     pub table: TableHandle,
     /// The indexes of tunnels and sessions.
-    pub directory: Arc<Directory>,
+    pub directory: Arc<TunnelSessionIndex>,
     /// Sends messages to the packet threads.
     pub dataplane: Arc<Dataplane>,
     /// The kernel's IPsec state.

@@ -16,7 +16,7 @@ pub struct SiteStatus {
     /// All sessions of the site. There are several only until the redundant ones are closed.
     pub sessions: BTreeSet<SessionIds>,
     /// How the last session or connection attempt ended.
-    pub last_end: Option<LastEnd>,
+    pub last_end: Option<LastDisconnect>,
 }
 
 impl SiteStatus {
@@ -31,7 +31,7 @@ impl SiteStatus {
 
 /// How a site's last session or connection attempt ended.
 #[derive(Clone, Debug)]
-pub struct LastEnd {
+pub struct LastDisconnect {
     /// The remote address that was used.
     pub endpoint: Option<SocketAddr>,
     pub reason: Arc<Reason>,
@@ -58,7 +58,7 @@ impl SiteStatuses {
     }
 
     /// Records the end of a session or, with `None`, of a tunnel that never had a session.
-    pub(super) fn end(&self, site: &str, session: Option<SessionIds>, end: LastEnd) {
+    pub(super) fn end(&self, site: &str, session: Option<SessionIds>, end: LastDisconnect) {
         let mut lines = self.lock();
         let line = lines.entry(site.to_owned()).or_default();
         line.last_end = Some(end);
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn end_of_an_old_session_keeps_the_current_session() {
         let ids = |id| TunnelId::new(id).zip(SessionId::new(id)).expect("not zero");
-        let end = || LastEnd {
+        let end = || LastDisconnect {
             endpoint: None,
             reason: Arc::default(),
         };

@@ -15,7 +15,7 @@ use holdfast_cluster::records::AuditDue;
 use holdfast_lns::Now;
 use holdfast_lns::ride_through::audit::has_outlived;
 
-use crate::members::topics::{Listener, Topic};
+use crate::members::topics::{Topic, TopicListener};
 
 /// An entry is kept for at least this long, which covers the Stops of a mass disconnect.
 const RETENTION: Duration = Duration::from_secs(300);
@@ -25,10 +25,10 @@ const SESSIONS_PER_MESSAGE: usize = 1_024;
 
 /// The last activity of each session that was removed during an audit, by Acct-Session-Id.
 #[derive(Debug, Default)]
-pub struct StopTimes(Mutex<State>);
+pub struct AccountingStopTimes(Mutex<StopTimesState>);
 
 #[derive(Debug, Default)]
-struct State {
+struct StopTimesState {
     sessions: HashMap<String, RemovedSession>,
     expired_at: Duration,
 }
@@ -47,7 +47,7 @@ struct RemovedSession {
     is_old: bool,
 }
 
-impl StopTimes {
+impl AccountingStopTimes {
     /// Records the removal of a session whose tunnel is under audit.
     pub(super) fn record_removal(
         &self,
@@ -96,7 +96,7 @@ impl StopTimes {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, StopTimesState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -112,7 +112,7 @@ pub fn encode<'a>(sessions: impl Iterator<Item = (&'a str, u64)>) -> Vec<Vec<u8>
         .collect()
 }
 
-impl Listener for StopTimes {
+impl TopicListener for AccountingStopTimes {
     fn on_message(&self, _: NodeId, message: &[u8]) {
         let (text, mut state) = (String::from_utf8_lossy(message), self.state());
         for (heard_ms, name) in text.lines().filter_map(|line| line.split_once(' ')) {
@@ -131,7 +131,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::members::topics::Listeners;
+    use crate::members::topics::TopicListeners;
 
     /// The node booted 1,000 seconds before the table began.
     const NOW: Now = Now {
@@ -141,9 +141,9 @@ mod tests {
     };
 
     /// Returns the state of a node that has seen an outage from second 100 to second 400.
-    fn node(heard_s: Option<u64>, reported_s: u64) -> StopTimes {
+    fn node(heard_s: Option<u64>, reported_s: u64) -> AccountingStopTimes {
         let (times, heard) = (
-            StopTimes::default(),
+            AccountingStopTimes::default(),
             heard_s.map(|at| Duration::from_secs(1_000 + at)),
         );
         times.record_removal("a", AuditDue::new(100_000, 400_000), reported_s * 1_000, heard);
@@ -169,7 +169,10 @@ mod tests {
 
     #[test]
     fn stop_is_not_backdated_before_the_previous_owners_interim_update() {
-        let (successor, listeners) = (Arc::new(StopTimes::default()), Listeners::default());
+        let (successor, listeners) = (
+            Arc::new(AccountingStopTimes::default()),
+            TopicListeners::default(),
+        );
         listeners.listen(Topic::LastHeard, successor.clone());
         assert!(listeners.take(NodeId::new(3), &encode([("a", 420_000)].into_iter())[0]));
         successor.record_removal("a", AuditDue::new(100_000, 450_000), 90_000, None);
@@ -177,8 +180,8 @@ mod tests {
     }
 
     #[test]
-    fn owner_uses_another_members_report_until_it_expires() {
-        let (owner, listeners) = (Arc::new(node(None, 0)), Listeners::default());
+    fn stop_time_reported_by_another_member_is_used_until_it_expires() {
+        let (owner, listeners) = (Arc::new(node(None, 0)), TopicListeners::default());
         listeners.listen(Topic::LastHeard, owner.clone());
         for message in node(Some(250), 0).reports(NOW, ["a", "b"].into_iter()) {
             assert!(listeners.take(NodeId::new(3), &message));

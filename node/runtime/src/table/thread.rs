@@ -23,11 +23,11 @@ use holdfast_cluster::{Effect, NodeId};
 use holdfast_io::{Dataplane, ProgressReporter, ThreadProgressRegistry, clock};
 use holdfast_telemetry::metrics::Counter;
 
-use super::engine::{Step, TableEngine};
-use crate::members::FromPeer;
-use entry_capacity::{EntryCapacity, Round};
+use super::engine::{EngineStepResult, TableEngine};
+use crate::members::PeerNotification;
+use entry_capacity::{ApplyRoundStats, ChangesPerEntryLimit};
 use failure_detector::{FailureDetector, LocalStatus};
-use handle::{ReplyTo, Request, TableReceiver};
+use handle::{ProposalReplyTarget, TableReceiver, TableRequest};
 
 const LOG_TARGET: &str = "holdfast::table::thread";
 
@@ -49,7 +49,7 @@ pub struct TableThread {
     dataplane: Arc<Dataplane>,
     /// `None` on a standalone node.
     membership: Option<FailureDetector>,
-    capacity: EntryCapacity,
+    capacity: ChangesPerEntryLimit,
     pulse: ProgressReporter,
     pulses: Arc<ThreadProgressRegistry>,
 }
@@ -68,7 +68,7 @@ impl TableThread {
             queues,
             dataplane,
             membership,
-            capacity: EntryCapacity::default(),
+            capacity: ChangesPerEntryLimit::default(),
             pulse: pulses.sign_on_control("table", HANG_TIMEOUT, clock::since_boot()),
             pulses: pulses.clone(),
         };
@@ -116,14 +116,14 @@ impl TableThread {
     fn take_messages(&mut self) -> Result<(), ReplicaError> {
         for from in self.queues.peers.try_iter().take(MESSAGES_PER_ROUND) {
             match (from, &mut self.membership) {
-                (FromPeer::Raft(message), _) => self.engine.replica_mut().receive(&message)?,
-                (FromPeer::Superseded(by), _) => return Err(ReplicaError::Superseded { by }),
+                (PeerNotification::Raft(message), _) => self.engine.replica_mut().receive(&message)?,
+                (PeerNotification::Superseded(by), _) => return Err(ReplicaError::Superseded { by }),
                 (from, Some(membership)) => membership.handle(clock::since_boot(), from),
                 (_, None) => {}
             }
         }
         for request in std::iter::from_fn(|| self.queues.poll_request()).take(MESSAGES_PER_ROUND) {
-            let is_last = matches!(request, Request::Stop);
+            let is_last = matches!(request, TableRequest::Stop);
             self.engine.handle_input(request);
             if is_last {
                 break;
@@ -150,11 +150,11 @@ impl TableThread {
         self.dataplane.trunks().set_lease(membership.view().fresh_until());
         self.dataplane.set_knows_until(judged.knows_until);
         for assign in judged.assigns {
-            let reply = ReplyTo::Assign(NodeId::new(assign.from));
+            let reply = ProposalReplyTarget::Assign(NodeId::new(assign.from));
             self.engine.propose(reply, assign.into());
         }
         if let Some(timers) = judged.timers {
-            self.engine.propose(ReplyTo::Nobody, timers.into());
+            self.engine.propose(ProposalReplyTarget::Nobody, timers.into());
         }
         membership.pass_leadership_on(self.engine.replica_mut());
         if let Some(next) = judged.next_leader
@@ -166,31 +166,33 @@ impl TableThread {
 
     /// Applies committed entries and dispatches their effects, until none is left or the round's time is used
     /// up.
-    fn apply(&mut self) -> Result<Round, ReplicaError> {
-        let (begun, mut round) = (clock::since_boot(), Round::default());
+    fn apply(&mut self) -> Result<ApplyRoundStats, ReplicaError> {
+        let (begun, mut round) = (clock::since_boot(), ApplyRoundStats::default());
         while round.time < APPLY_TIME_MAX {
             let now = begun + round.time;
             match (self.engine.step(now)?, &mut self.membership) {
-                (Step::Idle, _) => return Ok(round),
-                (Step::Output(Output::Members(group)), Some(membership)) => membership.set_group(now, group),
+                (EngineStepResult::Idle, _) => return Ok(round),
+                (EngineStepResult::Output(Output::Members(group)), Some(membership)) => {
+                    membership.set_group(now, group)
+                }
                 (
-                    Step::Output(Output::Effect(
+                    EngineStepResult::Output(Output::Effect(
                         Effect::TunnelChanged { .. } | Effect::SessionRemoved { .. },
                     )),
                     _,
                 ) => round.changes += 1,
-                (Step::Output(_) | Step::Progress, _) => {}
+                (EngineStepResult::Output(_) | EngineStepResult::Progress, _) => {}
             }
             round.time = clock::since_boot().saturating_sub(begun);
         }
         self.queues.metrics.count(Counter::TableRoundsCut);
-        Ok(Round {
+        Ok(ApplyRoundStats {
             is_cut: true,
             ..round
         })
     }
 
-    fn size_entries(&mut self, round: Round) {
+    fn size_entries(&mut self, round: ApplyRoundStats) {
         let replica = self.engine.replica_mut();
         let capacity = self.capacity.update(round, replica.table().timers().timeout());
         replica.set_entry_capacity(capacity);

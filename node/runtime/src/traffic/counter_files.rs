@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use compact_str::CompactString;
 use holdfast_cluster::NodeId;
 
-use super::tally::{Part, total};
-use super::{CounterStore, Sum, Sums, Totals, file_format, reports};
+use super::tally::{ProcessTraffic, total};
+use super::{CounterStore, OwnAndShownTotals, TotalsBySession, TrafficTotals, file_format, reports};
 
 /// The name of the file with this node's own counters, in the data directory.
 pub const FILE: &str = "counters";
@@ -22,21 +22,21 @@ pub(super) const HEADER: &str = "holdfast counters 1";
 
 /// The contents of both counter files, and the totals that they record.
 #[derive(Debug)]
-pub struct CounterFiles {
+pub struct CounterFileContents {
     /// The file with the traffic that this node has forwarded.
     pub text: String,
     /// The file with the traffic that other members have reported.
     pub others: String,
     /// The totals in both files.
-    pub sums: Sums,
+    pub sums: TotalsBySession,
 }
 
-impl CounterFiles {
+impl CounterFileContents {
     /// Like [`Self::of`], with the totals that this node's earlier processes have left.
     pub fn new(
-        inherited: &HashMap<String, Totals>,
+        inherited: &HashMap<String, TrafficTotals>,
         reports: &CounterStore,
-        counted: impl Iterator<Item = (impl Into<CompactString>, Totals)>,
+        counted: impl Iterator<Item = (impl Into<CompactString>, TrafficTotals)>,
     ) -> Self {
         reports.restore_own(reports.identity(), &to_text(inherited));
         Self::of(reports, counted)
@@ -46,23 +46,24 @@ impl CounterFiles {
     /// session occurs twice, the higher totals apply.
     pub fn of(
         reports: &CounterStore,
-        counted: impl Iterator<Item = (impl Into<CompactString>, Totals)>,
+        counted: impl Iterator<Item = (impl Into<CompactString>, TrafficTotals)>,
     ) -> Self {
         let (node, _) = reports.identity();
-        let mut counted: Vec<(CompactString, Totals)> = counted.map(|(id, own)| (id.into(), own)).collect();
+        let mut counted: Vec<(CompactString, TrafficTotals)> =
+            counted.map(|(id, own)| (id.into(), own)).collect();
         counted.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
         counted.dedup_by(|(id, own), (kept_id, kept)| {
             (id == kept_id).then(|| *kept = kept.highest(*own)).is_some()
         });
         let (mut text, mut of_others) = (format!("{HEADER}\n"), format!("{}\n", reports::HEADER));
-        let sums = Sums::of_sorted(counted.iter().map(|(id, own)| {
+        let sums = TotalsBySession::of_sorted(counted.iter().map(|(id, own)| {
             let tally = reports.count(id, *own);
             file_format::write(&mut text, id, tally.of(node));
             for parts in tally.by_node().filter(|parts| parts[0].node != node) {
                 file_format::write(&mut of_others, format_args!("{id} {}", parts[0].node), parts);
             }
             let (own, shown) = (total(tally.of(node)), tally.sum());
-            (id.as_str(), Sum { own, shown })
+            (id.as_str(), OwnAndShownTotals { own, shown })
         }));
         Self {
             text,
@@ -73,7 +74,7 @@ impl CounterFiles {
 }
 
 /// Formats totals as a counter file.
-pub fn to_text(all: &HashMap<String, Totals>) -> String {
+pub fn to_text(all: &HashMap<String, TrafficTotals>) -> String {
     let mut text = format!("{HEADER}\n");
     all.iter()
         .for_each(|(id, totals)| write_line(&mut text, id, *totals));
@@ -81,7 +82,9 @@ pub fn to_text(all: &HashMap<String, Totals>) -> String {
 }
 
 /// Merges several files by taking the highest totals. Totals only grow, so the highest are the latest.
-pub fn merge_highest(mut files: impl Iterator<Item = HashMap<String, Totals>>) -> HashMap<String, Totals> {
+pub fn merge_highest(
+    mut files: impl Iterator<Item = HashMap<String, TrafficTotals>>,
+) -> HashMap<String, TrafficTotals> {
     let mut all = files.next().unwrap_or_default();
     for (id, totals) in files.flatten() {
         let known = all.entry(id).or_default();
@@ -91,14 +94,14 @@ pub fn merge_highest(mut files: impl Iterator<Item = HashMap<String, Totals>>) -
 }
 
 /// Appends a line with the key `words` and the four totals.
-pub fn write_line(text: &mut String, words: impl std::fmt::Display, totals: Totals) {
-    file_format::write(text, words, &[Part::at_least(NodeId::NONE, totals)]);
+pub fn write_line(text: &mut String, words: impl std::fmt::Display, totals: TrafficTotals) {
+    file_format::write(text, words, &[ProcessTraffic::at_least(NodeId::NONE, totals)]);
 }
 
 /// Parses the four totals that [`write_line`] wrote after the key.
-pub fn read_totals<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Totals> {
+pub fn read_totals<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<TrafficTotals> {
     let mut number = || words.next()?.parse().ok();
-    Some(Totals {
+    Some(TrafficTotals {
         rx_packets: number()?,
         rx_octets: number()?,
         tx_packets: number()?,
@@ -107,14 +110,14 @@ pub fn read_totals<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<Tota
     })
 }
 
-/// Parses [`CounterFiles::text`]. Returns `None` if the file is damaged.
-pub fn parse(text: &str) -> Option<HashMap<String, Totals>> {
+/// Parses [`CounterFileContents::text`]. Returns `None` if the file is damaged.
+pub fn parse(text: &str) -> Option<HashMap<String, TrafficTotals>> {
     let (all, is_intact) = salvage(text);
     is_intact.then_some(all)
 }
 
-/// Returns the totals in the undamaged lines of [`CounterFiles::text`], and whether the file is intact.
-pub fn salvage(text: &str) -> (HashMap<String, Totals>, bool) {
+/// Returns the totals in the undamaged lines of [`CounterFileContents::text`], and whether the file is intact.
+pub fn salvage(text: &str) -> (HashMap<String, TrafficTotals>, bool) {
     let mut all = HashMap::with_capacity(text.lines().count());
     let is_intact = file_format::read_each(text, HEADER, |words| {
         all.insert(words.next()?.to_owned(), read_totals(words)?);
@@ -129,7 +132,7 @@ mod tests {
 
     #[test]
     fn counter_file_round_trips() {
-        let totals = Totals {
+        let totals = TrafficTotals {
             rx_packets: 1,
             rx_octets: u64::MAX,
             tx_packets: 3,
@@ -147,14 +150,14 @@ mod tests {
         let totals = |(id, rx_octets)| {
             (
                 id,
-                Totals {
+                TrafficTotals {
                     rx_octets,
-                    ..Totals::default()
+                    ..TrafficTotals::default()
                 },
             )
         };
         let sums = |counted: &[(&'static str, u64)]| {
-            CounterFiles::new(
+            CounterFileContents::new(
                 &HashMap::new(),
                 &CounterStore::default(),
                 counted.iter().copied().map(totals),
@@ -167,7 +170,10 @@ mod tests {
             Vec::from_iter(now.changed_since(&before)),
             [("more", 5), ("new", 6)].map(totals)
         );
-        assert_eq!((now.get("idle"), now.get("gone")), (Some(Sum::default()), None));
+        assert_eq!(
+            (now.get("idle"), now.get("gone")),
+            (Some(OwnAndShownTotals::default()), None)
+        );
     }
 
     #[test]

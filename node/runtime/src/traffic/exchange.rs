@@ -16,7 +16,7 @@ use prost::Message;
 
 use super::freshness::ReportFreshness;
 use super::reports::ReportOutcome;
-use super::{CounterStore, Sums};
+use super::{CounterStore, TotalsBySession};
 use crate::peers::proto::{Counters, RelayedReport, ReportEnd, SessionTally, Tallies};
 
 /// Releases that support this table version implement the protocol, even before the upgrade is finalized.
@@ -27,7 +27,7 @@ const MESSAGE_BYTES: usize = 24_000;
 
 /// Another member.
 #[derive(Clone, Copy, Debug)]
-pub struct Peer {
+pub struct CounterExchangePeer {
     pub node: NodeId,
     /// Whether messages can be sent to the member.
     pub is_connected: bool,
@@ -42,7 +42,7 @@ pub struct Peer {
 
 /// What a report contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum ReportScope {
     /// This node's parts, where they have changed since the last report.
     Own,
     /// The whole tallies that have changed.
@@ -52,20 +52,20 @@ pub enum Scope {
 
 /// The recipients of one periodic report.
 #[derive(Debug)]
-pub struct ReportPlan {
-    pub recipients: Vec<(Peer, Scope)>,
+pub struct ReportRecipients {
+    pub recipients: Vec<(CounterExchangePeer, ReportScope)>,
     end: ReportEnd,
 }
 
 /// A query that awaits its replies. It must be passed to [`CounterExchange::finish`].
 #[derive(Debug)]
-pub struct Query {
+pub struct PendingCounterQuery {
     /// The query numbers, one for each message.
     numbers: Range<u64>,
-    peers: Vec<Peer>,
+    peers: Vec<CounterExchangePeer>,
 }
 
-impl Query {
+impl PendingCounterQuery {
     /// The members to which its messages go.
     pub fn recipients(&self) -> impl Iterator<Item = NodeId> {
         self.peers
@@ -89,11 +89,11 @@ pub struct MessageOutcome {
 pub struct CounterExchange {
     pub reports: Arc<CounterStore>,
     pub freshness: ReportFreshness,
-    state: Mutex<State>,
+    state: Mutex<CounterExchangeState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct CounterExchangeState {
     /// The members that have been sent everything up to the last report.
     in_sync: BTreeSet<NodeId>,
     /// The members that each member has no connection from.
@@ -142,7 +142,7 @@ impl CounterExchange {
     }
 
     /// Begins a periodic report. It must be called before the sums are taken, because it states how recent they are.
-    pub fn plan(&self, now: Duration, peers: &[Peer]) -> ReportPlan {
+    pub fn plan(&self, now: Duration, peers: &[CounterExchangePeer]) -> ReportRecipients {
         let mut state = self.state();
         let connected = peers.iter().filter(|peer| peer.is_connected);
         let recipients: Vec<_> = connected.map(|peer| (*peer, state.scope(peer.node))).collect();
@@ -163,29 +163,29 @@ impl CounterExchange {
             relayed: relayed.collect(),
         };
         state.is_settled &=
-            end.missing.is_empty() && recipients.iter().all(|(_, scope)| *scope == Scope::Own);
-        ReportPlan { recipients, end }
+            end.missing.is_empty() && recipients.iter().all(|(_, scope)| *scope == ReportScope::Own);
+        ReportRecipients { recipients, end }
     }
 
     /// The messages of a report. `before` are the sums of the previous one.
     pub fn report<'a>(
         &'a self,
-        plan: &ReportPlan,
-        scope: Scope,
-        sums: &'a Sums,
-        before: &'a Sums,
+        plan: &ReportRecipients,
+        scope: ReportScope,
+        sums: &'a TotalsBySession,
+        before: &'a TotalsBySession,
     ) -> impl Iterator<Item = Vec<u8>> + use<'a> {
         let sessions = sums.paired_with(before).filter_map(move |(id, sum, before)| {
             let tally = match scope {
-                Scope::Own if sum.own != before.own => self.reports.encoded_own(id),
-                Scope::Changed if sum != before => self.reports.encoded(id),
-                Scope::All if sum != Default::default() => self.reports.encoded(id),
-                Scope::Own | Scope::Changed | Scope::All => return None,
+                ReportScope::Own if sum.own != before.own => self.reports.encoded_own(id),
+                ReportScope::Changed if sum != before => self.reports.encoded(id),
+                ReportScope::All if sum != Default::default() => self.reports.encoded(id),
+                ReportScope::Own | ReportScope::Changed | ReportScope::All => return None,
             };
             Some(tally)
         });
         let mut end = plan.end.clone();
-        if scope == Scope::Own {
+        if scope == ReportScope::Own {
             end.relayed.clear();
         }
         let last = Tallies {
@@ -204,7 +204,11 @@ impl CounterExchange {
     }
 
     /// Begins a query about these sessions, and returns the messages for its recipients.
-    pub fn query<'a>(&self, peers: Vec<Peer>, ids: impl Iterator<Item = &'a str>) -> (Query, Vec<Vec<u8>>) {
+    pub fn query<'a>(
+        &self,
+        peers: Vec<CounterExchangePeer>,
+        ids: impl Iterator<Item = &'a str>,
+    ) -> (PendingCounterQuery, Vec<Vec<u8>>) {
         let mut messages: Vec<_> = split(ids.map(|id| self.reports.encoded(id))).collect();
         let mut state = self.state();
         // A late reply to this node's previous process must not match.
@@ -216,13 +220,13 @@ impl CounterExchange {
         drop(state);
         let numbers = first..first + messages.len() as u64;
         (
-            Query { numbers, peers },
+            PendingCounterQuery { numbers, peers },
             messages.iter().map(Message::encode_to_vec).collect(),
         )
     }
 
     /// Whether all recipients have replied.
-    pub fn is_answered(&self, query: &Query) -> bool {
+    pub fn is_answered(&self, query: &PendingCounterQuery) -> bool {
         let state = self.state();
         let mut replies = state.replies.range(query.numbers.clone());
         replies.all(|(_, replies)| query.recipients().all(|node| replies.contains_key(&node)))
@@ -230,7 +234,7 @@ impl CounterExchange {
 
     /// Ends a query. Returns whether a majority of the voters has taken part, including this node. A member
     /// of the previous release cannot reply, and is counted while it is connected.
-    pub fn finish(&self, query: Query) -> bool {
+    pub fn finish(&self, query: PendingCounterQuery) -> bool {
         let mut state = self.state();
         let replies: Vec<_> = query
             .numbers
@@ -280,17 +284,17 @@ impl CounterExchange {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, CounterExchangeState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
-    fn scope(&self, node: NodeId) -> Scope {
+impl CounterExchangeState {
+    fn scope(&self, node: NodeId) -> ReportScope {
         match self.missing.get(&node) {
-            _ if !self.in_sync.contains(&node) => Scope::All,
-            Some(missing) if !missing.is_empty() => Scope::Changed,
-            Some(_) | None => Scope::Own,
+            _ if !self.in_sync.contains(&node) => ReportScope::All,
+            Some(missing) if !missing.is_empty() => ReportScope::Changed,
+            Some(_) | None => ReportScope::Own,
         }
     }
 }

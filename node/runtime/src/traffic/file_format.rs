@@ -11,9 +11,9 @@ use std::fmt::{Display, Write as _};
 
 use holdfast_cluster::NodeId;
 
-use super::Totals;
+use super::TrafficTotals;
 use super::counter_files::read_totals;
-use super::tally::{Incarnation, Part, total};
+use super::tally::{ProcessIncarnation, ProcessTraffic, total};
 
 /// Passes the words of each complete line to `read`. Returns whether the file is intact. A damaged line does
 /// not affect the others, because every line is a lower bound on its own.
@@ -31,13 +31,13 @@ pub(super) fn read_each<'a>(
 }
 
 /// Writes the line for the parts of one node.
-pub(super) fn write(text: &mut String, key: impl Display, parts: &[Part]) {
+pub(super) fn write(text: &mut String, key: impl Display, parts: &[ProcessTraffic]) {
     append(text, key);
     append_totals(text, total(parts));
     for (at, part) in parts
         .iter()
         .enumerate()
-        .filter(|(_, part)| part.incarnation != Incarnation::UNKNOWN)
+        .filter(|(_, part)| part.incarnation != ProcessIncarnation::UNKNOWN)
     {
         append(
             text,
@@ -52,11 +52,14 @@ pub(super) fn write(text: &mut String, key: impl Display, parts: &[Part]) {
 }
 
 /// Parses the part of a line after the key.
-pub(super) fn read_parts<'a>(node: NodeId, words: impl Iterator<Item = &'a str>) -> Option<Vec<Part>> {
+pub(super) fn read_parts<'a>(
+    node: NodeId,
+    words: impl Iterator<Item = &'a str>,
+) -> Option<Vec<ProcessTraffic>> {
     let (mut words, mut parts) = (words.peekable(), Vec::new());
     let totals = read_totals(&mut words)?;
     while let Some(generation) = words.next() {
-        let incarnation = Incarnation {
+        let incarnation = ProcessIncarnation {
             generation: generation.parse().ok()?,
             number: words.next()?.parse().ok()?,
         };
@@ -65,18 +68,18 @@ pub(super) fn read_parts<'a>(node: NodeId, words: impl Iterator<Item = &'a str>)
             Some(_) => read_totals(&mut words)?,
             None => totals.minus(total(&parts).highest(base)),
         };
-        parts.push(Part {
+        parts.push(ProcessTraffic {
             node,
             incarnation,
             base,
             counted,
         });
     }
-    parts.push(Part::at_least(node, totals));
+    parts.push(ProcessTraffic::at_least(node, totals));
     (total(&parts) == totals).then_some(parts)
 }
 
-fn append_totals(text: &mut String, it: Totals) {
+fn append_totals(text: &mut String, it: TrafficTotals) {
     append(
         text,
         format_args!(

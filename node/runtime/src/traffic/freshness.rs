@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
-use super::exchange::Peer;
+use super::exchange::CounterExchangePeer;
 
 /// The last report of a process may arrive this long after its exit was detected.
 const LAST_REPORT_DELAY: Duration = Duration::from_secs(1);
@@ -20,18 +20,18 @@ pub struct ReportFreshness {
     /// The value of [`Self::reported_until`], which sessions read without a lock. It is 0 until the members
     /// are known.
     reported_until_ms: AtomicU64,
-    state: Mutex<State>,
+    state: Mutex<FreshnessState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    members: BTreeMap<NodeId, Member>,
+struct FreshnessState {
+    members: BTreeMap<NodeId, MemberReportTimes>,
     /// The members that may be forwarding, unless they have exited.
     expected: Option<Vec<NodeId>>,
 }
 
 #[derive(Debug, Default)]
-struct Member {
+struct MemberReportTimes {
     /// The time of the member's last report, direct or relayed.
     reported_at: Duration,
     reported_directly_at: Option<Duration>,
@@ -60,7 +60,7 @@ impl ReportFreshness {
 
     /// Sets the members. A member that has not reported for `silence_max` has stopped forwarding, even if it
     /// still runs.
-    pub fn set_members(&self, now: Duration, peers: &[Peer], silence_max: Duration) {
+    pub fn set_members(&self, now: Duration, peers: &[CounterExchangePeer], silence_max: Duration) {
         self.with(|state| {
             state
                 .members
@@ -112,7 +112,7 @@ impl ReportFreshness {
         })
     }
 
-    fn with<R>(&self, work: impl FnOnce(&mut State) -> R) -> R {
+    fn with<R>(&self, work: impl FnOnce(&mut FreshnessState) -> R) -> R {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let result = work(&mut state);
         if state.expected.is_some() {
@@ -126,8 +126,8 @@ impl ReportFreshness {
     }
 }
 
-impl State {
-    fn awaited(&self) -> impl Iterator<Item = (NodeId, &Member)> {
+impl FreshnessState {
+    fn awaited(&self) -> impl Iterator<Item = (NodeId, &MemberReportTimes)> {
         let expected = self
             .expected
             .iter()
@@ -137,7 +137,7 @@ impl State {
     }
 }
 
-impl Member {
+impl MemberReportTimes {
     fn has_exited(&self) -> bool {
         self.exited_at
             .is_some_and(|at| self.reported_at <= at + LAST_REPORT_DELAY)

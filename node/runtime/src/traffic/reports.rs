@@ -19,8 +19,8 @@ use holdfast_cluster::limits::SESSIONS_MAX;
 use holdfast_planted_bugs::{Bug, is_planted};
 use prost::Message;
 
-use super::tally::{Incarnation, Part, Tally, total};
-use super::{Totals, counter_files, file_format};
+use super::tally::{ProcessIncarnation, ProcessTraffic, SessionTrafficByProcess, total};
+use super::{TrafficTotals, counter_files, file_format};
 use crate::peers::proto::{Counters, SessionCounters, SessionTally, Way};
 
 /// Other members can add sessions up to this total. Ended sessions stay until a sweep, so a mass redial needs
@@ -44,7 +44,7 @@ pub(super) const HEADER: &str = "holdfast counters of others 1";
 const LOCKS: usize = 256;
 
 #[derive(Debug, Default)]
-struct Session {
+struct StoredSessionCounters {
     /// The encoded tally, which takes a quarter of the memory.
     tally: Box<[u8]>,
     /// Whether this node's table has or had the session.
@@ -55,7 +55,7 @@ struct Session {
 
 /// The origin of an update to a tally.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
+enum CounterUpdateSource {
     ThisNode,
     Member,
 }
@@ -72,9 +72,9 @@ pub struct ReportOutcome {
 /// The traffic counters of all sessions, and the path MTUs that other members have reported.
 #[derive(Debug)]
 pub struct CounterStore {
-    identity: OnceLock<(NodeId, Incarnation)>,
+    identity: OnceLock<(NodeId, ProcessIncarnation)>,
     /// The tallies by Acct-Session-Id.
-    known: DashMap<CompactString, Session>,
+    known: DashMap<CompactString, StoredSessionCounters>,
     /// The value of [`Self::closed_before`] for each node.
     closed: Mutex<BTreeMap<NodeId, u64>>,
     /// The path MTU by node and LAC.
@@ -94,7 +94,7 @@ impl Default for CounterStore {
 
 impl CounterStore {
     /// Sets the identity under which this process counts. Call this after the files have been restored.
-    pub fn begin(&self, identity: (NodeId, Incarnation)) {
+    pub fn begin(&self, identity: (NodeId, ProcessIncarnation)) {
         let _ = self.identity.set(identity);
     }
 
@@ -102,11 +102,11 @@ impl CounterStore {
         self.identity.get().is_some()
     }
 
-    pub(super) fn identity(&self) -> (NodeId, Incarnation) {
+    pub(super) fn identity(&self) -> (NodeId, ProcessIncarnation) {
         self.identity
             .get()
             .copied()
-            .unwrap_or((NodeId::NONE, Incarnation::default()))
+            .unwrap_or((NodeId::NONE, ProcessIncarnation::default()))
     }
 
     /// Merges a report with another node's own totals. Returns `None` if it is malformed.
@@ -119,15 +119,17 @@ impl CounterStore {
         let closed_before = report.closed_before;
         self.store_path_mtus(node, &report.ways);
         for session in report.sessions {
-            let totals = Totals {
+            let totals = TrafficTotals {
                 rx_packets: session.rx_packets,
                 rx_octets: session.rx_octets,
                 tx_packets: session.tx_packets,
                 tx_octets: session.tx_octets,
                 drops: session.drops,
             };
-            let (id, part) = (&session.acct_session_id, Part::at_least(node, totals));
-            refused += u64::from(!(admits(id) && self.change(id, Source::Member, |tally| tally.add(part))));
+            let (id, part) = (&session.acct_session_id, ProcessTraffic::at_least(node, totals));
+            refused += u64::from(
+                !(admits(id) && self.change(id, CounterUpdateSource::Member, |tally| tally.add(part))),
+            );
         }
         let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         let before = closed.entry(node).or_default();
@@ -146,8 +148,10 @@ impl CounterStore {
                              acct_session_id: id,
                              tally,
                          }: &SessionTally| {
-            let theirs = Tally::decode(tally).filter(|_| admits(id));
-            theirs.is_some_and(|theirs| self.change(id, Source::Member, |tally| tally.merge(&theirs)))
+            let theirs = SessionTrafficByProcess::decode(tally).filter(|_| admits(id));
+            theirs.is_some_and(|theirs| {
+                self.change(id, CounterUpdateSource::Member, |tally| tally.merge(&theirs))
+            })
         };
         sessions.iter().filter(|session| !is_merged(session)).count() as u64
     }
@@ -188,28 +192,28 @@ impl CounterStore {
     }
 
     /// Records what this process has counted for a session. Returns the session's tally.
-    pub fn count(&self, id: &str, counted: Totals) -> Tally {
+    pub fn count(&self, id: &str, counted: TrafficTotals) -> SessionTrafficByProcess {
         let (node, incarnation) = self.identity();
-        self.change(id, Source::ThisNode, |tally| {
+        self.change(id, CounterUpdateSource::ThisNode, |tally| {
             tally.count(node, incarnation, counted);
             tally.clone()
         })
     }
 
     /// Like [`Self::count`], but returns what all processes of this node have forwarded.
-    pub fn count_own(&self, id: &str, counted: Totals) -> Totals {
+    pub fn count_own(&self, id: &str, counted: TrafficTotals) -> TrafficTotals {
         total(self.count(id, counted).of(self.identity().0))
     }
 
-    /// Raises [`Tally::billed`] to at least these totals, and returns it.
-    pub fn bill(&self, id: &str, totals: Totals) -> Totals {
-        self.change(id, Source::ThisNode, |tally| {
+    /// Raises [`SessionTrafficByProcess::billed`] to at least these totals, and returns it.
+    pub fn bill(&self, id: &str, totals: TrafficTotals) -> TrafficTotals {
+        self.change(id, CounterUpdateSource::ThisNode, |tally| {
             tally.billed = tally.billed.highest(totals.without_drops());
             tally.billed
         })
     }
 
-    /// Merges the file [`counter_files::CounterFiles::others`]. Returns `false` if lines had to be skipped.
+    /// Merges the file [`counter_files::CounterFileContents::others`]. Returns `false` if lines had to be skipped.
     pub fn restore(&self, text: &str) -> bool {
         file_format::read_each(text, HEADER, |words| {
             let (id, node) = (words.next()?, words.next()?.parse().ok()?);
@@ -218,28 +222,28 @@ impl CounterStore {
     }
 
     /// Merges a file that this node's earlier processes have written. Returns `false` if lines had to be skipped.
-    pub fn restore_own(&self, (node, incarnation): (NodeId, Incarnation), text: &str) -> bool {
+    pub fn restore_own(&self, (node, incarnation): (NodeId, ProcessIncarnation), text: &str) -> bool {
         file_format::read_each(text, counter_files::HEADER, |words| {
             let (id, mut parts) = (words.next()?, file_format::read_parts(node, words)?);
             // If the file is newer than the session table, only its totals can be used.
-            parts.retain(|part| !(incarnation..Incarnation::UNKNOWN).contains(&part.incarnation));
+            parts.retain(|part| !(incarnation..ProcessIncarnation::UNKNOWN).contains(&part.incarnation));
             self.restore_parts(id, parts)
         })
     }
 
-    fn restore_parts(&self, id: &str, parts: Vec<Part>) -> Option<()> {
+    fn restore_parts(&self, id: &str, parts: Vec<ProcessTraffic>) -> Option<()> {
         let mut parts = parts.into_iter().filter(|_| !is_planted(Bug::CountersForgotten));
-        let restore = |tally: &mut Tally| {
+        let restore = |tally: &mut SessionTrafficByProcess| {
             let has_room = parts.all(|part| tally.add(part));
             // The files do not record how much of this an Interim-Update has carried.
             tally.billed = tally.billed.highest(tally.sum().without_drops());
             has_room
         };
-        (is_valid_id(id) && self.change(id, Source::ThisNode, restore)).then_some(())
+        (is_valid_id(id) && self.change(id, CounterUpdateSource::ThisNode, restore)).then_some(())
     }
 
     /// Returns a session's counters from all nodes.
-    pub fn tally(&self, id: &str) -> Tally {
+    pub fn tally(&self, id: &str) -> SessionTrafficByProcess {
         self.known
             .get(id)
             .map(|session| session.tally())
@@ -247,7 +251,7 @@ impl CounterStore {
     }
 
     /// What all other nodes have counted for a session.
-    pub fn of(&self, acct_session_id: &str) -> Totals {
+    pub fn of(&self, acct_session_id: &str) -> TrafficTotals {
         let tally = self.tally(acct_session_id);
         tally.sum().minus(total(tally.of(self.identity().0)))
     }
@@ -269,7 +273,7 @@ impl CounterStore {
         let known = self.known.get(id).map(|session| session.tally.to_vec());
         SessionTally {
             acct_session_id: id.to_owned(),
-            tally: known.unwrap_or_else(|| Tally::default().encode()),
+            tally: known.unwrap_or_else(|| SessionTrafficByProcess::default().encode()),
         }
     }
 
@@ -296,7 +300,7 @@ impl CounterStore {
         never
     }
 
-    /// See [`Tally::compact`].
+    /// See [`SessionTrafficByProcess::compact`].
     pub fn compact(&self) {
         for mut session in self.known.iter_mut() {
             let mut tally = session.tally();
@@ -307,29 +311,34 @@ impl CounterStore {
 
     /// Applies `change` to a session's tally. An empty tally is not stored, so a session without traffic
     /// takes no memory.
-    fn change<R>(&self, id: &str, source: Source, change: impl FnOnce(&mut Tally) -> R) -> R {
+    fn change<R>(
+        &self,
+        id: &str,
+        source: CounterUpdateSource,
+        change: impl FnOnce(&mut SessionTrafficByProcess) -> R,
+    ) -> R {
         let entry = self.known.entry(id.into());
         let mut tally = match &entry {
             Entry::Occupied(session) => session.get().tally(),
-            Entry::Vacant(_) => Tally::default(),
+            Entry::Vacant(_) => SessionTrafficByProcess::default(),
         };
         let result = change(&mut tally);
-        if tally != Tally::default() {
+        if tally != SessionTrafficByProcess::default() {
             let mut session = entry.or_default();
             session.store(&tally);
-            session.found |= source == Source::ThisNode;
+            session.found |= source == CounterUpdateSource::ThisNode;
             session.is_recent = true;
         }
         result
     }
 }
 
-impl Session {
-    fn tally(&self) -> Tally {
-        Tally::decode(&self.tally).expect("`store` has encoded it")
+impl StoredSessionCounters {
+    fn tally(&self) -> SessionTrafficByProcess {
+        SessionTrafficByProcess::decode(&self.tally).expect("`store` has encoded it")
     }
 
-    fn store(&mut self, tally: &Tally) {
+    fn store(&mut self, tally: &SessionTrafficByProcess) {
         let bytes = tally.encode();
         // Several threads update a tally, and reallocating it each time would fragment their heaps.
         match bytes.len() == self.tally.len() {
@@ -347,7 +356,7 @@ fn is_valid_id(text: &str) -> bool {
 
 /// Encodes these sessions' totals as reports. There is always at least one, because it also carries this
 /// node's wall clock.
-pub fn encode<'a>(unix: Duration, sessions: impl Iterator<Item = (&'a str, Totals)>) -> Vec<Vec<u8>> {
+pub fn encode<'a>(unix: Duration, sessions: impl Iterator<Item = (&'a str, TrafficTotals)>) -> Vec<Vec<u8>> {
     encode_closing(unix, sessions, 0)
 }
 
@@ -355,7 +364,7 @@ pub fn encode<'a>(unix: Duration, sessions: impl Iterator<Item = (&'a str, Total
 /// `closed_before`.
 pub fn encode_closing<'a>(
     unix: Duration,
-    sessions: impl Iterator<Item = (&'a str, Totals)>,
+    sessions: impl Iterator<Item = (&'a str, TrafficTotals)>,
     closed_before: u64,
 ) -> Vec<Vec<u8>> {
     let unix_ms = u64::try_from(unix.as_millis()).unwrap_or(u64::MAX);
@@ -410,14 +419,14 @@ mod tests {
     use std::collections::HashMap;
 
     use super::*;
-    use crate::traffic::counter_files::{CounterFiles, parse};
+    use crate::traffic::counter_files::{CounterFileContents, parse};
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
-    fn totals(rx_octets: u64) -> Totals {
-        Totals {
+    fn totals(rx_octets: u64) -> TrafficTotals {
+        TrafficTotals {
             rx_octets,
-            ..Totals::default()
+            ..TrafficTotals::default()
         }
     }
 
@@ -427,7 +436,7 @@ mod tests {
     }
 
     fn file(reports: &CounterStore, ids: &[&str]) -> String {
-        CounterFiles::new(&HashMap::new(), reports, ids.iter().map(|id| (*id, totals(0)))).others
+        CounterFileContents::new(&HashMap::new(), reports, ids.iter().map(|id| (*id, totals(0)))).others
     }
 
     #[test]
@@ -442,9 +451,9 @@ mod tests {
             assert_eq!(reports.take(NodeId::new(node), &frames[0]), Some(taken));
         }
         assert_eq!(reports.of("a"), totals(137));
-        assert_eq!(reports.of("b"), Totals::default());
+        assert_eq!(reports.of("b"), TrafficTotals::default());
         sweep_twice(&reports, |id| id != "a");
-        assert_eq!(reports.of("a"), Totals::default());
+        assert_eq!(reports.of("a"), TrafficTotals::default());
     }
 
     #[test]
@@ -453,7 +462,7 @@ mod tests {
         let frames = encode(NOW, [("a", totals(100))].into_iter());
         assert!((2..=3).all(|node| reports.take(NodeId::new(node), &frames[0]).is_some()));
         let counted = || [("a", totals(7))].into_iter();
-        let figures = CounterFiles::new(&HashMap::new(), &reports, counted());
+        let figures = CounterFileContents::new(&HashMap::new(), &reports, counted());
         assert_eq!(figures.sums.get("a").expect("it is listed").shown, totals(207));
 
         let (reports, inherited) = (
@@ -461,7 +470,7 @@ mod tests {
             parse(&figures.text).expect("our own format"),
         );
         assert!(reports.restore(&figures.others));
-        let next = CounterFiles::new(&inherited, &reports, counted());
+        let next = CounterFileContents::new(&inherited, &reports, counted());
         assert_eq!(
             next.sums.get("a").map(|sum| (sum.shown, sum.own)),
             Some((totals(214), totals(14)))
@@ -577,14 +586,14 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_the_table_never_had_is_forgotten_and_counted() {
+    fn counters_of_an_unknown_session_are_discarded_and_reported() {
         let reports = CounterStore::default();
         let frames = encode(NOW, ["ours", "nobodys"].into_iter().map(|id| (id, totals(1))));
         assert!(reports.take(NodeId::new(2), &frames[0]).is_some());
         assert_eq!(sweep_twice(&reports, |id| id == "ours"), 1);
         assert_eq!(
             (reports.of("ours"), reports.of("nobodys")),
-            (totals(1), Totals::default())
+            (totals(1), TrafficTotals::default())
         );
         let kept = file(&reports, &["ours", "nobodys"]);
         assert_eq!(sweep_twice(&reports, |_| false), 0, "it has ended");

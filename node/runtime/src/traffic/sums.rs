@@ -1,43 +1,43 @@
 //! A compact snapshot of all sessions' traffic totals. A node keeps two or three snapshots, so the totals are
 //! stored as varints.
 
-use super::Totals;
+use super::TrafficTotals;
 
 /// The totals of one session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sum {
+pub struct OwnAndShownTotals {
     /// The traffic that all processes of this node have forwarded. It is reported to the other members.
-    pub own: Totals,
+    pub own: TrafficTotals,
     /// The sum over all nodes, which operators see.
-    pub shown: Totals,
+    pub shown: TrafficTotals,
 }
 
 /// The totals of all sessions at one moment, by Acct-Session-Id.
 #[derive(Debug, Default)]
-pub struct Sums {
+pub struct TotalsBySession {
     /// All accounting IDs, without separators.
     ids: String,
     numbers: Vec<u8>,
     /// Sorted by accounting ID.
-    places: Vec<Offsets>,
+    places: Vec<BufferOffsets>,
 }
 
 /// Offsets into `ids` and `numbers`.
 #[derive(Debug)]
-struct Offsets {
+struct BufferOffsets {
     id: [u32; 2],
     numbers: u32,
 }
 
-impl Sums {
+impl TotalsBySession {
     /// Builds a snapshot from sessions that are sorted by ID.
-    pub(super) fn of_sorted<'a>(sessions: impl Iterator<Item = (&'a str, Sum)>) -> Self {
+    pub(super) fn of_sorted<'a>(sessions: impl Iterator<Item = (&'a str, OwnAndShownTotals)>) -> Self {
         let offset =
             |bytes: usize| u32::try_from(bytes).expect("the totals of a full table take less than 4 GiB");
         let mut sums = Self::default();
         sums.places.reserve_exact(sessions.size_hint().0);
-        for (id, Sum { own, shown }) in sessions {
-            sums.places.push(Offsets {
+        for (id, OwnAndShownTotals { own, shown }) in sessions {
+            sums.places.push(BufferOffsets {
                 id: [sums.ids.len(), sums.ids.len() + id.len()].map(offset),
                 numbers: offset(sums.numbers.len()),
             });
@@ -49,7 +49,7 @@ impl Sums {
     }
 
     /// Returns the totals of one session.
-    pub fn get(&self, id: &str) -> Option<Sum> {
+    pub fn get(&self, id: &str) -> Option<OwnAndShownTotals> {
         let at = self
             .places
             .binary_search_by(|place| self.id(place).cmp(id))
@@ -58,7 +58,7 @@ impl Sums {
     }
 
     /// This node's own totals, of the sessions for which they differ from `before`.
-    pub fn changed_since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a str, Totals)> {
+    pub fn changed_since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a str, TrafficTotals)> {
         let changed = self
             .paired_with(before)
             .filter(|(_, sum, before)| sum.own != before.own);
@@ -66,7 +66,10 @@ impl Sums {
     }
 
     /// Each session with its totals here and in `before`.
-    pub(super) fn paired_with<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a str, Sum, Sum)> {
+    pub(super) fn paired_with<'a>(
+        &'a self,
+        before: &'a Self,
+    ) -> impl Iterator<Item = (&'a str, OwnAndShownTotals, OwnAndShownTotals)> {
         let mut before = before.iter().peekable();
         self.iter().map(move |(id, sum)| {
             while before.next_if(|(earlier, _)| *earlier < id).is_some() {}
@@ -75,18 +78,18 @@ impl Sums {
         })
     }
 
-    fn iter(&self) -> impl Iterator<Item = (&str, Sum)> {
+    fn iter(&self) -> impl Iterator<Item = (&str, OwnAndShownTotals)> {
         self.places.iter().map(|place| (self.id(place), self.sum(place)))
     }
 
-    fn id(&self, place: &Offsets) -> &str {
+    fn id(&self, place: &BufferOffsets) -> &str {
         &self.ids[place.id[0] as usize..place.id[1] as usize]
     }
 
-    fn sum(&self, place: &Offsets) -> Sum {
+    fn sum(&self, place: &BufferOffsets) -> OwnAndShownTotals {
         let mut bytes = &self.numbers[place.numbers as usize..];
-        let mut next = || Totals::decode(&mut bytes).expect("`of_sorted` has encoded it");
-        Sum {
+        let mut next = || TrafficTotals::decode(&mut bytes).expect("`of_sorted` has encoded it");
+        OwnAndShownTotals {
             own: next(),
             shown: next(),
         }
@@ -99,7 +102,7 @@ mod tests {
 
     #[test]
     fn all_totals_round_trip_over_their_full_range() {
-        let totals = |first: u64| Totals {
+        let totals = |first: u64| TrafficTotals {
             rx_packets: first,
             rx_octets: first + 1,
             tx_packets: first + 2,
@@ -109,13 +112,13 @@ mod tests {
         let sessions = [("a", 0), ("ab", u64::MAX - 9), ("b", 125)].map(|(id, first)| {
             (
                 id,
-                Sum {
+                OwnAndShownTotals {
                     own: totals(first),
                     shown: totals(first + 5),
                 },
             )
         });
-        let sums = Sums::of_sorted(sessions.into_iter());
+        let sums = TotalsBySession::of_sorted(sessions.into_iter());
         for (id, sum) in sessions {
             assert_eq!(sums.get(id), Some(sum));
         }

@@ -1,6 +1,6 @@
 //! The traffic counters of one session, in a form that members can merge in any order.
 //!
-//! Each process counts from zero, and has its own [`Part`]. A part also has a *base*: a lower bound of what
+//! Each process counts from zero, and has its own [`ProcessTraffic`]. A part also has a *base*: a lower bound of what
 //! the node's earlier processes forwarded. A node's total is found by going through its parts from the
 //! oldest:
 //!
@@ -17,7 +17,7 @@ use holdfast_cluster::NodeId;
 use holdfast_planted_bugs::{Bug, is_planted};
 use prost::encoding::{decode_varint, encode_varint};
 
-use super::Totals;
+use super::TrafficTotals;
 
 /// Maximum parts per node. Beyond that, the oldest part is folded, although an absent member may have newer
 /// values for it.
@@ -28,13 +28,13 @@ const PARTS_MAX: usize = 256;
 
 /// Orders the processes of a node. Both numbers come from the session table, so they survive the loss of a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Incarnation {
+pub struct ProcessIncarnation {
     /// A recovered table may hand out a number again, but has a higher generation.
     pub generation: u64,
     pub number: u64,
 }
 
-impl Incarnation {
+impl ProcessIncarnation {
     /// Marks a total that may include any of the node's processes. It sorts last, so nothing is added to it.
     pub const UNKNOWN: Self = Self {
         generation: u64::MAX,
@@ -44,72 +44,74 @@ impl Incarnation {
 
 /// The traffic that one process has forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct ProcessTraffic {
     pub node: NodeId,
-    pub incarnation: Incarnation,
-    pub base: Totals,
-    pub counted: Totals,
+    pub incarnation: ProcessIncarnation,
+    pub base: TrafficTotals,
+    pub counted: TrafficTotals,
 }
 
-impl Part {
+impl ProcessTraffic {
     /// A node's total without details, as the keeper and the previous release provide it.
-    pub fn at_least(node: NodeId, total: Totals) -> Self {
+    pub fn at_least(node: NodeId, total: TrafficTotals) -> Self {
         Self {
             node,
-            incarnation: Incarnation::UNKNOWN,
+            incarnation: ProcessIncarnation::UNKNOWN,
             base: total,
-            counted: Totals::default(),
+            counted: TrafficTotals::default(),
         }
     }
 
-    fn key(&self) -> (NodeId, Incarnation) {
+    fn key(&self) -> (NodeId, ProcessIncarnation) {
         (self.node, self.incarnation)
     }
 }
 
 /// The total of one node's parts. Drops are those of the last process.
-pub fn total(parts: &[Part]) -> Totals {
-    parts.iter().fold(Totals::default(), |total, part| {
+pub fn total(parts: &[ProcessTraffic]) -> TrafficTotals {
+    parts.iter().fold(TrafficTotals::default(), |total, part| {
         total.without_drops().highest(part.base).plus(part.counted)
     })
 }
 
 /// One session's traffic counters, with one part for each process that has forwarded its packets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct SessionTrafficByProcess {
     /// Sorted by node and incarnation.
-    parts: Vec<Part>,
+    parts: Vec<ProcessTraffic>,
     /// The highest counters that any node has chosen for an Interim-Update.
-    pub billed: Totals,
+    pub billed: TrafficTotals,
 }
 
-impl Tally {
+impl SessionTrafficByProcess {
     /// The parts of each node. No slice is empty.
-    pub fn by_node(&self) -> impl Iterator<Item = &[Part]> {
+    pub fn by_node(&self) -> impl Iterator<Item = &[ProcessTraffic]> {
         self.parts.chunk_by(|a, b| a.node == b.node)
     }
 
     /// The parts of one node.
-    pub fn of(&self, node: NodeId) -> &[Part] {
+    pub fn of(&self, node: NodeId) -> &[ProcessTraffic] {
         &self.parts[self.range(node)]
     }
 
     /// The traffic of all nodes.
-    pub fn sum(&self) -> Totals {
-        self.by_node().map(total).fold(Totals::default(), Totals::plus)
+    pub fn sum(&self) -> TrafficTotals {
+        self.by_node()
+            .map(total)
+            .fold(TrafficTotals::default(), TrafficTotals::plus)
     }
 
     /// Returns a copy with only the parts of `node`.
     pub fn only(&self, node: NodeId) -> Self {
         Self {
             parts: self.of(node).to_vec(),
-            billed: Totals::default(),
+            billed: TrafficTotals::default(),
         }
     }
 
     /// Records what the calling process has counted so far.
-    pub fn count(&mut self, node: NodeId, incarnation: Incarnation, counted: Totals) {
-        if counted == Totals::default() {
+    pub fn count(&mut self, node: NodeId, incarnation: ProcessIncarnation, counted: TrafficTotals) {
+        if counted == TrafficTotals::default() {
             return;
         }
         let parts = self.of(node);
@@ -120,11 +122,11 @@ impl Tally {
         );
         // A total without details includes at most the traffic that this process has recorded before. The
         // rest is from earlier processes.
-        let recorded = find(incarnation).map_or_else(Totals::default, |part| part.counted);
-        let unexplained =
-            find(Incarnation::UNKNOWN).map_or_else(Totals::default, |part| part.base.minus(recorded));
+        let recorded = find(incarnation).map_or_else(TrafficTotals::default, |part| part.counted);
+        let unexplained = find(ProcessIncarnation::UNKNOWN)
+            .map_or_else(TrafficTotals::default, |part| part.base.minus(recorded));
         let base = earlier.highest(unexplained).without_drops();
-        self.add(Part {
+        self.add(ProcessTraffic {
             node,
             incarnation,
             base,
@@ -141,8 +143,8 @@ impl Tally {
     }
 
     /// Merges one part. Returns `false` if the tally is full.
-    pub fn add(&mut self, part: Part) -> bool {
-        match self.parts.binary_search_by_key(&part.key(), Part::key) {
+    pub fn add(&mut self, part: ProcessTraffic) -> bool {
+        match self.parts.binary_search_by_key(&part.key(), ProcessTraffic::key) {
             Ok(at) => {
                 let known = &mut self.parts[at];
                 known.base = known.base.highest(part.base);
@@ -186,17 +188,17 @@ impl Tally {
 
     /// `None` if the bytes are malformed.
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
-        let (billed, mut parts) = (Totals::decode(&mut bytes)?, Vec::new());
+        let (billed, mut parts) = (TrafficTotals::decode(&mut bytes)?, Vec::new());
         while !bytes.is_empty() {
             let mut next = || decode_varint(&mut bytes).ok();
-            parts.push(Part {
+            parts.push(ProcessTraffic {
                 node: NodeId::new(next()?),
-                incarnation: Incarnation {
+                incarnation: ProcessIncarnation {
                     generation: next()?,
                     number: next()?,
                 },
-                base: Totals::decode(&mut bytes)?,
-                counted: Totals::decode(&mut bytes)?,
+                base: TrafficTotals::decode(&mut bytes)?,
+                counted: TrafficTotals::decode(&mut bytes)?,
             });
         }
         parts
@@ -214,7 +216,7 @@ impl Tally {
     fn fold_oldest_parts(&mut self, node: NodeId, most: usize) {
         let mut range = self.range(node);
         let last = self.parts[range.end - 1];
-        if last.incarnation == Incarnation::UNKNOWN {
+        if last.incarnation == ProcessIncarnation::UNKNOWN {
             range.end -= 1;
             let detailed = total(&self.parts[range.clone()]);
             if detailed.highest(last.base) == detailed {

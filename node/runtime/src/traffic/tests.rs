@@ -7,16 +7,16 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::counter_files::{self, CounterFiles};
-use super::exchange::{CounterExchange, Peer, Scope};
-use super::tally::{Incarnation, NODE_PARTS_MAX, Part, Tally, total};
-use super::{CounterStore, Sums, Totals, reports};
+use super::counter_files::{self, CounterFileContents};
+use super::exchange::{CounterExchange, CounterExchangePeer, ReportScope};
+use super::tally::{NODE_PARTS_MAX, ProcessIncarnation, ProcessTraffic, SessionTrafficByProcess, total};
+use super::{CounterStore, TotalsBySession, TrafficTotals, reports};
 
 const ID: &str = "session";
 const SEEDS: u64 = 200;
 
-fn bytes(count: u64) -> Totals {
-    Totals {
+fn bytes(count: u64) -> TrafficTotals {
+    TrafficTotals {
         rx_packets: count,
         rx_octets: 2 * count,
         tx_packets: 3 * count,
@@ -25,10 +25,10 @@ fn bytes(count: u64) -> Totals {
     }
 }
 
-fn identity(node: u64, number: u64) -> (NodeId, Incarnation) {
+fn identity(node: u64, number: u64) -> (NodeId, ProcessIncarnation) {
     (
         NodeId::new(node),
-        Incarnation {
+        ProcessIncarnation {
             generation: number / 3,
             number: number % 3 + 1,
         },
@@ -39,9 +39,13 @@ fn identity(node: u64, number: u64) -> (NodeId, Incarnation) {
 /// forwarded.
 ///
 /// A node restarts from any earlier state of any node or from nothing, and receives arbitrarily old states.
-fn history(rng: &mut StdRng, starts_max: u64, is_lossy: bool) -> (Vec<Tally>, Totals) {
-    let (mut states, mut forwarded) = (vec![Tally::default()], 0);
-    let mut nodes = [(); 3].map(|()| (Tally::default(), 1, 0));
+fn history(
+    rng: &mut StdRng,
+    starts_max: u64,
+    is_lossy: bool,
+) -> (Vec<SessionTrafficByProcess>, TrafficTotals) {
+    let (mut states, mut forwarded) = (vec![SessionTrafficByProcess::default()], 0);
+    let mut nodes = [(); 3].map(|()| (SessionTrafficByProcess::default(), 1, 0));
     for _ in 0..80 {
         let (at, old) = (rng.random_range(0..3), &states[rng.random_range(0..states.len())]);
         let (tally, starts, counted) = &mut nodes[at];
@@ -51,7 +55,7 @@ fn history(rng: &mut StdRng, starts_max: u64, is_lossy: bool) -> (Vec<Tally>, To
                 *tally = if rng.random() {
                     old.clone()
                 } else {
-                    Tally::default()
+                    SessionTrafficByProcess::default()
                 };
                 (*starts, *counted) = (*starts + 1, 0);
                 continue;
@@ -60,7 +64,7 @@ fn history(rng: &mut StdRng, starts_max: u64, is_lossy: bool) -> (Vec<Tally>, To
             // As after a rollback of the member that held this state.
             3 if is_lossy => assert!(
                 old.by_node()
-                    .all(|parts| tally.add(Part::at_least(parts[0].node, total(parts))))
+                    .all(|parts| tally.add(ProcessTraffic::at_least(parts[0].node, total(parts))))
             ),
             4..6 => assert!(tally.merge(old)),
             _ => {
@@ -80,11 +84,11 @@ fn history(rng: &mut StdRng, starts_max: u64, is_lossy: bool) -> (Vec<Tally>, To
     (states, bytes(forwarded))
 }
 
-fn merged<'a>(states: impl IntoIterator<Item = &'a Tally>) -> Tally {
-    let mut all = Tally::default();
+fn merged<'a>(states: impl IntoIterator<Item = &'a SessionTrafficByProcess>) -> SessionTrafficByProcess {
+    let mut all = SessionTrafficByProcess::default();
     for state in states {
         let least = all.sum().highest(state.sum());
-        assert!(all.merge(&Tally::decode(&state.encode()).expect("just encoded")));
+        assert!(all.merge(&SessionTrafficByProcess::decode(&state.encode()).expect("just encoded")));
         assert_eq!(all.sum().highest(least), all.sum(), "a merge loses nothing");
     }
     all
@@ -125,7 +129,7 @@ fn compaction_and_restarts_never_double_count_and_stay_bounded() {
 }
 
 /// The files of node 1 if it has this tally.
-fn files_of(tally: &Tally) -> CounterFiles {
+fn files_of(tally: &SessionTrafficByProcess) -> CounterFileContents {
     let reports = CounterStore::default();
     reports.begin(identity(1, 1000));
     let session = crate::peers::proto::SessionTally {
@@ -133,11 +137,11 @@ fn files_of(tally: &Tally) -> CounterFiles {
         tally: tally.encode(),
     };
     assert_eq!(reports.merge(&[session]), 0);
-    CounterFiles::of(&reports, [(ID, bytes(0))].into_iter())
+    CounterFileContents::of(&reports, [(ID, bytes(0))].into_iter())
 }
 
 #[test]
-fn files_keep_all_parts_and_stay_readable_by_the_previous_release() {
+fn counter_files_keep_per_node_totals_and_are_backward_compatible() {
     for seed in 0..SEEDS {
         let (states, _) = history(&mut StdRng::seed_from_u64(seed), u64::MAX, true);
         let tally = states.last().expect("never empty");
@@ -150,7 +154,7 @@ fn files_keep_all_parts_and_stay_readable_by_the_previous_release() {
             .skip(1)
             .filter_map(|line| counter_files::read_totals(&mut line.split(' ').skip(2)));
         let own = counter_files::parse(&files.text).expect("intact")[ID];
-        assert_eq!(others.fold(own, Totals::plus), tally.sum(), "seed {seed}");
+        assert_eq!(others.fold(own, TrafficTotals::plus), tally.sum(), "seed {seed}");
     }
 }
 
@@ -169,27 +173,27 @@ fn truncated_file_restores_exactly_its_complete_lines() {
     }
 }
 
-struct Member {
+struct TestMember {
     node: NodeId,
     exchange: CounterExchange,
-    reported: Sums,
+    reported: TotalsBySession,
 }
 
-impl Member {
+impl TestMember {
     fn start(node: u64, number: u64) -> Self {
         let exchange = CounterExchange::default();
         exchange.reports.begin(identity(node, number));
         Self {
             node: NodeId::new(node),
             exchange,
-            reported: Sums::default(),
+            reported: TotalsBySession::default(),
         }
     }
 
-    fn peers(&self, connected: &[&Self]) -> Vec<Peer> {
+    fn peers(&self, connected: &[&Self]) -> Vec<CounterExchangePeer> {
         let peer = |node| {
             let is_heard = connected.iter().any(|other| other.node == node);
-            Peer {
+            CounterExchangePeer {
                 node,
                 is_connected: is_heard,
                 is_heard,
@@ -205,13 +209,13 @@ impl Member {
             .collect()
     }
 
-    fn report(&mut self, second: u64, counted: u64, connected: &[&Self]) -> Vec<Scope> {
+    fn report(&mut self, second: u64, counted: u64, connected: &[&Self]) -> Vec<ReportScope> {
         let (now, peers) = (Duration::from_secs(second), self.peers(connected));
         self.exchange
             .freshness
             .set_members(now, &peers, Duration::from_secs(600));
         let plan = self.exchange.plan(now, &peers);
-        let sums = CounterFiles::of(&self.exchange.reports, [(ID, bytes(counted))].into_iter()).sums;
+        let sums = CounterFileContents::of(&self.exchange.reports, [(ID, bytes(counted))].into_iter()).sums;
         for ((_, scope), other) in plan.recipients.iter().zip(connected) {
             for message in self.exchange.report(&plan, *scope, &sums, &self.reported) {
                 other
@@ -241,7 +245,7 @@ impl Member {
         self.exchange.finish(query)
     }
 
-    fn sum(&self) -> Totals {
+    fn sum(&self) -> TrafficTotals {
         self.exchange.reports.tally(ID).sum()
     }
 
@@ -252,9 +256,9 @@ impl Member {
 
 #[test]
 fn counters_are_relayed_only_while_two_members_are_disconnected() {
-    let [mut one, mut two, mut three] = [1, 2, 3].map(|node| Member::start(node, 1));
-    assert_eq!(three.report(1, 0, &[&one, &two]), [Scope::All; 2]);
-    for (second, scope) in [(5, Scope::All), (10, Scope::Changed)] {
+    let [mut one, mut two, mut three] = [1, 2, 3].map(|node| TestMember::start(node, 1));
+    assert_eq!(three.report(1, 0, &[&one, &two]), [ReportScope::All; 2]);
+    for (second, scope) in [(5, ReportScope::All), (10, ReportScope::Changed)] {
         one.report(second, second, &[&three]);
         two.report(second, 0, &[&three]);
         assert_eq!(three.report(second + 1, 0, &[&one, &two]), [scope; 2]);
@@ -263,18 +267,18 @@ fn counters_are_relayed_only_while_two_members_are_disconnected() {
     }
     one.report(15, 15, &[&two, &three]);
     two.report(15, 0, &[&one, &three]);
-    assert_eq!(three.report(16, 0, &[&one, &two]), [Scope::Own; 2]);
+    assert_eq!(three.report(16, 0, &[&one, &two]), [ReportScope::Own; 2]);
     assert!(three.exchange.take_settled());
 }
 
 #[test]
-fn a_query_needs_a_majority_and_returns_what_the_former_owner_has_billed() {
-    let [one, two, three] = [1, 2, 3].map(|node| Member::start(node, 1));
+fn counter_query_needs_a_majority_and_returns_already_billed_totals() {
+    let [one, two, three] = [1, 2, 3].map(|node| TestMember::start(node, 1));
     one.exchange.reports.count(ID, bytes(70));
     one.exchange.reports.bill(ID, bytes(50));
-    let starting = Member {
+    let starting = TestMember {
         exchange: CounterExchange::default(),
-        ..Member::start(3, 1)
+        ..TestMember::start(3, 1)
     };
     assert!(!one.query(&[]) && !one.query(&[&starting]));
     assert!(one.query(&[&three]) && two.query(&[&three]));
@@ -283,7 +287,7 @@ fn a_query_needs_a_majority_and_returns_what_the_former_owner_has_billed() {
         (bytes(50), bytes(70))
     );
 
-    let with_new_disk = Member::start(1, 2);
+    let with_new_disk = TestMember::start(1, 2);
     with_new_disk.exchange.reports.count(ID, bytes(100));
     assert!(with_new_disk.query(&[&two]));
     assert_eq!([with_new_disk.sum(), two.sum()], [bytes(170); 2]);
@@ -291,8 +295,8 @@ fn a_query_needs_a_majority_and_returns_what_the_former_owner_has_billed() {
 
 #[test]
 fn missing_report_is_awaited_until_the_member_exits_or_times_out() {
-    let mut one = Member::start(1, 1);
-    let hear = |one: &Member, second, node, report: &[u8]| {
+    let mut one = TestMember::start(1, 1);
+    let hear = |one: &TestMember, second, node, report: &[u8]| {
         one.exchange
             .handle_totals(Duration::from_secs(second), NodeId::new(node), report)
     };
@@ -320,7 +324,7 @@ fn missing_report_is_awaited_until_the_member_exits_or_times_out() {
 
 #[test]
 fn damaged_messages_cause_no_panic_and_leave_readable_files() {
-    let (one, rng) = (Member::start(1, 1), &mut StdRng::seed_from_u64(1));
+    let (one, rng) = (TestMember::start(1, 1), &mut StdRng::seed_from_u64(1));
     assert!(
         one.exchange
             .reports
@@ -328,10 +332,10 @@ fn damaged_messages_cause_no_panic_and_leave_readable_files() {
     );
     let (_, messages) = one.exchange.query(Vec::new(), [ID].into_iter());
     for _ in 0..2000 {
-        let (two, mut message) = (Member::start(2, 1), messages[0].clone());
+        let (two, mut message) = (TestMember::start(2, 1), messages[0].clone());
         message[rng.random_range(0..messages[0].len())] = rng.random();
         two.exchange.handle_message(Duration::ZERO, one.node, &message);
-        let files = CounterFiles::of(&two.exchange.reports, [(ID, bytes(1))].into_iter());
+        let files = CounterFileContents::of(&two.exchange.reports, [(ID, bytes(1))].into_iter());
         assert!(CounterStore::default().restore(&files.others), "{}", files.others);
     }
 }

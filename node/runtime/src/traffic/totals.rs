@@ -5,7 +5,7 @@ use prost::encoding::{decode_varint, encode_varint};
 
 /// Octets and packets of one session since it began, over all processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Totals {
+pub struct TrafficTotals {
     /// Packets from the subscriber.
     pub rx_packets: u64,
     /// Bytes of IP packets from the subscriber.
@@ -18,8 +18,8 @@ pub struct Totals {
     pub drops: u64,
 }
 
-impl From<Totals> for Traffic {
-    fn from(totals: Totals) -> Self {
+impl From<TrafficTotals> for Traffic {
+    fn from(totals: TrafficTotals) -> Self {
         Self {
             input_octets: totals.rx_octets,
             output_octets: totals.tx_octets,
@@ -29,7 +29,7 @@ impl From<Totals> for Traffic {
     }
 }
 
-impl Totals {
+impl TrafficTotals {
     /// The sum, field by field.
     pub fn plus(self, other: Self) -> Self {
         self.zip_with(other, u64::saturating_add)

@@ -1,7 +1,8 @@
 //! Diagnoses the problems of a session that is online or connecting. This module does no I/O.
 
 use holdfast_management::api::{
-    Diagnosis, DropCount, LineLimit, ReportedKind, SessionAggregate, SessionInfo, TunnelIpsec, Unserved,
+    Diagnosis, DropCount, LineLimit, ReportedSessionKind, SessionAggregate, SessionInfo, TunnelIpsec,
+    Unserved,
 };
 
 use super::drops::{self, ACCOUNT, AT_RATE_LIMIT, CARRIER, PROVIDER, RATE_LIMIT};
@@ -17,7 +18,7 @@ const RADIUS_RULES: &str = "nas-filter-rule";
 
 /// One result of the diagnosis, for support staff.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub struct DiagnosisFinding {
     /// The observation, as a full sentence.
     pub text: String,
     /// The location of the fault. Empty if the finding is not a fault.
@@ -26,7 +27,7 @@ pub struct Finding {
     pub remedy: String,
 }
 
-impl Finding {
+impl DiagnosisFinding {
     pub fn fault(text: String, fault: &str, remedy: &str) -> Self {
         Self {
             text,
@@ -42,7 +43,7 @@ impl Finding {
 }
 
 /// Returns the findings for the session of an Ethernet pseudowire.
-pub fn check_pseudowire(session: &SessionInfo) -> Vec<Finding> {
+pub fn check_pseudowire(session: &SessionInfo) -> Vec<DiagnosisFinding> {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let mut findings = check_tunnels(session, &diagnosis);
     findings.extend(at_rate_limit(session, &diagnosis));
@@ -52,14 +53,14 @@ pub fn check_pseudowire(session: &SessionInfo) -> Vec<Finding> {
 }
 
 /// Returns the findings for an online session, the most serious first.
-pub fn check_session(session: &SessionInfo) -> Vec<Finding> {
+pub fn check_session(session: &SessionInfo) -> Vec<DiagnosisFinding> {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let mut findings = check_tunnels(session, &diagnosis);
     findings.extend(check_filters(session, &diagnosis));
     findings.extend(at_rate_limit(session, &diagnosis));
     findings.extend(diagnosis.dropped.iter().map(dropped));
     findings.extend(match diagnosis.is_ipcp_down {
-        true => Some(Finding::fault(
+        true => Some(DiagnosisFinding::fault(
             "IPCP is not open, so the subscriber has IPv6 only and does not use the IPv4 address.".to_owned(),
             drops::ROUTER,
             "Check that IPv4 is enabled on the CPE; \"holdfast trace\" shows the negotiation.",
@@ -69,26 +70,26 @@ pub fn check_session(session: &SessionInfo) -> Vec<Finding> {
     if let (Some(1..), Some(0)) = (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) {
         let text = "Packets are sent to the subscriber, but none come back. If the line is down, the \
             session ends when its LCP echoes time out.";
-        findings.push(Finding::caveat(text.to_owned()));
+        findings.push(DiagnosisFinding::caveat(text.to_owned()));
     }
     match session.kind() {
-        ReportedKind::Terminated | ReportedKind::Site => {}
-        ReportedKind::Switched => findings.push(Finding::caveat(format!(
+        ReportedSessionKind::Terminated | ReportedSessionKind::Site => {}
+        ReportedSessionKind::Switched => findings.push(DiagnosisFinding::caveat(format!(
             "The session is switched to another LNS: {}. Only that LNS knows its address, account, filters and DNS servers.",
             session.onward
         ))),
     }
     match &session.diagnosis {
         Some(diagnosis) => findings.extend(missing_nodes(diagnosis)),
-        None => findings.push(Finding::caveat(
+        None => findings.push(DiagnosisFinding::caveat(
             "The node runs an older version that cannot diagnose sessions.".to_owned(),
         )),
     }
     findings
 }
 
-fn unserved(Unserved { node, undecodable }: &Unserved) -> Finding {
-    Finding::fault(
+fn unserved(Unserved { node, undecodable }: &Unserved) -> DiagnosisFinding {
+    DiagnosisFinding::fault(
         format!("Node {node} does not serve the session, because it cannot decode the stored {undecodable}."),
         PROVIDER,
         "Upgrade that node if another member runs a newer release. Otherwise disconnect the session.",
@@ -97,12 +98,12 @@ fn unserved(Unserved { node, undecodable }: &Unserved) -> Finding {
 
 /// Reports nodes that do not serve the session, and peers that lack their IPsec SA or do not acknowledge
 /// control messages.
-pub fn check_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
+pub fn check_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisFinding> {
     let first = match session.kind() {
-        ReportedKind::Terminated | ReportedKind::Switched => {
+        ReportedSessionKind::Terminated | ReportedSessionKind::Switched => {
             (format!("LAC {} ({})", session.lac, session.lac_address), CARRIER)
         }
-        ReportedKind::Site => (
+        ReportedSessionKind::Site => (
             format!("The remote site ({})", session.lac_address),
             "the remote site",
         ),
@@ -125,7 +126,7 @@ pub fn check_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Findin
         let text = format!(
             "{peer} is not answering: its tunnel has {messages} and will be closed if this continues."
         );
-        Finding::fault(
+        DiagnosisFinding::fault(
             text,
             fault,
             "Check that this peer's address is reachable from the LNS, and contact the peer's operator.",
@@ -135,7 +136,7 @@ pub fn check_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Findin
     findings
 }
 
-fn without_ipsec(peer: &str, ipsec: &TunnelIpsec) -> Option<Finding> {
+fn without_ipsec(peer: &str, ipsec: &TunnelIpsec) -> Option<DiagnosisFinding> {
     let (state, remedy) = match ipsec.mode.as_str() {
         _ if !ipsec.is_missing => return None,
         "required" => (
@@ -153,20 +154,24 @@ fn without_ipsec(peer: &str, ipsec: &TunnelIpsec) -> Option<Finding> {
         ),
     };
     let text = format!("{peer} {state}, so Holdfast sends it nothing.");
-    Some(Finding::fault(text, "IPsec", remedy))
+    Some(DiagnosisFinding::fault(text, "IPsec", remedy))
 }
 
-pub fn missing_nodes(diagnosis: &Diagnosis) -> impl Iterator<Item = Finding> {
+pub fn missing_nodes(diagnosis: &Diagnosis) -> impl Iterator<Item = DiagnosisFinding> {
     let text = |node| {
         format!(
             "Node {node} did not answer (it is down, busy or runs an older version), so its data is missing \
              from this report."
         )
     };
-    diagnosis.missing_nodes.iter().map(text).map(Finding::caveat)
+    diagnosis
+        .missing_nodes
+        .iter()
+        .map(text)
+        .map(DiagnosisFinding::caveat)
 }
 
-fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
+fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisFinding> {
     let policy = match session.policy.as_str() {
         "" => String::new(),
         policy => format!(" because of the policy {policy}"),
@@ -176,7 +181,7 @@ fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
             "All traffic is blocked: the configuration has no filter {}.",
             diagnosis.unknown_filter
         );
-        return vec![Finding::fault(
+        return vec![DiagnosisFinding::fault(
             text,
             PROVIDER,
             "Add the [[filter]] section and reload the configuration.",
@@ -188,7 +193,7 @@ fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
             name => format!("the filter {name}"),
         };
         let text = format!("The session is in a walled garden{policy}: {filter} {does}.");
-        Finding::fault(
+        DiagnosisFinding::fault(
             text,
             ACCOUNT,
             "If the subscriber should have full access, check the account for a block or an unpaid bill.",
@@ -202,12 +207,12 @@ fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
         .denying_by_default
         .iter()
         .map(|name| garden(name, "denies everything that it does not permit"));
-    let mut findings: Vec<Finding> = portals.chain(closed).collect();
+    let mut findings: Vec<DiagnosisFinding> = portals.chain(closed).collect();
     let rules = Some(session.filter_rules.len() as u64).filter(|rules| *rules > 0);
     let rules = rules.map(|rules| format!("{} from RADIUS", human::count(rules, "rule")));
     let all: Vec<String> = session.filters.iter().cloned().chain(rules).collect();
     if all.len() > findings.len() {
-        findings.push(Finding::caveat(format!(
+        findings.push(DiagnosisFinding::caveat(format!(
             "Filters apply{policy}: {}.",
             all.join(", ")
         )));
@@ -215,7 +220,7 @@ fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
     findings
 }
 
-fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
+fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisFinding> {
     let has_drops = |reason: &str| {
         diagnosis
             .dropped
@@ -255,7 +260,7 @@ fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
             None => {}
         }
         if line.as_ref().is_some_and(|line| line.speed_bits_per_second == 0) {
-            findings.push(Finding::caveat(format!(
+            findings.push(DiagnosisFinding::caveat(format!(
                 "The LAC has not reported the line's {direction} speed, so the rate limit cannot follow it."
             )));
         }
@@ -263,30 +268,30 @@ fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Finding> {
     findings
 }
 
-fn aggregate_full(direction: &str, name: &str, share: u64, is_held: bool) -> Finding {
+fn aggregate_full(direction: &str, name: &str, share: u64, is_held: bool) -> DiagnosisFinding {
     let (full, share) = (
         format!("The aggregate {name} is full {direction}"),
         bit_rate(share),
     );
     match is_held {
-        true => Finding::fault(
+        true => DiagnosisFinding::fault(
             format!("{full}, and limits the session to {share}."),
             "the aggregate rate",
             "Raise the rate of the [[aggregate]], or the weight of the session's policy.",
         ),
-        false => Finding::caveat(format!(
+        false => DiagnosisFinding::caveat(format!(
             "{full}. The session is using less than its share of {share}."
         )),
     }
 }
 
-fn limit_reached(direction: &str, limit: u64, line: Option<&LineLimit>) -> Finding {
+fn limit_reached(direction: &str, limit: u64, line: Option<&LineLimit>) -> DiagnosisFinding {
     let text = format!(
         "The session has reached its {direction} rate limit of {}",
         bit_rate(limit)
     );
     match line.filter(|line| line.speed_bits_per_second > 0 && line.fixed_bits_per_second != limit) {
-        Some(line) => Finding::fault(
+        Some(line) => DiagnosisFinding::fault(
             format!(
                 "{text}, which is {} % of the line's speed of {}, less the overhead.",
                 line.percent,
@@ -295,7 +300,7 @@ fn limit_reached(direction: &str, limit: u64, line: Option<&LineLimit>) -> Findi
             "the speed of the access line",
             "Check what is using the bandwidth. If the line should be faster, ask the carrier about its sync rate.",
         ),
-        None => Finding::fault(text + ".", RATE_LIMIT, AT_RATE_LIMIT),
+        None => DiagnosisFinding::fault(text + ".", RATE_LIMIT, AT_RATE_LIMIT),
     }
 }
 
@@ -305,28 +310,28 @@ fn is_current(count: &DropCount) -> bool {
         .is_some_and(|seconds| seconds <= RECENT_DROPS_S)
 }
 
-fn dropped(count: &DropCount) -> Finding {
+fn dropped(count: &DropCount) -> DiagnosisFinding {
     let (text, meaning) = (
         format!("{}.", drops::text(count)),
         drops::explain(drops::reason(count)),
     );
     match is_current(count) {
-        true => Finding::fault(text, meaning.fault, meaning.remedy),
-        false => Finding::caveat(text),
+        true => DiagnosisFinding::fault(text, meaning.fault, meaning.remedy),
+        false => DiagnosisFinding::caveat(text),
     }
 }
 
 /// Reports a subscriber that got no DNS server. Sites have their own DNS servers, and switched sessions get
 /// them from the next LNS, so both are exempt.
-fn without_dns(session: &SessionInfo) -> Option<Finding> {
+fn without_dns(session: &SessionInfo) -> Option<DiagnosisFinding> {
     let expects_dns = match session.kind() {
-        ReportedKind::Terminated => session.diagnosis.is_some(),
-        ReportedKind::Switched | ReportedKind::Site => false,
+        ReportedSessionKind::Terminated => session.diagnosis.is_some(),
+        ReportedSessionKind::Switched | ReportedSessionKind::Site => false,
     };
     (expects_dns && session.dns_servers.is_empty()).then(|| {
         let text = "The subscriber was given no DNS server, so names resolve only if one is configured in \
             the CPE.";
-        Finding::fault(
+        DiagnosisFinding::fault(
             text.to_owned(),
             PROVIDER,
             "Set [ppp] dns or send DNS servers from RADIUS, then let the subscriber reconnect.",

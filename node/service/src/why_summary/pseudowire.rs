@@ -3,12 +3,12 @@
 use holdfast_management::api::{EthernetInfo, WhyReport};
 
 use super::drops::PEER;
-use super::findings::{self, Finding};
-use super::{Clock, Story, node_problems, quoted};
+use super::findings::{self, DiagnosisFinding};
+use super::{LocalTimeFormatter, Story, node_problems, quoted};
 
-pub fn summarize(wire: &EthernetInfo, report: &WhyReport, clock: Clock) -> Story {
+pub fn summarize(wire: &EthernetInfo, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     let name = quoted(&wire.name);
-    let mut findings: Vec<Finding> = node_problems(report).collect();
+    let mut findings: Vec<DiagnosisFinding> = node_problems(report).collect();
     if !wire.is_up() {
         let place = if wire.reason.contains(&wire.trunk) {
             "the trunk"
@@ -27,7 +27,7 @@ pub fn summarize(wire: &EthernetInfo, report: &WhyReport, clock: Clock) -> Story
     if wire.rx_frames == 0 {
         let remedy =
             "Check that the peer sends, and that both ends have the same Session IDs, cookies and sublayer.";
-        findings.push(Finding::fault(
+        findings.push(DiagnosisFinding::fault(
             "No frame has arrived from the peer.".to_owned(),
             PEER,
             remedy,
@@ -35,7 +35,7 @@ pub fn summarize(wire: &EthernetInfo, report: &WhyReport, clock: Clock) -> Story
     }
     if wire.tx_frames == 0 {
         let remedy = "Check that the switch carries this VLAN to every node.";
-        findings.push(Finding::fault(
+        findings.push(DiagnosisFinding::fault(
             "No frame has arrived from the trunk.".to_owned(),
             "the trunk",
             remedy,

@@ -2,15 +2,15 @@
 
 use holdfast_management::api::{EchoQuirk, LineQuality, Measurement, Trouble};
 
-use super::Clock;
+use super::LocalTimeFormatter;
 use super::drops::CARRIER;
-use super::findings::Finding;
+use super::findings::DiagnosisFinding;
 use crate::human;
 
 const LINE: &str = "the line, or the subscriber's router";
 
 /// Reports the periods of loss and of high latency. A period that has ended is not a fault.
-pub fn findings(line: &LineQuality, clock: Clock) -> Vec<Finding> {
+pub fn findings(line: &LineQuality, clock: LocalTimeFormatter) -> Vec<DiagnosisFinding> {
     let loss = line.loss.iter().map(|trouble| {
         let loss = human::percent(trouble.measured.loss_percent().unwrap_or_default());
         let others = match (trouble.is_shared, trouble.other_lossy_lines, trouble.other_lines) {
@@ -40,7 +40,7 @@ pub fn findings(line: &LineQuality, clock: Clock) -> Vec<Finding> {
             trouble,
         )
     });
-    let mut findings: Vec<Finding> = loss.chain(delay).collect();
+    let mut findings: Vec<DiagnosisFinding> = loss.chain(delay).collect();
     findings.sort_by_key(|finding| finding.fault.is_empty());
     findings
 }
@@ -71,7 +71,7 @@ pub fn recent(recent: &Measurement) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join(", "))
 }
 
-fn period(trouble: &Trouble, clock: Clock) -> String {
+fn period(trouble: &Trouble, clock: LocalTimeFormatter) -> String {
     let from = clock.at(trouble.measured.from_unix_s);
     match trouble.until_unix_s {
         None => format!("since {from}"),
@@ -79,7 +79,7 @@ fn period(trouble: &Trouble, clock: Clock) -> String {
     }
 }
 
-fn finding(mut text: String, trouble: &Trouble) -> Finding {
+fn finding(mut text: String, trouble: &Trouble) -> DiagnosisFinding {
     let [down, up] = trouble.measured.rates();
     if !trouble.is_shared && down + up > 0 {
         text += &format!(
@@ -89,13 +89,13 @@ fn finding(mut text: String, trouble: &Trouble) -> Finding {
         );
     }
     match (trouble.until_unix_s, trouble.is_shared) {
-        (Some(_), _) => Finding::caveat(text),
-        (None, true) => Finding::fault(
+        (Some(_), _) => DiagnosisFinding::caveat(text),
+        (None, true) => DiagnosisFinding::fault(
             text,
             CARRIER,
             "Check the link to this LAC for congestion; \"holdfast lacs\" compares the LACs.",
         ),
-        (None, false) => Finding::fault(
+        (None, false) => DiagnosisFinding::fault(
             text,
             LINE,
             "If the line is full, check what is using it. Otherwise restart the CPE, and then report a line fault.",
@@ -108,8 +108,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shared_loss_blames_the_carrier_and_past_loss_is_not_a_fault() {
-        let clock = Clock {
+    fn loss_of_many_subscribers_blames_the_carrier_and_past_loss_is_no_fault() {
+        let clock = LocalTimeFormatter {
             now_unix_s: 72_000,
             offset: time::UtcOffset::UTC,
         };

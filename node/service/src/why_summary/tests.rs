@@ -33,7 +33,7 @@ fn summary_of_report(change: impl FnOnce(&mut WhyReport)) -> Story {
     summarize(
         "ada",
         &report,
-        Clock {
+        LocalTimeFormatter {
             now_unix_s: NOW,
             offset: UtcOffset::UTC,
         },
@@ -113,7 +113,7 @@ fn only_a_healthy_session_is_reported_as_fault_free() {
 }
 
 #[test]
-fn lowest_of_rate_limit_and_aggregate_shares_is_blamed() {
+fn lowest_of_session_and_aggregate_limits_is_reported_as_bottleneck() {
     let story = |limit, is_shaped| {
         summary_of_session(|session, found| {
             let aggregate = |(name, share): (&str, _)| holdfast_management::api::SessionAggregate {
@@ -297,7 +297,7 @@ fn powered_off_cpe_is_inferred_from_the_lack_of_calls() {
 }
 
 #[test]
-fn an_outage_of_a_lac_is_not_blamed_on_one_line() {
+fn lac_outage_is_not_blamed_on_the_subscribers_line() {
     let story = summary_of_report(|report| {
         report.past = vec![call(5, "line", "the carrier lost the line")];
         report.together = 212;
@@ -313,7 +313,7 @@ fn an_outage_of_a_lac_is_not_blamed_on_one_line() {
 
 #[test]
 fn times_on_another_day_include_the_date() {
-    let clock = Clock {
+    let clock = LocalTimeFormatter {
         now_unix_s: NOW,
         offset: UtcOffset::from_hms(2, 0, 0).expect("an offset"),
     };

@@ -8,7 +8,7 @@ use holdfast_protocol::v3::{Offer, Transport};
 use super::{CliError, parse_name};
 
 #[derive(Debug, Args)]
-pub(super) struct V3Args {
+pub(super) struct L2tpv3Args {
     /// L2TP version: 2, 3, or 2,3 to let the LNS choose
     #[arg(long, value_name = "LIST", value_delimiter = ',', default_value = "2", value_parser = clap::value_parser!(u8).range(2..=3))]
     versions: Vec<u8>,
@@ -49,7 +49,7 @@ fn parse_cookie(text: &str) -> Result<CookieLength, &'static str> {
         .ok_or("must be 0, 4 or 8")
 }
 
-impl V3Args {
+impl L2tpv3Args {
     /// Validates the arguments and returns the L2TPv3 settings, or `None` if the call uses only L2TPv2.
     pub(super) fn into_dial_settings(
         self,

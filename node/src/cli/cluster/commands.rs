@@ -5,15 +5,15 @@ use holdfast_management::api::{ClusterOperation, ClusterStatus, NodeStatus, Repl
 use holdfast_service::human;
 use time::OffsetDateTime;
 
-use crate::cli::output::list::{Format, List};
+use crate::cli::output::list::{ListFormat, ListPrinter};
 use crate::cli::output::text_table::Align::{Left, Right};
 use crate::cli::output::text_table::TextTable;
-use crate::cli::output::{self, Output};
+use crate::cli::output::{self, BufferedStdout};
 use crate::cli::query::{request_reply, unexpected_reply};
 use crate::cli::{CliError, NodeArgs};
 
 /// Prints the cluster status. The CSV format contains only the members.
-pub fn status(node: &NodeArgs, format: Format) -> Result<(), CliError> {
+pub fn status(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     let show = ClusterOperation::Show;
     if !format.csv {
         return send_command(node, show, format.json);
@@ -21,7 +21,7 @@ pub fn status(node: &NodeArgs, format: Format) -> Result<(), CliError> {
     let Reply::Cluster(status) = request_reply(node, Request::Cluster { order: show })? else {
         return Err(unexpected_reply());
     };
-    List::new(format, "member", columns(), row).all(&status.nodes)
+    ListPrinter::new(format, "member", columns(), row).all(&status.nodes)
 }
 
 /// Sends a cluster command, and prints the resulting cluster status.
@@ -37,7 +37,7 @@ pub fn send_request(node: &NodeArgs, request: Request, json: bool) -> Result<(),
     if json {
         return output::print_json(&status);
     }
-    let mut output = Output::new();
+    let mut output = BufferedStdout::new();
     print_header(&status, &mut output)?;
     let mut table = columns();
     for node in &status.nodes {
@@ -69,7 +69,7 @@ fn columns() -> TextTable<12> {
     ])
 }
 
-fn print_header(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {
+fn print_header(status: &ClusterStatus, output: &mut BufferedStdout) -> Result<(), CliError> {
     let leader = match status.leader {
         NodeId::NONE => {
             "NO LEADER: existing sessions stay up, but nothing can be set up, closed or acknowledged"

@@ -3,9 +3,9 @@
 use holdfast_io::clock;
 use holdfast_management::api::{ClientError, ErrorCode, PendingFinalization, Reply, Request};
 use holdfast_service::finalization;
-use holdfast_service::why_summary::Clock;
+use holdfast_service::why_summary::LocalTimeFormatter;
 
-use crate::cli::output::{self, Output};
+use crate::cli::output::{self, BufferedStdout};
 use crate::cli::query::{request_reply, unexpected_reply};
 use crate::cli::{CliError, NodeArgs};
 
@@ -40,10 +40,13 @@ pub fn finalize(node: &NodeArgs, json: bool) -> Result<(), CliError> {
 }
 
 /// Prints the state of a pending finalization, or nothing if the upgrade is finalized.
-pub fn print_pending(pending: Option<&PendingFinalization>, output: &mut Output) -> Result<(), CliError> {
+pub fn print_pending(
+    pending: Option<&PendingFinalization>,
+    output: &mut BufferedStdout,
+) -> Result<(), CliError> {
     let Some(pending) = pending else { return Ok(()) };
     let mut label = "upgrade";
-    for line in finalization::lines(pending, Clock::local(clock::unix().as_secs())) {
+    for line in finalization::lines(pending, LocalTimeFormatter::local(clock::unix().as_secs())) {
         output.line(format_args!("{:<11}{line}", std::mem::take(&mut label)))?;
     }
     Ok(())

@@ -14,7 +14,7 @@ use holdfast_cluster::replica::{Others, Repair, RepairError, Survivor};
 use holdfast_config::Config;
 use holdfast_io::process::host;
 use holdfast_management::api::TableFailure;
-use holdfast_operator::recovery::member_check::{self, Addresses, OnDnsFailure};
+use holdfast_operator::recovery::member_check::{self, DnsFailurePolicy, MemberAddresses};
 use holdfast_operator::recovery::{self, hold_down};
 use holdfast_protocol::TunnelId;
 use holdfast_service::human;
@@ -50,7 +50,7 @@ struct RecoveryPlan {
     /// The other members, which the recovery removes.
     lost: Vec<NodeId>,
     /// The members in `lost` that appear to be running, with their addresses.
-    answering: Addresses,
+    answering: MemberAddresses,
     /// Whether the running members prevent the recovery.
     others: Others,
     /// The members that only forward, because their session table has stopped. They are not in `answering`.
@@ -69,7 +69,7 @@ pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
     let folder = config.node.data_dir.clone();
     let repair = Repair::new(args.before, args.drop_tunnel.clone());
     let survivor = read(&config, &repair);
-    if let Err(ReadError::Repair(RepairError::Panic(panic))) = survivor {
+    if let Err(RaftLogReadError::Repair(RepairError::Panic(panic))) = survivor {
         let report = TableFailure::from(panic);
         return Err(failure(
             &folder,
@@ -118,7 +118,7 @@ fn parse_tunnel(text: &str) -> Result<TunnelId, &'static str> {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum ReadError {
+enum RaftLogReadError {
     #[error("the data directory does not exist")]
     Missing,
     #[error("cannot switch to the user that owns it: {0}; run this command as that user")]
@@ -127,10 +127,10 @@ enum ReadError {
     Repair(#[from] RepairError),
 }
 
-fn read(config: &Config, repair: &Repair) -> Result<Survivor<DiskLog>, ReadError> {
+fn read(config: &Config, repair: &Repair) -> Result<Survivor<DiskLog>, RaftLogReadError> {
     let folder = &config.node.data_dir;
     if !folder.is_dir() {
-        return Err(ReadError::Missing);
+        return Err(RaftLogReadError::Missing);
     }
     host::set_private_umask();
     // Switch to the daemon's user, because the daemon could not open files that root has created.
@@ -156,7 +156,7 @@ fn plan(config: &Config, survivor: &Survivor<DiskLog>, repair: Repair) -> Result
     let lost: Vec<NodeId> = all.into_iter().filter(|member| *member != node).collect();
     let addresses = member_check::addresses(config, &lost)?;
     check_dns_works(config, &addresses)?;
-    let mut answering = member_check::reachable_members(&addresses, OnDnsFailure::MayRun);
+    let mut answering = member_check::reachable_members(&addresses, DnsFailurePolicy::MayRun);
     let frozen = match repair.is_empty() || answering.is_empty() {
         true => BTreeSet::new(),
         false => member_check::frozen_members(config, &answering)?,
@@ -181,7 +181,7 @@ fn plan(config: &Config, survivor: &Survivor<DiskLog>, repair: Repair) -> Result
 
 /// Fails if this node's own DNS name does not resolve. In that case, a failed lookup of another member does
 /// not show that the member is down.
-fn check_dns_works(config: &Config, others: &Addresses) -> Result<(), String> {
+fn check_dns_works(config: &Config, others: &MemberAddresses) -> Result<(), String> {
     let has_names = others.values().any(|address| address.ip().is_none());
     let own = config.members.iter().find(|member| member.id == config.node.id);
     match own.filter(|_| has_names) {

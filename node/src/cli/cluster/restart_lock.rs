@@ -21,14 +21,14 @@ const HOST_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The argument that limits the wait for the restart lock.
 #[derive(Clone, Copy, Debug, Default, Args)]
-pub struct WaitTimeoutArgs {
+pub struct LockTimeoutArgs {
     /// Stop waiting for the other members after this time, such as 2m [default: no timeout]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     patience: Option<Duration>,
 }
 
 /// Blocks until the node may stop. The node keeps serving in the meantime.
-pub fn wait(node: &NodeArgs, WaitTimeoutArgs { patience }: WaitTimeoutArgs) -> Result<(), CliError> {
+pub fn wait(node: &NodeArgs, LockTimeoutArgs { patience }: LockTimeoutArgs) -> Result<(), CliError> {
     let begun = Instant::now();
     let mut said = String::new();
     // The first reply can take seconds if a leader is being elected or does not respond.

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The arguments of `holdfast cluster lost`.
 #[derive(Debug, Args)]
-pub struct LostArgs {
+pub struct LostNodesArgs {
     /// Name of the StatefulSet
     name: String,
     /// Kubernetes nodes that are permanently lost, including their disks
@@ -31,16 +31,16 @@ pub struct LostArgs {
 }
 
 /// Deletes the pods on the lost Kubernetes nodes, and the claims to local volumes of those nodes.
-pub fn lost(args: &LostArgs) -> Result<(), CliError> {
+pub fn lost(args: &LostNodesArgs) -> Result<(), CliError> {
     run_in_pod(async |api| delete_stranded_resources(args, api).await)
 }
 
 async fn delete_stranded_resources(
-    LostArgs { name, nodes }: &LostArgs,
+    LostNodesArgs { name, nodes }: &LostNodesArgs,
     api: &KubernetesClient,
 ) -> Result<String, String> {
-    let members: Vec<MemberResources> = (0..MEMBERS_MAX)
-        .map(|number| MemberResources::new(api, name, number))
+    let members: Vec<MemberResourcePaths> = (0..MEMBERS_MAX)
+        .map(|number| MemberResourcePaths::new(api, name, number))
         .collect();
     for node in nodes {
         if !stranded_resources(api, &members, node).await?.is_empty() {
@@ -79,7 +79,7 @@ async fn delete_stranded_resources(
 /// only after a promotion.
 async fn has_ready_survivor(
     api: &KubernetesClient,
-    members: &[MemberResources],
+    members: &[MemberResourcePaths],
     lost: &[String],
 ) -> Result<bool, String> {
     for member in members.iter().filter(|member| !lost.contains(&member.pod)) {
@@ -92,7 +92,7 @@ async fn has_ready_survivor(
 
 async fn stranded_resources(
     api: &KubernetesClient,
-    members: &[MemberResources],
+    members: &[MemberResourcePaths],
     node: &str,
 ) -> Result<Vec<String>, String> {
     let mut left = Vec::new();
@@ -103,12 +103,12 @@ async fn stranded_resources(
 }
 
 /// The API paths of one member's pod and volume claim.
-struct MemberResources {
+struct MemberResourcePaths {
     pod: String,
     claim: String,
 }
 
-impl MemberResources {
+impl MemberResourcePaths {
     fn new(api: &KubernetesClient, name: &str, number: usize) -> Self {
         Self {
             pod: api.namespaced_path(&format!("pods/{name}-{number}")),

@@ -1,9 +1,9 @@
 //! Draws the loss, latency and throughput of a subscriber line or a LAC as a graph in the terminal.
 
 use clap::Args;
-use holdfast_management::api::{Measurement, Reply, Request, SeriesReport, SeriesSubject};
+use holdfast_management::api::{Measurement, QualityQueryTarget, Reply, Request, SeriesReport};
 use holdfast_service::human;
-use holdfast_service::why_summary::Clock;
+use holdfast_service::why_summary::LocalTimeFormatter;
 
 use crate::cli::{CliError, NodeArgs, query};
 
@@ -15,14 +15,14 @@ const ASCII: [char; 9] = ['.', '_', ',', '-', ':', '=', '+', '*', '#'];
 
 /// How far back a graph goes.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct Period {
+pub struct GraphPeriod {
     /// Draw this period, such as 90m, 6h or 30d
     #[arg(long = "last", value_name = "PERIOD", default_value = "25h", value_parser = human::parse_period)]
     seconds: u64,
 }
 
 /// Requests a time series from the node.
-pub fn fetch(node: &NodeArgs, of: SeriesSubject, period: Period) -> Result<SeriesReport, CliError> {
+pub fn fetch(node: &NodeArgs, of: QualityQueryTarget, period: GraphPeriod) -> Result<SeriesReport, CliError> {
     let seconds = period.seconds;
     match query::request_reply(node, Request::Series { of, seconds })? {
         Reply::Series(report) => Ok(*report),
@@ -38,12 +38,12 @@ pub fn rows(report: &SeriesReport) -> Vec<String> {
     let is_utf8 = locale.is_some_and(|locale| locale.to_lowercase().replace('-', "").contains("utf8"));
     draw(
         report,
-        Clock::local(report.now_unix_s),
+        LocalTimeFormatter::local(report.now_unix_s),
         if is_utf8 { &BLOCKS } else { &ASCII },
     )
 }
 
-fn draw(report: &SeriesReport, clock: Clock, levels: &[char; 9]) -> Vec<String> {
+fn draw(report: &SeriesReport, clock: LocalTimeFormatter, levels: &[char; 9]) -> Vec<String> {
     let (Some(first), bin_s @ 1..) = (report.bins.first().map(|bin| bin.from_unix_s), report.bin_seconds)
     else {
         return vec!["Nothing has been recorded in this period.".to_owned()];
@@ -57,7 +57,7 @@ fn draw(report: &SeriesReport, clock: Clock, levels: &[char; 9]) -> Vec<String> 
     }
     // A short series gets wider columns.
     let width = (COLUMNS as usize / columns.len()).min(4);
-    let row = |(label, value, text): &Row| {
+    let row = |(label, value, text): &GraphRow| {
         let values: Vec<Option<f64>> = columns.iter().map(|bins| value(bins)).collect();
         let highest = values.iter().flatten().copied().reduce(f64::max)?;
         let level = |value: f64| {
@@ -95,13 +95,13 @@ fn draw(report: &SeriesReport, clock: Clock, levels: &[char; 9]) -> Vec<String> 
 
 /// One row of the graph: its label, a function that computes a column's value from its bins, and a function
 /// that formats the value.
-type Row = (
+type GraphRow = (
     &'static str,
     fn(&[&Measurement]) -> Option<f64>,
     fn(f64) -> String,
 );
 
-const ROWS: [Row; 7] = [
+const ROWS: [GraphRow; 7] = [
     (
         "loss",
         |bins| ratio(bins, |bin| (100 * bin.lost, bin.probes)),
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gaps_are_blank_and_a_line_without_probes_has_no_loss_row() {
+    fn gaps_are_blank_and_loss_is_not_plotted_without_probes() {
         let bin = |at: u64, lost: u64| Measurement {
             from_unix_s: at * 100,
             seconds: 100,
@@ -190,7 +190,7 @@ mod tests {
             bins: vec![bin(0, 0), bin(1, 1), bin(3, 8), bin(4, 4)],
             missing_nodes: vec![],
         };
-        let clock = Clock {
+        let clock = LocalTimeFormatter {
             now_unix_s: 450,
             offset: time::UtcOffset::UTC,
         };

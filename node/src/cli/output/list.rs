@@ -1,18 +1,18 @@
 //! Prints a list row by row, in the format that the operator chose.
 
 use clap::Args;
-use holdfast_service::csv::Csv;
+use holdfast_service::csv::CsvColumns;
 use holdfast_service::human;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::Output;
+use super::BufferedStdout;
 use super::text_table::TextTable;
 use crate::cli::CliError;
 
 /// How a list is printed: as a table unless one of these is set.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct Format {
+pub struct ListFormat {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -23,20 +23,20 @@ pub struct Format {
 
 /// A list being printed. Nothing is printed before the first row or the end, so a failed request leaves no
 /// partial header.
-pub struct List<T, const N: usize> {
-    format: Format,
+pub struct ListPrinter<T, const N: usize> {
+    format: ListFormat,
     /// The noun for one row, used in the count below a table.
     noun: Option<&'static str>,
     table: TextTable<N>,
     cells: fn(&T) -> [String; N],
     count: u64,
-    output: Output,
+    output: BufferedStdout,
 }
 
-impl<T: Serialize + DeserializeOwned, const N: usize> List<T, N> {
+impl<T: Serialize + DeserializeOwned, const N: usize> ListPrinter<T, N> {
     /// Starts a list. `cells` converts an item to a row of `table`.
     pub fn new(
-        format: Format,
+        format: ListFormat,
         noun: &'static str,
         table: TextTable<N>,
         cells: fn(&T) -> [String; N],
@@ -47,7 +47,7 @@ impl<T: Serialize + DeserializeOwned, const N: usize> List<T, N> {
             table,
             cells,
             count: 0,
-            output: Output::new(),
+            output: BufferedStdout::new(),
         }
     }
 
@@ -63,7 +63,7 @@ impl<T: Serialize + DeserializeOwned, const N: usize> List<T, N> {
             self.output.text(if self.count == 1 { "[\n" } else { ",\n" })?;
             self.output.text(crate::cli::output::json_line(row)?)
         } else if self.format.csv {
-            let csv = Csv::of::<T>();
+            let csv = CsvColumns::of::<T>();
             if self.count == 1 {
                 self.output.text(csv.header())?;
             }
@@ -90,7 +90,7 @@ impl<T: Serialize + DeserializeOwned, const N: usize> List<T, N> {
                 self.output.line(human::count(self.count, noun))?;
             }
         } else if self.count == 0 {
-            self.output.text(Csv::of::<T>().header())?;
+            self.output.text(CsvColumns::of::<T>().header())?;
         }
         self.output.finish()
     }

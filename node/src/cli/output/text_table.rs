@@ -3,7 +3,7 @@
 use holdfast_telemetry::names;
 use unicode_width::UnicodeWidthStr;
 
-use super::Output;
+use super::BufferedStdout;
 use crate::cli::CliError;
 
 /// The number of rows that are buffered to measure the column widths. A wider cell in a later row shifts the
@@ -40,7 +40,7 @@ impl<const N: usize> TextTable<N> {
     }
 
     /// Adds a row.
-    pub fn row(&mut self, row: [String; N], output: &mut Output) -> Result<(), CliError> {
+    pub fn row(&mut self, row: [String; N], output: &mut BufferedStdout) -> Result<(), CliError> {
         // Some cells contain text from a peer, so escape terminal control characters.
         let row = row.map(|cell| names::printable(&cell));
         match &mut self.waiting {
@@ -57,11 +57,11 @@ impl<const N: usize> TextTable<N> {
     }
 
     /// Writes the rows that are still buffered.
-    pub fn finish(mut self, output: &mut Output) -> Result<(), CliError> {
+    pub fn finish(mut self, output: &mut BufferedStdout) -> Result<(), CliError> {
         self.flush_buffered_rows(output)
     }
 
-    fn flush_buffered_rows(&mut self, output: &mut Output) -> Result<(), CliError> {
+    fn flush_buffered_rows(&mut self, output: &mut BufferedStdout) -> Result<(), CliError> {
         let rows = self.waiting.take().unwrap_or_default();
         for row in &rows {
             for (width, cell) in self.widths.iter_mut().zip(row) {
@@ -94,7 +94,7 @@ mod tests {
     fn control_characters_are_escaped_before_a_cell_is_measured() {
         let mut table = TextTable::new([("NAME", Align::Left)]);
         table
-            .row(["a\x1b[2Jb".to_owned()], &mut Output::new())
+            .row(["a\x1b[2Jb".to_owned()], &mut BufferedStdout::new())
             .expect("held back");
         assert_eq!(table.waiting.expect("held back")[1], [r"a\x{1b}[2Jb"]);
     }

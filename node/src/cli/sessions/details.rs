@@ -1,11 +1,13 @@
 //! `holdfast session`: all details of one session.
 
-use holdfast_management::api::{Reply, Request, SeriesReport, SeriesSubject, SessionInfo, Target};
+use holdfast_management::api::{
+    QualityQueryTarget, Reply, Request, SeriesReport, SessionInfo, TunnelOrSessionId,
+};
 use holdfast_service::session_details::lines;
 use holdfast_telemetry::names;
 
-use crate::cli::output::graph::{self, Period};
-use crate::cli::output::{self, Output};
+use crate::cli::output::graph::{self, GraphPeriod};
+use crate::cli::output::{self, BufferedStdout};
 use crate::cli::{CliError, NodeArgs, connect, query};
 
 /// The maximum number of sessions that the error message lists when several match.
@@ -13,22 +15,22 @@ const LISTED_MAX: usize = 10;
 
 /// What `--json` prints.
 #[derive(serde::Serialize)]
-struct SessionWithSeries {
+struct SessionWithTimeSeries {
     #[serde(flatten)]
     info: SessionInfo,
     series: Option<SeriesReport>,
 }
 
 /// Shows the session that has these IDs, or the only one that matches.
-pub fn show(node: &NodeArgs, who: &str, period: Period, json: bool) -> Result<(), CliError> {
+pub fn show(node: &NodeArgs, who: &str, period: GraphPeriod, json: bool) -> Result<(), CliError> {
     let info = find(node, who)?;
     // The session may have ended meanwhile, or the node may run an older release.
-    let id = Target::session(info.tunnel_id, info.session_id);
-    let series = id.and_then(|id| graph::fetch(node, SeriesSubject::Session(id), period).ok());
+    let id = TunnelOrSessionId::session(info.tunnel_id, info.session_id);
+    let series = id.and_then(|id| graph::fetch(node, QualityQueryTarget::Session(id), period).ok());
     if json {
-        return output::print_json(&SessionWithSeries { info, series });
+        return output::print_json(&SessionWithTimeSeries { info, series });
     }
-    let mut output = Output::new();
+    let mut output = BufferedStdout::new();
     for (label, value) in lines(&info).into_iter().filter(|(_, value)| !value.is_empty()) {
         output.line(format_args!("{label:<15}{}", names::printable(&value)))?;
     }

@@ -25,7 +25,7 @@ pub enum AccountCommand {
     /// to the configuration of each node, and reload.
     Password {
         #[command(flatten)]
-        account: Account,
+        account: AccountArgs,
         /// Read the password from this file
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
@@ -34,11 +34,11 @@ pub enum AccountCommand {
     ///
     /// The token is printed to standard error, and is stored nowhere. Add the section to the configuration of
     /// each node, and reload.
-    Token(Account),
+    Token(AccountArgs),
 }
 
 #[derive(Debug, Args)]
-pub struct Account {
+pub struct AccountArgs {
     /// Name of the person or program, for the audit log
     #[arg(value_parser = parse_name)]
     name: String,
@@ -48,7 +48,7 @@ pub struct Account {
 }
 
 pub fn run(command: AccountCommand) -> Result<(), CliError> {
-    let (Account { name, role }, key, hash) = match command {
+    let (AccountArgs { name, role }, key, hash) = match command {
         AccountCommand::Password {
             account,
             password_file,

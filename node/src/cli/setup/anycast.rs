@@ -11,7 +11,7 @@ use crate::cli::{CliError, output};
 
 /// Where BIRD logs.
 #[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
-pub enum BirdLog {
+pub enum BirdLogTarget {
     /// Log to syslog
     #[default]
     Syslog,
@@ -20,11 +20,11 @@ pub enum BirdLog {
 }
 
 /// Prints BIRD's configuration for the node that runs with `file`, or writes it to `output`.
-pub fn bird_config(file: &Path, log: BirdLog, output: Option<&Path>) -> Result<(), CliError> {
+pub fn bird_config(file: &Path, log: BirdLogTarget, output: Option<&Path>) -> Result<(), CliError> {
     let config = crate::cli::load_config(file)?;
     let log = match log {
-        BirdLog::Syslog => "syslog",
-        BirdLog::Stderr => "stderr",
+        BirdLogTarget::Syslog => "syslog",
+        BirdLogTarget::Stderr => "stderr",
     };
     let text =
         bird_config::configuration(&config, log).map_err(|error| unsuitable_config_error(file, &error))?;

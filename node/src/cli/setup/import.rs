@@ -6,9 +6,9 @@ use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use holdfast_import::notes::NoteKind;
+use holdfast_import::notes::NoteSeverity;
 use holdfast_import::source::SourceFile;
-use holdfast_import::{Format, Imported, import};
+use holdfast_import::{ImportResult, SourceFormat, import};
 
 use super::init;
 use crate::cli::{CliError, output};
@@ -39,8 +39,8 @@ pub struct ImportArgs {
 /// Writes the converted configuration, and lists on standard error what could not be converted.
 pub fn run(command: ImportCommand) -> Result<(), CliError> {
     let (format, args) = match command {
-        ImportCommand::L2tpns(args) => (Format::L2tpns, args),
-        ImportCommand::AccelPpp(args) => (Format::AccelPpp, args),
+        ImportCommand::L2tpns(args) => (SourceFormat::L2tpns, args),
+        ImportCommand::AccelPpp(args) => (SourceFormat::AccelPpp, args),
     };
     if let Some(target) = args.output.as_deref().filter(|target| target.exists()) {
         return Err(init::already_exists_error(target));
@@ -74,13 +74,13 @@ pub fn run(command: ImportCommand) -> Result<(), CliError> {
     }
 }
 
-fn report(imported: &Imported, format: Format) {
+fn report(imported: &ImportResult, format: SourceFormat) {
     let program = format.program();
     let differences = format!("read this first; Holdfast differs from {program} in these points");
     for (kind, heading) in [
-        (NoteKind::Change, differences.as_str()),
+        (NoteSeverity::Change, differences.as_str()),
         (
-            NoteKind::Unused,
+            NoteSeverity::Unused,
             "these settings were not converted; the new file also lists them",
         ),
     ] {
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn one_file_is_never_used_for_two_different_paths() {
+    fn two_different_include_paths_never_resolve_to_the_same_file() {
         let some = |name: &str| Some(name.to_owned());
         let (here, there) = ("pools.conf", "site-b/pools.conf");
         assert_eq!(

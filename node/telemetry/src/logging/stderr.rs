@@ -19,7 +19,7 @@ const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How long an exiting process waits for the reader.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-static QUEUE: Queue = Queue::new();
+static QUEUE: LogLineQueue = LogLineQueue::new();
 static IS_DETACHED: AtomicBool = AtomicBool::new(false);
 
 /// Writes whole lines to standard error, through the queue if there is one.
@@ -83,7 +83,7 @@ pub(super) fn dropped() -> u64 {
     QUEUE.dropped.load(Relaxed)
 }
 
-struct Queue {
+struct LogLineQueue {
     waiting: Mutex<PendingLines>,
     changed: Condvar,
     dropped: AtomicU64,
@@ -95,7 +95,7 @@ struct PendingLines {
     bytes: usize,
 }
 
-impl Queue {
+impl LogLineQueue {
     const fn new() -> Self {
         Self {
             waiting: Mutex::new(PendingLines {
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn full_log_queue_drops_new_lines_without_blocking() {
-        static QUEUE: Queue = Queue::new();
+        static QUEUE: LogLineQueue = LogLineQueue::new();
         const LINES: u64 = 100_000;
         let (reader, writer) = io::pipe().expect("a pipe");
         for number in 0..LINES {

@@ -58,7 +58,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::logging::{LogControl, LogFormat, subscriber};
+    use crate::logging::{LogFormat, LogLevelHandle, subscriber};
 
     const ONLINE: &str = "holdfast::table::online";
 
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_specific_public_target_decides() {
+    fn most_specific_log_target_sets_the_level() {
         let packet_loop = "holdfast::io::shard";
         assert!(logs_debug("info,holdfast::io=debug", packet_loop));
         assert!(!logs_debug(
@@ -91,7 +91,7 @@ mod tests {
     }
 
     /// Returns the log output of `work` at the level `info`.
-    fn logged(format: LogFormat, colours: bool, work: impl FnOnce(&LogControl)) -> String {
+    fn logged(format: LogFormat, colours: bool, work: impl FnOnce(&LogLevelHandle)) -> String {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let writer = Arc::new(file.reopen().expect("the same file"));
         let (dispatch, control) = subscriber("info", format, colours, writer);
@@ -101,9 +101,9 @@ mod tests {
 
     /// One test, because the cache of enabled statements is shared by all threads.
     #[test]
-    fn lines_show_the_public_target_and_follow_a_reload() {
+    fn log_lines_show_the_documented_target_and_obey_a_reloaded_level() {
         let hostile = format!(r#"{ONLINE} "target":"{ONLINE}""#);
-        let log = |_: &LogControl| tracing::info!(target: ONLINE, user = %hostile, "subscriber online");
+        let log = |_: &LogLevelHandle| tracing::info!(target: ONLINE, user = %hostile, "subscriber online");
 
         let text = logged(LogFormat::Text, false, log);
         let expected = format!(" INFO holdfast::table::online: subscriber online user={hostile}\n");

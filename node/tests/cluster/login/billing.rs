@@ -54,7 +54,7 @@ fn expiring(packet: &mut Builder, after: Duration) -> &mut Builder {
 }
 
 #[test]
-fn an_expiry_date_is_renewed_by_coa_and_survives_a_crash_and_a_new_timeout() {
+fn expiry_date_set_by_coa_survives_a_crash_and_a_new_session_timeout() {
     for (is_switched, last) in [(false, Duration::seconds(2)), (true, Duration::days(-1))] {
         let site = TestCluster::new();
         let lns = MockLns::start(&site.address(1), false);
@@ -130,7 +130,7 @@ fn coa_may_repeat_unchanged_attributes_and_omit_the_default_realm() {
 }
 
 #[test]
-fn a_name_with_and_without_the_default_realm_is_one_user() {
+fn user_name_with_or_without_the_default_realm_is_the_same_user() {
     let fixed = "[aaa]\nlocal = 'only'\n[[user]]\nname = 'ada@shop'\npassword = 'pw'\naddress = '192.0.2.50'";
     for (rule, ended) in [
         ("duplicate = 'refuse'", 1),

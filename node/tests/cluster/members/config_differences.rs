@@ -83,7 +83,7 @@ fn stop_record_is_discarded_only_if_no_member_has_its_server_group() {
 }
 
 #[test]
-fn a_pending_record_is_counted_if_all_members_restart_without_accounting() {
+fn pending_record_counts_as_discarded_once_accounting_is_disabled() {
     let site = TestCluster::new();
     let server = MockRadius::start(&site.address(0));
     let configure = |radius: &str| (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, radius));

@@ -207,7 +207,7 @@ fn drain_succeeds_if_the_leader_is_killed() {
 /// The tunnel is restored within the second after the handover in which the new owner waits for frames from
 /// the former owner.
 #[test]
-fn address_rejected_right_after_a_handover_is_replaced() {
+fn call_gets_another_address_after_a_conflict_right_after_a_handover() {
     let site = TestCluster::new();
     let _daemons = site.start_three();
     let mut earlier = caller(&site, 1);

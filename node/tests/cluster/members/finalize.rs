@@ -200,7 +200,7 @@ fn new_cluster_is_finalized_even_if_nodes_restart_before_all_are_up() {
 }
 
 #[test]
-fn check_lists_the_keys_to_remove_before_a_rollback() {
+fn check_command_lists_the_settings_to_remove_before_a_rollback() {
     let site = standalone();
     let check = || site.command(&["check", "--config", "1.toml"]);
     let printed = |command: &mut Command| text(&command.output().unwrap().stdout);

@@ -24,7 +24,7 @@ fn groups_of_a_killed_node_fail_over_and_the_cluster_can_restart() {
 }
 
 #[test]
-fn a_founding_member_that_starts_late_gets_its_share() {
+fn founding_member_that_starts_late_still_gets_tunnel_groups() {
     let site = TestCluster::new();
     let _first = [1, 2].map(|node| site.start(node));
     site.until_all_groups_owned(1, &[1, 2]);

@@ -18,7 +18,7 @@ const POLL: Duration = Duration::from_millis(2);
 
 /// The mock LNS's state, which tests can read and change.
 #[derive(Default)]
-pub struct State {
+pub struct MockLnsState {
     /// The tunnels by the caller's tunnel ID, which the mock also uses as its own. Clearing the map simulates
     /// a restart.
     pub tunnels: BTreeMap<TunnelId, (Connection, SocketAddr)>,
@@ -33,7 +33,7 @@ pub struct State {
 pub struct MockLns {
     /// The address that receives SCCRQs.
     pub address: SocketAddr,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<MockLnsState>>,
 }
 
 impl MockLns {
@@ -42,7 +42,7 @@ impl MockLns {
         let bind = || UdpSocket::bind((ip, 0)).expect("an address of loopback");
         let sockets: Vec<_> = (0..=u8::from(other_port)).map(|_| bind()).collect();
         let address = sockets[0].local_addr().expect("it is bound");
-        let state = Arc::new(Mutex::new(State::default()));
+        let state = Arc::new(Mutex::new(MockLnsState::default()));
         let (shared, started) = (Arc::downgrade(&state), Instant::now());
         std::thread::spawn(move || {
             while let Some(state) = shared.upgrade() {
@@ -52,12 +52,12 @@ impl MockLns {
         Self { address, state }
     }
 
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub fn state(&self) -> MutexGuard<'_, MockLnsState> {
         self.state.lock().expect("nothing panics with it")
     }
 }
 
-fn poll_sockets(sockets: &[UdpSocket], state: &Mutex<State>, now: Duration) {
+fn poll_sockets(sockets: &[UdpSocket], state: &Mutex<MockLnsState>, now: Duration) {
     let (mut buffer, main) = ([0; 2048], sockets.len() - 1);
     for (index, socket) in sockets.iter().enumerate() {
         socket.set_read_timeout(Some(POLL)).expect("a timeout");
@@ -70,7 +70,7 @@ fn poll_sockets(sockets: &[UdpSocket], state: &Mutex<State>, now: Duration) {
     }
 }
 
-impl State {
+impl MockLnsState {
     fn receive(&mut self, now: Duration, from: SocketAddr, datagram: &[u8], is_main_socket: bool) {
         let Ok(Packet::Control(packet)) = header::decode(datagram) else {
             return;

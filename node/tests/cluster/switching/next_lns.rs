@@ -52,13 +52,13 @@ pub fn lac(site: &TestCluster) -> ConnectedLac {
 }
 
 /// A node whose RADIUS server switches every user to `endpoints`.
-struct RadiusSwitchedNode {
+struct TunnelSwitchWithRadius {
     accounting: MockRadius,
     _access: AcceptAllRadius,
     daemon: Process,
 }
 
-impl RadiusSwitchedNode {
+impl TunnelSwitchWithRadius {
     fn start(site: &TestCluster, endpoints: String, more: fn(&mut Builder)) -> Self {
         let (ip, own) = (site.address(0), site.address(4));
         let accounting = MockRadius::start(&ip);
@@ -115,7 +115,7 @@ pub fn until_why_contains(site: &TestCluster, words: &str) {
 }
 
 #[test]
-fn the_port_of_the_sccrp_is_kept_and_its_tunnel_reused_after_a_crash() {
+fn tunnel_answered_from_another_port_survives_a_crash() {
     let site = TestCluster::new();
     let lns = MockLns::start(&site.address(1), true);
     let daemon = start(&site, &forward_to(lns.address, ""));
@@ -131,7 +131,7 @@ fn the_port_of_the_sccrp_is_kept_and_its_tunnel_reused_after_a_crash() {
 }
 
 #[test]
-fn a_site_is_dialled_by_name_and_may_answer_from_another_port() {
+fn site_is_dialled_by_hostname_and_may_answer_from_another_port() {
     let site = TestCluster::new();
     let lns = MockLns::start("127.0.0.1", true);
     let line = format!(
@@ -165,7 +165,7 @@ fn a_call_gets_through_in_a_new_tunnel_after_the_next_lns_has_restarted() {
 }
 
 #[test]
-fn an_lns_with_another_secret_is_not_dialled_for_every_call() {
+fn secret_mismatch_backs_off_redialling_the_lns() {
     let site = TestCluster::new();
     let lns = MockLns::start(&site.address(1), false);
     lns.state().secret = Some(Secret::new("theirs"));
@@ -186,7 +186,7 @@ fn an_lns_with_another_secret_is_not_dialled_for_every_call() {
 fn lns_endpoints_share_the_load_and_the_backup_gets_none() {
     let site = TestCluster::new();
     let [a, b, backup] = [1, 2, 3].map(|node| MockLns::start(&site.address(node), false));
-    let node = RadiusSwitchedNode::start(
+    let node = TunnelSwitchWithRadius::start(
         &site,
         format!("{},{}/{}", a.address, b.address, backup.address),
         |_| {},
@@ -202,10 +202,10 @@ fn lns_endpoints_share_the_load_and_the_backup_gets_none() {
 }
 
 #[test]
-fn a_name_without_a_usable_address_clears_the_call() {
+fn lns_hostname_resolving_to_the_lac_clears_the_call() {
     let site = TestCluster::new();
     // It resolves without a DNS server, to the address of the LAC.
-    let node = RadiusSwitchedNode::start(&site, "localhost".to_owned(), |_| {});
+    let node = TunnelSwitchWithRadius::start(&site, "localhost".to_owned(), |_| {});
     let mut caller = lac(&site);
     let call = caller.place_call(1);
     caller.until("the call is cleared", |caller| caller.lac.call(call).over);
@@ -218,7 +218,7 @@ fn a_name_without_a_usable_address_clears_the_call() {
 fn the_idle_timeout_ends_a_switched_session() {
     let site = TestCluster::new();
     let lns = MockLns::start(&site.address(1), false);
-    let node = RadiusSwitchedNode::start(&site, lns.address.to_string(), |reply| {
+    let node = TunnelSwitchWithRadius::start(&site, lns.address.to_string(), |reply| {
         reply.u32(attribute::IDLE_TIMEOUT, 2);
     });
     let mut caller = lac(&site);
@@ -242,7 +242,7 @@ fn the_idle_timeout_ends_a_switched_session() {
 fn coa_sets_a_persistent_timeout_but_no_rate_on_a_switched_session() {
     let site = TestCluster::new();
     let lns = MockLns::start(&site.address(1), false);
-    let mut node = RadiusSwitchedNode::start(&site, lns.address.to_string(), |_| {});
+    let mut node = TunnelSwitchWithRadius::start(&site, lns.address.to_string(), |_| {});
     let mut caller = lac(&site);
     caller.place_call(1);
     caller.until("the Start is sent", |_| {
@@ -269,7 +269,7 @@ fn coa_sets_a_persistent_timeout_but_no_rate_on_a_switched_session() {
 fn a_disconnect_request_ends_both_calls_as_an_admin_reset() {
     let site = TestCluster::new();
     let lns = MockLns::start(&site.address(1), false);
-    let node = RadiusSwitchedNode::start(&site, lns.address.to_string(), |_| {});
+    let node = TunnelSwitchWithRadius::start(&site, lns.address.to_string(), |_| {});
     let mut caller = lac(&site);
     let call = caller.place_call(1);
     caller.until("the Start is sent", |_| {
@@ -296,7 +296,7 @@ fn a_disconnect_request_ends_both_calls_as_an_admin_reset() {
 fn a_subscriber_who_hangs_up_is_accounted_as_a_user_request() {
     let site = TestCluster::new();
     let lns = MockLns::start(&site.address(1), false);
-    let node = RadiusSwitchedNode::start(&site, lns.address.to_string(), |_| {});
+    let node = TunnelSwitchWithRadius::start(&site, lns.address.to_string(), |_| {});
     let mut caller = lac(&site);
     let call = caller.place_call(1);
     caller.until("the Start is sent", |_| {

@@ -8,35 +8,35 @@ use holdfast_management::api::ConditionCode;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use super::{Client, Lac, ROLES, configure, ids, schema};
+use super::{HttpClient, LacThread, ROLES, configure, ids, schema};
 use crate::fixture::TestCluster;
 
 const MANUAL: &str = include_str!("../../../../docs/api.md");
 
 /// Sends requests with each role, and compares the answers with the description and the manual.
-struct RouteChecker<'a> {
+struct ApiRouteChecker<'a> {
     site: &'a TestCluster,
     description: Value,
     seen: BTreeSet<String>,
 }
 
-impl RouteChecker<'_> {
+impl ApiRouteChecker<'_> {
     /// Asserts that lower roles are refused. Returns a client with `role`, and the description of the route's
     /// responses.
-    fn check_access(&mut self, role: &str, route: &str, path: &str, body: &Value) -> (Client, Value) {
+    fn check_access(&mut self, role: &str, route: &str, path: &str, body: &Value) -> (HttpClient, Value) {
         let (method, template) = route.split_once(' ').unwrap();
         let operation =
             self.description["paths"][format!("/api/v1{template}")][method.to_lowercase()].clone();
         assert_eq!(operation["security"], json!([{ "token": [role] }]), "{route}");
         assert!(MANUAL.contains(&format!("| `{route}` | {role} |")), "{route}");
         let strangers = [
-            (Client::anonymous(self.site, 1), 401),
-            (Client::with_token(self.site, 1, "nobody"), 401),
+            (HttpClient::anonymous(self.site, 1), 401),
+            (HttpClient::with_token(self.site, 1, "nobody"), 401),
         ];
         let lesser = ROLES
             .iter()
             .take_while(|other| **other != role)
-            .map(|other| (Client::with_token(self.site, 1, other), 403));
+            .map(|other| (HttpClient::with_token(self.site, 1, other), 403));
         for (client, status) in strangers.into_iter().chain(lesser) {
             let answer = client.send(method, path, &body.to_string());
             assert_eq!(answer.status, status, "{route}: {answer:?}");
@@ -48,7 +48,7 @@ impl RouteChecker<'_> {
         }
         self.seen.insert(route.to_owned());
         (
-            Client::with_token(self.site, 1, role),
+            HttpClient::with_token(self.site, 1, role),
             operation["responses"].clone(),
         )
     }
@@ -114,19 +114,19 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
     let site = TestCluster::new();
     configure(&site, &[1, 2, 3], "requests_per_second = 10000\n");
     let [_first, second, third] = site.start_three();
-    let description = Client::anonymous(&site, 1).get("/api/v1/openapi.json").json();
+    let description = HttpClient::anonymous(&site, 1).get("/api/v1/openapi.json").json();
     schema::check_references(&description, &description);
-    let mut survey = RouteChecker {
+    let mut survey = ApiRouteChecker {
         site: &site,
         description,
         seen: BTreeSet::from(["GET /links/{link}/{format}".to_owned()]),
     };
     let mut events = survey.stream_events("read", "GET /events", "", Value::Null);
     let mut trace = survey.stream_events("support", "GET /trace", "?who=257", Value::Null);
-    let lacs = [1, 2].map(|tunnel| Lac::new(&site, 2, tunnel));
+    let lacs = [1, 2].map(|tunnel| LacThread::new(&site, 2, tunnel));
     (1..=5).for_each(|call| lacs[0].dial(call, &(256 + call).to_string()));
     lacs[1].dial(1, "513");
-    let reader = Client::with_token(&site, 1, "read");
+    let reader = HttpClient::with_token(&site, 1, "read");
     let sessions = ["257", "258", "259", "260", "261", "513"].map(|user| reader.session(&site, user));
     assert!(events.any(|event| event["session_online"]["user"] == "258"));
     assert!(trace.any(|event| event["trace"]["text"].as_str().unwrap().contains("IPCP")));
@@ -192,7 +192,7 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
     assert_eq!(reader.get("/api/v1/status?node=3").status, 503);
     second.stop(Signal::SIGKILL);
     for body in [json!({ "node": 1 }), json!({ "node": 2, "force": true })] {
-        let refused = Client::with_token(&site, 1, "operate").send(
+        let refused = HttpClient::with_token(&site, 1, "operate").send(
             "POST",
             "/api/v1/cluster/promote",
             &body.to_string(),
@@ -236,7 +236,7 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
     );
 }
 
-fn check_subscriber_routes(survey: &mut RouteChecker<'_>, session: &Value) {
+fn check_subscriber_routes(survey: &mut ApiRouteChecker<'_>, session: &Value) {
     let (mut users, mut after) = (Vec::new(), String::new());
     for list in ["limit=4", "limit=2&find=lac-1"] {
         loop {
@@ -307,14 +307,14 @@ fn check_subscriber_routes(survey: &mut RouteChecker<'_>, session: &Value) {
     );
     assert!(survey.ask("read", "POST /links", "", json!({ "graph": { "lac": "any" } }))["svg"].is_string());
     let with_packets =
-        Client::with_token(survey.site, 1, "support").get("/api/v1/trace?who=257&packets=ticket");
+        HttpClient::with_token(survey.site, 1, "support").get("/api/v1/trace?who=257&packets=ticket");
     assert!(
         with_packets.status == 403 && with_packets.text.contains("role operate"),
         "{with_packets:?}"
     );
 }
 
-fn check_node_routes(survey: &mut RouteChecker<'_>) {
+fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
     assert_eq!(
         survey.get("read", "/account", ""),
         json!({ "name": "read", "role": "read" })
@@ -352,7 +352,7 @@ fn check_node_routes(survey: &mut RouteChecker<'_>) {
         json!(["web.requests_per_second: 10000 -> 99"])
     );
     let (operator, drain) = (
-        Client::with_token(survey.site, 1, "operate"),
+        HttpClient::with_token(survey.site, 1, "operate"),
         json!({ "action": "drain", "node": 3 }),
     );
     survey.site.until("node 3 is drained", || {
@@ -391,7 +391,10 @@ fn signed_links_and_logins_work_on_every_node_until_they_end() {
     let site = TestCluster::new();
     configure(&site, &[1, 2, 3], "");
     let [first, second, _third] = site.start_three();
-    let (lac, portal) = (Lac::new(&site, 3, 1), Client::with_token(&site, 1, "read"));
+    let (lac, portal) = (
+        LacThread::new(&site, 3, 1),
+        HttpClient::with_token(&site, 1, "read"),
+    );
     lac.dial(1, "257");
     let link = |valid_for| {
         portal.send(
@@ -404,8 +407,8 @@ fn signed_links_and_logins_work_on_every_node_until_they_end() {
     let (short, long) = (link("1s").json(), link("1h").json());
     let path = |link: &Value, format: &str| link[format].as_str().unwrap().to_owned();
     let (customer, browser) = (
-        Client::anonymous(&site, 2),
-        Client::anonymous(&site, 1).logged_in("support"),
+        HttpClient::anonymous(&site, 2),
+        HttpClient::anonymous(&site, 1).logged_in("support"),
     );
     site.until("node 2 has the graph", || {
         customer.get(&path(&long, "csv")).text.lines().count() > 1
@@ -419,7 +422,7 @@ fn signed_links_and_logins_work_on_every_node_until_they_end() {
     first.stop(Signal::SIGKILL);
     second.stop(Signal::SIGKILL);
     let _second = site.start(2);
-    let customer = Client::anonymous(&site, 2);
+    let customer = HttpClient::anonymous(&site, 2);
     let svg = customer.get(&path(&long, "svg"));
     assert!(
         svg.header("content-type") == "image/svg+xml" && svg.text.starts_with("<svg xmlns="),
@@ -433,8 +436,8 @@ fn signed_links_and_logins_work_on_every_node_until_they_end() {
     );
     assert!(site.log(2).contains("GET signed link") && !site.log(2).contains("/api/v1/links/"));
 
-    let at = |node| Client {
-        origin: Client::anonymous(&site, node).origin,
+    let at = |node| HttpClient {
+        origin: HttpClient::anonymous(&site, node).origin,
         ..browser.clone()
     };
     let page = at(2).get("/lacs");
@@ -445,7 +448,7 @@ fn signed_links_and_logins_work_on_every_node_until_they_end() {
     site.until("the login has ended on the other node", || {
         at(3).get("/lacs").status == 303
     });
-    let mut events = Client::with_token(&site, 2, "read").events("GET", "/api/v1/events", "");
+    let mut events = HttpClient::with_token(&site, 2, "read").events("GET", "/api/v1/events", "");
     site.edit(2, |file| {
         file.replace(
             &super::hash_token(&super::token("read")),
@@ -457,7 +460,7 @@ fn signed_links_and_logins_work_on_every_node_until_they_end() {
 }
 
 #[test]
-fn the_manual_lists_the_code_of_every_problem() {
+fn manual_lists_every_condition_code_with_its_meaning() {
     for (code, meaning) in ConditionCode::ALL {
         assert!(MANUAL.contains(&format!("| `{code}` | {meaning} |")), "{code}");
     }

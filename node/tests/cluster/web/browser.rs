@@ -6,7 +6,7 @@ use holdfast_host::port::unused_port;
 use holdfast_host::process::Process;
 use serde_json::{Value, json};
 
-use super::Client;
+use super::HttpClient;
 use crate::fixture::TestCluster;
 
 /// WebDriver's name for a reference to an element.
@@ -15,7 +15,7 @@ pub const ENTER: &str = "\u{e007}";
 
 pub struct Browser<'a> {
     site: &'a TestCluster,
-    session: Client,
+    session: HttpClient,
     _driver: Process,
 }
 
@@ -29,7 +29,7 @@ impl<'a> Browser<'a> {
                 .env("TZ", "Asia/Kolkata")
                 .stdout(Stdio::null()),
         );
-        let mut session = Client {
+        let mut session = HttpClient {
             origin: format!("http://127.0.0.1:{port}"),
             headers: Vec::new(),
         };

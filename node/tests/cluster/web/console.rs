@@ -5,7 +5,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use super::browser::{Browser, ENTER};
-use super::{Client, Lac, PASSWORD, configure};
+use super::{HttpClient, LacThread, PASSWORD, configure};
 use crate::fixture::{TestCluster, others};
 
 const XSS_USER_NAME: &str = "\"><img src=x onerror=alert(1)>&lt;";
@@ -29,7 +29,7 @@ fn support_workflow_in_the_console_survives_a_failover() {
         &format!("[[user]]\nname = '{XSS_USER_NAME}'\npassword = 'pw'\n"),
     );
     let mut nodes = site.start_three().map(Some);
-    let lac = Lac::new(&site, 1, 1);
+    let lac = LacThread::new(&site, 1, 1);
     // Call 1 loses every fourth probe, and gets the others late.
     lac.with(|caller| {
         let mut probes = 0_u32;
@@ -44,7 +44,7 @@ fn support_workflow_in_the_console_survives_a_failover() {
     [(1, "257"), (2, "258"), (3, XSS_USER_NAME)]
         .into_iter()
         .for_each(|(call, user)| lac.dial(call, user));
-    let api = Client::with_token(&site, 1, "read");
+    let api = HttpClient::with_token(&site, 1, "read");
     let owner = api.session(&site, "257")["owner"].as_u64().unwrap() as u8;
     api.session(&site, XSS_USER_NAME);
     let [serving, arrival] = others(owner)[..] else {
@@ -55,7 +55,7 @@ fn support_workflow_in_the_console_survives_a_failover() {
 
     let browser = Browser::start(&site);
     browser.resize(1280, 900);
-    browser.go(&format!("{}/lacs", Client::anonymous(&site, serving).origin));
+    browser.go(&format!("{}/lacs", HttpClient::anonymous(&site, serving).origin));
     browser.type_into("#name", "support");
     browser.type_into("#password", &format!("wrong{ENTER}"));
     browser.until_shows("[role=alert]", "The name or the password is wrong.");

@@ -1,6 +1,6 @@
 //! A pending finalization in the console and the metrics, and the route that ends it.
 
-use super::{Client, configure};
+use super::{HttpClient, configure};
 use crate::fixture::TestCluster;
 use crate::members::finalize::run_previous_release;
 
@@ -11,8 +11,8 @@ fn console_and_metrics_show_a_pending_finalization_until_it_is_done() {
     configure(&site, &[1], &format!("[http]\nlisten = ['{address}']\n"));
     run_previous_release(&site);
     let _daemon = site.start(1);
-    let browser = Client::anonymous(&site, 1).logged_in("read");
-    let prometheus = Client {
+    let browser = HttpClient::anonymous(&site, 1).logged_in("read");
+    let prometheus = HttpClient {
         origin: format!("http://{address}"),
         headers: Vec::new(),
     };
@@ -37,7 +37,7 @@ fn console_and_metrics_show_a_pending_finalization_until_it_is_done() {
     site.until("it is shown", || {
         is_shown() == [true; 2] && are_set() == [true; 3]
     });
-    let operator = Client::with_token(&site, 1, "operate");
+    let operator = HttpClient::with_token(&site, 1, "operate");
     site.until("it is finalized", || {
         operator.send("POST", "/api/v1/cluster/finalize", "").status == 200
     });

@@ -8,17 +8,17 @@ use std::{fs, thread};
 
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use super::{Client, Lac, PASSWORD, configure, ids};
+use super::{HttpClient, LacThread, PASSWORD, configure, ids};
 use crate::fixture::{TestCluster, text};
 
 #[test]
 fn console_refuses_anonymous_users_lower_roles_and_forged_forms() {
     let site = TestCluster::new();
     configure(&site, &[1], "");
-    let (_node, stranger) = (site.start(1), Client::anonymous(&site, 1));
-    let lac = Lac::new(&site, 1, 1);
+    let (_node, stranger) = (site.start(1), HttpClient::anonymous(&site, 1));
+    let lac = LacThread::new(&site, 1, 1);
     lac.dial(1, "257");
-    let session = Client::with_token(&site, 1, "read").session(&site, "257");
+    let session = HttpClient::with_token(&site, 1, "read").session(&site, "257");
     let [reader, supporter] = ["read", "support"].map(|role| stranger.clone().logged_in(role));
     for page in ["/", "/search?q=nobody", "/line?who=257", "/lacs", "/lac?name=any"] {
         assert_eq!(
@@ -40,7 +40,7 @@ fn console_refuses_anonymous_users_lower_roles_and_forged_forms() {
             .iter()
             .all(|it| full.text.contains(it) && !plain.text.contains(it))
     );
-    let disconnect = |client: &Client, csrf, name| {
+    let disconnect = |client: &HttpClient, csrf, name| {
         client
             .post_form(
                 "/disconnect",
@@ -95,7 +95,7 @@ fn console_refuses_anonymous_users_lower_roles_and_forged_forms() {
 fn bad_requests_and_floods_are_rejected_without_affecting_sessions() {
     let site = TestCluster::new();
     configure(&site, &[1], "");
-    let (_node, client) = (site.start(1), Client::with_token(&site, 1, "operate"));
+    let (_node, client) = (site.start(1), HttpClient::with_token(&site, 1, "operate"));
     let bad = [
         ("GET", "/sessions?limit=0", "", 400, "limit"),
         ("GET", "/sessions?usr=257", "", 400, "unknown field `usr`"),
@@ -142,7 +142,7 @@ fn bad_requests_and_floods_are_rejected_without_affecting_sessions() {
         (13, 1)
     );
 
-    let stranger = Client::anonymous(&site, 1);
+    let stranger = HttpClient::anonymous(&site, 1);
     let log_in = |name, password| stranger.post_form("/login", &[("name", name), ("password", password)]);
     assert_eq!([(); 5].map(|()| log_in("read", "wrong").status), [401; 5]);
     let throttled = (0..3)
@@ -153,7 +153,7 @@ fn bad_requests_and_floods_are_rejected_without_affecting_sessions() {
     assert_eq!([(); 7].map(|()| log_in("support", PASSWORD).status), [303; 7]);
 
     site.edit(1, |file| format!("{file}requests_per_second = 5\n"));
-    let lac = Lac::new(&site, 1, 1);
+    let lac = LacThread::new(&site, 1, 1);
     lac.dial(1, "257");
     let idle: Vec<_> = (0..300)
         .map(|_| TcpStream::connect((site.address(1), 9702)).unwrap())
@@ -174,7 +174,9 @@ fn bad_requests_and_floods_are_rejected_without_affecting_sessions() {
     });
     assert!(refused > 0 && site.hits(1, "web_request_rate") > 0 && site.hits(1, "web_connections") > 0);
     assert_eq!(
-        Client::with_token(&site, 1, "read").get("/api/v1/account").status,
+        HttpClient::with_token(&site, 1, "read")
+            .get("/api/v1/account")
+            .status,
         200,
         "each account has its own rate"
     );
@@ -248,11 +250,11 @@ fn generated_token_and_password_accounts_work_over_tls() {
 }
 
 #[test]
-fn line_page_shows_only_that_line_and_is_audited_at_any_log_level() {
+fn subscriber_page_shows_one_access_line_and_is_always_audit_logged() {
     let site = TestCluster::new();
     configure(&site, &[1], "[log]\nlevel = 'error'\n");
-    let (_node, reader) = (site.start(1), Client::with_token(&site, 1, "read"));
-    let lac = Lac::new(&site, 1, 1);
+    let (_node, reader) = (site.start(1), HttpClient::with_token(&site, 1, "read"));
+    let lac = LacThread::new(&site, 1, 1);
     // Their calling numbers are 0301 and 0302.
     [1, 2].into_iter().for_each(|call| lac.dial(call, "257"));
     let bins = |line| {

@@ -4,19 +4,19 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 use holdfast_cluster::NodeId;
 use holdfast_management::api::{
-    Backend, ClusterOperation, ClusterStatus, Condition, Finalized, ReloadReport, StatusReport,
+    ApiBackend, ClusterOperation, ClusterStatus, Condition, Finalized, ReloadReport, StatusReport,
 };
 use holdfast_operator::cluster::member_rpc::MemberRequest;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
-use super::{Routes, State};
-use crate::access_control::Caller;
-use crate::error::{Body, Failure, Query, Result};
+use super::{ApiRouter, WebStateExtractor};
+use crate::access_control::AuthenticatedAccount;
+use crate::error::{Body, Query, RequestFailure, Result};
 
-pub fn routes() -> Routes {
-    Routes::new()
+pub fn routes() -> ApiRouter {
+    ApiRouter::new()
         .routes(routes!(account))
         .routes(routes!(status))
         .routes(routes!(problems))
@@ -41,7 +41,7 @@ struct Account {
 /// Show the account that the token belongs to
 #[utoipa::path(get, path = "/account", tag = "cluster", security(("token" = ["read"])),
     responses((status = 200, description = "The account.", body = Account)))]
-async fn account(Extension(caller): Extension<Caller>) -> Json<Account> {
+async fn account(Extension(caller): Extension<AuthenticatedAccount>) -> Json<Account> {
     Json(Account {
         name: caller.account.name,
         role: caller.account.role.name(),
@@ -63,7 +63,7 @@ struct StatusQuery {
 #[utoipa::path(get, path = "/status", tag = "cluster", security(("token" = ["read"])), params(StatusQuery),
     responses((status = 200, description = "The same as `holdfast status --json`.", body = StatusReport)))]
 async fn status(
-    web: State,
+    web: WebStateExtractor,
     Query(StatusQuery { node, counters }): Query<StatusQuery>,
 ) -> Result<Json<StatusReport>> {
     Ok(Json(
@@ -76,7 +76,7 @@ async fn status(
 /// List the current problems of all nodes, LACs, sites and pseudowires
 #[utoipa::path(get, path = "/problems", tag = "cluster", security(("token" = ["read"])),
     responses((status = 200, description = "The problems, the newest first.", body = [Condition])))]
-async fn problems(web: State) -> Result<Json<Vec<Condition>>> {
+async fn problems(web: WebStateExtractor) -> Result<Json<Vec<Condition>>> {
     Ok(Json(web.members.problems(&web.backend().lacs().await?).await?))
 }
 
@@ -85,7 +85,7 @@ async fn problems(web: State) -> Result<Json<Vec<Condition>>> {
 /// A standalone node answers with status 404.
 #[utoipa::path(get, path = "/cluster", tag = "cluster", security(("token" = ["read"])),
     responses((status = 200, description = "The same as `holdfast cluster status --json`.", body = ClusterStatus)))]
-async fn cluster(web: State) -> Result<Json<ClusterStatus>> {
+async fn cluster(web: WebStateExtractor) -> Result<Json<ClusterStatus>> {
     Ok(Json(web.backend().cluster(ClusterOperation::Show).await?))
 }
 
@@ -111,7 +111,10 @@ struct ClusterChange {
 /// Move tunnel groups, or add or remove a member
 #[utoipa::path(post, path = "/cluster/change", tag = "cluster", security(("token" = ["operate"])), request_body = ClusterChange,
     responses((status = 200, description = "The cluster after the change.", body = ClusterStatus)))]
-async fn change_cluster(web: State, Body(change): Body<ClusterChange>) -> Result<Json<ClusterStatus>> {
+async fn change_cluster(
+    web: WebStateExtractor,
+    Body(change): Body<ClusterChange>,
+) -> Result<Json<ClusterStatus>> {
     let order = match (change.action, change.node.map(NodeId::new)) {
         (ClusterAction::Drain, Some(node)) => ClusterOperation::Drain { node },
         (ClusterAction::Undrain, Some(node)) => ClusterOperation::Undrain { node },
@@ -119,10 +122,12 @@ async fn change_cluster(web: State, Body(change): Body<ClusterChange>) -> Result
         (ClusterAction::Remove, Some(node)) => ClusterOperation::Remove { node },
         (ClusterAction::Rebalance, None) => ClusterOperation::Rebalance,
         (ClusterAction::Rebalance, Some(_)) => {
-            return Err(Failure::bad_request("rebalance concerns all nodes; remove node"));
+            return Err(RequestFailure::bad_request(
+                "rebalance concerns all nodes; remove node",
+            ));
         }
         (_, None) => {
-            return Err(Failure::bad_request(
+            return Err(RequestFailure::bad_request(
                 "node is missing; set it to the ID of the member",
             ));
         }
@@ -136,7 +141,7 @@ async fn change_cluster(web: State, Body(change): Body<ClusterChange>) -> Result
 /// running the new release.
 #[utoipa::path(post, path = "/cluster/finalize", tag = "cluster", security(("token" = ["operate"])),
     responses((status = 200, description = "The same as `holdfast cluster finalize --json`.", body = Finalized)))]
-async fn finalize(web: State) -> Result<Json<Finalized>> {
+async fn finalize(web: WebStateExtractor) -> Result<Json<Finalized>> {
     Ok(Json(web.backend().finalize().await?))
 }
 
@@ -155,10 +160,13 @@ struct Promotion {
 /// Power off the other members first. The node keeps its sessions.
 #[utoipa::path(post, path = "/cluster/promote", tag = "cluster", security(("token" = ["operate"])), request_body = Promotion,
     responses((status = 202, description = "The node is about to restart.")))]
-async fn promote(web: State, Body(Promotion { node, force }): Body<Promotion>) -> Result<StatusCode> {
+async fn promote(
+    web: WebStateExtractor,
+    Body(Promotion { node, force }): Body<Promotion>,
+) -> Result<StatusCode> {
     let own = web.backend().cluster(ClusterOperation::Show).await?.node;
     if own.get() != node {
-        return Err(Failure::bad_request(format!(
+        return Err(RequestFailure::bad_request(format!(
             "this is node {own}; send the request to node {node} itself"
         )));
     }
@@ -180,7 +188,7 @@ struct Revocation {
 /// This cannot be undone.
 #[utoipa::path(post, path = "/cluster/revoke", tag = "cluster", security(("token" = ["operate"])), request_body = Revocation,
     responses((status = 200, description = "The cluster after the change.", body = ClusterStatus)))]
-async fn revoke(web: State, Body(it): Body<Revocation>) -> Result<Json<ClusterStatus>> {
+async fn revoke(web: WebStateExtractor, Body(it): Body<Revocation>) -> Result<Json<ClusterStatus>> {
     let node = it.node.map_or(NodeId::NONE, NodeId::new);
     Ok(Json(web.backend().revoke(&it.certificate, node).await?))
 }
@@ -196,7 +204,7 @@ struct SharedNetwork {
 /// Let a Framed-IP-Netmask route a network again that several users have shared
 #[utoipa::path(post, path = "/shared-networks/clear", tag = "cluster", security(("token" = ["operate"])), request_body = SharedNetwork,
     responses((status = 204, description = "The network is no longer listed.")))]
-async fn clear_shared_network(web: State, Body(it): Body<SharedNetwork>) -> Result<StatusCode> {
+async fn clear_shared_network(web: WebStateExtractor, Body(it): Body<SharedNetwork>) -> Result<StatusCode> {
     web.backend().clear_shared_network(it.network).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -214,8 +222,8 @@ struct Reload {
 #[utoipa::path(post, path = "/reload", tag = "cluster", security(("token" = ["operate"])), request_body = Reload,
     responses((status = 200, description = "What has changed.", body = ReloadReport)))]
 async fn reload(
-    web: State,
-    Extension(caller): Extension<Caller>,
+    web: WebStateExtractor,
+    Extension(caller): Extension<AuthenticatedAccount>,
     Body(it): Body<Reload>,
 ) -> Result<Json<ReloadReport>> {
     let operator = caller.account.name;
@@ -243,8 +251,8 @@ struct Shutdown {
 #[utoipa::path(post, path = "/shutdown", tag = "cluster", security(("token" = ["operate"])), request_body = Shutdown,
     responses((status = 202, description = "The node is about to stop.")))]
 async fn shutdown(
-    web: State,
-    Extension(caller): Extension<Caller>,
+    web: WebStateExtractor,
+    Extension(caller): Extension<AuthenticatedAccount>,
     Body(it): Body<Shutdown>,
 ) -> Result<StatusCode> {
     let question = MemberRequest::Shutdown {

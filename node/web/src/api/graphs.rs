@@ -3,20 +3,20 @@
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use holdfast_management::api::{Backend, ErrorCode, Measurement, SeriesReport, SeriesSubject};
-use holdfast_service::csv::Csv;
+use holdfast_management::api::{ApiBackend, ErrorCode, Measurement, QualityQueryTarget, SeriesReport};
+use holdfast_service::csv::CsvColumns;
 use holdfast_service::human;
-use holdfast_service::why_summary::Clock;
+use holdfast_service::why_summary::LocalTimeFormatter;
 use holdfast_telemetry::metrics::Counter;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
 use super::subscribers::utc_offset;
-use super::{PREFIX, Routes, State};
-use crate::access_control::Caller;
-use crate::error::{Body, Failure, Path, Query, Result};
-use crate::keyring::Claim;
+use super::{ApiRouter, PREFIX, WebStateExtractor};
+use crate::access_control::AuthenticatedAccount;
+use crate::error::{Body, Path, Query, RequestFailure, Result};
+use crate::keyring::SignableClaim;
 use crate::server::Connection;
 use crate::{WebState, audit, graph, now_unix_s};
 
@@ -24,8 +24,8 @@ const LAST_DEFAULT: &str = "25h";
 const LINK_DEFAULT: &str = "1h";
 const LINK_MAX_S: u64 = 30 * 86_400;
 
-pub fn routes() -> Routes {
-    Routes::new()
+pub fn routes() -> ApiRouter {
+    ApiRouter::new()
         .routes(routes!(graph))
         .routes(routes!(create_link))
         .routes(routes!(follow_link))
@@ -63,17 +63,17 @@ struct GraphChoice {
     utc_offset_minutes: Option<i16>,
 }
 
-impl Claim for GraphChoice {
+impl SignableClaim for GraphChoice {
     const PURPOSE: &str = "graph";
 }
 
 impl GraphChoice {
-    async fn fetch(&self, web: &WebState) -> Result<(SeriesReport, Clock, u64)> {
+    async fn fetch(&self, web: &WebState) -> Result<(SeriesReport, LocalTimeFormatter, u64)> {
         let subject = match (self.user.clone(), self.line.clone(), self.lac.clone()) {
-            (Some(user), line, None) => SeriesSubject::Line { user, line },
-            (None, None, Some(lac)) => SeriesSubject::Lac(lac),
+            (Some(user), line, None) => QualityQueryTarget::Line { user, line },
+            (None, None, Some(lac)) => QualityQueryTarget::Lac(lac),
             _ => {
-                return Err(Failure::bad_request(
+                return Err(RequestFailure::bad_request(
                     "select the graph either with user and optionally line, or with lac",
                 ));
             }
@@ -82,7 +82,7 @@ impl GraphChoice {
         let offset = utc_offset(self.utc_offset_minutes)?;
         let report = web.backend().series(subject, seconds).await?;
         let now_unix_s = report.now_unix_s;
-        Ok((report, Clock { now_unix_s, offset }, seconds))
+        Ok((report, LocalTimeFormatter { now_unix_s, offset }, seconds))
     }
 
     async fn render(&self, web: &WebState, format: Format) -> Result<Response> {
@@ -95,7 +95,7 @@ impl GraphChoice {
             )
                 .into_response(),
             Format::Csv => {
-                let csv = Csv::of::<Measurement>();
+                let csv = CsvColumns::of::<Measurement>();
                 let rows: String = report.bins.iter().flat_map(|bin| csv.record(bin)).collect();
                 let headers = [
                     (CONTENT_TYPE, "text/csv; charset=utf-8"),
@@ -115,7 +115,7 @@ impl GraphChoice {
     responses((status = 200, description = "The graph.",
         content((SeriesReport = "application/json"), (String = "image/svg+xml"), (String = "text/csv")))))]
 async fn graph(
-    web: State,
+    web: WebStateExtractor,
     Path(format): Path<Format>,
     Query(choice): Query<GraphChoice>,
 ) -> Result<Response> {
@@ -144,13 +144,13 @@ struct Link {
 #[utoipa::path(post, path = "/links", tag = "subscribers", security(("token" = ["read"])), request_body = LinkRequest,
     responses((status = 200, description = "The link in each format.", body = Link)))]
 async fn create_link(
-    web: State,
-    Extension(caller): Extension<Caller>,
+    web: WebStateExtractor,
+    Extension(caller): Extension<AuthenticatedAccount>,
     Body(request): Body<LinkRequest>,
 ) -> Result<Json<Link>> {
     let valid_s = period("valid_for", request.valid_for.as_deref().unwrap_or(LINK_DEFAULT))?;
     if valid_s > LINK_MAX_S {
-        return Err(Failure::bad_request("valid_for can be at most 30d"));
+        return Err(RequestFailure::bad_request("valid_for can be at most 30d"));
     }
     // Fetch the graph once, so that the portal sees any error before its customer does.
     request.graph.fetch(&web).await?;
@@ -171,7 +171,7 @@ async fn create_link(
     responses((status = 200, description = "The graph, up to the time of this request.",
         content((SeriesReport = "application/json"), (String = "image/svg+xml"), (String = "text/csv")))))]
 async fn follow_link(
-    web: State,
+    web: WebStateExtractor,
     Extension(connection): Extension<Connection>,
     Path((link, format)): Path<(String, Format)>,
 ) -> Result<Response> {
@@ -179,14 +179,14 @@ async fn follow_link(
     let Some((account, choice)) = web.keyring.verify::<GraphChoice>(&config, &link) else {
         web.metrics().count(Counter::WebLoginsFailed);
         web.limit_unauthenticated(connection.client)?;
-        return Err(Failure::new(
+        return Err(RequestFailure::new(
             ErrorCode::NotAllowed,
             "this link has expired or is invalid; get a new one",
         ));
     };
     web.limit_link_rate(account)?;
     // Do not log the path, because the link is a secret.
-    let entry = audit::Entry {
+    let entry = audit::AuditRecord {
         operator: &account.name,
         client: connection.client,
         request: "GET signed link".to_owned(),
@@ -197,5 +197,5 @@ async fn follow_link(
 }
 
 fn period(name: &str, text: &str) -> Result<u64> {
-    human::parse_period(text).map_err(|text| Failure::bad_request(format!("{name} {text}")))
+    human::parse_period(text).map_err(|text| RequestFailure::bad_request(format!("{name} {text}")))
 }

@@ -2,22 +2,22 @@
 
 use axum::Json;
 use holdfast_management::api::{
-    Backend, EthernetInfo, LacInfo, Page, SessionInfo, SiteInfo, Target, TunnelInfo, WorstLine,
+    ApiBackend, EthernetInfo, LacInfo, Page, SessionInfo, SiteInfo, TunnelInfo, TunnelOrSessionId, WorstLine,
 };
-use holdfast_service::top_sessions::{Order, Ranking};
+use holdfast_service::top_sessions::{Order, TopSessionsCollector};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
-use super::{Routes, State};
-use crate::error::{Failure, Query, Result};
+use super::{ApiRouter, WebStateExtractor};
+use crate::error::{Query, RequestFailure, Result};
 
 /// The default number of items per page.
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
 
-pub fn routes() -> Routes {
-    Routes::new()
+pub fn routes() -> ApiRouter {
+    ApiRouter::new()
         .routes(routes!(sessions))
         .routes(routes!(tunnels))
         .routes(routes!(lacs))
@@ -54,7 +54,7 @@ struct SessionsQuery {
     sort: Option<Order>,
     /// The `next` of the previous page.
     #[param(value_type = Option<String>)]
-    after: Option<Target>,
+    after: Option<TunnelOrSessionId>,
     /// The size of the page.
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
@@ -65,10 +65,13 @@ struct SessionsQuery {
 /// Without `sort`, the sessions are in the order of their IDs.
 #[utoipa::path(get, path = "/sessions", tag = "subscribers", security(("token" = ["read"])), params(SessionsQuery),
     responses((status = 200, description = "A page of sessions.", body = ListPage<SessionInfo>)))]
-async fn sessions(web: State, Query(query): Query<SessionsQuery>) -> Result<Json<ListPage<SessionInfo>>> {
+async fn sessions(
+    web: WebStateExtractor,
+    Query(query): Query<SessionsQuery>,
+) -> Result<Json<ListPage<SessionInfo>>> {
     let (backend, limit, user) = (web.backend(), limit(query.limit)?, query.user.as_deref());
     if (user.is_some() && query.find.is_some()) || (query.sort.is_some() && query.after.is_some()) {
-        return Err(Failure::bad_request(
+        return Err(RequestFailure::bad_request(
             "user cannot be combined with find, nor sort with after",
         ));
     }
@@ -77,7 +80,7 @@ async fn sessions(web: State, Query(query): Query<SessionsQuery>) -> Result<Json
         (Some(who), None) => backend.find_page(who, query.after, limit).await?,
         (who, Some(order)) => Page {
             items: backend
-                .rank(who.as_deref(), user, Ranking::new(order, limit))
+                .rank(who.as_deref(), user, TopSessionsCollector::new(order, limit))
                 .await?,
             after: None,
         },
@@ -91,7 +94,7 @@ async fn sessions(web: State, Query(query): Query<SessionsQuery>) -> Result<Json
 struct PageQuery {
     /// The `next` of the previous page.
     #[param(value_type = Option<String>)]
-    after: Option<Target>,
+    after: Option<TunnelOrSessionId>,
     /// The size of the page.
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
@@ -100,7 +103,10 @@ struct PageQuery {
 /// List L2TP tunnels
 #[utoipa::path(get, path = "/tunnels", tag = "network", security(("token" = ["read"])), params(PageQuery),
     responses((status = 200, description = "A page of tunnels, in the order of their IDs.", body = ListPage<TunnelInfo>)))]
-async fn tunnels(web: State, Query(query): Query<PageQuery>) -> Result<Json<ListPage<TunnelInfo>>> {
+async fn tunnels(
+    web: WebStateExtractor,
+    Query(query): Query<PageQuery>,
+) -> Result<Json<ListPage<TunnelInfo>>> {
     Ok(Json(
         web.backend()
             .tunnels(query.after, limit(query.limit)?)
@@ -112,7 +118,7 @@ async fn tunnels(web: State, Query(query): Query<PageQuery>) -> Result<Json<List
 /// List the connected LACs with their recent loss, latency and throughput
 #[utoipa::path(get, path = "/lacs", tag = "network", security(("token" = ["read"])),
     responses((status = 200, description = "All connected LACs.", body = [LacInfo])))]
-async fn lacs(web: State) -> Result<Json<Vec<LacInfo>>> {
+async fn lacs(web: WebStateExtractor) -> Result<Json<Vec<LacInfo>>> {
     Ok(Json(web.backend().lacs().await?))
 }
 
@@ -127,28 +133,28 @@ struct LacQuery {
 /// List the ten lines of a LAC with the highest loss, and then the highest latency
 #[utoipa::path(get, path = "/worst-lines", tag = "subscribers", security(("token" = ["read"])), params(LacQuery),
     responses((status = 200, description = "The lines, the worst first.", body = [WorstLine])))]
-async fn worst_lines(web: State, Query(query): Query<LacQuery>) -> Result<Json<Vec<WorstLine>>> {
+async fn worst_lines(web: WebStateExtractor, Query(query): Query<LacQuery>) -> Result<Json<Vec<WorstLine>>> {
     Ok(Json(web.members.worst_lines(&query.lac).await?))
 }
 
 /// List site-to-site links
 #[utoipa::path(get, path = "/sites", tag = "network", security(("token" = ["read"])),
     responses((status = 200, description = "All configured sites.", body = [SiteInfo])))]
-async fn sites(web: State) -> Result<Json<Vec<SiteInfo>>> {
+async fn sites(web: WebStateExtractor) -> Result<Json<Vec<SiteInfo>>> {
     Ok(Json(web.backend().sites().await?))
 }
 
 /// List Ethernet pseudowires
 #[utoipa::path(get, path = "/pseudowires", tag = "network", security(("token" = ["read"])),
     responses((status = 200, description = "All configured pseudowires.", body = [EthernetInfo])))]
-async fn pseudowires(web: State) -> Result<Json<Vec<EthernetInfo>>> {
+async fn pseudowires(web: WebStateExtractor) -> Result<Json<Vec<EthernetInfo>>> {
     Ok(Json(web.backend().pseudowires().await?))
 }
 
 fn limit(wanted: Option<usize>) -> Result<usize> {
     match wanted.unwrap_or(LIMIT_DEFAULT) {
         limit @ 1..=LIMIT_MAX => Ok(limit),
-        _ => Err(Failure::bad_request(format!(
+        _ => Err(RequestFailure::bad_request(format!(
             "limit must be from 1 to {LIMIT_MAX}; use after to get the next page"
         ))),
     }

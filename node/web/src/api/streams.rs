@@ -10,10 +10,12 @@ use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use holdfast_config::Role;
-use holdfast_management::api::{ApiError, Backend, Condition, ErrorCode, PastCall, SessionInfo, TraceLine};
-use holdfast_operator::queries::web_queries::CallChange;
+use holdfast_management::api::{
+    ApiBackend, ApiError, Condition, ErrorCode, PastCall, SessionInfo, TraceLine,
+};
+use holdfast_operator::queries::web_queries::CallNotification;
 use holdfast_service::LocalNode;
-use holdfast_service::disconnect::{DisconnectRate, LacSelection, Progress};
+use holdfast_service::disconnect::{DisconnectRate, LacTunnelsAndSessions, Progress};
 use holdfast_telemetry::metrics::Counter;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -22,10 +24,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
-use super::{Routes, State};
+use super::{ApiRouter, WebStateExtractor};
 use crate::WebState;
-use crate::access_control::{self, Caller};
-use crate::error::{Body, Failure, Query, Result};
+use crate::access_control::{self, AuthenticatedAccount};
+use crate::error::{Body, Query, RequestFailure, Result};
 use crate::monitor::Problems;
 use crate::server::Connection;
 
@@ -37,8 +39,8 @@ const TRACE_DEFAULT_S: u64 = 300;
 const TRACE_MAX_S: u64 = 3_600;
 const RATE_DEFAULT: &str = "20/s";
 
-pub fn routes() -> Routes {
-    Routes::new()
+pub fn routes() -> ApiRouter {
+    ApiRouter::new()
         .routes(routes!(events))
         .routes(routes!(trace))
         .routes(routes!(disconnect_lac))
@@ -73,7 +75,7 @@ enum StreamEvent {
 /// Permission to run one event stream. The stream ends if the account loses its role.
 struct StreamPermit {
     web: Arc<WebState>,
-    caller: Caller,
+    caller: AuthenticatedAccount,
     headers: HeaderMap,
     connection: Connection,
     _place: OwnedSemaphorePermit,
@@ -83,14 +85,14 @@ struct StreamPermit {
 struct EventSender(mpsc::Sender<std::result::Result<Event, Infallible>>);
 
 impl FromRequestParts<Arc<WebState>> for StreamPermit {
-    type Rejection = Failure;
+    type Rejection = RequestFailure;
 
     async fn from_request_parts(parts: &mut axum::http::request::Parts, web: &Arc<WebState>) -> Result<Self> {
         Ok(Self {
             web: web.clone(),
             caller: parts
                 .extensions
-                .get::<Caller>()
+                .get::<AuthenticatedAccount>()
                 .expect("the route has a role")
                 .clone(),
             headers: parts.headers.clone(),
@@ -123,7 +125,7 @@ impl StreamPermit {
     }
 
     async fn wait_until_revoked(&self) -> ApiError {
-        let is_same = |now: Caller| now.account.role >= self.caller.account.role;
+        let is_same = |now: AuthenticatedAccount| now.account.role >= self.caller.account.role;
         while self.web.authenticate(&self.headers).is_ok_and(is_same) {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
@@ -174,7 +176,7 @@ fn encoded(event: &StreamEvent) -> Event {
 /// from before the request are not repeated, but the stream begins with the current problems.
 #[utoipa::path(get, path = "/events", tag = "subscribers", security(("token" = ["read"])),
     responses((status = 200, description = "Server-sent events.", body = StreamEvent, content_type = "text/event-stream")))]
-async fn events(web: State, stream: StreamPermit) -> Response {
+async fn events(web: WebStateExtractor, stream: StreamPermit) -> Response {
     let (mut calls, mut problems) = (web.members.follow_calls(), web.monitor.problems.subscribe());
     problems.mark_changed();
     stream.run(|events| async move {
@@ -182,9 +184,9 @@ async fn events(web: State, stream: StreamPermit) -> Response {
         loop {
             tokio::select! {
                 Some(change) = calls.next() => events.send(match change {
-                    CallChange::Online(session) => StreamEvent::SessionOnline(session),
-                    CallChange::Ended(call) => StreamEvent::CallEnded(call),
-                    CallChange::Missed(count) => {
+                    CallNotification::Online(session) => StreamEvent::SessionOnline(session),
+                    CallNotification::Ended(call) => StreamEvent::CallEnded(call),
+                    CallNotification::Missed(count) => {
                         web.metrics().add(Counter::WebEventsMissed, count);
                         StreamEvent::Missed(count)
                     }
@@ -220,21 +222,21 @@ struct TraceQuery {
 #[utoipa::path(get, path = "/trace", tag = "subscribers", security(("token" = ["support"])), params(TraceQuery),
     responses((status = 200, description = "Server-sent events.", body = StreamEvent, content_type = "text/event-stream")))]
 async fn trace(
-    web: State,
-    Extension(caller): Extension<Caller>,
+    web: WebStateExtractor,
+    Extension(caller): Extension<AuthenticatedAccount>,
     Query(query): Query<TraceQuery>,
     stream: StreamPermit,
 ) -> Result<Response> {
     if let Some(reason) = &query.packets {
         web.require(&caller, Role::Operate, "a trace with packets")?;
         if reason.trim().is_empty() {
-            return Err(Failure::bad_request(
+            return Err(RequestFailure::bad_request(
                 "packets must state the reason, such as a ticket number",
             ));
         }
     }
     let seconds @ 1..=TRACE_MAX_S = query.seconds.unwrap_or(TRACE_DEFAULT_S) else {
-        return Err(Failure::bad_request(format!(
+        return Err(RequestFailure::bad_request(format!(
             "seconds must be from 1 to {TRACE_MAX_S}"
         )));
     };
@@ -266,7 +268,7 @@ struct LacDisconnect {
 #[utoipa::path(post, path = "/disconnect-lac", tag = "network", security(("token" = ["operate"])), request_body = LacDisconnect,
     responses((status = 200, description = "Server-sent events.", body = StreamEvent, content_type = "text/event-stream")))]
 async fn disconnect_lac(
-    web: State,
+    web: WebStateExtractor,
     stream: StreamPermit,
     Body(request): Body<LacDisconnect>,
 ) -> Result<Response> {
@@ -275,9 +277,9 @@ async fn disconnect_lac(
         .as_deref()
         .unwrap_or(RATE_DEFAULT)
         .parse()
-        .map_err(Failure::bad_request)?;
+        .map_err(RequestFailure::bad_request)?;
     let mut node = LocalNode(web.backend().clone());
-    let selection = LacSelection::of_lac(&mut node, &request.lac).await?;
+    let selection = LacTunnelsAndSessions::of_lac(&mut node, &request.lac).await?;
     Ok(stream.run(|events| async move {
         let report = |progress| events.try_send(StreamEvent::Progress(progress));
         report(Progress {

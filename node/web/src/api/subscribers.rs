@@ -4,20 +4,21 @@ use std::net::IpAddr;
 
 use axum::Json;
 use holdfast_management::api::{
-    ApiError, Backend, ErrorCode, HolderReport, PastCall, Reply, SeriesReport, SessionInfo, Target,
+    ApiBackend, ApiError, ErrorCode, HolderReport, PastCall, Reply, SeriesReport, SessionInfo,
+    TunnelOrSessionId,
 };
-use holdfast_service::why_summary::{Clock, Explanation};
+use holdfast_service::why_summary::{Explanation, LocalTimeFormatter};
 use holdfast_service::{LocalNode, disconnect};
 use serde::{Deserialize, Serialize};
 use time::UtcOffset;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
-use super::{Routes, State};
-use crate::error::{Body, Failure, Path, Query, Result};
+use super::{ApiRouter, WebStateExtractor};
+use crate::error::{Body, Path, Query, RequestFailure, Result};
 
-pub fn routes() -> Routes {
-    Routes::new()
+pub fn routes() -> ApiRouter {
+    ApiRouter::new()
         .routes(routes!(why))
         .routes(routes!(holder))
         .routes(routes!(session, disconnect_session))
@@ -31,7 +32,7 @@ pub fn routes() -> Routes {
 pub fn utc_offset(minutes: Option<i16>) -> Result<UtcOffset> {
     let minutes = Some(minutes.unwrap_or(0)).filter(|minutes| (-840..=840).contains(minutes));
     let offset = minutes.and_then(|minutes| UtcOffset::from_whole_seconds(i32::from(minutes) * 60).ok());
-    offset.ok_or_else(|| Failure::bad_request("utc_offset_minutes must be from -840 to 840"))
+    offset.ok_or_else(|| RequestFailure::bad_request("utc_offset_minutes must be from -840 to 840"))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -49,14 +50,14 @@ struct WhyQuery {
 /// Explain why a subscriber is offline, or what is wrong with the session
 #[utoipa::path(get, path = "/why", tag = "subscribers", security(("token" = ["read"])), params(WhyQuery),
     responses((status = 200, description = "The same as `holdfast why --json`.", body = Explanation)))]
-async fn why(web: State, Query(query): Query<WhyQuery>) -> Result<Json<Explanation>> {
+async fn why(web: WebStateExtractor, Query(query): Query<WhyQuery>) -> Result<Json<Explanation>> {
     let offset = utc_offset(query.utc_offset_minutes)?;
     let report = web.backend().why(&query.who, false).await?;
     let now_unix_s = report.now_unix_s;
     Ok(Json(Explanation::new(
         &query.who,
         report,
-        Clock { now_unix_s, offset },
+        LocalTimeFormatter { now_unix_s, offset },
     )))
 }
 
@@ -74,7 +75,7 @@ struct HolderQuery {
 /// Show which subscriber had an address at a time
 #[utoipa::path(get, path = "/holder", tag = "subscribers", security(("token" = ["read"])), params(HolderQuery),
     responses((status = 200, description = "The sessions that had the address.", body = HolderReport)))]
-async fn holder(web: State, Query(query): Query<HolderQuery>) -> Result<Json<HolderReport>> {
+async fn holder(web: WebStateExtractor, Query(query): Query<HolderQuery>) -> Result<Json<HolderReport>> {
     Ok(Json(web.backend().holder(query.address, query.at_unix_s).await?))
 }
 
@@ -88,15 +89,16 @@ struct SessionPath {
 }
 
 impl SessionPath {
-    fn target(&self) -> Result<Target> {
-        Target::session(self.tunnel_id, self.session_id).ok_or_else(|| Failure::bad_request("IDs start at 1"))
+    fn target(&self) -> Result<TunnelOrSessionId> {
+        TunnelOrSessionId::session(self.tunnel_id, self.session_id)
+            .ok_or_else(|| RequestFailure::bad_request("IDs start at 1"))
     }
 }
 
 /// Show one session with its diagnosis
 #[utoipa::path(get, path = "/sessions/{tunnel_id}/{session_id}", tag = "subscribers", security(("token" = ["read"])), params(SessionPath),
     responses((status = 200, description = "The session.", body = SessionInfo)))]
-async fn session(web: State, Path(ids): Path<SessionPath>) -> Result<Json<SessionInfo>> {
+async fn session(web: WebStateExtractor, Path(ids): Path<SessionPath>) -> Result<Json<SessionInfo>> {
     Ok(Json(web.backend().session(ids.target()?).await?))
 }
 
@@ -110,7 +112,10 @@ struct Disconnected {
 /// Disconnect one session
 #[utoipa::path(delete, path = "/sessions/{tunnel_id}/{session_id}", tag = "subscribers", security(("token" = ["support"])), params(SessionPath),
     responses((status = 200, description = "The session has ended.", body = Disconnected)))]
-async fn disconnect_session(web: State, Path(ids): Path<SessionPath>) -> Result<Json<Disconnected>> {
+async fn disconnect_session(
+    web: WebStateExtractor,
+    Path(ids): Path<SessionPath>,
+) -> Result<Json<Disconnected>> {
     let sessions = web.backend().disconnect(ids.target()?).await?;
     Ok(Json(Disconnected { sessions }))
 }
@@ -119,8 +124,11 @@ async fn disconnect_session(web: State, Path(ids): Path<SessionPath>) -> Result<
 #[utoipa::path(delete, path = "/tunnels/{tunnel_id}", tag = "network", security(("token" = ["operate"])),
     params(("tunnel_id" = u16, Path, minimum = 1, maximum = 65535)),
     responses((status = 200, description = "The tunnel is closing.", body = Disconnected)))]
-async fn disconnect_tunnel(web: State, Path(id): Path<std::num::NonZeroU16>) -> Result<Json<Disconnected>> {
-    let target = id.to_string().parse().map_err(Failure::bad_request)?;
+async fn disconnect_tunnel(
+    web: WebStateExtractor,
+    Path(id): Path<std::num::NonZeroU16>,
+) -> Result<Json<Disconnected>> {
+    let target = id.to_string().parse().map_err(RequestFailure::bad_request)?;
     let sessions = web.backend().disconnect(target).await?;
     Ok(Json(Disconnected { sessions }))
 }
@@ -138,14 +146,14 @@ impl User {
     fn name(&self) -> Result<&str> {
         Some(self.user.as_str())
             .filter(|name| !name.is_empty())
-            .ok_or_else(|| Failure::bad_request("the user name is empty"))
+            .ok_or_else(|| RequestFailure::bad_request("the user name is empty"))
     }
 }
 
 /// Disconnect all sessions of a user
 #[utoipa::path(post, path = "/disconnect-user", tag = "subscribers", security(("token" = ["support"])), request_body = User,
     responses((status = 200, description = "The sessions have ended. There may have been none.", body = Disconnected)))]
-async fn disconnect_user(web: State, Body(user): Body<User>) -> Result<Json<Disconnected>> {
+async fn disconnect_user(web: WebStateExtractor, Body(user): Body<User>) -> Result<Json<Disconnected>> {
     let sessions = disconnect::user(&mut LocalNode(web.backend().clone()), user.name()?).await?;
     Ok(Json(Disconnected { sessions }))
 }
@@ -166,7 +174,7 @@ struct Export {
 /// Export the personal data that is stored about a user
 #[utoipa::path(get, path = "/export", tag = "subscribers", security(("token" = ["support"])), params(User),
     responses((status = 200, description = "The data.", body = Export)))]
-async fn export(web: State, Query(user): Query<User>) -> Result<Json<Export>> {
+async fn export(web: WebStateExtractor, Query(user): Query<User>) -> Result<Json<Export>> {
     let report = web.backend().why(user.name()?, true).await?;
     Ok(Json(Export {
         user: user.user,
@@ -191,7 +199,7 @@ struct Forgotten {
 /// Delete a user's call history and graphs on all nodes
 #[utoipa::path(post, path = "/forget", tag = "subscribers", security(("token" = ["operate"])), request_body = User,
     responses((status = 200, description = "What was deleted.", body = Forgotten)))]
-async fn forget(web: State, Body(user): Body<User>) -> Result<Json<Forgotten>> {
+async fn forget(web: WebStateExtractor, Body(user): Body<User>) -> Result<Json<Forgotten>> {
     let Reply::Forgotten {
         calls,
         sessions,

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use holdfast_management::api::{Backend, LacInfo, SeriesSubject, WorstLine};
+use holdfast_management::api::{ApiBackend, LacInfo, QualityQueryTarget, WorstLine};
 use holdfast_service::human;
 use holdfast_telemetry::names;
 use maud::{Markup, html};
@@ -10,14 +10,14 @@ use serde::Deserialize;
 
 use super::layout::{Page, PageLayout};
 use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
-use super::widgets::{GraphCard, Period, card, link, loss, table, text, value_or_dash};
-use super::{State, first_non_empty, line_url, url};
+use super::widgets::{GraphCard, GraphPeriod, card, link, loss, table, text, value_or_dash};
+use super::{WebStateExtractor, first_non_empty, line_url, url};
 use crate::error::{Query, Result};
 
 const LACS_PER_PAGE: usize = 100;
 
 #[derive(Deserialize)]
-pub struct ListQuery {
+pub struct LacListQuery {
     /// The number of LACs on the preceding pages.
     #[serde(default)]
     skip: usize,
@@ -30,9 +30,9 @@ pub struct LacQuery {
 }
 
 pub async fn list(
-    web: State,
+    web: WebStateExtractor,
     frame: PageLayout,
-    Query(ListQuery { skip }): Query<ListQuery>,
+    Query(LacListQuery { skip }): Query<LacListQuery>,
 ) -> Result<Page> {
     let mut lacs = web.backend().lacs().await?;
     sort(&mut lacs);
@@ -55,14 +55,14 @@ pub async fn list(
 }
 
 pub async fn page(
-    web: State,
+    web: WebStateExtractor,
     frame: PageLayout,
     Query(LacQuery { name, last }): Query<LacQuery>,
 ) -> Result<Page> {
-    let period = Period::parse(last)?;
+    let period = GraphPeriod::parse(last)?;
     let series = web
         .backend()
-        .series(SeriesSubject::Lac(name.clone()), period.seconds);
+        .series(QualityQueryTarget::Lac(name.clone()), period.seconds);
     let (report, worst) = tokio::try_join!(series, web.members.worst_lines(&name))?;
     let graph = GraphCard {
         report: &report,

@@ -9,14 +9,14 @@ use axum::http::request::Parts;
 use axum::response::Html;
 use holdfast_config::Role;
 use holdfast_management::api::{ApiError, ErrorCode};
-use holdfast_service::why_summary::Clock;
+use holdfast_service::why_summary::LocalTimeFormatter;
 use holdfast_telemetry::names::printable;
 use maud::{DOCTYPE, Markup, html};
 use time::UtcOffset;
 
 use super::ASSETS;
 use super::widgets::sentence;
-use crate::access_control::{self, CSRF_FIELD, Caller};
+use crate::access_control::{self, AuthenticatedAccount, CSRF_FIELD};
 use crate::{WebState, credentials, now_unix_s};
 
 /// The cookie in which the console's script stores the browser's time zone, in minutes east of UTC.
@@ -30,8 +30,8 @@ pub type Page = Html<String>;
 /// The context for rendering a page: the operator's account and time zone, and the navigation state.
 #[derive(Debug)]
 pub struct PageLayout {
-    pub clock: Clock,
-    caller: Option<Caller>,
+    pub clock: LocalTimeFormatter,
+    caller: Option<AuthenticatedAccount>,
     node: String,
     /// The path of the navigation's current entry.
     section: &'static str,
@@ -48,12 +48,12 @@ impl FromRequestParts<Arc<WebState>> for PageLayout {
 }
 
 impl PageLayout {
-    pub fn new(web: &WebState, headers: &HeaderMap, caller: Option<Caller>) -> Self {
+    pub fn new(web: &WebState, headers: &HeaderMap, caller: Option<AuthenticatedAccount>) -> Self {
         let minutes = access_control::cookie(headers, ZONE_COOKIE).and_then(|text| text.parse::<i16>().ok());
         let offset = minutes.and_then(|minutes| UtcOffset::from_whole_seconds(i32::from(minutes) * 60).ok());
         let node = &web.config().node;
         Self {
-            clock: Clock {
+            clock: LocalTimeFormatter {
                 now_unix_s: now_unix_s(),
                 offset: offset.unwrap_or(UtcOffset::UTC),
             },
@@ -130,7 +130,7 @@ impl PageLayout {
         html! {
             header {
                 a.brand href="/" { img src=(icon) alt="" width="24" height="24"; "Holdfast" }
-                @if let Some(Caller { account, .. }) = &self.caller {
+                @if let Some(AuthenticatedAccount { account, .. }) = &self.caller {
                     nav aria-label="Main" {
                         @for (path, name) in [("/", "Overview"), ("/lacs", "LACs")] {
                             a href=(path) aria-current=[(path == self.section).then_some("page")] { (name) }

@@ -3,9 +3,10 @@
 use axum::response::Redirect;
 use holdfast_config::Role;
 use holdfast_management::api::{
-    Backend, ErrorCode, PastCall, SeriesReport, SeriesSubject, SessionInfo, Target, WhyReport,
+    ApiBackend, ErrorCode, PastCall, QualityQueryTarget, SeriesReport, SessionInfo, TunnelOrSessionId,
+    WhyReport,
 };
-use holdfast_service::why_summary::{Clock, Explanation, is_online};
+use holdfast_service::why_summary::{Explanation, LocalTimeFormatter, is_online};
 use holdfast_service::{human, session_details};
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
@@ -13,14 +14,16 @@ use serde::Deserialize;
 
 use super::layout::{Page, PageLayout};
 use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
-use super::widgets::{GraphCard, Period, StatusColour, card, link, sentence, table, text, value_or_dash};
-use super::{State, first_non_empty, lacs, line_url, login, search, url};
+use super::widgets::{
+    GraphCard, GraphPeriod, StatusColour, card, link, sentence, table, text, value_or_dash,
+};
+use super::{WebStateExtractor, first_non_empty, lacs, line_url, login, search, url};
 use crate::WebState;
-use crate::error::{Failure, Form, Query, Result};
-use crate::graph::Mark;
+use crate::error::{Form, Query, RequestFailure, Result};
+use crate::graph::SessionEventMarker;
 
 #[derive(Deserialize)]
-pub struct LineQuery {
+pub struct SubscriberLineQuery {
     /// An exact user name, calling number, line ID or address.
     who: String,
     /// Selects one of the user's lines.
@@ -31,7 +34,7 @@ pub struct LineQuery {
 
 #[derive(Deserialize)]
 pub struct DisconnectForm {
-    session: Target,
+    session: TunnelOrSessionId,
     /// Guards against a stale page, because another subscriber may have the session's IDs by now.
     acct_session_id: String,
     /// The page to return to.
@@ -40,11 +43,11 @@ pub struct DisconnectForm {
 }
 
 pub async fn page(
-    web: State,
+    web: WebStateExtractor,
     frame: PageLayout,
-    Query(LineQuery { who, line, last }): Query<LineQuery>,
+    Query(SubscriberLineQuery { who, line, last }): Query<SubscriberLineQuery>,
 ) -> Result<Page> {
-    let (period, clock, is_pinned) = (Period::parse(last)?, frame.clock, !line.is_empty());
+    let (period, clock, is_pinned) = (GraphPeriod::parse(last)?, frame.clock, !line.is_empty());
     let report = web
         .backend()
         .why_exactly(&who, is_pinned.then_some(&line))
@@ -84,10 +87,10 @@ pub async fn page(
     Ok(frame.page(title, content))
 }
 
-pub async fn disconnect(web: State, Form(form): Form<DisconnectForm>) -> Result<Redirect> {
+pub async fn disconnect(web: WebStateExtractor, Form(form): Form<DisconnectForm>) -> Result<Redirect> {
     let session = web.backend().session(form.session).await.ok();
     if session.is_none_or(|it| it.acct_session_id != form.acct_session_id) {
-        return Err(Failure::new(
+        return Err(RequestFailure::new(
             ErrorCode::NotFound,
             "that session has already ended, so nothing was disconnected",
         ));
@@ -102,11 +105,11 @@ async fn series(
     web: &WebState,
     (user, id): (&str, &str),
     wants_one_id: bool,
-    period: &Period,
+    period: &GraphPeriod,
 ) -> Result<(SeriesReport, bool)> {
     let of = |line| {
         web.backend().series(
-            SeriesSubject::Line {
+            QualityQueryTarget::Line {
                 user: user.to_owned(),
                 line,
             },
@@ -168,8 +171,8 @@ fn summary_card(Explanation { story, report }: &Explanation) -> Markup {
     }
 }
 
-fn marks(report: &WhyReport, clock: Clock) -> Vec<Mark> {
-    let login = |at_unix_s| Mark {
+fn marks(report: &WhyReport, clock: LocalTimeFormatter) -> Vec<SessionEventMarker> {
+    let login = |at_unix_s| SessionEventMarker {
         at_unix_s,
         is_login: true,
         text: format!("{}: logged in", clock.at(at_unix_s)),
@@ -179,7 +182,7 @@ fn marks(report: &WhyReport, clock: Clock) -> Vec<Mark> {
         .iter()
         .filter_map(|it| Some(login(report.now_unix_s.saturating_sub(it.connected_seconds?))));
     let past = report.past.iter().filter_map(|call| {
-        let end = Mark {
+        let end = SessionEventMarker {
             at_unix_s: call.over_unix_s,
             is_login: false,
             text: format!("{}: {}", clock.at(call.over_unix_s), call.cause),
@@ -250,7 +253,7 @@ fn trace(who: &str) -> Markup {
     }
 }
 
-fn past_calls(report: &WhyReport, clock: Clock) -> Markup {
+fn past_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Markup {
     let columns = [
         Text("Ended"),
         Number("Online"),

@@ -6,10 +6,10 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::html;
 use serde::Deserialize;
 
-use super::State;
+use super::WebStateExtractor;
 use super::layout::{Page, PageLayout};
 use super::widgets::sentence;
-use crate::access_control::{Caller, LOGIN_COOKIE, Login};
+use crate::access_control::{AuthenticatedAccount, LOGIN_COOKIE, LoginCookie};
 use crate::error::{Form, Query};
 use crate::server::Connection;
 use crate::{WebState, now_unix_s};
@@ -28,7 +28,7 @@ pub async fn page(frame: PageLayout, Query(LoginForm { next, .. }): Query<LoginF
 }
 
 pub async fn log_in(
-    web: State,
+    web: WebStateExtractor,
     frame: PageLayout,
     Extension(connection): Extension<Connection>,
     Form(fields): Form<LoginForm>,
@@ -52,7 +52,7 @@ pub async fn log_in(
         .web
         .as_ref()
         .map_or(0, |web| web.login_duration.as_secs());
-    let login = Login {
+    let login = LoginCookie {
         logouts: web.keyring.logouts(&account.name),
     };
     let signed = web.keyring.sign(&account, now_unix_s() + seconds, &login);
@@ -63,7 +63,7 @@ pub async fn log_in(
         .into_response()
 }
 
-pub async fn log_out(web: State, Extension(caller): Extension<Caller>) -> Response {
+pub async fn log_out(web: WebStateExtractor, Extension(caller): Extension<AuthenticatedAccount>) -> Response {
     if let Some(login) = caller.login {
         web.keyring.log_out(&caller.account.name, login.logouts);
     }

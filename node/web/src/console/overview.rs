@@ -1,17 +1,17 @@
 //! The console's overview page: current problems, and the state of nodes, LACs, pools and RADIUS servers.
 
 use holdfast_management::api::{
-    Backend, ClusterOperation, ClusterStatus, Condition, ConditionCode, LacInfo, NodeStatus, StateCount,
+    ApiBackend, ClusterOperation, ClusterStatus, Condition, ConditionCode, LacInfo, NodeStatus, StateCount,
     StatusReport,
 };
-use holdfast_service::why_summary::Clock;
+use holdfast_service::why_summary::LocalTimeFormatter;
 use holdfast_service::{aggregates, finalization, human};
 use maud::{Markup, html};
 
 use super::layout::{Page, PageLayout};
 use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
 use super::widgets::{StatusColour, card, sentence, stat_tiles, table, text, value_or_dash};
-use super::{State, lacs, url};
+use super::{WebStateExtractor, lacs, url};
 use crate::error::Result;
 use crate::{graph, monitor};
 
@@ -19,7 +19,7 @@ const LACS_SHOWN: usize = 8;
 /// Problems beyond this number are collapsed.
 const PROBLEMS_SHOWN: usize = 8;
 
-pub async fn page(web: State, frame: PageLayout) -> Result<Page> {
+pub async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Page> {
     let backend = web.backend();
     let (status, mut lacs) = tokio::try_join!(backend.status(false), backend.lacs())?;
     let problems = web.members.problems(&lacs).await?;
@@ -60,7 +60,7 @@ pub async fn page(web: State, frame: PageLayout) -> Result<Page> {
     Ok(frame.within("/").page("Overview", content))
 }
 
-fn problem_list(problems: &[Condition], clock: Clock) -> Markup {
+fn problem_list(problems: &[Condition], clock: LocalTimeFormatter) -> Markup {
     // Group identical problems, because several nodes often report the same one.
     let mut groups: Vec<Vec<&Condition>> = Vec::new();
     for problem in problems {
@@ -91,7 +91,7 @@ fn problem_list(problems: &[Condition], clock: Clock) -> Markup {
     }
 }
 
-fn problem(group: &[&Condition], clock: Clock) -> Markup {
+fn problem(group: &[&Condition], clock: LocalTimeFormatter) -> Markup {
     let Condition {
         code, subject, text, ..
     } = group[0];

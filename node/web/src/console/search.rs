@@ -2,9 +2,9 @@
 //! its page.
 
 use axum::response::{IntoResponse, Redirect, Response};
-use holdfast_management::api::{Backend, Subscriber, Target, WhyReport};
+use holdfast_management::api::{ApiBackend, Subscriber, TunnelOrSessionId, WhyReport};
 use holdfast_service::human;
-use holdfast_service::why_summary::{Clock, Explanation};
+use holdfast_service::why_summary::{Explanation, LocalTimeFormatter};
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::layout::PageLayout;
 use super::widgets::Column::{MoreText, Text};
 use super::widgets::{StatusColour, link, sentence, table, text};
-use super::{State, first_non_empty, lacs, line_url, url, user_url};
+use super::{WebStateExtractor, first_non_empty, lacs, line_url, url, user_url};
 use crate::error::{Query, Result};
 
 const LACS_SHOWN: usize = 20;
@@ -24,7 +24,7 @@ pub struct SearchQuery {
 }
 
 pub async fn page(
-    web: State,
+    web: WebStateExtractor,
     frame: PageLayout,
     Query(SearchQuery { q }): Query<SearchQuery>,
 ) -> Result<Response> {
@@ -46,7 +46,7 @@ pub async fn page(
         _ => {}
     }
     // Try `TUNNEL/SESSION` only now, because a circuit ID of the same form takes precedence.
-    if let Ok(id @ Target::Session(..)) = searched.parse()
+    if let Ok(id @ TunnelOrSessionId::Session(..)) = searched.parse()
         && let Ok(it) = web.backend().session(id).await
     {
         return go(line_url(
@@ -75,7 +75,7 @@ pub async fn page(
 }
 
 /// Renders the table of matching subscribers, with a heading.
-pub fn subscribers(report: &WhyReport, searched: &str, clock: Clock) -> Markup {
+pub fn subscribers(report: &WhyReport, searched: &str, clock: LocalTimeFormatter) -> Markup {
     let row = |it: &Subscriber| {
         let tone = match it.state.as_str() {
             "online" => StatusColour::Good,

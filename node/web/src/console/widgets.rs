@@ -2,13 +2,13 @@
 
 use holdfast_management::api::{Measurement, SeriesReport};
 use holdfast_service::human;
-use holdfast_service::why_summary::Clock;
+use holdfast_service::why_summary::LocalTimeFormatter;
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
 
 use super::url;
-use crate::error::{Failure, Result};
-use crate::graph::{self, Mark};
+use crate::error::{RequestFailure, Result};
+use crate::graph::{self, SessionEventMarker};
 
 /// The selectable graph periods: the value of the parameter `last`, and its label.
 const PERIODS: [(&str, &str); 5] = [
@@ -41,7 +41,7 @@ pub enum Column {
 
 /// The period of a page's graph.
 #[derive(Debug)]
-pub struct Period {
+pub struct GraphPeriod {
     pub text: String,
     pub seconds: u64,
 }
@@ -72,11 +72,11 @@ impl Column {
     }
 }
 
-impl Period {
+impl GraphPeriod {
     pub fn parse(last: Option<String>) -> Result<Self> {
         let text = last.unwrap_or_else(|| PERIOD_DEFAULT.to_owned());
         let seconds =
-            human::parse_period(&text).map_err(|text| Failure::bad_request(format!("last {text}")))?;
+            human::parse_period(&text).map_err(|text| RequestFailure::bad_request(format!("last {text}")))?;
         Ok(Self { text, seconds })
     }
 }
@@ -145,8 +145,8 @@ pub fn sentence(message: &str) -> String {
 #[derive(Debug)]
 pub struct GraphCard<'a> {
     pub report: &'a SeriesReport,
-    pub period: &'a Period,
-    pub marks: &'a [Mark],
+    pub period: &'a GraphPeriod,
+    pub marks: &'a [SessionEventMarker],
     /// The path and the parameters of the page.
     pub page: (&'a str, &'a [(&'a str, &'a str)]),
     /// The parameters of the same graph in the API.
@@ -154,7 +154,7 @@ pub struct GraphCard<'a> {
 }
 
 impl GraphCard<'_> {
-    pub fn draw(&self, clock: Clock) -> Markup {
+    pub fn draw(&self, clock: LocalTimeFormatter) -> Markup {
         let with_period =
             |path, parameters: &[(&str, &str)], last| url(path, &[parameters, &[("last", last)]].concat());
         let offset = clock.offset.whole_minutes().to_string();

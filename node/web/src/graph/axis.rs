@@ -1,6 +1,6 @@
 //! The time axis of a graph, and round numbers for its scales.
 
-use holdfast_service::why_summary::Clock;
+use holdfast_service::why_summary::LocalTimeFormatter;
 use time::OffsetDateTime;
 
 const COLUMNS_MIN: u64 = 10;
@@ -15,17 +15,22 @@ const TICK_MINUTES: [u64; 15] = [
 
 /// A time axis that is divided into columns of equal duration. The last column contains the current time.
 #[derive(Debug)]
-pub struct Timeline {
-    clock: Clock,
+pub struct TimeAxis {
+    clock: LocalTimeFormatter,
     start: u64,
     column_s: u64,
     columns: u64,
 }
 
-impl Timeline {
+impl TimeAxis {
     /// Creates an axis that starts at the earliest of `times` within the last `seconds`. A column is a whole
     /// number of bins.
-    pub fn new(clock: Clock, seconds: u64, bin_s: u64, times: impl Iterator<Item = u64>) -> Self {
+    pub fn new(
+        clock: LocalTimeFormatter,
+        seconds: u64,
+        bin_s: u64,
+        times: impl Iterator<Item = u64>,
+    ) -> Self {
         let (now, bin_s) = (clock.now_unix_s, bin_s.max(1));
         let first = times
             .filter(|at| at + bin_s > now.saturating_sub(seconds))
@@ -121,16 +126,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_are_round_in_local_time_and_columns_are_bounded() {
-        let clock = Clock {
+    fn time_axis_has_round_local_time_labels_and_a_bounded_width() {
+        let clock = LocalTimeFormatter {
             now_unix_s: 1_800_000_000,
             offset: UtcOffset::from_hms(5, 30, 0).unwrap(),
         };
-        let day = Timeline::new(clock, 90_000, 100, [0, clock.now_unix_s - 90_000].into_iter());
+        let day = TimeAxis::new(clock, 90_000, 100, [0, clock.now_unix_s - 90_000].into_iter());
         let labels: Vec<String> = day.ticks().into_iter().map(|(_, label)| label).collect();
         assert_eq!(labels, ["18:00", "15 Jan", "06:00", "12:00"]);
         for seconds in [0, 1, 999, 29_999, 30_000, 400 * DAY_S, u64::MAX] {
-            let timeline = Timeline::new(
+            let timeline = TimeAxis::new(
                 clock,
                 seconds,
                 100,

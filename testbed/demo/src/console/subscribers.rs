@@ -20,9 +20,9 @@ pub const REFUSED: &str = "dsl2009@isp.example";
 pub const CONGESTED: &str = "bras-west";
 
 /// A LAC's host name, number of lines, and minimum delay in milliseconds.
-pub type Lac = (&'static str, u16, f64);
+pub type DemoLacProfile = (&'static str, u16, f64);
 
-pub const LACS: [Lac; 3] = [
+pub const LACS: [DemoLacProfile; 3] = [
     ("bras-north", 64, 7.0),
     ("bras-south", 48, 11.0),
     (CONGESTED, 24, 15.0),
@@ -41,10 +41,10 @@ struct Cpe {
 }
 
 /// The addresses of the running nodes. They emulate the routes to an anycast address.
-pub type Routes = Arc<Mutex<Vec<SocketAddr>>>;
+pub type AnycastNextHops = Arc<Mutex<Vec<SocketAddr>>>;
 
 /// The subscriber number of each call.
-type Numbers = Mutex<BTreeMap<SessionId, u16>>;
+type SubscriberNumbersByCall = Mutex<BTreeMap<SessionId, u16>>;
 
 /// The names of all subscribers.
 pub fn all() -> impl Iterator<Item = String> {
@@ -55,7 +55,7 @@ pub fn all() -> impl Iterator<Item = String> {
 }
 
 /// Runs a LAC on a thread of its own.
-pub fn start(index: usize, lac: &'static Lac, routes: Routes) -> io::Result<()> {
+pub fn start(index: usize, lac: &'static DemoLacProfile, routes: AnycastNextHops) -> io::Result<()> {
     let settings = Settings {
         host_name: lac.0.into(),
         hello_interval: Duration::from_secs(1),
@@ -68,7 +68,7 @@ pub fn start(index: usize, lac: &'static Lac, routes: Routes) -> io::Result<()> 
         settings,
     )?;
     let begun = Instant::now();
-    let by_call = Arc::<Numbers>::default();
+    let by_call = Arc::<SubscriberNumbersByCall>::default();
     let shared = by_call.clone();
     line.impair = Box::new(move |call, frame| {
         let (loss, delay_ms) = quality(lac, *lock(&shared).get(&call)?, begun.elapsed().as_secs_f64());
@@ -89,7 +89,12 @@ pub fn start(index: usize, lac: &'static Lac, routes: Routes) -> io::Result<()> 
         .map(drop)
 }
 
-fn run(mut line: ConnectedLac, mut cpes: Vec<Cpe>, by_call: &Numbers, routes: &Routes) {
+fn run(
+    mut line: ConnectedLac,
+    mut cpes: Vec<Cpe>,
+    by_call: &SubscriberNumbersByCall,
+    routes: &AnycastNextHops,
+) {
     let mut calls = (1..=u16::MAX).cycle();
     loop {
         let until = Instant::now() + TICK;
@@ -158,7 +163,7 @@ impl Cpe {
 }
 
 /// Returns a frame's loss probability and delay in milliseconds, `seconds` after the start.
-fn quality((lac, _, least_ms): &Lac, number: u16, seconds: f64) -> (f64, f64) {
+fn quality((lac, _, least_ms): &DemoLacProfile, number: u16, seconds: f64) -> (f64, f64) {
     let busy = wave(seconds, 1_500.0, 0.0);
     let (loss, queue_ms) = match name(number).as_str() {
         LOSSY => (0.03 + 0.15 * busy, 30.0 * busy),
@@ -182,7 +187,7 @@ fn wave(seconds: f64, period_s: f64, phase: f64) -> f64 {
     (0.5 + 0.5 * (std::f64::consts::TAU * seconds / period_s + phase).cos()).powi(3)
 }
 
-fn numbers(index: usize, (_, lines, _): &Lac) -> impl Iterator<Item = u16> + use<> {
+fn numbers(index: usize, (_, lines, _): &DemoLacProfile) -> impl Iterator<Item = u16> + use<> {
     (1..=*lines).map(move |line| 1_000 * (index as u16 + 1) + line)
 }
 

@@ -22,14 +22,14 @@ pub struct ConnectedLac {
     /// A call whose outgoing frames are held back for now.
     pub silent: Option<SessionId>,
     /// Returns the delay for each frame to a subscriber, or `None` to drop it.
-    pub impair: Impairment,
+    pub impair: ImpairmentFn,
     delayed: Vec<(Duration, SessionId, Vec<u8>)>,
     /// Number of sequenced data messages sent, used as the next Ns.
     sent: u16,
     started: Instant,
 }
 
-pub type Impairment = Box<dyn FnMut(SessionId, &[u8]) -> Option<Duration> + Send>;
+pub type ImpairmentFn = Box<dyn FnMut(SessionId, &[u8]) -> Option<Duration> + Send>;
 
 impl ConnectedLac {
     /// Opens a tunnel with the local ID `tunnel`.

@@ -1,5 +1,5 @@
-//! The state of a test LAC: a control connection in the initiator role, and its calls. It acts only when
-//! called.
+//! The state of a test LAC: a control connection in the initiator role, and its calls. The test drives each
+//! step.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -66,17 +66,17 @@ struct Session {
 
 /// The AVPs of a message, in order.
 #[derive(Debug, Default)]
-struct Body(Vec<(u16, Vec<u8>)>);
+struct AvpList(Vec<(u16, Vec<u8>)>);
 
 /// Translates between an L2TPv2 LAC and an L2TPv3 LNS. The maps are keyed by the LNS's IDs.
 #[derive(Debug, Default)]
-pub struct Translator {
+pub struct V2ToV3Translator {
     options: Options,
     tunnels: HashMap<u16, Tunnel>,
     sessions: HashMap<u32, Session>,
 }
 
-impl Body {
+impl AvpList {
     fn of(message: &[u8]) -> Self {
         let avps = Avps::new(&message[HEADER..])
             .map_while(Result::ok)
@@ -127,7 +127,7 @@ impl Body {
     }
 }
 
-impl Translator {
+impl V2ToV3Translator {
     pub fn new(options: Options) -> Self {
         Self {
             options,
@@ -195,7 +195,7 @@ impl Translator {
     }
 
     fn outgoing_control(&self, header: ControlHeader, datagram: &[u8]) -> Option<Vec<u8>> {
-        let mut body = Body::of(datagram);
+        let mut body = AvpList::of(datagram);
         let assigned = body.take_number(9).map(|id| id as u16);
         let tunnel = header.tunnel.and_then(|id| self.tunnels.get(&id.get()));
         let own = tunnel.map(|tunnel| tunnel.own).or(assigned)?;
@@ -226,7 +226,12 @@ impl Translator {
         Some(message)
     }
 
-    fn translate_session_avps(&self, header: ControlHeader, own_tunnel: u16, body: &mut Body) -> Option<()> {
+    fn translate_session_avps(
+        &self,
+        header: ControlHeader,
+        own_tunnel: u16,
+        body: &mut AvpList,
+    ) -> Option<()> {
         let theirs = header
             .tunnel
             .zip(header.session)
@@ -258,7 +263,7 @@ impl Translator {
 
     fn incoming_control(&mut self, message: &[u8]) -> Option<Vec<u8>> {
         let own = u16::from_be_bytes(*message.get(4..HEADER)?.first_chunk()?);
-        let mut body = Body::of(message);
+        let mut body = AvpList::of(message);
         let new_nonce = body.take(73);
         if message[6..8] != SUFFIX.to_be_bytes() || !self.is_authentic(own, new_nonce.as_deref(), message) {
             return None;
@@ -319,7 +324,7 @@ impl Translator {
 /// Converts a control message of either version to the L2TPv2 layout, so that retransmissions can be
 /// compared: the digest is removed, and an ACK becomes a ZLB.
 pub fn without_digest(message: &[u8]) -> Vec<u8> {
-    let mut body = Body::of(message);
+    let mut body = AvpList::of(message);
     if body.take(59).is_none() && message[1] == 2 {
         return message.to_vec();
     }

@@ -12,14 +12,17 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::error::{Error, Result};
-use super::node::{ClusterView, TunnelInfo};
+use super::node::{ParsedClusterStatus, TunnelInfo};
 use super::real_client::RealClient;
-use super::scenario_result::{ClientDisturbance, ScenarioResult, Times};
+use super::scenario_result::{ClientDisturbance, ScenarioResult, ScenarioTimings};
 use super::site_tunnels::RemoteLns;
-use super::standing_checks::Checks;
+use super::standing_checks::InvariantChecks;
 use super::topology::{CORE, ChaosLab, FIRST_LAC};
 use crate::image::Image;
-use crate::load_generator::{Command, HangUp, Milestone, Plan, Report, Session, Simulator, SinceMark};
+use crate::load_generator::{
+    Command, HangUpMethod, LoadGeneratorConfig, OutageReport, ProtocolMilestone, SessionReport, Simulator,
+    SimulatorReport,
+};
 use crate::node_config::USER;
 
 /// How long the sessions may take to come up.
@@ -95,7 +98,7 @@ pub struct ChaosFixture {
     /// Must also be dropped before the lab.
     real: Option<RealClient>,
     /// Present during a scenario with RADIUS.
-    pub checks: Option<Checks>,
+    pub checks: Option<InvariantChecks>,
     image: Option<Image>,
     pub bed: ChaosLab,
     pub rng: StdRng,
@@ -105,10 +108,10 @@ pub struct ChaosFixture {
     /// For how long the soak causes faults.
     pub duration: Duration,
     /// The simulator's counters at the start of the current scenario.
-    before: Report,
+    before: SimulatorReport,
     /// Offset up to which each node's log has been checked.
     printed: BTreeMap<u8, usize>,
-    times: Times,
+    times: ScenarioTimings,
     notes: Vec<String>,
     broken: Vec<String>,
     begun: Instant,
@@ -117,7 +120,7 @@ pub struct ChaosFixture {
 impl ChaosFixture {
     /// Establishes the sessions.
     pub fn open(bed: ChaosLab, setting: ScenarioParams, image: Option<Image>) -> Result<Self> {
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             tunnels: setting.tunnels,
             sessions: setting.sessions + SPARE_SUBSCRIBERS.max(setting.tunnels),
             sequencing: setting.sequencing,
@@ -136,9 +139,9 @@ impl ChaosFixture {
             setting,
             rounds: ROUNDS,
             duration: Duration::from_secs(SOAK_SECONDS),
-            before: Report::default(),
+            before: SimulatorReport::default(),
             printed: BTreeMap::new(),
-            times: Times::default(),
+            times: ScenarioTimings::default(),
             notes: Vec::new(),
             broken: Vec::new(),
             begun: Instant::now(),
@@ -168,7 +171,9 @@ impl ChaosFixture {
         self.establish()?;
         self.connect_real_client()?;
         let has_radius = self.bed.radius().is_ok();
-        self.checks = has_radius.then(|| Checks::begin(&self.bed)).transpose()?;
+        self.checks = has_radius
+            .then(|| InvariantChecks::begin(&self.bed))
+            .transpose()?;
         self.simulator.request(&Command::Ping {
             interval_ms: self.setting.slow_interval().as_millis() as u64,
             host: Some(CORE),
@@ -185,7 +190,7 @@ impl ChaosFixture {
         })?;
         self.before = self.simulator.report()?;
         self.take_panics();
-        self.times = Times::default();
+        self.times = ScenarioTimings::default();
         self.notes.clear();
         self.broken.clear();
         let far_end = self.bed.far_end.as_mut();
@@ -286,7 +291,7 @@ impl ChaosFixture {
     /// `moment` on the node's tunnels. `provoke` starts the traffic that leads to it.
     pub fn measure_kill_at(
         &mut self,
-        (moment, count, delay): (Milestone, u64, Duration),
+        (moment, count, delay): (ProtocolMilestone, u64, Duration),
         node: u8,
         provoke: impl FnOnce(&mut Simulator) -> Result<()>,
     ) -> Result<()> {
@@ -329,7 +334,7 @@ impl ChaosFixture {
 
     /// Waits between `least` and `most` until all tunnels have answered and no call is pending, then records
     /// the measurements.
-    pub fn observe(&mut self, least: Duration, most: Duration) -> Result<SinceMark> {
+    pub fn observe(&mut self, least: Duration, most: Duration) -> Result<OutageReport> {
         let begun = Instant::now();
         let report = loop {
             let report = self.simulator.report()?;
@@ -374,7 +379,7 @@ impl ChaosFixture {
         self.simulator.request(&Command::HangUp {
             from: self.setting.sessions,
             sessions: None,
-            by: HangUp::Disconnect,
+            by: HangUpMethod::Disconnect,
         })?;
         Ok(())
     }
@@ -459,7 +464,7 @@ impl ChaosFixture {
         self.wait_settled()
     }
 
-    /// Waits until the cluster is settled; see [`ClusterView::is_settled`].
+    /// Waits until the cluster is settled; see [`ParsedClusterStatus::is_settled`].
     pub fn wait_settled(&self) -> Result<()> {
         if !self.is_cluster() {
             return Ok(());
@@ -467,7 +472,8 @@ impl ChaosFixture {
         let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
         loop {
             let view = self.bed.cluster_view();
-            let whole = |view: &ClusterView| view.nodes.len() == self.bed.nodes.len() && view.is_settled();
+            let whole =
+                |view: &ParsedClusterStatus| view.nodes.len() == self.bed.nodes.len() && view.is_settled();
             if view.as_ref().is_ok_and(whole) {
                 return Ok(());
             }
@@ -565,7 +571,7 @@ impl ChaosFixture {
     }
 
     /// Saves logs, configurations and the simulator's events and sessions to a persistent directory.
-    fn save_evidence(&mut self, scenario: &str, sessions: &[Session]) -> Result<PathBuf> {
+    fn save_evidence(&mut self, scenario: &str, sessions: &[SessionReport]) -> Result<PathBuf> {
         let name = format!("holdfast-chaos-{scenario}-{}", self.setting.seed);
         let to = std::env::temp_dir().join(name);
         copy_dir(self.bed.directory(), &to)?;

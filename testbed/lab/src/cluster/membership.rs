@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn restricted_sections_omit_other_members_and_set_join() {
+    fn cluster_config_can_be_reduced_to_some_members_and_set_to_join() {
         let sections = "[cluster]\nid = \"x\"\n\n[[member]]\nid = 1\naddress = \"a\"\n\n[[member]]\nid = 2\naddress = \"b\"\n";
         assert_eq!(restricted(sections, &[1, 2], false), sections);
         assert_eq!(

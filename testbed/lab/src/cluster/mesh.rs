@@ -19,7 +19,7 @@ use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::time::TimeSpec;
 
 use super::error::{Error, Result};
-use crate::load_generator::{Impairment, Link};
+use crate::load_generator::{ImpairedLink, Impairment};
 use crate::namespace::Namespace;
 
 /// The device's name in a node's namespace.
@@ -49,23 +49,23 @@ pub fn address(node: u8) -> Ipv4Addr {
 
 /// The switch; it ends when it is dropped, and the devices with it.
 #[derive(Debug)]
-pub struct Mesh {
-    shared: Arc<Switch>,
+pub struct EmulatedClusterNetwork {
+    shared: Arc<UserSpaceSwitch>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug)]
-struct Switch {
-    state: Mutex<State>,
+struct UserSpaceSwitch {
+    state: Mutex<SwitchState>,
     stop: AtomicBool,
 }
 
 #[derive(Debug)]
-struct State {
+struct SwitchState {
     seed: u64,
     ports: BTreeMap<u8, Arc<File>>,
     /// Keyed by sending and receiving node.
-    links: BTreeMap<(u8, u8), Link<Vec<u8>>>,
+    links: BTreeMap<(u8, u8), ImpairedLink<Vec<u8>>>,
     /// A node and an IP protocol. Such packets from or to the node are dropped, as by a firewall.
     blocked: Option<(u8, u8)>,
     /// One-way delay of every packet. `under_way` holds the delayed packets with their arrival time and
@@ -74,10 +74,10 @@ struct State {
     under_way: VecDeque<(Duration, u8, Vec<u8>)>,
 }
 
-impl Mesh {
+impl EmulatedClusterNetwork {
     pub fn start(seed: u64) -> Result<Self> {
-        let shared = Arc::new(Switch {
-            state: Mutex::new(State {
+        let shared = Arc::new(UserSpaceSwitch {
+            state: Mutex::new(SwitchState {
                 seed,
                 ports: BTreeMap::new(),
                 links: BTreeMap::new(),
@@ -122,7 +122,9 @@ impl Mesh {
         for other in others {
             for pair in [(node, other), (other, node)] {
                 let seed = state.seed ^ u64::from(pair.0) << 8 ^ u64::from(pair.1);
-                state.links.insert(pair, Link::new(Impairment::default(), seed));
+                state
+                    .links
+                    .insert(pair, ImpairedLink::new(Impairment::default(), seed));
             }
         }
         Ok(())
@@ -194,7 +196,7 @@ impl Mesh {
     }
 }
 
-impl Drop for Mesh {
+impl Drop for EmulatedClusterNetwork {
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
@@ -203,8 +205,8 @@ impl Drop for Mesh {
     }
 }
 
-impl Switch {
-    fn lock(&self) -> MutexGuard<'_, State> {
+impl UserSpaceSwitch {
+    fn lock(&self) -> MutexGuard<'_, SwitchState> {
         self.state.lock().expect("no thread panics with the lock held")
     }
 
@@ -235,7 +237,7 @@ impl Switch {
     }
 }
 
-impl State {
+impl SwitchState {
     /// Reads a batch of packets from one node and queues them for delivery.
     fn forward(&mut self, now: Duration, from: u8, mut port: &File, buffer: &mut [u8]) {
         for _ in 0..BATCH {
@@ -275,7 +277,7 @@ impl State {
         let next = self.under_way.front().map(|(arrival, ..)| *arrival);
         self.links
             .values()
-            .filter_map(Link::poll_timeout)
+            .filter_map(ImpairedLink::poll_timeout)
             .chain(next)
             .min()
     }

@@ -66,7 +66,7 @@ pub struct NodeTemplate {
     pub mppe: bool,
     /// See [`l2tpv3`].
     pub l2tpv3: Option<crate::caller::v3::Transport>,
-    /// See [`super::Settings::sessions`].
+    /// See [`super::ChaosLabSettings::sessions`].
     pub sessions: u32,
     /// Further sections of every node's configuration.
     pub sections: String,
@@ -121,7 +121,7 @@ pub struct Node {
 /// The relevant fields of `holdfast cluster status --json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub struct ClusterView {
+pub struct ParsedClusterStatus {
     /// 0 if no leader is known.
     pub leader: u8,
     pub term: u64,
@@ -133,14 +133,14 @@ pub struct ClusterView {
     /// Rows in this node's table that have the next version's field. The older binary does not report this.
     pub rows_of_next_version: Option<u64>,
     pub failure_timeout_ms: u64,
-    pub nodes: Vec<Member>,
+    pub nodes: Vec<MemberStatus>,
     pub warnings: Vec<String>,
 }
 
 /// One member in the cluster status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub struct Member {
+pub struct MemberStatus {
     pub id: u8,
     pub state: String,
     pub witness: bool,
@@ -169,7 +169,7 @@ pub struct TunnelInfo {
     pub owner: u64,
 }
 
-impl ClusterView {
+impl ParsedClusterStatus {
     /// Whether every node other than a witness has its share of the 256 groups.
     pub fn is_balanced(&self) -> bool {
         let serving = || self.nodes.iter().filter(|member| !member.witness);
@@ -179,8 +179,8 @@ impl ClusterView {
 
     /// Whether there is a leader, all members are alive and caught up, and every group has a stable owner.
     pub fn is_settled(&self) -> bool {
-        let near = |member: &Member| member.behind.is_some_and(|behind| behind <= MAX_BEHIND);
-        let well = |member: &Member| member.state == ALIVE && near(member);
+        let near = |member: &MemberStatus| member.behind.is_some_and(|behind| behind <= MAX_BEHIND);
+        let well = |member: &MemberStatus| member.state == ALIVE && near(member);
         self.leader != 0 && self.groups_without_owner + self.groups_moved == 0 && self.nodes.iter().all(well)
     }
 }
@@ -539,7 +539,7 @@ impl Node {
     }
 
     /// Returns this node's cluster status.
-    pub fn cluster_view(&self) -> Result<ClusterView> {
+    pub fn cluster_view(&self) -> Result<ParsedClusterStatus> {
         let value = self.run_cli(&["cluster", "status"])?;
         serde_json::from_value(value).map_err(|error| Error::Unmet(format!("cluster status: {error}")))
     }

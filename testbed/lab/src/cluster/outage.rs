@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::error::Result;
 use super::fixture::{ChaosFixture, SPARE_SUBSCRIBERS};
-use super::scenario_result::Spread;
+use super::scenario_result::MedianAndMax;
 use super::topology::ChaosLab;
 use crate::load_generator::{Command, SessionState};
 
@@ -16,7 +16,7 @@ const CALLS: u32 = SPARE_SUBSCRIBERS / 2;
 const PINGS: u32 = 5;
 
 /// Pings sent and answered so far, by subscriber.
-type Pings = BTreeMap<u32, (u32, u32)>;
+type PingCountsBySubscriber = BTreeMap<u32, (u32, u32)>;
 
 impl ChaosFixture {
     /// Injects a fault with `action`, and measures its effect for `time` while new calls arrive. A session
@@ -37,7 +37,7 @@ impl ChaosFixture {
         std::thread::sleep(time.saturating_sub(look));
         let before = self.pings()?;
         let since = self.observe(look, look)?;
-        let gap = Spread::of(&since.fast_gaps_ms);
+        let gap = MedianAndMax::of(&since.fast_gaps_ms);
         self.note(format!("{what}: data gap {} / {} ms", gap.median, gap.longest));
         let after = self.pings()?;
         let dark = count_blackholed(&before, &after);
@@ -53,7 +53,7 @@ impl ChaosFixture {
     }
 
     /// Returns the ping counts of the open sessions.
-    fn pings(&mut self) -> Result<Pings> {
+    fn pings(&mut self) -> Result<PingCountsBySubscriber> {
         let sessions = self.simulator.sessions()?.into_iter();
         let open = sessions.filter(|session| session.state == SessionState::Open);
         Ok(open
@@ -63,7 +63,7 @@ impl ChaosFixture {
 }
 
 /// Counts the sessions that sent at least two pings since `before` and got no reply.
-fn count_blackholed(before: &Pings, after: &Pings) -> usize {
+fn count_blackholed(before: &PingCountsBySubscriber, after: &PingCountsBySubscriber) -> usize {
     let is_dark = |subscriber: &u32, (sent, answered): &(u32, u32)| {
         after
             .get(subscriber)
@@ -81,9 +81,9 @@ mod tests {
 
     #[test]
     fn session_with_unanswered_pings_counts_as_blackholed() {
-        let before = Pings::from([(1, (5, 5)), (2, (5, 5)), (3, (5, 5)), (4, (5, 5))]);
+        let before = PingCountsBySubscriber::from([(1, (5, 5)), (2, (5, 5)), (3, (5, 5)), (4, (5, 5))]);
         // In order: answered; blackholed; only one ping sent; hung up.
-        let after = Pings::from([(1, (9, 8)), (2, (9, 5)), (3, (6, 5))]);
+        let after = PingCountsBySubscriber::from([(1, (9, 8)), (2, (9, 5)), (3, (6, 5))]);
         assert_eq!(count_blackholed(&before, &after), 1);
     }
 }

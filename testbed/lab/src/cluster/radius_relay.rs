@@ -41,7 +41,7 @@ pub enum ReplyKind {
 
 /// The server's ports from which a node can be cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ports {
+pub enum BlockedPorts {
     Accounting,
     Both,
 }
@@ -63,8 +63,8 @@ struct HeldReply {
 }
 
 #[derive(Debug, Default)]
-struct State {
-    cut_off: BTreeMap<u8, Ports>,
+struct RelayState {
+    cut_off: BTreeMap<u8, BlockedPorts>,
     held: Option<ReplyKind>,
     waiting: Vec<HeldReply>,
     /// Log with one line per datagram.
@@ -80,7 +80,7 @@ pub struct RadiusRelay {
 
 #[derive(Debug)]
 struct RelayInner {
-    state: Mutex<State>,
+    state: Mutex<RelayState>,
     sockets: [UdpSocket; 2],
     stop: AtomicBool,
     begun: Instant,
@@ -88,7 +88,7 @@ struct RelayInner {
 
 /// A socket towards the server, and the client that uses it.
 #[derive(Debug)]
-struct Upstream {
+struct UpstreamSocket {
     port: usize,
     socket: UdpSocket,
     from: Option<SocketAddr>,
@@ -108,7 +108,7 @@ impl RadiusRelay {
                 let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
                 socket.connect((Ipv4Addr::LOCALHOST, PORTS[port]))?;
                 socket.set_nonblocking(true)?;
-                upstream.push(Upstream {
+                upstream.push(UpstreamSocket {
                     port,
                     socket,
                     from: None,
@@ -157,7 +157,7 @@ impl RadiusRelay {
 
     /// Drops all replies from these ports to a node. The server still gets the requests, which is the harder case for
     /// the order of records.
-    pub fn drop_replies(&self, node: u8, ports: Ports) {
+    pub fn drop_replies(&self, node: u8, ports: BlockedPorts) {
         self.shared.lock().cut_off.insert(node, ports);
     }
 
@@ -200,19 +200,19 @@ impl Drop for RadiusRelay {
 }
 
 impl RelayInner {
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, RelayState> {
         self.state
             .lock()
             .expect("nothing panics while the state is locked")
     }
 
-    fn log(&self, state: &mut State, line: &str) {
+    fn log(&self, state: &mut RelayState, line: &str) {
         let at = self.begun.elapsed().as_secs_f64();
         writeln!(state.history, "{at:.3} {line}").expect("writing to a string cannot fail");
     }
 
     /// Waits for datagrams and relays all that are queued.
-    fn relay_pending(&self, upstream: &mut [Upstream], next: &mut usize) {
+    fn relay_pending(&self, upstream: &mut [UpstreamSocket], next: &mut usize) {
         let sockets = self
             .sockets
             .iter()
@@ -238,7 +238,7 @@ impl RelayInner {
 
     fn forward_request(
         &self,
-        upstream: &mut [Upstream],
+        upstream: &mut [UpstreamSocket],
         next: &mut usize,
         port: usize,
         from: SocketAddr,
@@ -273,7 +273,7 @@ impl RelayInner {
         let _ = upstream.socket.send(octets);
     }
 
-    fn forward_reply(&self, upstream: &Upstream, octets: &[u8]) {
+    fn forward_reply(&self, upstream: &UpstreamSocket, octets: &[u8]) {
         let (Some(to), Some(id)) = (upstream.from, octets.get(1)) else {
             return;
         };
@@ -282,7 +282,9 @@ impl RelayInner {
         };
         let mut state = self.lock();
         let cut_off = node_of(to).and_then(|node| state.cut_off.get(&node));
-        if cut_off.is_some_and(|ports| *ports == Ports::Both || PORTS[upstream.port] == ACCOUNTING_PORT) {
+        if cut_off
+            .is_some_and(|ports| *ports == BlockedPorts::Both || PORTS[upstream.port] == ACCOUNTING_PORT)
+        {
             return self.log(&mut state, &format!("{to} id {id}: the answer is dropped"));
         }
         let is_held = state.held.is_some() && subject.held == state.held;

@@ -9,7 +9,7 @@ use holdfast_host::Error;
 
 use super::error::Result;
 use super::topology::{ANYCAST, CORE};
-use crate::dialup::{Client, Dialup, Interface};
+use crate::dialup::{DialupSettings, PppInterface, Xl2tpdClient};
 use crate::error::expect_that;
 use crate::guest::Guest;
 use crate::image::Image;
@@ -24,7 +24,7 @@ const TAP: &str = "guest0";
 #[derive(Debug)]
 pub struct RealClient {
     guest: Guest,
-    interface: Interface,
+    interface: PppInterface,
     /// Configure-Requests in pppd's log once connected. A renegotiation would add more.
     configure_requests: usize,
 }
@@ -50,11 +50,11 @@ impl RealClient {
         guest.check(&format!(
             "ip addr add {ADDRESS}/24 dev eth0; ip route add {ANYCAST} via {GATEWAY}"
         ))?;
-        let mut dialup = Dialup::new(ANYCAST, user, user);
+        let mut dialup = DialupSettings::new(ANYCAST, user, user);
         dialup
             .ppp_options
             .extend(options.iter().map(|option| (*option).to_owned()));
-        let (_, interface) = Client::connect(&guest, &dialup)?;
+        let (_, interface) = Xl2tpdClient::connect(&guest, &dialup)?;
         let mut client = Self {
             guest,
             interface,

@@ -38,7 +38,7 @@ pub struct RouterParams {
 /// One router. Dropping it removes its process and namespace.
 #[derive(Debug)]
 pub struct Router {
-    process: Option<Process>,
+    process: Option<RoutingProcess>,
     program: RoutingDaemon,
     side: RouterParams,
     folder: PathBuf,
@@ -46,7 +46,7 @@ pub struct Router {
 }
 
 #[derive(Debug)]
-enum Process {
+enum RoutingProcess {
     Bird(BgpSpeaker),
     Frr(Frr),
 }
@@ -85,12 +85,12 @@ impl Router {
             RoutingDaemon::Bird => {
                 let configuration = bgp_speaker::bird_router_config(&self.side);
                 let speaker = BgpSpeaker::start(&self.namespace, &self.folder, &name, &configuration)?;
-                Process::Bird(speaker)
+                RoutingProcess::Bird(speaker)
             }
             RoutingDaemon::Frr => {
                 let configuration = bgp_speaker::frr_router_config(&self.side);
                 let folder = self.folder.join(&name);
-                Process::Frr(Frr::start(&self.namespace, &folder, &configuration)?)
+                RoutingProcess::Frr(Frr::start(&self.namespace, &folder, &configuration)?)
             }
         });
         Ok(())
@@ -100,10 +100,10 @@ impl Router {
     pub fn neighbours(&mut self) -> String {
         match &mut self.process {
             None => "it does not run".into(),
-            Some(Process::Bird(speaker)) => speaker
+            Some(RoutingProcess::Bird(speaker)) => speaker
                 .birdc(&["show", "protocols"])
                 .unwrap_or_else(|error| error.to_string()),
-            Some(Process::Frr(frr)) => frr.log(),
+            Some(RoutingProcess::Frr(frr)) => frr.log(),
         }
     }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::load_generator::SinceMark;
+use crate::load_generator::OutageReport;
 
 /// The outcome of one scenario.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -35,17 +35,17 @@ pub struct ScenarioResult {
     /// Whether the real client was disturbed. `None` without a real client.
     pub real_client: Option<ClientDisturbance>,
     /// Each fast-pinging session's longest time without a reply.
-    pub data_gap_ms: Spread,
+    pub data_gap_ms: MedianAndMax,
     /// Like `data_gap_ms`, but before the fault. It shows the machine's own jitter.
-    pub quiet_gap_ms: Spread,
+    pub quiet_gap_ms: MedianAndMax,
     /// Like `data_gap_ms`, for the sessions that ping every second.
-    pub slow_gap_ms: Spread,
+    pub slow_gap_ms: MedianAndMax,
     /// Each tunnel's time from the event to the next answer to a HELLO.
-    pub control_gap_ms: Spread,
+    pub control_gap_ms: MedianAndMax,
     /// Tunnels that did not answer within the time of observation.
     pub tunnels_unanswered: u64,
     /// Each tunnel's time from the event until a call placed after it was open.
-    pub new_calls_ms: Spread,
+    pub new_calls_ms: MedianAndMax,
     /// Tunnels on which no new call came up after the event.
     pub tunnels_without_new_calls: u64,
     pub events: u64,
@@ -71,12 +71,12 @@ pub enum ClientDisturbance {
 
 /// Median and maximum of some durations, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
-pub struct Spread {
+pub struct MedianAndMax {
     pub median: f64,
     pub longest: f64,
 }
 
-impl Spread {
+impl MedianAndMax {
     pub fn of(times: &[f64]) -> Self {
         let mut sorted = times.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -93,7 +93,7 @@ impl Spread {
 
 /// The times of all events of a scenario.
 #[derive(Clone, Debug, Default)]
-pub struct Times {
+pub struct ScenarioTimings {
     pub data: Vec<f64>,
     pub quiet: Vec<f64>,
     pub slow: Vec<f64>,
@@ -104,9 +104,9 @@ pub struct Times {
     pub events: u64,
 }
 
-impl Times {
+impl ScenarioTimings {
     /// Adds the measurements of one event.
-    pub fn add(&mut self, event: &SinceMark) {
+    pub fn add(&mut self, event: &OutageReport) {
         self.events += 1;
         self.data.extend(&event.fast_gaps_ms);
         self.slow.extend(&event.slow_gaps_ms);
@@ -122,13 +122,13 @@ fn missing(times: &[Option<f64>]) -> u64 {
 }
 
 impl ScenarioResult {
-    pub fn set_times(&mut self, times: &Times) {
-        self.data_gap_ms = Spread::of(&times.data);
-        self.quiet_gap_ms = Spread::of(&times.quiet);
-        self.slow_gap_ms = Spread::of(&times.slow);
-        self.control_gap_ms = Spread::of(&times.control);
+    pub fn set_times(&mut self, times: &ScenarioTimings) {
+        self.data_gap_ms = MedianAndMax::of(&times.data);
+        self.quiet_gap_ms = MedianAndMax::of(&times.quiet);
+        self.slow_gap_ms = MedianAndMax::of(&times.slow);
+        self.control_gap_ms = MedianAndMax::of(&times.control);
         self.tunnels_unanswered = times.unanswered;
-        self.new_calls_ms = Spread::of(&times.calls);
+        self.new_calls_ms = MedianAndMax::of(&times.calls);
         self.tunnels_without_new_calls = times.without_calls;
         self.events = times.events;
     }
@@ -227,7 +227,7 @@ pub struct Summary<'a> {
 impl<'a> Summary<'a> {
     pub fn of(scenarios: &'a [ScenarioResult]) -> Self {
         let sum = |count: fn(&ScenarioResult) -> u64| scenarios.iter().map(count).sum();
-        let longest = |gap: fn(&ScenarioResult) -> Spread| {
+        let longest = |gap: fn(&ScenarioResult) -> MedianAndMax| {
             let gaps = scenarios.iter().map(gap).map(|gap| gap.longest);
             gaps.fold(0.0, f64::max)
         };
@@ -250,7 +250,7 @@ pub fn table(scenarios: &[ScenarioResult]) -> String {
         "{:<18} {:>5} {:>6} {:>5} {:>5}  {:>15}  {:>15}  {:>15}\n",
         "", "lost", "reneg.", "stuck", "dupl.", "data gap ms", "control gap ms", "new calls ms"
     );
-    let pair = |spread: Spread| format!("{:.0} / {:.0}", spread.median, spread.longest);
+    let pair = |spread: MedianAndMax| format!("{:.0} / {:.0}", spread.median, spread.longest);
     for verdict in scenarios {
         text += &format!(
             "{:<18} {:>5} {:>6} {:>5} {:>5}  {:>15}  {:>15}  {:>15}\n",
@@ -272,14 +272,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_lost_session_is_a_violation_and_a_failed_call_is_not() {
+    fn lost_session_fails_the_scenario_but_a_failed_call_setup_does_not() {
         let mut verdict = ScenarioResult {
             calls_failed: 3,
             ..ScenarioResult::default()
         };
         assert!(verdict.passed());
         verdict.sessions_lost = 1;
-        verdict.data_gap_ms = Spread::of(&[7.0]);
+        verdict.data_gap_ms = MedianAndMax::of(&[7.0]);
         assert!(!verdict.passed());
         assert!(verdict.to_string().contains("1 established sessions lost"));
         let summary = serde_json::to_value(Summary::of(&[verdict.clone(), verdict])).unwrap();
@@ -289,9 +289,9 @@ mod tests {
     }
 
     #[test]
-    fn the_median_of_an_even_number_is_the_lower_one() {
-        let spread = Spread::of(&[4.0, 1.0, 3.0, 2.04]);
+    fn median_of_an_even_count_is_the_lower_middle_value() {
+        let spread = MedianAndMax::of(&[4.0, 1.0, 3.0, 2.04]);
         assert_eq!((spread.median, spread.longest), (2.0, 4.0));
-        assert_eq!(Spread::of(&[]), Spread::default());
+        assert_eq!(MedianAndMax::of(&[]), MedianAndMax::default());
     }
 }

@@ -22,11 +22,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use holdfast_management::api::{Reply, Request, SeriesSubject, TunnelInfo};
+use holdfast_management::api::{QualityQueryTarget, Reply, Request, TunnelInfo};
 
-use self::billing::Balance;
-use self::canaries::Canaries;
-use self::service_checks::{LOGIN_LIMIT, NodeResources};
+use self::billing::BillingComparison;
+use self::canaries::CanarySubscribers;
+use self::service_checks::{LOGIN_LIMIT, NodeSnapshot};
 use super::error::{Error, Result};
 use super::node::Node;
 use super::topology::{ChaosLab, FIRST_LAC, LACS};
@@ -34,7 +34,7 @@ use crate::load_generator::{Command, Simulator};
 use crate::node_api;
 
 pub use self::canaries::CANARY;
-pub use self::recorder::{FaultRegistry, Recorder};
+pub use self::recorder::{FaultRegistry, LabRecorder};
 
 /// Covers the longest pause between two attempts to deliver a record, and a tunnel's retransmissions.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(75);
@@ -48,27 +48,27 @@ const LISTED_MAX: usize = 6;
 
 /// The checks of one scenario.
 #[derive(Debug)]
-pub struct Checks {
+pub struct InvariantChecks {
     /// A closed tunnel is kept for 31 seconds to acknowledge retransmissions (RFC 2661 §5.7). Short scenarios
     /// do not wait.
     pub waits_for_closed_tunnels: bool,
-    canaries: Canaries,
+    canaries: CanarySubscribers,
     /// The Acct-Session-Ids whose Stop has been checked.
     checked: BTreeSet<String>,
-    balances: Vec<Balance>,
+    balances: Vec<BillingComparison>,
     login_delays: Vec<Duration>,
     /// For each user, the number of probes in the graph and the number of wrong bins already reported.
     graphs: BTreeMap<String, (u64, usize)>,
 }
 
-impl Checks {
+impl InvariantChecks {
     pub fn begin(bed: &ChaosLab) -> Result<Self> {
         let (origin, records) = (bed.recorder()?.origin, bed.radius()?.accounting());
         let earlier = billing::by_session(&records)
             .into_iter()
             .filter(|(_, bill)| bill.record("Stop").is_some());
         Ok(Self {
-            canaries: Canaries::start(bed, origin, origin.elapsed().as_secs())?,
+            canaries: CanarySubscribers::start(bed, origin, origin.elapsed().as_secs())?,
             checked: earlier.map(|(id, _)| id.to_owned()).collect(),
             waits_for_closed_tunnels: false,
             balances: Vec::new(),
@@ -123,7 +123,7 @@ impl Checks {
 
     /// Returns a one-line summary of what has been checked.
     pub fn summary(&self) -> String {
-        let sum = |bytes: fn(&Balance) -> u64| self.balances.iter().map(bytes).sum::<u64>();
+        let sum = |bytes: fn(&BillingComparison) -> u64| self.balances.iter().map(bytes).sum::<u64>();
         format!(
             "standing checks: {} bills lack {} of {} forwarded bytes ({} allowed); {} logins, the slowest in {:.1} s; {} probes",
             self.balances.len() / 2,
@@ -145,7 +145,7 @@ impl Checks {
             let (mut wrong, recording) = (bill.inconsistencies(), bed.recorder()?.recording());
             if let Some(traffic) = bill.label().and_then(|label| recording.meter.calls.get(&label)) {
                 let balances = billing::balances(stop, traffic, &recording.timeline);
-                wrong.extend(balances.into_iter().filter_map(Balance::violation));
+                wrong.extend(balances.into_iter().filter_map(BillingComparison::violation));
                 self.balances.extend(balances);
             }
             let ended = stop.get("Event-Timestamp").map_or("", String::as_str);
@@ -177,7 +177,7 @@ impl Checks {
             .ok_or_else(|| Error::Unmet("no node runs".into()))?;
         let mut found = Vec::new();
         for user in self.canaries.steady_users() {
-            let of = SeriesSubject::Line {
+            let of = QualityQueryTarget::Line {
                 user: user.clone(),
                 line: None,
             };
@@ -211,7 +211,7 @@ fn leftovers(bed: &ChaosLab, with_closed_tunnels: bool) -> Result<Vec<String>> {
         let socket = node.socket();
         let mut tunnels = node_api::tunnels(&socket)?;
         tunnels.retain(|tunnel| with_closed_tunnels || tunnel.state != "closed");
-        let held = NodeResources {
+        let held = NodeSnapshot {
             tunnels,
             sessions: node_api::sessions(&socket)?,
             status: node_api::status(&socket)?,
@@ -235,7 +235,7 @@ fn leftovers(bed: &ChaosLab, with_closed_tunnels: bool) -> Result<Vec<String>> {
     .concat())
 }
 
-/// Whether a tunnel belongs to a LAC that must have closed it by the end of [`Checks::finish`].
+/// Whether a tunnel belongs to a LAC that must have closed it by the end of [`InvariantChecks::finish`].
 fn must_be_closed(tunnel: &TunnelInfo) -> bool {
     is_among(tunnel, FIRST_LAC, LACS + FURTHER_LACS) || is_canary_tunnel(tunnel)
 }

@@ -21,19 +21,19 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use self::foreign_node::OutsiderHost;
+use self::foreign_node::NonMemberHost;
 use self::network::{connect, host, link_routers, prepare_ipv6};
 use super::error::{Error, Result};
 use super::features::{ipsec, l2tpv3, mppe, radius};
-use super::mesh::{self, Mesh};
-use super::node::{ClusterView, Node, NodeTemplate, lac_keys};
+use super::mesh::{self, EmulatedClusterNetwork};
+use super::node::{Node, NodeTemplate, ParsedClusterStatus, lac_keys};
 use super::radius_relay::RadiusRelay;
 use super::router::{Router, RouterParams, RouterSetup};
 use super::site_tunnels::{self, RemoteLns};
-use super::standing_checks::{FaultRegistry, Recorder};
+use super::standing_checks::{FaultRegistry, LabRecorder};
 use super::{firewall, membership, next_lns, process_faults};
 use crate::freeradius::FreeRadius;
-use crate::load_generator::Plan;
+use crate::load_generator::LoadGeneratorConfig;
 use crate::namespace::Namespace;
 use crate::node_config::{self, NodeUnderTest};
 
@@ -56,7 +56,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Configuration of a chaos lab.
 #[derive(Clone, Debug, Default)]
-pub struct Settings {
+pub struct ChaosLabSettings {
     /// The `holdfast` program.
     pub program: PathBuf,
     /// The binary to upgrade to, if a scenario needs one.
@@ -90,17 +90,17 @@ pub struct Settings {
 #[derive(Debug)]
 pub struct ChaosLab {
     /// Records data for the standing checks. Present only with RADIUS.
-    recorder: Option<Recorder>,
+    recorder: Option<LabRecorder>,
     pub faults: FaultRegistry,
     pub nodes: BTreeMap<u8, Node>,
     /// Router 1 faces the LACs, and router 2 faces the core.
     routers: [Router; 2],
     apart: bool,
-    pub mesh: Mesh,
+    pub mesh: EmulatedClusterNetwork,
     /// The remote LNS of the nodes' site-to-site tunnels.
     pub far_end: Option<RemoteLns>,
     /// A non-member host on the cluster network, created on first use.
-    outside: Option<OutsiderHost>,
+    outside: Option<NonMemberHost>,
     pub lac: Namespace,
     /// The RADIUS server and the relay in front of it.
     radius: Option<(FreeRadius, RadiusRelay)>,
@@ -127,12 +127,12 @@ impl Drop for ScratchDir {
 
 impl ChaosLab {
     /// Builds everything and starts the nodes.
-    pub fn build(settings: &Settings) -> Result<Self> {
+    pub fn build(settings: &ChaosLabSettings) -> Result<Self> {
         Self::build_with_routers(settings, RouterSetup::default())
     }
 
     /// Like [`Self::build`], with a custom router setup.
-    pub fn build_with_routers(settings: &Settings, routers: RouterSetup) -> Result<Self> {
+    pub fn build_with_routers(settings: &ChaosLabSettings, routers: RouterSetup) -> Result<Self> {
         let [lac, r1, r2, core] = ["lac", "r1", "r2", "core"].map(host);
         let (lac, r1, r2, core) = (lac?, r1?, r2?, core?);
         connect(&lac, &r1, &r2, &core)?;
@@ -186,7 +186,7 @@ impl ChaosLab {
             nodes: BTreeMap::new(),
             routers: [start(r1, 1)?, start(r2, 2)?],
             apart: routers.apart,
-            mesh: Mesh::start(settings.seed)?,
+            mesh: EmulatedClusterNetwork::start(settings.seed)?,
             far_end,
             outside: None,
             lac,
@@ -225,9 +225,13 @@ impl ChaosLab {
     }
 
     /// Starts the initial nodes and waits until the routers use them.
-    fn start_nodes(&mut self, settings: &Settings) -> Result<()> {
+    fn start_nodes(&mut self, settings: &ChaosLabSettings) -> Result<()> {
         if settings.radius {
-            self.recorder = Some(Recorder::start(self.faults.clone(), &self.mesh, self.relay()?)?);
+            self.recorder = Some(LabRecorder::start(
+                self.faults.clone(),
+                &self.mesh,
+                self.relay()?,
+            )?);
         }
         let ids: Vec<u8> = (1..=settings.nodes).collect();
         let witness = ids.last().copied().filter(|_| settings.witness);
@@ -289,12 +293,12 @@ impl ChaosLab {
     }
 
     /// Returns the simulator plan for the lab: ten LACs, each with its own address.
-    pub fn plan(&self) -> Plan {
+    pub fn plan(&self) -> LoadGeneratorConfig {
         let (user, password) = match self.radius {
             Some(_) => (radius::USER, radius::PASSWORD),
             None => (node_config::USER, node_config::USER),
         };
-        Plan {
+        LoadGeneratorConfig {
             target: (ANYCAST, 1701).into(),
             lacs: LACS,
             source: FIRST_LAC.into(),
@@ -302,12 +306,12 @@ impl ChaosLab {
             source_port: 1701,
             user: user.into(),
             password: password.into(),
-            ..Plan::default()
+            ..LoadGeneratorConfig::default()
         }
     }
 
     /// Switches the simulated LACs to L2TPv3, if the nodes expect that.
-    pub fn with_version(&self, plan: Plan) -> Plan {
+    pub fn with_version(&self, plan: LoadGeneratorConfig) -> LoadGeneratorConfig {
         match self.common.l2tpv3 {
             Some(transport) => l2tpv3::plan(plan, transport),
             None => plan,
@@ -326,7 +330,7 @@ impl ChaosLab {
         self.radius.as_ref().map(|(_, relay)| relay).ok_or_else(none)
     }
 
-    pub fn recorder(&self) -> Result<&Recorder> {
+    pub fn recorder(&self) -> Result<&LabRecorder> {
         let none = || Error::Unmet("the standing checks need RADIUS".into());
         self.recorder.as_ref().ok_or_else(none)
     }
@@ -402,7 +406,7 @@ impl ChaosLab {
     }
 
     /// Returns the cluster status from the first node that answers.
-    pub fn cluster_view(&self) -> Result<ClusterView> {
+    pub fn cluster_view(&self) -> Result<ParsedClusterStatus> {
         let mut first = None;
         for node in self.nodes.values().filter(|node| node.pid().is_some()) {
             match node.cluster_view() {

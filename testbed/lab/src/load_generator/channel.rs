@@ -23,17 +23,17 @@ const MAX_OUT_OF_ORDER: u16 = 64;
 
 /// A message queued for the peer.
 #[derive(Clone, Debug)]
-pub struct Outgoing {
+pub struct OutgoingMessage {
     /// The peer's session ID, for the header.
     pub session: Option<SessionId>,
     pub body: Vec<u8>,
     /// Returned to the caller when the message is first sent and when it is acknowledged.
-    pub tag: Tag,
+    pub tag: MessageTag,
 }
 
-impl Outgoing {
+impl OutgoingMessage {
     /// Encodes `message` for the peer's session, if it concerns one.
-    pub fn new(message: &Message, session: Option<SessionId>, tag: Tag) -> Self {
+    pub fn new(message: &Message, session: Option<SessionId>, tag: MessageTag) -> Self {
         // The header fields are known only at transmission, and the body does not depend on them.
         let placeholder = ControlHeader {
             tunnel: None,
@@ -48,7 +48,7 @@ impl Outgoing {
 
 /// Identifies a message, so that the caller can track its transmission and acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tag {
+pub enum MessageTag {
     Plain,
     Hello,
     /// The ICRQ of this subscriber.
@@ -61,7 +61,7 @@ pub enum Tag {
 
 /// A message from the peer, delivered in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Incoming {
+pub struct IncomingMessage {
     /// The local session ID from the header.
     pub session: Option<SessionId>,
     pub body: Vec<u8>,
@@ -71,7 +71,7 @@ pub struct Incoming {
 #[derive(Clone, Debug)]
 pub struct OutgoingDatagram {
     pub octets: Vec<u8>,
-    pub first: Option<Tag>,
+    pub first: Option<MessageTag>,
     /// Whether the message is a HELLO, including a retransmitted one.
     pub hello: bool,
 }
@@ -88,7 +88,7 @@ pub struct Channel {
     /// The peer's receive window, in messages.
     pub peer_window: u16,
     /// Unacknowledged messages, oldest first. The Ns of the first one is `oldest`.
-    queue: VecDeque<Outgoing>,
+    queue: VecDeque<OutgoingMessage>,
     oldest: u16,
     /// Number of queued messages sent at least once. `next` is the index of the next message to send.
     sent: usize,
@@ -98,7 +98,7 @@ pub struct Channel {
     /// Fixed retransmission interval. `None` means backoff of 1, 2, 4, 8 and 16 s.
     repeat: Option<Duration>,
     expected: u16,
-    early: BTreeMap<u16, Incoming>,
+    early: BTreeMap<u16, IncomingMessage>,
     acknowledgement_due: bool,
     /// Time since which the oldest message has been waiting for its acknowledgement.
     unanswered_since: Option<Duration>,
@@ -128,7 +128,7 @@ impl Channel {
     }
 
     /// Queues a message.
-    pub fn send(&mut self, message: Outgoing) {
+    pub fn send(&mut self, message: OutgoingMessage) {
         self.queue.push_back(message);
     }
 
@@ -158,14 +158,14 @@ impl Channel {
         &mut self,
         now: Duration,
         packet: &ControlPacket<'_>,
-        acknowledged: &mut Vec<Tag>,
-        deliver: &mut Vec<Incoming>,
+        acknowledged: &mut Vec<MessageTag>,
+        deliver: &mut Vec<IncomingMessage>,
     ) {
         self.handle_acknowledgement(now, packet.header.nr, acknowledged);
         if packet.is_zlb() {
             return;
         }
-        let message = Incoming {
+        let message = IncomingMessage {
             session: packet.header.session,
             body: packet.body.to_vec(),
         };
@@ -221,7 +221,7 @@ impl Channel {
                 .encode(message.body.len())
                 .to_vec();
             octets.extend_from_slice(&message.body);
-            let hello = message.tag == Tag::Hello;
+            let hello = message.tag == MessageTag::Hello;
             let first = (index >= self.sent).then_some(message.tag);
             self.next += 1;
             self.retransmitted += u64::from(first.is_none());
@@ -253,7 +253,7 @@ impl Channel {
         }
     }
 
-    fn handle_acknowledgement(&mut self, now: Duration, nr: u16, acknowledged: &mut Vec<Tag>) {
+    fn handle_acknowledgement(&mut self, now: Duration, nr: u16, acknowledged: &mut Vec<MessageTag>) {
         let count = usize::from(nr.wrapping_sub(self.oldest));
         if count == 0 || count > self.sent {
             return;
@@ -281,15 +281,15 @@ mod tests {
 
     const NOW: Duration = Duration::from_secs(100);
 
-    fn message(tag: Tag) -> Outgoing {
-        Outgoing {
+    fn message(tag: MessageTag) -> OutgoingMessage {
+        OutgoingMessage {
             session: None,
             body: vec![0x80, 0x08, 0, 0, 0, 0, 0, 6],
             tag,
         }
     }
 
-    fn feed(channel: &mut Channel, octets: &[u8]) -> (Vec<Tag>, usize) {
+    fn feed(channel: &mut Channel, octets: &[u8]) -> (Vec<MessageTag>, usize) {
         let (mut tags, mut delivered) = (Vec::new(), Vec::new());
         let Ok(Packet::Control(packet)) = header::decode(octets) else {
             panic!("control expected")
@@ -327,20 +327,20 @@ mod tests {
     fn window_limits_unacknowledged_messages() {
         let mut channel = Channel::new();
         for index in 0..6 {
-            channel.send(message(Tag::Call(index)));
+            channel.send(message(MessageTag::Call(index)));
         }
         let sent: Vec<_> = std::iter::from_fn(|| channel.poll_transmit(NOW)).collect();
         assert_eq!(sent.len(), 4);
-        assert_eq!(sent[3].first, Some(Tag::Call(3)));
+        assert_eq!(sent[3].first, Some(MessageTag::Call(3)));
         let (tags, _) = feed(&mut channel, &from_peer(0, 2, false));
-        assert_eq!(tags, [Tag::Call(0), Tag::Call(1)]);
+        assert_eq!(tags, [MessageTag::Call(0), MessageTag::Call(1)]);
         assert_eq!(std::iter::from_fn(|| channel.poll_transmit(NOW)).count(), 2);
     }
 
     #[test]
     fn peer_is_dead_after_31_seconds_of_retransmissions() {
         let mut channel = Channel::new();
-        channel.send(message(Tag::Hello));
+        channel.send(message(MessageTag::Hello));
         assert!(channel.poll_transmit(NOW).is_some());
         let mut waited = Vec::new();
         let mut now = NOW;
@@ -361,7 +361,7 @@ mod tests {
     fn fixed_retransmit_interval_also_gives_up_after_31_seconds() {
         let mut channel = Channel::new();
         channel.set_retransmit_interval(Some(Duration::from_millis(50)));
-        channel.send(message(Tag::Hello));
+        channel.send(message(MessageTag::Hello));
         assert!(channel.poll_transmit(NOW).unwrap().hello);
         let mut copies = 1;
         let end = loop {

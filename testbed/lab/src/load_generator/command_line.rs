@@ -8,8 +8,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use super::handle::{Simulator, serve};
-use super::plan::Plan;
-use super::{Command, ControlPort};
+use super::plan::LoadGeneratorConfig;
+use super::{Command, CommandStreams};
 
 /// How long the calls may take to come up or fail.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(120);
@@ -30,7 +30,7 @@ pub struct Options {
     #[arg(long)]
     concurrency: Option<u32>,
     #[command(flatten)]
-    plan: Plan,
+    plan: LoadGeneratorConfig,
 }
 
 impl Options {
@@ -40,7 +40,7 @@ impl Options {
         if self.commands {
             let input = io::stdin().as_fd().try_clone_to_owned()?;
             let output = io::stdout().as_fd().try_clone_to_owned()?;
-            serve(ControlPort::new(input, output))?;
+            serve(CommandStreams::new(input, output))?;
             return Ok(ExitCode::SUCCESS);
         }
         let mut simulator = Simulator::start_thread(&self.plan)?;

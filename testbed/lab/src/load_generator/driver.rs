@@ -1,4 +1,4 @@
-//! The load generator's event loop: runs a [`Fleet`] with real sockets and a real clock, and reads commands
+//! The load generator's event loop: runs a [`LacFleet`] with real sockets and a real clock, and reads commands
 //! from a control port.
 //!
 //! One thread polls the control port and one UDP socket per LAC. After each datagram it sends the replies and
@@ -16,10 +16,10 @@ use nix::sys::socket::{setsockopt, sockopt};
 use nix::sys::time::TimeSpec;
 use nix::unistd::Pid;
 
-use super::fleet::{FastPing, Fleet, Transmit};
-use super::impairment::Link;
-use super::plan::Plan;
-use super::protocol::{Answer, Command, Event, Milestone, OutputLine, Report};
+use super::fleet::{DatagramToSend, FastPingSettings, LacFleet};
+use super::impairment::ImpairedLink;
+use super::plan::LoadGeneratorConfig;
+use super::protocol::{Command, CommandReply, Event, OutputLine, ProtocolMilestone, SimulatorReport};
 use super::{garbage, hex};
 
 /// Requested socket buffer size. Without privileges, the kernel's limit applies.
@@ -32,13 +32,13 @@ const MAX_LINE: usize = 1 << 20;
 
 /// The streams on which the simulator reads commands and writes replies and events.
 #[derive(Debug)]
-pub struct ControlPort {
+pub struct CommandStreams {
     input: File,
     output: File,
     buffer: Vec<u8>,
 }
 
-impl ControlPort {
+impl CommandStreams {
     pub fn new(input: OwnedFd, output: OwnedFd) -> Self {
         Self {
             input: input.into(),
@@ -88,8 +88,8 @@ impl ControlPort {
 
 /// Fires after a protocol event has occurred a given number of times, and optionally kills a process.
 #[derive(Debug)]
-struct Trigger {
-    moment: Milestone,
+struct MilestoneTrigger {
+    moment: ProtocolMilestone,
     /// Event count at which the delay starts.
     at: u64,
     delay: Duration,
@@ -101,22 +101,22 @@ struct Trigger {
 /// A datagram from the LNS: LAC index, source address and payload.
 type InboundDatagram = (u16, SocketAddr, Vec<u8>);
 
-/// Connects a [`Fleet`] to its sockets and the clock.
+/// Connects a [`LacFleet`] to its sockets and the clock.
 #[derive(Debug)]
-pub struct Driver {
-    fleet: Fleet,
+pub struct FleetIoDriver {
+    fleet: LacFleet,
     sockets: Vec<UdpSocket>,
-    inbound: Link<InboundDatagram>,
-    outbound: Link<Transmit>,
+    inbound: ImpairedLink<InboundDatagram>,
+    outbound: ImpairedLink<DatagramToSend>,
     origin: Instant,
-    triggers: Vec<Trigger>,
-    port: ControlPort,
+    triggers: Vec<MilestoneTrigger>,
+    port: CommandStreams,
     quit: bool,
 }
 
-impl Driver {
+impl FleetIoDriver {
     /// Binds the LACs' sockets and emits the `Ready` event.
-    pub fn new(plan: Plan, port: ControlPort) -> io::Result<Self> {
+    pub fn new(plan: LoadGeneratorConfig, port: CommandStreams) -> io::Result<Self> {
         let sockets = (0..plan.lacs)
             .map(|lac| bind(plan.source(lac), plan.is_over_ip()))
             .collect::<io::Result<Vec<_>>>()?;
@@ -124,16 +124,20 @@ impl Driver {
     }
 
     /// Like [`Self::new`], but takes one bound, non-blocking socket per LAC.
-    pub fn with_sockets(plan: Plan, mut port: ControlPort, sockets: Vec<UdpSocket>) -> io::Result<Self> {
+    pub fn with_sockets(
+        plan: LoadGeneratorConfig,
+        mut port: CommandStreams,
+        sockets: Vec<UdpSocket>,
+    ) -> io::Result<Self> {
         let sources = sockets
             .iter()
             .map(UdpSocket::local_addr)
             .collect::<io::Result<Vec<_>>>()?;
         port.write_line(&OutputLine::Event(Event::Ready { sources }))?;
         Ok(Self {
-            inbound: Link::new(plan.impairment, plan.seed.wrapping_add(1)),
-            outbound: Link::new(plan.impairment, plan.seed.wrapping_add(2)),
-            fleet: Fleet::new(plan),
+            inbound: ImpairedLink::new(plan.impairment, plan.seed.wrapping_add(1)),
+            outbound: ImpairedLink::new(plan.impairment, plan.seed.wrapping_add(2)),
+            fleet: LacFleet::new(plan),
             sockets,
             origin: Instant::now(),
             triggers: Vec::new(),
@@ -198,8 +202,8 @@ impl Driver {
                 trigger.due = Some(now + trigger.delay);
             }
         }
-        let is_due = |trigger: &mut Trigger| trigger.due.is_some_and(|due| due <= now);
-        let fired: Vec<Trigger> = self.triggers.extract_if(.., is_due).collect();
+        let is_due = |trigger: &mut MilestoneTrigger| trigger.due.is_some_and(|due| due <= now);
+        let fired: Vec<MilestoneTrigger> = self.triggers.extract_if(.., is_due).collect();
         for trigger in fired {
             if let Some(pid) = trigger.kill {
                 self.fleet.mark(now);
@@ -288,7 +292,7 @@ impl Driver {
         while let Some(line) = self.port.take_line() {
             let answer = match serde_json::from_str(&line) {
                 Ok(command) => self.execute(command),
-                Err(error) => Answer::Error {
+                Err(error) => CommandReply::Error {
                     text: format!("{error} in {line}"),
                 },
             };
@@ -298,7 +302,7 @@ impl Driver {
         Ok(())
     }
 
-    fn execute(&mut self, command: Command) -> Answer {
+    fn execute(&mut self, command: Command) -> CommandReply {
         let now = self.now();
         let fleet = &mut self.fleet;
         match command {
@@ -316,7 +320,7 @@ impl Driver {
                 fast_sessions,
                 fast_interval_us,
             } => {
-                let fast = FastPing {
+                let fast = FastPingSettings {
                     sessions: fast_sessions,
                     interval: Duration::from_micros(fast_interval_us),
                 };
@@ -345,7 +349,7 @@ impl Driver {
                     fleet.milestone_count(moment) + count,
                     Duration::from_micros(delay_us),
                 );
-                self.triggers.push(Trigger {
+                self.triggers.push(MilestoneTrigger {
                     moment,
                     at,
                     delay,
@@ -358,52 +362,52 @@ impl Driver {
             Command::Inject { lac, octets } => return self.inject(lac, &octets),
             Command::InjectGarbage { count, seed } => self.inject_garbage(count, seed),
             Command::ResetMeasurements => fleet.reset_measurements(),
-            Command::Report => return Answer::Report(Box::new(self.report(now))),
+            Command::Report => return CommandReply::Report(Box::new(self.report(now))),
             Command::Sessions => {
-                return Answer::Sessions {
+                return CommandReply::Sessions {
                     sessions: fleet.sessions(now),
                 };
             }
             Command::Quit => self.quit = true,
         }
-        Answer::Done
+        CommandReply::Done
     }
 
-    fn report(&self, now: Duration) -> Report {
+    fn report(&self, now: Duration) -> SimulatorReport {
         let dropped = self.inbound.dropped + self.outbound.dropped;
-        Report {
+        SimulatorReport {
             datagrams_dropped: dropped,
             ..self.fleet.report(now)
         }
     }
 
-    fn inject(&self, lac: u16, octets: &str) -> Answer {
+    fn inject(&self, lac: u16, octets: &str) -> CommandReply {
         let Some(octets) = hex::decode(octets) else {
-            return Answer::Error {
+            return CommandReply::Error {
                 text: "octets are not hexadecimal".into(),
             };
         };
         if usize::from(lac) >= self.sockets.len() {
-            return Answer::Error {
+            return CommandReply::Error {
                 text: format!("there is no LAC {lac}"),
             };
         }
         send(
             &self.sockets,
-            &Transmit {
+            &DatagramToSend {
                 lac,
                 to: self.fleet.plan().target,
                 octets,
             },
         );
-        Answer::Done
+        CommandReply::Done
     }
 
     fn inject_garbage(&self, count: u32, seed: u64) {
         let to = self.fleet.plan().target;
         for (number, octets) in garbage::datagrams(seed).take(count as usize).enumerate() {
             let lac = (number % self.sockets.len()) as u16;
-            send(&self.sockets, &Transmit { lac, to, octets });
+            send(&self.sockets, &DatagramToSend { lac, to, octets });
         }
     }
 }
@@ -414,7 +418,7 @@ fn millis(time: u64) -> Option<Duration> {
 }
 
 /// Sends a datagram. A full socket buffer is treated as packet loss.
-fn send(sockets: &[UdpSocket], transmit: &Transmit) {
+fn send(sockets: &[UdpSocket], transmit: &DatagramToSend) {
     let _ = sockets[usize::from(transmit.lac)].send_to(&transmit.octets, transmit.to);
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sys::socket::{setsockopt, sockopt};
 
 use super::tiny_lns::TinyLns;
-use super::{Command, Event, HangUp, Milestone, Plan, SessionState, Simulator};
+use super::{Command, Event, HangUpMethod, LoadGeneratorConfig, ProtocolMilestone, SessionState, Simulator};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -59,17 +59,17 @@ impl Drop for Lns {
 #[test]
 fn sessions_come_up_answer_and_end_over_real_sockets() {
     let lns = Lns::start();
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         target: lns.address,
         lacs: 2,
         tunnels: 4,
         sessions: 50,
         ping_interval_ms: 50,
-        ..Plan::default()
+        ..LoadGeneratorConfig::default()
     };
     let mut simulator = Simulator::start_thread(&plan).unwrap();
     simulator
-        .arm(Milestone::Opened, 10, Duration::from_micros(50), None)
+        .arm(ProtocolMilestone::Opened, 10, Duration::from_micros(50), None)
         .unwrap();
     simulator.dial(50, Some(8)).unwrap();
     let report = simulator
@@ -89,7 +89,7 @@ fn sessions_come_up_answer_and_end_over_real_sockets() {
         .request(&Command::HangUp {
             from: 25,
             sessions: Some(5),
-            by: HangUp::Disconnect,
+            by: HangUpMethod::Disconnect,
         })
         .unwrap();
     let sessions = simulator.sessions().unwrap();
@@ -118,15 +118,15 @@ mod long {
     /// --nocapture ceiling`.
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn ceiling_of_the_simulator_itself() {
+    fn measure_the_performance_ceiling_of_the_load_generator() {
         let lns = Lns::start();
         let (lacs, tunnels, sessions) = (8, 200, 100_000);
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             target: lns.address,
             lacs,
             tunnels,
             sessions,
-            ..Plan::default()
+            ..LoadGeneratorConfig::default()
         };
         let mut simulator = Simulator::start_thread(&plan).unwrap();
         simulator.dial(sessions, Some(200)).unwrap();

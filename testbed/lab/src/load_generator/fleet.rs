@@ -27,23 +27,23 @@ use holdfast_protocol::{Secret, TunnelId};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::channel::Tag;
+use super::channel::MessageTag;
 use super::impairment::Impairment;
-use super::plan::Plan;
-use super::protocol::{Event, Milestone};
+use super::plan::LoadGeneratorConfig;
+use super::protocol::{Event, ProtocolMilestone};
 use super::subscriber::Subscriber;
 use super::timers::{TimerOwner, Timers};
 use super::tunnel::{LacSettings, Tunnel, TunnelEvent};
-use dial::Dialler;
-pub use liveness_check::FastPing;
+use dial::DialSchedule;
+pub use liveness_check::FastPingSettings;
 use liveness_check::LivenessCheck;
-use outage_mark::OutageMark;
-use probe::Prober;
-use report::Counts;
+use outage_mark::OutageMeasurement;
+use probe::HelloScheduler;
+use report::RunningTotals;
 
 /// A datagram to send from a LAC's socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Transmit {
+pub struct DatagramToSend {
     pub lac: u16,
     pub to: SocketAddr,
     pub octets: Vec<u8>,
@@ -51,43 +51,43 @@ pub struct Transmit {
 
 /// All simulated LACs, tunnels and subscribers of one load generator.
 #[derive(Debug)]
-pub struct Fleet {
-    plan: Plan,
+pub struct LacFleet {
+    plan: LoadGeneratorConfig,
     rng: StdRng,
     /// Settings of each LAC.
     traits: Vec<LacSettings>,
     /// One for each LAC in L2TPv3, and none in L2TPv2.
-    translators: Vec<crate::caller::v3::Translator>,
+    translators: Vec<crate::caller::v3::V2ToV3Translator>,
     /// For each LAC, a map from local tunnel ID to tunnel index.
     ids: Vec<HashMap<TunnelId, u32>>,
     tunnels: Vec<Tunnel>,
     subscribers: Vec<Subscriber>,
     timers: Timers,
-    dialler: Dialler,
+    dialler: DialSchedule,
     check: Option<LivenessCheck>,
     /// Subscribers that ping at a higher rate.
-    fast: FastPing,
-    prober: Option<Prober>,
+    fast: FastPingSettings,
+    prober: Option<HelloScheduler>,
     /// Fixed retransmission interval of control messages, which replaces the backoff of RFC 2661.
     repeat: Option<Duration>,
-    mark: Option<OutageMark>,
+    mark: Option<OutageMeasurement>,
     hold: bool,
     /// Subscriber index by assigned address.
     addresses: HashMap<Ipv4Addr, u32>,
-    outbox: VecDeque<Transmit>,
+    outbox: VecDeque<DatagramToSend>,
     events: VecDeque<Event>,
-    moments: [u64; Milestone::ALL.len()],
+    moments: [u64; ProtocolMilestone::ALL.len()],
     /// Tunnels whose events are counted for triggers. `None` means all tunnels.
     watched: Option<HashSet<u32>>,
-    counts: Counts,
+    counts: RunningTotals,
     serial: u32,
     /// Output buffer for PPP clients, reused to avoid allocations.
     frames: Vec<Vec<u8>>,
 }
 
-impl Fleet {
+impl LacFleet {
     /// Creates the LACs and subscribers that `plan` describes. No call is placed yet.
-    pub fn new(plan: Plan) -> Self {
+    pub fn new(plan: LoadGeneratorConfig) -> Self {
         let secret = plan
             .secret
             .as_deref()
@@ -115,9 +115,9 @@ impl Fleet {
             tunnels,
             subscribers,
             timers: Timers::default(),
-            dialler: Dialler::default(),
+            dialler: DialSchedule::default(),
             check: None,
-            fast: FastPing::default(),
+            fast: FastPingSettings::default(),
             prober: None,
             repeat: None,
             mark: None,
@@ -125,16 +125,16 @@ impl Fleet {
             addresses: HashMap::new(),
             outbox: VecDeque::new(),
             events: VecDeque::new(),
-            moments: [0; Milestone::ALL.len()],
+            moments: [0; ProtocolMilestone::ALL.len()],
             watched: None,
-            counts: Counts::default(),
+            counts: RunningTotals::default(),
             serial: 0,
             frames: Vec::new(),
             plan,
         }
     }
 
-    pub fn plan(&self) -> &Plan {
+    pub fn plan(&self) -> &LoadGeneratorConfig {
         &self.plan
     }
 
@@ -144,7 +144,7 @@ impl Fleet {
     }
 
     /// Returns how often the event `moment` has occurred.
-    pub fn milestone_count(&self, moment: Milestone) -> u64 {
+    pub fn milestone_count(&self, moment: ProtocolMilestone) -> u64 {
         self.moments[moment as usize]
     }
 
@@ -158,7 +158,7 @@ impl Fleet {
         self.watched = tunnels.map(|tunnels| tunnels.iter().filter_map(index).collect());
     }
 
-    fn count_milestone(&mut self, tunnel: u32, moment: Milestone) {
+    fn count_milestone(&mut self, tunnel: u32, moment: ProtocolMilestone) {
         let counts = self
             .watched
             .as_ref()
@@ -184,7 +184,7 @@ impl Fleet {
     pub fn poll_timeout(&self) -> Option<Duration> {
         let check = self.check.as_ref().map(LivenessCheck::poll_timeout);
         let dialler = self.dialler.poll_timeout(self.counts.pending);
-        let prober = self.prober.as_ref().map(Prober::poll_timeout);
+        let prober = self.prober.as_ref().map(HelloScheduler::poll_timeout);
         [self.timers.poll_timeout(), dialler, check, prober]
             .into_iter()
             .flatten()
@@ -212,7 +212,7 @@ impl Fleet {
     }
 
     /// Returns the next datagram to send.
-    pub fn poll_transmit(&mut self) -> Option<Transmit> {
+    pub fn poll_transmit(&mut self) -> Option<DatagramToSend> {
         let mut transmit = self.outbox.pop_front()?;
         if let Some(v3) = self.translators.get_mut(usize::from(transmit.lac)) {
             transmit.octets = v3
@@ -302,11 +302,11 @@ impl Fleet {
                 mark.note_hello_sent(index, now);
             }
             if let Some(tag) = departure.first {
-                self.count_milestone(index, Milestone::ControlSent);
+                self.count_milestone(index, ProtocolMilestone::ControlSent);
                 start_setup_timing(&mut self.subscribers, &mut self.counts, tag, now);
             }
             let tunnel = &self.tunnels[index as usize];
-            self.outbox.push_back(Transmit {
+            self.outbox.push_back(DatagramToSend {
                 lac: tunnel.lac,
                 to: tunnel.remote,
                 octets: departure.octets,
@@ -340,7 +340,7 @@ impl Fleet {
             ..DataHeader::short(peer_tunnel, session)
         };
         let octets = header.message(frame).expect("a frame is not that long");
-        self.outbox.push_back(Transmit {
+        self.outbox.push_back(DatagramToSend {
             lac: tunnel.lac,
             to: tunnel.remote,
             octets,
@@ -359,7 +359,7 @@ impl Fleet {
     }
 }
 
-fn subscribers(plan: &Plan) -> Vec<Subscriber> {
+fn subscribers(plan: &LoadGeneratorConfig) -> Vec<Subscriber> {
     let shared = Arc::new(plan.login(0));
     let same = !plan.user.contains('%') && !plan.password.contains('%');
     let login = |number| {
@@ -375,8 +375,13 @@ fn subscribers(plan: &Plan) -> Vec<Subscriber> {
 }
 
 /// Starts timing a call's setup when its ICRQ is first sent.
-fn start_setup_timing(subscribers: &mut [Subscriber], counts: &mut Counts, tag: Tag, now: Duration) {
-    let Tag::Call(index) = tag else { return };
+fn start_setup_timing(
+    subscribers: &mut [Subscriber],
+    counts: &mut RunningTotals,
+    tag: MessageTag,
+    now: Duration,
+) {
+    let MessageTag::Call(index) = tag else { return };
     if let Some(call) = &mut subscribers[index as usize].call {
         call.asked_at = Some(now);
         counts.first_asked.get_or_insert(now);

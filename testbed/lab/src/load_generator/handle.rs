@@ -12,9 +12,12 @@ use std::process::{Child, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use super::driver::{ControlPort, Driver};
-use super::plan::Plan;
-use super::protocol::{Answer, Command, Event, LivenessResult, Milestone, OutputLine, Report, Session};
+use super::driver::{CommandStreams, FleetIoDriver};
+use super::plan::LoadGeneratorConfig;
+use super::protocol::{
+    Command, CommandReply, Event, LivenessResult, OutputLine, ProtocolMilestone, SessionReport,
+    SimulatorReport,
+};
 
 /// Timeout for the reply to a command. Even a busy simulator replies within one iteration of its event loop.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -39,7 +42,7 @@ pub enum Error {
     Timeout {
         what: String,
         within: Duration,
-        report: Box<Report>,
+        report: Box<SimulatorReport>,
     },
 }
 
@@ -54,12 +57,12 @@ pub struct Simulator {
 
 impl Simulator {
     /// Starts a simulator in a child process. `program` is the `holdfast-testbed` binary.
-    pub fn spawn(program: &Path, plan: &Plan) -> Result<Self, Error> {
+    pub fn spawn(program: &Path, plan: &LoadGeneratorConfig) -> Result<Self, Error> {
         Self::spawn_by(std::process::Command::new(program), plan)
     }
 
     /// Like [`Self::spawn`], but takes a command that runs `holdfast-testbed`, for example in a namespace.
-    pub fn spawn_by(mut command: std::process::Command, plan: &Plan) -> Result<Self, Error> {
+    pub fn spawn_by(mut command: std::process::Command, plan: &LoadGeneratorConfig) -> Result<Self, Error> {
         let mut child = command
             .args(["simulate", "--commands"])
             // Ctrl-C at the terminal must reach only the parent process.
@@ -73,21 +76,21 @@ impl Simulator {
     }
 
     /// Starts a simulator on a thread, for tests that do not have the testbed binary.
-    pub fn start_thread(plan: &Plan) -> Result<Self, Error> {
+    pub fn start_thread(plan: &LoadGeneratorConfig) -> Result<Self, Error> {
         Self::start_thread_as(plan, serve)
     }
 
     /// Like [`Self::start_thread`], but takes one bound, non-blocking socket per LAC.
-    pub fn start_thread_on(plan: &Plan, sockets: Vec<UdpSocket>) -> Result<Self, Error> {
+    pub fn start_thread_on(plan: &LoadGeneratorConfig, sockets: Vec<UdpSocket>) -> Result<Self, Error> {
         Self::start_thread_as(plan, |port| serve_on(port, sockets))
     }
 
     fn start_thread_as(
-        plan: &Plan,
-        serve: impl FnOnce(ControlPort) -> io::Result<()> + Send + 'static,
+        plan: &LoadGeneratorConfig,
+        serve: impl FnOnce(CommandStreams) -> io::Result<()> + Send + 'static,
     ) -> Result<Self, Error> {
         let (ours, theirs) = UnixStream::pair()?;
-        let port = ControlPort::new(theirs.try_clone()?.into(), theirs.into());
+        let port = CommandStreams::new(theirs.try_clone()?.into(), theirs.into());
         std::thread::Builder::new()
             .name("simulator".into())
             .spawn(move || serve(port))?;
@@ -99,7 +102,12 @@ impl Simulator {
         )
     }
 
-    fn connect(child: Option<Child>, commands: File, output: File, plan: &Plan) -> Result<Self, Error> {
+    fn connect(
+        child: Option<Child>,
+        commands: File,
+        output: File,
+        plan: &LoadGeneratorConfig,
+    ) -> Result<Self, Error> {
         let (sender, lines) = channel();
         std::thread::Builder::new()
             .name("simulator lines".into())
@@ -127,13 +135,13 @@ impl Simulator {
     }
 
     /// Sends a command and waits for its reply.
-    pub fn request(&mut self, command: &Command) -> Result<Answer, Error> {
+    pub fn request(&mut self, command: &Command) -> Result<CommandReply, Error> {
         let mut text = serde_json::to_vec(command).expect("a command is plain data");
         text.push(b'\n');
         self.commands.write_all(&text)?;
         loop {
             match self.lines.recv_timeout(ANSWER_TIMEOUT) {
-                Ok(OutputLine::Answer(Answer::Error { text })) => return Err(Error::Refused(text)),
+                Ok(OutputLine::Answer(CommandReply::Error { text })) => return Err(Error::Refused(text)),
                 Ok(OutputLine::Answer(answer)) => return Ok(answer),
                 Ok(OutputLine::Event(event)) => self.events.push_back(event),
                 Err(RecvTimeoutError::Timeout) => return Err(Error::Silent),
@@ -165,7 +173,7 @@ impl Simulator {
     /// Arms a trigger; see [`Command::Trigger`].
     pub fn arm(
         &mut self,
-        moment: Milestone,
+        moment: ProtocolMilestone,
         count: u64,
         delay: Duration,
         kill: Option<u32>,
@@ -181,16 +189,16 @@ impl Simulator {
         .map(drop)
     }
 
-    pub fn report(&mut self) -> Result<Report, Error> {
+    pub fn report(&mut self) -> Result<SimulatorReport, Error> {
         match self.request(&Command::Report)? {
-            Answer::Report(report) => Ok(*report),
+            CommandReply::Report(report) => Ok(*report),
             other => Err(Error::Refused(format!("{other:?} for a report"))),
         }
     }
 
-    pub fn sessions(&mut self) -> Result<Vec<Session>, Error> {
+    pub fn sessions(&mut self) -> Result<Vec<SessionReport>, Error> {
         match self.request(&Command::Sessions)? {
-            Answer::Sessions { sessions } => Ok(sessions),
+            CommandReply::Sessions { sessions } => Ok(sessions),
             other => Err(Error::Refused(format!("{other:?} for sessions"))),
         }
     }
@@ -220,7 +228,7 @@ impl Simulator {
             {
                 Ok(OutputLine::Event(event)) if wanted(&event) => return Ok(event),
                 Ok(OutputLine::Event(event)) => self.events.push_back(event),
-                Ok(OutputLine::Answer(Answer::Error { text })) => return Err(Error::Refused(text)),
+                Ok(OutputLine::Answer(CommandReply::Error { text })) => return Err(Error::Refused(text)),
                 Ok(OutputLine::Answer(_)) => {}
                 Err(RecvTimeoutError::Timeout) => return Err(Error::Silent),
                 Err(RecvTimeoutError::Disconnected) => return Err(Error::Ended),
@@ -233,8 +241,8 @@ impl Simulator {
         &mut self,
         what: &str,
         within: Duration,
-        done: impl Fn(&Report) -> bool,
-    ) -> Result<Report, Error> {
+        done: impl Fn(&SimulatorReport) -> bool,
+    ) -> Result<SimulatorReport, Error> {
         let deadline = Instant::now() + within;
         loop {
             let asked = Instant::now();
@@ -281,22 +289,22 @@ impl Drop for Simulator {
 
 /// Runs a simulator on a control port until it quits. The first line is the plan, and the following lines are
 /// commands.
-pub fn serve(mut port: ControlPort) -> io::Result<()> {
+pub fn serve(mut port: CommandStreams) -> io::Result<()> {
     match read_plan(&mut port)? {
-        Some(plan) => Driver::new(plan, port)?.run(),
+        Some(plan) => FleetIoDriver::new(plan, port)?.run(),
         None => Ok(()),
     }
 }
 
 /// Like [`serve`], but takes bound sockets.
-fn serve_on(mut port: ControlPort, sockets: Vec<UdpSocket>) -> io::Result<()> {
+fn serve_on(mut port: CommandStreams, sockets: Vec<UdpSocket>) -> io::Result<()> {
     match read_plan(&mut port)? {
-        Some(plan) => Driver::with_sockets(plan, port, sockets)?.run(),
+        Some(plan) => FleetIoDriver::with_sockets(plan, port, sockets)?.run(),
         None => Ok(()),
     }
 }
 
-fn read_plan(port: &mut ControlPort) -> io::Result<Option<Plan>> {
+fn read_plan(port: &mut CommandStreams) -> io::Result<Option<LoadGeneratorConfig>> {
     let Some(line) = port.read_line()? else {
         return Ok(None);
     };

@@ -52,16 +52,16 @@ impl Impairment {
 
 /// One direction of the impaired network, carrying items of type `T`.
 #[derive(Debug)]
-pub struct Link<T> {
+pub struct ImpairedLink<T> {
     impairment: Impairment,
     rng: StdRng,
-    delayed: BinaryHeap<Reverse<Delayed<T>>>,
+    delayed: BinaryHeap<Reverse<DelayedItem<T>>>,
     offered: u64,
     /// Datagrams dropped on purpose.
     pub dropped: u64,
 }
 
-impl<T: Clone> Link<T> {
+impl<T: Clone> ImpairedLink<T> {
     /// Creates a link whose faults are drawn from `seed`.
     pub fn new(impairment: Impairment, seed: u64) -> Self {
         let rng = StdRng::seed_from_u64(seed);
@@ -116,7 +116,7 @@ impl<T: Clone> Link<T> {
         if self.delayed.len() < MAX_DELAYED && self.chance(self.impairment.reordering) {
             let micros = self.rng.random_range(0..=self.impairment.delay_ms * 1000);
             let due = now + Duration::from_micros(micros);
-            self.delayed.push(Reverse(Delayed {
+            self.delayed.push(Reverse(DelayedItem {
                 due,
                 order: self.offered,
                 item,
@@ -133,27 +133,27 @@ impl<T: Clone> Link<T> {
 
 /// A delayed item. Sorted by due time and then by send order, so that runs are deterministic.
 #[derive(Debug)]
-struct Delayed<T> {
+struct DelayedItem<T> {
     due: Duration,
     order: u64,
     item: T,
 }
 
-impl<T> PartialEq for Delayed<T> {
+impl<T> PartialEq for DelayedItem<T> {
     fn eq(&self, other: &Self) -> bool {
         (self.due, self.order) == (other.due, other.order)
     }
 }
 
-impl<T> Eq for Delayed<T> {}
+impl<T> Eq for DelayedItem<T> {}
 
-impl<T> PartialOrd for Delayed<T> {
+impl<T> PartialOrd for DelayedItem<T> {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<T> Ord for Delayed<T> {
+impl<T> Ord for DelayedItem<T> {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         (self.due, self.order).cmp(&(other.due, other.order))
     }
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     fn run(impairment: Impairment, seed: u64) -> Vec<u32> {
-        let mut link = Link::new(impairment, seed);
+        let mut link = ImpairedLink::new(impairment, seed);
         let mut arrived = Vec::new();
         for n in 0..10_000_u32 {
             let now = Duration::from_millis(u64::from(n));

@@ -7,14 +7,14 @@ const MAGIC: [u8; 4] = *b"\xf7HFL";
 
 /// Identifies a call in the same way as its accounting records do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Label {
+pub struct CallAccountingKey {
     /// The LNS's tunnel ID and session ID.
     pub nas_port: u32,
     /// The Call Serial Number, which is the Acct-Tunnel-Connection.
     pub serial: u32,
 }
 
-impl Label {
+impl CallAccountingKey {
     /// Overwrites the zeros in a ping's data. The complement follows the label, so that the checksum stays valid.
     /// `lac_ids` are the tunnel ID and the session ID in the call's downstream data messages.
     pub fn write(self, lac_ids: u32, ping: &mut [u8]) {

@@ -5,13 +5,13 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use super::impairment::Impairment;
-use super::ppp::{Authentication, Login};
+use super::ppp::{AllowedAuthMethods, LoginSettings};
 use crate::caller::v3;
 
 /// The load generator's configuration, set at startup. No call is placed before a `Dial` command.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(default, deny_unknown_fields)]
-pub struct Plan {
+pub struct LoadGeneratorConfig {
     /// Address and port of the LNS
     #[arg(long, default_value = "127.0.0.1:1701")]
     pub target: SocketAddr,
@@ -41,7 +41,7 @@ pub struct Plan {
     pub password: String,
     /// Authentication method that the subscribers accept
     #[arg(long, value_enum, default_value_t)]
-    pub authentication: Authentication,
+    pub authentication: AllowedAuthMethods,
     /// Tunnel secret; the LACs challenge the LNS and answer its challenge
     #[arg(long)]
     pub secret: Option<String>,
@@ -95,7 +95,7 @@ pub struct Plan {
     pub impairment: Impairment,
 }
 
-impl Default for Plan {
+impl Default for LoadGeneratorConfig {
     fn default() -> Self {
         Self {
             target: SocketAddr::from((Ipv4Addr::LOCALHOST, 1701)),
@@ -107,7 +107,7 @@ impl Default for Plan {
             sessions: 1,
             user: "demo".into(),
             password: "demo".into(),
-            authentication: Authentication::Any,
+            authentication: AllowedAuthMethods::Any,
             secret: None,
             trusting: false,
             host_name: "lac%".into(),
@@ -129,16 +129,16 @@ impl Default for Plan {
     }
 }
 
-impl Plan {
+impl LoadGeneratorConfig {
     /// Whether this subscriber requests outgoing calls.
     pub fn is_outgoing(&self, subscriber: u32) -> bool {
         self.outgoing && subscriber % 8 == 7
     }
 
     /// Returns the credentials and PPP options of one subscriber.
-    pub fn login(&self, subscriber: u32) -> Login {
+    pub fn login(&self, subscriber: u32) -> LoginSettings {
         let number = subscriber.to_string();
-        Login {
+        LoginSettings {
             user: self.user.replace('%', &number),
             password: self.password.replace('%', &number),
             authentication: self.authentication,
@@ -148,8 +148,8 @@ impl Plan {
     }
 
     /// Returns a LAC's L2TPv3 translator, or `None` for L2TPv2.
-    pub fn translator(&self) -> Option<v3::Translator> {
-        Some(v3::Translator::new(v3::Options {
+    pub fn translator(&self) -> Option<v3::V2ToV3Translator> {
+        Some(v3::V2ToV3Translator::new(v3::Options {
             transport: self.l2tpv3?,
             secret: self.secret.clone().map(String::into_bytes),
             cookie: self.cookie.into(),
@@ -184,10 +184,10 @@ mod tests {
 
     #[test]
     fn percent_sign_is_replaced_by_the_index() {
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             user: "user%@isp".into(),
             many_sources: true,
-            ..Plan::default()
+            ..LoadGeneratorConfig::default()
         };
         assert_eq!(plan.login(7).user, "user7@isp");
         assert_eq!(plan.host_name(2), b"lac2");
@@ -196,8 +196,9 @@ mod tests {
 
     #[test]
     fn omitted_fields_default_and_unknown_fields_are_rejected() {
-        let plan: Plan = serde_json::from_str(r#"{"sessions": 20, "impairment": {"loss": 5}}"#).unwrap();
+        let plan: LoadGeneratorConfig =
+            serde_json::from_str(r#"{"sessions": 20, "impairment": {"loss": 5}}"#).unwrap();
         assert_eq!((plan.sessions, plan.tunnels, plan.impairment.loss), (20, 1, 5.0));
-        assert!(serde_json::from_str::<Plan>(r#"{"session": 20}"#).is_err());
+        assert!(serde_json::from_str::<LoadGeneratorConfig>(r#"{"session": 20}"#).is_err());
     }
 }

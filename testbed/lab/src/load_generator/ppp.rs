@@ -7,4 +7,4 @@
 
 mod client;
 
-pub use client::{Authentication, Client, Context, Event, Login, Phase};
+pub use client::{AllowedAuthMethods, Client, Context, Event, LoginSettings, Phase};

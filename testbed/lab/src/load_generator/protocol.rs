@@ -1,6 +1,6 @@
 //! The load generator's control protocol: one JSON object per line on standard input and output.
 //!
-//! Each input line is a [`Command`] and gets one [`Answer`]. An unsolicited [`Event`] may arrive in between.
+//! Each input line is a [`Command`] and gets one [`CommandReply`]. An unsolicited [`Event`] may arrive in between.
 //! Each output [`OutputLine`] is a reply or an event.
 
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ pub enum Command {
         #[serde(default)]
         sessions: Option<u32>,
         #[serde(default)]
-        by: HangUp,
+        by: HangUpMethod,
     },
     /// Ends every tunnel by StopCCN.
     Close,
@@ -59,7 +59,7 @@ pub enum Command {
         #[serde(default)]
         repeat_ms: u64,
     },
-    /// Starts a new outage measurement ([`Report::since_mark`]), just before a fault.
+    /// Starts a new outage measurement ([`SimulatorReport::since_mark`]), just before a fault.
     Mark,
     /// Changes the network impairment.
     Impair {
@@ -79,7 +79,7 @@ pub enum Command {
     /// Emits an event `delay_us` after `moment` has occurred `count` more times. If `kill` is a PID, also
     /// sets a mark and sends SIGKILL to that process.
     Trigger {
-        moment: Milestone,
+        moment: ProtocolMilestone,
         count: u64,
         #[serde(default)]
         delay_us: u64,
@@ -115,7 +115,7 @@ pub enum Command {
 /// How a call is hung up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum HangUp {
+pub enum HangUpMethod {
     /// The client sends a Terminate-Request. After the reply, the LAC sends a CDN.
     Terminate,
     /// The LAC sends a CDN.
@@ -128,7 +128,7 @@ pub enum HangUp {
 /// Points in the protocol exchange that can trigger a kill, because a crash is most harmful there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
-pub enum Milestone {
+pub enum ProtocolMilestone {
     /// A control message left a LAC (for the first time).
     ControlSent,
     /// The LNS acknowledged a control message.
@@ -151,7 +151,7 @@ pub enum Milestone {
     Held,
 }
 
-impl Milestone {
+impl ProtocolMilestone {
     pub const ALL: [Self; 10] = [
         Self::ControlSent,
         Self::ControlAcknowledged,
@@ -169,10 +169,10 @@ impl Milestone {
 /// The answer to a command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "answer", rename_all = "snake_case")]
-pub enum Answer {
+pub enum CommandReply {
     Done,
-    Report(Box<Report>),
-    Sessions { sessions: Vec<Session> },
+    Report(Box<SimulatorReport>),
+    Sessions { sessions: Vec<SessionReport> },
     Error { text: String },
 }
 
@@ -185,7 +185,7 @@ pub enum Event {
         sources: Vec<SocketAddr>,
     },
     Triggered {
-        moment: Milestone,
+        moment: ProtocolMilestone,
         at_ms: u64,
     },
     Checked(LivenessResult),
@@ -221,7 +221,7 @@ impl LivenessResult {
 
     /// Returns the larger of two counts, which may overlap: tunnels that have timed out so far, and tunnels
     /// that did not answer this check.
-    pub fn control_channels_stuck(&self, report: &Report) -> u64 {
+    pub fn control_channels_stuck(&self, report: &SimulatorReport) -> u64 {
         report.control_channels_stuck.max(self.tunnels_stuck())
     }
 
@@ -236,12 +236,12 @@ impl LivenessResult {
 #[serde(untagged)]
 pub enum OutputLine {
     Event(Event),
-    Answer(Answer),
+    Answer(CommandReply),
 }
 
 /// Everything counted since the start, and the measurements since the last reset.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Report {
+pub struct SimulatorReport {
     pub at_ms: u64,
     /// Calls placed.
     pub sessions_asked: u64,
@@ -311,10 +311,10 @@ pub struct Report {
     pub marked_renegotiated: u64,
     /// Present once there has been a mark.
     #[serde(default)]
-    pub since_mark: Option<SinceMark>,
+    pub since_mark: Option<OutageReport>,
 }
 
-impl Report {
+impl SimulatorReport {
     /// Returns the number of data messages from the LNS whose required Ns was missing or a duplicate.
     pub fn data_numbers_wrong(&self) -> u64 {
         self.data_numbers_repeated + self.data_numbers_missing
@@ -323,7 +323,7 @@ impl Report {
 
 /// Measurements since the last [`Command::Mark`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct SinceMark {
+pub struct OutageReport {
     pub at_ms: u64,
     /// Sessions established at the mark.
     pub sessions_before: u64,
@@ -340,7 +340,7 @@ pub struct SinceMark {
 
 /// Status and statistics of one subscriber.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Session {
+pub struct SessionReport {
     pub subscriber: u32,
     pub state: SessionState,
     pub address: Option<Ipv4Addr>,
@@ -406,14 +406,14 @@ mod tests {
             Command::HangUp {
                 from: 0,
                 sessions: None,
-                by: HangUp::Terminate
+                by: HangUpMethod::Terminate
             }
         );
         for line in [
-            OutputLine::Answer(Answer::Done),
-            OutputLine::Answer(Answer::Report(Box::default())),
+            OutputLine::Answer(CommandReply::Done),
+            OutputLine::Answer(CommandReply::Report(Box::default())),
             OutputLine::Event(Event::Triggered {
-                moment: Milestone::Opened,
+                moment: ProtocolMilestone::Opened,
                 at_ms: 5,
             }),
             OutputLine::Event(Event::Checked(LivenessResult::default())),

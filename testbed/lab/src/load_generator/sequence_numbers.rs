@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sequence_number_is_new_once_per_wraparound() {
+    fn repeated_sequence_number_is_a_duplicate_until_wraparound() {
         let mut numbers = SeenSequenceNumbers::default();
         let cases = [
             (0, true),

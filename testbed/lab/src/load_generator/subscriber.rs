@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_protocol::SessionId;
 
-use super::ppp::{Client, Login, Phase};
+use super::ppp::{Client, LoginSettings, Phase};
 use super::protocol::SessionState;
 use super::sequence_numbers::SeenSequenceNumbers;
 use super::timers::ArmedTimer;
@@ -40,8 +40,8 @@ pub struct Call {
     pub numbered: bool,
     /// Sequence numbers received from the LNS, if sequencing is required.
     pub numbers: Option<SeenSequenceNumbers>,
-    pub ping: Ping,
-    pub check: CheckState,
+    pub ping: PingState,
+    pub check: PendingLivenessReplies,
 }
 
 impl Call {
@@ -60,8 +60,8 @@ impl Call {
             data_ns: 0,
             numbered: sequencing,
             numbers: sequencing.then(SeenSequenceNumbers::default),
-            ping: Ping::default(),
-            check: CheckState::default(),
+            ping: PingState::default(),
+            check: PendingLivenessReplies::default(),
         }
     }
 
@@ -74,14 +74,14 @@ impl Call {
 
 /// The replies that a liveness check is still waiting for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CheckState {
+pub struct PendingLivenessReplies {
     pub echo_pending: bool,
     pub ping_pending: bool,
 }
 
 /// Ping schedule and statistics of one session.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Ping {
+pub struct PingState {
     /// When the next ping is due. `None` while pings are off.
     pub next: Option<Duration>,
     pub sent: u32,
@@ -92,7 +92,7 @@ pub struct Ping {
     pub longest_gap: Duration,
 }
 
-impl Ping {
+impl PingState {
     /// Records a sent ping and returns its sequence number. The first ping starts the gap measurement.
     pub fn note_sent(&mut self, now: Duration, interval: Duration) -> u16 {
         self.sent += 1;
@@ -141,7 +141,7 @@ impl Ping {
 pub struct Subscriber {
     /// The tunnel that its calls go through.
     pub tunnel: u32,
-    pub login: Arc<Login>,
+    pub login: Arc<LoginSettings>,
     pub state: SessionState,
     pub call: Option<Call>,
     /// Why the last call ended, if we did not end it.
@@ -151,12 +151,12 @@ pub struct Subscriber {
     pub renegotiated: bool,
     pub address: Option<Ipv4Addr>,
     /// Ping totals of ended calls.
-    pub past: Ping,
+    pub past: PingState,
     pub reminder: ArmedTimer,
 }
 
 impl Subscriber {
-    pub fn new(tunnel: u32, login: Arc<Login>) -> Self {
+    pub fn new(tunnel: u32, login: Arc<LoginSettings>) -> Self {
         Self {
             tunnel,
             login,
@@ -166,7 +166,7 @@ impl Subscriber {
             setup: None,
             renegotiated: false,
             address: None,
-            past: Ping::default(),
+            past: PingState::default(),
             reminder: ArmedTimer::default(),
         }
     }
@@ -212,7 +212,7 @@ impl Subscriber {
 
     /// Returns the pings sent, the pings answered and the longest gap, including the current call.
     pub fn pings(&self, now: Duration) -> (u32, u32, Duration) {
-        let present = self.call.as_ref().map_or(Ping::default(), |call| call.ping);
+        let present = self.call.as_ref().map_or(PingState::default(), |call| call.ping);
         (
             self.past.sent + present.sent,
             self.past.answered + present.answered,

@@ -14,7 +14,7 @@ pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
 const AUTHENTICATE_BY_PAP: [u8; 10] = [3, 4, 0xc0, 0x23, 5, 6, 0xde, 0xad, 0xbe, 0xef];
 
 #[derive(Debug)]
-struct Peer {
+struct LnsTunnel {
     remote: SocketAddr,
     tunnel: TunnelId,
     ns: u16,
@@ -31,7 +31,7 @@ struct Session {
 /// The minimal LNS and its outgoing datagrams.
 #[derive(Debug, Default)]
 pub struct TinyLns {
-    tunnels: HashMap<TunnelId, Peer>,
+    tunnels: HashMap<TunnelId, LnsTunnel>,
     pub outbox: Vec<(SocketAddr, Vec<u8>)>,
     next_tunnel: u16,
     next_address: u32,
@@ -88,7 +88,7 @@ impl TinyLns {
         let peer = sccrq.assigned_tunnel_id;
         self.tunnels.insert(
             local,
-            Peer {
+            LnsTunnel {
                 remote: from,
                 tunnel: peer,
                 ns: 0,

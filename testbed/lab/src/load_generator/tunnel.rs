@@ -14,7 +14,7 @@ use holdfast_protocol::iana::{MessageType, bearer, framing, stop_result};
 use holdfast_protocol::message::{Cdn, Iccn, Icrp, Icrq, Message, Ocrp, Scccn, Sccrp, Sccrq, StopCcn};
 use holdfast_protocol::{Secret, SessionId, TunnelId};
 
-use super::channel::{Channel, Incoming, Outgoing, OutgoingDatagram, Tag};
+use super::channel::{Channel, IncomingMessage, MessageTag, OutgoingDatagram, OutgoingMessage};
 use super::timers::ArmedTimer;
 
 /// The reason of a failure after the last retransmission.
@@ -32,7 +32,7 @@ pub enum TunnelEvent {
     /// The tunnel closed at the LAC's request.
     Closed,
     /// The LNS acknowledged a message of ours.
-    Acknowledged(Tag),
+    Acknowledged(MessageTag),
     /// The LNS accepted a call.
     CallTaken {
         subscriber: u32,
@@ -145,7 +145,7 @@ impl Tunnel {
             receive_window: traits.receive_window,
             challenge: traits.challenges().then(|| challenge.to_vec()),
         };
-        self.send(&Message::Sccrq(sccrq), None, Tag::Plain);
+        self.send(&Message::Sccrq(sccrq), None, MessageTag::Plain);
     }
 
     /// Discards all state, as after a power loss.
@@ -204,7 +204,7 @@ impl Tunnel {
         self.calls.insert(session, subscriber);
         if is_outgoing {
             let ocrq = crate::caller::ocrq(session, serial, b"100".to_vec());
-            self.send(&Message::Ocrq(ocrq), None, Tag::Call(subscriber));
+            self.send(&Message::Ocrq(ocrq), None, MessageTag::Call(subscriber));
             return Some(session);
         }
         let icrq = Icrq {
@@ -217,13 +217,13 @@ impl Tunnel {
             sub_address: None,
             vendor_avps: Vec::new(),
         };
-        self.send(&Message::Icrq(icrq), None, Tag::Call(subscriber));
+        self.send(&Message::Icrq(icrq), None, MessageTag::Call(subscriber));
         Some(session)
     }
 
     /// Sends the ICCN to the LNS's session `peer`.
     pub fn connect_call(&mut self, peer: SessionId, iccn: Iccn) {
-        self.send(&Message::Iccn(Box::new(iccn)), Some(peer), Tag::Connect);
+        self.send(&Message::Iccn(Box::new(iccn)), Some(peer), MessageTag::Connect);
     }
 
     /// Sends a CDN and forgets the call.
@@ -233,7 +233,7 @@ impl Tunnel {
             assigned_session_id: Some(session),
             ..Cdn::new(ResultCode::new(result))
         };
-        self.send(&Message::Cdn(cdn), peer, Tag::Clear);
+        self.send(&Message::Cdn(cdn), peer, MessageTag::Clear);
     }
 
     /// Removes the call without sending a CDN.
@@ -248,13 +248,13 @@ impl Tunnel {
             assigned_tunnel_id: Some(self.local),
             result: ResultCode::new(result),
         };
-        self.send(&Message::StopCcn(stop), None, Tag::Plain);
+        self.send(&Message::StopCcn(stop), None, MessageTag::Plain);
     }
 
     /// Sends a HELLO.
     pub fn hello(&mut self) {
         self.hello_out = true;
-        self.send(&Message::Hello, None, Tag::Hello);
+        self.send(&Message::Hello, None, MessageTag::Hello);
     }
 
     /// Records traffic from the LNS. Any message, including data, postpones the next HELLO.
@@ -273,7 +273,7 @@ impl Tunnel {
         let (mut acknowledged, mut messages) = (Vec::new(), Vec::new());
         self.channel
             .handle_input(now, packet, &mut acknowledged, &mut messages);
-        self.hello_out &= !acknowledged.contains(&Tag::Hello);
+        self.hello_out &= !acknowledged.contains(&MessageTag::Hello);
         happenings.extend(acknowledged.into_iter().map(TunnelEvent::Acknowledged));
         for message in messages {
             self.handle_message(traits, &message, happenings);
@@ -317,14 +317,14 @@ impl Tunnel {
         self.channel.poll_transmit(now)
     }
 
-    fn send(&mut self, message: &Message, session: Option<SessionId>, tag: Tag) {
-        self.channel.send(Outgoing::new(message, session, tag));
+    fn send(&mut self, message: &Message, session: Option<SessionId>, tag: MessageTag) {
+        self.channel.send(OutgoingMessage::new(message, session, tag));
     }
 
     fn handle_message(
         &mut self,
         traits: &LacSettings,
-        incoming: &Incoming,
+        incoming: &IncomingMessage,
         happenings: &mut Vec<TunnelEvent>,
     ) {
         let context = Context {
@@ -390,7 +390,7 @@ impl Tunnel {
             (Some(asked), Some(secret)) => Some(challenge::response(MessageType::Scccn, secret, asked)),
             (Some(_), None) => return self.fail_authentication("LNS wants a secret".into(), happenings),
         };
-        self.send(&Message::Scccn(Scccn { response }), None, Tag::Plain);
+        self.send(&Message::Scccn(Scccn { response }), None, MessageTag::Plain);
         self.state = State::Established;
         self.up = true;
         happenings.push(TunnelEvent::Up);

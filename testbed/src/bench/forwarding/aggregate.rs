@@ -15,7 +15,7 @@ use std::{fmt, fs, thread};
 use serde::Serialize;
 use socket2::SockRef;
 
-use super::anchored::Kind;
+use super::anchored::BenchSessionKind;
 use super::anchored::lac::{self, Lac};
 use super::anchored::topology::{CORE, ClusterTopology, LNS};
 use super::{cores, packet};
@@ -40,14 +40,14 @@ const REROUTING: Duration = Duration::from_millis(50);
 
 /// Packet counts of one direction.
 #[derive(Debug, Default)]
-struct Counts {
+struct PacketCounts {
     thin_sent: u64,
     /// Received bulk and thin packets, by subscriber.
     arrived: HashMap<Ipv4Addr, [u64; 2]>,
 }
 
 #[derive(Debug, Serialize)]
-struct Row {
+struct PhaseResult {
     phase: &'static str,
     direction: &'static str,
     /// Total throughput in percent of the aggregate rate limit.
@@ -59,32 +59,32 @@ struct Row {
 
 /// Result of [`aggregate`].
 #[derive(Debug, Serialize)]
-pub struct AggregateResult {
-    rows: Vec<Row>,
+pub struct AggregateRateLimitResult {
+    rows: Vec<PhaseResult>,
 }
 
 /// The sockets and packets of the load. Upstream comes first in each pair.
-struct Traffic {
+struct TrafficGenerator {
     sockets: [UdpSocket; 2],
     subscribers: Vec<Ipv4Addr>,
     /// L2TP data messages, indexed by size and session.
     upstream: [Vec<Vec<u8>>; 2],
-    counts: Mutex<[Counts; 2]>,
+    counts: Mutex<[PacketCounts; 2]>,
     stop: AtomicBool,
 }
 
 /// Runs all phases once.
-pub fn aggregate(program: &Path) -> Result<AggregateResult> {
-    let cores = cores::Cores::divide(&cores::allowed()?, 1);
+pub fn aggregate(program: &Path) -> Result<AggregateRateLimitResult> {
+    let cores = cores::CpuCoreAssignment::divide(&cores::allowed()?, 1);
     let mut bed = ClusterTopology::with_members(3, program, &cores, configuration())?;
-    let mut lac = Lac::dial(&bed, Kind::Plain)?;
-    let traffic = Traffic::new(&bed, &mut lac)?;
+    let mut lac = Lac::dial(&bed, BenchSessionKind::Plain)?;
+    let traffic = TrafficGenerator::new(&bed, &mut lac)?;
     cores::pin(&cores.others)?;
     thread::scope(|scope| {
         scope.spawn(|| traffic.run());
         let rows = phases(&mut bed, &traffic);
         traffic.stop.store(true, Relaxed);
-        rows.map(|rows| AggregateResult { rows })
+        rows.map(|rows| AggregateRateLimitResult { rows })
     })
 }
 
@@ -105,7 +105,7 @@ fn rates(rate: u32) -> String {
     format!("rate_up = '{rate}M'\nrate_down = '{rate}M'\n")
 }
 
-fn phases(bed: &mut ClusterTopology, traffic: &Traffic) -> Result<Vec<Row>> {
+fn phases(bed: &mut ClusterTopology, traffic: &TrafficGenerator) -> Result<Vec<PhaseResult>> {
     let mut rows = Vec::new();
     let mut phase = |name, rate, event: &mut dyn FnMut() -> Result<()>| -> Result<()> {
         let start = Instant::now();
@@ -160,7 +160,7 @@ fn phases(bed: &mut ClusterTopology, traffic: &Traffic) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-impl Traffic {
+impl TrafficGenerator {
     fn new(bed: &ClusterTopology, lac: &mut Lac) -> Result<Self> {
         let core = bed.bind(CORE)?;
         let to = SocketAddrV4::new(CORE, core.local_addr()?.port());
@@ -231,9 +231,9 @@ impl Traffic {
 
     /// Returns the results since the last call and resets the counts. `bits` is the volume that the aggregate
     /// allowed in that time.
-    fn take_rows(&self, phase: &'static str, bits: f64) -> Vec<Row> {
+    fn take_rows(&self, phase: &'static str, bits: f64) -> Vec<PhaseResult> {
         let counts = std::mem::take(&mut *self.counts.lock().expect("nothing panics with the counts locked"));
-        let row = |(counts, direction): (&Counts, _)| {
+        let row = |(counts, direction): (&PacketCounts, _)| {
             let arrived = Vec::from_iter(
                 self.subscribers
                     .iter()
@@ -256,7 +256,7 @@ impl Traffic {
                     .map(|(session, packets)| 100.0 * bytes(packets) / weight(session) / mean)
             };
             let thin: u64 = arrived.iter().map(|[_, thin]| thin).sum();
-            Row {
+            PhaseResult {
                 phase,
                 direction,
                 total_percent: 100.0 * 8.0 * total / bits,
@@ -269,7 +269,7 @@ impl Traffic {
     }
 }
 
-impl Counts {
+impl PacketCounts {
     fn record(&mut self, subscriber: Ipv4Addr, bytes: usize) {
         if let Some(size) = SIZES.iter().position(|size| *size == bytes) {
             self.arrived.entry(subscriber).or_default()[size] += 1;
@@ -277,7 +277,7 @@ impl Counts {
     }
 }
 
-impl fmt::Display for AggregateResult {
+impl fmt::Display for AggregateRateLimitResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

@@ -16,8 +16,8 @@ use serde::Serialize;
 
 use self::lac::Lac;
 use self::topology::{CORE, ClusterTopology, LNS};
-use super::load::{Load, Message, SocketLoad};
-use super::results::Range;
+use super::load::{Message, SocketWithMessages, UdpLoad};
+use super::results::MinMedianMax;
 use super::table::format_si;
 use super::topology::SINK;
 use super::{cores, packet};
@@ -42,15 +42,15 @@ const LOSS_MAX: f64 = 0.05;
 /// What kind of session a case uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Kind {
+pub(super) enum BenchSessionKind {
     Plain,
     Sequenced,
     Mppe,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-struct Case {
-    sessions: Kind,
+struct SessionBenchCase {
+    sessions: BenchSessionKind,
     upstream: bool,
     /// Whether the packets arrive at the member that does not own the sessions.
     passed: bool,
@@ -59,7 +59,7 @@ struct Case {
 
 /// One measurement of a case.
 #[derive(Clone, Copy, Debug)]
-struct Reading {
+struct CaseMeasurement {
     rate: f64,
     lost: u64,
     /// Nanoseconds of CPU time per packet, on the owner and on the other member.
@@ -67,12 +67,12 @@ struct Reading {
 }
 
 #[derive(Debug, Serialize)]
-struct Row {
+struct CaseResult {
     #[serde(flatten)]
-    case: Case,
-    packets_per_second: Range,
+    case: SessionBenchCase,
+    packets_per_second: MinMedianMax,
     /// Packet rate relative to plain sessions of the same round, direction and size.
-    ratio: Range,
+    ratio: MinMedianMax,
     owner_cpu_ns: f64,
     other_cpu_ns: f64,
     loss: f64,
@@ -80,15 +80,20 @@ struct Row {
 
 /// Result of [`anchored`].
 #[derive(Debug, Serialize)]
-pub struct AnchoredResult {
-    rows: Vec<Row>,
+pub struct SequencedAndMppeResult {
+    rows: Vec<CaseResult>,
 }
 
 /// Measures every case `rounds` times, alternately.
-pub fn anchored(program: &Path, rounds: usize) -> Result<AnchoredResult> {
-    let cores = cores::Cores::divide(&cores::allowed()?, 1);
+pub fn anchored(program: &Path, rounds: usize) -> Result<SequencedAndMppeResult> {
+    let cores = cores::CpuCoreAssignment::divide(&cores::allowed()?, 1);
     let bed = ClusterTopology::build(program, &cores)?;
-    let lacs = [Kind::Plain, Kind::Sequenced, Kind::Mppe].map(|kind| Lac::dial(&bed, kind));
+    let lacs = [
+        BenchSessionKind::Plain,
+        BenchSessionKind::Sequenced,
+        BenchSessionKind::Mppe,
+    ]
+    .map(|kind| Lac::dial(&bed, kind));
     let mut lacs = lacs.into_iter().collect::<Result<Vec<_>>>()?;
     let core = bed.bind(CORE)?;
     bed.discard_arrivals()?;
@@ -102,28 +107,30 @@ pub fn anchored(program: &Path, rounds: usize) -> Result<AnchoredResult> {
     }
     let mut plain = &readings[0];
     let rows = cases.iter().zip(&readings).map(|(case, readings)| {
-        if case.sessions == Kind::Plain {
+        if case.sessions == BenchSessionKind::Plain {
             plain = readings;
         }
-        Row::new(*case, readings, plain)
+        CaseResult::new(*case, readings, plain)
     });
-    Ok(AnchoredResult { rows: rows.collect() })
+    Ok(SequencedAndMppeResult { rows: rows.collect() })
 }
 
 /// The plain case comes first in each direction and size. Sequence numbers anchor only the downstream direction.
-fn cases() -> Vec<Case> {
+fn cases() -> Vec<SessionBenchCase> {
     let anchored = |kind| [(kind, false), (kind, true)];
     let mut cases = Vec::new();
     for (bytes, upstream) in SIZES
         .into_iter()
         .flat_map(|bytes| [(bytes, false), (bytes, true)])
     {
-        let sequenced = anchored(Kind::Sequenced).into_iter().filter(|_| !upstream);
-        let all = [(Kind::Plain, false)]
+        let sequenced = anchored(BenchSessionKind::Sequenced)
+            .into_iter()
+            .filter(|_| !upstream);
+        let all = [(BenchSessionKind::Plain, false)]
             .into_iter()
             .chain(sequenced)
-            .chain(anchored(Kind::Mppe));
-        cases.extend(all.map(|(sessions, passed)| Case {
+            .chain(anchored(BenchSessionKind::Mppe));
+        cases.extend(all.map(|(sessions, passed)| SessionBenchCase {
             sessions,
             upstream,
             passed,
@@ -133,7 +140,12 @@ fn cases() -> Vec<Case> {
     cases
 }
 
-fn measure(bed: &ClusterTopology, lac: &mut Lac, core: &UdpSocket, case: Case) -> Result<Reading> {
+fn measure(
+    bed: &ClusterTopology,
+    lac: &mut Lac,
+    core: &UdpSocket,
+    case: SessionBenchCase,
+) -> Result<CaseMeasurement> {
     let [owner, other] = bed.owner_and_other(lac.name())?;
     bed.route_to(if case.passed { other } else { owner })?;
     let mut load = |packets| load(lac, core, case, packets);
@@ -145,7 +157,7 @@ fn measure(bed: &ClusterTopology, lac: &mut Lac, core: &UdpSocket, case: Case) -
     let (before, cpu_before, start) = (bed.arrived()?, cpu()?, Instant::now());
     let arrived = load.run_in_window(PACKETS, WINDOW, STALL, || Ok((bed.arrived()? - before) / payload))?;
     let (seconds, cpu_after) = (start.elapsed().as_secs_f64(), cpu()?);
-    Ok(Reading {
+    Ok(CaseMeasurement {
         rate: arrived as f64 / seconds,
         lost: PACKETS.saturating_sub(arrived),
         cpu: [0, 1].map(|at| (cpu_after[at] - cpu_before[at]).as_nanos() as f64 / arrived.max(1) as f64),
@@ -153,7 +165,7 @@ fn measure(bed: &ClusterTopology, lac: &mut Lac, core: &UdpSocket, case: Case) -
 }
 
 /// The bytes by which [`ClusterTopology::arrived`] grows for one packet of this load.
-fn payload_of_one(bed: &ClusterTopology, load: &Load) -> Result<u64> {
+fn payload_of_one(bed: &ClusterTopology, load: &UdpLoad) -> Result<u64> {
     let before = bed.arrived()?;
     load.run_in_window(1, 1, 10 * STALL, || Ok(u64::from(bed.arrived()? > before)))?;
     std::thread::sleep(Duration::from_millis(20));
@@ -164,7 +176,7 @@ fn payload_of_one(bed: &ClusterTopology, load: &Load) -> Result<u64> {
 }
 
 /// Builds a load of single datagrams, round-robin over the LAC's sessions.
-fn load(lac: &mut Lac, core: &UdpSocket, case: Case, packets: u64) -> Result<Load> {
+fn load(lac: &mut Lac, core: &UdpSocket, case: SessionBenchCase, packets: u64) -> Result<UdpLoad> {
     let (socket, messages) = if case.upstream {
         let packet = |own| packet::udp(SocketAddrV4::new(own, SINK.port()), SINK, 0, case.bytes, &[]);
         let messages = lac.data_messages(packets as usize, packet).into_iter();
@@ -179,8 +191,8 @@ fn load(lac: &mut Lac, core: &UdpSocket, case: Case, packets: u64) -> Result<Loa
         };
         (core, lac.addresses().map(message).collect())
     };
-    Ok(Load {
-        lanes: vec![SocketLoad {
+    Ok(UdpLoad {
+        lanes: vec![SocketWithMessages {
             socket: socket.try_clone()?,
             messages,
         }],
@@ -189,11 +201,11 @@ fn load(lac: &mut Lac, core: &UdpSocket, case: Case, packets: u64) -> Result<Loa
     })
 }
 
-impl Row {
-    fn new(case: Case, readings: &[Reading], plain: &[Reading]) -> Self {
-        let range = |value: &dyn Fn(&Reading, &Reading) -> f64| {
+impl CaseResult {
+    fn new(case: SessionBenchCase, readings: &[CaseMeasurement], plain: &[CaseMeasurement]) -> Self {
+        let range = |value: &dyn Fn(&CaseMeasurement, &CaseMeasurement) -> f64| {
             let values = readings.iter().zip(plain).map(|(own, plain)| value(own, plain));
-            Range::of(&values.collect::<Vec<_>>()).unwrap_or_default()
+            MinMedianMax::of(&values.collect::<Vec<_>>()).unwrap_or_default()
         };
         Self {
             case,
@@ -206,14 +218,14 @@ impl Row {
     }
 }
 
-impl AnchoredResult {
+impl SequencedAndMppeResult {
     /// Whether every case has forwarded its packets.
     pub fn is_complete(&self) -> bool {
         self.rows.iter().all(|row| row.loss <= LOSS_MAX)
     }
 }
 
-impl fmt::Display for AnchoredResult {
+impl fmt::Display for SequencedAndMppeResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
@@ -225,8 +237,8 @@ impl fmt::Display for AnchoredResult {
             "sessions   direction  bytes  arrives at  packets/s  Mbit/s  ratio to plain       CPU ns: owner  other    lost"
         )?;
         for row in &self.rows {
-            let (Case { sessions, bytes, .. }, rate) = (row.case, row.packets_per_second.median);
-            let Range {
+            let (SessionBenchCase { sessions, bytes, .. }, rate) = (row.case, row.packets_per_second.median);
+            let MinMedianMax {
                 minimum,
                 median,
                 maximum,

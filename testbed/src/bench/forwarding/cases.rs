@@ -40,13 +40,13 @@ impl fmt::Display for SendMode {
 
 /// Size of the inner IP packets, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Size {
+pub enum PacketSize {
     Octets(u16),
     /// 64, 576 and 1400 bytes in the ratio 7:4:1.
     Mix,
 }
 
-impl Size {
+impl PacketSize {
     /// Returns one cycle of packet sizes.
     pub fn sequence(self) -> Vec<usize> {
         match self {
@@ -57,7 +57,7 @@ impl Size {
     }
 }
 
-impl fmt::Display for Size {
+impl fmt::Display for PacketSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Octets(octets) => write!(f, "{octets}"),
@@ -86,7 +86,7 @@ impl fmt::Display for BackgroundLoad {
 
 /// A case that loops single packets through the server, to reach rates that no generator can offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LoopCase {
+pub struct FrameLoopCase {
     pub direction: Direction,
     /// Size of an inner packet.
     pub octets: u16,
@@ -96,7 +96,7 @@ pub struct LoopCase {
     pub ipv6: bool,
 }
 
-impl fmt::Display for LoopCase {
+impl fmt::Display for FrameLoopCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let version = if self.ipv6 { "-ipv6" } else { "" };
         let Self {
@@ -115,7 +115,7 @@ pub enum BenchCase {
     Udp {
         direction: Direction,
         sending: SendMode,
-        size: Size,
+        size: PacketSize,
         sessions: usize,
     },
     Tcp {
@@ -126,7 +126,7 @@ pub enum BenchCase {
         direction: Direction,
         beside: BackgroundLoad,
     },
-    Wheel(LoopCase),
+    Wheel(FrameLoopCase),
     /// Setup rate in sessions per second.
     Setup {
         tunnels: u32,
@@ -191,7 +191,7 @@ impl CaseGroup {
     pub fn has_ipv6(&self) -> bool {
         self.cells
             .iter()
-            .any(|cell| matches!(cell, BenchCase::Wheel(LoopCase { ipv6: true, .. })))
+            .any(|cell| matches!(cell, BenchCase::Wheel(FrameLoopCase { ipv6: true, .. })))
     }
 
     /// Returns the full name of a case in this group.
@@ -224,7 +224,7 @@ const BOTH_DIRECTIONS: [Direction; 2] = [Direction::Up, Direction::Down];
 pub fn quick(sending: SendMode) -> Vec<CaseGroup> {
     let mut cells = Vec::new();
     for size in [64, 1400] {
-        cells.extend(udp(sending, Size::Octets(size), 1));
+        cells.extend(udp(sending, PacketSize::Octets(size), 1));
     }
     cells.extend(tcp(1));
     let plain = CaseGroup {
@@ -291,11 +291,11 @@ fn one_core() -> CaseGroup {
     for sending in [SendMode::Plain, SendMode::Gso] {
         for size in [64, 100, 512, 1400] {
             for sessions in [1, 100, 1000] {
-                cells.extend(udp(sending, Size::Octets(size), sessions));
+                cells.extend(udp(sending, PacketSize::Octets(size), sessions));
             }
         }
     }
-    cells.extend(udp(SendMode::Plain, Size::Mix, 1000));
+    cells.extend(udp(SendMode::Plain, PacketSize::Mix, 1000));
     cells.extend(tcp(1));
     cells.extend(tcp(8));
     for beside in [BackgroundLoad::Nothing, BackgroundLoad::HalfPeak] {
@@ -318,7 +318,7 @@ fn several_cores(name: &'static str, cores: usize) -> CaseGroup {
     for sending in [SendMode::Plain, SendMode::Gso] {
         for size in [64, 1400] {
             for sessions in [1, 1000] {
-                cells.extend(udp(sending, Size::Octets(size), sessions));
+                cells.extend(udp(sending, PacketSize::Octets(size), sessions));
             }
         }
     }
@@ -340,7 +340,7 @@ fn several_cores(name: &'static str, cores: usize) -> CaseGroup {
 fn many_sessions() -> CaseGroup {
     let mut cells = Vec::new();
     for size in [64, 1400] {
-        cells.extend(udp(SendMode::Plain, Size::Octets(size), 1000));
+        cells.extend(udp(SendMode::Plain, PacketSize::Octets(size), 1000));
     }
     CaseGroup {
         name: "crowd",
@@ -380,7 +380,7 @@ fn shaped() -> CaseGroup {
     let mut cells = Vec::new();
     for sending in [SendMode::Plain, SendMode::Gso] {
         for size in [64, 1400] {
-            cells.extend(udp(sending, Size::Octets(size), 1000));
+            cells.extend(udp(sending, PacketSize::Octets(size), 1000));
         }
     }
     CaseGroup {
@@ -414,7 +414,7 @@ fn tunnel_switching() -> CaseGroup {
             .map(|(sending, octets)| BenchCase::Udp {
                 direction: Direction::Up,
                 sending,
-                size: Size::Octets(octets),
+                size: PacketSize::Octets(octets),
                 sessions: 1000,
             })
             .to_vec(),
@@ -496,7 +496,7 @@ fn fast_latency() -> CaseGroup {
 fn loop_cases(sizes: &[u16], sessions: usize, ipv6: bool) -> Vec<BenchCase> {
     let cells = sizes.iter().flat_map(|&octets| {
         BOTH_DIRECTIONS.map(|direction| {
-            BenchCase::Wheel(LoopCase {
+            BenchCase::Wheel(FrameLoopCase {
                 direction,
                 octets,
                 sessions,
@@ -522,7 +522,7 @@ fn setup_rates() -> CaseGroup {
     }
 }
 
-fn udp(sending: SendMode, size: Size, sessions: usize) -> [BenchCase; 2] {
+fn udp(sending: SendMode, size: PacketSize, sessions: usize) -> [BenchCase; 2] {
     BOTH_DIRECTIONS.map(|direction| BenchCase::Udp {
         direction,
         sending,
@@ -574,8 +574,8 @@ mod tests {
     }
 
     #[test]
-    fn size_mix_has_ratio_7_4_1() {
-        let sequence = Size::Mix.sequence();
+    fn packet_sizes_follow_the_imix_ratio_7_4_1() {
+        let sequence = PacketSize::Mix.sequence();
         let count = |octets| sequence.iter().filter(|size| **size == octets).count();
         assert_eq!([count(64), count(576), count(1400)], [7, 4, 1]);
     }

@@ -30,7 +30,7 @@ const PSH: u8 = 0x08;
 
 /// The leading segments of the input that are coalesced into one packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SegmentRun {
+pub struct CoalescedSegments {
     pub packets: usize,
     /// The `virtio_net_hdr`, IPv4 and TCP headers that precede the payloads. Only `virtio_net_hdr` for a
     /// packet that is not coalesced.
@@ -45,8 +45,8 @@ pub struct SegmentRun {
 pub struct WrongChecksum;
 
 /// Returns the run that starts with the first packet. `packets` must not be empty.
-pub fn first_run(packets: &[&[u8]]) -> Result<SegmentRun, WrongChecksum> {
-    let alone = SegmentRun {
+pub fn first_run(packets: &[&[u8]]) -> Result<CoalescedSegments, WrongChecksum> {
+    let alone = CoalescedSegments {
         packets: 1,
         header: vec![0; VNET_HEADER],
         skip: 0,
@@ -72,7 +72,7 @@ pub fn first_run(packets: &[&[u8]]) -> Result<SegmentRun, WrongChecksum> {
     if !tcp_checksum_is_valid(packets[0]) {
         return Err(WrongChecksum);
     }
-    Ok(SegmentRun {
+    Ok(CoalescedSegments {
         packets: count,
         header: header(&first, &last, total),
         skip: first.headers,
@@ -179,7 +179,7 @@ mod tests {
         packet
     }
 
-    fn run_of(packets: &[Vec<u8>]) -> SegmentRun {
+    fn run_of(packets: &[Vec<u8>]) -> CoalescedSegments {
         let packets: Vec<&[u8]> = packets.iter().map(Vec::as_slice).collect();
         first_run(&packets).unwrap()
     }

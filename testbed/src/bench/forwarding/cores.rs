@@ -8,14 +8,14 @@ use nix::unistd::Pid;
 
 /// A division of the cores that this process may use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cores {
+pub struct CpuCoreAssignment {
     /// Reserved for the server, if the machine has enough cores.
     pub server: Vec<usize>,
     /// Cores for the generator, the receivers and the simulator. Never empty.
     pub others: Vec<usize>,
 }
 
-impl Cores {
+impl CpuCoreAssignment {
     /// Gives the server the last `wanted` cores of `all`, the process's initial affinity set.
     pub fn divide(all: &[usize], wanted: usize) -> Self {
         let first = all.len().saturating_sub(wanted);
@@ -35,7 +35,7 @@ impl Cores {
     }
 }
 
-impl fmt::Display for Cores {
+impl fmt::Display for CpuCoreAssignment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn server_gets_dedicated_cores_if_there_are_enough() {
         let divided = |all: &[usize], wanted| {
-            let cores = Cores::divide(all, wanted);
+            let cores = CpuCoreAssignment::divide(all, wanted);
             (cores.server, cores.others)
         };
         assert_eq!(divided(&[0, 1, 2, 3], 1), (vec![3], vec![0, 1, 2]));

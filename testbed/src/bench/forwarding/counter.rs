@@ -15,7 +15,7 @@ pub const OUTER_HEADERS: u64 = 14 + 20 + 8;
 
 /// Reads an interface's counters through a `/proc/net/dev` file that was opened in its namespace.
 #[derive(Debug)]
-pub struct Counter {
+pub struct InterfaceCounterReader {
     file: Mutex<File>,
     interface: String,
 }
@@ -45,7 +45,7 @@ impl RxCounts {
     }
 }
 
-impl Counter {
+impl InterfaceCounterReader {
     pub fn open(namespace: &Namespace, interface: &str) -> Result<Self> {
         let path = "/proc/thread-self/net/dev";
         let file = namespace.enter(|| File::open(path))?;
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_super_packet_counts_its_headers_once() {
+    fn headers_of_a_gso_packet_are_subtracted_only_once() {
         // One super-packet of 99 datagrams and one single datagram, each datagram with 100 bytes.
         assert_eq!(parse(TEXT, "eth0").unwrap().payload(), 100 * 100);
     }

@@ -12,9 +12,9 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use self::topology::{PseudowireTopology, Reading, Server};
+use self::topology::{FrameRateMeasurement, PseudowireImplementation, PseudowireTopology};
 use super::cores;
-use super::results::Range;
+use super::results::MinMedianMax;
 use super::table::format_si;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -23,8 +23,8 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 const SIZES: [usize; 2] = [60, 1_514];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-struct Case {
-    server: Server,
+struct EthernetBenchCase {
+    server: PseudowireImplementation,
     to_trunk: bool,
     /// Whether the peer's packets arrive at the member that does not own the pseudowire.
     passed: bool,
@@ -32,27 +32,27 @@ struct Case {
 }
 
 #[derive(Debug, Serialize)]
-struct Row {
+struct CaseResult {
     #[serde(flatten)]
-    case: Case,
-    frames_per_second: Range,
-    frames_per_cpu_second: Range,
+    case: EthernetBenchCase,
+    frames_per_second: MinMedianMax,
+    frames_per_cpu_second: MinMedianMax,
     /// `frames_per_cpu_second` relative to QEMU in the same round, direction and size.
-    ratio: Range,
+    ratio: MinMedianMax,
 }
 
 /// Result of [`ethernet`].
 #[derive(Debug, Serialize)]
-pub struct EthernetResult {
-    rows: Vec<Row>,
+pub struct EthernetBenchResult {
+    rows: Vec<CaseResult>,
 }
 
 /// Measures every case `rounds` times, alternately.
-pub fn ethernet(program: &Path, rounds: usize) -> Result<EthernetResult> {
+pub fn ethernet(program: &Path, rounds: usize) -> Result<EthernetBenchResult> {
     holdfast_host::apt::install_missing(&[("qemu-system-x86_64", "qemu-system-x86")])?;
-    let cores = cores::Cores::divide(&cores::allowed()?, 1);
+    let cores = cores::CpuCoreAssignment::divide(&cores::allowed()?, 1);
     let _buffers = super::topology::raise_buffers()?;
-    let beds = Server::ALL
+    let beds = PseudowireImplementation::ALL
         .into_iter()
         .map(|server| PseudowireTopology::build(program, server, &cores));
     let (beds, cases) = (beds.collect::<Result<Vec<_>>>()?, cases());
@@ -66,26 +66,26 @@ pub fn ethernet(program: &Path, rounds: usize) -> Result<EthernetResult> {
     }
     let mut qemu = &readings[0];
     let rows = cases.iter().zip(&readings).map(|(case, readings)| {
-        if case.server == Server::Qemu {
+        if case.server == PseudowireImplementation::Qemu {
             qemu = readings;
         }
-        Row::new(*case, readings, qemu)
+        CaseResult::new(*case, readings, qemu)
     });
-    Ok(EthernetResult { rows: rows.collect() })
+    Ok(EthernetBenchResult { rows: rows.collect() })
 }
 
 /// QEMU comes first in each direction and size. Frames from the trunk always reach the owner.
-fn cases() -> Vec<Case> {
+fn cases() -> Vec<EthernetBenchCase> {
     let mut cases = Vec::new();
     for (bytes, to_trunk) in SIZES
         .into_iter()
         .flat_map(|bytes| [(bytes, true), (bytes, false)])
     {
-        let direct = Server::ALL.map(|server| (server, false));
+        let direct = PseudowireImplementation::ALL.map(|server| (server, false));
         let all = direct
             .into_iter()
-            .chain(to_trunk.then_some((Server::Cluster, true)));
-        cases.extend(all.map(|(server, passed)| Case {
+            .chain(to_trunk.then_some((PseudowireImplementation::Cluster, true)));
+        cases.extend(all.map(|(server, passed)| EthernetBenchCase {
             server,
             to_trunk,
             passed,
@@ -95,11 +95,15 @@ fn cases() -> Vec<Case> {
     cases
 }
 
-impl Row {
-    fn new(case: Case, readings: &[Reading], qemu: &[Reading]) -> Self {
-        let range = |value: fn(&Reading, &Reading) -> f64| {
+impl CaseResult {
+    fn new(
+        case: EthernetBenchCase,
+        readings: &[FrameRateMeasurement],
+        qemu: &[FrameRateMeasurement],
+    ) -> Self {
+        let range = |value: fn(&FrameRateMeasurement, &FrameRateMeasurement) -> f64| {
             let values = readings.iter().zip(qemu).map(|(own, qemu)| value(own, qemu));
-            Range::of(&values.collect::<Vec<_>>()).unwrap_or_default()
+            MinMedianMax::of(&values.collect::<Vec<_>>()).unwrap_or_default()
         };
         Self {
             case,
@@ -110,7 +114,7 @@ impl Row {
     }
 }
 
-impl fmt::Display for EthernetResult {
+impl fmt::Display for EthernetBenchResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
@@ -120,7 +124,7 @@ impl fmt::Display for EthernetResult {
             f,
             "direction   bytes  server                    frames/s  per core  ratio to QEMU"
         )?;
-        for Row {
+        for CaseResult {
             case,
             frames_per_second,
             frames_per_cpu_second,
@@ -128,11 +132,11 @@ impl fmt::Display for EthernetResult {
         } in &self.rows
         {
             let server = match case.server {
-                Server::Qemu => "QEMU",
-                Server::Fast => "single node, fast path",
-                Server::Slow => "single node, slow path",
-                Server::Cluster if case.passed => "cluster, via other node",
-                Server::Cluster => "cluster, at the owner",
+                PseudowireImplementation::Qemu => "QEMU",
+                PseudowireImplementation::Fast => "single node, fast path",
+                PseudowireImplementation::Slow => "single node, slow path",
+                PseudowireImplementation::Cluster if case.passed => "cluster, via other node",
+                PseudowireImplementation::Cluster => "cluster, at the owner",
             };
             writeln!(
                 f,

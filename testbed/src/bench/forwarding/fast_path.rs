@@ -9,18 +9,18 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::NodeUnderTest;
 use ipnet::Ipv6Net;
 
-use super::cases::LoopCase;
+use super::cases::FrameLoopCase;
 use super::fixture::{PACKET_RATE, ServerFixture, higher_is_better, lower_is_better, reading};
-use super::frame_loop::{self, LoopLoad, LoopResult, LoopSubscriber, NapiThreads};
+use super::frame_loop::{self, FrameLoopResult, FrameLoopTraffic, LoopSubscriber, NapiThreads};
 use super::packet::address;
-use super::results::{COST, Reading};
-use super::run::Plan;
+use super::results::{COST, MeasuredValue};
+use super::run::BenchRunParams;
 use super::server::Server;
 use super::sessions::Subscriber;
 use super::topology::{BenchTopology, FIRST_SUBSCRIBER, LACS, POOL, lac_address};
 
 /// Runs one frame loop case on a server whose sessions are up.
-pub fn measure(stand: &ServerFixture<'_>, wheel: &LoopCase) -> Result<Vec<Reading>> {
+pub fn measure(stand: &ServerFixture<'_>, wheel: &FrameLoopCase) -> Result<Vec<MeasuredValue>> {
     let Some(threads) = stand.threads else {
         return Ok(Vec::new());
     };
@@ -31,7 +31,7 @@ pub fn measure(stand: &ServerFixture<'_>, wheel: &LoopCase) -> Result<Vec<Readin
         };
         move_to_ipv6(&mut members, node)?;
     }
-    let load = LoopLoad {
+    let load = FrameLoopTraffic {
         direction: wheel.direction,
         octets: wheel.octets,
         members: &members,
@@ -89,7 +89,11 @@ pub fn fast_path_packets(server: &Server) -> Result<Option<u64>> {
 }
 
 /// Returns the percentage of `packets` that took the fast path since the count was `before`.
-pub fn fast_path_share_since(server: &Server, before: Option<u64>, packets: u64) -> Result<Option<Reading>> {
+pub fn fast_path_share_since(
+    server: &Server,
+    before: Option<u64>,
+    packets: u64,
+) -> Result<Option<MeasuredValue>> {
     let both = before.zip(fast_path_packets(server)?);
     Ok(both.map(|(before, after)| {
         let part = (after - before) as f64 / packets.max(1) as f64;
@@ -102,11 +106,11 @@ pub fn fast_path_share_since(server: &Server, before: Option<u64>, packets: u64)
 
 /// Measures plain kernel routing of the same packets, without L2TP or an LNS.
 pub fn measure_kernel_routing(
-    plan: &Plan,
+    plan: &BenchRunParams,
     bed: &BenchTopology,
     threads: &NapiThreads,
-    wheel: &LoopCase,
-) -> Result<Vec<Reading>> {
+    wheel: &FrameLoopCase,
+) -> Result<Vec<MeasuredValue>> {
     if wheel.ipv6 {
         return Ok(Vec::new());
     }
@@ -114,7 +118,7 @@ pub fn measure_kernel_routing(
         address: address(FIRST_SUBSCRIBER, number).into(),
         ids: None,
     });
-    let load = LoopLoad {
+    let load = FrameLoopTraffic {
         direction: wheel.direction,
         octets: wheel.octets,
         members: &members.collect::<Vec<_>>(),
@@ -126,7 +130,7 @@ pub fn measure_kernel_routing(
     readings(&turned?)
 }
 
-fn readings(turned: &LoopResult) -> Result<Vec<Reading>> {
+fn readings(turned: &FrameLoopResult) -> Result<Vec<MeasuredValue>> {
     expect_that(turned.strange == 0, || {
         format!(
             "{} of {} packets were delivered to the wrong session",
@@ -138,7 +142,7 @@ fn readings(turned: &LoopResult) -> Result<Vec<Reading>> {
             "one round has no result: {} looping frames were left at its end",
             turned.left
         );
-        let none = Reading {
+        let none = MeasuredValue {
             note: Some(note),
             ..reading(PACKET_RATE, f64::NAN)
         };

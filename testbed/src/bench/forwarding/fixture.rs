@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use holdfast_host::{Error, Result};
-use holdfast_lab::daemon::Memory;
+use holdfast_lab::daemon::MemoryUsage;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::node_config::NodeUnderTest;
 
-use super::cases::{BackgroundLoad, BenchCase, Direction, RATE_PACKET_BYTES, SendMode, Size};
-use super::cores::Cores;
+use super::cases::{BackgroundLoad, BenchCase, Direction, PacketSize, RATE_PACKET_BYTES, SendMode};
+use super::cores::CpuCoreAssignment;
 use super::frame_loop::NapiThreads;
 use super::load_builder::{self, LoadProfile};
 use super::next_lns::FreezeGuard;
-use super::results::{Better, MEMORY, Metric, RATE_EXCESS, Reading, SESSION_MEMORY};
-use super::run::Plan;
+use super::results::{BetterDirection, MEMORY, MeasuredValue, Metric, RATE_EXCESS, SESSION_MEMORY};
+use super::run::BenchRunParams;
 use super::server::{Server, ServerKind};
 use super::sessions::Sessions;
 use super::topology::{BenchTopology, LACS};
@@ -22,7 +22,7 @@ use super::{fast_path, first_packet, latency, rate_limit, tcp, udp};
 /// Wait before measuring memory, so that logs and allocators settle.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// The background load for latency probes. It runs at half its peak rate.
-const BACKGROUND_LOAD: (SendMode, Size) = (SendMode::Plain, Size::Octets(512));
+const BACKGROUND_LOAD: (SendMode, PacketSize) = (SendMode::Plain, PacketSize::Octets(512));
 
 pub(super) const PACKET_RATE: Metric = higher_is_better("", "packets/s");
 const BIT_RATE: Metric = higher_is_better("", "bit/s");
@@ -34,7 +34,7 @@ pub(super) const fn higher_is_better(name: &'static str, unit: &'static str) -> 
     Metric {
         name,
         unit,
-        better: Better::Higher,
+        better: BetterDirection::Higher,
     }
 }
 
@@ -42,13 +42,13 @@ pub(super) const fn lower_is_better(name: &'static str, unit: &'static str) -> M
     Metric {
         name,
         unit,
-        better: Better::Lower,
+        better: BetterDirection::Lower,
     }
 }
 
 /// Creates a reading without a note.
-pub(super) fn reading(metric: Metric, value: f64) -> Reading {
-    Reading {
+pub(super) fn reading(metric: Metric, value: f64) -> MeasuredValue {
+    MeasuredValue {
         metric,
         value,
         note: None,
@@ -56,7 +56,7 @@ pub(super) fn reading(metric: Metric, value: f64) -> Reading {
 }
 
 /// Returns the throughput and the CPU utilization, which shows whether the server was the bottleneck.
-pub(super) fn tcp_reading(transfer: tcp::Transfer) -> Vec<Reading> {
+pub(super) fn tcp_reading(transfer: tcp::TransferResult) -> Vec<MeasuredValue> {
     vec![
         reading(BIT_RATE, transfer.bits_per_second),
         reading(lower_is_better("server-cores", "% busy"), transfer.server_busy),
@@ -68,8 +68,8 @@ pub(super) fn tcp_reading(transfer: tcp::Transfer) -> Vec<Reading> {
 #[derive(Debug)]
 pub(super) struct ServerFixture<'a> {
     pub bed: &'a BenchTopology,
-    pub cores: &'a Cores,
-    pub plan: &'a Plan,
+    pub cores: &'a CpuCoreAssignment,
+    pub plan: &'a BenchRunParams,
     pub kind: ServerKind,
     pub server: Server,
     /// The next LNS, in the tunnel switching cases.
@@ -107,7 +107,7 @@ impl ServerFixture<'_> {
 
     fn memory_now(&self) -> Result<f64> {
         std::thread::sleep(SETTLE_TIME);
-        let memory = Memory::of(self.server.pid()).map_err(|source| Error::io("memory", source))?;
+        let memory = MemoryUsage::of(self.server.pid()).map_err(|source| Error::io("memory", source))?;
         Ok(memory.pss as f64)
     }
 
@@ -116,7 +116,7 @@ impl ServerFixture<'_> {
         Error::unmet(format!("{}: {error}\n{}", self.kind, self.server.log_tail()))
     }
 
-    pub fn measure(&self, cell: &BenchCase) -> Result<Vec<Reading>> {
+    pub fn measure(&self, cell: &BenchCase) -> Result<Vec<MeasuredValue>> {
         match *cell {
             BenchCase::Udp {
                 direction,
@@ -154,7 +154,7 @@ impl ServerFixture<'_> {
         shape: LoadProfile,
         sessions: usize,
         places: &'b [usize],
-    ) -> Result<udp::LoadPath<'b>> {
+    ) -> Result<udp::LoadWithRxCounter<'b>> {
         let lacs = if sessions > 100 { LACS } else { 1 };
         let subscribers = self.sessions.first_subscribers(lacs, sessions);
         load_builder::through_server(
@@ -167,7 +167,7 @@ impl ServerFixture<'_> {
         )
     }
 
-    fn udp(&self, shape: LoadProfile, sessions: usize) -> Result<Vec<Reading>> {
+    fn udp(&self, shape: LoadProfile, sessions: usize) -> Result<Vec<MeasuredValue>> {
         let mut path = self.path(shape, sessions, &self.cores.others)?;
         let asleep = self.next.as_ref().map(FreezeGuard::new).transpose()?;
         if asleep.is_some() {
@@ -182,7 +182,7 @@ impl ServerFixture<'_> {
             .generator_bound
             .then(|| "limited by the load generator".to_owned());
         Ok(vec![
-            Reading {
+            MeasuredValue {
                 note,
                 ..reading(PACKET_RATE, result.found.rate)
             },
@@ -193,12 +193,12 @@ impl ServerFixture<'_> {
     }
 
     /// Measures how far the throughput deviates from the sum of the sessions' rate limits.
-    fn rate(&self, direction: Direction) -> Result<Vec<Reading>> {
+    fn rate(&self, direction: Direction) -> Result<Vec<MeasuredValue>> {
         let Some(rate) = self.rate else {
             return Ok(Vec::new());
         };
         // No batching, because a batch would exceed the burst allowance of a low rate limit.
-        let (sending, size, train) = (SendMode::Plain, Size::Octets(RATE_PACKET_BYTES), 1);
+        let (sending, size, train) = (SendMode::Plain, PacketSize::Octets(RATE_PACKET_BYTES), 1);
         let shape = LoadProfile {
             direction,
             sending,
@@ -215,13 +215,13 @@ impl ServerFixture<'_> {
         ])
     }
 
-    fn tcp(&self, direction: Direction, flows: u32) -> Result<Vec<Reading>> {
+    fn tcp(&self, direction: Direction, flows: u32) -> Result<Vec<MeasuredValue>> {
         let seconds = self.plan.tcp_seconds;
         let transfer = tcp::through_server(self.bed, self.cores, &self.sessions, direction, flows, seconds)?;
         Ok(tcp_reading(transfer))
     }
 
-    fn latency(&self, direction: Direction, beside: BackgroundLoad) -> Result<Vec<Reading>> {
+    fn latency(&self, direction: Direction, beside: BackgroundLoad) -> Result<Vec<MeasuredValue>> {
         let (core, places) = self
             .cores
             .others
@@ -259,11 +259,11 @@ impl ServerFixture<'_> {
             }
         };
         let lost = (latency.lost > 0.0).then(|| format!("{:.2} % of the probes lost", latency.lost * 100.0));
-        let p50 = Reading {
+        let p50 = MeasuredValue {
             note,
             ..reading(lower_is_better("p50", "us"), latency.p50)
         };
-        let p99 = Reading {
+        let p99 = MeasuredValue {
             note: lost,
             ..reading(lower_is_better("p99", "us"), latency.p99)
         };

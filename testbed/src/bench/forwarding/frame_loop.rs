@@ -23,9 +23,9 @@ use holdfast_lab::namespace::Namespace;
 
 use super::cases::Direction;
 use super::topology::{BenchTopology, SINK, lac_address};
-use program::{Program, State};
+use program::{XdpLoopCounters, XdpLoopProgram};
 
-pub use frame::{LoopLoad, LoopSubscriber, TEMPLATE_LEN};
+pub use frame::{FrameLoopTraffic, LoopSubscriber, TEMPLATE_LEN};
 pub use napi_threads::NapiThreads;
 #[cfg(test)]
 pub use program::is_compiled_from;
@@ -51,7 +51,7 @@ const ATTEMPTS: u32 = 3;
 
 /// Result of a frame loop measurement.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct LoopResult {
+pub struct FrameLoopResult {
     /// Packets per second. `None` if so many frames were lost that the server was not always busy.
     pub rate: Option<f64>,
     /// The server's CPU time per packet, in nanoseconds.
@@ -72,9 +72,9 @@ pub fn measure_loop(
     bed: &BenchTopology,
     threads: &NapiThreads,
     server: Option<u32>,
-    load: &LoopLoad<'_>,
+    load: &FrameLoopTraffic<'_>,
     time: Duration,
-) -> Result<LoopResult> {
+) -> Result<FrameLoopResult> {
     let mut turned = measure_loop_once(bed, threads, server, load, time)?;
     for _ in 1..ATTEMPTS {
         if turned.rate.is_some() {
@@ -95,14 +95,14 @@ fn measure_loop_once(
     bed: &BenchTopology,
     threads: &NapiThreads,
     server: Option<u32>,
-    load: &LoopLoad<'_>,
+    load: &FrameLoopTraffic<'_>,
     time: Duration,
-) -> Result<LoopResult> {
+) -> Result<FrameLoopResult> {
     let (from, to) = match load.direction {
         Direction::Up => (&bed.core, &bed.lac),
         Direction::Down => (&bed.lac, &bed.core),
     };
-    let mut wheel = Program::load(load, &load.sessions(bed)?, SETTLE + time + SLACK)?;
+    let mut wheel = XdpLoopProgram::load(load, &load.sessions(bed)?, SETTLE + time + SLACK)?;
     wheel.attach([from, to])?;
     inject_frames(&bed.server, load)?;
     std::thread::sleep(SETTLE);
@@ -115,7 +115,7 @@ fn measure_loop_once(
     // If this thread overslept, the loop stopped during the measurement, which invalidates it.
     let is_whole = end.left >= MIN_FRAMES && after.left == 0;
     let rate = packets as f64 / wall.as_secs_f64();
-    Ok(LoopResult {
+    Ok(FrameLoopResult {
         rate: is_whole.then_some(rate),
         cost: near * 1e9 / packets.max(1) as f64,
         near_busy: near / wall.as_secs_f64() * 100.0,
@@ -127,7 +127,7 @@ fn measure_loop_once(
 }
 
 /// Waits until the loop has stopped and every frame has left the server.
-fn last_state(wheel: &Program) -> Result<State> {
+fn last_state(wheel: &XdpLoopProgram) -> Result<XdpLoopCounters> {
     std::thread::sleep(SLACK);
     let deadline = Instant::now() + DRAIN_TIMEOUT;
     loop {
@@ -140,7 +140,7 @@ fn last_state(wheel: &Program) -> Result<State> {
 }
 
 /// Injects the frames into the loop from the server's namespace.
-fn inject_frames(server: &Namespace, load: &LoopLoad<'_>) -> Result<()> {
+fn inject_frames(server: &Namespace, load: &FrameLoopTraffic<'_>) -> Result<()> {
     let io = |source| Error::io("the looping frames", source);
     let mut to = match load.direction {
         Direction::Up => SINK,

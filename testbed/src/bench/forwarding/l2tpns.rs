@@ -4,19 +4,19 @@ use holdfast_host::Result;
 use holdfast_lab::l2tpns;
 
 use super::topology::{BenchTopology, FIRST_SUBSCRIBER, SERVER};
-use crate::bench::radius::{self, Radius};
+use crate::bench::radius::{self, MockRadiusServer};
 
 /// A running l2tpns with its RADIUS server; both end when dropped.
 #[derive(Debug)]
 pub struct L2tpns {
     server: l2tpns::L2tpns,
-    pub radius: Radius,
+    pub radius: MockRadiusServer,
 }
 
 impl L2tpns {
     /// Starts l2tpns on `cores` and waits until it answers LACs.
     pub fn start(bed: &BenchTopology, cores: &str) -> Result<Self> {
-        let radius = Radius::start_in(&bed.server, FIRST_SUBSCRIBER)?;
+        let radius = MockRadiusServer::start_in(&bed.server, FIRST_SUBSCRIBER)?;
         // l2tpns requires a pool, although RADIUS assigns the addresses.
         let server = l2tpns::L2tpns::start(
             &bed.server,

@@ -38,7 +38,7 @@ pub struct Latency {
 }
 
 /// The sockets that send and receive the probes.
-struct ProbePath {
+struct ProbeSockets {
     from: UdpSocket,
     to: SocketAddrV4,
     at: UdpSocket,
@@ -69,7 +69,7 @@ pub fn measure(
     })
 }
 
-fn open_probe_path(bed: &BenchTopology, sessions: &Sessions, direction: Direction) -> Result<ProbePath> {
+fn open_probe_path(bed: &BenchTopology, sessions: &Sessions, direction: Direction) -> Result<ProbeSockets> {
     let io = |source| Error::io("the probes' sockets", source);
     let subscriber = *sessions
         .subscribers
@@ -85,13 +85,13 @@ fn open_probe_path(bed: &BenchTopology, sessions: &Sessions, direction: Directio
     core.set_nonblocking(true).map_err(io)?;
     let probe = lac.probe.try_clone().map_err(io)?;
     Ok(match direction {
-        Direction::Up => ProbePath {
+        Direction::Up => ProbeSockets {
             from: probe,
             to: SERVER,
             at: core,
             datagram: Box::new(move |number| upstream_probe(&subscriber, number)),
         },
-        Direction::Down => ProbePath {
+        Direction::Down => ProbeSockets {
             from: core,
             to: SocketAddrV4::new(subscriber.address, PORT),
             at: probe,
@@ -114,7 +114,7 @@ fn upstream_probe(subscriber: &Subscriber, number: u64) -> Vec<u8> {
 }
 
 /// Sends `count` probes and returns the delay of each, or `None` for a lost probe.
-fn probe(way: &ProbePath, count: usize) -> Result<Vec<Option<Duration>>> {
+fn probe(way: &ProbeSockets, count: usize) -> Result<Vec<Option<Duration>>> {
     let io = |source| Error::io("a probe", source);
     let mut sent: Vec<Instant> = Vec::with_capacity(count);
     let mut delays = vec![None; count];

@@ -22,7 +22,7 @@ const BATCH_OF_BURSTS: usize = 1;
 
 /// A socket and the messages that it sends cyclically.
 #[derive(Debug)]
-pub struct SocketLoad {
+pub struct SocketWithMessages {
     pub socket: UdpSocket,
     pub messages: Vec<Message>,
 }
@@ -36,8 +36,8 @@ pub struct Message {
 
 /// The traffic of one measurement.
 #[derive(Debug)]
-pub struct Load {
-    pub lanes: Vec<SocketLoad>,
+pub struct UdpLoad {
+    pub lanes: Vec<SocketWithMessages>,
     /// GSO segment size in bytes. `None` if each message is one datagram.
     pub segment: Option<u16>,
     /// Datagrams per message.
@@ -55,7 +55,7 @@ pub struct SendStats {
     pub user_seconds: f64,
 }
 
-impl Load {
+impl UdpLoad {
     /// Sends `rate` datagrams per second in total, with one thread on each core in `places`. An infinite rate
     /// sends as fast as possible.
     pub fn run(&self, places: &[usize], rate: f64, time: Duration) -> Result<SendStats> {
@@ -91,7 +91,7 @@ impl Load {
     }
 }
 
-impl Load {
+impl UdpLoad {
     /// Sends `count` single datagrams from this thread, with at most `window` of them in flight, and returns
     /// how many have arrived. The datagrams in flight count as lost when `arrived` has not grown for the time
     /// `stall`.
@@ -126,7 +126,7 @@ impl Load {
 }
 
 /// One socket's messages in the form that `sendmmsg` takes.
-struct Prepared<'a> {
+struct SendmmsgBatch<'a> {
     socket: i32,
     slices: Vec<[IoSlice<'a>; 1]>,
     addresses: Vec<Option<SockaddrIn>>,
@@ -135,7 +135,7 @@ struct Prepared<'a> {
 
 /// One thread of the generator.
 struct Sender<'a> {
-    lanes: Vec<Prepared<'a>>,
+    lanes: Vec<SendmmsgBatch<'a>>,
     lane: usize,
     headers: MultiHeaders<SockaddrIn>,
     segment: Option<u16>,
@@ -144,8 +144,8 @@ struct Sender<'a> {
 
 impl<'a> Sender<'a> {
     /// Creates the sender for thread `number`. Each thread starts at a different position in the cycle.
-    fn new(load: &'a Load, number: usize) -> Self {
-        let prepare = |lane: &'a SocketLoad| Prepared {
+    fn new(load: &'a UdpLoad, number: usize) -> Self {
+        let prepare = |lane: &'a SocketWithMessages| SendmmsgBatch {
             socket: lane.socket.as_raw_fd(),
             slices: lane
                 .messages
@@ -236,12 +236,12 @@ fn user_seconds() -> f64 {
 mod tests {
     use super::*;
 
-    fn lane(to: SocketAddrV4, messages: usize, octets: usize) -> SocketLoad {
+    fn lane(to: SocketAddrV4, messages: usize, octets: usize) -> SocketWithMessages {
         let message = Message {
             octets: vec![7; octets],
             to,
         };
-        SocketLoad {
+        SocketWithMessages {
             socket: UdpSocket::bind("127.0.0.1:0").unwrap(),
             messages: vec![message; messages],
         }
@@ -255,7 +255,7 @@ mod tests {
             let std::net::SocketAddr::V4(to) = sink.local_addr().unwrap() else {
                 unreachable!("bound to an IPv4 address")
             };
-            let load = Load {
+            let load = UdpLoad {
                 lanes: vec![lane(to, 3, octets), lane(to, 2, octets)],
                 segment,
                 datagrams,

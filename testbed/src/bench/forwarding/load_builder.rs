@@ -13,13 +13,13 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::CallIds;
 use holdfast_lab::namespace::Namespace;
 
-use super::cases::{Direction, SendMode, Size};
-use super::load::{Load, Message, SocketLoad};
+use super::cases::{Direction, PacketSize, SendMode};
+use super::load::{Message, SocketWithMessages, UdpLoad};
 use super::packet::{ENCAPSULATION, HEADERS, data_message, udp};
 use super::sessions::{Sessions, Subscriber};
 use super::steering::LacSockets;
 use super::topology::{BenchTopology, SERVER, SINK};
-use super::udp::LoadPath;
+use super::udp::LoadWithRxCounter;
 
 /// UDP port of the load on the subscriber side.
 pub const SUBSCRIBER_PORT: u16 = 4000;
@@ -36,7 +36,7 @@ const MIN_PREPARED_DATAGRAMS: usize = 64;
 pub struct LoadProfile {
     pub direction: Direction,
     pub sending: SendMode,
-    pub size: Size,
+    pub size: PacketSize,
     /// Datagrams per batch of plain load.
     pub train: usize,
 }
@@ -47,7 +47,7 @@ impl LoadProfile {
         let one_destination = self.direction == Direction::Up || subscribers == 1;
         match (self.sending, self.size) {
             (SendMode::Gso, _) => burst(octets),
-            (SendMode::Plain, Size::Octets(_)) if one_destination => self.train.clamp(1, burst(octets)),
+            (SendMode::Plain, PacketSize::Octets(_)) if one_destination => self.train.clamp(1, burst(octets)),
             (SendMode::Plain, _) => 1,
         }
     }
@@ -62,8 +62,8 @@ impl LoadProfile {
     }
 }
 
-fn load(lanes: Vec<SocketLoad>, octets: usize, datagrams: usize) -> Load {
-    Load {
+fn load(lanes: Vec<SocketWithMessages>, octets: usize, datagrams: usize) -> UdpLoad {
+    UdpLoad {
         lanes,
         segment: (datagrams > 1).then(|| u16::try_from(octets).expect("a datagram of the load is short")),
         datagrams: datagrams as u32,
@@ -78,7 +78,7 @@ pub fn through_server<'a>(
     shape: LoadProfile,
     overhead: usize,
     places: &'a [usize],
-) -> Result<LoadPath<'a>> {
+) -> Result<LoadWithRxCounter<'a>> {
     expect_that(!subscribers.is_empty(), || "no sessions for the load".into())?;
     let lanes = match shape.direction {
         Direction::Up => upstream_loads(&sessions.sockets, subscribers, shape)?,
@@ -92,7 +92,7 @@ pub fn through_server<'a>(
     // Upstream, each LAC's socket serves some of the subscribers. Downstream, one socket serves all of them.
     let datagrams = shape.datagrams(subscribers.len(), shape.octets());
     let load = load(lanes, shape.octets(), datagrams);
-    Ok(LoadPath {
+    Ok(LoadWithRxCounter {
         load,
         arrivals,
         growth,
@@ -107,7 +107,7 @@ pub fn through_kernel<'a>(
     lacs: &[LacSockets],
     shape: LoadProfile,
     places: &'a [usize],
-) -> Result<LoadPath<'a>> {
+) -> Result<LoadWithRxCounter<'a>> {
     // The datagrams must be L2TP data messages, or the LAC's steering program would not classify them as
     // load.
     let ids = CallIds {
@@ -139,11 +139,11 @@ pub fn through_kernel<'a>(
         octets: datagram.repeat(datagrams),
         to,
     };
-    let lane = SocketLoad {
+    let lane = SocketWithMessages {
         socket: sender(namespace, None)?,
         messages: vec![message; MIN_PREPARED_DATAGRAMS],
     };
-    Ok(LoadPath {
+    Ok(LoadWithRxCounter {
         load: load(vec![lane], octets, datagrams),
         arrivals,
         growth: 0,
@@ -161,7 +161,7 @@ fn upstream_loads(
     lacs: &[LacSockets],
     subscribers: &[Subscriber],
     shape: LoadProfile,
-) -> Result<Vec<SocketLoad>> {
+) -> Result<Vec<SocketWithMessages>> {
     let mut lanes = Vec::new();
     for (number, lac) in lacs.iter().enumerate() {
         let own = subscribers
@@ -179,7 +179,7 @@ fn upstream_loads(
             .load
             .try_clone()
             .map_err(|source| Error::io("a LAC's socket", source))?;
-        lanes.push(SocketLoad {
+        lanes.push(SocketWithMessages {
             socket,
             messages: messages(&own, shape, |subscriber, octets| Message {
                 octets: datagram(subscriber, octets),
@@ -194,9 +194,9 @@ fn downstream_load(
     bed: &BenchTopology,
     subscribers: &[Subscriber],
     shape: LoadProfile,
-) -> Result<SocketLoad> {
+) -> Result<SocketWithMessages> {
     let all: Vec<&Subscriber> = subscribers.iter().collect();
-    Ok(SocketLoad {
+    Ok(SocketWithMessages {
         socket: sender(&bed.core, Some(CORE_PORT))?,
         messages: messages(&all, shape, |subscriber, octets| Message {
             octets: vec![0; octets - HEADERS],
@@ -271,7 +271,7 @@ mod tests {
         }
     }
 
-    fn shape(direction: Direction, sending: SendMode, size: Size) -> LoadProfile {
+    fn shape(direction: Direction, sending: SendMode, size: PacketSize) -> LoadProfile {
         LoadProfile {
             direction,
             sending,
@@ -288,12 +288,12 @@ mod tests {
     }
 
     #[test]
-    fn plain_load_is_round_robin_over_sessions() {
+    fn non_gso_traffic_is_sent_round_robin_over_sessions() {
         let all = [subscriber(0, 1), subscriber(0, 2), subscriber(0, 3)];
         let all: Vec<&Subscriber> = all.iter().collect();
         let messages = messages(
             &all,
-            shape(Direction::Down, SendMode::Plain, Size::Octets(64)),
+            shape(Direction::Down, SendMode::Plain, PacketSize::Octets(64)),
             message,
         );
         assert!(messages.len() >= MIN_PREPARED_DATAGRAMS && messages.len().is_multiple_of(3));
@@ -307,7 +307,7 @@ mod tests {
         let all = [subscriber(0, 1)];
         let all: Vec<&Subscriber> = all.iter().collect();
         for (octets, datagrams) in [(64, 64), (1400, 47)] {
-            let shape = shape(Direction::Down, SendMode::Gso, Size::Octets(octets));
+            let shape = shape(Direction::Down, SendMode::Gso, PacketSize::Octets(octets));
             let payload = usize::from(octets) - HEADERS;
             let messages = messages(&all, shape, |subscriber, octets| {
                 message(subscriber, octets - HEADERS)
@@ -318,10 +318,10 @@ mod tests {
     }
 
     #[test]
-    fn plain_load_to_one_destination_is_batched() {
+    fn non_gso_traffic_to_one_destination_is_batched() {
         let all = [subscriber(0, 1), subscriber(0, 2), subscriber(0, 3)];
         let all: Vec<&Subscriber> = all.iter().collect();
-        let up = shape(Direction::Up, SendMode::Plain, Size::Octets(64));
+        let up = shape(Direction::Up, SendMode::Plain, PacketSize::Octets(64));
         let trains = messages(&all, up, message);
         assert!(trains.len() >= MIN_PREPARED_DATAGRAMS / 16);
         assert!(trains.iter().all(|train| train.octets.len() == 16 * 64));
@@ -349,7 +349,11 @@ mod tests {
     fn every_subscriber_gets_every_packet_size() {
         let all: Vec<Subscriber> = (1..=24).map(|session| subscriber(0, session)).collect();
         let all: Vec<&Subscriber> = all.iter().collect();
-        let messages = messages(&all, shape(Direction::Down, SendMode::Plain, Size::Mix), message);
+        let messages = messages(
+            &all,
+            shape(Direction::Down, SendMode::Plain, PacketSize::Mix),
+            message,
+        );
         let of_first = messages.iter().filter(|message| message.octets[0] == 1);
         let sizes: Vec<usize> = of_first.map(|message| message.octets.len()).collect();
         let count = |octets| sizes.iter().filter(|size| **size == octets).count();

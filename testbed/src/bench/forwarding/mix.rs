@@ -16,14 +16,14 @@ use std::time::{Duration, Instant};
 use holdfast_lab::node_config::Settings;
 
 use self::generator::Generator;
-use self::report::{MixMeasurement, MixResult};
-use self::traffic::{DOWNLOAD_BYTES, DOWNLOADS_MAX, MIXED_PER_DOWNLOAD, Traffic};
-use super::cores::{self, Cores};
+use self::report::{TrafficMixMeasurement, TrafficMixResult};
+use self::traffic::{DOWNLOAD_BYTES, DOWNLOADS_MAX, MIXED_PER_DOWNLOAD, StreamFrames};
+use super::cores::{self, CpuCoreAssignment};
 use super::fast_path;
 use super::frame_loop::NapiThreads;
 use super::run::LINK_PREFIXES;
 use super::server::{Server, ServerKind};
-use super::sessions::{Layout, Sessions};
+use super::sessions::{SessionLayout, Sessions};
 use super::topology::{BenchTopology, LACS};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -84,8 +84,8 @@ enum Workload {
 }
 
 /// Measures each server once per round. `baseline` is another `holdfast` program to compare with.
-pub fn isp_mix(program: &Path, baseline: Option<&Path>, rounds: usize) -> Result<MixResult> {
-    let cores = Cores::divide(&cores::allowed()?, 1);
+pub fn isp_mix(program: &Path, baseline: Option<&Path>, rounds: usize) -> Result<TrafficMixResult> {
+    let cores = CpuCoreAssignment::divide(&cores::allowed()?, 1);
     cores::pin(&cores.others)?;
     let bed = BenchTopology::build(1)?;
     bed.enable_ipv6()?;
@@ -106,11 +106,11 @@ pub fn isp_mix(program: &Path, baseline: Option<&Path>, rounds: usize) -> Result
             [ServerVariant::BaselineLimited, ServerVariant::BaselineUnlimited].map(|one| (one, baseline)),
         );
     }
-    let mut result = MixResult::default();
+    let mut result = TrafficMixResult::default();
     for _ in 0..rounds {
         for (subject, program) in &subjects {
             let (server, _sessions, generator) = start(&bed, &cores, *subject, program)?;
-            let mut stand = MixFixture {
+            let mut stand = TrafficMixFixture {
                 subject: *subject,
                 server,
                 generator,
@@ -133,7 +133,7 @@ pub fn isp_mix(program: &Path, baseline: Option<&Path>, rounds: usize) -> Result
 
 fn start(
     bed: &BenchTopology,
-    cores: &Cores,
+    cores: &CpuCoreAssignment,
     subject: ServerVariant,
     program: &Path,
 ) -> Result<(Server, Sessions, Generator)> {
@@ -155,7 +155,7 @@ fn start(
         ServerKind::L2tpns
     };
     let server = Server::start(kind, bed, cores, settings, program)?;
-    let layout = Layout {
+    let layout = SessionLayout {
         lacs: LACS,
         tunnels: TUNNELS,
         sessions: SUBSCRIBERS,
@@ -172,19 +172,19 @@ fn start(
     }
     // Fails if the fast path is configured but not running.
     fast_path::fast_path_packets(&server)?;
-    let generator = Generator::attach(bed, &Traffic::of(bed, &members)?)?;
+    let generator = Generator::attach(bed, &StreamFrames::of(bed, &members)?)?;
     Ok((server, sessions, generator))
 }
 
-struct MixFixture<'a> {
+struct TrafficMixFixture<'a> {
     subject: ServerVariant,
     server: Server,
     generator: Generator,
     threads: &'a NapiThreads,
 }
 
-impl MixFixture<'_> {
-    fn measure(&mut self, workload: Workload) -> Result<MixMeasurement> {
+impl TrafficMixFixture<'_> {
+    fn measure(&mut self, workload: Workload) -> Result<TrafficMixMeasurement> {
         let whole = |downloads: f64| (downloads.round() as u32).clamp(1, DOWNLOADS_MAX);
         let (mut wanted, mut most) = (8.0, 0.0_f64);
         for _ in 0..CALIBRATION_STEPS {
@@ -196,7 +196,7 @@ impl MixFixture<'_> {
         self.run(workload, whole(wanted.min(HEADROOM * most)), MEASURED)
     }
 
-    fn run(&mut self, workload: Workload, downloads: u32, time: Duration) -> Result<MixMeasurement> {
+    fn run(&mut self, workload: Workload, downloads: u32, time: Duration) -> Result<TrafficMixMeasurement> {
         let at_limit = f64::from(downloads) * RATE / 8.0 / f64::from(DOWNLOAD_BYTES);
         let mixed_rate = match workload {
             Workload::Mix => at_limit * MIXED_PER_DOWNLOAD,
@@ -224,7 +224,7 @@ impl MixFixture<'_> {
         if bulk.received == 0.0 {
             return Err(format!("{:?} forwards nothing\n{}", self.subject, self.server.log_tail()).into());
         }
-        Ok(MixMeasurement {
+        Ok(TrafficMixMeasurement {
             subject: self.subject,
             workload,
             downloads,

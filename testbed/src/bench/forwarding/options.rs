@@ -11,11 +11,11 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::{cleanup, l2tpns};
 
 use super::cases::{self, SendMode};
-use super::results::{Document, FORMAT, Machine, Results, comparisons};
-use super::run::{self, Plan};
+use super::results::{FORMAT, JsonReport, MachineInfo, Results, comparisons};
+use super::run::{self, BenchRunParams};
 use super::server::ServerKind;
 use super::table;
-use super::udp::Times;
+use super::udp::PhaseDurations;
 
 /// Required programs and their Debian packages.
 const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
@@ -27,11 +27,11 @@ const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
     ("renice", "bsdutils"),
 ];
 
-const QUICK: Times = Times {
+const QUICK: PhaseDurations = PhaseDurations {
     step: Duration::from_millis(150),
     steady: Duration::from_millis(500),
 };
-const FULL: Times = Times {
+const FULL: PhaseDurations = PhaseDurations {
     step: Duration::from_millis(250),
     steady: Duration::from_secs(1),
 };
@@ -87,7 +87,7 @@ impl ForwardingOptions {
         Ok(ExitCode::SUCCESS)
     }
 
-    fn plan(&self, program: &Path) -> Plan {
+    fn plan(&self, program: &Path) -> BenchRunParams {
         let mut stages = if self.quick {
             cases::quick(self.load)
         } else {
@@ -101,7 +101,7 @@ impl ForwardingOptions {
         } else {
             self.server.clone()
         };
-        Plan {
+        BenchRunParams {
             program: program.to_owned(),
             stages,
             rounds: self.rounds,
@@ -115,7 +115,7 @@ impl ForwardingOptions {
     }
 }
 
-fn versions(plan: &Plan) -> Result<Vec<(ServerKind, String)>> {
+fn versions(plan: &BenchRunParams) -> Result<Vec<(ServerKind, String)>> {
     let mut versions = Vec::new();
     if plan.servers.contains(&ServerKind::Holdfast) {
         let text = holdfast_host::command::run(Command::new(&plan.program).arg("--version"))?;
@@ -130,11 +130,11 @@ fn versions(plan: &Plan) -> Result<Vec<(ServerKind, String)>> {
     Ok(versions)
 }
 
-fn document(results: Results, settings: Vec<String>, versions: Vec<(ServerKind, String)>) -> Document {
+fn document(results: Results, settings: Vec<String>, versions: Vec<(ServerKind, String)>) -> JsonReport {
     let time = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_or(0, |time| time.as_secs());
-    Document {
+    JsonReport {
         format: FORMAT,
         time,
         machine: machine(),
@@ -145,13 +145,13 @@ fn document(results: Results, settings: Vec<String>, versions: Vec<(ServerKind, 
     }
 }
 
-fn machine() -> Machine {
+fn machine() -> MachineInfo {
     let processor = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = processor
         .lines()
         .find_map(|line| line.strip_prefix("model name"))
         .map_or("", |rest| rest.trim_start_matches([' ', '\t', ':']));
-    Machine {
+    MachineInfo {
         processor: model.to_owned(),
         cores: super::cores::allowed().map_or(0, |cores| cores.len()),
         kernel: fs::read_to_string("/proc/sys/kernel/osrelease")

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use holdfast_host::{Error, Result};
 
 use super::cpu::CpuTime;
-use super::udp::LoadPath;
+use super::udp::LoadWithRxCounter;
 
 /// The load starts this long before the measurement, so that the burst allowance is used up and the queue is
 /// full.
@@ -17,7 +17,7 @@ const BITS_PER_BYTE: f64 = 8.0;
 
 /// The measured throughput and CPU use.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Rate {
+pub struct MeasuredThroughput {
     /// Throughput of all sessions at the IP layer.
     pub bits_per_second: f64,
     /// CPU use of the server's process, in percent of one core.
@@ -25,7 +25,12 @@ pub struct Rate {
 }
 
 /// Overloads sessions whose rate limits add up to `allowed` bit/s, with packets of `octets` bytes.
-pub fn measure(path: &LoadPath<'_>, octets: usize, allowed: f64, server: u32) -> Result<Rate> {
+pub fn measure(
+    path: &LoadWithRxCounter<'_>,
+    octets: usize,
+    allowed: f64,
+    server: u32,
+) -> Result<MeasuredThroughput> {
     let offered = allowed * OVERLOAD_FACTOR / (octets as f64 * BITS_PER_BYTE);
     path.step(1000.0, Duration::from_millis(100))?;
     std::thread::scope(|scope| {
@@ -47,7 +52,7 @@ pub fn measure(path: &LoadPath<'_>, octets: usize, allowed: f64, server: u32) ->
         }
         let payload = sent.payload as f64 / sent.datagrams as f64 + path.growth as f64;
         let packets = arrived.payload() as f64 / payload;
-        Ok(Rate {
+        Ok(MeasuredThroughput {
             bits_per_second: packets * octets as f64 * BITS_PER_BYTE / seconds,
             server_busy: (used.user + used.system) / seconds * 100.0,
         })

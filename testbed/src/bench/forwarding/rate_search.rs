@@ -19,7 +19,7 @@ const FLOOR: f64 = 1000.0;
 
 /// Result of one search step.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Step {
+pub struct SearchStepResult {
     /// Packets per second that the generator actually sent.
     pub offered: f64,
     /// Fraction of the packets that were lost.
@@ -36,7 +36,7 @@ pub struct SearchResult {
 
 /// State of a rate search.
 #[derive(Clone, Debug)]
-pub struct Search {
+pub struct RateSearch {
     good: f64,
     bad: Option<f64>,
     next: f64,
@@ -46,7 +46,7 @@ pub struct Search {
     generator_bound: bool,
 }
 
-impl Search {
+impl RateSearch {
     /// Begins near `hint`.
     pub fn new(hint: f64) -> Self {
         Self {
@@ -69,7 +69,7 @@ impl Search {
         (!over).then_some(self.next)
     }
 
-    pub fn handle_step(&mut self, step: Step) {
+    pub fn handle_step(&mut self, step: SearchStepResult) {
         if step.loss <= TOLERANCE {
             self.repeated = false;
             self.good = self.good.max(step.offered);
@@ -110,12 +110,12 @@ mod tests {
     /// Runs a search with a server limited to `capacity` and a generator limited to `ceiling`. Returns the
     /// result and the number of steps.
     fn search(hint: f64, capacity: f64, ceiling: f64) -> (SearchResult, u32) {
-        let mut search = Search::new(hint);
+        let mut search = RateSearch::new(hint);
         let mut steps = 0;
         while let Some(rate) = search.poll_rate() {
             let offered = rate.min(ceiling);
             let loss = ((offered - capacity) / offered).max(0.0);
-            search.handle_step(Step { offered, loss });
+            search.handle_step(SearchStepResult { offered, loss });
             steps += 1;
             assert!(steps < 60, "no end: {search:?}");
         }
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_capacity_is_found_from_above_and_from_below() {
+    fn search_finds_the_capacity_from_a_higher_or_lower_start_rate() {
         for hint in [100_000.0, 400_000.0, 5_000_000.0] {
             let (found, steps) = search(hint, 430_000.0, 1e9);
             assert!((420_000.0..=431_000.0).contains(&found.rate), "{found:?}");
@@ -148,8 +148,8 @@ mod tests {
 
     #[test]
     fn rate_is_lowered_only_after_two_lossy_steps() {
-        let mut search = Search::new(100_000.0);
-        let bad = Step {
+        let mut search = RateSearch::new(100_000.0);
+        let bad = SearchStepResult {
             offered: 100_000.0,
             loss: 0.1,
         };

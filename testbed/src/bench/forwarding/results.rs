@@ -26,20 +26,20 @@ pub struct Metric {
     /// Appended to the case's name. Empty for the case's main result.
     pub name: &'static str,
     pub unit: &'static str,
-    pub better: Better,
+    pub better: BetterDirection,
 }
 
 /// Whether higher or lower values are better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Better {
+pub enum BetterDirection {
     Higher,
     Lower,
 }
 
 /// One measured value.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Reading {
+pub struct MeasuredValue {
     pub metric: Metric,
     /// NaN if the measurement gave no result.
     pub value: f64,
@@ -49,13 +49,13 @@ pub struct Reading {
 
 /// Minimum, median and maximum of some values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Range {
+pub struct MinMedianMax {
     pub minimum: f64,
     pub median: f64,
     pub maximum: f64,
 }
 
-impl Range {
+impl MinMedianMax {
     /// Returns `None` if `values` is empty.
     pub fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
@@ -76,30 +76,30 @@ impl Range {
 
 /// One server's values in a row.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Values {
+pub struct ServerMeasurements {
     pub server: ServerKind,
     /// One value per round. `None` if the round gave no result; a note explains why.
     pub values: Vec<Option<f64>>,
     /// All zero if no round gave a result.
-    pub range: Range,
+    pub range: MinMedianMax,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }
 
 /// One line of the table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Row {
+pub struct ResultRow {
     pub cell: String,
     pub unit: String,
-    pub better: Better,
-    pub servers: Vec<Values>,
+    pub better: BetterDirection,
+    pub servers: Vec<ServerMeasurements>,
     /// Holdfast's value divided by l2tpns's value of the same round.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ratio: Option<Range>,
+    pub ratio: Option<MinMedianMax>,
 }
 
-impl Row {
-    pub fn of(&self, server: ServerKind) -> Option<&Values> {
+impl ResultRow {
+    pub fn of(&self, server: ServerKind) -> Option<&ServerMeasurements> {
         self.servers.iter().find(|values| values.server == server)
     }
 }
@@ -107,12 +107,12 @@ impl Row {
 /// The rows collected so far.
 #[derive(Clone, Debug, Default)]
 pub struct Results {
-    rows: Vec<Row>,
+    rows: Vec<ResultRow>,
 }
 
 impl Results {
     /// Adds a server's readings for one case.
-    pub fn add(&mut self, cell: &str, server: ServerKind, readings: Vec<Reading>) {
+    pub fn add(&mut self, cell: &str, server: ServerKind, readings: Vec<MeasuredValue>) {
         for reading in readings {
             let name = match reading.metric.name {
                 "" => cell.to_owned(),
@@ -123,10 +123,10 @@ impl Results {
             let values = match position {
                 Some(position) => &mut row.servers[position],
                 None => {
-                    row.servers.push(Values {
+                    row.servers.push(ServerMeasurements {
                         server,
                         values: Vec::new(),
-                        range: Range::default(),
+                        range: MinMedianMax::default(),
                         notes: Vec::new(),
                     });
                     row.servers.last_mut().expect("just pushed")
@@ -136,7 +136,7 @@ impl Results {
                 .values
                 .push(Some(reading.value).filter(|value| !value.is_nan()));
             let figures: Vec<f64> = values.values.iter().copied().flatten().collect();
-            values.range = Range::of(&figures).unwrap_or_default();
+            values.range = MinMedianMax::of(&figures).unwrap_or_default();
             values
                 .notes
                 .extend(reading.note.filter(|note| !values.notes.contains(note)));
@@ -144,14 +144,14 @@ impl Results {
         }
     }
 
-    pub fn rows(&self) -> &[Row] {
+    pub fn rows(&self) -> &[ResultRow] {
         &self.rows
     }
 
-    fn row(&mut self, cell: String, metric: Metric) -> &mut Row {
+    fn row(&mut self, cell: String, metric: Metric) -> &mut ResultRow {
         let position = self.rows.iter().position(|row| row.cell == cell);
         let position = position.unwrap_or_else(|| {
-            self.rows.push(Row {
+            self.rows.push(ResultRow {
                 cell,
                 unit: metric.unit.to_owned(),
                 better: metric.better,
@@ -165,28 +165,33 @@ impl Results {
 }
 
 /// Divides the values of `server` in `row` by those of `other` in `other_row`, round by round.
-fn ratio(row: &Row, server: ServerKind, other_row: &Row, other: ServerKind) -> Option<Range> {
+fn ratio(
+    row: &ResultRow,
+    server: ServerKind,
+    other_row: &ResultRow,
+    other: ServerKind,
+) -> Option<MinMedianMax> {
     let (ours, theirs) = (row.of(server)?, other_row.of(other)?);
     let pairs = ours.values.iter().zip(&theirs.values);
     let ratios: Vec<f64> = pairs
         .filter_map(|(ours, theirs)| Some((*ours)? / (*theirs)?))
         .filter(|ratio| ratio.is_finite())
         .collect();
-    Range::of(&ratios)
+    MinMedianMax::of(&ratios)
 }
 
 /// The file that `--json` writes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Document {
+pub struct JsonReport {
     pub format: u32,
     /// Seconds since 1970.
     pub time: u64,
-    pub machine: Machine,
+    pub machine: MachineInfo,
     /// Versions of the servers.
     pub versions: Vec<(ServerKind, String)>,
     /// Host and interface settings, which are the same for all servers.
     pub settings: Vec<String>,
-    pub rows: Vec<Row>,
+    pub rows: Vec<ResultRow>,
     pub comparisons: Vec<Comparison>,
 }
 
@@ -196,14 +201,14 @@ pub struct Comparison {
     pub cell: String,
     /// Description of the reference.
     pub against: String,
-    pub ratio: Range,
+    pub ratio: MinMedianMax,
 }
 
 /// Computes the comparisons: TCP against the bare forwarder, several shards against one, the cost of rate
 /// limits and tunnel switching, and the fast path.
-pub fn comparisons(all: &[Row]) -> Vec<Comparison> {
+pub fn comparisons(all: &[ResultRow]) -> Vec<Comparison> {
     // Secondary metrics have a space in their row name.
-    let rows: Vec<&Row> = all.iter().filter(|row| !row.cell.contains(' ')).collect();
+    let rows: Vec<&ResultRow> = all.iter().filter(|row| !row.cell.contains(' ')).collect();
     let against_bare = rows.iter().filter_map(|row| {
         let ratio = ratio(row, ServerKind::Holdfast, row, ServerKind::Bare)?;
         Some(Comparison {
@@ -241,10 +246,10 @@ pub fn comparisons(all: &[Row]) -> Vec<Comparison> {
 
 /// Compares the fast path's packet rate, CPU cost and latency with those of the other servers; a ratio above
 /// 1 is better. Also compares L2TPv3, filters and IPv6 with the same path without them.
-fn fast_path_comparisons(rows: &[Row]) -> Vec<Comparison> {
+fn fast_path_comparisons(rows: &[ResultRow]) -> Vec<Comparison> {
     let mut found = Vec::new();
     for row in rows {
-        let mut add = |server, other_row: &Row, other, against: &str| {
+        let mut add = |server, other_row: &ResultRow, other, against: &str| {
             let ratio = match row.unit.as_str() {
                 "packets/s" => ratio(row, server, other_row, other),
                 COST | "us" => ratio(other_row, other, row, server),
@@ -287,7 +292,7 @@ fn fast_path_comparisons(rows: &[Row]) -> Vec<Comparison> {
 
 /// The machine that ran the benchmark.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Machine {
+pub struct MachineInfo {
     pub processor: String,
     pub cores: usize,
     pub kernel: String,
@@ -300,11 +305,11 @@ mod tests {
     const RATE: Metric = Metric {
         name: "",
         unit: "packets/s",
-        better: Better::Higher,
+        better: BetterDirection::Higher,
     };
 
-    fn reading(value: f64) -> Vec<Reading> {
-        vec![Reading {
+    fn reading(value: f64) -> Vec<MeasuredValue> {
+        vec![MeasuredValue {
             metric: RATE,
             value,
             note: (value > 500.0).then(|| "fast".to_owned()),
@@ -321,7 +326,7 @@ mod tests {
         let [row] = results.rows() else {
             panic!("one row: {results:?}")
         };
-        let expected = Range {
+        let expected = MinMedianMax {
             minimum: 1.0,
             median: 2.0,
             maximum: 3.0,
@@ -360,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn more_shards_are_compared_with_one_and_tcp_with_the_bare_forwarder() {
+    fn multi_shard_and_tcp_results_are_compared_with_their_baselines() {
         let mut results = Results::default();
         results.add("tcp-up-f1", ServerKind::Holdfast, reading(8.0));
         results.add("tcp-up-f1", ServerKind::Bare, reading(10.0));
@@ -384,13 +389,13 @@ mod tests {
         let cost = Metric {
             name: "cost",
             unit: COST,
-            better: Better::Lower,
+            better: BetterDirection::Lower,
         };
         for (server, rate, nanoseconds) in [
             (ServerKind::Fast, 600.0, 200.0),
             (ServerKind::L2tpns, 100.0, 1800.0),
         ] {
-            let cost = Reading {
+            let cost = MeasuredValue {
                 metric: cost,
                 value: nanoseconds,
                 note: None,
@@ -430,7 +435,7 @@ mod tests {
             "ratio": {"minimum": 2.0, "median": 2.0, "maximum": 2.0},
         }]);
         assert_eq!(text, expected);
-        let rows: Vec<Row> = serde_json::from_value(expected).unwrap();
+        let rows: Vec<ResultRow> = serde_json::from_value(expected).unwrap();
         assert_eq!(rows, results.rows());
     }
 }

@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 use holdfast_host::{Error, Result};
 use holdfast_lab::node_config::Settings;
 
-use super::cases::{BenchCase, CaseGroup, L2TPNS_MAX_SESSIONS, Size, UNREACHABLE_RATE};
-use super::cores::{self, Cores};
+use super::cases::{BenchCase, CaseGroup, L2TPNS_MAX_SESSIONS, PacketSize, UNREACHABLE_RATE};
+use super::cores::{self, CpuCoreAssignment};
 use super::fixture::{PACKET_RATE, ServerFixture, reading, tcp_reading};
 use super::frame_loop::NapiThreads;
 use super::load_builder::{self, LoadProfile};
-use super::results::{Reading, Results};
+use super::results::{MeasuredValue, Results};
 use super::server::{Server, ServerKind, policy, rules};
-use super::sessions::{Layout, Sessions};
+use super::sessions::{SessionLayout, Sessions};
 use super::table::{format_si, label};
 use super::topology::{BenchTopology, LACS};
-use super::udp::{self, Times};
+use super::udp::{self, PhaseDurations};
 use super::{fast_path, next_lns, setup_rate, tcp};
 
 /// Tolerance for one or two ARP packets during a count.
@@ -31,12 +31,12 @@ const RULES: u8 = 8;
 
 /// Parameters of a benchmark run.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct BenchRunParams {
     pub program: PathBuf,
     pub stages: Vec<CaseGroup>,
     /// Each round measures every server once.
     pub rounds: usize,
-    pub times: Times,
+    pub times: PhaseDurations,
     /// Seconds of each TCP transfer.
     pub tcp_seconds: u64,
     /// Duration of a latency measurement.
@@ -49,12 +49,12 @@ pub struct Plan {
 }
 
 /// Runs all cases of the plan and prints each result immediately.
-pub fn run(plan: &Plan) -> Result<(Results, Vec<String>)> {
+pub fn run(plan: &BenchRunParams) -> Result<(Results, Vec<String>)> {
     let all = cores::allowed()?;
     let mut results = Results::default();
     let mut settings = Vec::new();
     for stage in plan.stages.iter().filter(|stage| !stage.cells.is_empty()) {
-        let cores = Cores::divide(&all, stage.cores);
+        let cores = CpuCoreAssignment::divide(&all, stage.cores);
         // Child threads and processes inherit this affinity, so only the server runs on the server's cores.
         cores::pin(&cores.others)?;
         let bed = BenchTopology::build(1)?;
@@ -95,7 +95,7 @@ pub fn run(plan: &Plan) -> Result<(Results, Vec<String>)> {
 
 /// Returns the servers in the order of this round. Fast path groups rotate the order, because the machine's
 /// speed may drift.
-fn server_order(plan: &Plan, stage: &CaseGroup, round: usize) -> Vec<ServerKind> {
+fn server_order(plan: &BenchRunParams, stage: &CaseGroup, round: usize) -> Vec<ServerKind> {
     let mut kinds = servers_to_measure(plan, stage);
     if !stage.fast.is_empty() {
         let first = round % kinds.len().max(1);
@@ -106,7 +106,7 @@ fn server_order(plan: &Plan, stage: &CaseGroup, round: usize) -> Vec<ServerKind>
 
 /// Returns the servers to measure in a group. For rate limits and tunnel switching, Holdfast is compared only
 /// with itself without the feature.
-fn servers_to_measure(plan: &Plan, stage: &CaseGroup) -> Vec<ServerKind> {
+fn servers_to_measure(plan: &BenchRunParams, stage: &CaseGroup) -> Vec<ServerKind> {
     let compared = stage
         .cells
         .iter()
@@ -136,10 +136,10 @@ fn servers_to_measure(plan: &Plan, stage: &CaseGroup) -> Vec<ServerKind> {
 
 /// Measures the limit of the generator, the veths and the counters, with kernel routing instead of a server.
 fn ceilings(
-    plan: &Plan,
+    plan: &BenchRunParams,
     stage: &CaseGroup,
     bed: &BenchTopology,
-    cores: &Cores,
+    cores: &CpuCoreAssignment,
     results: &mut Results,
 ) -> Result<()> {
     let mut done = Vec::new();
@@ -152,7 +152,7 @@ fn ceilings(
         let BenchCase::Udp {
             direction,
             sending,
-            size: Size::Octets(octets),
+            size: PacketSize::Octets(octets),
             ..
         } = *cell
         else {
@@ -161,7 +161,7 @@ fn ceilings(
         let shape = LoadProfile {
             direction,
             sending,
-            size: Size::Octets(octets),
+            size: PacketSize::Octets(octets),
             train: plan.train,
         };
         if done.contains(&shape) {
@@ -184,10 +184,10 @@ fn ceilings(
 
 /// Measures TCP with the bare forwarder instead of a server.
 fn bare_tcp(
-    plan: &Plan,
+    plan: &BenchRunParams,
     stage: &CaseGroup,
     bed: &BenchTopology,
-    cores: &Cores,
+    cores: &CpuCoreAssignment,
     results: &mut Results,
 ) -> Result<()> {
     for cell in &stage.cells {
@@ -206,7 +206,7 @@ fn bare_tcp(
 }
 
 /// Checks the counter: at a low rate, it must count exactly the packets that were sent.
-fn expect_exact(path: &udp::LoadPath<'_>) -> Result<()> {
+fn expect_exact(path: &udp::LoadWithRxCounter<'_>) -> Result<()> {
     let mut found = String::new();
     for _ in 0..ATTEMPTS {
         let before = path.arrivals.read()?;
@@ -222,10 +222,10 @@ fn expect_exact(path: &udp::LoadPath<'_>) -> Result<()> {
 
 /// Runs all cases of a group once on one server.
 fn measure_server(
-    plan: &Plan,
+    plan: &BenchRunParams,
     stage: &CaseGroup,
     bed: &BenchTopology,
-    cores: &Cores,
+    cores: &CpuCoreAssignment,
     threads: Option<&NapiThreads>,
     kind: ServerKind,
     results: &mut Results,
@@ -258,7 +258,7 @@ fn measure_server(
     } else {
         stage.sessions
     };
-    let layout = Layout {
+    let layout = SessionLayout {
         lacs: plan.lacs.min(stage.tunnels as u16).clamp(1, LACS),
         tunnels: stage.tunnels,
         sessions,
@@ -321,8 +321,8 @@ fn settings(stage: &CaseGroup, kind: ServerKind) -> Settings {
 }
 
 /// Prints readings and adds them to `results`.
-fn record(results: &mut Results, cell: &str, kind: ServerKind, readings: Vec<Reading>) {
-    for Reading { metric, value, note } in &readings {
+fn record(results: &mut Results, cell: &str, kind: ServerKind, readings: Vec<MeasuredValue>) {
+    for MeasuredValue { metric, value, note } in &readings {
         let name = [cell, metric.name].join(" ");
         let note = note.as_ref().map_or(String::new(), |note| format!(" ({note})"));
         println!(

@@ -8,7 +8,7 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use serde::{Deserialize, Serialize};
 
-use super::cores::Cores;
+use super::cores::CpuCoreAssignment;
 use super::l2tpns::L2tpns;
 use super::topology::{BenchTopology, POOL, SERVER};
 
@@ -99,7 +99,7 @@ impl Server {
     pub fn start(
         kind: ServerKind,
         bed: &BenchTopology,
-        cores: &Cores,
+        cores: &CpuCoreAssignment,
         settings: Settings,
         program: &Path,
     ) -> Result<Self> {

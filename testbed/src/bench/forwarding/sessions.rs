@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::load_generator::{CallIds, Command, Plan, Simulator};
+use holdfast_lab::load_generator::{CallIds, Command, LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_config::USER;
 
 use super::steering::LacSockets;
@@ -25,7 +25,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number and type of LACs, tunnels and sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Layout {
+pub struct SessionLayout {
     pub lacs: u16,
     pub tunnels: u32,
     pub sessions: u32,
@@ -55,12 +55,12 @@ pub struct Sessions {
 
 impl Sessions {
     /// Starts a simulator in the LAC namespace, without dialling.
-    pub fn prepare(bed: &BenchTopology, layout: Layout) -> Result<Self> {
+    pub fn prepare(bed: &BenchTopology, layout: SessionLayout) -> Result<Self> {
         Self::prepare_as(bed, layout, USER)
     }
 
     /// Like [`Self::prepare`], with a user name in which `%` is replaced by the subscriber's number.
-    pub fn prepare_as(bed: &BenchTopology, layout: Layout, user: &str) -> Result<Self> {
+    pub fn prepare_as(bed: &BenchTopology, layout: SessionLayout, user: &str) -> Result<Self> {
         let bound = bed.lac.enter(|| {
             (0..layout.lacs)
                 .map(|lac| LacSockets::bind(lac_address(lac).into()))
@@ -72,7 +72,7 @@ impl Sessions {
             .map(|lac| lac.simulator.try_clone())
             .collect::<std::io::Result<Vec<UdpSocket>>>()
             .map_err(|source| Error::io("the LACs' sockets", source))?;
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             target: SERVER.into(),
             lacs: layout.lacs,
             tunnels: layout.tunnels,
@@ -81,7 +81,7 @@ impl Sessions {
             l2tpv3: layout.is_v3.then_some(holdfast_lab::caller::v3::Transport::Udp),
             user: user.into(),
             password: USER.into(),
-            ..Plan::default()
+            ..LoadGeneratorConfig::default()
         };
         Ok(Self {
             simulator: Simulator::start_thread_on(&plan, theirs).map_err(Error::unmet)?,

@@ -4,19 +4,19 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::load_generator::{Command, Report, Simulator};
+use holdfast_lab::load_generator::{Command, Simulator, SimulatorReport};
 use holdfast_lab::node_config::{Settings, USER};
 
 use super::cases::BenchCase;
-use super::cores::Cores;
+use super::cores::CpuCoreAssignment;
 use super::cpu;
 use super::fixture::{SETUP_RATE, lower_is_better, reading};
-use super::results::Reading;
-use super::run::Plan;
+use super::results::MeasuredValue;
+use super::run::BenchRunParams;
 use super::server::{Server, ServerKind};
-use super::sessions::{Layout, Sessions};
+use super::sessions::{SessionLayout, Sessions};
 use super::topology::{BenchTopology, FIRST_SUBSCRIBER, LACS};
-use crate::bench::radius::Radius;
+use crate::bench::radius::MockRadiusServer;
 
 /// Sessions set up per measurement.
 const SESSIONS: u32 = 10_000;
@@ -27,28 +27,28 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Measures a setup rate case. Returns `None` for any other case.
 pub fn setup(
-    plan: &Plan,
+    plan: &BenchRunParams,
     bed: &BenchTopology,
-    cores: &Cores,
+    cores: &CpuCoreAssignment,
     kind: ServerKind,
     cell: &BenchCase,
-) -> Result<Option<Vec<Reading>>> {
+) -> Result<Option<Vec<MeasuredValue>>> {
     let BenchCase::Setup { tunnels, radius } = *cell else {
         return Ok(None);
     };
     let user = if radius { "line%@isp.example" } else { USER };
     // l2tpns starts the same RADIUS server itself.
-    let radius =
-        (radius && kind == ServerKind::Holdfast).then(|| Radius::start_in(&bed.server, FIRST_SUBSCRIBER));
+    let radius = (radius && kind == ServerKind::Holdfast)
+        .then(|| MockRadiusServer::start_in(&bed.server, FIRST_SUBSCRIBER));
     let radius = radius.transpose()?;
-    let sections = radius.as_ref().map(Radius::section).unwrap_or_default();
+    let sections = radius.as_ref().map(MockRadiusServer::section).unwrap_or_default();
     let settings = Settings {
         shards: cores.server.len(),
         sections,
         ..Settings::default()
     };
     let server = Server::start(kind, bed, cores, settings, &plan.program)?;
-    let layout = Layout {
+    let layout = SessionLayout {
         is_v3: false,
         lacs: u16::try_from(tunnels).unwrap_or(LACS).min(LACS),
         tunnels,
@@ -71,13 +71,13 @@ fn measure(
     simulator: &mut Simulator,
     open: u32,
     server: &Server,
-    radius: Option<&Radius>,
-    cores: &Cores,
-) -> Result<Vec<Reading>> {
+    radius: Option<&MockRadiusServer>,
+    cores: &CpuCoreAssignment,
+) -> Result<Vec<MeasuredValue>> {
     let wait_for_starts = |count: u32| {
         let deadline = Instant::now() + SETUP_TIMEOUT;
         while let Some(starts) = radius
-            .map(Radius::starts)
+            .map(MockRadiusServer::starts)
             .filter(|starts| *starts < count as usize)
         {
             expect_that(Instant::now() < deadline, || {
@@ -100,7 +100,7 @@ fn measure(
         .dial(SESSIONS, Some(CONCURRENCY))
         .map_err(Error::unmet)?;
     let accounted = wait_for_starts(open + SESSIONS)?;
-    let all_open = |report: &Report| report.sessions_open == u64::from(open + SESSIONS);
+    let all_open = |report: &SimulatorReport| report.sessions_open == u64::from(open + SESSIONS);
     let report = simulator
         .wait_until("the end of the setup", SETUP_TIMEOUT, all_open)
         .map_err(Error::unmet)?;
@@ -122,7 +122,7 @@ fn measure(
         None => report.setup_rate,
     };
     Ok(vec![
-        Reading {
+        MeasuredValue {
             note: Some(note.into()),
             ..reading(SETUP_RATE, rate)
         },

@@ -20,13 +20,13 @@ use nix::sys::socket::{setsockopt, sockopt};
 use serde::Serialize;
 use tun_rs::DeviceBuilder;
 
-use self::line::Line;
+use self::line::EmulatedSubscriberLine;
 use self::voice_flows::VoiceFlows;
 use super::cases::Direction;
-use super::cores::{self, Cores};
+use super::cores::{self, CpuCoreAssignment};
 use super::packet::data_header;
 use super::server::{self, Server, ServerKind};
-use super::sessions::{Layout, Sessions};
+use super::sessions::{SessionLayout, Sessions};
 use super::tcp;
 use super::topology::{BenchTopology, PROBE_TARGET};
 
@@ -55,7 +55,7 @@ enum Shaper {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Case {
+struct ShapingCase {
     shaper: Shaper,
     /// In Mbit/s, in both directions.
     rate: u32,
@@ -68,7 +68,7 @@ struct Case {
 }
 
 #[derive(Debug, Serialize)]
-struct Row {
+struct CaseResult {
     case: String,
     /// TCP goodput in percent of the rate limit minus the voice traffic.
     goodput_percent: f64,
@@ -82,12 +82,12 @@ struct Row {
 /// Result of [`shaping`].
 #[derive(Debug, Serialize)]
 pub struct ShapingResult {
-    rows: Vec<Row>,
+    rows: Vec<CaseResult>,
 }
 
 /// Measures the cases whose name contains one of the comma-separated patterns.
 pub fn shaping(program: &Path, patterns: &str) -> Result<ShapingResult> {
-    let is_wanted = |case: &Case| {
+    let is_wanted = |case: &ShapingCase| {
         patterns
             .split(',')
             .any(|pattern| case.to_string().contains(pattern))
@@ -98,7 +98,7 @@ pub fn shaping(program: &Path, patterns: &str) -> Result<ShapingResult> {
             format!("no case matches \"{patterns}\"; a name looks like fast/10M-down-8-cubic").into(),
         );
     }
-    let cores = Cores::divide(&cores::allowed()?, 1);
+    let cores = CpuCoreAssignment::divide(&cores::allowed()?, 1);
     cores::pin(&cores.others)?;
     let mut rows = Vec::new();
     for cases in cases.chunk_by(|one, next| (one.shaper, one.rate) == (next.shaper, next.rate)) {
@@ -107,7 +107,7 @@ pub fn shaping(program: &Path, patterns: &str) -> Result<ShapingResult> {
     Ok(ShapingResult { rows })
 }
 
-fn cases() -> Vec<Case> {
+fn cases() -> Vec<ShapingCase> {
     let mut cases = Vec::new();
     for (shaper, rate) in [
         (Shaper::Cake, 10),
@@ -121,7 +121,7 @@ fn cases() -> Vec<Case> {
         (Shaper::Aggregate, 50),
     ] {
         for direction in [Direction::Down, Direction::Up] {
-            let case = |flows, congestion_control| Case {
+            let case = |flows, congestion_control| ShapingCase {
                 shaper,
                 rate,
                 direction,
@@ -136,11 +136,11 @@ fn cases() -> Vec<Case> {
                     .flat_map(|flows| [case(flows, "cubic"), case(flows, "bbr")]),
             );
             if rate == 50 {
-                cases.push(Case {
+                cases.push(ShapingCase {
                     has_ecn: true,
                     ..case(8, "cubic")
                 });
-                cases.extend((direction == Direction::Down).then_some(Case {
+                cases.extend((direction == Direction::Down).then_some(ShapingCase {
                     has_dslam: true,
                     ..case(8, "cubic")
                 }));
@@ -151,8 +151,9 @@ fn cases() -> Vec<Case> {
 }
 
 /// Measures cases with the same shaper and rate on one session.
-fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>> {
-    let (Case { shaper, rate, .. }, bed, folder) = (cases[0], BenchTopology::build(1)?, tempfile::tempdir()?);
+fn measure_all(program: &Path, cores: &CpuCoreAssignment, cases: &[ShapingCase]) -> Result<Vec<CaseResult>> {
+    let (ShapingCase { shaper, rate, .. }, bed, folder) =
+        (cases[0], BenchTopology::build(1)?, tempfile::tempdir()?);
     // A veth hands only single frames to an XDP program, and takes frames from one only with GRO.
     for namespace in [&bed.lac, &bed.core] {
         namespace.offload("eth0", "tx off tso off gso off gro on")?;
@@ -177,7 +178,7 @@ fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>
         ServerKind::Holdfast
     };
     let server = Server::start(kind, &bed, cores, settings, program)?;
-    let layout = Layout {
+    let layout = SessionLayout {
         lacs: 1,
         tunnels: 1,
         sessions: 1,
@@ -198,7 +199,11 @@ fn measure_all(program: &Path, cores: &Cores, cases: &[Case]) -> Result<Vec<Row>
     Ok(rows)
 }
 
-fn measure_on_line(bed: &BenchTopology, sessions: &Sessions, cases: &[Case]) -> Result<Vec<Row>> {
+fn measure_on_line(
+    bed: &BenchTopology,
+    sessions: &Sessions,
+    cases: &[ShapingCase],
+) -> Result<Vec<CaseResult>> {
     let (subscriber, lac) = (sessions.subscribers[0], &sessions.sockets[0]);
     let device = bed
         .lac
@@ -213,8 +218,8 @@ fn measure_on_line(bed: &BenchTopology, sessions: &Sessions, cases: &[Case]) -> 
         "route add {PROBE_TARGET} dev {DEVICE} src {}",
         subscriber.address
     ))?;
-    let one = |case: &Case| {
-        let line = Line {
+    let one = |case: &ShapingCase| {
+        let line = EmulatedSubscriberLine {
             device: &device,
             socket: &lac.load,
             header: data_header(&subscriber.ids),
@@ -232,7 +237,7 @@ fn measure_on_line(bed: &BenchTopology, sessions: &Sessions, cases: &[Case]) -> 
     cases.iter().map(one).collect()
 }
 
-fn measure(bed: &BenchTopology, calls: &VoiceFlows, case: &Case) -> Result<Row> {
+fn measure(bed: &BenchTopology, calls: &VoiceFlows, case: &ShapingCase) -> Result<CaseResult> {
     // Otherwise TCP would start with what it learned in the previous case.
     for namespace in [&bed.lac, &bed.core] {
         namespace.sysctl("ipv4/tcp_no_metrics_save", 1)?;
@@ -245,7 +250,7 @@ fn measure(bed: &BenchTopology, calls: &VoiceFlows, case: &Case) -> Result<Row> 
     let idle = calls.measure(IDLE)?.percentile(50);
     let mut client = bed.lac.command("nice");
     let (warm_up, seconds) = (WARM_UP.as_secs(), MEASURED.as_secs());
-    let Case {
+    let ShapingCase {
         flows,
         congestion_control,
         ..
@@ -265,8 +270,8 @@ fn measure(bed: &BenchTopology, calls: &VoiceFlows, case: &Case) -> Result<Row> 
             if case.has_dslam { start } else { replies },
         )
     });
-    let (end, replies) = (tcp::Report::parse(&report?)?.end, replies?);
-    Ok(Row {
+    let (end, replies) = (tcp::IperfReport::parse(&report?)?.end, replies?);
+    Ok(CaseResult {
         case: case.to_string(),
         goodput_percent: 100.0 * end.sum_received.bits_per_second
             / (f64::from(case.rate) * 1e6 - voice_flows::RATE),
@@ -277,7 +282,7 @@ fn measure(bed: &BenchTopology, calls: &VoiceFlows, case: &Case) -> Result<Row> 
     })
 }
 
-impl fmt::Display for Case {
+impl fmt::Display for ShapingCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shaper = format!("{:?}", self.shaper).to_lowercase();
         write!(

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn load_is_dropped_until_reception_is_enabled() {
+    fn benchmark_traffic_is_dropped_until_reception_is_enabled() {
         let free = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let sockets = LacSockets::bind(free).unwrap();
         let ends = ("10.0.0.1:1".parse().unwrap(), "10.0.0.2:2".parse().unwrap());

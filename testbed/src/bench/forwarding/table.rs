@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::results::{self, Comparison, Range, Row};
+use super::results::{self, Comparison, MinMedianMax, ResultRow};
 
 /// The printed form of a row's `unit` or a comparison's `against`.
 pub fn label(code: &str) -> &str {
@@ -19,7 +19,7 @@ pub fn label(code: &str) -> &str {
 }
 
 /// Formats one line per row: each server's median, and the median and range of the ratio.
-pub fn render(rows: &[Row]) -> String {
+pub fn render(rows: &[ResultRow]) -> String {
     let width = rows.iter().map(|row| row.cell.len()).max().unwrap_or(0);
     let mut text = String::new();
     for row in rows {
@@ -28,7 +28,7 @@ pub fn render(rows: &[Row]) -> String {
             let _ = write!(text, "  {} {:>7}", values.server, format_si(values.range.median));
         }
         let _ = write!(text, " {}", label(&row.unit));
-        if let Some(Range {
+        if let Some(MinMedianMax {
             minimum,
             median,
             maximum,
@@ -49,7 +49,7 @@ pub fn render(rows: &[Row]) -> String {
 /// Formats one line per comparison.
 pub fn render_comparisons(comparisons: &[Comparison]) -> String {
     let line = |comparison: &Comparison| {
-        let Range {
+        let MinMedianMax {
             minimum,
             median,
             maximum,
@@ -81,7 +81,7 @@ pub fn format_si(value: f64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::results::{Better, Metric, Reading, Results};
+    use super::super::results::{BetterDirection, MeasuredValue, Metric, Results};
     use super::super::server::ServerKind;
     use super::*;
 
@@ -101,16 +101,16 @@ mod tests {
     }
 
     #[test]
-    fn a_row_names_the_servers_and_the_spread_of_the_ratio() {
+    fn table_shows_each_servers_result_and_the_ratio_with_its_range() {
         let mut results = Results::default();
         let metric = Metric {
             name: "",
             unit: "packets/s",
-            better: Better::Higher,
+            better: BetterDirection::Higher,
         };
         for (server, value) in [(ServerKind::Holdfast, 860_000.0), (ServerKind::L2tpns, 430_000.0)] {
             let note = (server == ServerKind::Holdfast).then(|| "generator at its end".to_owned());
-            results.add("udp-up", server, vec![Reading { metric, value, note }]);
+            results.add("udp-up", server, vec![MeasuredValue { metric, value, note }]);
         }
         assert_eq!(
             render(results.rows()),

@@ -12,7 +12,7 @@ use holdfast_lab::process::ProcessGroup;
 use serde::Deserialize;
 
 use super::cases::Direction;
-use super::cores::Cores;
+use super::cores::CpuCoreAssignment;
 use super::cpu;
 use super::packet::data_header;
 use super::sessions::{Sessions, Subscriber};
@@ -33,7 +33,7 @@ const LISTEN: Duration = Duration::from_millis(300);
 
 /// Result of one transfer.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Transfer {
+pub struct TransferResult {
     /// Throughput at the receiver.
     pub bits_per_second: f64,
     /// Utilization of the server's cores in percent. `others_busy` covers the remaining cores.
@@ -43,18 +43,18 @@ pub struct Transfer {
 
 /// A subscriber whose traffic comes from the kernel's TCP stack.
 #[derive(Debug)]
-pub struct Endpoint<'a> {
+pub struct TcpSubscriber<'a> {
     bed: &'a BenchTopology,
-    cores: &'a Cores,
+    cores: &'a CpuCoreAssignment,
     address: Ipv4Addr,
     pump: TunForwarder,
 }
 
-impl<'a> Endpoint<'a> {
+impl<'a> TcpSubscriber<'a> {
     /// Connects the subscriber's session to a TUN device.
     pub fn start(
         bed: &'a BenchTopology,
-        cores: &'a Cores,
+        cores: &'a CpuCoreAssignment,
         lac: &LacSockets,
         subscriber: &Subscriber,
     ) -> Result<Self> {
@@ -86,7 +86,7 @@ impl<'a> Endpoint<'a> {
         })
     }
 
-    fn transfer(&mut self, direction: Direction, flows: u32, seconds: u64) -> Result<Transfer> {
+    fn transfer(&mut self, direction: Direction, flows: u32, seconds: u64) -> Result<TransferResult> {
         let mut server = self.bed.core.command("iperf3");
         server.args(["--server", "--one-off", "--port", PORT]);
         let _server = ProcessGroup::spawn(server.stdin(Stdio::null()).stdout(Stdio::null()))?;
@@ -113,8 +113,8 @@ impl<'a> Endpoint<'a> {
         let server_busy = cpu::CoreTicks::now(&self.cores.server)?.busy_since(before.0);
         let others_busy = cpu::CoreTicks::now(&self.cores.others)?.busy_since(before.1);
         self.pump.check()?;
-        let report = Report::parse(&text)?;
-        Ok(Transfer {
+        let report = IperfReport::parse(&text)?;
+        Ok(TransferResult {
             bits_per_second: report.end.sum_received.bits_per_second,
             server_busy,
             others_busy,
@@ -132,24 +132,24 @@ impl<'a> Endpoint<'a> {
 
 /// The relevant fields of iperf3's JSON report.
 #[derive(Debug, Deserialize)]
-pub struct Report {
-    pub end: End,
+pub struct IperfReport {
+    pub end: IperfEndSection,
 }
 
 #[derive(Debug, Deserialize)]
-pub struct End {
-    pub sum_sent: Sum,
-    pub sum_received: Sum,
+pub struct IperfEndSection {
+    pub sum_sent: IperfTotals,
+    pub sum_received: IperfTotals,
 }
 
 #[derive(Debug, Deserialize)]
-pub struct Sum {
+pub struct IperfTotals {
     pub bits_per_second: f64,
     #[serde(default)]
     pub retransmits: u64,
 }
 
-impl Report {
+impl IperfReport {
     pub fn parse(text: &str) -> Result<Self> {
         serde_json::from_str(text).map_err(|error| Error::unmet(format!("iperf3: {error}: {text}")))
     }
@@ -158,18 +158,18 @@ impl Report {
 /// Measures one transfer through the running server.
 pub fn through_server(
     bed: &BenchTopology,
-    cores: &Cores,
+    cores: &CpuCoreAssignment,
     sessions: &Sessions,
     direction: Direction,
     flows: u32,
     seconds: u64,
-) -> Result<Transfer> {
+) -> Result<TransferResult> {
     let subscriber = sessions
         .subscribers
         .first()
         .ok_or_else(|| Error::unmet("no session is up"))?;
     let lac = &sessions.sockets[usize::from(subscriber.ids.lac)];
-    let mut endpoint = Endpoint::start(bed, cores, lac, subscriber)?;
+    let mut endpoint = TcpSubscriber::start(bed, cores, lac, subscriber)?;
     let rate = endpoint.transfer(direction, flows, seconds);
     endpoint.stop(lac)?;
     rate
@@ -179,11 +179,11 @@ pub fn through_server(
 /// first core.
 pub fn through_bare_forwarder(
     bed: &BenchTopology,
-    cores: &Cores,
+    cores: &CpuCoreAssignment,
     direction: Direction,
     flows: u32,
     seconds: u64,
-) -> Result<Transfer> {
+) -> Result<TransferResult> {
     let io = |source| Error::io("the bare forwarder", source);
     let ids = CallIds {
         is_v3: false,
@@ -215,7 +215,7 @@ pub fn through_bare_forwarder(
     bed.server.ip(&format!("link set {BARE_DEVICE} up"))?;
     bed.server
         .ip(&format!("route replace {POOL} dev {BARE_DEVICE}"))?;
-    let mut endpoint = Endpoint::start(bed, cores, &lac, &subscriber)?;
+    let mut endpoint = TcpSubscriber::start(bed, cores, &lac, &subscriber)?;
     let rate = endpoint.transfer(direction, flows, seconds);
     endpoint.stop(&lac)?;
     rate
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn received_rate_is_parsed_from_iperf3_report() {
         let text = r#"{"start": {}, "end": {"sum_sent": {"bits_per_second": 9}, "sum_received": {"bits_per_second": 8.5e9}}}"#;
-        let report: Report = serde_json::from_str(text).unwrap();
+        let report: IperfReport = serde_json::from_str(text).unwrap();
         assert_eq!(report.end.sum_received.bits_per_second, 8.5e9);
     }
 }

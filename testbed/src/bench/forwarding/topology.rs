@@ -18,7 +18,7 @@ use holdfast_lab::cleanup::SysctlGuard;
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::topology::Veth;
 
-use super::counter::Counter;
+use super::counter::InterfaceCounterReader;
 
 /// The server's address for LACs.
 pub const SERVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 72, 0, 1), 1701);
@@ -61,8 +61,8 @@ pub struct BenchTopology {
     pub server: Namespace,
     pub core: Namespace,
     /// Receive counters of the LAC and core interfaces.
-    pub at_lac: Counter,
-    pub at_core: Counter,
+    pub at_lac: InterfaceCounterReader,
+    pub at_core: InterfaceCounterReader,
     /// Restores the socket buffer sysctls on drop.
     _buffers: Vec<SysctlGuard>,
 }
@@ -93,8 +93,8 @@ impl BenchTopology {
         core.ip(&format!("addr add {PROBE_TARGET}/32 dev lo"))?;
         server.ip(&format!("route add 198.51.100.0/24 via {CORE}"))?;
         Ok(Self {
-            at_lac: Counter::open(&lac, "eth0")?,
-            at_core: Counter::open(&core, "eth0")?,
+            at_lac: InterfaceCounterReader::open(&lac, "eth0")?,
+            at_core: InterfaceCounterReader::open(&core, "eth0")?,
             lac,
             server,
             core,

@@ -20,7 +20,7 @@ use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, SockaddrIn
 use nix::sys::uio::writev;
 use tun_rs::{DeviceBuilder, IDEAL_BATCH_SIZE, SyncDevice, VIRTIO_NET_HDR_LEN};
 
-use super::coalesce::{self, SegmentRun, first_run};
+use super::coalesce::{self, CoalescedSegments, first_run};
 use super::cores;
 use super::packet::{ENCAPSULATION, inner_packet};
 
@@ -202,7 +202,7 @@ fn forward_to_device(device: &SyncDevice, socket: &UdpSocket, stop: &AtomicBool)
 }
 
 /// Writes one run of coalesced segments to the device in one system call.
-fn write(device: &SyncDevice, run: &SegmentRun, packets: &[&[u8]]) -> io::Result<()> {
+fn write(device: &SyncDevice, run: &CoalescedSegments, packets: &[&[u8]]) -> io::Result<()> {
     let mut slices = [IoSlice::new(&[]); 1 + coalesce::SEGMENTS];
     slices[0] = IoSlice::new(&run.header);
     for (slice, packet) in slices[1..].iter_mut().zip(packets) {

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::Result;
 
-use super::counter::{Counter, RxCounts};
+use super::counter::{InterfaceCounterReader, RxCounts};
 use super::cpu::CpuTime;
-use super::load::{Load, SendStats};
-use super::rate_search::{Search, SearchResult, Step};
+use super::load::{SendStats, UdpLoad};
+use super::rate_search::{RateSearch, SearchResult, SearchStepResult};
 
 /// Packets that arrive later than this after the last send count as lost, so that a large buffer does not
 /// look like a fast server.
@@ -18,7 +18,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Durations of the measurement phases.
 #[derive(Clone, Copy, Debug)]
-pub struct Times {
+pub struct PhaseDurations {
     pub step: Duration,
     /// Duration of the final run at the rate found, which measures the CPU time per packet.
     pub steady: Duration,
@@ -26,9 +26,9 @@ pub struct Times {
 
 /// A load in one direction, and the counter at its destination.
 #[derive(Debug)]
-pub struct LoadPath<'a> {
-    pub load: Load,
-    pub arrivals: &'a Counter,
+pub struct LoadWithRxCounter<'a> {
+    pub load: UdpLoad,
+    pub arrivals: &'a InterfaceCounterReader,
     /// Bytes by which a datagram's UDP payload grows in transit. Negative for decapsulation.
     pub growth: i64,
     /// The generator's cores.
@@ -46,9 +46,9 @@ pub struct UdpResult {
     pub machine_ns: f64,
 }
 
-impl LoadPath<'_> {
+impl LoadWithRxCounter<'_> {
     /// Sends the load at one rate. Returns the send totals and the loss.
-    pub fn step(&self, rate: f64, time: Duration) -> Result<(SendStats, Step)> {
+    pub fn step(&self, rate: f64, time: Duration) -> Result<(SendStats, SearchStepResult)> {
         let before = self.arrivals.read()?;
         let sent = self.load.run(self.places, rate, time)?;
         std::thread::sleep(GRACE);
@@ -59,7 +59,7 @@ impl LoadPath<'_> {
         let offered = sent.datagrams as f64 / sent.seconds;
         Ok((
             sent,
-            Step {
+            SearchStepResult {
                 offered,
                 loss: loss.max(0.0),
             },
@@ -82,12 +82,12 @@ impl LoadPath<'_> {
     }
 
     /// Searches for the highest rate with tolerable loss.
-    pub fn search(&self, times: Times) -> Result<SearchResult> {
+    pub fn search(&self, times: PhaseDurations) -> Result<SearchResult> {
         // The first step resolves neighbours and warms caches. The throughput under overload gives the search
         // its starting point.
         self.step(1000.0, times.step / 4)?;
         let (_, overload) = self.step(f64::INFINITY, times.step)?;
-        let mut search = Search::new(overload.offered * (1.0 - overload.loss) * 0.8);
+        let mut search = RateSearch::new(overload.offered * (1.0 - overload.loss) * 0.8);
         while let Some(rate) = search.poll_rate() {
             let (_, step) = self.step(rate, times.step)?;
             search.handle_step(step);
@@ -96,7 +96,7 @@ impl LoadPath<'_> {
     }
 
     /// Searches for the highest rate, then measures the CPU time per packet at that rate.
-    pub fn measure(&self, server: u32, times: Times) -> Result<UdpResult> {
+    pub fn measure(&self, server: u32, times: PhaseDurations) -> Result<UdpResult> {
         let found = self.search(times)?;
         let before = CpuTime::now(server)?;
         let (sent, _) = self.step(found.rate.max(1000.0), times.steady)?;

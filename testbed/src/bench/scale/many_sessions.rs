@@ -4,10 +4,10 @@
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::{CORE, Node};
-use holdfast_lab::daemon::Memory;
+use holdfast_lab::daemon::MemoryUsage;
 use holdfast_lab::load_generator::Command;
 
-use super::{Result, Run, STEP_TIMEOUT, ScaleResult, WEB_PORT, longest};
+use super::{Result, STEP_TIMEOUT, ScaleFixture, ScaleResult, WEB_PORT, longest};
 use crate::bench::BenchParams;
 use crate::bench::forwarding::cpu;
 
@@ -24,7 +24,7 @@ const USER: &str = "fixed777@isp.example";
 
 /// Memory and cumulative CPU time of all nodes together.
 #[derive(Clone, Copy, Default)]
-struct Usage {
+struct ResourceUsage {
     memory_bytes: u64,
     map_bytes: u64,
     cpu: Duration,
@@ -32,7 +32,7 @@ struct Usage {
 
 pub fn hold(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
     let tunnels = (sessions / SESSIONS_PER_TUNNEL).max(setting.tunnels);
-    let mut run = Run::start(setting, (sessions, tunnels), sessions, has_blocks)?;
+    let mut run = ScaleFixture::start(setting, (sessions, tunnels), sessions, has_blocks)?;
     run.fill(setting.concurrency)?;
     run.time_queries()?;
     run.kill(run.stage.leader()?, "leader killed")?;
@@ -41,7 +41,7 @@ pub fn hold(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<Sc
     run.finish()
 }
 
-impl Run {
+impl ScaleFixture {
     fn fill(&mut self, concurrency: u32) -> Result<()> {
         let (sessions, empty) = (self.result.sessions, self.usage()?);
         self.crowd.dial(sessions, Some(concurrency))?;
@@ -86,7 +86,7 @@ impl Run {
 
     /// Returns the nodes' CPU use in cores, and the sample with the median memory. The median hides the brief
     /// peak while the traffic counters are written.
-    fn idle_usage(&self) -> Result<(f64, Usage)> {
+    fn idle_usage(&self) -> Result<(f64, ResourceUsage)> {
         let (first, begun, mut samples) = (self.usage()?, Instant::now(), Vec::new());
         for _ in 0..IDLE_SAMPLES {
             std::thread::sleep(SETTLE_TIME / IDLE_SAMPLES);
@@ -122,10 +122,10 @@ impl Run {
         Ok(())
     }
 
-    fn usage(&self) -> Result<Usage> {
-        let mut usage = Usage::default();
+    fn usage(&self) -> Result<ResourceUsage> {
+        let mut usage = ResourceUsage::default();
         for pid in self.stage.bed.nodes.values().filter_map(Node::pid) {
-            usage.memory_bytes += Memory::of(pid)?.pss;
+            usage.memory_bytes += MemoryUsage::of(pid)?.pss;
             usage.map_bytes += map_bytes(pid)?;
             usage.cpu += cpu::process_cpu_time(pid)?;
         }

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_lab::load_generator::{Command, Report};
+use holdfast_lab::load_generator::{Command, SimulatorReport};
 
-use super::{Result, Run, STEP_TIMEOUT, ScaleResult, longest};
+use super::{Result, STEP_TIMEOUT, ScaleFixture, ScaleResult, longest};
 use crate::bench::BenchParams;
 
 const SESSIONS_PER_TUNNEL: u32 = 10;
@@ -25,7 +25,7 @@ struct ResponseTimes {
 }
 
 pub fn redial(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
-    let mut run = Run::start(
+    let mut run = ScaleFixture::start(
         setting,
         (sessions, sessions / SESSIONS_PER_TUNNEL),
         2 * sessions,
@@ -41,7 +41,7 @@ pub fn redial(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<
     run.finish()
 }
 
-impl Run {
+impl ScaleFixture {
     /// Dials all sessions. With `kills`, kills the leader when a fifth of them are up.
     fn dial_all(&mut self, name: &str, kills: bool) -> Result<()> {
         let (all, before, begun) = (
@@ -90,7 +90,7 @@ impl Run {
     }
 
     /// Dials until `open` sessions are up. Like a CPE, a subscriber redials after a failed call.
-    fn dial_until(&mut self, open: u64, waits: &mut ResponseTimes) -> Result<Report> {
+    fn dial_until(&mut self, open: u64, waits: &mut ResponseTimes) -> Result<SimulatorReport> {
         let begun = Instant::now();
         loop {
             self.crowd.dial(self.result.sessions, None)?;

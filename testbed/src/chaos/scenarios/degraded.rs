@@ -7,7 +7,7 @@ use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab, POOL};
 
-use super::super::new_lacs::NewLacs;
+use super::super::new_lacs::NewLacBatch;
 use super::network::{groups_by_node, member};
 use super::restart::move_groups;
 
@@ -98,7 +98,7 @@ pub fn lac_link_restart(stage: &mut ChaosFixture) -> Result<()> {
 }
 
 fn restarted_without_lacs(stage: &mut ChaosFixture, victim: u8, batch: u8) -> Result<()> {
-    let newcomers = NewLacs::dial(&stage.bed, batch)?;
+    let newcomers = NewLacBatch::dial(&stage.bed, batch)?;
     std::thread::sleep(LINK_DOWN_DELAY);
     stage.measure_event(|bed| bed.set_router_link(1, victim, false))?;
     stage.measure_event(|bed| {

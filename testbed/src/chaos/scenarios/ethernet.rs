@@ -19,15 +19,15 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_management::api::EthernetInfo;
 use nix::sys::signal::Signal;
 
-use self::traffic::{End, Traffic};
+use self::traffic::{PseudowireEndpoint, TrafficThread};
 use super::restart::move_groups;
 
 const PEER: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 201);
 
-type Step = fn(&mut ChaosLab, &Namespace, u8) -> Result<()>;
+type ScenarioStepFn = fn(&mut ChaosLab, &Namespace, u8) -> Result<()>;
 
 /// Each fault with its repair. [`ChaosFixture::restore`] does the rest.
-const FAULTS: [(&str, Step, Step); 5] = [
+const FAULTS: [(&str, ScenarioStepFn, ScenarioStepFn); 5] = [
     ("kill -9", |bed, _, node| bed.node(node)?.kill(), |_, _, _| Ok(())),
     (
         "SIGSTOP",
@@ -79,7 +79,7 @@ pub(super) fn with_pseudowires(
 
 fn with_traffic(
     stage: &mut ChaosFixture,
-    play: impl FnOnce(&mut ChaosFixture, &Namespace, &Traffic) -> Result<()>,
+    play: impl FnOnce(&mut ChaosFixture, &Namespace, &TrafficThread) -> Result<()>,
 ) -> Result<()> {
     let switch = build_switch(&stage.bed)?;
     let _far = start_remote_peer(&stage.bed, &switch)?;
@@ -96,14 +96,14 @@ fn with_traffic(
     let peer = stage.bed.lac.enter(|| UdpSocket::bind((PEER, 1702)))??;
     peer.connect((ANYCAST, 1701))?;
     peer.set_nonblocking(true)?;
-    let traffic = Traffic::start([
+    let traffic = TrafficThread::start([
         [
-            End::Port(Port::open(&switch, "host", Some(100))?),
-            End::static_peer(peer),
+            PseudowireEndpoint::Port(Port::open(&switch, "host", Some(100))?),
+            PseudowireEndpoint::static_peer(peer),
         ],
         [
-            End::Port(Port::open(&switch, "host", Some(101))?),
-            End::Port(Port::open(&switch, "far", Some(5))?),
+            PseudowireEndpoint::Port(Port::open(&switch, "host", Some(101))?),
+            PseudowireEndpoint::Port(Port::open(&switch, "far", Some(5))?),
         ],
     ]);
     let played = play(stage, &switch, &traffic);
@@ -128,7 +128,7 @@ fn with_traffic(
     })?)
 }
 
-fn inject_faults(stage: &mut ChaosFixture, switch: &Namespace, traffic: &Traffic) -> Result<()> {
+fn inject_faults(stage: &mut ChaosFixture, switch: &Namespace, traffic: &TrafficThread) -> Result<()> {
     traffic.silence_far_hosts()?;
     let before = sessions(&stage.bed)?;
     for (turn, (name, inflict, repair)) in FAULTS.into_iter().enumerate() {

@@ -20,7 +20,7 @@ const MAX_KILL_DELAY: Duration = Duration::from_secs(3);
 
 /// A failure of a node's links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Failure {
+enum LinkFailure {
     /// The link to this router is down.
     Link(u8),
     /// This traffic from the router to the node is dropped.
@@ -35,48 +35,48 @@ enum Failure {
     WithoutUdp,
 }
 
-const ALL: &[Failure] = &[
-    Failure::Link(1),
-    Failure::Link(2),
-    Failure::Deaf(1, BlockedTraffic::Everything),
-    Failure::Deaf(2, BlockedTraffic::Everything),
-    Failure::Mute(1, BlockedTraffic::Everything),
-    Failure::Mute(2, BlockedTraffic::Everything),
-    Failure::Deaf(1, BlockedTraffic::Bfd),
-    Failure::Mute(2, BlockedTraffic::Bfd),
-    Failure::Mute(1, BlockedTraffic::Bgp),
-    Failure::Deaf(2, BlockedTraffic::Bgp),
-    Failure::DeafToMembers,
-    Failure::MuteToMembers,
-    Failure::WithoutUdp,
+const ALL: &[LinkFailure] = &[
+    LinkFailure::Link(1),
+    LinkFailure::Link(2),
+    LinkFailure::Deaf(1, BlockedTraffic::Everything),
+    LinkFailure::Deaf(2, BlockedTraffic::Everything),
+    LinkFailure::Mute(1, BlockedTraffic::Everything),
+    LinkFailure::Mute(2, BlockedTraffic::Everything),
+    LinkFailure::Deaf(1, BlockedTraffic::Bfd),
+    LinkFailure::Mute(2, BlockedTraffic::Bfd),
+    LinkFailure::Mute(1, BlockedTraffic::Bgp),
+    LinkFailure::Deaf(2, BlockedTraffic::Bgp),
+    LinkFailure::DeafToMembers,
+    LinkFailure::MuteToMembers,
+    LinkFailure::WithoutUdp,
 ];
 
 /// A process that is killed, and restarted once the links are repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Killed {
+enum KilledProcess {
     Server(u8),
     Bird(u8),
 }
 
 /// One link failure, with an optional killed process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Round {
+struct LinkFailureRound {
     node: u8,
-    failure: Failure,
-    killed: Option<Killed>,
+    failure: LinkFailure,
+    killed: Option<KilledProcess>,
 }
 
 pub fn random_failures(stage: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     for _ in 0..stage.rounds {
-        let round = Round::choose(&mut stage.rng, &nodes);
+        let round = LinkFailureRound::choose(&mut stage.rng, &nodes);
         run_round(stage, round)?;
     }
     Ok(())
 }
 
-fn run_round(stage: &mut ChaosFixture, round: Round) -> Result<()> {
-    let Round {
+fn run_round(stage: &mut ChaosFixture, round: LinkFailureRound) -> Result<()> {
+    let LinkFailureRound {
         node,
         failure,
         killed,
@@ -87,8 +87,8 @@ fn run_round(stage: &mut ChaosFixture, round: Round) -> Result<()> {
         std::thread::sleep(wait);
         match killed {
             None => Ok(()),
-            Some(Killed::Server(node)) => bed.node(node)?.kill(),
-            Some(Killed::Bird(node)) => {
+            Some(KilledProcess::Server(node)) => bed.node(node)?.kill(),
+            Some(KilledProcess::Bird(node)) => {
                 bed.node(node)?.kill_speaker();
                 Ok(())
             }
@@ -98,15 +98,15 @@ fn run_round(stage: &mut ChaosFixture, round: Round) -> Result<()> {
         bed.heal()?;
         match killed {
             None => Ok(()),
-            Some(Killed::Server(node)) => bed.node(node)?.start(),
-            Some(Killed::Bird(node)) => bed.node(node)?.start_speaker(),
+            Some(KilledProcess::Server(node)) => bed.node(node)?.start(),
+            Some(KilledProcess::Bird(node)) => bed.node(node)?.start_speaker(),
         }
     })?;
     // The node must own groups again, or its next failure would test nothing.
     undrain_when_reachable(stage, node)
 }
 
-impl Round {
+impl LinkFailureRound {
     fn choose(rng: &mut StdRng, nodes: &[u8]) -> Self {
         let one_of = |rng: &mut StdRng, nodes: &[u8]| *nodes.choose(rng).expect("a cluster has nodes");
         let node = one_of(rng, nodes);
@@ -115,8 +115,8 @@ impl Round {
         let may_lose_two = nodes.len() - 2 > nodes.len() / 2;
         let second = if may_lose_two { one_of(rng, nodes) } else { node };
         let killed = match rng.random_range(0..4) {
-            0 => Some(Killed::Server(second)),
-            1 => Some(Killed::Bird(second)),
+            0 => Some(KilledProcess::Server(second)),
+            1 => Some(KilledProcess::Bird(second)),
             _ => None,
         };
         Self {
@@ -127,7 +127,7 @@ impl Round {
     }
 }
 
-impl Failure {
+impl LinkFailure {
     fn begin(self, bed: &mut ChaosLab, node: u8) -> Result<()> {
         match self {
             Self::Link(router) => bed.set_router_link(router, node, false)?,
@@ -145,25 +145,25 @@ impl Failure {
     }
 }
 
-impl fmt::Display for Round {
+impl fmt::Display for LinkFailureRound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let node = self.node;
         match self.failure {
-            Failure::Link(router) => write!(f, "node {node} loses its link to router {router}"),
-            Failure::Deaf(router, dropped) => {
+            LinkFailure::Link(router) => write!(f, "node {node} loses its link to router {router}"),
+            LinkFailure::Deaf(router, dropped) => {
                 write!(f, "node {node} receives {dropped} from router {router}")
             }
-            Failure::Mute(router, dropped) => {
+            LinkFailure::Mute(router, dropped) => {
                 write!(f, "router {router} receives {dropped} from node {node}")
             }
-            Failure::DeafToMembers => write!(f, "node {node} receives nothing from the other nodes"),
-            Failure::MuteToMembers => write!(f, "the other nodes receive nothing from node {node}"),
-            Failure::WithoutUdp => write!(f, "no UDP between node {node} and the others"),
+            LinkFailure::DeafToMembers => write!(f, "node {node} receives nothing from the other nodes"),
+            LinkFailure::MuteToMembers => write!(f, "the other nodes receive nothing from node {node}"),
+            LinkFailure::WithoutUdp => write!(f, "no UDP between node {node} and the others"),
         }?;
         match self.killed {
             None => Ok(()),
-            Some(Killed::Server(node)) => write!(f, ", and node {node} is killed"),
-            Some(Killed::Bird(node)) => write!(f, ", and BIRD of node {node} is killed"),
+            Some(KilledProcess::Server(node)) => write!(f, ", and node {node} is killed"),
+            Some(KilledProcess::Bird(node)) => write!(f, ", and BIRD of node {node} is killed"),
         }
     }
 }
@@ -179,9 +179,9 @@ mod tests {
         let mut rng = StdRng::seed_from_u64(1);
         for nodes in [vec![1, 2, 3], vec![1, 2, 3, 4, 5]] {
             for _ in 0..1000 {
-                let round = Round::choose(&mut rng, &nodes);
+                let round = LinkFailureRound::choose(&mut rng, &nodes);
                 let hit = match round.killed {
-                    Some(Killed::Server(node) | Killed::Bird(node)) if node != round.node => 2,
+                    Some(KilledProcess::Server(node) | KilledProcess::Bird(node)) if node != round.node => 2,
                     _ => 1,
                 };
                 assert!(nodes.len() - hit > nodes.len() / 2, "{round}");

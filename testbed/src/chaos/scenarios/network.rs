@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
-use holdfast_lab::cluster::node::Member;
+use holdfast_lab::cluster::node::MemberStatus;
 use holdfast_lab::cluster::process_faults::ProcessFault;
 use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::load_generator::Impairment;
@@ -189,7 +189,7 @@ pub(super) fn groups_by_node(bed: &ChaosLab) -> Result<BTreeMap<u8, u32>> {
 }
 
 /// Returns a node's entry in the cluster status.
-pub(super) fn member(bed: &ChaosLab, id: u8) -> Result<Member> {
+pub(super) fn member(bed: &ChaosLab, id: u8) -> Result<MemberStatus> {
     let found = bed
         .cluster_view()?
         .nodes

@@ -11,7 +11,7 @@ use holdfast_lab::cluster::mesh;
 use holdfast_lab::cluster::topology::ChaosLab;
 use rand::RngExt;
 
-use super::super::intruder::Intruder;
+use super::super::intruder::UnauthorizedTlsClient;
 
 /// A node ID that no member has.
 const FOREIGN_NODE_ID: u8 = 99;
@@ -27,7 +27,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub fn connect_non_members(stage: &mut ChaosFixture) -> Result<()> {
     let victim = stage.owner()?;
     let seed: u64 = stage.rng.random();
-    let mut intruders = vec![Intruder::without_certificate()?];
+    let mut intruders = vec![UnauthorizedTlsClient::without_certificate()?];
     for number in [FOREIGN_NODE_ID, victim] {
         let mut folder = None;
         stage.measure_event(|bed| {
@@ -37,7 +37,7 @@ pub fn connect_non_members(stage: &mut ChaosFixture) -> Result<()> {
         std::thread::sleep(FOREIGN_NODE_RUNTIME);
         stage.bed.stop_foreign_node();
         if let Some(folder) = folder {
-            intruders.push(Intruder::with_foreign_certificate(&folder, number)?);
+            intruders.push(UnauthorizedTlsClient::with_foreign_certificate(&folder, number)?);
         }
     }
     let members: Vec<SocketAddr> = stage.bed.nodes.keys().map(|id| cluster_address(*id)).collect();

@@ -139,7 +139,7 @@ fn table_differences(stage: &ChaosFixture, living: &OnlineUsers) -> Result<Vec<S
 }
 
 /// Returns the accounting records of the scenario's subscribers.
-fn subscriber_records(stage: &ChaosFixture) -> Result<Vec<record_checks::Record>> {
+fn subscriber_records(stage: &ChaosFixture) -> Result<Vec<record_checks::AccountingRecord>> {
     let mut records = stage.bed.radius()?.accounting();
     records.retain(|record| record.get("User-Name").is_some_and(|user| user.starts_with('r')));
     Ok(records)

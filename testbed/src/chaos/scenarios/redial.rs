@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use holdfast_host::command::current_executable;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
-use holdfast_lab::load_generator::{Command, Plan, Report, Simulator, UNANSWERED};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator, SimulatorReport, UNANSWERED};
 
 use super::sick::recover;
 
@@ -53,7 +53,7 @@ fn wave(stage: &mut ChaosFixture, number: usize, tunnels: u32) -> Result<u64> {
         fast_interval_us: 0,
     })?;
     stage.bed.lac.ip("route replace local 10.10.4.0/22 dev lo")?;
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         lacs: LACS,
         source: FIRST_LAC.into(),
         tunnels,
@@ -109,8 +109,8 @@ fn watch_until(
     stage: &mut ChaosFixture,
     what: &str,
     limit: Duration,
-    mut poll: impl FnMut() -> Result<(bool, Report)>,
-) -> Result<Report> {
+    mut poll: impl FnMut() -> Result<(bool, SimulatorReport)>,
+) -> Result<SimulatorReport> {
     let (deadline, mut longest) = (Instant::now() + limit, 0.0);
     loop {
         stage.simulator.request(&Command::Mark)?;

@@ -10,7 +10,7 @@ use holdfast_lab::cluster::node::Node;
 use holdfast_lab::cluster::process_faults::ProcessFault;
 use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab, POOL};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::load_generator::{Command, HangUp};
+use holdfast_lab::load_generator::{Command, HangUpMethod};
 
 use super::radius;
 
@@ -233,7 +233,7 @@ fn hang_up(stage: &mut ChaosFixture, from: u32) -> Result<()> {
     stage.simulator.request(&Command::HangUp {
         from,
         sessions: None,
-        by: HangUp::Disconnect,
+        by: HangUpMethod::Disconnect,
     })?;
     Ok(())
 }

@@ -17,7 +17,7 @@ use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::Command;
 
-use self::session_kinds::Callers;
+use self::session_kinds::LacsAndNextLns;
 use super::upgrade::{expect_downgrade_refused, finalize, replace_binary, wait_table_version};
 use super::{ethernet, radius};
 
@@ -32,7 +32,7 @@ pub fn upgrade_and_roll_back(stage: &mut ChaosFixture) -> Result<()> {
         repeat_ms: HELLO_INTERVAL_MS,
     })?;
     wait_table_version(&stage.bed, |version| version == ROLLBACK_VERSION)?;
-    let mut callers = Callers::start(&stage.bed)?;
+    let mut callers = LacsAndNextLns::start(&stage.bed)?;
     callers.place_and_check(&stage.bed)?;
     replace_all(stage, &new)?;
     ethernet::with_pseudowires(stage, |stage, check_pseudowires| {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use holdfast_cluster::Timers;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
-use holdfast_lab::cluster::node::ClusterView;
+use holdfast_lab::cluster::node::ParsedClusterStatus;
 use holdfast_lab::cluster::process_faults::ProcessFault;
 use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab, POOL};
 use nix::sys::signal::{Signal, kill};
@@ -163,7 +163,7 @@ pub fn without_watch_process(stage: &mut ChaosFixture) -> Result<()> {
     let first = *stage.bed.nodes.keys().next().expect("a cluster has nodes");
     for runs in [false, true] {
         stage.measure_event(|bed| bed.node(first)?.set_watch(runs))?;
-        let is_right = |view: &ClusterView| warns(view, "no watch process") != runs;
+        let is_right = |view: &ParsedClusterStatus| warns(view, "no watch process") != runs;
         wait_for(stage, "the warning about the watch process to change", is_right)?;
     }
     Ok(())
@@ -276,25 +276,25 @@ pub(super) fn recover(stage: &mut ChaosFixture) -> Result<()> {
     })
 }
 
-fn owns(view: &ClusterView, node: u8) -> bool {
+fn owns(view: &ParsedClusterStatus, node: u8) -> bool {
     view.nodes
         .iter()
         .any(|member| member.id == node && member.groups > 0)
 }
 
-fn is_healthy(view: &ClusterView) -> bool {
+fn is_healthy(view: &ParsedClusterStatus) -> bool {
     view.nodes.iter().all(|member| member.health == "well")
 }
 
-fn has_timeout(view: &ClusterView, timeout: Duration) -> bool {
+fn has_timeout(view: &ParsedClusterStatus, timeout: Duration) -> bool {
     Duration::from_millis(view.failure_timeout_ms) == timeout
 }
 
-fn warns(view: &ClusterView, text: &str) -> bool {
+fn warns(view: &ParsedClusterStatus, text: &str) -> bool {
     view.warnings.iter().any(|warning| warning.contains(text))
 }
 
-fn wait_for(stage: &ChaosFixture, what: &str, is_so: impl Fn(&ClusterView) -> bool) -> Result<()> {
+fn wait_for(stage: &ChaosFixture, what: &str, is_so: impl Fn(&ParsedClusterStatus) -> bool) -> Result<()> {
     let deadline = Instant::now() + REACTION_TIMEOUT;
     loop {
         let view = stage.bed.cluster_view();

@@ -10,14 +10,14 @@ use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::process_faults::ProcessFault;
-use holdfast_lab::cluster::radius_relay::Ports;
+use holdfast_lab::cluster::radius_relay::BlockedPorts;
 use holdfast_lab::cluster::topology::{CORE, ChaosLab, LAST_NODE};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::load_generator::{Command, Event, HangUp, Impairment, SessionState};
+use holdfast_lab::load_generator::{Command, Event, HangUpMethod, Impairment, SessionState};
 use nix::sys::signal::Signal;
 use rand::RngExt;
 
-use self::schedule::{Fault, Step};
+use self::schedule::{Fault, ScheduledFault};
 
 pub const NAME: &str = "soak";
 
@@ -65,7 +65,7 @@ pub fn run(stage: &mut ChaosFixture) -> Result<()> {
     Ok(())
 }
 
-fn episode(stage: &mut ChaosFixture, steps: &[Step]) -> Result<()> {
+fn episode(stage: &mut ChaosFixture, steps: &[ScheduledFault]) -> Result<()> {
     let (members, mut lost) = (Vec::from_iter(stage.bed.nodes.keys().copied()), None);
     for step in steps {
         let node = members[step.member];
@@ -108,7 +108,7 @@ fn inject(bed: &mut ChaosLab, fault: Fault, node: u8) -> Result<()> {
         Fault::FullDisk => bed.node(node)?.inject_fault(ProcessFault::FullDisk)?,
         Fault::SlowDisk => bed.node(node)?.inject_fault(ProcessFault::SlowDisk)?,
         Fault::LacLinkDown => bed.set_router_link(1, node, false)?,
-        Fault::NoRadiusForNode => bed.relay()?.drop_replies(node, Ports::Both),
+        Fault::NoRadiusForNode => bed.relay()?.drop_replies(node, BlockedPorts::Both),
         Fault::NoRadius => set_radius_down(bed, true)?,
         Fault::LossyMesh => bed.mesh.impair_connected(Impairment {
             loss: MESH_LOSS_PERCENT,
@@ -179,7 +179,7 @@ fn hang_up(stage: &mut ChaosFixture, subscriber: u32) -> Result<()> {
     stage.simulator.request(&Command::HangUp {
         from: subscriber,
         sessions: Some(1),
-        by: HangUp::Disconnect,
+        by: HangUpMethod::Disconnect,
     })?;
     Ok(())
 }

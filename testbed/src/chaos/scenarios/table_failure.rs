@@ -11,7 +11,7 @@ use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::node::Node;
 use holdfast_lab::cluster::process_faults::ProcessFault;
 use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab, FIRST_LAC, LACS};
-use holdfast_lab::load_generator::{Command, Plan, Simulator};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 
 use super::sick::{expect_announced, recover};
 
@@ -31,7 +31,7 @@ pub fn panic(stage: &mut ChaosFixture) -> Result<()> {
         stop_in_turn(node)?;
         stage.restore()?;
     }
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         lacs: 1,
         source: Ipv4Addr::from(u32::from(FIRST_LAC) + u32::from(LACS)).into(),
         tunnels: 1,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::fixture::{ChaosFixture, SPARE_SUBSCRIBERS};
-use holdfast_lab::load_generator::{Command, HangUp, Milestone};
+use holdfast_lab::load_generator::{Command, HangUpMethod, ProtocolMilestone};
 use rand::RngExt;
 
 /// Kills per kind of trigger.
@@ -20,11 +20,11 @@ const MAX_RESTART_DELAY: Duration = Duration::from_secs(1);
 pub fn acknowledged(stage: &mut ChaosFixture) -> Result<()> {
     for _ in 0..ROUNDS {
         for moment in [
-            Milestone::HelloAcknowledged,
-            Milestone::CallTaken,
-            Milestone::CallConnected,
-            Milestone::CallCleared,
-            Milestone::Opened,
+            ProtocolMilestone::HelloAcknowledged,
+            ProtocolMilestone::CallTaken,
+            ProtocolMilestone::CallConnected,
+            ProtocolMilestone::CallCleared,
+            ProtocolMilestone::Opened,
         ] {
             kill_at(stage, moment)?;
         }
@@ -32,11 +32,11 @@ pub fn acknowledged(stage: &mut ChaosFixture) -> Result<()> {
     Ok(())
 }
 
-fn kill_at(stage: &mut ChaosFixture, moment: Milestone) -> Result<()> {
+fn kill_at(stage: &mut ChaosFixture, moment: ProtocolMilestone) -> Result<()> {
     let victim = stage.owner()?;
     let count = stage.rng.random_range(1..=u64::from(CALLS_PER_ROUND / 5));
     let permanent = stage.setting.sessions;
-    if moment == Milestone::CallCleared {
+    if moment == ProtocolMilestone::CallCleared {
         stage.simulator.dial(CALLS_PER_ROUND, None)?;
         stage
             .simulator
@@ -49,12 +49,12 @@ fn kill_at(stage: &mut ChaosFixture, moment: Milestone) -> Result<()> {
         victim,
         |simulator| match moment {
             // The simulator sends HELLOs continuously.
-            Milestone::HelloAcknowledged => Ok(()),
-            Milestone::CallCleared => {
+            ProtocolMilestone::HelloAcknowledged => Ok(()),
+            ProtocolMilestone::CallCleared => {
                 simulator.request(&Command::HangUp {
                     from: permanent,
                     sessions: None,
-                    by: HangUp::Disconnect,
+                    by: HangUpMethod::Disconnect,
                 })?;
                 Ok(())
             }
@@ -71,9 +71,11 @@ pub fn burst(stage: &mut ChaosFixture) -> Result<()> {
         let victim = stage.owner()?;
         let count = stage.rng.random_range(1..=u64::from(SPARE_SUBSCRIBERS / 5));
         let delay = Duration::from_micros(stage.rng.random_range(0..30_000));
-        stage.measure_kill_at((Milestone::ControlSent, count, delay), victim, |simulator| {
-            Ok(simulator.dial_paced(SPARE_SUBSCRIBERS, f64::from(SPARE_SUBSCRIBERS) / 0.1)?)
-        })?;
+        stage.measure_kill_at(
+            (ProtocolMilestone::ControlSent, count, delay),
+            victim,
+            |simulator| Ok(simulator.dial_paced(SPARE_SUBSCRIBERS, f64::from(SPARE_SUBSCRIBERS) / 0.1)?),
+        )?;
         stage.sleep(MAX_RESTART_DELAY);
         stage.restore()?;
     }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
-use holdfast_lab::cluster::node::ClusterView;
+use holdfast_lab::cluster::node::ParsedClusterStatus;
 use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::error::expect_that;
 
@@ -99,7 +99,7 @@ pub(super) fn expect_downgrade_refused(stage: &mut ChaosFixture, id: u8, needed:
 }
 
 /// Checks that the table has the old version and that no row has the new field.
-fn expect_old_version(stage: &mut ChaosFixture, version: u32, seen: &[(u8, ClusterView)]) {
+fn expect_old_version(stage: &mut ChaosFixture, version: u32, seen: &[(u8, ParsedClusterStatus)]) {
     for (id, view) in seen {
         if view.table_version != version {
             stage.violation(format!("node {id}: the table has version {}", view.table_version));
@@ -151,11 +151,11 @@ fn wait<T>(
     bed: &ChaosLab,
     limit: Duration,
     what: &str,
-    look: impl Fn(&[ClusterView]) -> Option<T>,
+    look: impl Fn(&[ParsedClusterStatus]) -> Option<T>,
 ) -> Result<T> {
     let deadline = Instant::now() + limit;
     loop {
-        let views: Vec<ClusterView> = views(bed)?.into_iter().map(|(_, view)| view).collect();
+        let views: Vec<ParsedClusterStatus> = views(bed)?.into_iter().map(|(_, view)| view).collect();
         if let Some(found) = look(&views) {
             return Ok(found);
         }
@@ -170,7 +170,7 @@ fn wait<T>(
 }
 
 /// Returns each node's cluster status.
-fn views(bed: &ChaosLab) -> Result<Vec<(u8, ClusterView)>> {
+fn views(bed: &ChaosLab) -> Result<Vec<(u8, ParsedClusterStatus)>> {
     let nodes = bed.nodes.values();
     nodes.map(|node| Ok((node.id, node.cluster_view()?))).collect()
 }

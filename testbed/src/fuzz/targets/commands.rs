@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use holdfast_cluster::log::MemoryLog;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
-use holdfast_runtime::table::ReplyTo;
-use holdfast_runtime::table::engine::{Step, TableEngine};
+use holdfast_runtime::table::ProposalReplyTarget;
+use holdfast_runtime::table::engine::{EngineStepResult, TableEngine};
 
 use self::node::Node;
-use self::script::Script;
+use self::script::CommandSequenceBuilder;
 use super::table::snapshot_round_trip;
 
 const ME: NodeId = NodeId::new(1);
@@ -25,7 +25,7 @@ const ME: NodeId = NodeId::new(1);
 const SAME_ENTRY: u8 = 0x80;
 const SNAPSHOT: u8 = 0x40;
 
-/// Each four bytes are one step; see [`Script::step`].
+/// Each four bytes are one step; see [`CommandSequenceBuilder::step`].
 pub fn run(input: &[u8]) {
     apply_script(input);
 }
@@ -36,7 +36,7 @@ fn apply_script(input: &[u8]) -> Table {
     let (applying, forwarding) = Node::start(replica.table());
     let (lagging, mut installer) = Node::start(replica.table());
     let mut engine = applying.engine(replica, forwarding);
-    let mut script = Script::new();
+    let mut script = CommandSequenceBuilder::new();
     for &[operation, target, a, b] in input.as_chunks().0 {
         script.step(operation & !(SAME_ENTRY | SNAPSHOT), target, [a, b]);
         if operation & SAME_ENTRY == 0 {
@@ -64,14 +64,17 @@ fn apply_script(input: &[u8]) -> Table {
     table
 }
 
-fn commit(engine: &mut TableEngine, script: &mut Script) {
+fn commit(engine: &mut TableEngine, script: &mut CommandSequenceBuilder) {
     for command in script.take_commands() {
-        engine.propose(ReplyTo::Nobody, command);
+        engine.propose(ProposalReplyTarget::Nobody, command);
     }
     while !engine.is_idle() {
         let now = now(engine.replica().table());
         engine.replica_mut().exchange().expect("the log is in memory");
-        while !matches!(engine.step(now).expect("the entry decodes"), Step::Idle) {}
+        while !matches!(
+            engine.step(now).expect("the entry decodes"),
+            EngineStepResult::Idle
+        ) {}
         engine.attach_circuits(now, None);
         engine.update_routes();
         engine.publish();
@@ -86,7 +89,7 @@ fn now(table: &Table) -> Duration {
 mod tests {
     /// A script whose commands are all refused would find nothing.
     #[test]
-    fn a_script_opens_sessions() {
+    fn sample_fuzz_input_creates_sessions_in_the_table() {
         let table = super::apply_script(&[0, 0, 0, 0, 1, 0, 1, 0, 2, 0, 0x20, 1, 2, 1, 0x21, 2]);
         assert_eq!((table.session_count(), table.outbox_len()), (2, 2));
     }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_dataplane::ethernet::frame::{ReceivedFrame, Tag};
-use holdfast_dataplane::ethernet::{Attachment, Circuit, CircuitEntry, MacTable, Vlan};
+use holdfast_dataplane::ethernet::{
+    EthernetPseudowire, EthernetPseudowireEntry, MacTable, TrunkAttachment, Vlan,
+};
 use holdfast_dataplane::offload::vnet::VnetHeader;
 
 const VLAN: u16 = 117;
@@ -15,8 +17,8 @@ pub fn run(input: &[u8]) {
     };
     let mut out = [0; 300];
     for carries_tag in [false, true] {
-        let mut circuit = Circuit::new(CircuitEntry {
-            attachment: Attachment {
+        let mut circuit = EthernetPseudowire::new(EthernetPseudowireEntry {
+            attachment: TrunkAttachment {
                 trunk: "trunk".into(),
                 vlan: Vlan::new(VLAN),
             },

@@ -10,15 +10,15 @@ use holdfast_dataplane::filter::{DenyReply, Direction, Filter, FilterSet, MAX_AN
 use holdfast_dataplane::fragment::Fragments;
 use holdfast_dataplane::icmp::{self, MAX_ERROR};
 use holdfast_dataplane::ip::IpHeaderView;
-use holdfast_dataplane::mppe::{Checkpoint, KeyChain};
+use holdfast_dataplane::mppe::{KeyChain, KeyCheckpoint};
 use holdfast_dataplane::offload::split::finish_checksum;
-use holdfast_dataplane::offload::{Coalescer, Split, VnetHeader};
+use holdfast_dataplane::offload::{Coalescer, GsoSplitLayout, VnetHeader};
 use holdfast_dataplane::rate::Limits;
 use holdfast_dataplane::sequence::SendSequence;
-use holdfast_dataplane::uplink::{ShardPolicy, UplinkAction, classify, classify_forwarded};
+use holdfast_dataplane::uplink::{ShardSettings, UplinkAction, classify, classify_forwarded};
 use holdfast_dataplane::{
-    Encapsulation, ForwardingTable, MagicNumbers, Protected, Pseudowire, SessionEntry, SessionShared,
-    TableUpdate, TunnelEntry, ecn, ipv6_gateway,
+    Encapsulation, ForwardingTable, MagicNumbers, ProtectedAddresses, Pseudowire, SessionEntry,
+    SharedSessionState, TableUpdate, TunnelEntry, ecn, ipv6_gateway,
 };
 use holdfast_protocol::v3::{Cookie, Format, Transport};
 use holdfast_protocol::{SessionId, TunnelId};
@@ -41,7 +41,7 @@ pub fn run(datagram: &[u8]) {
 /// Runs the input through both directions of a tunnel. `v3` is the transport if the tunnel uses L2TPv3.
 fn fuzz_tunnel(v3: Option<Transport>, datagram: &[u8]) {
     let mut table = table(v3);
-    let policy = ShardPolicy {
+    let policy = ShardSettings {
         shard: 0,
         shards: 1,
         own_address: Ipv4Addr::new(100, 64, 0, 1),
@@ -49,7 +49,7 @@ fn fuzz_tunnel(v3: Option<Transport>, datagram: &[u8]) {
     };
     for has_tun in [true, false] {
         let mut octets = datagram.to_vec();
-        let policy = ShardPolicy { has_tun, ..policy };
+        let policy = ShardSettings { has_tun, ..policy };
         match classify(&mut table, &policy, peer(v3), &mut octets, 1) {
             UplinkAction::Packet { packet, .. } => {
                 let _ = ecn::propagate(&mut octets[packet], 3);
@@ -88,7 +88,7 @@ fn peer(v3: Option<Transport>) -> SocketAddr {
 }
 
 /// Treats the input as an MPPE frame from inter-node forwarding: first unchanged, then correctly encrypted.
-fn fuzz_mppe(table: &mut ForwardingTable, policy: &ShardPolicy, content: &[u8]) {
+fn fuzz_mppe(table: &mut ForwardingTable, policy: &ShardSettings, content: &[u8]) {
     let mut encrypted = [&[0, 0xfd, 0, 0], content].concat();
     KeyChain::new(&MPPE_KEY).encrypt(&mut encrypted[2..]);
     for mut frame in [content.to_vec(), encrypted] {
@@ -147,7 +147,8 @@ fn fuzz_coalescing(input: &[u8]) {
         added -= large.packets;
         let whole: Vec<u8> = large.pieces().flat_map(|place| octets[place].to_vec()).collect();
         if large.single().is_none() {
-            let split = Split::new(&large.header, &whole).expect("a coalesced packet can be segmented");
+            let split =
+                GsoSplitLayout::new(&large.header, &whole).expect("a coalesced packet can be segmented");
             assert_eq!(split.packets(), large.packets);
         }
     }
@@ -163,7 +164,7 @@ fn fuzz_segmentation(input: &[u8]) {
         return;
     };
     let _ = finish_checksum(&header, &mut packet.to_vec());
-    let Ok(split) = Split::new(&header, packet) else {
+    let Ok(split) = GsoSplitLayout::new(&header, packet) else {
         return;
     };
     let mut out = vec![0; split.headers()];
@@ -177,7 +178,7 @@ fn fuzz_segmentation(input: &[u8]) {
     assert!(done <= packet.len());
 }
 
-fn fuzz_downstream(table: &ForwardingTable, policy: &ShardPolicy, packet: &[u8]) {
+fn fuzz_downstream(table: &ForwardingTable, policy: &ShardSettings, packet: &[u8]) {
     let Ok((index, view)) = downlink::route(table, packet) else {
         return;
     };
@@ -199,7 +200,13 @@ fn fuzz_downstream(table: &ForwardingTable, policy: &ShardPolicy, packet: &[u8])
             }
         }
         DownlinkAction::TooBig { view, mtu } => {
-            icmp::error(packet, &view, icmp::Error::TooBig(mtu), None, &mut [0; MAX_ERROR]);
+            icmp::error(
+                packet,
+                &view,
+                icmp::IcmpErrorKind::TooBig(mtu),
+                None,
+                &mut [0; MAX_ERROR],
+            );
         }
         DownlinkAction::Drop(_) => {}
     }
@@ -239,7 +246,7 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
     };
     // Protect half of the IPv4 and IPv6 address space, so that many packets reach the check for exceptions.
     let ours = ["128.0.0.0/1", "8000::/1"].map(|net| net.parse().expect("a prefix"));
-    table.apply(TableUpdate::Protected(Arc::new(Protected::new(
+    table.apply(TableUpdate::Protected(Arc::new(ProtectedAddresses::new(
         ours,
         [],
         Vec::new(),
@@ -264,11 +271,11 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
             mss_clamp: true,
             is_probed: true,
             sequencing,
-            mppe: (session == ENCRYPTED).then(|| Box::new(Checkpoint::new(&MPPE_KEY, &MPPE_KEY))),
+            mppe: (session == ENCRYPTED).then(|| Box::new(KeyCheckpoint::new(&MPPE_KEY, &MPPE_KEY))),
             filters: 0,
             limits: Limits::new((64_000, 0), (0, 0)),
             magics: MagicNumbers { local: 7, peer: 9 },
-            shared: Arc::new(SessionShared::new(1, SendSequence::new(0, 4096))),
+            shared: Arc::new(SharedSessionState::new(1, SendSequence::new(0, 4096))),
         }));
     }
     let session = |number| (id(0x2002), SessionId::new(number).expect("not zero"));

@@ -10,7 +10,7 @@ use holdfast_protocol::{Connection, TunnelId};
 use super::Lac;
 
 /// When each unacknowledged message was first sent, and with which Nr; by Ns.
-pub(super) type FirstCopies = BTreeMap<u16, (Duration, u16)>;
+pub(super) type FirstTransmissions = BTreeMap<u16, (Duration, u16)>;
 
 impl Lac {
     /// The LNS's ID of the present tunnel.

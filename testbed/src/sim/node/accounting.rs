@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use holdfast_aaa::accounting::sender::Command;
-use holdfast_aaa::accounting::{Request, RequestKey, Sender, StopFinalizer};
+use holdfast_aaa::accounting::{FinalCounterTracker, Request, RequestKey, Sender};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::{Acknowledge, FinalTraffic, Finalize};
 use holdfast_cluster::limits::TRAFFIC_FINAL_FROM;
@@ -13,7 +13,7 @@ use holdfast_cluster::table::Ownership;
 use holdfast_runtime::traffic::reports;
 
 use super::process::Process;
-use crate::sim::facts::Fact;
+use crate::sim::facts::ObservedEvent;
 use crate::sim::rng::SimRng;
 
 /// Ticks between two accounting rounds.
@@ -40,7 +40,7 @@ struct InFlightRequest {
 #[derive(Debug)]
 pub(super) struct AccountingState {
     sender: Sender,
-    closing: StopFinalizer,
+    closing: FinalCounterTracker,
     cursor: u64,
     groups: Vec<Ownership>,
     flights: Vec<InFlightRequest>,
@@ -58,7 +58,7 @@ impl AccountingState {
     pub(super) fn new(dice: SimRng, well_from: Duration) -> Self {
         Self {
             sender: Sender::default(),
-            closing: StopFinalizer::default(),
+            closing: FinalCounterTracker::default(),
             cursor: 0,
             groups: Vec::new(),
             flights: Vec::new(),
@@ -230,7 +230,7 @@ impl Process {
             if let Request::Owed(owed, traffic) = flight.request
                 && is_received
             {
-                self.fact(Fact::Accounted {
+                self.fact(ObservedEvent::Accounted {
                     sequence: owed.sequence,
                     kind: owed.kind,
                     id: owed.session.acct_session_id.clone(),

@@ -11,22 +11,22 @@ use holdfast_control::engine::session_commands;
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::v3::Transport;
-use holdfast_runtime::members::remote_session_commands::{EchoAnswered, RemoteCommand};
+use holdfast_runtime::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
 use holdfast_runtime::members::{ClusterView, relay_codec};
-use holdfast_runtime::peers::{Frame, Relay, StreamPauses};
-use holdfast_runtime::table::ReplyTo;
+use holdfast_runtime::peers::{Frame, RelayedControlMessage, StreamPauseTracker};
+use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_runtime::table::thread::failure_detector::{LocalStatus, rules};
-use holdfast_runtime::traffic::Totals;
+use holdfast_runtime::traffic::TrafficTotals;
 use holdfast_runtime::traffic::exchange::CounterExchange;
 
 use super::process::{Process, ProcessOutput};
 use super::wire::NodeMessage;
-use crate::sim::facts::Fact;
-use crate::sim::setup::Setup;
+use crate::sim::facts::ObservedEvent;
+use crate::sim::setup::SimulationParams;
 
 /// The cluster as the engines see it.
 #[derive(Debug)]
-pub(super) struct Cluster {
+pub(super) struct SimulatedClusterView {
     pub(super) isolation_limit: Duration,
     is_billing: bool,
     exchange: Arc<CounterExchange>,
@@ -44,8 +44,8 @@ struct ClusterState {
     frames: Vec<(NodeId, Frame)>,
 }
 
-impl Cluster {
-    pub(super) fn new(setup: &Setup, exchange: Arc<CounterExchange>) -> Self {
+impl SimulatedClusterView {
+    pub(super) fn new(setup: &SimulationParams, exchange: Arc<CounterExchange>) -> Self {
         Self {
             isolation_limit: setup.isolation_limit,
             is_billing: setup.billing,
@@ -59,7 +59,7 @@ impl Cluster {
     }
 }
 
-impl ClusterView for Cluster {
+impl ClusterView for SimulatedClusterView {
     fn is_alive(&self, node: NodeId) -> bool {
         self.known().others.contains(&node)
     }
@@ -92,7 +92,7 @@ impl ClusterView for Cluster {
         Vec::new()
     }
 
-    fn traffic_elsewhere(&self, acct_session_id: &str) -> Totals {
+    fn traffic_elsewhere(&self, acct_session_id: &str) -> TrafficTotals {
         self.exchange.reports.of(acct_session_id)
     }
 
@@ -117,9 +117,9 @@ impl ClusterView for Cluster {
 /// How often this process may still relay each message: once for each copy that came from a LAC, or that was
 /// relayed to it as the owner.
 #[derive(Debug, Default)]
-pub(super) struct Relayable(HashMap<Vec<u8>, u32>);
+pub(super) struct RelayBudget(HashMap<Vec<u8>, u32>);
 
-impl Relayable {
+impl RelayBudget {
     pub(super) fn note_datagram(&mut self, octets: &[u8]) {
         match header::decode(octets) {
             Ok(Packet::Data(packet)) => self.note(packet.payload),
@@ -152,7 +152,7 @@ impl Process {
         if wire.is_stream() {
             self.note_stream(from);
         }
-        let started = StreamPauses::new(self.started);
+        let started = StreamPauseTracker::new(self.started);
         let pauses = self.pauses.entry(from).or_insert(started);
         if wire.is_stream() {
             pauses.note_frame(self.now);
@@ -160,7 +160,9 @@ impl Process {
         match wire {
             NodeMessage::Beat => return,
             NodeMessage::Relay(relay) if pauses.is_stale(&relay) => return,
-            NodeMessage::Raft(octets) => self.inbox.push_back(super::table::Input::Message(octets)),
+            NodeMessage::Raft(octets) => self
+                .inbox
+                .push_back(super::table::TableThreadInput::Message(octets)),
             NodeMessage::Probe(probe) | NodeMessage::StreamProbe(probe) => {
                 // Decoding every probe twice would slow the simulation down, and only a node without a lease
                 // needs this.
@@ -174,9 +176,14 @@ impl Process {
             NodeMessage::Relay(relay) => self.on_relay(relay),
             NodeMessage::Passed(passed) => self.runtime.handle_passed(passed),
             NodeMessage::Order(order) => {
-                match (RemoteCommand::decode(&order), EchoAnswered::decode(&order)) {
+                match (
+                    RemoteSessionCommand::decode(&order),
+                    EchoReplyNotice::decode(&order),
+                ) {
                     (Some(order), _) => session_commands::execute(&self.runtime.shared, &order),
-                    (None, Some(EchoAnswered(ids))) => self.runtime.shared.table.published().signs.note(ids),
+                    (None, Some(EchoReplyNotice(ids))) => {
+                        self.runtime.shared.table.published().signs.note(ids)
+                    }
                     (None, None) => panic!("unknown command: {order:?}"),
                 }
             }
@@ -187,7 +194,7 @@ impl Process {
         self.drain();
     }
 
-    fn on_relay(&mut self, relay: Relay) {
+    fn on_relay(&mut self, relay: RelayedControlMessage) {
         let (message, epoch) = (relay.octets.clone(), relay.epoch);
         let packet = relay_codec::from_relay(relay).expect("a node has encoded it");
         let published = self.runtime.shared.table.published();
@@ -210,7 +217,7 @@ impl Process {
                 Frame::Passed(passed) => NodeMessage::Passed(passed),
                 Frame::Relay(relay) => {
                     let before = u32::from(!self.relayable.take(&relay.octets));
-                    self.fact(Fact::Relayed {
+                    self.fact(ObservedEvent::Relayed {
                         node: self.id,
                         before,
                     });
@@ -281,13 +288,15 @@ impl Process {
             let (from, steps_aside) = (reassign.from, reassign.steps_aside);
             let assign = rules::assign_command(reassign, term);
             if steps_aside && !self.liveness.health()[&from].is_sick() {
-                self.fact(Fact::StepsAside {
+                self.fact(ObservedEvent::StepsAside {
                     node: self.id,
                     from: from.get(),
                     heirs: assign.alive.clone(),
                 });
             }
-            self.runtime.table.propose(ReplyTo::Assign(from), assign.into());
+            self.runtime
+                .table
+                .propose(ProposalReplyTarget::Assign(from), assign.into());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The exchange of counters between members, with queries for Stops and Interim-Updates, and one unreliable
 //! disk.
 //!
-//! Only runs with [`Setup::billing`](crate::sim::Setup::billing) have it. The others use the previous
+//! Only runs with [`Setup::billing`](crate::sim::SimulationParams::billing) have it. The others use the previous
 //! release's reports.
 
 use std::collections::BTreeMap;
@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_runtime::peers::limits::READ_TIMEOUT;
-use holdfast_runtime::traffic::counter_files::CounterFiles;
-use holdfast_runtime::traffic::exchange::{Peer, Query};
-use holdfast_runtime::traffic::tally::{Incarnation, total};
-use holdfast_runtime::traffic::{Sums, Totals};
+use holdfast_runtime::traffic::counter_files::CounterFileContents;
+use holdfast_runtime::traffic::exchange::{CounterExchangePeer, PendingCounterQuery};
+use holdfast_runtime::traffic::tally::{ProcessIncarnation, total};
+use holdfast_runtime::traffic::{TotalsBySession, TrafficTotals};
 
 use super::process::Process;
 use super::wire::NodeMessage;
-use crate::sim::facts::{BillingEvent, Fact};
+use crate::sim::facts::{BillingEvent, ObservedEvent};
 
 /// This node's counter files are often cut short, and its disk is often too full for them.
 pub const UNRELIABLE_DISK: u64 = 1;
@@ -28,20 +28,20 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(20);
 const INTERIM_TICKS: u64 = 100;
 
 #[derive(Debug, Default)]
-pub(super) struct State {
+pub(super) struct CounterExchangeState {
     pub(super) has_begun: bool,
     is_disk_full: bool,
     heard_at: BTreeMap<u64, Duration>,
-    reported: Sums,
+    reported: TotalsBySession,
     swept_at: Duration,
-    pending: Vec<(Duration, Query, Purpose)>,
+    pending: Vec<(Duration, PendingCounterQuery, CounterQueryPurpose)>,
 }
 
 #[derive(Debug)]
-enum Purpose {
+enum CounterQueryPurpose {
     /// The Stop's number and session, and the nodes that have closed it.
     Stop(u64, String, Vec<u64>),
-    Interims(Vec<(String, Totals)>),
+    Interims(Vec<(String, TrafficTotals)>),
 }
 
 impl Process {
@@ -59,7 +59,7 @@ impl Process {
         }
         self.counters.restore((
             self.node(),
-            Incarnation {
+            ProcessIncarnation {
                 generation: 0,
                 number,
             },
@@ -90,7 +90,7 @@ impl Process {
             .freshness
             .set_members(self.now, &peers, self.cluster.isolation_limit + 2 * INTERVAL);
         let plan = exchange.plan(self.now, &peers);
-        let CounterFiles { text, others, sums } = self.counters.figures(ids);
+        let CounterFileContents { text, others, sums } = self.counters.figures(ids);
         let before = std::mem::take(&mut self.counters.state.reported);
         for (peer, scope) in &plan.recipients {
             for message in exchange.report(&plan, *scope, &sums, &before) {
@@ -130,7 +130,7 @@ impl Process {
             .filter(|node| self.counters.closed_before(*node) > sequence)
             .chain([self.id])
             .collect();
-        self.query(vec![id.clone()], Purpose::Stop(sequence, id, closed));
+        self.query(vec![id.clone()], CounterQueryPurpose::Stop(sequence, id, closed));
     }
 
     pub(super) fn query_interims(&mut self) {
@@ -139,7 +139,7 @@ impl Process {
             .state
             .pending
             .iter()
-            .any(|(.., purpose)| matches!(purpose, Purpose::Interims(_)));
+            .any(|(.., purpose)| matches!(purpose, CounterQueryPurpose::Interims(_)));
         let has_lease = self.liveness.fresh_until().is_none_or(|until| until > self.now);
         if !self.ticks.is_multiple_of(INTERIM_TICKS) || is_counting || !has_lease {
             return;
@@ -158,7 +158,7 @@ impl Process {
             (id.clone(), self.counters.exchange.reports.bill(id, shown))
         };
         let proposed = ids.iter().map(propose).collect();
-        self.query(ids, Purpose::Interims(proposed));
+        self.query(ids, CounterQueryPurpose::Interims(proposed));
     }
 
     /// Ends the queries that are answered or late. Returns the Stops among them, and whether a majority has answered.
@@ -174,7 +174,7 @@ impl Process {
             let answered = query.recipients().filter(|_| exchange.is_answered(&query));
             let heard: Vec<_> = answered.map(NodeId::get).chain([self.id]).collect();
             match (purpose, exchange.finish(query)) {
-                (Purpose::Stop(sequence, id, closed), true) => {
+                (CounterQueryPurpose::Stop(sequence, id, closed), true) => {
                     let octets = self.counters.all(&id).rx_octets;
                     self.billing(BillingEvent::Stop {
                         id,
@@ -184,8 +184,8 @@ impl Process {
                     });
                     stops.push((sequence, true));
                 }
-                (Purpose::Stop(sequence, ..), false) => stops.push((sequence, false)),
-                (Purpose::Interims(mut proposed), has_majority) => {
+                (CounterQueryPurpose::Stop(sequence, ..), false) => stops.push((sequence, false)),
+                (CounterQueryPurpose::Interims(mut proposed), has_majority) => {
                     proposed
                         .retain(|(id, totals)| has_majority && exchange.reports.tally(id).billed == *totals);
                     for (id, totals) in proposed {
@@ -202,10 +202,10 @@ impl Process {
     }
 
     pub(super) fn billing(&mut self, what: BillingEvent) {
-        self.fact(Fact::Billing { node: self.id, what });
+        self.fact(ObservedEvent::Billing { node: self.id, what });
     }
 
-    fn query(&mut self, ids: Vec<String>, purpose: Purpose) {
+    fn query(&mut self, ids: Vec<String>, purpose: CounterQueryPurpose) {
         let (query, messages) = self
             .counters
             .exchange
@@ -217,7 +217,7 @@ impl Process {
         }
         self.billing(BillingEvent::Asked {
             ids,
-            is_for_stop: matches!(purpose, Purpose::Stop(..)),
+            is_for_stop: matches!(purpose, CounterQueryPurpose::Stop(..)),
         });
         self.counters
             .state
@@ -225,12 +225,12 @@ impl Process {
             .push((self.now + QUERY_TIMEOUT, query, purpose));
     }
 
-    fn peers(&self) -> Vec<Peer> {
+    fn peers(&self) -> Vec<CounterExchangePeer> {
         let members = self.replica().members();
         let peer = |node: NodeId| {
             let heard_at = self.counters.state.heard_at.get(&node.get());
             let is_heard = heard_at.is_some_and(|at| self.now <= *at + READ_TIMEOUT);
-            Peer {
+            CounterExchangePeer {
                 node,
                 is_connected: is_heard,
                 is_heard,

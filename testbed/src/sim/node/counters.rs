@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::AccountingKind;
-use holdfast_runtime::traffic::counter_files::CounterFiles;
+use holdfast_runtime::traffic::counter_files::CounterFileContents;
 use holdfast_runtime::traffic::exchange::CounterExchange;
-use holdfast_runtime::traffic::tally::Incarnation;
-use holdfast_runtime::traffic::{Sums, Totals, reports};
+use holdfast_runtime::traffic::tally::ProcessIncarnation;
+use holdfast_runtime::traffic::{TotalsBySession, TrafficTotals, reports};
 
 use super::process::Process;
 use super::wire::NodeMessage;
-use crate::sim::facts::{BillingEvent, Fact};
+use crate::sim::facts::{BillingEvent, ObservedEvent};
 
 /// Ticks between two simulated packets.
 const PACKET_TICKS: u64 = 5;
@@ -23,9 +23,9 @@ const WRITE_TICKS: u64 = 500;
 
 /// The two counter files in a node's data directory. They survive restarts.
 #[derive(Clone, Debug, Default)]
-pub(super) struct SimulatedFiles(Arc<Mutex<[String; 2]>>);
+pub(super) struct SimulatedCounterFiles(Arc<Mutex<[String; 2]>>);
 
-impl SimulatedFiles {
+impl SimulatedCounterFiles {
     pub(super) fn lock(&self) -> MutexGuard<'_, [String; 2]> {
         self.0.lock().expect("one thread")
     }
@@ -34,16 +34,16 @@ impl SimulatedFiles {
 /// Traffic counters of one process.
 #[derive(Debug)]
 pub(super) struct Counters {
-    pub(super) files: SimulatedFiles,
-    counted: BTreeMap<String, Totals>,
+    pub(super) files: SimulatedCounterFiles,
+    counted: BTreeMap<String, TrafficTotals>,
     pub(super) exchange: Arc<CounterExchange>,
     pub(super) is_billing: bool,
-    pub(super) state: super::counter_exchange::State,
+    pub(super) state: super::counter_exchange::CounterExchangeState,
 }
 
 impl Counters {
     /// Without billing, the process needs no incarnation, and reads its files at once.
-    pub(super) fn read(files: SimulatedFiles, node: NodeId, is_billing: bool) -> Self {
+    pub(super) fn read(files: SimulatedCounterFiles, node: NodeId, is_billing: bool) -> Self {
         let counters = Self {
             files,
             counted: BTreeMap::new(),
@@ -52,34 +52,34 @@ impl Counters {
             state: Default::default(),
         };
         if !is_billing {
-            counters.restore((node, Incarnation::default()));
+            counters.restore((node, ProcessIncarnation::default()));
         }
         counters
     }
 
-    pub(super) fn restore(&self, identity: (NodeId, Incarnation)) {
+    pub(super) fn restore(&self, identity: (NodeId, ProcessIncarnation)) {
         let ([own, others], reports) = (&*self.files.lock(), &self.exchange.reports);
         reports.restore_own(identity, own);
         reports.restore(others);
         reports.begin(identity);
     }
 
-    fn counted(&self, id: &str) -> Totals {
+    fn counted(&self, id: &str) -> TrafficTotals {
         self.counted.get(id).copied().unwrap_or_default()
     }
 
     /// Returns the session's traffic that this node has forwarded.
-    pub(super) fn own(&self, id: &str) -> Totals {
+    pub(super) fn own(&self, id: &str) -> TrafficTotals {
         self.exchange.reports.count_own(id, self.counted(id))
     }
 
     /// Returns the session's traffic, including the reports of other nodes.
-    pub(super) fn all(&self, id: &str) -> Totals {
+    pub(super) fn all(&self, id: &str) -> TrafficTotals {
         self.exchange.reports.count(id, self.counted(id)).sum()
     }
 
-    pub(super) fn figures(&self, ids: &[String]) -> CounterFiles {
-        CounterFiles::of(
+    pub(super) fn figures(&self, ids: &[String]) -> CounterFileContents {
+        CounterFileContents::of(
             &self.exchange.reports,
             ids.iter().map(|id| (id.as_str(), self.counted(id))),
         )
@@ -115,10 +115,10 @@ impl Process {
             if let Some(id) = ids.into_iter().nth(at) {
                 // This traffic is invented even for a cleared call. A received packet would tell an audit
                 // that it is alive.
-                let packet = Totals {
+                let packet = TrafficTotals {
                     tx_packets: 1,
                     rx_octets: 40 + self.dice.below(1400),
-                    ..Totals::default()
+                    ..TrafficTotals::default()
                 };
                 if self.counters.is_billing {
                     self.billing(BillingEvent::Forwarded {
@@ -192,12 +192,12 @@ impl Process {
         self.send_reports(&frames);
     }
 
-    pub(super) fn show_counters(&mut self, sums: &Sums) {
+    pub(super) fn show_counters(&mut self, sums: &TotalsBySession) {
         // Skip ended sessions. Their Stop takes its totals from the Raft log, which a restarting node may
         // briefly lack.
         for id in self.session_ids() {
             let octets = sums.get(&id).expect("it is accountable").shown.rx_octets;
-            self.fact(Fact::Counted {
+            self.fact(ObservedEvent::Counted {
                 node: self.id,
                 id,
                 octets,

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use holdfast_cluster::liveness::{Health, Monitor};
 use holdfast_cluster::ways::Extent;
-use holdfast_lns::ride_through::decision::{Decider, Forwarded, Mode, Observation};
+use holdfast_lns::ride_through::decision::{
+    ForwardedPacketCounts, RideThroughDecider, RideThroughInputs, RideThroughMode,
+};
 use holdfast_runtime::members::placement::best_reachability;
 use holdfast_runtime::members::{ClusterView, FailoverCandidates};
 use holdfast_runtime::table::thread::HANG_TIMEOUT;
@@ -24,7 +26,7 @@ pub(super) struct HealthState {
     ticked: Option<(Duration, Duration)>,
     pub(super) health: Health,
     pub(super) stand_ins: FailoverCandidates,
-    decider: Decider,
+    decider: RideThroughDecider,
 }
 
 impl Process {
@@ -49,7 +51,7 @@ impl Process {
         }
         let published = self.runtime.shared.table.published();
         let serves = |node| !self.witnesses.contains(&node);
-        let seen = Observation {
+        let seen = RideThroughInputs {
             is_configured: true,
             table_version: published.version(),
             lease_until: self.cluster.fresh_until(),
@@ -61,16 +63,18 @@ impl Process {
             is_member_missing: self.others().len() + 1 < self.replica().members().all().len(),
             is_majority_possible: true,
         };
-        published
-            .ride_through
-            .decide(self.pulse.decider.decide(self.now, &seen, Forwarded::default));
+        published.ride_through.decide(self.pulse.decider.decide(
+            self.now,
+            &seen,
+            ForwardedPacketCounts::default,
+        ));
     }
 
     /// Whether this process acknowledges and discards control messages.
     pub fn is_riding(&self) -> bool {
         matches!(
             self.runtime.shared.table.published().ride_through.decision().mode,
-            Mode::Riding { .. }
+            RideThroughMode::Riding { .. }
         )
     }
 

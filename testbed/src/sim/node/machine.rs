@@ -10,12 +10,12 @@ use holdfast_config::Config;
 use holdfast_dataplane::ethernet::Vlan;
 use holdfast_telemetry::metrics::Metrics;
 
-use super::counters::SimulatedFiles;
-use super::process::{Installation, Process, ProcessOutput};
-use super::reachability::Routes;
+use super::counters::SimulatedCounterFiles;
+use super::process::{PersistentNodeState, Process, ProcessOutput};
+use super::reachability::SimulatedRoutingState;
 use super::wire::NodeMessage;
 use crate::sim::rng::SimRng;
-use crate::sim::setup::Setup;
+use crate::sim::setup::SimulationParams;
 
 /// After a pause of this length, a node drops queued PPP frames and SCCRQs. After `CONTROL_MAX_AGE`, it drops
 /// all queued control messages.
@@ -46,7 +46,7 @@ pub enum ProcessInput {
 #[derive(Debug)]
 pub struct Machine {
     id: u64,
-    installed: Installation,
+    installed: PersistentNodeState,
     process: Option<Process>,
     boots: u64,
     /// When the process was paused. Its inputs queue up in `backlog`.
@@ -55,7 +55,7 @@ pub struct Machine {
     started: Duration,
     steady_since: Duration,
     backlog: VecDeque<ProcessInput>,
-    routes: Routes,
+    routes: SimulatedRoutingState,
     /// The local clock read `shown` at simulation time `at`, and drifts by `rate` ppm.
     at: Duration,
     shown: Duration,
@@ -72,18 +72,18 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(id: u64, setup: &Setup, mut config: Arc<Config>, metrics: Arc<Metrics>) -> Self {
+    pub fn new(id: u64, setup: &SimulationParams, mut config: Arc<Config>, metrics: Arc<Metrics>) -> Self {
         let mut dice = SimRng::new(setup.seed, 0x1000 + id);
         Arc::make_mut(&mut config).node.id = holdfast_cluster::NodeId::new(id);
         let disk = SimulatedDisk::new(setup.snapshot_entries);
         disk.set_sync_time(dice.between(Duration::from_micros(50), Duration::from_micros(1500)));
         Self {
             id,
-            installed: Installation {
+            installed: PersistentNodeState {
                 config,
                 metrics,
                 disk,
-                files: SimulatedFiles::default(),
+                files: SimulatedCounterFiles::default(),
             },
             process: None,
             boots: 0,
@@ -91,7 +91,7 @@ impl Machine {
             started: Duration::ZERO,
             steady_since: Duration::ZERO,
             backlog: VecDeque::new(),
-            routes: Routes::default(),
+            routes: SimulatedRoutingState::default(),
             at: Duration::ZERO,
             shown: dice.between(Duration::from_secs(10), Duration::from_secs(100_000)),
             // A drift of 500 ppm is worse than any real clock.
@@ -163,7 +163,7 @@ impl Machine {
     }
 
     /// Sets the kernel's routes.
-    pub fn set_routes(&mut self, routes: Routes) {
+    pub fn set_routes(&mut self, routes: SimulatedRoutingState) {
         self.routes = routes;
     }
 
@@ -190,7 +190,7 @@ impl Machine {
     }
 
     /// Starts a process. Returns its boot number, which identifies its ticks.
-    pub fn start(&mut self, now: Duration, setup: &Setup) -> u64 {
+    pub fn start(&mut self, now: Duration, setup: &SimulationParams) -> u64 {
         self.boots += 1;
         (self.started, self.steady_since) = (now, now);
         let dice = SimRng::new(self.dice.seed(), self.boots);

@@ -5,10 +5,10 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
 use holdfast_cluster::liveness::most_able;
 use holdfast_cluster::replica::MemberChange;
-use holdfast_runtime::members::placement::{Moves, check_removal, plan_moves};
+use holdfast_runtime::members::placement::{GroupsByNewOwner, check_removal, plan_moves};
 
 use super::process::Process;
-use super::table::Input;
+use super::table::TableThreadInput;
 
 impl Process {
     /// Takes the next step to add a voter: adds the node as a learner, then promotes it when it has caught
@@ -20,10 +20,12 @@ impl Process {
         }
         if !group.contains(NodeId::new(node)) {
             self.inbox
-                .push_back(Input::Members(MemberChange::Learner(NodeId::new(node))));
+                .push_back(TableThreadInput::Members(MemberChange::Learner(NodeId::new(
+                    node,
+                ))));
         } else if self.replica().has_caught_up(NodeId::new(node)) {
             self.inbox
-                .push_back(Input::Members(MemberChange::Voter(NodeId::new(node))));
+                .push_back(TableThreadInput::Members(MemberChange::Voter(NodeId::new(node))));
         }
         self.drain();
         false
@@ -46,7 +48,7 @@ impl Process {
             self.pass_lead();
         } else {
             self.inbox
-                .push_back(Input::Members(MemberChange::Remove(NodeId::new(node))));
+                .push_back(TableThreadInput::Members(MemberChange::Remove(NodeId::new(node))));
             self.drain();
         }
         false
@@ -69,7 +71,7 @@ impl Process {
         most_able(owners, &self.liveness.services())
     }
 
-    pub(super) fn propose_moves(&mut self, moves: Moves) {
+    pub(super) fn propose_moves(&mut self, moves: GroupsByNewOwner) {
         for (to, groups) in moves {
             self.propose(Move { groups, to: to.get() });
         }
@@ -77,7 +79,8 @@ impl Process {
 
     /// Transfers the leadership to another voter, if this node is the leader.
     pub fn pass_lead(&mut self) {
-        self.inbox.push_back(Input::PassLead { at_once: false });
+        self.inbox
+            .push_back(TableThreadInput::PassLead { at_once: false });
         self.drain();
     }
 
@@ -85,7 +88,7 @@ impl Process {
     pub(super) fn step_down_if_witness(&mut self) {
         let leads_as_witness = self.witnesses.contains(&self.node()) && self.replica().leadership().is_self;
         if self.witness_leadership.tick(leads_as_witness) {
-            self.inbox.push_back(Input::PassLead { at_once: true });
+            self.inbox.push_back(TableThreadInput::PassLead { at_once: true });
         }
     }
 }

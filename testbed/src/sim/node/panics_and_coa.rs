@@ -5,14 +5,14 @@ use std::sync::Arc;
 use holdfast_cluster::records::SessionRow;
 use holdfast_control::engine::session_commands;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_lns::session_change::Change;
+use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::members::remote_session_commands::{Outcome, RemoteCommand};
+use holdfast_runtime::members::remote_session_commands::{RemoteCommandOutcome, RemoteSessionCommand};
 use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
 use holdfast_telemetry::metrics::Counter;
 
 use super::process::Process;
-use crate::sim::facts::Fact;
+use crate::sim::facts::ObservedEvent;
 use crate::sim::rng::SimRng;
 
 /// Ticks after which an unfinished CoA or Disconnect request is sent again.
@@ -79,13 +79,13 @@ impl Process {
     fn inject_coa_request(&mut self, dice: &mut SimRng, disconnects: bool) -> Option<String> {
         let online = self.online();
         let (ids, row) = online.get(dice.index(online.len()))?;
-        let change = Change {
+        let change = SessionSettingsChange {
             rate_down: (!disconnects).then(|| 1_000_000 + dice.below(1_000_000)),
-            ..Change::default()
+            ..SessionSettingsChange::default()
         };
-        let order = RemoteCommand::new(*ids, row, change, disconnects);
+        let order = RemoteSessionCommand::new(*ids, row, change, disconnects);
         if disconnects {
-            self.fact(Fact::DisconnectOrdered {
+            self.fact(ObservedEvent::DisconnectOrdered {
                 serial: row.call_serial,
             });
         }
@@ -101,9 +101,9 @@ impl Process {
         self.orders.retain(|order| {
             let outcome = session_commands::outcome(shared, order);
             match outcome {
-                Some(Outcome::Done) => shared.metrics.count(Counter::CoaDone),
+                Some(RemoteCommandOutcome::Done) => shared.metrics.count(Counter::CoaDone),
                 None if is_due => session_commands::send(shared, order),
-                Some(Outcome::Gone | Outcome::Outdated) | None => {}
+                Some(RemoteCommandOutcome::Gone | RemoteCommandOutcome::Outdated) | None => {}
             }
             outcome.is_none()
         });

@@ -14,27 +14,27 @@ use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use holdfast_config::Config;
 use holdfast_protocol::{Group, SessionIds};
-use holdfast_runtime::members::remote_session_commands::RemoteCommand;
-use holdfast_runtime::peers::StreamPauses;
-use holdfast_runtime::table::ReplyTo;
-use holdfast_runtime::table::thread::failure_detector::rules::{WitnessLeadership, to_liveness_members};
+use holdfast_runtime::members::remote_session_commands::RemoteSessionCommand;
+use holdfast_runtime::peers::StreamPauseTracker;
+use holdfast_runtime::table::ProposalReplyTarget;
+use holdfast_runtime::table::thread::failure_detector::rules::{WitnessAsLeaderTicks, to_liveness_members};
 use holdfast_telemetry::metrics::Metrics;
 
 use super::accounting::AccountingState;
-use super::cluster::{Cluster, Relayable};
-use super::counters::{Counters, SimulatedFiles};
+use super::cluster::{RelayBudget, SimulatedClusterView};
+use super::counters::{Counters, SimulatedCounterFiles};
 use super::health::HealthState;
-use super::radius::Radius;
-use super::reachability::{ReachabilityWatcher, Routes};
-use super::reclaim::ReclaimTask;
-use super::table::{Input, Outbox};
-use super::trunks::TrunkSchedule;
+use super::radius::SimulatedRadius;
+use super::reachability::{ReachabilityWatcher, SimulatedRoutingState};
+use super::reclaim::GroupReclaimTask;
+use super::table::{RaftOutbox, TableThreadInput};
+use super::trunks::TrunkFailureSchedule;
 use super::wire::NodeMessage;
 use crate::sim::Bug;
-use crate::sim::facts::{DatagramOrigin, Fact};
+use crate::sim::facts::{DatagramOrigin, ObservedEvent};
 use crate::sim::rng::SimRng;
 use crate::sim::runtime::{Event, Runtime, RuntimeParams};
-use crate::sim::setup::Setup;
+use crate::sim::setup::SimulationParams;
 
 /// An output of a process, which the simulation carries out.
 #[derive(Debug)]
@@ -56,16 +56,16 @@ pub enum ProcessOutput {
     /// The process takes over groups, which disturbs calls like a move that an operator orders.
     GroupsMove,
     /// An event for the invariant checkers.
-    Fact(Fact),
+    Fact(ObservedEvent),
 }
 
 /// The parts of a node that survive a process restart.
 #[derive(Debug)]
-pub(super) struct Installation {
+pub(super) struct PersistentNodeState {
     pub(super) config: Arc<Config>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) disk: SimulatedDisk,
-    pub(super) files: SimulatedFiles,
+    pub(super) files: SimulatedCounterFiles,
 }
 
 /// One run of the daemon on a simulated node.
@@ -74,20 +74,20 @@ pub struct Process {
     pub(super) id: u64,
     pub(super) boot: u64,
     pub(super) runtime: Runtime,
-    pub(super) cluster: Arc<Cluster>,
+    pub(super) cluster: Arc<SimulatedClusterView>,
     pub(super) liveness: Liveness,
     /// Members that own no groups.
     pub(super) witnesses: BTreeSet<NodeId>,
-    pub(super) witness_leadership: WitnessLeadership,
+    pub(super) witness_leadership: WitnessAsLeaderTicks,
     /// There has been no leader or no quorum for a while.
     pub(super) lonely: bool,
-    /// `None` without [`Setup::reclaims`].
-    pub(super) reclaims: Option<Vec<ReclaimTask>>,
+    /// `None` without [`SimulationParams::reclaims`].
+    pub(super) reclaims: Option<Vec<GroupReclaimTask>>,
     pub(super) watch: ReachabilityWatcher,
-    pub(super) cables: TrunkSchedule,
+    pub(super) cables: TrunkFailureSchedule,
     pub(super) pulse: HealthState,
-    pub(super) outbox: Outbox,
-    pub(super) inbox: VecDeque<Input>,
+    pub(super) outbox: RaftOutbox,
+    pub(super) inbox: VecDeque<TableThreadInput>,
     /// The table's thread waits for its disk.
     pub(super) busy: bool,
     /// End of a disk stall, in simulation time.
@@ -95,14 +95,14 @@ pub struct Process {
     pub(super) groups: Vec<Ownership>,
     pub(super) counters: Counters,
     pub(super) books: AccountingState,
-    pub(super) radius: Radius,
+    pub(super) radius: SimulatedRadius,
     /// CoA and Disconnect requests that this process has received and not answered yet.
-    pub(super) orders: Vec<RemoteCommand>,
-    pub(super) relayable: Relayable,
+    pub(super) orders: Vec<RemoteSessionCommand>,
+    pub(super) relayable: RelayBudget,
     /// Start time by this node's clock.
     pub(super) started: Duration,
     /// Pauses in the stream from each other node.
-    pub(super) pauses: BTreeMap<u64, StreamPauses>,
+    pub(super) pauses: BTreeMap<u64, StreamPauseTracker>,
     pub(super) dice: SimRng,
     /// This node's clock.
     pub(super) now: Duration,
@@ -119,11 +119,11 @@ impl Process {
     pub(super) fn start(
         now: Duration,
         (id, boot): (u64, u64),
-        setup: &Setup,
-        installed: &Installation,
+        setup: &SimulationParams,
+        installed: &PersistentNodeState,
         mut dice: SimRng,
     ) -> Self {
-        let (node, outbox) = (NodeId::new(id), Outbox::new(installed.disk.clone()));
+        let (node, outbox) = (NodeId::new(id), RaftOutbox::new(installed.disk.clone()));
         let config = ReplicaConfig {
             node_id: node,
             members: NodeId::each(setup.first_members(id)),
@@ -137,7 +137,7 @@ impl Process {
         let mut liveness = Liveness::new(node, boot, to_liveness_members(&replica.members()), now);
         liveness.set_isolation_limit(setup.isolation_limit);
         let counters = Counters::read(installed.files.clone(), node, setup.billing);
-        let cluster = Arc::new(Cluster::new(setup, counters.exchange.clone()));
+        let cluster = Arc::new(SimulatedClusterView::new(setup, counters.exchange.clone()));
         let runtime = Runtime::new(RuntimeParams {
             node,
             now,
@@ -155,11 +155,11 @@ impl Process {
             cluster,
             liveness,
             witnesses: NodeId::each(setup.witness),
-            witness_leadership: WitnessLeadership::default(),
+            witness_leadership: WitnessAsLeaderTicks::default(),
             lonely: false,
             reclaims: setup.reclaims.then(Vec::new),
             watch: ReachabilityWatcher::default(),
-            cables: TrunkSchedule::of(setup),
+            cables: TrunkFailureSchedule::of(setup),
             pulse: HealthState::default(),
             outbox,
             inbox: VecDeque::new(),
@@ -168,9 +168,9 @@ impl Process {
             groups: Vec::new(),
             counters,
             books: AccountingState::new(own_dice(0), setup.troubled),
-            radius: Radius::new(now, &installed.config, own_dice(1 << 60), setup.troubled),
+            radius: SimulatedRadius::new(now, &installed.config, own_dice(1 << 60), setup.troubled),
             orders: Vec::new(),
-            relayable: Relayable::default(),
+            relayable: RelayBudget::default(),
             pauses: BTreeMap::new(),
             started: now,
             dice,
@@ -204,9 +204,9 @@ impl Process {
     }
 
     /// Runs the periodic work. Ticks are at least 10 ms apart.
-    pub fn on_tick(&mut self, routes: Routes) {
+    pub fn on_tick(&mut self, routes: SimulatedRoutingState) {
         self.ticks += 1;
-        self.inbox.push_back(Input::Tick);
+        self.inbox.push_back(TableThreadInput::Tick);
         self.poll_reachability(routes);
         if self.check_health() {
             self.detect_failures();
@@ -241,13 +241,15 @@ impl Process {
         self.runtime.has_groups() && self.groups[group.index()].owner == self.node()
     }
 
-    pub(super) fn fact(&mut self, fact: Fact) {
+    pub(super) fn fact(&mut self, fact: ObservedEvent) {
         self.out.push(ProcessOutput::Fact(fact));
     }
 
     /// Proposes a command and ignores the result.
     pub(super) fn propose(&mut self, command: impl Into<ExtendedCommand>) {
-        self.runtime.table.propose(ReplyTo::Nobody, command.into());
+        self.runtime
+            .table
+            .propose(ProposalReplyTarget::Nobody, command.into());
     }
 
     /// Runs the engines and the table's thread until both have to wait.
@@ -269,7 +271,7 @@ impl Process {
             Event::Control { tunnel, to, octets } => {
                 let tunnel = tunnel.expect("the configuration admits every LAC");
                 let (node, about) = (self.id, DatagramOrigin::Tunnel(tunnel));
-                self.fact(Fact::Control {
+                self.fact(ObservedEvent::Control {
                     node,
                     tunnel,
                     to,
@@ -278,7 +280,7 @@ impl Process {
                 self.out.push(ProcessOutput::Datagram { to, octets, about });
             }
             Event::RideThroughReply { tunnel, to, octets } => {
-                self.fact(Fact::RideThroughReply {
+                self.fact(ObservedEvent::RideThroughReply {
                     node: self.id,
                     octets: holdfast_lab::caller::v3::without_digest(&octets),
                     is_in_time: Some(self.now) < self.liveness.forward_until(),
@@ -289,7 +291,7 @@ impl Process {
                     about: DatagramOrigin::RideThrough(tunnel),
                 });
             }
-            Event::Skipped(tunnel) => self.fact(Fact::Skipped { tunnel }),
+            Event::Skipped(tunnel) => self.fact(ObservedEvent::Skipped { tunnel }),
             Event::Frame {
                 ids,
                 to,
@@ -305,14 +307,14 @@ impl Process {
                     });
                 }
             }
-            Event::KeysUsed { from, until } => self.fact(Fact::KeysUsed { from, until }),
+            Event::KeysUsed { from, until } => self.fact(ObservedEvent::KeysUsed { from, until }),
             Event::AskRadius(_, ask, taker) => self.ask_radius(*ask, taker),
-            Event::Begun((tunnel, session)) => self.fact(Fact::Begun { tunnel, session }),
+            Event::Begun((tunnel, session)) => self.fact(ObservedEvent::Begun { tunnel, session }),
             Event::Refused {
                 ids: (tunnel, session),
                 ..
-            } => self.fact(Fact::Refused { tunnel, session }),
-            Event::Granted((tunnel, session), address) => self.fact(Fact::Granted {
+            } => self.fact(ObservedEvent::Refused { tunnel, session }),
+            Event::Granted((tunnel, session), address) => self.fact(ObservedEvent::Granted {
                 tunnel,
                 session,
                 address,
@@ -329,7 +331,7 @@ impl Process {
         let row = self.runtime.shared.directory.session(tunnel, session)?.row;
         let (node, about) = (self.id, DatagramOrigin::Call(row.call_serial));
         if let Some(known) = known {
-            self.fact(Fact::Frame {
+            self.fact(ObservedEvent::Frame {
                 node,
                 tunnel,
                 session,

@@ -15,7 +15,7 @@ use holdfast_runtime::radius_sockets::{OutcomeCallback, RadiusFailure, RadiusOut
 
 use super::process::Process;
 use crate::sim::configuration::RADIUS_SECRET as SECRET;
-use crate::sim::facts::Fact;
+use crate::sim::facts::ObservedEvent;
 use crate::sim::rng::SimRng;
 
 /// Probabilities per mille during the fault phase: a packet is lost in either direction, a reply is
@@ -42,7 +42,7 @@ struct InFlightReply {
 }
 
 /// The RADIUS client of one process, and its simulated servers.
-pub(super) struct Radius {
+pub(super) struct SimulatedRadius {
     client: Client,
     /// Reply callbacks, by request token.
     takers: BTreeMap<u64, OutcomeCallback>,
@@ -54,13 +54,13 @@ pub(super) struct Radius {
     dice: SimRng,
 }
 
-impl std::fmt::Debug for Radius {
+impl std::fmt::Debug for SimulatedRadius {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.client.fmt(f)
     }
 }
 
-impl Radius {
+impl SimulatedRadius {
     pub(super) fn new(now: Duration, config: &Config, mut dice: SimRng, well_from: Duration) -> Self {
         let mut client = Client::default();
         client.configure(now, Settings::of(config));
@@ -83,7 +83,7 @@ impl Radius {
 
 impl Process {
     pub(super) fn ask_radius(&mut self, ask: RadiusRequest, taker: OutcomeCallback) {
-        let Radius {
+        let SimulatedRadius {
             client, takers, dice, ..
         } = &mut self.radius;
         takers.insert(ask.token, taker);
@@ -201,7 +201,7 @@ impl Process {
             if let Some(prefix) = static_prefix(&user) {
                 reply.octets(attribute::DELEGATED_IPV6_PREFIX, &prefix);
             }
-            self.fact(Fact::Accepted {
+            self.fact(ObservedEvent::Accepted {
                 user,
                 class: class.to_vec(),
             });

@@ -23,14 +23,14 @@ const CORE: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 41, 0, 4));
 
 /// The routing state that the node's kernel and BIRD would report.
 #[derive(Clone, Copy, Debug)]
-pub struct Routes {
+pub struct SimulatedRoutingState {
     pub lacs: Found,
     pub core: Found,
     /// No router is down.
     pub all_routers: bool,
 }
 
-impl Default for Routes {
+impl Default for SimulatedRoutingState {
     fn default() -> Self {
         Self {
             lacs: Found::Specific,
@@ -57,7 +57,7 @@ pub(super) struct ReachabilityWatcher {
 
 impl Process {
     /// Polls the routes if the interval has elapsed.
-    pub(super) fn poll_reachability(&mut self, routes: Routes) {
+    pub(super) fn poll_reachability(&mut self, routes: SimulatedRoutingState) {
         if self.now < self.watch.next {
             return;
         }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::without_sick;
-use holdfast_runtime::members::placement::{Moves, plan_moves};
-use holdfast_runtime::members::reclaim::{NodeState, Reclaim, ShareAmong};
+use holdfast_runtime::members::placement::{GroupsByNewOwner, plan_moves};
+use holdfast_runtime::members::reclaim::{NodeState, RebalanceScope, TunnelGroupReclaimer};
 
 use super::process::{Process, ProcessOutput};
 
@@ -14,12 +14,12 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A state machine, and the deadline and groups of its attempt in progress.
 #[derive(Debug)]
-pub(super) struct ReclaimTask(Reclaim, Option<(Duration, Vec<u32>)>);
+pub(super) struct GroupReclaimTask(TunnelGroupReclaimer, Option<(Duration, Vec<u32>)>);
 
 impl Process {
     /// Tells this process that an operator has drained its node.
     pub fn note_drained(&mut self) {
-        for ReclaimTask(reclaim, _) in self.reclaims.iter_mut().flatten() {
+        for GroupReclaimTask(reclaim, _) in self.reclaims.iter_mut().flatten() {
             reclaim.handle_drain(self.now, || true);
         }
     }
@@ -30,10 +30,13 @@ impl Process {
             return;
         };
         if tasks.is_empty() {
-            tasks.push(ReclaimTask(Reclaim::monitor(self.now, incarnation == 1), None));
+            tasks.push(GroupReclaimTask(
+                TunnelGroupReclaimer::monitor(self.now, incarnation == 1),
+                None,
+            ));
             if incarnation > 1 {
-                tasks.push(ReclaimTask(
-                    Reclaim::rejoin(self.now, ShareAmong::FitMembers, true),
+                tasks.push(GroupReclaimTask(
+                    TunnelGroupReclaimer::rejoin(self.now, RebalanceScope::FitMembers, true),
                     None,
                 ));
             }
@@ -42,7 +45,7 @@ impl Process {
         self.reclaims = Some(tasks);
     }
 
-    fn poll_reclaim(&mut self, ReclaimTask(reclaim, attempt): &mut ReclaimTask) {
+    fn poll_reclaim(&mut self, GroupReclaimTask(reclaim, attempt): &mut GroupReclaimTask) {
         let (me, now) = (self.node(), self.now);
         if let Some((deadline, groups)) = attempt {
             let has_all = groups
@@ -77,10 +80,10 @@ impl Process {
     }
 
     /// Returns `None` if this node cannot own groups now.
-    fn plan_share(&self, among: ShareAmong) -> Option<Moves> {
+    fn plan_share(&self, among: RebalanceScope) -> Option<GroupsByNewOwner> {
         let mut owners = without_sick(self.eligible_owners(None), &self.liveness.health());
         let is_fit = owners.contains(&self.node());
-        if among == ShareAmong::AllMembers {
+        if among == RebalanceScope::AllMembers {
             owners = self.replica().members().voters;
             owners.retain(|node| !self.witnesses.contains(node));
         }

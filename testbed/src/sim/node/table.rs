@@ -9,12 +9,12 @@ use holdfast_cluster::log::SimulatedDisk;
 use holdfast_cluster::replica::{MemberChange, Output, ReplicaError, Transport};
 use holdfast_cluster::{Effect, NodeId};
 use holdfast_protocol::Group;
-use holdfast_runtime::table::engine::Step;
+use holdfast_runtime::table::engine::EngineStepResult;
 use holdfast_runtime::table::thread::failure_detector::rules::to_liveness_members;
 
 use super::process::{Process, ProcessOutput};
 use super::wire::NodeMessage;
-use crate::sim::facts::Fact;
+use crate::sim::facts::ObservedEvent;
 
 /// Probability, per mille, that a round runs out of time after an effect. The next round starts after
 /// `PAUSE`.
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_micros(300);
 
 /// An input for the table's thread, other than the engines' requests.
 #[derive(Debug)]
-pub(super) enum Input {
+pub(super) enum TableThreadInput {
     /// A Raft message from another member.
     Message(Vec<u8>),
     Members(MemberChange),
@@ -35,12 +35,12 @@ pub(super) enum Input {
 
 /// Collects Raft's messages, each with the time within the round at which it leaves.
 #[derive(Clone, Debug)]
-pub(super) struct Outbox {
+pub(super) struct RaftOutbox {
     messages: Arc<Mutex<Vec<ProcessOutput>>>,
     disk: SimulatedDisk,
 }
 
-impl Outbox {
+impl RaftOutbox {
     pub(super) fn new(disk: SimulatedDisk) -> Self {
         Self {
             messages: Arc::default(),
@@ -49,7 +49,7 @@ impl Outbox {
     }
 }
 
-impl Transport for Outbox {
+impl Transport for RaftOutbox {
     fn send(&mut self, to: NodeId, message: Vec<u8>) {
         let (to, after, wire) = (to.get(), self.disk.taken(), NodeMessage::Raft(message));
         self.messages
@@ -101,7 +101,7 @@ impl Process {
                 after_open: row.is_open(),
             });
             self.out.extend(changed.map(|effect| {
-                ProcessOutput::Fact(Fact::Effect {
+                ProcessOutput::Fact(ObservedEvent::Effect {
                     node: self.id,
                     effect,
                 })
@@ -123,7 +123,7 @@ impl Process {
 
     fn die(&mut self, error: &ReplicaError) -> bool {
         let why = error.to_string();
-        self.fact(Fact::Died { node: self.id, why });
+        self.fact(ObservedEvent::Died { node: self.id, why });
         false
     }
 
@@ -135,12 +135,16 @@ impl Process {
         let replica = self.runtime.table.replica_mut();
         while let Some(input) = self.inbox.pop_front() {
             match input {
-                Input::Message(message) => replica.receive(&message)?,
+                TableThreadInput::Message(message) => replica.receive(&message)?,
                 // Errors are ignored, because the operator repeats the command until it succeeds.
-                Input::Members(change) => drop(replica.propose_members(&[change])),
-                Input::PassLead { at_once: true } => drop(replica.pass_leadership_at_once(&self.witnesses)),
-                Input::PassLead { at_once: false } => drop(replica.pass_leadership_on(&BTreeSet::new())),
-                Input::Tick => replica.tick(self.now, self.unix)?,
+                TableThreadInput::Members(change) => drop(replica.propose_members(&[change])),
+                TableThreadInput::PassLead { at_once: true } => {
+                    drop(replica.pass_leadership_at_once(&self.witnesses))
+                }
+                TableThreadInput::PassLead { at_once: false } => {
+                    drop(replica.pass_leadership_on(&BTreeSet::new()))
+                }
+                TableThreadInput::Tick => replica.tick(self.now, self.unix)?,
             }
         }
         replica.exchange()
@@ -149,20 +153,20 @@ impl Process {
     fn apply(&mut self) -> bool {
         let is_done = loop {
             match self.runtime.table.step(self.now) {
-                Ok(Step::Output(output)) => {
+                Ok(EngineStepResult::Output(output)) => {
                     self.observe(output);
                     if self.dice.happens(YIELD_PER_MILLE) {
                         break self.pause(PAUSE);
                     }
                 }
-                Ok(Step::Progress) => {}
-                Ok(Step::Idle) => break true,
+                Ok(EngineStepResult::Progress) => {}
+                Ok(EngineStepResult::Idle) => break true,
                 Err(error) => break self.die(&error),
             }
         };
         self.runtime.table.attach_circuits(self.now, Some(&*self.cluster));
         self.runtime.table.publish();
-        self.fact(Fact::Turn { node: self.id });
+        self.fact(ObservedEvent::Turn { node: self.id });
         is_done
     }
 
@@ -176,7 +180,7 @@ impl Process {
                     Effect::TableReplaced => self.read_table(),
                     _ => {}
                 }
-                self.fact(Fact::Effect {
+                self.fact(ObservedEvent::Effect {
                     node: self.id,
                     effect,
                 });
@@ -184,7 +188,7 @@ impl Process {
             Output::Members(members) => {
                 self.liveness.set_members(self.now, to_liveness_members(&members));
                 let applied = self.replica().table().applied();
-                self.fact(Fact::Members { applied, members });
+                self.fact(ObservedEvent::Members { applied, members });
             }
             Output::Verdict { .. }
             | Output::Unanswered { .. }

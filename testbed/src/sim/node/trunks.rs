@@ -8,13 +8,13 @@ use holdfast_cluster::commands::Move;
 use holdfast_cluster::liveness::{most_able, without_sick};
 use holdfast_dataplane::ethernet::Vlan;
 use holdfast_runtime::members::ClusterView;
-use holdfast_runtime::table::indexes::pseudowires::{TrunkFaults, TrunkView};
+use holdfast_runtime::table::indexes::pseudowires::{ClusterTrunkFaults, TrunkFaults};
 use holdfast_runtime::table::thread::trunk_moves;
 use holdfast_telemetry::metrics::Counter;
 
 use super::process::Process;
 use crate::sim::rng::SimRng;
-use crate::sim::setup::Setup;
+use crate::sim::setup::SimulationParams;
 
 pub const TRUNK: &str = "trunk";
 
@@ -27,15 +27,15 @@ const POLL_TICKS: u64 = 10;
 /// Schedule of trunk failures. At most one node's trunk is unplugged at a time, and only during the fault
 /// phase.
 #[derive(Clone, Copy, Debug)]
-pub struct TrunkSchedule {
+pub struct TrunkFailureSchedule {
     seed: u64,
     nodes: u64,
     until: Duration,
     pub pseudowires: u16,
 }
 
-impl TrunkSchedule {
-    pub fn of(setup: &Setup) -> Self {
+impl TrunkFailureSchedule {
+    pub fn of(setup: &SimulationParams) -> Self {
         Self {
             seed: setup.seed,
             nodes: setup.nodes,
@@ -71,7 +71,7 @@ impl Process {
         let voters = self.replica().members().voters;
         let mut fit = self.others();
         fit.retain(|node| voters.contains(node) && !self.witnesses.contains(node));
-        let view = TrunkView {
+        let view = ClusterTrunkFaults {
             own: self.cables.faults(self.node(), self.world),
             others: fit
                 .iter()

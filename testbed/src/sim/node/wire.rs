@@ -1,12 +1,12 @@
 //! Messages between simulated nodes.
 
-use holdfast_runtime::peers::{AnchoredPacket, Relay};
+use holdfast_runtime::peers::{RelayedControlMessage, TcpForwardedPacket};
 
 #[derive(Clone, Debug)]
 pub enum NodeMessage {
     Raft(Vec<u8>),
-    Relay(Relay),
-    Passed(AnchoredPacket),
+    Relay(RelayedControlMessage),
+    Passed(TcpForwardedPacket),
     Order(Vec<u8>),
     Probe(Vec<u8>),
     /// The copy of a heartbeat that is sent on the stream.

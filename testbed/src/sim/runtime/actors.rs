@@ -11,11 +11,11 @@ use std::time::Duration;
 use holdfast_cluster::Life;
 use holdfast_control::engine::supervision::catch_panic;
 use holdfast_control::engine::{
-    ActorMessage, ControlPlaneState, Output, Restore, SessionEngine, SessionInput, ShardContext, ShardEngine,
-    TunnelEngine, TunnelInput, handle_lookup, restore_tunnels,
+    ActorMessage, ControlPlaneState, Output, RestoreReason, SessionEngine, SessionInput, ShardContext,
+    ShardEngine, TunnelEngine, TunnelInput, handle_lookup, restore_tunnels,
 };
-use holdfast_io::Inbound;
-use holdfast_lns::entropy::Entropy;
+use holdfast_io::InboundMessage;
+use holdfast_lns::entropy::SeededRng;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::messages::{SessionCommand, ShardInput};
 use holdfast_telemetry::metrics::Counter;
@@ -52,14 +52,14 @@ pub(super) struct Shard {
     /// ID.
     lives: BTreeMap<(TunnelId, u64, Life), Weak<RefCell<TunnelEngine>>>,
     inputs: UnboundedReceiver<ShardInput>,
-    pub(super) packets: VecDeque<Inbound>,
+    pub(super) packets: VecDeque<InboundMessage>,
     pub(super) tunnels: BTreeMap<TunnelId, Rc<RefCell<TunnelEngine>>>,
     pub(super) sessions: BTreeMap<SessionIds, Rc<RefCell<SessionEngine>>>,
     mail: VecDeque<(Actor, ActorMessage)>,
     /// Delayed messages, sorted by due time and then by scheduling order.
     later: BTreeMap<(Duration, u64), (Actor, ActorMessage)>,
     scheduled: u64,
-    entropy: Entropy,
+    entropy: SeededRng,
 }
 
 impl Shard {
@@ -67,7 +67,7 @@ impl Shard {
         shared: Arc<ControlPlaneState>,
         index: usize,
         inputs: UnboundedReceiver<ShardInput>,
-        mut entropy: Entropy,
+        mut entropy: SeededRng,
     ) -> Self {
         let context = Rc::new(ShardContext::new(shared, index, entropy.seed()));
         Self {
@@ -88,7 +88,7 @@ impl Shard {
     }
 
     /// Starts a new engine without actors. The inbox stays.
-    pub(super) fn restore(&mut self, why: Restore) {
+    pub(super) fn restore(&mut self, why: RestoreReason) {
         let (shared, index) = (self.context.shared.clone(), self.context.index);
         self.context = Rc::new(ShardContext::new(shared.clone(), index, self.entropy.seed()));
         self.engine = ShardEngine::new(self.context.clone());
@@ -129,7 +129,7 @@ impl Shard {
         if let Ok(input) = self.inputs.try_recv() {
             if catch_panic(|| self.engine.handle_input(input)).is_none() {
                 self.context.shared.metrics.count(Counter::ArbiterRestarts);
-                self.restore(Restore::AfterCrash);
+                self.restore(RestoreReason::AfterCrash);
             }
         } else if let Some(packet) = self.packets.pop_front() {
             self.engine.handle_packet(packet, self.packets.len());
@@ -308,7 +308,7 @@ impl Shard {
     }
 }
 
-fn frame_event(sender: Option<&Actor>, route: &holdfast_io::PppRoute, frame: Vec<u8>) -> Event {
+fn frame_event(sender: Option<&Actor>, route: &holdfast_io::PppFrameAddressing, frame: Vec<u8>) -> Event {
     let ids = (route.tunnel, route.session);
     let known = match sender {
         Some(Actor::Session(own, engine)) if *own == ids => {

@@ -7,22 +7,22 @@ use holdfast_config::Config;
 use holdfast_control::engine::ControlPlaneState;
 use holdfast_dataplane::downlink::{self, HEADROOM};
 use holdfast_dataplane::encapsulation::HEADER_MAX;
-use holdfast_dataplane::ipsec::{self, Channels, Interface, Payload};
-use holdfast_dataplane::uplink::{self, ShardPolicy, UplinkAction};
+use holdfast_dataplane::ipsec::{self, InterfaceIndex, PayloadKind, SasAndInterfaces};
+use holdfast_dataplane::uplink::{self, ShardSettings, UplinkAction};
 use holdfast_dataplane::{Encapsulation, ForwardingTable, TableUpdate, lcp_echo};
-use holdfast_io::Inbound;
+use holdfast_io::InboundMessage;
 use holdfast_io::inbound::is_terminate_request;
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
 use holdfast_ppp_client::{PACKETS_PER_PING, packet};
-use holdfast_runtime::peers::{AnchoredPacket, Frame};
-use holdfast_runtime::table::forwarding::packet_path::PacketPath;
-use holdfast_runtime::table::indexes::directory::TunnelFacts;
+use holdfast_runtime::peers::{Frame, TcpForwardedPacket};
+use holdfast_runtime::table::forwarding::packet_path::DataplaneControl;
+use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 
 use super::Event;
 
 /// One packet thread serves all shards.
-const POLICY: ShardPolicy = ShardPolicy {
+const POLICY: ShardSettings = ShardSettings {
     shard: 0,
     shards: 1,
     own_address: std::net::Ipv4Addr::UNSPECIFIED,
@@ -30,12 +30,12 @@ const POLICY: ShardPolicy = ShardPolicy {
 };
 
 /// Every node has one interface, which encrypts.
-const INTERFACE: Interface = Interface::MIN;
+const INTERFACE: InterfaceIndex = InterfaceIndex::MIN;
 
 #[derive(Clone, Debug)]
-pub(super) struct Packets(pub(super) Arc<Mutex<ForwardingTable>>);
+pub(super) struct SimulatedPacketPath(pub(super) Arc<Mutex<ForwardingTable>>);
 
-impl PacketPath for Packets {
+impl DataplaneControl for SimulatedPacketPath {
     fn shards(&self) -> usize {
         POLICY.shards
     }
@@ -44,19 +44,19 @@ impl PacketPath for Packets {
         self.0.lock().expect("one thread").apply(update);
     }
 
-    fn path_mtu(&mut self, _: &TunnelFacts) -> Option<u16> {
+    fn path_mtu(&mut self, _: &TunnelIndexEntry) -> Option<u16> {
         None
     }
 
-    fn ipsec_interface(&self, _: &TunnelFacts) -> Option<Interface> {
+    fn ipsec_interface(&self, _: &TunnelIndexEntry) -> Option<InterfaceIndex> {
         Some(INTERFACE)
     }
 }
 
-impl Packets {
+impl SimulatedPacketPath {
     pub(super) fn new(config: &Config) -> Self {
         let mut table = ForwardingTable::new(&config.node.listen);
-        let channels = Channels::new(vec![(INTERFACE, "ipsec0".to_owned())], Vec::new());
+        let channels = SasAndInterfaces::new(vec![(INTERFACE, "ipsec0".to_owned())], Vec::new());
         table.apply(TableUpdate::IpsecRules(Arc::new(config.ipsec_rules())));
         table.apply(TableUpdate::IpsecChannels(Arc::new(channels)));
         Self(Arc::new(Mutex::new(table)))
@@ -71,7 +71,7 @@ impl Packets {
         };
         let table = self.0.lock().expect("one thread");
         let tunnel = tunnel.and_then(|id| table.tunnel(id.get()));
-        tunnel.is_none_or(|tunnel| table.ipsec().egress(tunnel, Payload::Data).is_some())
+        tunnel.is_none_or(|tunnel| table.ipsec().egress(tunnel, PayloadKind::Data).is_some())
     }
 
     /// Classifies a datagram, and handles LCP echoes and switched frames directly. Returns the packet if it
@@ -82,10 +82,10 @@ impl Packets {
         from: SocketAddr,
         mut octets: Vec<u8>,
         events: &mut Vec<Event>,
-    ) -> Option<Inbound> {
+    ) -> Option<InboundMessage> {
         let table = &mut *self.0.lock().expect("one thread");
         let now_ms = shared.clock.since_boot().as_millis() as u64;
-        let ppp = |tunnel, session, frame: &[u8]| Inbound::Ppp {
+        let ppp = |tunnel, session, frame: &[u8]| InboundMessage::Ppp {
             tunnel,
             session,
             frame: frame.to_vec(),
@@ -103,7 +103,7 @@ impl Packets {
             UplinkAction::Packet { session, packet } => {
                 answer_ping(shared, table, session, &octets[packet], events)
             }
-            UplinkAction::Control { tunnel, end } => Some(Inbound::Control {
+            UplinkAction::Control { tunnel, end } => Some(InboundMessage::Control {
                 from,
                 to,
                 tunnel,
@@ -151,11 +151,11 @@ impl Packets {
     pub(super) fn handle_inter_node_packet(
         &self,
         shared: &ControlPlaneState,
-        passed: AnchoredPacket,
+        passed: TcpForwardedPacket,
         events: &mut Vec<Event>,
-    ) -> Option<Inbound> {
+    ) -> Option<InboundMessage> {
         let table = &mut *self.0.lock().expect("one thread");
-        let AnchoredPacket { tunnel, mut packet } = passed;
+        let TcpForwardedPacket { tunnel, mut packet } = passed;
         let (session, frame) = packet.split_first_chunk_mut()?;
         let ids = (tunnel as u16, u16::from_be_bytes(*session));
         match uplink::classify_forwarded(
@@ -181,7 +181,7 @@ fn forward_to_owner(shared: &ControlPlaneState, table: &ForwardingTable, session
         let packet = [&session.id.get().to_be_bytes(), frame].concat();
         cluster.send(
             owner,
-            Frame::Passed(AnchoredPacket {
+            Frame::Passed(TcpForwardedPacket {
                 tunnel: tunnel.get().into(),
                 packet,
             }),
@@ -197,7 +197,7 @@ fn answer_ping(
     index: u32,
     packet: &[u8],
     events: &mut Vec<Event>,
-) -> Option<Inbound> {
+) -> Option<InboundMessage> {
     let (now, from) = (shared.clock.since_boot(), *table.cipher(index)?.send_position());
     let encrypt = |_| {
         let mut buffer = [&[0; HEADROOM], packet].concat();
@@ -217,7 +217,7 @@ fn answer_ping(
         let packet = &message[table.encapsulation(session).lead(false)..];
         events.push(send(table, index, frame::encode(packet::PROTOCOL_MPPE, packet)));
     }
-    request.map(|request| Inbound::Mppe {
+    request.map(|request| InboundMessage::Mppe {
         tunnel: tunnel.id,
         session: session.id,
         request: Box::new(request),

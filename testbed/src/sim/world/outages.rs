@@ -19,7 +19,7 @@ const RIDING_FROM: Duration = Duration::from_secs(15);
 
 /// A scheduled step of an outage.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum OutageStep {
     Draw,
     Kill {
         nodes: Vec<u64>,
@@ -35,7 +35,7 @@ pub(super) enum Step {
 
 /// The state of the present outage.
 #[derive(Debug, Default)]
-pub(super) struct Outages {
+pub(super) struct OutageState {
     pub(super) forced_route: Option<u64>,
     protected: BTreeSet<TunnelId>,
     /// While the disks stall: how many shards had restarted before.
@@ -66,10 +66,10 @@ impl World {
         self.setup.outages
     }
 
-    pub(super) fn continue_outage(&mut self, step: Step) {
+    pub(super) fn continue_outage(&mut self, step: OutageStep) {
         match step {
-            Step::Draw => self.draw_outage(),
-            Step::Kill { nodes, until } => {
+            OutageStep::Draw => self.draw_outage(),
+            OutageStep::Kill { nodes, until } => {
                 self.note(&format!("nodes {nodes:?} are dead until {until:?}"));
                 for node in nodes {
                     let death = if self.dice.happens(500) {
@@ -81,11 +81,11 @@ impl World {
                     self.die(node, death, back);
                 }
             }
-            Step::Protect(survivors) => {
+            OutageStep::Protect(survivors) => {
                 let known = survivors.iter().map(|node| self.tunnels_in_use(*node));
                 self.outages.protected = known.reduce(|all, next| &all & &next).unwrap_or_default();
             }
-            Step::Wrap => {
+            OutageStep::Wrap => {
                 for lac in 0..self.lacs.len() {
                     self.outages
                         .discarded
@@ -93,7 +93,7 @@ impl World {
                     self.flush_lac(lac);
                 }
             }
-            Step::Route(node) => self.outages.forced_route = node,
+            OutageStep::Route(node) => self.outages.forced_route = node,
         }
     }
 
@@ -106,7 +106,7 @@ impl World {
         self.outages.protected.clear();
         self.outages.shard_restarts = None;
         self.record_disturbance(lasts);
-        self.after(lasts + PAUSE, Step::Draw);
+        self.after(lasts + PAUSE, OutageStep::Draw);
         let mut majority: Vec<u64> = (1..=self.setup.nodes).collect();
         // A witness comes last and has no LACs, so it is never the survivor.
         let serving = majority.len() - self.setup.witness.iter().len();
@@ -122,13 +122,13 @@ impl World {
             2 => {
                 self.after(
                     Duration::ZERO,
-                    Step::Kill {
+                    OutageStep::Kill {
                         nodes: majority,
                         until,
                     },
                 );
                 let nodes = survivors.pop().into_iter().collect();
-                self.after(RIDING_FROM + lasts / 4, Step::Kill { nodes, until });
+                self.after(RIDING_FROM + lasts / 4, OutageStep::Kill { nodes, until });
             }
             _ => {
                 // The survivors miss the majority's last changes.
@@ -136,17 +136,17 @@ impl World {
                 self.partition(&survivors, &majority, lasts / 2);
                 self.after(
                     lag,
-                    Step::Kill {
+                    OutageStep::Kill {
                         nodes: majority,
                         until,
                     },
                 );
-                self.after(RIDING_FROM, Step::Wrap);
+                self.after(RIDING_FROM, OutageStep::Wrap);
             }
         }
         // On a lossy network, the few retransmissions that remain after the first five seconds may all be lost.
         if !self.is_lossy() && lasts < self.setup.isolation_limit {
-            self.after(RIDING_FROM, Step::Protect(survivors));
+            self.after(RIDING_FROM, OutageStep::Protect(survivors));
         }
     }
 
@@ -155,10 +155,10 @@ impl World {
         let mut at = Duration::ZERO;
         while at < lasts {
             let node = self.dice.pick(minority).filter(|_| self.dice.happens(500));
-            self.after(at, Step::Route(node));
+            self.after(at, OutageStep::Route(node));
             at += self.dice.millis(100, 8_000);
         }
-        self.after(lasts, Step::Route(None));
+        self.after(lasts, OutageStep::Route(None));
     }
 
     fn partition(&mut self, one: &[u64], other: &[u64], lasts: Duration) {
@@ -183,7 +183,7 @@ impl World {
             .collect()
     }
 
-    fn after(&mut self, delay: Duration, step: Step) {
+    fn after(&mut self, delay: Duration, step: OutageStep) {
         self.agenda
             .schedule(self.now + delay, ScheduledEvent::Outage(step));
     }

@@ -7,9 +7,9 @@ use holdfast_cluster::ways::{Extent, Found, Way, Ways};
 
 use super::{ScheduledEvent, World};
 use crate::sim::faults::BFD_DETECTION_TIME;
-use crate::sim::links::{LinkFailure, LossDirection, RouteOutage, Side};
+use crate::sim::links::{LinkFailure, LossDirection, RouteOutage, UplinkNetwork};
 use crate::sim::network::NetworkHost;
-use crate::sim::node::{Machine, Routes};
+use crate::sim::node::{Machine, SimulatedRoutingState};
 
 /// Maximum time for routes to return after a link recovers. Nodes on the same router may therefore recover
 /// this far apart.
@@ -24,7 +24,13 @@ const STARTUP_GRACE: Duration = Duration::from_secs(16);
 const STARTUP_WINDOW: Duration = Duration::from_secs(3);
 
 impl World {
-    pub(super) fn break_links(&mut self, nodes: &[u64], side: Side, lost: LossDirection, lasts: Duration) {
+    pub(super) fn break_links(
+        &mut self,
+        nodes: &[u64],
+        side: UplinkNetwork,
+        lost: LossDirection,
+        lasts: Duration,
+    ) {
         for node in nodes {
             let failure = LinkFailure {
                 lost,
@@ -46,7 +52,7 @@ impl World {
         }
         let owners = || self.machines.values().filter(|machine| self.may_own(machine));
         let is_sure = |machine: &Machine| {
-            let gap = self.links.last_gap(self.now, machine.id(), Side::Lacs);
+            let gap = self.links.last_gap(self.now, machine.id(), UplinkNetwork::Lacs);
             gap.is_none_or(|gap| gap.until + ROUTE_STABLE_TIME < self.now)
         };
         let waits = |machine: &Machine| {
@@ -68,8 +74,8 @@ impl World {
     /// Updates a node's kernel routes from the current state of its links.
     pub(super) fn update_routes(&mut self, node: u64) {
         let has = |side| self.links.has_routes(self.now, node, side);
-        let (lacs, core) = (has(Side::Lacs), has(Side::Core));
-        let routes = Routes {
+        let (lacs, core) = (has(UplinkNetwork::Lacs), has(UplinkNetwork::Core));
+        let routes = SimulatedRoutingState {
             lacs: match lacs {
                 true => Found::Specific,
                 false if core && self.setup.default_route => Found::Default,
@@ -88,7 +94,8 @@ impl World {
     }
 
     fn gaps(&self, node: u64) -> impl Iterator<Item = RouteOutage> {
-        let gaps = [Side::Lacs, Side::Core].map(|side| self.links.last_gap(self.now, node, side));
+        let gaps =
+            [UplinkNetwork::Lacs, UplinkNetwork::Core].map(|side| self.links.last_gap(self.now, node, side));
         gaps.into_iter().flatten()
     }
 
@@ -101,24 +108,26 @@ impl World {
     /// Returns the time from which a node's process should have detected a missing route. The time may be in
     /// the future.
     pub fn route_missing_since(&self, machine: &Machine) -> Option<Duration> {
-        let known = [Side::Lacs, Side::Core].into_iter().filter_map(|side| {
-            let gap = self.links.last_gap(self.now, machine.id(), side)?;
-            let is_old = self.started_without_route(machine, side)?;
-            match side {
-                _ if gap.is_over(self.now) => None,
-                // The process expects a core route only after another node has reported one, and its grace
-                // period starts then.
-                Side::Core if is_old => None,
-                Side::Lacs if is_old => Some(self.monitors_lacs_since(machine) + STARTUP_GRACE),
-                Side::Lacs | Side::Core => Some(gap.from),
-            }
-        });
+        let known = [UplinkNetwork::Lacs, UplinkNetwork::Core]
+            .into_iter()
+            .filter_map(|side| {
+                let gap = self.links.last_gap(self.now, machine.id(), side)?;
+                let is_old = self.started_without_route(machine, side)?;
+                match side {
+                    _ if gap.is_over(self.now) => None,
+                    // The process expects a core route only after another node has reported one, and its grace
+                    // period starts then.
+                    UplinkNetwork::Core if is_old => None,
+                    UplinkNetwork::Lacs if is_old => Some(self.monitors_lacs_since(machine) + STARTUP_GRACE),
+                    UplinkNetwork::Lacs | UplinkNetwork::Core => Some(gap.from),
+                }
+            });
         known.min()
     }
 
     /// Returns whether the latest outage began before the process could see the route. `None` if there was no
     /// outage.
-    fn started_without_route(&self, machine: &Machine, side: Side) -> Option<bool> {
+    fn started_without_route(&self, machine: &Machine, side: UplinkNetwork) -> Option<bool> {
         let troubled = self
             .links
             .outage_start(self.now, machine.id(), side, STARTUP_WINDOW)?;
@@ -163,8 +172,8 @@ impl World {
         let seeing = machine.map_or(self.now, |machine| self.monitors_lacs_since(machine));
         let of = |side| {
             let awake = match side {
-                Side::Lacs => seeing,
-                Side::Core => awake,
+                UplinkNetwork::Lacs => seeing,
+                UplinkNetwork::Core => awake,
             };
             let Some(gap) = self.links.last_gap(self.now, node, side) else {
                 return (Way::There, Way::There);
@@ -174,16 +183,16 @@ impl World {
             let is_old = machine.and_then(|machine| self.started_without_route(machine, side)) == Some(true);
             let missed_from = match side {
                 // A process that has never had a core route does not report it as lost.
-                Side::Core if is_old => gap.until,
-                Side::Lacs if is_old => awake + STARTUP_GRACE,
-                Side::Lacs | Side::Core => gap.from.max(awake),
+                UplinkNetwork::Core if is_old => gap.until,
+                UplinkNetwork::Lacs if is_old => awake + STARTUP_GRACE,
+                UplinkNetwork::Lacs | UplinkNetwork::Core => gap.from.max(awake),
             };
             let was_missed = gap.until.saturating_sub(missed_from) > missed;
             let returning = was_missed && gap.is_over(self.now) && gap.until + back > self.now;
             let way = |lost| if lost { Way::Lost } else { Way::There };
             (way(lost), way(gone || returning))
         };
-        let (lacs, core) = (of(Side::Lacs), of(Side::Core));
+        let (lacs, core) = (of(UplinkNetwork::Lacs), of(UplinkNetwork::Core));
         let extent = |lacs, core| Ways { lacs, core }.perhaps();
         (extent(lacs.0, core.0), extent(lacs.1, core.1))
     }

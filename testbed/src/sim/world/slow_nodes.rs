@@ -31,7 +31,7 @@ pub struct ThrottleCycle {
 
 /// A scheduled step of a timing fault.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum TimingFaultStep {
     /// Chooses the next timing fault.
     Draw(SimRng),
     Stop {
@@ -55,8 +55,10 @@ impl World {
                 for node in nodes.iter().copied() {
                     let first = self.now + self.dice.between(Duration::ZERO, cycle.stopped);
                     let cycle = *cycle;
-                    self.agenda
-                        .schedule(first, ScheduledEvent::Sickness(Step::Stop { node, cycle, until }));
+                    self.agenda.schedule(
+                        first,
+                        ScheduledEvent::Sickness(TimingFaultStep::Stop { node, cycle, until }),
+                    );
                 }
             }
             TimingFault::StalledDisks => {
@@ -72,24 +74,29 @@ impl World {
             TimingFault::Timeout { node, timeout } => self.set_shortest_timeout(*node, *timeout),
         }
         self.agenda
-            .schedule(until, ScheduledEvent::Sickness(Step::End(sickness)));
+            .schedule(until, ScheduledEvent::Sickness(TimingFaultStep::End(sickness)));
     }
 
-    pub(super) fn continue_timing_fault(&mut self, step: Step) {
+    pub(super) fn continue_timing_fault(&mut self, step: TimingFaultStep) {
         match step {
-            Step::Draw(dice) if self.troubled => self.draw_timing_fault(dice),
-            Step::Stop { node, cycle, until } if self.troubled && self.now < until => {
+            TimingFaultStep::Draw(dice) if self.troubled => self.draw_timing_fault(dice),
+            TimingFaultStep::Stop { node, cycle, until } if self.troubled && self.now < until => {
                 self.stop(node, cycle.stopped);
                 let next = self.now + cycle.stopped + cycle.running;
-                self.agenda
-                    .schedule(next, ScheduledEvent::Sickness(Step::Stop { node, cycle, until }));
+                self.agenda.schedule(
+                    next,
+                    ScheduledEvent::Sickness(TimingFaultStep::Stop { node, cycle, until }),
+                );
             }
-            Step::Cut(fault) if self.troubled => self.inject_fault(fault),
-            Step::End(TimingFault::FarApart { .. }) => self.network.set_distance(Duration::ZERO),
-            Step::End(TimingFault::Timeout { node, .. }) => {
+            TimingFaultStep::Cut(fault) if self.troubled => self.inject_fault(fault),
+            TimingFaultStep::End(TimingFault::FarApart { .. }) => self.network.set_distance(Duration::ZERO),
+            TimingFaultStep::End(TimingFault::Timeout { node, .. }) => {
                 self.set_shortest_timeout(node, Timers::TIMEOUT_MIN)
             }
-            Step::Draw(_) | Step::Stop { .. } | Step::Cut(_) | Step::End(_) => {}
+            TimingFaultStep::Draw(_)
+            | TimingFaultStep::Stop { .. }
+            | TimingFaultStep::Cut(_)
+            | TimingFaultStep::End(_) => {}
         }
     }
 
@@ -124,7 +131,8 @@ impl World {
                         lasts: dice.millis(200, 5_000),
                     };
                     let at = self.now + change + dice.millis(0, 60);
-                    self.agenda.schedule(at, ScheduledEvent::Sickness(Step::Cut(cut)));
+                    self.agenda
+                        .schedule(at, ScheduledEvent::Sickness(TimingFaultStep::Cut(cut)));
                 }
                 let timeout = dice.between(Timers::TIMEOUT_MIN, Timers::TIMEOUT_MAX);
                 TimingFault::Timeout { node, timeout }
@@ -133,6 +141,6 @@ impl World {
         self.inject_timing_fault(sickness, lasts);
         let next = self.now + lasts + dice.millis(5_000, 50_000);
         self.agenda
-            .schedule(next, ScheduledEvent::Sickness(Step::Draw(dice)));
+            .schedule(next, ScheduledEvent::Sickness(TimingFaultStep::Draw(dice)));
     }
 }

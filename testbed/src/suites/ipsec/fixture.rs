@@ -6,7 +6,7 @@ use std::process::Stdio;
 use holdfast_host::command::{current_executable, run};
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::{Capture, retry};
-use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::dialup::{DialupSettings, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::{BootSettings, Image};
@@ -96,23 +96,23 @@ pub fn with_setting(connections: &str, key: &str, value: &str) -> String {
 
 /// The IKE version of a strongSwan client, and its proposals for IKE and for ESP.
 #[derive(Clone, Copy)]
-pub struct Proposals(pub u8, pub &'static str, pub &'static str);
+pub struct IkeAndEspProposals(pub u8, pub &'static str, pub &'static str);
 
-pub const WINDOWS: Proposals = Proposals(
+pub const WINDOWS: IkeAndEspProposals = IkeAndEspProposals(
     1,
     "aes256-sha1-ecp384, aes128-sha1-ecp256, aes256-sha1-modp2048",
     "aes256-sha1, aes128-sha1",
 );
-pub const IKEV2: Proposals = Proposals(2, "aes256-sha256-ecp256", "aes128gcm16");
-pub const IKEV2_PFS: Proposals = Proposals(2, IKEV2.1, "aes128gcm16-modp2048");
+pub const IKEV2: IkeAndEspProposals = IkeAndEspProposals(2, "aes256-sha256-ecp256", "aes128gcm16");
+pub const IKEV2_PFS: IkeAndEspProposals = IkeAndEspProposals(2, IKEV2.1, "aes128gcm16-modp2048");
 
 /// Starts charon as a client in transport mode.
-pub fn start_client_charon(guest: &Guest, proposals: Proposals) -> Result<()> {
+pub fn start_client_charon(guest: &Guest, proposals: IkeAndEspProposals) -> Result<()> {
     start_charon(guest, &client_connection(proposals))
 }
 
 /// The connection `l2tp` of a client.
-pub fn client_connection(Proposals(ike_version, ike, esp): Proposals) -> String {
+pub fn client_connection(IkeAndEspProposals(ike_version, ike, esp): IkeAndEspProposals) -> String {
     let lines = format!(
         "connections {{;l2tp {{;version = {ike_version};remote_addrs = {LNS};proposals = {ike};mobike = no;\
          local {{;auth = psk;}};remote {{;auth = psk;}};children {{;l2tp {{;mode = transport;\
@@ -129,23 +129,23 @@ pub fn initiate(guest: &Guest) -> Result<()> {
 }
 
 /// Starts xl2tpd and dials, without waiting. The core is reachable only through PPP.
-pub fn dial<'g>(guest: &'g Guest, user: &str) -> Result<Client<'g>> {
+pub fn dial<'g>(guest: &'g Guest, user: &str) -> Result<Xl2tpdClient<'g>> {
     guest.check(&format!(
         "ip route replace unreachable {CORE_HOST_ADDRESS} metric 9"
     ))?;
-    let dialup = Dialup {
+    let dialup = DialupSettings {
         mru: 1492,
         // A client may dial before its SA exists, and that can take a minute on a busy machine.
         is_patient: true,
-        ..Dialup::new(LNS, user, user)
+        ..DialupSettings::new(LNS, user, user)
     };
-    let mut client = Client::start(guest, &dialup)?;
+    let mut client = Xl2tpdClient::start(guest, &dialup)?;
     client.dial()?;
     Ok(client)
 }
 
 /// Waits until a client is online, and returns its address.
-pub fn wait_online(client: &Client<'_>) -> Result<Ipv4Addr> {
+pub fn wait_online(client: &Xl2tpdClient<'_>) -> Result<Ipv4Addr> {
     // xl2tpd doubles the pause between its SCCRQs, so a client that dialled before its SA existed can be minutes late.
     let interface = (0..7)
         .find_map(|_| client.wait_up().ok())

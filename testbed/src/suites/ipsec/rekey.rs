@@ -7,18 +7,20 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 
-use super::fixture::{self, IKEV2_PFS, LNS, Node, Proposals, WINDOWS, dial, initiate, ping, wait_online};
+use super::fixture::{
+    self, IKEV2_PFS, IkeAndEspProposals, LNS, Node, WINDOWS, dial, initiate, ping, wait_online,
+};
 use super::libreswan;
 use super::transport::{boot_behind_nat, with_node};
 
-const MACOS: Proposals = Proposals(
+const MACOS: IkeAndEspProposals = IkeAndEspProposals(
     1,
     "aes256-sha256-modp2048, aes256-sha1-modp2048",
     "aes256-sha256, aes256-sha1, aes128-sha1",
 );
 /// RouterOS's default, and the same with the group that the manual recommends.
-const MIKROTIK: Proposals = Proposals(1, "aes128-sha1-modp2048", "aes256-sha1-modp1024");
-const MIKROTIK_ADJUSTED: Proposals = Proposals(1, MIKROTIK.1, "aes256-sha1-modp2048");
+const MIKROTIK: IkeAndEspProposals = IkeAndEspProposals(1, "aes128-sha1-modp2048", "aes256-sha1-modp1024");
+const MIKROTIK_ADJUSTED: IkeAndEspProposals = IkeAndEspProposals(1, MIKROTIK.1, "aes256-sha1-modp2048");
 
 /// The states of an IKE SA and of an ESP SA that are in use.
 pub const IKE: &str = "ESTABLISHED";
@@ -123,7 +125,7 @@ fn strongswan_clients(
     lab: &Lab,
     image: &Image,
     node: &Node,
-    proposals: [Proposals; 2],
+    proposals: [IkeAndEspProposals; 2],
 ) -> Result<[Guest; 2]> {
     fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
     let guests = [boot_behind_nat(lab, image, 2)?, boot_behind_nat(lab, image, 3)?];

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use holdfast_host::Result;
 use holdfast_host::command::run;
 use holdfast_lab::capture::retry;
-use holdfast_lab::dialup::Client;
+use holdfast_lab::dialup::Xl2tpdClient;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
@@ -89,7 +89,7 @@ fn run_scenario(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
     // Cilium has this rule.
     node.guest.check("ip rule add fwmark 0x200/0xf00 table 2004")?;
     node.expect("status", "IPsec connection number 512")?;
-    clients.iter().try_for_each(Client::expect_undisturbed)
+    clients.iter().try_for_each(Xl2tpdClient::expect_undisturbed)
 }
 
 /// Crashes and restarts charon, which leaves the old SAs in the kernel. The second client then gets the mark
@@ -123,7 +123,7 @@ fn crash_charon(node: &Node, clients: &[Guest; 3], ping_all: impl Fn() -> Result
 }
 
 /// Checks that a session survives the loss of its SA, even if the client sends no unsolicited traffic.
-fn lose_association(lab: &Lab, node: &Node, client: &Client<'_>, address: Ipv4Addr) -> Result<()> {
+fn lose_association(lab: &Lab, node: &Node, client: &Xl2tpdClient<'_>, address: Ipv4Addr) -> Result<()> {
     client.guest.check("swanctl --terminate --ike l2tp")?;
     node.expect("why ada", "has no IPsec SA")?;
     node.expect_drop("no_ipsec")?;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use holdfast_host::Result;
 use holdfast_lab::error::expect_that;
-use holdfast_lab::freeradius::{FreeRadius, Record, SECRET};
+use holdfast_lab::freeradius::{AccountingRecord, FreeRadius, SECRET};
 use holdfast_lab::node_config::{Settings, USER};
 
 use super::FEW_SESSIONS;
@@ -56,7 +56,7 @@ pub fn stops_match_traffic(program: &Path) -> Result<()> {
 }
 
 /// Returns the Stop records by subscriber address.
-fn stops(radius: &FreeRadius) -> HashMap<String, Record> {
+fn stops(radius: &FreeRadius) -> HashMap<String, AccountingRecord> {
     let records = radius.accounting().into_iter();
     records
         .filter(|record| record.get("Acct-Status-Type").is_some_and(|kind| kind == "Stop"))

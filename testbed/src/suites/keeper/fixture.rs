@@ -16,7 +16,7 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use nix::unistd::Pid;
 
 use super::packet_stream::{PORT, PacketStream};
-use crate::bench::forwarding::sessions::{Layout, Sessions};
+use crate::bench::forwarding::sessions::{SessionLayout, Sessions};
 use crate::bench::forwarding::topology::{BenchTopology, CORE, LACS, SERVER};
 
 /// A destination near a router's address, so that the fast path passes its packets to the daemon.
@@ -258,7 +258,7 @@ fn dial(node: &Node<'_>, count: u32) -> Result<Sessions> {
     wait_for("the node to start", || {
         Ok(node_api::sessions(&node.own.socket()).is_ok())
     })?;
-    let layout = Layout {
+    let layout = SessionLayout {
         is_v3: false,
         lacs: LACS,
         tunnels: 100,

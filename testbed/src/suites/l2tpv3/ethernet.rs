@@ -205,7 +205,7 @@ impl Lab {
         retry(|| expect_state(&self.wires(0)?, "port", Some("the peer ended or refused")))?;
         retry(|| {
             let records = self.radius.accounting();
-            let has_traffic = |record: &&freeradius::Record| {
+            let has_traffic = |record: &&freeradius::AccountingRecord| {
                 ["Acct-Input-Octets", "Acct-Output-Octets"]
                     .iter()
                     .all(|name| record.get(*name).is_some_and(|bytes| bytes != "0"))

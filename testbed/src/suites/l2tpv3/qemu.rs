@@ -16,19 +16,19 @@ use holdfast_lab::node_config::Settings;
 use super::topology::NamespacePair;
 
 /// Holdfast's keys, and QEMU's options for the same pseudowire.
-type Wire = (&'static str, &'static str);
+type PseudowireConfigPair = (&'static str, &'static str);
 
-const UDP: Wire = (
+const UDP: PseudowireConfigPair = (
     "signalling = 'static'\npeer_port = 1702\nsend_session_id = 7\nreceive_session_id = 1",
     "udp=on,srcport=1702,dstport=1701,txsession=1,rxsession=7",
 );
-const IP: Wire = (
+const IP: PseudowireConfigPair = (
     "signalling = 'static'\ntransport = 'ip'\nsend_session_id = 8\nreceive_session_id = 70000\nsublayer = true\n\
      send_cookie = '11223344'\nreceive_cookie = '0xaabbccdd'",
     "txsession=70000,rxsession=8,txcookie=0xaabbccdd,rxcookie=0x11223344,counter=on",
 );
 /// QEMU sends the previous cookie, and any Session ID (V-47).
-const KEYED: Wire = (
+const KEYED: PseudowireConfigPair = (
     "signalling = 'keyed'\nsource = '2001:db8::2'\nsend_cookie = '1112131415161718'\nreceive_cookie = 'ffffffffffffffff'\n\
      previous_receive_cookie = '0102030405060708'",
     "txsession=0x12345678,rxsession=0xffffffff,cookie64=on,txcookie=0x0102030405060708,rxcookie=0x1112131415161718",

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use holdfast_host::{Error, Result};
-use holdfast_lab::caller::v3::{Options, Translator};
+use holdfast_lab::caller::v3::{Options, V2ToV3Translator};
 use holdfast_lab::caller::{ScriptedLac, data_message};
 use holdfast_lab::capture::retry;
 use holdfast_lab::error::expect_that;
@@ -22,14 +22,14 @@ use super::topology::{LAC, NamespacePair, SECRET, restart};
 const USER: &str = "[ppp]\nauth = [\"pap\"]\n\n[[user]]\nname = \"257\"\npassword = \"pw\"\n";
 const READ_TIMEOUT: Duration = Duration::from_millis(100);
 
-struct Peer {
+struct ScriptedV3Lac {
     socket: UdpSocket,
     lac: ScriptedLac,
-    translator: Translator,
+    translator: V2ToV3Translator,
     started: Instant,
 }
 
-impl Peer {
+impl ScriptedV3Lac {
     fn connect(bed: &NamespacePair) -> Result<Self> {
         let socket = bed.near.enter(|| {
             let socket = UdpSocket::bind("0.0.0.0:0")?;
@@ -43,7 +43,7 @@ impl Peer {
         Ok(Self {
             socket: socket.map_err(Error::unmet)?,
             lac: ScriptedLac::new(Duration::ZERO, SocketAddr::new(bed.ends[0], 0), 1, 1, settings),
-            translator: Translator::new(Options {
+            translator: V2ToV3Translator::new(Options {
                 secret: Some(SECRET.into()),
                 cookie: 8,
                 ..Options::default()
@@ -169,7 +169,7 @@ pub fn across_a_restart(program: &Path) -> Result<()> {
             ..Settings::default()
         },
     )?;
-    let mut peer = Peer::connect(&bed)?;
+    let mut peer = ScriptedV3Lac::connect(&bed)?;
     let sccrq = peer.due().remove(0);
     let sccrp = peer.answer_to(&sccrq)?;
     restart(&mut node)?;

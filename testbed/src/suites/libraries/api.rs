@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 /// A property of the public API that a program may rely on.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Fact {
+pub struct PublicApiProperty {
     pub path: String,
     /// Completes a sentence that starts with the path.
     pub claim: String,
@@ -18,8 +18,8 @@ pub struct Fact {
 }
 
 /// All facts about the crate that rustdoc's output describes.
-pub fn facts(rustdoc: &Value) -> BTreeSet<Fact> {
-    let mut reader = Reader {
+pub fn facts(rustdoc: &Value) -> BTreeSet<PublicApiProperty> {
+    let mut reader = RustdocJsonReader {
         index: &rustdoc["index"],
         facts: BTreeSet::new(),
     };
@@ -28,12 +28,12 @@ pub fn facts(rustdoc: &Value) -> BTreeSet<Fact> {
     reader.facts
 }
 
-struct Reader<'a> {
+struct RustdocJsonReader<'a> {
     index: &'a Value,
-    facts: BTreeSet<Fact>,
+    facts: BTreeSet<PublicApiProperty>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> RustdocJsonReader<'a> {
     /// `Null` for an item that is private or belongs to another crate.
     fn item(&self, id: &Value) -> &'a Value {
         &self.index[id.to_string()]
@@ -45,7 +45,7 @@ impl<'a> Reader<'a> {
     }
 
     fn note(&mut self, path: &str, claim: impl Into<String>, detail: &Value) {
-        self.facts.insert(Fact {
+        self.facts.insert(PublicApiProperty {
             path: path.to_owned(),
             claim: claim.into(),
             detail: comparable(detail).to_string(),

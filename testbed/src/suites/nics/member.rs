@@ -13,7 +13,7 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_management::api::FastPathStatus;
 use serde_json::Value;
 
-use super::topology::Wiring;
+use super::topology::NicKind;
 use crate::suites::keeper::wait_for;
 
 /// A node in its own network namespace.
@@ -22,7 +22,7 @@ pub struct Member {
     pub id: u8,
     pub node: NodeUnderTest,
     pub namespace: Namespace,
-    wiring: Wiring,
+    wiring: NicKind,
 }
 
 impl Member {
@@ -30,13 +30,13 @@ impl Member {
         id: u8,
         namespace: Namespace,
         program: &Path,
-        wiring: Wiring,
+        wiring: NicKind,
         settings: Settings,
     ) -> Result<Self> {
         let launcher = namespace.launcher();
         let node = NodeUnderTest::with(program, &Settings { launcher, ..settings });
         let mut node = node.map_err(|source| Error::io("configuration", source))?;
-        if wiring == Wiring::Veth {
+        if wiring == NicKind::Veth {
             node.daemon
                 .set_environment("HOLDFAST_FAULT_INJECTION", "link-resets");
         }
@@ -85,8 +85,8 @@ impl Member {
     /// Waits until the fast path uses the NICs below `access` and `core`, and the keeper holds it.
     pub fn wait_for_fast_path(&self) -> Result<()> {
         let nics: &[&str] = match self.wiring {
-            Wiring::Veth => &["access", "core"],
-            Wiring::Igb => &["bond"],
+            NicKind::Veth => &["access", "core"],
+            NicKind::Igb => &["bond"],
         };
         wait_for(&format!("the fast path of node {}", self.id), || {
             let fast = self.fast_path();
@@ -109,7 +109,7 @@ impl Member {
     /// Returns the number of link resets so far. On igb it is the kernel's count. On veth it is the number of
     /// logged operations that would have reset a real link.
     pub fn resets(&self) -> Result<usize> {
-        if self.wiring == Wiring::Veth {
+        if self.wiring == NicKind::Veth {
             return Ok(self.log().matches("which resets its link").count());
         }
         let files = ["left", "right", "spare"].map(|nic| format!("/sys/class/net/{nic}/carrier_down_count"));

@@ -11,14 +11,14 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{Command, Simulator};
 
 use super::member::Member;
-use super::topology::{NicTopology, Wiring};
+use super::topology::{NicKind, NicTopology};
 use crate::suites::keeper::{wait_for, wait_within};
 
 /// Allows three nodes to attach one after another. The leader reserves each turn for 15 seconds longer than
 /// it takes.
 const ALL_TURNS_TIMEOUT: Duration = Duration::from_secs(240);
 
-type Step = fn(&mut NicFixture) -> Result<()>;
+type ScenarioStepFn = fn(&mut NicFixture) -> Result<()>;
 
 struct NicFixture {
     lac: Simulator,
@@ -26,8 +26,8 @@ struct NicFixture {
 }
 
 /// After the start, no link is reset until a route moves to another NIC.
-pub fn cluster(program: &Path, wiring: Wiring) -> Result<()> {
-    let steps: [(&str, Step); 5] = [
+pub fn cluster(program: &Path, wiring: NicKind) -> Result<()> {
+    let steps: [(&str, ScenarioStepFn); 5] = [
         (
             "the first call, kill -9 and flushed neighbours",
             NicFixture::killed_after_first_call,
@@ -44,7 +44,7 @@ pub fn cluster(program: &Path, wiring: Wiring) -> Result<()> {
             stage.expect_resets(name, at_start)?;
         }
         // Each further member would add 15 seconds to the quick run.
-        let moved = if wiring == Wiring::Igb { 3 } else { 2 };
+        let moved = if wiring == NicKind::Igb { 3 } else { 2 };
         stage.attach_in_turn(moved)?;
         stage.expect_resets("routes move to another NIC", at_start + moved)
     })
@@ -52,7 +52,7 @@ pub fn cluster(program: &Path, wiring: Wiring) -> Result<()> {
 
 /// With a subscriber online, only a reload attaches the program to another NIC. Only `keeper --end` detaches it.
 pub fn standalone(program: &Path) -> Result<()> {
-    NicFixture::run_scenario(NicTopology::build(program, Wiring::Veth, 1)?, |stage| {
+    NicFixture::run_scenario(NicTopology::build(program, NicKind::Veth, 1)?, |stage| {
         stage.call()?;
         let node = &stage.bed.members[0];
         node.use_spare()?;

@@ -16,7 +16,7 @@ use std::process::Command;
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use holdfast_lab::cleanup;
-use holdfast_lab::load_generator::{Plan, Simulator};
+use holdfast_lab::load_generator::{LoadGeneratorConfig, Simulator};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{Settings, USER};
 use holdfast_lab::topology::Veth;
@@ -34,7 +34,7 @@ const NETWORKS: [(&str, u8); 3] = [("access", 1), ("core", 2), ("spare", 3)];
 
 /// What connects the nodes to the router.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wiring {
+pub enum NicKind {
     Veth,
     /// The interfaces `eth0` and `eth1`, `eth2` and `eth3` and so on of the emulated machine.
     Igb,
@@ -50,7 +50,7 @@ pub struct NicTopology {
 
 impl NicTopology {
     /// Builds the network and starts the nodes. A single node is a standalone node.
-    pub fn build(program: &Path, wiring: Wiring, nodes: u8) -> Result<Self> {
+    pub fn build(program: &Path, wiring: NicKind, nodes: u8) -> Result<Self> {
         let router = Namespace::create_router("router")?;
         for address in [LAC, HOST] {
             router.ip(&format!("addr add {address}/32 dev lo"))?;
@@ -61,8 +61,8 @@ impl NicTopology {
         for id in 1..=nodes {
             let namespace = Namespace::create_router(&format!("n{id}"))?;
             match wiring {
-                Wiring::Veth => wire_veth(&namespace, &router, id)?,
-                Wiring::Igb => wire_igb(&namespace, &router, id)?,
+                NicKind::Veth => wire_veth(&namespace, &router, id)?,
+                NicKind::Igb => wire_igb(&namespace, &router, id)?,
             }
             set_addresses(&namespace, &router, id)?;
             let settings = Settings {
@@ -101,13 +101,13 @@ impl NicTopology {
         let socket = self.router.enter(|| UdpSocket::bind((LAC, 0)))?;
         let socket = socket.and_then(|socket| socket.set_nonblocking(true).map(|()| socket));
         let socket = socket.map_err(|source| Error::io("the LAC's socket", source))?;
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             target: (ANYCAST, 1701).into(),
             user: USER.into(),
             password: USER.into(),
             ping_interval_ms: 50,
             ping_host: Some(HOST),
-            ..Plan::default()
+            ..LoadGeneratorConfig::default()
         };
         Simulator::start_thread_on(&plan, vec![socket]).map_err(Error::unmet)
     }

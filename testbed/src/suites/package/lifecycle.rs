@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::Lab;
-use holdfast_lab::debian::Debian;
-use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::debian::DebianDiskImage;
+use holdfast_lab::dialup::{DialupSettings, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
@@ -18,7 +18,7 @@ use super::{
 
 pub fn install_to_purge(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
-    let debian = Debian::prepare(&image)?;
+    let debian = DebianDiskImage::prepare(&image)?;
     let lab = Lab::build(&image)?;
     let disk = lab.directory().join("disk");
     let mut host = lab.boot_system(&debian.system(&disk))?;
@@ -26,7 +26,7 @@ pub fn install_to_purge(packages: &[PathBuf]) -> Result<()> {
     not_yet_configured(&host)?;
     let configuration = set_up(&host)?;
     let guest = lab.boot_guest()?;
-    let (client, _) = Client::connect(&guest, &subscriber(&host, &configuration)?)
+    let (client, _) = Xl2tpdClient::connect(&guest, &subscriber(&host, &configuration)?)
         .map_err(|error| with_log(&host, &error))?;
     upgrade(&host, &client)?;
     let address = host.address;
@@ -42,12 +42,12 @@ pub fn install_to_purge(packages: &[PathBuf]) -> Result<()> {
 pub fn rollback(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
     let lab = Lab::build(&image)?;
-    let host = lab.boot_system(&Debian::prepare(&image)?.system(&lab.directory().join("disk")))?;
+    let host = lab.boot_system(&DebianDiskImage::prepare(&image)?.system(&lab.directory().join("disk")))?;
     packages.iter().try_for_each(|package| host.put(package))?;
     install(&host, PREVIOUS)?;
     let configuration = set_up(&host)?;
     let guest = lab.boot_guest()?;
-    let (client, _) = Client::connect(&guest, &subscriber(&host, &configuration)?)?;
+    let (client, _) = Xl2tpdClient::connect(&guest, &subscriber(&host, &configuration)?)?;
     let has_restarted = |what| wait_for_new_binary(&host).and_then(|()| stays_online(&host, &client, what));
     install(&host, FIRST)?;
     has_restarted("the upgrade")?;
@@ -104,26 +104,26 @@ fn set_up(host: &Guest) -> Result<String> {
 }
 
 /// Returns client settings with the credentials from the generated configuration.
-fn subscriber(host: &Guest, configuration: &str) -> Result<Dialup> {
+fn subscriber(host: &Guest, configuration: &str) -> Result<DialupSettings> {
     let value = |key: &str| {
         let mut lines = configuration.lines();
         let found = lines.find_map(|line| line.strip_prefix(key)?.strip_prefix(" = \"")?.strip_suffix('"'));
         found.ok_or_else(|| Error::unmet(format!("init writes no {key}")))
     };
-    let mut dialup = Dialup::new(host.address, "demo", value("password")?);
+    let mut dialup = DialupSettings::new(host.address, "demo", value("password")?);
     dialup.secret = Some(value("secret")?.to_owned());
     dialup.ppp_options = vec!["lcp-echo-interval 2".into(), "lcp-echo-failure 30".into()];
     Ok(dialup)
 }
 
-fn upgrade(host: &Guest, client: &Client<'_>) -> Result<()> {
+fn upgrade(host: &Guest, client: &Xl2tpdClient<'_>) -> Result<()> {
     install(host, NEXT)?;
     // The service restarts automatically, some time after apt has exited.
     wait_for_new_binary(host)?;
     stays_online(host, client, "the upgrade")
 }
 
-fn stays_online(host: &Guest, client: &Client<'_>, what: &str) -> Result<()> {
+fn stays_online(host: &Guest, client: &Xl2tpdClient<'_>, what: &str) -> Result<()> {
     wait_for(host, "the node to serve", "holdfast status")?;
     let answered = wait_for(
         client.guest,

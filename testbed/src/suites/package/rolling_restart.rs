@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_host::Result;
 use holdfast_lab::Lab;
-use holdfast_lab::debian::Debian;
+use holdfast_lab::debian::DebianDiskImage;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
@@ -42,7 +42,7 @@ const HAS_SHARE: &str = "holdfast cluster status | awk '$1 == 1 && match($0, / [
 /// Upgrades node 1 while node 3 is down.
 pub fn restart_waits_for_missing_member(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
-    let debian = Debian::prepare(&image)?;
+    let debian = DebianDiskImage::prepare(&image)?;
     let lab = Lab::build(&image)?;
     let host = lab.boot_system(&debian.system(&lab.directory().join("disk")))?;
     install_first(&host, packages)?;

@@ -7,8 +7,8 @@ use holdfast_aaa::accounting::interim;
 use holdfast_aaa::radius::{Code, Packet};
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_host::{Error, Result};
-use holdfast_lab::freeradius::{FreeRadius, Record, SECRET};
-use holdfast_lab::load_generator::{Command, HangUp, Simulator};
+use holdfast_lab::freeradius::{AccountingRecord, FreeRadius, SECRET};
+use holdfast_lab::load_generator::{Command, HangUpMethod, Simulator};
 use holdfast_protocol::{SessionId, TunnelId};
 use nix::sys::signal::Signal;
 
@@ -47,13 +47,13 @@ bob Cleartext-Password := "secret"
 "#;
 
 /// Returns the records with this Acct-Status-Type, including retransmissions.
-fn records(radius: &FreeRadius, status: &str) -> Vec<Record> {
+fn records(radius: &FreeRadius, status: &str) -> Vec<AccountingRecord> {
     let mut records = radius.accounting();
     records.retain(|record| record["Acct-Status-Type"] == status);
     records
 }
 
-fn wait_for_record(stage: &RadiusFixture, radius: &FreeRadius, status: &str) -> Result<Record> {
+fn wait_for_record(stage: &RadiusFixture, radius: &FreeRadius, status: &str) -> Result<AccountingRecord> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(record) = records(radius, status).pop() {
@@ -65,13 +65,13 @@ fn wait_for_record(stage: &RadiusFixture, radius: &FreeRadius, status: &str) -> 
     }
 }
 
-fn number(record: &Record, name: &str) -> Result<u64> {
+fn number(record: &AccountingRecord, name: &str) -> Result<u64> {
     let value = record.get(name).and_then(|value| value.parse().ok());
     value.ok_or_else(|| Error::unmet(format!("no {name} in {record:?}")))
 }
 
 /// Returns the byte count of one direction, including Gigawords.
-fn octets_of(record: &Record, way: &str) -> Result<u64> {
+fn octets_of(record: &AccountingRecord, way: &str) -> Result<u64> {
     let low = number(record, &format!("Acct-{way}-Octets"))?;
     Ok(number(record, &format!("Acct-{way}-Gigawords"))? << 32 | low)
 }
@@ -102,7 +102,7 @@ fn hang_up(simulator: &mut Simulator) -> Result<()> {
     let command = Command::HangUp {
         from: 0,
         sessions: None,
-        by: HangUp::Terminate,
+        by: HangUpMethod::Terminate,
     };
     simulator.request(&command).map_err(Error::unmet)?;
     let gone = simulator.wait_until("the end of the session", TIMEOUT, |report| {
@@ -112,7 +112,7 @@ fn hang_up(simulator: &mut Simulator) -> Result<()> {
 }
 
 /// Checks that the record counts exactly `pings` pings in each direction.
-fn expect_traffic(stage: &RadiusFixture, record: &Record, pings: u64) -> Result<()> {
+fn expect_traffic(stage: &RadiusFixture, record: &AccountingRecord, pings: u64) -> Result<()> {
     for way in ["Input", "Output"] {
         let (octets, packets) = (
             octets_of(record, way)?,
@@ -251,7 +251,8 @@ fn stop_survives_server_outage_and_restart(program: &Path) -> Result<()> {
     radius.signal(Signal::SIGCONT)?;
     let stop = wait_for_record(&stage, &radius, "Stop")?;
     expect_traffic(&stage, &stop, pings)?;
-    let is_same = |pair: &[Record]| pair[0].get("Acct-Input-Octets") == pair[1].get("Acct-Input-Octets");
+    let is_same =
+        |pair: &[AccountingRecord]| pair[0].get("Acct-Input-Octets") == pair[1].get("Acct-Input-Octets");
     stage.expect(records(&radius, "Stop").windows(2).all(is_same), || {
         radius.records()
     })

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use holdfast_aaa::radius::{Builder, Code};
 use holdfast_host::{Error, Result};
-use holdfast_lab::load_generator::{Authentication, Session, SessionState};
+use holdfast_lab::load_generator::{AllowedAuthMethods, SessionReport, SessionState};
 use holdfast_lab::node_api;
-use holdfast_management::api::Fault;
+use holdfast_management::api::InjectedFault;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -51,7 +51,7 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
     let radius = Server::start(Box::new(script))?;
     let stage =
         RadiusFixture::open_for_faults(program, "100.64.0.0/27", &server(radius.port, 0, SECRET, ""))?;
-    let mut simulator = stage.subscribers(ALL, "%", "secret", Authentication::Pap)?;
+    let mut simulator = stage.subscribers(ALL, "%", "secret", AllowedAuthMethods::Pap)?;
     simulator.dial(FIRST, None).map_err(Error::unmet)?;
     let up = simulator.wait_until("the first subscribers", TIMEOUT, |report| {
         report.sessions_open == u64::from(FIRST)
@@ -63,7 +63,8 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
         .filter_map(|session| session.address)
         .take(FORGOTTEN)
     {
-        node_api::inject(&stage.node.socket(), Fault::ForgetAddress(address)).map_err(Error::unmet)?;
+        node_api::inject(&stage.node.socket(), InjectedFault::ForgetAddress(address))
+            .map_err(Error::unmet)?;
     }
     simulator.dial(ALL - FIRST, None).map_err(Error::unmet)?;
     let settled = simulator.wait_until("the end of all set-ups", TIMEOUT, |report| {
@@ -75,10 +76,10 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
 
 /// Checks that there is at most one extra LCP negotiation per session that the table rejected, that
 /// subscribers with valid records are unaffected, and that the tunnel did not restart.
-fn check_sessions(stage: &RadiusFixture, sessions: &[Session]) -> Result<()> {
+fn check_sessions(stage: &RadiusFixture, sessions: &[SessionReport]) -> Result<()> {
     let refused = stage.counter("sessions_refused_total")?;
     stage.expect(refused > 0, || "the session table refused no address".into())?;
-    let open = |session: &&Session| session.state == SessionState::Open;
+    let open = |session: &&SessionReport| session.state == SessionState::Open;
     let once = sessions[0].lcp_requests;
     let anew = sessions.iter().filter(open);
     let anew: u32 = anew.map(|session| session.lcp_requests.abs_diff(once)).sum();
@@ -86,7 +87,7 @@ fn check_sessions(stage: &RadiusFixture, sessions: &[Session]) -> Result<()> {
         format!("{anew} sessions restarted for {refused} refusals: {sessions:?}")
     })?;
     // The last ones find the pool empty.
-    let came_late = |session: &Session| {
+    let came_late = |session: &SessionReport| {
         let reason = session.reason.as_deref().unwrap_or_default();
         reason.to_lowercase().contains("no address available")
     };

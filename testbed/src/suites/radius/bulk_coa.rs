@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 use holdfast_aaa::radius::Code;
 use holdfast_host::port::unused_port;
 use holdfast_host::{Error, Result};
-use holdfast_lab::load_generator::{Authentication, Command, Plan, SessionState, Simulator};
+use holdfast_lab::load_generator::{
+    AllowedAuthMethods, Command, LoadGeneratorConfig, SessionState, Simulator,
+};
 use holdfast_lab::{freeradius, node_api, radclient};
 use holdfast_management::api::SessionInfo;
 
@@ -143,14 +145,14 @@ fn check_traffic(stage: &RadiusFixture, lines: &mut Simulator, neighbour: &mut S
 
 /// Connects the subscribers `line0`, `line1` and so on.
 fn connect_subscribers(stage: &RadiusFixture, subscribers: u32) -> Result<Simulator> {
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         target: stage.node.daemon.address(),
         lacs: 10,
         tunnels: TUNNELS,
         sessions: subscribers,
         user: "line%".into(),
-        authentication: Authentication::Pap,
-        ..Plan::default()
+        authentication: AllowedAuthMethods::Pap,
+        ..LoadGeneratorConfig::default()
     };
     let mut lines = Simulator::start_thread(&plan).map_err(Error::unmet)?;
     lines.dial(subscribers, Some(1_000)).map_err(Error::unmet)?;
@@ -199,7 +201,7 @@ fn ping(simulator: &mut Simulator) -> Result<()> {
 
 /// Places new calls one at a time until `radclient` has finished. Returns their number.
 fn call_meanwhile<T>(stage: &RadiusFixture, ordering: &ScopedJoinHandle<'_, T>) -> Result<u32> {
-    let mut newcomers = stage.subscribers(NEWCOMERS, "new%", "secret", Authentication::Pap)?;
+    let mut newcomers = stage.subscribers(NEWCOMERS, "new%", "secret", AllowedAuthMethods::Pap)?;
     let mut calls = 0;
     while calls < NEWCOMERS && !ordering.is_finished() {
         let session = dial(&mut newcomers)?;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use holdfast_host::Result;
 use holdfast_host::port::unused_port;
 use holdfast_lab::freeradius::{FreeRadius, SECRET};
-use holdfast_lab::load_generator::Authentication;
+use holdfast_lab::load_generator::AllowedAuthMethods;
 use holdfast_lab::radclient;
 
 use super::Test;
@@ -104,7 +104,7 @@ fn freeradius_originate_coa(program: &Path) -> Result<()> {
         let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + &coa;
         let stage = RadiusFixture::open(program, &sections)?;
         // The request may already have arrived, so the session need not be up any more.
-        let (_ada, session) = stage.dial("ada", "secret", Authentication::Pap)?;
+        let (_ada, session) = stage.dial("ada", "secret", AllowedAuthMethods::Pap)?;
         stage.expect(session.setup_ms.is_some(), || format!("ada logs in: {session:?}"))?;
         let counter = if lines.is_empty() {
             "coa_out_of_window_total"

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use holdfast_host::{Error, Result};
 use holdfast_lab::daemon::Daemon;
 use holdfast_lab::error::expect_that;
-use holdfast_lab::load_generator::{Authentication, Plan, Session, SessionState, Simulator};
+use holdfast_lab::load_generator::{
+    AllowedAuthMethods, LoadGeneratorConfig, SessionReport, SessionState, Simulator,
+};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_management::api::StatusReport;
@@ -70,15 +72,15 @@ impl RadiusFixture {
         count: u32,
         user: &str,
         password: &str,
-        authentication: Authentication,
+        authentication: AllowedAuthMethods,
     ) -> Result<Simulator> {
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             target: self.node.daemon.address(),
             sessions: count,
             user: user.into(),
             password: password.into(),
             authentication,
-            ..Plan::default()
+            ..LoadGeneratorConfig::default()
         };
         Simulator::start_thread(&plan).map_err(Error::unmet)
     }
@@ -88,16 +90,16 @@ impl RadiusFixture {
         &self,
         user: &str,
         password: &str,
-        authentication: Authentication,
-    ) -> Result<(Simulator, Session)> {
+        authentication: AllowedAuthMethods,
+    ) -> Result<(Simulator, SessionReport)> {
         let mut simulator = self.subscribers(1, user, password, authentication)?;
         let session = dial(&mut simulator)?;
         Ok((simulator, session))
     }
 
     /// Dials with PAP and expects the login to succeed.
-    pub(super) fn expect_up(&self, user: &str) -> Result<(Simulator, Session)> {
-        let (simulator, session) = self.dial(user, "secret", Authentication::Pap)?;
+    pub(super) fn expect_up(&self, user: &str) -> Result<(Simulator, SessionReport)> {
+        let (simulator, session) = self.dial(user, "secret", AllowedAuthMethods::Pap)?;
         self.expect(session.state == SessionState::Open, || {
             format!("{user} is up: {session:?}")
         })?;
@@ -106,7 +108,7 @@ impl RadiusFixture {
 
     /// Dials with PAP and expects a rejection whose reason contains `words`.
     pub(super) fn expect_refused(&self, user: &str, words: &str) -> Result<()> {
-        let (_, session) = self.dial(user, "secret", Authentication::Pap)?;
+        let (_, session) = self.dial(user, "secret", AllowedAuthMethods::Pap)?;
         let reason = session.reason.clone().unwrap_or_default();
         self.expect(
             session.state != SessionState::Open && reason.contains(words),
@@ -152,7 +154,7 @@ impl RadiusFixture {
 }
 
 /// Dials the first idle subscriber, and returns its status when the call is up or has failed.
-pub(super) fn dial(simulator: &mut Simulator) -> Result<Session> {
+pub(super) fn dial(simulator: &mut Simulator) -> Result<SessionReport> {
     let before = simulator.report().map_err(Error::unmet)?.sessions_asked;
     simulator.dial(1, None).map_err(Error::unmet)?;
     let settled = simulator.wait_until("the end of the call's set-up", SETUP_TIMEOUT, |report| {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::freeradius::{FreeRadius, SECRET, SERVER_NAME};
-use holdfast_lab::load_generator::{Authentication, SessionState};
+use holdfast_lab::load_generator::{AllowedAuthMethods, SessionState};
 
 use super::Test;
 use super::fixture::{RadiusFixture, server};
@@ -77,9 +77,9 @@ fn open(program: &Path, more: &str) -> Result<(FreeRadius, RadiusFixture)> {
 fn each_authentication(program: &Path) -> Result<()> {
     let (radius, stage) = open(program, "")?;
     for method in [
-        Authentication::Pap,
-        Authentication::Chap,
-        Authentication::MsChapV2,
+        AllowedAuthMethods::Pap,
+        AllowedAuthMethods::Chap,
+        AllowedAuthMethods::MsChapV2,
     ] {
         let (_simulator, session) = stage.dial("bob", "hello", method)?;
         stage.expect(session.state == SessionState::Open, || {
@@ -118,7 +118,7 @@ fn refusals(program: &Path) -> Result<()> {
 
 fn addresses(program: &Path) -> Result<()> {
     let (_radius, stage) = open(program, "")?;
-    let (_bob, session) = stage.dial("bob", "hello", Authentication::Pap)?;
+    let (_bob, session) = stage.dial("bob", "hello", AllowedAuthMethods::Pap)?;
     stage.expect(session.address == Some(Ipv4Addr::new(100, 64, 0, 77)), || {
         format!("{session:?}")
     })?;
@@ -139,7 +139,7 @@ fn requests(program: &Path) -> Result<()> {
         program,
         "[aaa]\nnas_identifier = \"isp-1\"\nnas_ip_address = \"192.0.2.1\"\n",
     )?;
-    let (_bob, _) = stage.dial("bob", "hello", Authentication::Pap)?;
+    let (_bob, _) = stage.dial("bob", "hello", AllowedAuthMethods::Pap)?;
     let requests = radius.requests();
     for expected in [
         "User-Name = \"bob\"",

@@ -21,10 +21,10 @@ use holdfast_host::{Error, Result, toolchain};
 use holdfast_lab::cleanup;
 use holdfast_lab::daemon::Daemon;
 use holdfast_lab::error::expect_that;
-use holdfast_lab::freeradius::{FreeRadius, Record, SECRET};
+use holdfast_lab::freeradius::{AccountingRecord, FreeRadius, SECRET};
 use holdfast_lab::l2tpns::L2tpns;
 use holdfast_lab::load_generator::{
-    Authentication, Command as Order, Plan, Session, SessionState, Simulator,
+    AllowedAuthMethods, Command as Order, LoadGeneratorConfig, SessionReport, SessionState, Simulator,
 };
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::process::POLL;
@@ -78,7 +78,7 @@ fn migrate_and_roll_back(program: &Path) -> Result<()> {
     let site = MigrationTopology::build()?;
     let radius = FreeRadius::start_with_legacy_client(&site.access, RADIUS, &users(), OLD)?;
     let old = L2tpns::start(&site.old, &startup_config(), &format!("{OLD_POOL}\n"), &[])?;
-    let new = Holdfast::import(program, &site, &old)?;
+    let new = HoldfastLns::import(program, &site, &old)?;
     let blamed = |error: Error| {
         let (old, new) = (old.log(), new.daemon.tail());
         Error::unmet(format!(
@@ -96,10 +96,11 @@ fn expect_accounted(radius: &FreeRadius) -> Result<()> {
     let told_by = |nas: Ipv4Addr| -> Vec<String> {
         let mut records = radius.accounting();
         let nas = nas.to_string();
-        let is =
-            |record: &Record, name: &str, value: &str| record.get(name).is_some_and(|found| found == value);
+        let is = |record: &AccountingRecord, name: &str, value: &str| {
+            record.get(name).is_some_and(|found| found == value)
+        };
         records.retain(|record| is(record, "User-Name", "north-0") && is(record, "NAS-IP-Address", &nas));
-        let status = |record: Record| record["Acct-Status-Type"].clone();
+        let status = |record: AccountingRecord| record["Acct-Status-Type"].clone();
         let mut told: Vec<String> = records.into_iter().map(status).collect();
         // Ignore retransmitted records.
         told.dedup();
@@ -119,7 +120,7 @@ fn expect_accounted(radius: &FreeRadius) -> Result<()> {
 }
 
 /// Moves the LAC `north` to the new LNS, then `south`, and then `north` back.
-fn move_lacs(site: &MigrationTopology, new: &Holdfast) -> Result<()> {
+fn move_lacs(site: &MigrationTopology, new: &HoldfastLns) -> Result<()> {
     let mut north = site.dial(0, OLD, OLD_POOL)?;
     let mut south = site.dial(1, OLD, OLD_POOL)?;
     site.expect_reached(&mut north, &site.old)?;
@@ -221,16 +222,16 @@ impl MigrationTopology {
             Ok(socket)
         })?;
         let socket = socket.map_err(|source: std::io::Error| Error::io("a LAC's socket", source))?;
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             target: SocketAddr::from((lns, 1701)),
             source: IpAddr::V4(address),
             sessions: SUBSCRIBERS_PER_LAC + 1,
             user: format!("{name}-%"),
             password: "secret".into(),
-            authentication: Authentication::Pap,
+            authentication: AllowedAuthMethods::Pap,
             secret: Some("carrier's own".into()),
             host_name: name.into(),
-            ..Plan::default()
+            ..LoadGeneratorConfig::default()
         };
         let mut lac = Simulator::start_thread_on(&plan, vec![socket]).map_err(Error::unmet)?;
         // Start with one call: until the first tunnel is up, l2tpns treats a LAC's second SCCRQ as a
@@ -311,7 +312,7 @@ fn manual_code_block(text: &str) -> Result<String> {
         .ok_or_else(|| Error::unmet(format!("{} has no fragment with {text}", path.display())))
 }
 
-fn expect_address(session: &Session, lac: &str, pool: &str) -> Result<()> {
+fn expect_address(session: &SessionReport, lac: &str, pool: &str) -> Result<()> {
     let is_fixed = lac == "north" && session.subscriber == 0;
     let pool: ipnet::Ipv4Net = pool.parse().expect("a prefix");
     let fits = |address: Ipv4Addr| {
@@ -328,13 +329,13 @@ fn expect_address(session: &Session, lac: &str, pool: &str) -> Result<()> {
 }
 
 /// The new LNS.
-struct Holdfast {
+struct HoldfastLns {
     daemon: Daemon,
     folder: tempfile::TempDir,
     program: std::path::PathBuf,
 }
 
-impl Holdfast {
+impl HoldfastLns {
     /// Imports the l2tpns configuration, changes the addresses that must differ while both servers run, and
     /// starts Holdfast.
     fn import(program: &Path, site: &MigrationTopology, old: &L2tpns) -> Result<Self> {

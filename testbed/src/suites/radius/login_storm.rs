@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_aaa::radius::Code;
 use holdfast_host::{Error, Result};
-use holdfast_lab::load_generator::Authentication;
+use holdfast_lab::load_generator::AllowedAuthMethods;
 
 use super::Test;
 use super::fixture::{RadiusFixture, server};
@@ -41,7 +41,7 @@ fn after_an_outage(program: &Path) -> Result<()> {
     }))?;
     let sections = server(radius.port, 0, SECRET, "") + LOGIN_TIMEOUT_CONFIG;
     let stage = RadiusFixture::open_with_pool(program, "100.64.0.0/18", &sections)?;
-    let mut lines = stage.subscribers(LINES, "line%", "secret", Authentication::Pap)?;
+    let mut lines = stage.subscribers(LINES, "line%", "secret", AllowedAuthMethods::Pap)?;
     let begun = Instant::now();
     loop {
         let report = lines.report().map_err(Error::unmet)?;

@@ -20,7 +20,7 @@ const TICK: Duration = Duration::from_millis(50);
 const RECEIVE_BUFFER: usize = 8 << 20;
 
 /// Computes the replies to a request.
-pub(super) type Script = Box<dyn FnMut(&Request) -> Vec<Reply> + Send>;
+pub(super) type ReplyFn = Box<dyn FnMut(&Request) -> Vec<Reply> + Send>;
 
 /// A received request.
 pub(super) struct Request {
@@ -91,11 +91,11 @@ impl Reply {
 
 impl Server {
     /// Starts a server on an unused port.
-    pub(super) fn start(script: Script) -> Result<Self> {
+    pub(super) fn start(script: ReplyFn) -> Result<Self> {
         Self::start_on(0, script)
     }
 
-    pub(super) fn start_on(port: u16, script: Script) -> Result<Self> {
+    pub(super) fn start_on(port: u16, script: ReplyFn) -> Result<Self> {
         let io = |source| Error::io("scripted RADIUS server", source);
         let socket = UdpSocket::bind(("127.0.0.1", port)).map_err(io)?;
         socket.set_read_timeout(Some(TICK)).map_err(io)?;
@@ -133,7 +133,7 @@ impl Drop for Server {
     }
 }
 
-fn serve(socket: &UdpSocket, mut script: Script, stop: &AtomicBool, requests: &Mutex<Vec<Vec<u8>>>) {
+fn serve(socket: &UdpSocket, mut script: ReplyFn, stop: &AtomicBool, requests: &Mutex<Vec<Vec<u8>>>) {
     let mut buffer = [0; 4096];
     let mut heard: HashMap<Vec<u8>, usize> = HashMap::new();
     while !stop.load(Ordering::Relaxed) {

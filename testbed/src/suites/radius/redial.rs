@@ -7,7 +7,7 @@ use std::path::Path;
 use holdfast_aaa::radius::{Code, Packet};
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_host::{Error, Result};
-use holdfast_lab::load_generator::{Authentication, Command, HangUp, SessionState};
+use holdfast_lab::load_generator::{AllowedAuthMethods, Command, HangUpMethod, SessionState};
 
 use super::Test;
 use super::fixture::{RadiusFixture, dial, server};
@@ -54,7 +54,7 @@ fn redial(program: &Path) -> Result<()> {
     ada.request(&Command::HangUp {
         from: 0,
         sessions: None,
-        by: HangUp::PowerLoss,
+        by: HangUpMethod::PowerLoss,
     })
     .map_err(Error::unmet)?;
     let again = dial(&mut ada)?;
@@ -65,7 +65,7 @@ fn redial(program: &Path) -> Result<()> {
         "it is counted".into()
     })?;
     // A second login on the same line must fail while the first CPE still responds.
-    let there = stage.dial("ada", "secret", Authentication::Pap)?.1;
+    let there = stage.dial("ada", "secret", AllowedAuthMethods::Pap)?.1;
     let reason = there.reason.clone().unwrap_or_default();
     stage.expect(reason.contains("already logged in"), || format!("{there:?}"))?;
     let sessions = ada.sessions().map_err(Error::unmet)?;

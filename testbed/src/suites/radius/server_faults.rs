@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use holdfast_aaa::radius::Code;
 use holdfast_host::port::unused_port;
 use holdfast_host::{Error, Result};
-use holdfast_lab::load_generator::{Authentication, SessionState};
+use holdfast_lab::load_generator::{AllowedAuthMethods, SessionState};
 
 use super::Test;
 use super::fixture::{self, RadiusFixture, server};
@@ -238,7 +238,7 @@ fn both_dead_then_back(program: &Path) -> Result<()> {
         + &server(second, 0, SECRET, SHORT_TIMERS)
         + "[aaa]\npatience = \"20s\"\n";
     let stage = RadiusFixture::open(program, &sections)?;
-    let mut simulator = stage.subscribers(1, "bob", "secret", Authentication::Pap)?;
+    let mut simulator = stage.subscribers(1, "bob", "secret", AllowedAuthMethods::Pap)?;
     let back = thread::spawn(move || {
         thread::sleep(Duration::from_secs(3));
         let start = |port| Server::start_on(port, Box::new(|request: &Request| vec![accept(request)]));
@@ -302,7 +302,7 @@ fn killed_during_access_request(program: &Path) -> Result<()> {
     };
     let radius = Server::start(script)?;
     let mut stage = RadiusFixture::open(program, &server(radius.port, 0, SECRET, ""))?;
-    let mut simulator = stage.subscribers(1, "bob", "secret", Authentication::Pap)?;
+    let mut simulator = stage.subscribers(1, "bob", "secret", AllowedAuthMethods::Pap)?;
     simulator.dial(1, None).map_err(Error::unmet)?;
     let deadline = Instant::now() + Duration::from_secs(60);
     while radius.requests().is_empty() {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::Lab;
-use holdfast_lab::dialup::Client;
+use holdfast_lab::dialup::Xl2tpdClient;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::image::Image;
 use holdfast_lab::process::POLL;
@@ -59,7 +59,7 @@ pub fn wrong_password(image: &Image) -> Result<()> {
     let guest = lab.boot_guest()?;
     let mut dialup = subscriber(0);
     dialup.password = "wrong".into();
-    let mut client = Client::start(&guest, &dialup)?;
+    let mut client = Xl2tpdClient::start(&guest, &dialup)?;
     client.dial()?;
     with_daemon_log(
         &server,
@@ -100,7 +100,7 @@ pub fn secret_wrong(image: &Image) -> Result<()> {
     let guest = lab.boot_guest()?;
     let mut dialup = subscriber(0);
     dialup.secret = Some("another".into());
-    let mut client = Client::start(&guest, &dialup)?;
+    let mut client = Xl2tpdClient::start(&guest, &dialup)?;
     client.dial()?;
     // xl2tpd writes this when a StopCCN reaches it.
     with_daemon_log(
@@ -122,7 +122,7 @@ pub fn secret_wrong(image: &Image) -> Result<()> {
 }
 
 /// Waits until pppd logs an authentication failure for `method`.
-pub fn wait_for_refusal(client: &Client, method: &str) -> Result<()> {
+pub fn wait_for_refusal(client: &Xl2tpdClient, method: &str) -> Result<()> {
     let text = match method {
         "pap" => "PAP authentication failed",
         _ => "CHAP authentication failed",
@@ -131,7 +131,7 @@ pub fn wait_for_refusal(client: &Client, method: &str) -> Result<()> {
 }
 
 /// Waits until a log of the client contains a text.
-fn wait_for_log(client: &Client, file: &str, text: &str) -> Result<()> {
+fn wait_for_log(client: &Xl2tpdClient, file: &str, text: &str) -> Result<()> {
     wait_until(&format!("{text:?} in the client's {file}"), || {
         client.guest.read(file).contains(text)
     })

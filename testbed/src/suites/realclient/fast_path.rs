@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::Result;
 use holdfast_lab::capture::retry;
-use holdfast_lab::dialup::Dialup;
+use holdfast_lab::dialup::DialupSettings;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{PASSWORD, Server, Settings};
@@ -55,7 +55,7 @@ pub fn forwards_traffic(image: &Image) -> Result<()> {
         ..Settings::default()
     };
     let server = Server::start(&lab, &settings)?;
-    let (client, _) = connect(&guest, &server, &Dialup::new(LNS_ADDRESS, USER, PASSWORD))?;
+    let (client, _) = connect(&guest, &server, &DialupSettings::new(LNS_ADDRESS, USER, PASSWORD))?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
     wait_for_nics(&server)?;
     expect_transfers(&lab, &server, &guest, TRANSFER_BYTES)?;

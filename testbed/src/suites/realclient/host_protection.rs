@@ -29,12 +29,12 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 
 /// TCP services of the host on which the LNS runs; they end when this is dropped.
-struct Services {
+struct HostTcpServices {
     over: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
 
-impl Services {
+impl HostTcpServices {
     fn start(lab: &Lab, ports: &[u16]) -> Result<Self> {
         let over = Arc::new(AtomicBool::new(false));
         let mut threads = Vec::new();
@@ -58,7 +58,7 @@ impl Services {
     }
 }
 
-impl Drop for Services {
+impl Drop for HostTcpServices {
     fn drop(&mut self) {
         self.over.store(true, Relaxed);
         for thread in self.threads.drain(..) {
@@ -75,7 +75,7 @@ pub fn host_of_the_lns(image: &Image) -> Result<()> {
         ..Settings::default()
     };
     let server = Server::start(&lab, &settings)?;
-    let _services = Services::start(&lab, &[SERVICE, OPEN, DNS_PORT])?;
+    let _services = HostTcpServices::start(&lab, &[SERVICE, OPEN, DNS_PORT])?;
     let guest = lab.boot_guest()?;
     let (client, interface) = connect(&guest, &server, &subscriber(0))?;
     for (address, port, expected) in [

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::dhcp6::{dns_servers, global_address, start_dhcp6c};
-use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::dialup::{DialupSettings, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
@@ -30,8 +30,8 @@ fn settings() -> Settings {
     }
 }
 
-fn dialup(user: &str) -> Dialup {
-    let mut dialup = Dialup::new(LNS_ADDRESS, user, PASSWORD);
+fn dialup(user: &str) -> DialupSettings {
+    let mut dialup = DialupSettings::new(LNS_ADDRESS, user, PASSWORD);
     dialup.ppp_options.push(PPPD_IPV6_OPTION.into());
     dialup
 }
@@ -90,7 +90,7 @@ pub fn ipv6_only(image: &Image) -> Result<()> {
     let server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
     // pppd also requests IPv4, which is rejected.
-    let mut client = Client::start(&guest, &dialup(IPV6_USER))?;
+    let mut client = Xl2tpdClient::start(&guest, &dialup(IPV6_USER))?;
     client.dial()?;
     let (interface, _) = with_daemon_log(&server, client.wait_ipv6_up())?;
     let address = with_daemon_log(&server, slaac_address(&guest, &interface))?;

@@ -3,7 +3,7 @@
 use holdfast_host::command::{current_executable, run};
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::{Capture, retry};
-use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::dialup::{DialupSettings, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{FreeRadius, SECRET};
 use holdfast_lab::guest::Guest;
@@ -21,8 +21,8 @@ const ENABLED: &str = "MPPE 128-bit stateless compression enabled";
 /// Data messages, with the short header that the server uses, whose PPP protocol is not MPPE.
 const NOT_ENCRYPTED: &str = "udp[8] & 0x80 = 0 and udp[16:2] != 0x00fd";
 
-fn dialup(user: &str, options: &[&str]) -> Dialup {
-    let mut dialup = Dialup::new(LNS_ADDRESS, user, PASSWORD);
+fn dialup(user: &str, options: &[&str]) -> DialupSettings {
+    let mut dialup = DialupSettings::new(LNS_ADDRESS, user, PASSWORD);
     dialup.ppp_options.extend(options.iter().map(ToString::to_string));
     dialup
 }
@@ -124,8 +124,8 @@ pub fn negotiated(image: &Image) -> Result<()> {
         .try_for_each(|(user, options, why)| expect_refusal(&server, &guest, &dialup(user, options), why))
 }
 
-fn expect_refusal(server: &Server, guest: &Guest, dialup: &Dialup, why: &str) -> Result<()> {
-    let mut client = Client::start(guest, dialup)?;
+fn expect_refusal(server: &Server, guest: &Guest, dialup: &DialupSettings, why: &str) -> Result<()> {
+    let mut client = Xl2tpdClient::start(guest, dialup)?;
     client.dial()?;
     let told = retry(|| {
         let story = server.run_json(&["why", &dialup.user, "--json"])?.to_string();
@@ -149,7 +149,7 @@ fn stop_client(guest: &Guest) -> Result<()> {
     guest.check(script).map(drop)
 }
 
-fn expect_encrypted(server: &Server, client: &Client<'_>, is_encrypted: bool) -> Result<()> {
+fn expect_encrypted(server: &Server, client: &Xl2tpdClient<'_>, is_encrypted: bool) -> Result<()> {
     retry(|| {
         let shown: Vec<_> = server.sessions()?.iter().map(|session| session.mppe).collect();
         match (

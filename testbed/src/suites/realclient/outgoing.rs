@@ -3,7 +3,7 @@
 use holdfast_host::Result;
 use holdfast_host::command::{current_executable, run};
 use holdfast_lab::capture::{Capture, retry};
-use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::dialup::{DialupSettings, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{FreeRadius, SECRET};
 use holdfast_lab::image::Image;
@@ -30,7 +30,7 @@ pub fn from_xl2tpd(image: &Image) -> Result<()> {
     )?;
     let capture = Capture::start(&lab.lns, "any", CONTROL_MESSAGES, lab.directory())?;
     let guest = lab.boot_guest()?;
-    let mut client = Client::start(&guest, &Dialup::new(LNS_ADDRESS, "zoe", PASSWORD))?;
+    let mut client = Xl2tpdClient::start(&guest, &DialupSettings::new(LNS_ADDRESS, "zoe", PASSWORD))?;
     client.call(NUMBER)?;
     with_daemon_log(&server, client.wait_up())?;
     with_daemon_log(&server, ping_host_behind(&guest))?;

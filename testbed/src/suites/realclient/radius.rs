@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use holdfast_host::{Error, Result};
-use holdfast_lab::dialup::{Client, Dialup};
+use holdfast_lab::dialup::{DialupSettings, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{FreeRadius, SECRET};
 use holdfast_lab::image::Image;
@@ -44,7 +44,7 @@ fn authenticated_by_radius(image: &Image, auth: &'static [&'static str], in_log:
         },
     )?;
     let guest = lab.boot_guest()?;
-    let dialup = Dialup::new(LNS_ADDRESS, "zoe", PASSWORD);
+    let dialup = DialupSettings::new(LNS_ADDRESS, "zoe", PASSWORD);
     let connected = connect(&guest, &server, &dialup);
     let (client, interface) =
         connected.map_err(|error| Error::unmet(format!("{error}\n-- FreeRADIUS\n{}", radius.log())))?;
@@ -56,7 +56,7 @@ fn authenticated_by_radius(image: &Image, auth: &'static [&'static str], in_log:
     })?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
     let stranger = lab.boot_guest()?;
-    let mut client = Client::start(&stranger, &Dialup::new(LNS_ADDRESS, "zoe", "guessed"))?;
+    let mut client = Xl2tpdClient::start(&stranger, &DialupSettings::new(LNS_ADDRESS, "zoe", "guessed"))?;
     client.dial()?;
     with_daemon_log(&server, super::authentication::wait_for_refusal(&client, auth[0]))
 }
@@ -82,7 +82,11 @@ pub fn route_rates_and_timeout(image: &Image) -> Result<()> {
         },
     )?;
     let guest = lab.boot_guest()?;
-    let (client, _) = connect(&guest, &server, &Dialup::new(LNS_ADDRESS, "zoe", PASSWORD))?;
+    let (client, _) = connect(
+        &guest,
+        &server,
+        &DialupSettings::new(LNS_ADDRESS, "zoe", PASSWORD),
+    )?;
     guest.check(&format!("ip addr add {HOST}/32 dev lo"))?;
     with_daemon_log(
         &server,

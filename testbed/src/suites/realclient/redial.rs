@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use holdfast_host::{Error, Result};
-use holdfast_lab::dialup::{Client, Dialup, Interface};
+use holdfast_lab::dialup::{DialupSettings, PppInterface, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::image::Image;
 use holdfast_lab::process::POLL;
@@ -36,7 +36,7 @@ pub fn power_loss(image: &Image) -> Result<()> {
 
 /// Checks that a user with a static address gets it again: the new session replaces the stale one.
 pub fn power_loss_with_static_address(image: &Image) -> Result<()> {
-    let interface = redial_after_power_loss(image, &Dialup::new(LNS_ADDRESS, FIXED_USER, PASSWORD))?;
+    let interface = redial_after_power_loss(image, &DialupSettings::new(LNS_ADDRESS, FIXED_USER, PASSWORD))?;
     expect_that(interface.local == FIXED_ADDRESS, || {
         format!("{FIXED_ADDRESS} expected: {interface:?}")
     })
@@ -44,7 +44,7 @@ pub fn power_loss_with_static_address(image: &Image) -> Result<()> {
 
 /// Cuts the client's power, and redials at once with the same address, port and user. A second guest, booted
 /// in advance, does the redial, because booting is slow.
-fn redial_after_power_loss(image: &Image, dialup: &Dialup) -> Result<Interface> {
+fn redial_after_power_loss(image: &Image, dialup: &DialupSettings) -> Result<PppInterface> {
     let lab = Lab::build(image)?;
     // Without keepalives, the stale session is still there when the client dials, however slow the machine is.
     let server = Server::start(
@@ -61,7 +61,7 @@ fn redial_after_power_loss(image: &Image, dialup: &Dialup) -> Result<Interface> 
 
     vanishing.cut_power();
     guest.take_address(vanishing.address)?;
-    let mut client = Client::start(&guest, dialup)?;
+    let mut client = Xl2tpdClient::start(&guest, dialup)?;
     expect_sessions(&server, 1)?;
     client.dial()?;
     let interface = with_daemon_log(&server, client.wait_up())?;

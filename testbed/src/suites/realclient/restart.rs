@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use holdfast_host::{Error, Result};
-use holdfast_lab::dialup::{Client, Interface};
+use holdfast_lab::dialup::{PppInterface, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{Server, Settings};
@@ -88,7 +88,7 @@ struct ClientSnapshot {
 }
 
 impl ClientSnapshot {
-    fn now(client: &Client, interface: &Interface) -> Result<Self> {
+    fn now(client: &Xl2tpdClient, interface: &PppInterface) -> Result<Self> {
         Ok(Self {
             interface_index: client.interface_index(interface)?,
             configure_requests: client.configure_requests(),

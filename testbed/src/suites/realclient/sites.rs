@@ -21,7 +21,7 @@ use holdfast_management::api::SiteInfo;
 
 use super::traffic::{ping_from, ping_from_behind};
 use super::with_daemon_log;
-use crate::bench::radius::{self, Radius};
+use crate::bench::radius::{self, MockRadiusServer};
 
 /// xl2tpd's secrets file does not allow spaces.
 const SECRET: &str = "between-two-sites";
@@ -71,7 +71,7 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     lab.behind.ip(&format!("addr add {NEXT}/24 dev eth0"))?;
     lab.behind.ip(&format!("addr add {PEER_LAN_ADDRESS}/32 dev lo"))?;
-    let _radius = Radius::start_in(&lab.behind, ASSIGNED_ADDRESS)?;
+    let _radius = MockRadiusServer::start_in(&lab.behind, ASSIGNED_ADDRESS)?;
     let config = format!(
         "set debug 3\nset hostname \"next\"\nset bind_address {NEXT}\nset peer_address 100.66.0.1\nset l2tp_secret \"{SECRET}\"\n\
          set primary_radius 127.0.0.1\nset radius_secret \"{}\"\nset radius_authtypes \"pap\"\nset allow_duplicate_users yes\n\

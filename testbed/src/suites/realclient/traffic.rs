@@ -11,7 +11,7 @@ use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::server::{Server, Settings, USERS};
-use holdfast_lab::tcp_transfer::Transfer;
+use holdfast_lab::tcp_transfer::TransferServer;
 use holdfast_lab::{CORE_HOST_ADDRESS, Lab};
 
 use super::{connect, ping_host_behind, subscriber, with_daemon_log};
@@ -61,7 +61,7 @@ fn transfer(image: &Image, bytes: usize) -> Result<()> {
 /// Sends `bytes` bytes over TCP in each direction between the client and the host behind the LNS, and
 /// compares checksums.
 pub(super) fn expect_transfers(lab: &Lab, server: &Server, guest: &Guest, bytes: usize) -> Result<()> {
-    let source = Transfer::source(lab, bytes)?;
+    let source = TransferServer::source(lab, bytes)?;
     let script = format!("nc {CORE_HOST_ADDRESS} {} </dev/null | md5sum", source.port);
     let start = Instant::now();
     let seen = with_daemon_log(server, guest.finish(guest.start(&script)?, TRANSFER_TIMEOUT))?.stdout;
@@ -71,7 +71,7 @@ pub(super) fn expect_transfers(lab: &Lab, server: &Server, guest: &Guest, bytes:
         format!("down: sent {sent}, the client saw {seen}")
     })?;
 
-    let sink = Transfer::sink(lab)?;
+    let sink = TransferServer::sink(lab)?;
     guest.check(&format!("head -c {bytes} /dev/urandom >/share/up"))?;
     let script = format!(
         "md5sum </share/up; nc {CORE_HOST_ADDRESS} {} </share/up",

@@ -16,7 +16,7 @@ use holdfast_lab::{LNS_ADDRESS, Lab};
 
 use super::traffic::{TRANSFER_BYTES, expect_transfers};
 use super::{PASSWORD, connect, ping_host_behind, subscriber, with_daemon_log};
-use crate::bench::radius::{self, Radius};
+use crate::bench::radius::{self, MockRadiusServer};
 
 /// Where l2tpns listens.
 const NEXT: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 3);
@@ -31,7 +31,7 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     lab.behind.ip(&format!("addr add {NEXT}/24 dev eth0"))?;
     lab.behind.ip("link set lo up")?;
-    let _radius = Radius::start_in(&lab.behind, SUBSCRIBER)?;
+    let _radius = MockRadiusServer::start_in(&lab.behind, SUBSCRIBER)?;
     let next = L2tpns::start(
         &lab.behind,
         &startup_config("next", NEXT, SECRET),
@@ -67,7 +67,7 @@ pub fn from_l2tpns(image: &Image) -> Result<()> {
     let carrier = Namespace::create("carrier")?;
     Veth::create([(&lab.lns, "wholesale"), (&carrier, "eth0")], "")?
         .up_on_bridge("access", format!("{CARRIER}/24"))?;
-    let _radius = Radius::start_in(&carrier, SUBSCRIBER)?;
+    let _radius = MockRadiusServer::start_in(&carrier, SUBSCRIBER)?;
     let settings = Settings {
         secret: Some(WHOLESALE),
         sections: format!("[[user]]\nname = \"{WHOLESALE_USER}\"\npassword = \"{PASSWORD}\"\n"),

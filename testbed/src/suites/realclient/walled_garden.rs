@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdfast_host::Result;
-use holdfast_lab::dialup::Dialup;
+use holdfast_lab::dialup::DialupSettings;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{FreeRadius, SECRET};
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{Server, Settings};
-use holdfast_lab::tcp_transfer::Transfer;
+use holdfast_lab::tcp_transfer::TransferServer;
 use holdfast_lab::{CORE_HOST_ADDRESS, LNS_ADDRESS, Lab, radclient};
 
 use super::{connect, ping_host_behind, with_daemon_log};
@@ -34,7 +34,11 @@ pub fn toggled_by_coa(image: &Image) -> Result<()> {
         },
     )?;
     let guest = lab.boot_guest()?;
-    let (client, _) = connect(&guest, &server, &Dialup::new(LNS_ADDRESS, "zoe", PASSWORD))?;
+    let (client, _) = connect(
+        &guest,
+        &server,
+        &DialupSettings::new(LNS_ADDRESS, "zoe", PASSWORD),
+    )?;
     with_daemon_log(&server, expect_inside(&lab, &guest))?;
     set_filter_by_coa(&lab, "open")?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
@@ -82,7 +86,7 @@ fn expect_inside(lab: &Lab, guest: &Guest) -> Result<()> {
         page.starts_with("HTTP/1.1 302 Found") && page.contains(&format!("Location: {PORTAL}\r\n")),
         || format!("asked for a page, and got {page:?}"),
     )?;
-    let source = Transfer::source(lab, OCTETS)?;
+    let source = TransferServer::source(lab, OCTETS)?;
     let script = format!("nc {CORE_HOST_ADDRESS} {} </dev/null | md5sum", source.port);
     let seen = guest.finish(guest.start(&script)?, TIMEOUT)?.stdout;
     let sent = source.checksum()?;

@@ -3,7 +3,7 @@
 
 use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::Prefix;
-use holdfast_lns::address_reuse::ReusedNetwork;
+use holdfast_lns::address_reuse::ReusedPrefix;
 use holdfast_protocol::SessionIds;
 
 use super::*;
@@ -16,11 +16,16 @@ const TOO_LARGE: usize = 20_000;
 
 impl World {
     /// Returns the subscriber's special authorization, or `None` if it just gets `address`.
-    pub(super) fn custom_grant(&mut self, key: SessionIds, number: u32, address: Ipv4Addr) -> Option<Grant> {
-        let mut grant = Grant {
+    pub(super) fn custom_grant(
+        &mut self,
+        key: SessionIds,
+        number: u32,
+        address: Ipv4Addr,
+    ) -> Option<AuthorizedLogin> {
+        let mut grant = AuthorizedLogin {
             address: Some(address),
             local: Ipv4Addr::new(192, 0, 2, 1),
-            ..Grant::elsewhere(Default::default())
+            ..AuthorizedLogin::elsewhere(Default::default())
         };
         match self.records.get(&number) {
             Some(record) => record(&mut grant),
@@ -32,7 +37,7 @@ impl World {
         Some(grant)
     }
 
-    fn corrupt_grant(&mut self, key: SessionIds, grant: &mut Grant) {
+    fn corrupt_grant(&mut self, key: SessionIds, grant: &mut AuthorizedLogin) {
         let shared = Ipv4Addr::new(10, 255, 0, 1);
         let prefix = |text: &str| Some(text.parse().expect("a prefix"));
         match self.entropy.next_u64() % 9 {
@@ -48,7 +53,7 @@ impl World {
             4 => grant.replaces = Some(SessionKey::new(key.0, key.1)),
             5 => grant.delegated_prefix = prefix("2001:db8:5::/56"),
             6 => grant.link_prefix = prefix("2001:db8:5:1::/64"),
-            7 => grant.inherits.push(ReusedNetwork {
+            7 => grant.inherits.push(ReusedPrefix {
                 network: Prefix::host(shared.into()),
                 from: b"nobody".to_vec(),
             }),

@@ -6,8 +6,8 @@ use holdfast_cluster::replica::Transport;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_runtime::radius_sockets::{OutcomeCallback, RadiusOutcome};
-use holdfast_runtime::table::ReplyTo;
-use holdfast_runtime::table::engine::Step;
+use holdfast_runtime::table::ProposalReplyTarget;
+use holdfast_runtime::table::engine::EngineStepResult;
 use holdfast_testbed::sim::runtime::{Event, RuntimeParams};
 
 use super::*;
@@ -17,9 +17,9 @@ const START_TICKS: u32 = 300;
 
 /// A standalone node sends no Raft messages.
 #[derive(Debug)]
-struct NoTransport;
+struct NullRaftTransport;
 
-impl Transport for NoTransport {
+impl Transport for NullRaftTransport {
     fn send(&mut self, to: NodeId, _: Vec<u8>) {
         panic!("there is no node {to}");
     }
@@ -34,7 +34,7 @@ pub(super) fn open(
     seed: u64,
 ) -> Runtime {
     let node = NodeId::new(1);
-    let (replica, _) = Replica::open_with(ReplicaConfig::single(node, seed), disk.open(), NoTransport)
+    let (replica, _) = Replica::open_with(ReplicaConfig::single(node, seed), disk.open(), NullRaftTransport)
         .expect("the log opens");
     Runtime::new(RuntimeParams {
         node,
@@ -61,8 +61,8 @@ impl World {
     /// quorum.
     pub fn forget_held(&mut self) {
         for proposal in &mut self.held {
-            if let Request::ProposeExtended(reply, _) = &mut proposal.request {
-                *reply = ReplyTo::Nobody;
+            if let TableRequest::ProposeExtended(reply, _) = &mut proposal.request {
+                *reply = ProposalReplyTarget::Nobody;
             }
         }
     }
@@ -72,13 +72,13 @@ impl World {
     }
 
     /// Crashes the process and starts a new one.
-    pub fn restart(&mut self, in_flight: InFlight) {
-        let is_taken = |_: &u64, arrival: &mut Arrival| {
-            matches!(arrival, Arrival::Table(_)) && !matches!(in_flight, InFlight::Late)
+    pub fn restart(&mut self, in_flight: InFlightProposalFate) {
+        let is_taken = |_: &u64, arrival: &mut ArrivingMessage| {
+            matches!(arrival, ArrivingMessage::Table(_)) && !matches!(in_flight, InFlightProposalFate::Late)
         };
         let on_their_way: Vec<_> = self.arrivals.extract_if(.., is_taken).collect();
         for (_, arrival) in on_their_way {
-            if let (Arrival::Table(proposal), InFlight::Judged) = (arrival, in_flight) {
+            if let (ArrivingMessage::Table(proposal), InFlightProposalFate::Judged) = (arrival, in_flight) {
                 self.at_table(*proposal);
             }
         }
@@ -114,13 +114,12 @@ impl World {
     }
 
     /// Delivers a request to the table. The result is discarded if the requesting process has died.
-    pub(super) fn at_table(&mut self, Proposal { request, process }: Proposal) {
+    pub(super) fn at_table(&mut self, TableProposal { request, process }: TableProposal) {
         match request {
             request if process == self.process => self.lns.table.handle_input(request),
-            Request::ProposeExtended(_, command) => self
-                .lns
-                .table
-                .handle_input(Request::ProposeExtended(ReplyTo::Nobody, command)),
+            TableRequest::ProposeExtended(_, command) => self.lns.table.handle_input(
+                TableRequest::ProposeExtended(ProposalReplyTarget::Nobody, command),
+            ),
             _ => {}
         }
         self.commit();
@@ -131,7 +130,10 @@ impl World {
         self.disk.begin_turn(self.now);
         loop {
             table.replica_mut().exchange().expect("the disk works");
-            while !matches!(table.step(self.now).expect("the entry is valid"), Step::Idle) {}
+            while !matches!(
+                table.step(self.now).expect("the entry is valid"),
+                EngineStepResult::Idle
+            ) {}
             table.publish();
             if table.is_idle() {
                 return;
@@ -169,19 +171,21 @@ impl World {
         while let Some(request) = self.lns.poll_request() {
             self.proposed += usize::from(matches!(
                 request,
-                Request::ProposeExtended(ReplyTo::Change { .. }, _)
+                TableRequest::ProposeExtended(ProposalReplyTarget::Change { .. }, _)
             ));
-            let way = if matches!(request, Request::ProposeExtended(..)) {
+            let way = if matches!(request, TableRequest::ProposeExtended(..)) {
                 self.way
             } else {
                 ProposalDelivery::Open
             };
-            let proposal = Proposal {
+            let proposal = TableProposal {
                 request,
                 process: self.process,
             };
             match way {
-                ProposalDelivery::Open => self.schedule(COMMIT_LATENCY, Arrival::Table(Box::new(proposal))),
+                ProposalDelivery::Open => {
+                    self.schedule(COMMIT_LATENCY, ArrivingMessage::Table(Box::new(proposal)))
+                }
                 ProposalDelivery::Held => self.held.push(proposal),
                 ProposalDelivery::Cut => {}
             }
@@ -248,7 +252,7 @@ impl World {
         };
         let is_meant = |lac: &Lac| lac.address == to && Some(lac.line.connection.local()) == tunnel;
         if let Some(lac) = self.lacs.iter().position(is_meant) {
-            self.send(|| Arrival::Lac {
+            self.send(|| ArrivingMessage::Lac {
                 lac,
                 datagram: datagram.clone(),
             });

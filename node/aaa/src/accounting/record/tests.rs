@@ -8,12 +8,12 @@ use holdfast_cluster::table::Owed;
 use holdfast_protocol::TunnelId;
 
 use super::*;
-use crate::accounting::sender::Interim;
+use crate::accounting::sender::InterimSnapshot;
 use crate::radius::Packet;
 use crate::radius::attributes::MAX_VALUE_LEN;
 
-fn nas() -> Nas {
-    Nas {
+fn nas() -> NasAccountingSettings {
+    NasAccountingSettings {
         identity: NasIdentity {
             identifier: "isp".into(),
             ipv4: Some([192, 0, 2, 1].into()),
@@ -107,7 +107,7 @@ fn encoded_attributes(request: &Request) -> AttributeMap {
     encoded_attributes_for_nas(&nas(), request)
 }
 
-fn encoded_attributes_for_nas(nas: &Nas, request: &Request) -> AttributeMap {
+fn encoded_attributes_for_nas(nas: &NasAccountingSettings, request: &Request) -> AttributeMap {
     let content = build_accounting_request(nas, request).expect("it fits");
     let (octets, _) = content.encode(1, b"secret", [0; 16]).expect("it fits");
     let packet = Packet::parse(&octets).expect("ours");
@@ -145,13 +145,13 @@ fn event_before_the_first_table_tick_has_no_timestamp() {
 
 #[test]
 fn switched_session_is_reported_as_tunnel_link_if_configured() {
-    let linked = Nas {
+    let linked = NasAccountingSettings {
         tunnel_links: true,
         ..nas()
     };
     for (kind, of_ours, of_others) in [(AccountingKind::Start, 1, 12), (AccountingKind::Stop, 2, 13)] {
         let mut owed = Owed::clone(&pending_record(kind));
-        let status = |nas: &Nas, owed: &Owed| {
+        let status = |nas: &NasAccountingSettings, owed: &Owed| {
             let said = encoded_attributes_for_nas(nas, &Request::Owed(Arc::new(owed.clone()), None));
             number(&said, attribute::ACCT_STATUS_TYPE)
         };
@@ -268,7 +268,7 @@ fn interim_has_current_counters_and_no_terminate_cause() {
         host_name: b"lac".to_vec(),
         ..TunnelRow::default()
     };
-    let said = encoded_attributes(&Request::Interim(Arc::new(Interim {
+    let said = encoded_attributes(&Request::Interim(Arc::new(InterimSnapshot {
         tunnel: Arc::new(tunnel),
         session: Arc::new(session()),
         traffic: traffic(),
@@ -323,7 +323,7 @@ fn oversized_record_error_names_the_attribute() {
         ..Owed::clone(&pending_record(AccountingKind::Start))
     };
     let refused = build_accounting_request(&nas(), &Request::Owed(Arc::new(owed), None)).map(|_| ());
-    assert_eq!(refused, Err(TooLong(attribute::CLASS)));
+    assert_eq!(refused, Err(AttributeTooLong(attribute::CLASS)));
 }
 
 #[test]

@@ -15,7 +15,7 @@ const NODES: usize = 3;
 const SESSIONS: u16 = 12;
 
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum SimulationStep {
     Open(u16),
     Close(u16),
     Interim(u16),
@@ -37,24 +37,24 @@ enum Step {
     Pass(u64),
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<SimulationStep>> {
     let session = || 0..SESSIONS;
     let step = prop_oneof![
-        4 => session().prop_map(Step::Open),
-        3 => session().prop_map(Step::Close),
-        4 => session().prop_map(Step::Interim),
+        4 => session().prop_map(SimulationStep::Open),
+        3 => session().prop_map(SimulationStep::Close),
+        4 => session().prop_map(SimulationStep::Interim),
         12 => (any::<usize>(), any::<bool>(), any::<bool>())
-            .prop_map(|(which, arrives, returns)| Step::Deliver { which, arrives, returns }),
-        1 => (0u8..4, 0..NODES, any::<bool>()).prop_map(|(group, to, dies)| Step::Move { group: Group::new(group), to, dies }),
-        4 => any::<bool>().prop_map(|accepted| Step::Acknowledge { accepted }),
-        4 => (0u64..3_000).prop_map(Step::Pass),
+            .prop_map(|(which, arrives, returns)| SimulationStep::Deliver { which, arrives, returns }),
+        1 => (0u8..4, 0..NODES, any::<bool>()).prop_map(|(group, to, dies)| SimulationStep::Move { group: Group::new(group), to, dies }),
+        4 => any::<bool>().prop_map(|accepted| SimulationStep::Acknowledge { accepted }),
+        4 => (0u64..3_000).prop_map(SimulationStep::Pass),
     ];
     proptest::collection::vec(step, 1..300)
 }
 
 /// A simulated session: its generation, state and byte counter.
 #[derive(Clone, Debug, Default)]
-struct Call {
+struct SimulatedSession {
     life: u32,
     is_open: bool,
     octets: u64,
@@ -73,7 +73,7 @@ struct AccountingSimulation {
     owners: [usize; 4],
     table: BTreeMap<u64, Arc<Owed>>,
     next: u64,
-    calls: Vec<Call>,
+    calls: Vec<SimulatedSession>,
     flights: Vec<InFlightRequest>,
     asked: VecDeque<(usize, Vec<u64>)>,
     /// The requests that the server received for each session, in order: kind, sequence number and byte
@@ -86,7 +86,7 @@ impl AccountingSimulation {
     fn new() -> Self {
         Self {
             nodes: (0..NODES).map(|_| Sender::default()).collect(),
-            calls: vec![Call::default(); usize::from(SESSIONS)],
+            calls: vec![SimulatedSession::default(); usize::from(SESSIONS)],
             ..Self::default()
         }
     }
@@ -119,9 +119,9 @@ impl AccountingSimulation {
         self.next += 1;
     }
 
-    fn step(&mut self, step: Step) {
+    fn step(&mut self, step: SimulationStep) {
         match step {
-            Step::Open(session) => {
+            SimulationStep::Open(session) => {
                 let call = &mut self.calls[usize::from(session)];
                 if !call.is_open {
                     (call.is_open, call.octets) = (true, 0);
@@ -129,14 +129,14 @@ impl AccountingSimulation {
                     self.queue_record(session, AccountingKind::Start);
                 }
             }
-            Step::Close(session) => {
+            SimulationStep::Close(session) => {
                 let call = &mut self.calls[usize::from(session)];
                 if std::mem::take(&mut call.is_open) {
                     call.octets += 1;
                     self.queue_record(session, AccountingKind::Stop);
                 }
             }
-            Step::Interim(session) => {
+            SimulationStep::Interim(session) => {
                 let call = &mut self.calls[usize::from(session)];
                 call.octets += 1;
                 let octets = call.octets;
@@ -145,7 +145,7 @@ impl AccountingSimulation {
                     self.nodes[owner].interim("isp", interim(&name, octets));
                 }
             }
-            Step::Deliver {
+            SimulationStep::Deliver {
                 which,
                 arrives,
                 returns,
@@ -153,9 +153,9 @@ impl AccountingSimulation {
                 let flight = self.flights.swap_remove(which % self.flights.len());
                 self.complete_request(&flight, arrives, returns);
             }
-            Step::Deliver { .. } => {}
-            Step::Move { group, to, dies } => self.move_group(group, to, dies),
-            Step::Acknowledge { accepted } => {
+            SimulationStep::Deliver { .. } => {}
+            SimulationStep::Move { group, to, dies } => self.move_group(group, to, dies),
+            SimulationStep::Acknowledge { accepted } => {
                 if let Some((node, sequences)) = self.asked.pop_front() {
                     if accepted {
                         sequences
@@ -165,7 +165,7 @@ impl AccountingSimulation {
                     self.nodes[node].acknowledged(self.now, &sequences, accepted);
                 }
             }
-            Step::Pass(time) => self.now += ms(time),
+            SimulationStep::Pass(time) => self.now += ms(time),
         }
         self.poll();
     }
@@ -235,14 +235,14 @@ impl AccountingSimulation {
     /// Closes all sessions, and runs without loss until every record is delivered.
     fn run_to_completion(&mut self) {
         for session in 0..SESSIONS {
-            self.step(Step::Close(session));
+            self.step(SimulationStep::Close(session));
         }
         for _ in 0..2_000 {
             while let Some(flight) = self.flights.pop() {
                 self.complete_request(&flight, true, true);
             }
-            self.step(Step::Acknowledge { accepted: true });
-            self.step(Step::Pass(40_000));
+            self.step(SimulationStep::Acknowledge { accepted: true });
+            self.step(SimulationStep::Pass(40_000));
         }
         assert!(self.table.is_empty(), "not delivered: {:?}", self.table.keys());
         for sender in &self.nodes {

@@ -54,8 +54,8 @@ pub(super) fn traffic(input_octets: u64) -> Traffic {
     }
 }
 
-pub(super) fn interim(name: &str, input_octets: u64) -> Interim {
-    Interim {
+pub(super) fn interim(name: &str, input_octets: u64) -> InterimSnapshot {
+    InterimSnapshot {
         tunnel: Arc::default(),
         session: row(name),
         traffic: traffic(input_octets),
@@ -86,7 +86,7 @@ fn acknowledges(sender: &mut Sender, now: Duration) -> Vec<u64> {
 }
 
 #[test]
-fn a_start_is_sent_once_confirmed_and_acknowledged() {
+fn start_record_is_sent_once_and_dequeued_after_the_reply() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(7, "a"), GROUP);
     sender.owe(ms(0), &start(7, "a"), GROUP);
@@ -107,7 +107,7 @@ fn a_start_is_sent_once_confirmed_and_acknowledged() {
 }
 
 #[test]
-fn record_without_server_group_is_acknowledged_unsent() {
+fn record_without_a_server_group_is_dequeued_without_being_sent() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(7, "a"), None);
     sender.owe(ms(0), &stop(8, "a"), None);

@@ -9,8 +9,8 @@ use holdfast_config::Requirement;
 use super::congestion_window::Window;
 use super::fair_queue::FairQueue;
 use super::health::{Event, Health};
-use super::identifiers::{IdentifierPool, Slot};
-use super::settings::{EndpointSettings, Purpose};
+use super::identifiers::{IdentifierPool, SocketAndIdentifier};
+use super::settings::{AuthOrAccounting, EndpointSettings};
 use crate::radius::{Code, Packet, VerifyError, authenticator, verify_reply};
 
 /// Identifies an endpoint to the socket layer. IDs are never reused.
@@ -19,7 +19,7 @@ pub struct EndpointId(pub u32);
 
 /// The kind of packet that a RADIUS identifier is allocated to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum IdentifierUse {
+pub(super) enum OutstandingPacketKind {
     /// A request, identified by its token.
     Exchange(u64),
     Probe,
@@ -31,7 +31,7 @@ pub(super) enum IdentifierUse {
 /// A sent packet that awaits its reply.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OutstandingPacket {
-    pub(super) by: IdentifierUse,
+    pub(super) by: OutstandingPacketKind,
     /// The Request Authenticator, which is needed to verify the reply.
     pub(super) authenticator: [u8; 16],
     pub(super) sent_at: Duration,
@@ -66,7 +66,7 @@ pub(super) struct Endpoint {
     pub(super) settings: EndpointSettings,
     pub(super) health: Health,
     pub(super) counts: ServerCounters,
-    pub(super) open: BTreeMap<Slot, OutstandingPacket>,
+    pub(super) open: BTreeMap<SocketAndIdentifier, OutstandingPacket>,
     slots: IdentifierPool,
     heard_at: Option<Duration>,
     /// When the last new request was sent to the server.
@@ -77,13 +77,13 @@ pub(super) struct Endpoint {
     /// The server's last reply, if it failed verification.
     pub(super) discarded: Option<super::DiscardedReply>,
     /// The outstanding Status-Server probe for dead server detection.
-    pub(super) probe: Option<Slot>,
+    pub(super) probe: Option<SocketAndIdentifier>,
     pub(super) probe_at: Option<Duration>,
     /// The outstanding Status-Server probe of the TLS connection watchdog.
-    pub(super) ping: Option<Slot>,
+    pub(super) ping: Option<SocketAndIdentifier>,
     pub(super) watch_at: Option<Duration>,
     /// The unanswered checks, oldest first.
-    pub(super) checks: VecDeque<Slot>,
+    pub(super) checks: VecDeque<SocketAndIdentifier>,
     pub(super) window: Window,
     /// Tokens of the requests that are queued until the server has capacity.
     pub(super) waiting: FairQueue,
@@ -121,12 +121,12 @@ impl Endpoint {
     }
 
     /// Allocates an identifier for a new packet. Returns `None` if all are in use.
-    pub(super) fn take_slot(&mut self) -> Option<Slot> {
+    pub(super) fn take_slot(&mut self) -> Option<SocketAndIdentifier> {
         self.slots.allocate()
     }
 
     /// Stops waiting for a packet's reply, and frees its identifier.
-    pub(super) fn release(&mut self, slot: Slot) {
+    pub(super) fn release(&mut self, slot: SocketAndIdentifier) {
         if self.open.remove(&slot).is_some() {
             self.slots.release(slot);
         }
@@ -144,14 +144,16 @@ impl Endpoint {
     /// Returns the token of the request whose identifier matches this unverified reply.
     pub(super) fn token_of(&self, socket: u16, octets: &[u8]) -> Option<u64> {
         let id = *octets.get(1)?;
-        match self.open.get(&Slot { socket, id })?.by {
-            IdentifierUse::Exchange(token) => Some(token),
-            IdentifierUse::Probe | IdentifierUse::StatusCheck | IdentifierUse::LoginCheck => None,
+        match self.open.get(&SocketAndIdentifier { socket, id })?.by {
+            OutstandingPacketKind::Exchange(token) => Some(token),
+            OutstandingPacketKind::Probe
+            | OutstandingPacketKind::StatusCheck
+            | OutstandingPacketKind::LoginCheck => None,
         }
     }
 
     /// Frees an identifier for which no packet was sent.
-    pub(super) fn free_unused_slot(&mut self, slot: Slot) {
+    pub(super) fn free_unused_slot(&mut self, slot: SocketAndIdentifier) {
         self.slots.release(slot);
     }
 
@@ -168,7 +170,7 @@ impl Endpoint {
 
     /// Handles a packet's timeout. It counts against the server's health only if the server has sent no other
     /// reply in the meantime.
-    pub(super) fn on_timeout(&mut self, slot: Slot) -> Event {
+    pub(super) fn on_timeout(&mut self, slot: SocketAndIdentifier) -> Event {
         self.counts.timeouts += 1;
         self.window.on_timeout();
         let sent_at = self.open.get(&slot).map(|open| open.sent_at);
@@ -189,8 +191,8 @@ impl Endpoint {
         now: Duration,
         socket: u16,
         octets: &'a [u8],
-    ) -> Result<Option<(Slot, OutstandingPacket, Packet<'a>)>, VerifyError> {
-        let slot = Slot {
+    ) -> Result<Option<(SocketAndIdentifier, OutstandingPacket, Packet<'a>)>, VerifyError> {
+        let slot = SocketAndIdentifier {
             socket,
             id: octets.get(1).copied().unwrap_or_default(),
         };
@@ -198,12 +200,15 @@ impl Endpoint {
             self.counts.unknown += 1;
             return Ok(None);
         };
-        let probe = open.by == IdentifierUse::Probe;
-        let is_check = matches!(open.by, IdentifierUse::StatusCheck | IdentifierUse::LoginCheck);
+        let probe = open.by == OutstandingPacketKind::Probe;
+        let is_check = matches!(
+            open.by,
+            OutstandingPacketKind::StatusCheck | OutstandingPacketKind::LoginCheck
+        );
         let required = match self.settings.message_authenticator {
             // Accounting packets are signed by their authenticator, and the reply to a probe grants no
             // access.
-            _ if probe || is_check || self.settings.purpose == Purpose::Accounting => false,
+            _ if probe || is_check || self.settings.purpose == AuthOrAccounting::Accounting => false,
             Requirement::Yes => true,
             Requirement::Auto => self.signs,
             Requirement::No => false,
@@ -230,8 +235,7 @@ impl Endpoint {
         self.silent = 0;
         if !probe {
             self.counts.last_wait = now.saturating_sub(open.sent_at);
-            self.window
-                .on_reply(self.counts.last_wait, self.settings.timeout);
+            self.window.on_reply(self.counts.last_wait, self.settings.timeout);
             match packet.code() {
                 Code::ACCESS_ACCEPT | Code::ACCOUNTING_RESPONSE => self.counts.accepted += 1,
                 _ => self.counts.rejected += 1,
@@ -243,13 +247,13 @@ impl Endpoint {
 
 /// Returns whether `code` is a valid reply for this purpose. A probe may get either an Access-Accept or an
 /// Accounting-Response (RFC 5997 §3).
-fn is_valid_reply_code(code: Code, purpose: Purpose, probe: bool) -> bool {
+fn is_valid_reply_code(code: Code, purpose: AuthOrAccounting, probe: bool) -> bool {
     match purpose {
         _ if probe => matches!(code, Code::ACCESS_ACCEPT | Code::ACCOUNTING_RESPONSE),
-        Purpose::Access => matches!(
+        AuthOrAccounting::Access => matches!(
             code,
             Code::ACCESS_ACCEPT | Code::ACCESS_REJECT | Code::ACCESS_CHALLENGE
         ),
-        Purpose::Accounting => code == Code::ACCOUNTING_RESPONSE,
+        AuthOrAccounting::Accounting => code == Code::ACCOUNTING_RESPONSE,
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use holdfast_config::Transport;
 
-use super::endpoint::{Endpoint, EndpointId, IdentifierUse, OutstandingPacket};
+use super::endpoint::{Endpoint, EndpointId, OutstandingPacket, OutstandingPacketKind};
 use super::health::{Event, Health};
-use super::identifiers::Slot;
+use super::identifiers::SocketAndIdentifier;
 use super::{Client, DiscardedReply, MAX_RETRANSMIT_TIMEOUT, Output, RadiusRequest, Random, Timer};
 
 /// Delay before reconnecting after a refused connection, once all servers have been tried. The server may be
@@ -18,7 +18,7 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Attempt {
     pub(super) endpoint: EndpointId,
-    pub(super) slot: Slot,
+    pub(super) slot: SocketAndIdentifier,
     octets: Arc<[u8]>,
     first_sent: Duration,
     wait: Duration,
@@ -31,7 +31,7 @@ pub(super) struct Attempt {
 
 /// A pending request with all its attempts.
 #[derive(Debug)]
-pub(super) struct Exchange {
+pub(super) struct PendingRadiusRequest {
     pub(super) ask: RadiusRequest,
     pub(super) deadline: Duration,
     /// Deadline for waiting in any server's queue.
@@ -50,9 +50,9 @@ pub(super) struct Exchange {
 }
 
 /// Sort key for server selection, lowest first: the health class, and then the order within that class.
-type Rank = (u8, usize, u64, u64);
+type ServerSortKey = (u8, usize, u64, u64);
 
-impl Exchange {
+impl PendingRadiusRequest {
     pub(super) fn new(now: Duration, ask: RadiusRequest) -> Self {
         Self {
             deadline: now + ask.patience,
@@ -78,7 +78,7 @@ pub(super) fn serves(ask: &RadiusRequest, endpoint: &Endpoint) -> bool {
     settings.purpose == ask.purpose && ask.groups.iter().any(|group| **group == *settings.group)
 }
 
-fn rank(now: Duration, ask: &RadiusRequest, endpoint: &Endpoint) -> Rank {
+fn rank(now: Duration, ask: &RadiusRequest, endpoint: &Endpoint) -> ServerSortKey {
     let settings = &endpoint.settings;
     let group = ask
         .groups
@@ -205,7 +205,7 @@ impl Client {
         let Some(exchange) = self.exchanges.get_mut(&token) else {
             return;
         };
-        let mut candidates: Vec<(Rank, EndpointId)> = self
+        let mut candidates: Vec<(ServerSortKey, EndpointId)> = self
             .endpoints
             .iter()
             .filter(|(_, endpoint)| serves(&exchange.ask, endpoint))
@@ -258,7 +258,7 @@ impl Client {
         let (octets, authenticator) = content
             .encode(slot.id, endpoint.settings.secret.expose(), random())
             .expect("it was encoded when it was asked, and its length does not depend on the server");
-        let by = IdentifierUse::Exchange(token);
+        let by = OutstandingPacketKind::Exchange(token);
         let open = OutstandingPacket {
             by,
             authenticator,

@@ -8,7 +8,7 @@ pub const SOCKETS_MAX: u16 = 64;
 
 /// A socket and an identifier on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Slot {
+pub struct SocketAndIdentifier {
     /// Socket number, starting at 0.
     pub socket: u16,
     /// The packet's Identifier field.
@@ -18,7 +18,7 @@ pub struct Slot {
 /// The free identifiers of one server.
 #[derive(Debug, Default)]
 pub struct IdentifierPool {
-    free: VecDeque<Slot>,
+    free: VecDeque<SocketAndIdentifier>,
     sockets: u16,
 }
 
@@ -29,17 +29,18 @@ impl IdentifierPool {
     }
 
     /// Allocates an identifier. Returns `None` if all identifiers of all sockets are in use.
-    pub fn allocate(&mut self) -> Option<Slot> {
+    pub fn allocate(&mut self) -> Option<SocketAndIdentifier> {
         if self.free.is_empty() && self.sockets < SOCKETS_MAX {
             let socket = self.sockets;
             self.sockets += 1;
-            self.free.extend((0..=u8::MAX).map(|id| Slot { socket, id }));
+            self.free
+                .extend((0..=u8::MAX).map(|id| SocketAndIdentifier { socket, id }));
         }
         self.free.pop_front()
     }
 
     /// Frees an identifier for another request.
-    pub fn release(&mut self, slot: Slot) {
+    pub fn release(&mut self, slot: SocketAndIdentifier) {
         self.free.push_back(slot);
     }
 }
@@ -53,11 +54,11 @@ mod tests {
     #[test]
     fn sockets_are_added_on_demand_up_to_the_limit() {
         let mut slots = IdentifierPool::default();
-        let first: Vec<Slot> = (0..256).filter_map(|_| slots.allocate()).collect();
+        let first: Vec<SocketAndIdentifier> = (0..256).filter_map(|_| slots.allocate()).collect();
         assert!(first.iter().all(|slot| slot.socket == 0));
         let next = slots.allocate().expect("another socket");
         assert_eq!((next.socket, next.id), (1, 0));
-        let all: BTreeSet<Slot> = std::iter::from_fn(|| slots.allocate())
+        let all: BTreeSet<SocketAndIdentifier> = std::iter::from_fn(|| slots.allocate())
             .chain(first)
             .chain([next])
             .collect();
@@ -71,7 +72,7 @@ mod tests {
         let mut slots = IdentifierPool::default();
         let slot = slots.allocate().expect("a slot");
         slots.release(slot);
-        let others: Vec<Slot> = (0..255).filter_map(|_| slots.allocate()).collect();
+        let others: Vec<SocketAndIdentifier> = (0..255).filter_map(|_| slots.allocate()).collect();
         assert!(!others.contains(&slot));
         assert_eq!(slots.allocate(), Some(slot));
     }

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::endpoint::{EndpointId, IdentifierUse, OutstandingPacket};
+use super::endpoint::{EndpointId, OutstandingPacket, OutstandingPacketKind};
 use super::health::{Event, Health};
-use super::{Client, EndpointSettings, Output, Purpose, Random};
+use super::{AuthOrAccounting, Client, EndpointSettings, Output, Random};
 use crate::radius::request::RequestContent;
 
 /// A request or a check is considered unanswered after this long.
@@ -33,12 +33,12 @@ const OPEN_CHECKS: usize = 16;
 
 /// Authentication or accounting by one server group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Service {
+pub struct ServerGroupService {
     pub group: String,
-    pub purpose: Purpose,
+    pub purpose: AuthOrAccounting,
 }
 
-/// What a node has measured for one [`Service`]. The durations are ages, because members share no clock.
+/// What a node has measured for one [`ServerGroupService`]. The durations are ages, because members share no clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceReachability {
@@ -56,16 +56,16 @@ pub struct ServiceReachability {
 
 /// The timestamps from which a [`ServiceReachability`] is computed.
 #[derive(Debug, Default)]
-pub(super) struct Measurement {
+pub(super) struct ReachabilityTimestamps {
     /// The first and the last request since the last reply.
     unanswered: Option<(Duration, Duration)>,
     request_answered: Option<Duration>,
-    series: Option<Series>,
+    series: Option<ConsecutiveChecks>,
 }
 
 /// Checks that were sent without a gap.
 #[derive(Debug, Default)]
-struct Series {
+struct ConsecutiveChecks {
     first: Duration,
     last: Duration,
     silent_since: Option<Duration>,
@@ -73,7 +73,7 @@ struct Series {
     has_status_server: bool,
 }
 
-impl Service {
+impl ServerGroupService {
     fn of(settings: &EndpointSettings) -> Self {
         Self {
             group: settings.group.clone(),
@@ -82,7 +82,7 @@ impl Service {
     }
 }
 
-impl Measurement {
+impl ReachabilityTimestamps {
     pub(super) fn on_request(&mut self, now: Duration) {
         self.unanswered.get_or_insert((now, now)).1 = now;
     }
@@ -99,9 +99,9 @@ impl Measurement {
     }
 
     /// The checks to send now.
-    fn due(&mut self, now: Duration, purpose: Purpose) -> &'static [IdentifierUse] {
+    fn due(&mut self, now: Duration, purpose: AuthOrAccounting) -> &'static [OutstandingPacketKind] {
         self.series.take_if(|series| now > series.last + GAP_MAX);
-        let interval = |series: &Series| {
+        let interval = |series: &ConsecutiveChecks| {
             if now < series.first + SLOW_AFTER {
                 INTERVAL
             } else {
@@ -115,18 +115,21 @@ impl Measurement {
         {
             return &[];
         }
-        let series = self.series.get_or_insert(Series {
+        let series = self.series.get_or_insert(ConsecutiveChecks {
             first: now,
-            ..Series::default()
+            ..ConsecutiveChecks::default()
         });
         series.last = now;
         series.silent_since.get_or_insert(now);
-        match purpose == Purpose::Access
+        match purpose == AuthOrAccounting::Access
             && !series.has_status_server
             && now >= series.first + LOGIN_CHECK_DELAY
         {
-            true => &[IdentifierUse::StatusCheck, IdentifierUse::LoginCheck],
-            false => &[IdentifierUse::StatusCheck],
+            true => &[
+                OutstandingPacketKind::StatusCheck,
+                OutstandingPacketKind::LoginCheck,
+            ],
+            false => &[OutstandingPacketKind::StatusCheck],
         }
     }
 
@@ -150,19 +153,21 @@ impl Measurement {
 
 impl Client {
     /// Returns the reachability of every configured service.
-    pub fn reachability(&self, now: Duration) -> BTreeMap<Service, ServiceReachability> {
+    pub fn reachability(&self, now: Duration) -> BTreeMap<ServerGroupService, ServiceReachability> {
         let alive = self
             .endpoints
             .values()
             .filter(|endpoint| endpoint.health == Health::Alive);
-        let alive: BTreeSet<_> = alive.map(|endpoint| Service::of(&endpoint.settings)).collect();
+        let alive: BTreeSet<_> = alive
+            .map(|endpoint| ServerGroupService::of(&endpoint.settings))
+            .collect();
         let all = self.measurements.iter();
         all.map(|(service, it)| (service.clone(), it.reachability(now, alive.contains(service))))
             .collect()
     }
 
     /// Sends the checks that are due for these services, and ends all others. Call it at least twice per second.
-    pub fn check(&mut self, now: Duration, random: Random<'_>, wanted: &BTreeSet<Service>) {
+    pub fn check(&mut self, now: Duration, random: Random<'_>, wanted: &BTreeSet<ServerGroupService>) {
         let mut due = BTreeMap::new();
         for (service, measurement) in &mut self.measurements {
             if wanted.contains(service) {
@@ -171,12 +176,13 @@ impl Client {
                 let servers = self
                     .endpoints
                     .values_mut()
-                    .filter(|it| Service::of(&it.settings) == *service);
+                    .filter(|it| ServerGroupService::of(&it.settings) == *service);
                 servers.for_each(|endpoint| endpoint.trim_checks(0));
             }
         }
         let servers = self.endpoints.iter();
-        let servers = servers.filter_map(|(id, it)| Some((*id, *due.get(&Service::of(&it.settings))?)));
+        let servers =
+            servers.filter_map(|(id, it)| Some((*id, *due.get(&ServerGroupService::of(&it.settings))?)));
         for (id, checks) in Vec::from_iter(servers) {
             for check in checks {
                 self.send_check(now, random, id, *check);
@@ -184,14 +190,14 @@ impl Client {
         }
     }
 
-    fn send_check(&mut self, now: Duration, random: Random<'_>, id: EndpointId, by: IdentifierUse) {
+    fn send_check(&mut self, now: Duration, random: Random<'_>, id: EndpointId, by: OutstandingPacketKind) {
         let Some(endpoint) = self.endpoints.get_mut(&id) else {
             return;
         };
         endpoint.trim_checks(OPEN_CHECKS - 1);
         let Some(slot) = endpoint.take_slot() else { return };
         let content = match by {
-            IdentifierUse::LoginCheck => RequestContent::login_check(&self.nas, random()),
+            OutstandingPacketKind::LoginCheck => RequestContent::login_check(&self.nas, random()),
             _ => RequestContent::status(&self.nas),
         };
         let Ok((octets, authenticator)) =
@@ -217,13 +223,13 @@ impl Client {
         self.start_watchdog(now, id);
     }
 
-    pub(super) fn on_check_reply(&mut self, now: Duration, id: EndpointId, by: IdentifierUse) {
+    pub(super) fn on_check_reply(&mut self, now: Duration, id: EndpointId, by: OutstandingPacketKind) {
         let Some(measurement) = self.measurement(id) else {
             return;
         };
         let silent_since = measurement.clear_unanswered();
         if let Some(series) = &mut measurement.series {
-            series.has_status_server |= by == IdentifierUse::StatusCheck;
+            series.has_status_server |= by == OutstandingPacketKind::StatusCheck;
             series.answered.take_if(|(_, last)| now > *last + GAP_MAX);
             series.answered.get_or_insert((now, now)).1 = now;
         }
@@ -234,9 +240,9 @@ impl Client {
         }
     }
 
-    pub(super) fn measurement(&mut self, id: EndpointId) -> Option<&mut Measurement> {
+    pub(super) fn measurement(&mut self, id: EndpointId) -> Option<&mut ReachabilityTimestamps> {
         self.measurements
-            .get_mut(&Service::of(&self.endpoints.get(&id)?.settings))
+            .get_mut(&ServerGroupService::of(&self.endpoints.get(&id)?.settings))
     }
 
     /// Keeps exactly one measurement for each configured service.
@@ -244,7 +250,7 @@ impl Client {
         let services: BTreeSet<_> = self
             .endpoints
             .values()
-            .map(|it| Service::of(&it.settings))
+            .map(|it| ServerGroupService::of(&it.settings))
             .collect();
         self.measurements.retain(|service, _| services.contains(service));
         for service in services {

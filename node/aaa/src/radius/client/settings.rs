@@ -19,7 +19,7 @@ pub struct Settings {
 /// Authentication or accounting. A server can fail for only one of them, so each has its own health state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Purpose {
+pub enum AuthOrAccounting {
     /// Authentication.
     Access,
     /// Accounting.
@@ -32,7 +32,7 @@ pub struct EndpointSettings {
     /// The group's name.
     pub group: String,
     /// Authentication or accounting.
-    pub purpose: Purpose,
+    pub purpose: AuthOrAccounting,
     /// The server's address and port.
     pub address: SocketAddr,
     /// The shared secret.
@@ -54,7 +54,7 @@ pub struct EndpointSettings {
     pub transport: Transport,
 }
 
-impl Purpose {
+impl AuthOrAccounting {
     /// Returns the purpose's name for logs and status output.
     pub const fn name(self) -> &'static str {
         match self {
@@ -69,8 +69,8 @@ impl Settings {
     pub fn of(config: &Config) -> Self {
         let endpoints = config.radius.iter().flat_map(|server| {
             let ports = [
-                (Purpose::Access, server.auth_port),
-                (Purpose::Accounting, server.acct_port),
+                (AuthOrAccounting::Access, server.auth_port),
+                (AuthOrAccounting::Accounting, server.acct_port),
             ];
             let used = ports.into_iter().filter(|(_, port)| *port != 0);
             used.map(|(purpose, port)| EndpointSettings::new(server, purpose, port))
@@ -83,7 +83,7 @@ impl Settings {
 }
 
 impl EndpointSettings {
-    fn new(server: &RadiusConfig, purpose: Purpose, port: u16) -> Self {
+    fn new(server: &RadiusConfig, purpose: AuthOrAccounting, port: u16) -> Self {
         Self {
             group: server.group.clone(),
             purpose,
@@ -123,11 +123,11 @@ mod tests {
             .map(|endpoint| (endpoint.purpose, endpoint.address.to_string(), endpoint.priority))
             .collect();
         let expected = [
-            (Purpose::Access, "10.0.0.1:1812".to_owned(), 0),
-            (Purpose::Accounting, "10.0.0.1:1813".to_owned(), 0),
-            (Purpose::Access, "10.0.0.2:1812".to_owned(), 1),
-            (Purpose::Access, "[2001:db8::1]:2083".to_owned(), 2),
-            (Purpose::Accounting, "[2001:db8::1]:2083".to_owned(), 2),
+            (AuthOrAccounting::Access, "10.0.0.1:1812".to_owned(), 0),
+            (AuthOrAccounting::Accounting, "10.0.0.1:1813".to_owned(), 0),
+            (AuthOrAccounting::Access, "10.0.0.2:1812".to_owned(), 1),
+            (AuthOrAccounting::Access, "[2001:db8::1]:2083".to_owned(), 2),
+            (AuthOrAccounting::Accounting, "[2001:db8::1]:2083".to_owned(), 2),
         ];
         assert_eq!(endpoints, expected);
         assert_eq!(settings.nas.identifier, "holdfast-1");

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use super::endpoint::{EndpointId, IdentifierUse, OutstandingPacket};
+use super::endpoint::{EndpointId, OutstandingPacket, OutstandingPacketKind};
 use super::health::Health;
-use super::identifiers::Slot;
+use super::identifiers::SocketAndIdentifier;
 use super::{Client, Output, Random, Timer};
 use crate::radius::request::RequestContent;
 
@@ -56,7 +56,12 @@ impl Client {
     }
 
     /// Sends a Status-Server. `None` if there is no identifier left for it.
-    pub(super) fn send_status(&mut self, now: Duration, random: Random<'_>, id: EndpointId) -> Option<Slot> {
+    pub(super) fn send_status(
+        &mut self,
+        now: Duration,
+        random: Random<'_>,
+        id: EndpointId,
+    ) -> Option<SocketAndIdentifier> {
         let endpoint = self.endpoints.get_mut(&id)?;
         let slot = endpoint.take_slot()?;
         let probe = RequestContent::status(&self.nas);
@@ -65,7 +70,7 @@ impl Client {
             endpoint.free_unused_slot(slot);
             return None;
         };
-        let by = IdentifierUse::Probe;
+        let by = OutstandingPacketKind::Probe;
         let open = OutstandingPacket {
             by,
             authenticator,

@@ -7,7 +7,7 @@ use holdfast_ppp::{AuthRequest, Credential, Secret as Password};
 use holdfast_protocol::TunnelId;
 
 use super::*;
-use crate::radius::request::SessionFacts;
+use crate::radius::request::ReportedSessionInfo;
 use crate::radius::{Builder, Code, Packet, verify_request};
 
 mod login_storm;
@@ -26,7 +26,7 @@ struct ClientFixture {
 fn server(host: u8, priority: u32) -> EndpointSettings {
     EndpointSettings {
         group: "main".to_owned(),
-        purpose: Purpose::Access,
+        purpose: AuthOrAccounting::Access,
         address: ([10, 0, 0, host], 1812).into(),
         secret: Secret::new(SECRET),
         priority,
@@ -47,7 +47,7 @@ fn content(name: &str) -> RequestContent {
         },
     };
     let row = holdfast_cluster::records::SessionRow::default();
-    let facts = SessionFacts {
+    let facts = ReportedSessionInfo {
         tunnel: TunnelId::new(1).expect("not zero"),
         row: &row,
         lac: None,
@@ -66,7 +66,7 @@ fn login_request(token: u64, name: &str) -> RadiusRequest {
     RadiusRequest {
         token,
         groups: vec!["main".into()],
-        purpose: Purpose::Access,
+        purpose: AuthOrAccounting::Access,
         content: content(name),
         patience: Duration::from_secs(20),
         wanted: None,
@@ -480,7 +480,7 @@ fn server_groups_are_tried_in_order() {
     };
     assert_eq!(bench.submit(nowhere), Err(SubmitError::NoServer));
     let accounting = RadiusRequest {
-        purpose: Purpose::Accounting,
+        purpose: AuthOrAccounting::Accounting,
         ..login_request(3, "bob")
     };
     assert_eq!(bench.submit(accounting), Err(SubmitError::NoServer));
@@ -488,7 +488,7 @@ fn server_groups_are_tried_in_order() {
 
 /// A session that is restored from its row repeats its request while the first one is still pending.
 #[test]
-fn same_token_joins_an_identical_request_and_replaces_a_different_one() {
+fn resubmitted_request_is_merged_if_identical_and_replaced_if_not() {
     let mut bench = ClientFixture::new(vec![server(1, 1)]);
     bench.submit(login_request(7, "bob")).expect("taken");
     let first = bench.sent().remove(0);

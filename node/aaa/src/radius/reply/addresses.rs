@@ -3,14 +3,14 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use holdfast_config::LINK_LENGTH;
-use holdfast_config::radius_attributes::Network as Kind;
-use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Profile, Route};
+use holdfast_config::radius_attributes::AddressingAttribute as Kind;
+use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, Route, SubscriberProfile};
 use ipnet::{Ipv4Net, Ipv6Net};
 
 use super::routes::{OTHER_VRF, route4, route6};
 use crate::radius::attribute_results::{AttributeResult, Outcome};
-use crate::radius::items::Item;
-use crate::radius::{Attribute, WrongValue};
+use crate::radius::items::ClassifiedAttribute;
+use crate::radius::{Attribute, AttributeValueError};
 
 /// Maximum routes per subscriber. Further routes are reported as invalid.
 pub const ROUTES_MAX: usize = 64;
@@ -40,8 +40,8 @@ pub struct AddressCollector {
 
 impl AddressCollector {
     /// Returns the profile for a reply with only this attribute, or `None` if its value is invalid.
-    pub fn profile_from_attribute(item: &Item<'_>, kind: Kind) -> Option<Profile> {
-        let (mut network, mut profile) = (Self::default(), Profile::default());
+    pub fn profile_from_attribute(item: &ClassifiedAttribute<'_>, kind: Kind) -> Option<SubscriberProfile> {
+        let (mut network, mut profile) = (Self::default(), SubscriberProfile::default());
         let outcome = network.apply(0, &item.value, kind, &mut profile);
         let mut findings = [AttributeResult {
             item: item.clone(),
@@ -52,7 +52,13 @@ impl AddressCollector {
     }
 
     /// Applies one attribute. `place` is its index in the results.
-    pub fn apply(&mut self, place: usize, a: &Attribute<'_>, kind: Kind, profile: &mut Profile) -> Outcome {
+    pub fn apply(
+        &mut self,
+        place: usize,
+        a: &Attribute<'_>,
+        kind: Kind,
+        profile: &mut SubscriberProfile,
+    ) -> Outcome {
         self.try_apply(place, a, kind, profile)
             .unwrap_or_else(|wrong| match kind {
                 // The named pool may be a walled garden, so falling back to the default pool could lift a
@@ -68,8 +74,8 @@ impl AddressCollector {
         place: usize,
         a: &Attribute<'_>,
         kind: Kind,
-        profile: &mut Profile,
-    ) -> Result<Outcome, WrongValue> {
+        profile: &mut SubscriberProfile,
+    ) -> Result<Outcome, AttributeValueError> {
         let pool = || a.text().map(|name| PrefixAssignment::Pool(Some(name.to_owned())));
         match kind {
             Kind::Address => self.address = Some((subscriber_address(a)?, place)),
@@ -105,7 +111,7 @@ impl AddressCollector {
     }
 
     /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
-    pub fn finish(self, profile: &mut Profile, findings: &mut [AttributeResult<'_>]) {
+    pub fn finish(self, profile: &mut SubscriberProfile, findings: &mut [AttributeResult<'_>]) {
         profile.service.mtu = self.mtu;
         if let Some((address, place)) = self.address6
             && !set_address6(profile, address)
@@ -126,10 +132,12 @@ impl AddressCollector {
                 }
                 None
             }
-            None | Some((NAS_PICKS | USER_PICKS | NO_IPV4, _)) => Some(Assignment::Pool(self.pool)),
-            Some((address, _)) => Some(Assignment::Fixed(address)),
+            None | Some((NAS_PICKS | USER_PICKS | NO_IPV4, _)) => Some(AddressAssignment::Pool(self.pool)),
+            Some((address, _)) => Some(AddressAssignment::Fixed(address)),
         };
-        if let (Some(Assignment::Fixed(address)), Some((netmask, place))) = (&profile.ipv4, self.netmask) {
+        if let (Some(AddressAssignment::Fixed(address)), Some((netmask, place))) =
+            (&profile.ipv4, self.netmask)
+        {
             match Ipv4Net::with_netmask(*address, netmask) {
                 // The masks 0.0.0.0 and 255.255.255.255 do not define a routed network.
                 Ok(net) => {
@@ -143,7 +151,7 @@ impl AddressCollector {
 
 /// Assigns a single IPv6 address, as the link's /64 and the interface identifier for IPV6CP. Returns false if
 /// the identifier is zero or other attributes conflict.
-fn set_address6(profile: &mut Profile, address: Ipv6Addr) -> bool {
+fn set_address6(profile: &mut SubscriberProfile, address: Ipv6Addr) -> bool {
     let net = Ipv6Net::new_assert(address, LINK_LENGTH).trunc();
     let id = (u128::from(address) as u64).to_be_bytes();
     let has_other_prefix =
@@ -171,10 +179,10 @@ fn set_prefix(into: &mut Option<PrefixAssignment>, net: Ipv6Net) -> Outcome {
 }
 
 fn add_route(
-    profile: &mut Profile,
+    profile: &mut SubscriberProfile,
     a: &Attribute<'_>,
     (route, outcome): (Route, Outcome),
-) -> Result<Outcome, WrongValue> {
+) -> Result<Outcome, AttributeValueError> {
     if profile.routes.len() >= ROUTES_MAX {
         return Err(a.wrong("a subscriber may have at most 64 routes"));
     }
@@ -189,7 +197,7 @@ fn add_dns<A: PartialEq>(servers: &mut Vec<A>, server: A, is_primary: bool) {
     }
 }
 
-fn dns_list(servers: &mut Vec<Ipv4Addr>, a: &Attribute<'_>) -> Result<Outcome, WrongValue> {
+fn dns_list(servers: &mut Vec<Ipv4Addr>, a: &Attribute<'_>) -> Result<Outcome, AttributeValueError> {
     let mut outcome = Outcome::Applied;
     for word in a.text()?.split_ascii_whitespace() {
         match word.parse().ok().and_then(|server| host(a, server).ok()) {
@@ -200,7 +208,7 @@ fn dns_list(servers: &mut Vec<Ipv4Addr>, a: &Attribute<'_>) -> Result<Outcome, W
     Ok(outcome)
 }
 
-fn subscriber_address(a: &Attribute<'_>) -> Result<Ipv4Addr, WrongValue> {
+fn subscriber_address(a: &Attribute<'_>) -> Result<Ipv4Addr, AttributeValueError> {
     match a.ipv4()? {
         special @ (NAS_PICKS | USER_PICKS | NO_IPV4) => Ok(special),
         address => host(a, address),
@@ -208,7 +216,7 @@ fn subscriber_address(a: &Attribute<'_>) -> Result<Ipv4Addr, WrongValue> {
 }
 
 /// Checks that `address` is a valid host address.
-fn host<A: Copy + Into<IpAddr>>(a: &Attribute<'_>, address: A) -> Result<A, WrongValue> {
+fn host<A: Copy + Into<IpAddr>>(a: &Attribute<'_>, address: A) -> Result<A, AttributeValueError> {
     let ip = address.into();
     let is_reserved = matches!(ip, IpAddr::V4(v4) if !(1..240).contains(&v4.octets()[0]));
     match is_reserved || ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() {
@@ -217,7 +225,7 @@ fn host<A: Copy + Into<IpAddr>>(a: &Attribute<'_>, address: A) -> Result<A, Wron
     }
 }
 
-fn unicast_prefix(a: &Attribute<'_>) -> Result<Ipv6Net, WrongValue> {
+fn unicast_prefix(a: &Attribute<'_>) -> Result<Ipv6Net, AttributeValueError> {
     let net = a.prefix()?;
     match host(a, net.network()).is_ok() && !net.network().is_unicast_link_local() {
         true => Ok(net),

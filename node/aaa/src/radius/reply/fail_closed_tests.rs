@@ -7,7 +7,7 @@ use std::path::Path;
 
 use holdfast_config::Config;
 use holdfast_config::radius_attributes::table;
-use holdfast_dataplane::filter::flow::Transport;
+use holdfast_dataplane::filter::flow::TransportFields;
 use holdfast_dataplane::filter::{Direction, FilterSet, Flow};
 
 use super::*;
@@ -51,15 +51,15 @@ fn cisco_av_pair(text: &str) -> RawAttribute<'_> {
     (9, 1, text.as_bytes())
 }
 
-struct Login {
+struct LoginResult {
     config: Config,
     /// The profile with its policies applied, or the reason for rejecting the login.
-    profile: Result<Profile, String>,
+    profile: Result<SubscriberProfile, String>,
     /// Names of the attributes that were reported as ignored or invalid.
     reported: Vec<String>,
 }
 
-fn login(more: &str, attributes: &[RawAttribute<'_>]) -> Login {
+fn login(more: &str, attributes: &[RawAttribute<'_>]) -> LoginResult {
     let config = Config::parse(Path::new("h.toml"), &format!("{BASE}\n{more}"), []).expect("valid");
     let policies = Policies::of(&config);
     let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
@@ -76,7 +76,7 @@ fn login(more: &str, attributes: &[RawAttribute<'_>]) -> Login {
         ms_chap: false,
         group: "main",
         passes_on: config.aaa.forward,
-        context: Context {
+        context: AttributeContext {
             policies: &policies,
             settings: &config.aaa.attributes,
             time: dates::WallTime {
@@ -91,22 +91,22 @@ fn login(more: &str, attributes: &[RawAttribute<'_>]) -> Login {
     let reported = reading.findings.iter().filter(is_reported);
     let reported = reported.map(|finding| finding.item.name.to_string()).collect();
     let profile = match reading.decision {
-        Decision::Accept(mut profile) => policies
+        LoginDecision::Accept(mut profile) => policies
             .complete_login(&mut profile)
             .map(|_| *profile)
             .map_err(|unknown| unknown.to_string()),
-        Decision::Refuse(refusal) => Err(refusal.why.unwrap_or_default().to_owned()),
-        Decision::Unusable(why) | Decision::UnknownName(_, why) => Err(why),
+        LoginDecision::Refuse(refusal) => Err(refusal.why.unwrap_or_default().to_owned()),
+        LoginDecision::Unusable(why) | LoginDecision::UnknownName(_, why) => Err(why),
     };
-    Login {
+    LoginResult {
         config,
         profile,
         reported,
     }
 }
 
-impl Login {
-    fn accepted(&self) -> &Profile {
+impl LoginResult {
+    fn accepted(&self) -> &SubscriberProfile {
         self.profile.as_ref().expect("accepted")
     }
 
@@ -132,7 +132,7 @@ impl Login {
         let [near, far] =
             [(near, 50_000), (far, 25)].map(|(ip, port)| (ip.parse().expect("an address"), port));
         let passes = |direction, (source, from), (destination, to)| {
-            let transport = Transport::Tcp {
+            let transport = TransportFields::Tcp {
                 source: from,
                 destination: to,
                 flags: 0x10,
@@ -309,7 +309,7 @@ fn inapplicable_restriction_rejects_the_login_and_names_the_attribute() {
 }
 
 #[test]
-fn every_unsupported_attribute_of_the_table_rejects_the_login() {
+fn every_attribute_listed_as_unsupported_rejects_the_login() {
     let unsupported = table::all().filter(|(_, row)| matches!(row.action, Action::Unsupported(_)));
     for (known, _) in unsupported {
         let value = match known.key {

@@ -1,7 +1,7 @@
 //! Parses the attributes that enable MPPE and carry its keys (RFC 2548 §2.4).
 
-use holdfast_config::radius_attributes::{Direction, Mppe};
-use holdfast_lns::subscriber_profile::Profile;
+use holdfast_config::radius_attributes::{Direction, MppeAttribute};
+use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_ppp::mppe::{Keys, Mode};
 use zeroize::Zeroizing;
 
@@ -28,17 +28,19 @@ pub(super) struct MppeCollector {
 }
 
 impl MppeCollector {
-    pub(super) fn add_attribute(&mut self, place: usize, a: &Attribute<'_>, kind: Mppe) -> Outcome {
+    pub(super) fn add_attribute(&mut self, place: usize, a: &Attribute<'_>, kind: MppeAttribute) -> Outcome {
         let (mode, is_supported) = match (kind, a.u32()) {
             // Servers send this with every MS-CHAPv2 login, so it must not turn MPPE on.
-            (Mppe::Policy, Ok(ALLOWED)) => (None, true),
-            (Mppe::Policy, Ok(REQUIRED)) => (Some(Mode::Required), true),
-            (Mppe::Policy, _) => {
+            (MppeAttribute::Policy, Ok(ALLOWED)) => (None, true),
+            (MppeAttribute::Policy, Ok(REQUIRED)) => (Some(Mode::Required), true),
+            (MppeAttribute::Policy, _) => {
                 return Outcome::Rejected("must be Encryption-Allowed or Encryption-Required");
             }
-            (Mppe::Types, types) => (None, types.is_ok_and(|types| types & TYPE_128 != 0)),
-            (Mppe::Command, _) => parse_ppp_encrypt(&String::from_utf8_lossy(a.value).to_lowercase()),
-            (Mppe::Key(direction), _) => return self.add_key(a, direction),
+            (MppeAttribute::Types, types) => (None, types.is_ok_and(|types| types & TYPE_128 != 0)),
+            (MppeAttribute::Command, _) => {
+                parse_ppp_encrypt(&String::from_utf8_lossy(a.value).to_lowercase())
+            }
+            (MppeAttribute::Key(direction), _) => return self.add_key(a, direction),
         };
         self.mode = self.mode.max(mode);
         if !is_supported {
@@ -62,7 +64,7 @@ impl MppeCollector {
 
     /// Stores the mode and the keys in the profile. A session that requires MPPE but has no keys is rejected
     /// later.
-    pub(super) fn finish(self, profile: &mut Profile, findings: &mut [AttributeResult<'_>]) {
+    pub(super) fn finish(self, profile: &mut SubscriberProfile, findings: &mut [AttributeResult<'_>]) {
         profile.mppe = self.mode;
         match (self.excluding, self.mode) {
             (Some(place), Some(Mode::Required)) => findings[place].outcome = Outcome::Rejected(OTHER_MODE),

@@ -2,14 +2,14 @@
 
 use holdfast_config::radius_attributes::dictionary::vendor::{self, microsoft};
 
-use crate::radius::{Attribute, Packet, WrongValue};
+use crate::radius::{Attribute, AttributeValueError, Packet};
 
 /// Length of the MS-CHAPv2 authenticator response: `S=` and 40 hexadecimal digits (RFC 2759 §5).
 const MS_CHAP_SUCCESS: usize = 42;
 
 /// Extracts the authenticator response from MS-CHAP2-Success, without the identifier and the message
 /// (RFC 2548 §2.3.3).
-pub fn success(a: &Attribute<'_>) -> Result<Vec<u8>, WrongValue> {
+pub fn success(a: &Attribute<'_>) -> Result<Vec<u8>, AttributeValueError> {
     let proof = a.value.get(1..1 + MS_CHAP_SUCCESS);
     proof
         .filter(|proof| proof.starts_with(b"S=") && proof[2..].iter().all(u8::is_ascii_hexdigit))

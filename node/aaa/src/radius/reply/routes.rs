@@ -7,7 +7,7 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::radius::attribute_results::Outcome;
 use crate::radius::unsupported::is_main_vrf;
-use crate::radius::{Attribute, WrongValue};
+use crate::radius::{Attribute, AttributeValueError};
 
 /// The rejection reason for a route in another VRF.
 pub const OTHER_VRF: &str = "the route is for a VRF, and Holdfast has no VRFs";
@@ -16,7 +16,7 @@ const UNUSED_WORDS: &str = "the route applies, but further words such as a tag o
 
 /// Parses `PREFIX[/LENGTH] [GATEWAY [METRIC ...]]` (RFC 2865 §5.22), or Cisco's `PREFIX MASK ...`. The
 /// gateway is ignored, because the subscriber is always the next hop.
-pub fn route4(a: &Attribute<'_>) -> Result<(Route, Outcome), WrongValue> {
+pub fn route4(a: &Attribute<'_>) -> Result<(Route, Outcome), AttributeValueError> {
     let wrong = a.wrong(FORMAT);
     let mut words = words(a)?.into_iter().peekable();
     let prefix = words.next().ok_or(wrong)?;
@@ -44,7 +44,7 @@ fn netmask(word: &str) -> Option<u8> {
 }
 
 /// Parses a Framed-IPv6-Route: `PREFIX[/LENGTH] [GATEWAY [METRIC ...]]` (RFC 3162 §2.5).
-pub fn route6(a: &Attribute<'_>) -> Result<(Route, Outcome), WrongValue> {
+pub fn route6(a: &Attribute<'_>) -> Result<(Route, Outcome), AttributeValueError> {
     let wrong = a.wrong(FORMAT);
     let mut words = words(a)?.into_iter();
     let prefix = words.next().ok_or(wrong)?;
@@ -55,7 +55,7 @@ pub fn route6(a: &Attribute<'_>) -> Result<(Route, Outcome), WrongValue> {
 
 /// Splits a route into words and removes `vrf NAME`, which Cisco writes before the prefix and before the
 /// gateway. Any VRF but the main one is an error.
-fn words<'a>(a: &Attribute<'a>) -> Result<Vec<&'a str>, WrongValue> {
+fn words<'a>(a: &Attribute<'a>) -> Result<Vec<&'a str>, AttributeValueError> {
     let (mut all, mut kept) = (a.text()?.split_ascii_whitespace(), Vec::new());
     while let Some(word) = all.next() {
         if !word.eq_ignore_ascii_case("vrf") {

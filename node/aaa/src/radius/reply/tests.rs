@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::sync::LazyLock;
 
-use holdfast_lns::subscriber_profile::{Assignment, PrefixAssignment, Service};
+use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, ServiceSettings};
 use ipnet::IpNet;
 use proptest::prelude::*;
 
@@ -21,9 +21,9 @@ fn request_info() -> AccessRequestInfo<'static> {
         ms_chap: false,
         group: "main",
         passes_on: true,
-        context: Context {
+        context: AttributeContext {
             policies: &POLICIES,
-            ..Context::default()
+            ..AttributeContext::default()
         },
     }
 }
@@ -33,7 +33,7 @@ fn interpret_reply(
     code: Code,
     asked: &AccessRequestInfo<'_>,
     write: impl FnOnce(&mut Builder),
-) -> (Decision, Vec<String>) {
+) -> (LoginDecision, Vec<String>) {
     let mut builder = Builder::new(code, 1);
     write(&mut builder);
     let octets = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
@@ -48,16 +48,16 @@ fn decide(
     code: Code,
     asked: &AccessRequestInfo<'_>,
     write: impl FnOnce(&mut Builder),
-) -> Result<Decision, String> {
+) -> Result<LoginDecision, String> {
     match interpret_reply(code, asked, write).0 {
-        Decision::Unusable(why) => Err(why),
+        LoginDecision::Unusable(why) => Err(why),
         decision => Ok(decision),
     }
 }
 
-fn accept(write: impl FnOnce(&mut Builder)) -> Result<Profile, String> {
+fn accept(write: impl FnOnce(&mut Builder)) -> Result<SubscriberProfile, String> {
     match decide(Code::ACCESS_ACCEPT, &request_info(), write)? {
-        Decision::Accept(profile) => Ok(*profile),
+        LoginDecision::Accept(profile) => Ok(*profile),
         other => Err(format!("{other:?}")),
     }
 }
@@ -65,7 +65,7 @@ fn accept(write: impl FnOnce(&mut Builder)) -> Result<Profile, String> {
 /// Asserts that a reply is accepted, and returns its invalid attributes.
 fn invalid_attributes(write: impl FnOnce(&mut Builder)) -> Vec<String> {
     match interpret_reply(Code::ACCESS_ACCEPT, &request_info(), write) {
-        (Decision::Accept(_), invalid) => invalid,
+        (LoginDecision::Accept(_), invalid) => invalid,
         other => panic!("{other:?}"),
     }
 }
@@ -77,12 +77,12 @@ fn net(text: &str) -> IpNet {
 #[test]
 fn empty_accept_assigns_from_the_default_pool() {
     let profile = accept(|_| {}).expect("accepted");
-    assert_eq!(profile.ipv4, Some(Assignment::Pool(None)));
+    assert_eq!(profile.ipv4, Some(AddressAssignment::Pool(None)));
     assert_eq!(
         (profile.user.as_str(), profile.identity.server_group.as_str()),
         ("bob", "main")
     );
-    assert_eq!(profile.service, Service::default());
+    assert_eq!(profile.service, ServiceSettings::default());
 }
 
 // This test is long because one reply contains all known attributes.
@@ -121,7 +121,7 @@ fn all_known_reply_attributes_are_applied() {
         b.octets(200, b"who knows").vendor(99999, 1, b"?");
     })
     .expect("accepted");
-    assert_eq!(profile.ipv4, Some(Assignment::Fixed([10, 0, 0, 9].into())));
+    assert_eq!(profile.ipv4, Some(AddressAssignment::Fixed([10, 0, 0, 9].into())));
     let routes: Vec<_> = profile
         .routes
         .iter()
@@ -183,7 +183,7 @@ fn special_addresses_and_pool_attributes_select_a_pool() {
         });
         assert_eq!(
             profile.expect("accepted").ipv4,
-            Some(Assignment::Pool(Some("gold".to_owned())))
+            Some(AddressAssignment::Pool(Some("gold".to_owned())))
         );
     }
     let pool = |vendor: u32, kind: u8, text: &str| {
@@ -194,11 +194,11 @@ fn special_addresses_and_pool_attributes_select_a_pool() {
     };
     assert_eq!(
         pool(9, 1, "ip:addr-pool=silver"),
-        Some(Assignment::Pool(Some("silver".to_owned())))
+        Some(AddressAssignment::Pool(Some("silver".to_owned())))
     );
     assert_eq!(
         pool(4874, 2, "bronze"),
-        Some(Assignment::Pool(Some("bronze".to_owned())))
+        Some(AddressAssignment::Pool(Some("bronze".to_owned())))
     );
 }
 
@@ -266,7 +266,7 @@ fn s_154_unsupported_service_is_treated_as_a_reject() {
         let decision = decide(Code::ACCESS_ACCEPT, &request_info(), |b| {
             b.u32(kind, value).text(18, "no");
         });
-        let Ok(Decision::Refuse(refusal)) = decision else {
+        let Ok(LoginDecision::Refuse(refusal)) = decision else {
             panic!("{kind}={value}: {decision:?}")
         };
         assert!(refusal.why.is_some());
@@ -422,7 +422,7 @@ fn ms_chap_accept_requires_a_valid_ms_chap2_success() {
     let accepted = decide(Code::ACCESS_ACCEPT, &ms_chap, |b| {
         b.vendor(311, 26, format!("\x07{proof} M=hello").as_bytes());
     });
-    let Ok(Decision::Accept(profile)) = accepted else {
+    let Ok(LoginDecision::Accept(profile)) = accepted else {
         panic!("{accepted:?}")
     };
     assert_eq!(profile.ms_chap_success, Some(proof.into_bytes()));
@@ -440,16 +440,16 @@ fn rejects_and_challenges_refuse_the_login_with_their_message() {
         b.text(18, "unpaid")
             .vendor(311, 2, b"\x07E=649 R=0 C=00 V=3 M=other");
     });
-    let expected = Refusal {
+    let expected = AccessRejectReason {
         message: b"unpaid".to_vec(),
         ms_chap_error: Some(649),
         why: None,
     };
-    assert_eq!(rejected, Ok(Decision::Refuse(expected)));
+    assert_eq!(rejected, Ok(LoginDecision::Refuse(expected)));
     let spoken = decide(Code::ACCESS_REJECT, &request_info(), |b| {
         b.vendor(311, 2, b"\x07E=648 R=0 V=3 M=expired");
     });
-    let Ok(Decision::Refuse(refusal)) = spoken else {
+    let Ok(LoginDecision::Refuse(refusal)) = spoken else {
         panic!("{spoken:?}")
     };
     assert_eq!(
@@ -459,14 +459,14 @@ fn rejects_and_challenges_refuse_the_login_with_their_message() {
     let challenged = decide(Code::ACCESS_CHALLENGE, &request_info(), |b| {
         b.octets(24, b"state").text(18, "token?");
     });
-    let Ok(Decision::Refuse(refusal)) = challenged else {
+    let Ok(LoginDecision::Refuse(refusal)) = challenged else {
         panic!("{challenged:?}")
     };
     assert!(refusal.why.is_some_and(|why| why.contains("Access-Challenge")));
     let overlong = decide(Code::ACCESS_REJECT, &request_info(), |b| {
         b.octets(18, &[b'x'; 200]).octets(18, &[b'y'; 200]);
     });
-    let Ok(Decision::Refuse(refusal)) = overlong else {
+    let Ok(LoginDecision::Refuse(refusal)) = overlong else {
         panic!("{overlong:?}")
     };
     assert_eq!(refusal.message.len(), 255);
@@ -479,7 +479,7 @@ fn nas_filter_rules_are_reassembled_and_validated() {
         "deny in ip from any to any",
     );
     let rules = |fill: &dyn Fn(&mut Builder)| match decide(Code::ACCESS_ACCEPT, &request_info(), fill) {
-        Ok(Decision::Accept(profile)) => Ok(profile.service.rules),
+        Ok(LoginDecision::Accept(profile)) => Ok(profile.service.rules),
         Ok(other) => panic!("{other:?}"),
         Err(wrong) => Err(wrong.to_string()),
     };
@@ -560,7 +560,7 @@ fn reply_can_select_ipv6_only_or_ipv4_only() {
 }
 
 #[test]
-fn an_ipv6_address_is_a_prefix_and_an_interface_id() {
+fn framed_ipv6_address_is_split_into_prefix_and_interface_id() {
     let address = "2001:db8:7:9::a:b".parse().expect("an address");
     let prefix = || PrefixAssignment::Fixed("2001:db8:7:9::/64".parse().expect("a prefix"));
     let other = "2001:db8:7:a::/64".parse().expect("a prefix");

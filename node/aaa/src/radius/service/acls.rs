@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use holdfast_config::radius_attributes::{Direction, Family};
 use holdfast_dataplane::filter::Rule;
 
-use crate::filters::Scope;
+use crate::filters::FilterScope;
 use crate::radius::attribute_results::Outcome;
-use crate::radius::cisco_acl::Entry;
+use crate::radius::cisco_acl::AclEntry;
 
 /// Maximum filters and policies that one packet may name.
 const NAMES_MAX: usize = 16;
@@ -23,9 +23,9 @@ type AclKey = (Direction, Family);
 
 #[derive(Debug, Default)]
 pub struct FilterCollector {
-    names: Vec<(String, Scope)>,
+    names: Vec<(String, FilterScope)>,
     /// The entries of each Cisco access list, with their sequence numbers.
-    lists: BTreeMap<AclKey, Vec<(u32, Entry)>>,
+    lists: BTreeMap<AclKey, Vec<(u32, AclEntry)>>,
     /// Index of the last access list entry in the results.
     last_entry: usize,
     /// The concatenated values of all NAS-Filter-Rule attributes, and their indexes in the results.
@@ -33,7 +33,7 @@ pub struct FilterCollector {
 }
 
 impl FilterCollector {
-    pub fn add_name(&mut self, name: &str, scope: Scope) -> Result<(), &'static str> {
+    pub fn add_name(&mut self, name: &str, scope: FilterScope) -> Result<(), &'static str> {
         let named = (name.to_owned(), scope);
         if !self.names.contains(&named) {
             self.names.push(named);
@@ -52,7 +52,7 @@ impl FilterCollector {
         sequence: Option<u32>,
         text: &str,
     ) -> Result<(), &'static str> {
-        let Some(entry) = Entry::parse(text, list.1)? else {
+        let Some(entry) = AclEntry::parse(text, list.1)? else {
             return Ok(());
         };
         if self.lists.values().map(Vec::len).sum::<usize>() == ENTRIES_MAX {
@@ -82,7 +82,7 @@ impl FilterCollector {
         for entries in self.lists.values_mut() {
             entries.sort_by_key(|(sequence, _)| *sequence);
         }
-        let name = |(name, scope): &(String, Scope)| match scope.direction {
+        let name = |(name, scope): &(String, FilterScope)| match scope.direction {
             Some(direction) if !self.has_ipv6_list(direction) => scope.for_both_families().name(name),
             _ => scope.name(name),
         };
@@ -108,16 +108,16 @@ impl FilterCollector {
     }
 
     /// Returns the scopes that the Cisco access lists cover.
-    pub fn lists(&self) -> Vec<Scope> {
+    pub fn lists(&self) -> Vec<FilterScope> {
         let scope = |&(direction, family): &AclKey| match self.has_ipv6_list(direction) {
-            true => Scope::of(direction, family),
-            false => Scope::both_families(direction),
+            true => FilterScope::of(direction, family),
+            false => FilterScope::both_families(direction),
         };
         self.lists.keys().map(scope).collect()
     }
 
     fn has_ipv6_list(&self, direction: Direction) -> bool {
-        let scope = Scope::of(direction, Family::V6);
+        let scope = FilterScope::of(direction, Family::V6);
         self.lists.contains_key(&(direction, Family::V6)) || self.names.iter().any(|(_, own)| *own == scope)
     }
 
@@ -128,7 +128,7 @@ impl FilterCollector {
         for (&(direction, family), entries) in &self.lists {
             let only = self.has_ipv6_list(direction).then_some(family);
             rules.extend(entries.iter().map(|(_, entry)| entry.rule(direction, only)));
-            let end = Entry::deny_all().rule(direction, only);
+            let end = AclEntry::deny_all().rule(direction, only);
             if rules.last() != Some(&end) {
                 rules.push(end);
             }

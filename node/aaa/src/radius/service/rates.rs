@@ -3,7 +3,7 @@
 use holdfast_config::radius_attributes::Direction::{self, Down, Up};
 
 use crate::radius::attribute_results::Outcome;
-use crate::radius::rate_formats::{self, CiscoLimit, Limit, Traffic};
+use crate::radius::rate_formats::{self, CiscoLimit, Limit, RateLimitScope};
 
 const WIDENED: &str = "Holdfast has no rate limits per access group, so this one applies to all traffic";
 const NOT_BINDING: &str = "limits only part of the traffic and is not below the rate limit of the session, \
@@ -14,7 +14,7 @@ const OVERRIDDEN: &str = "another attribute of the packet sets this rate limit";
 
 /// The attribute that a limit comes from.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Source {
+pub struct RateLimitSource {
     /// The attribute's index in the results.
     pub place: usize,
     /// Whether a `[[rate_attribute]]` names it.
@@ -25,9 +25,9 @@ pub struct Source {
 #[derive(Debug, Default)]
 pub struct RateCollector {
     /// The attribute that is being read.
-    pub source: Source,
+    pub source: RateLimitSource,
     limits: [Option<Limit>; 2],
-    sources: [Source; 2],
+    sources: [RateLimitSource; 2],
     /// Indexes of the attributes whose limits were overridden.
     overridden: Vec<usize>,
     /// The lowest Cisco limit that covers all traffic.
@@ -68,7 +68,7 @@ impl RateCollector {
     }
 
     pub fn add_cisco(&mut self, line: CiscoLimit) {
-        if line.traffic != Traffic::All {
+        if line.traffic != RateLimitScope::All {
             return self.partial.push((self.source.place, line));
         }
         let lowest = rate_formats::stricter(self.cisco[line.direction as usize], line.limit);
@@ -108,7 +108,7 @@ impl RateCollector {
         partial.sort_by_key(|(_, line)| line.limit.rate);
         for (place, line) in partial {
             let outcome = match self.rate(line.direction) {
-                None if line.traffic == Traffic::AccessGroup => {
+                None if line.traffic == RateLimitScope::AccessGroup => {
                     self.limits[line.direction as usize] = Some(line.limit);
                     Outcome::Ignored(WIDENED)
                 }

@@ -7,13 +7,13 @@ use holdfast_config::radius_attributes::dictionary::attribute::{
 
 use super::super::authenticator::{hide_tunnel_password, reveal_salted};
 use super::super::items::items;
-use super::super::{Builder, Code, Packet, WrongValue};
+use super::super::{AttributeValueError, Builder, Code, Packet};
 use super::*;
 
 const SECRET: &[u8] = b"radius";
 const REQUEST: [u8; 16] = [7; 16];
 
-fn read_built(build: impl FnOnce(&mut Builder) -> &mut Builder) -> (Vec<NextLns>, Vec<WrongValue>) {
+fn read_built(build: impl FnOnce(&mut Builder) -> &mut Builder) -> (Vec<NextLns>, Vec<AttributeValueError>) {
     let mut reply = Builder::new(Code::ACCESS_ACCEPT, 1);
     build(&mut reply);
     let bytes = reply.finish_reply(SECRET, &REQUEST).expect("it fits");
@@ -25,7 +25,7 @@ fn read_built(build: impl FnOnce(&mut Builder) -> &mut Builder) -> (Vec<NextLns>
     (next, wrong.into_iter().map(of_attribute).collect())
 }
 
-fn read_pairs(pairs: &[&str]) -> (Vec<NextLns>, Vec<WrongValue>) {
+fn read_pairs(pairs: &[&str]) -> (Vec<NextLns>, Vec<AttributeValueError>) {
     read_built(|reply| {
         for pair in pairs {
             reply.vendor(CISCO, cisco::AV_PAIR, pair.as_bytes());
@@ -53,12 +53,12 @@ fn order(next: &[NextLns]) -> String {
     groups.join("/")
 }
 
-fn kinds(wrong: &[WrongValue]) -> Vec<u8> {
+fn kinds(wrong: &[AttributeValueError]) -> Vec<u8> {
     wrong.iter().map(|wrong| wrong.kind).collect()
 }
 
 #[test]
-fn tagged_lnss_are_sorted_by_preference_and_unset_comes_last() {
+fn tunnel_endpoints_are_sorted_by_preference_with_unset_last() {
     let (next, wrong) = read_built(|reply| {
         reply
             .tagged_u24(TUNNEL_TYPE, 0, 3)
@@ -106,7 +106,7 @@ fn repeated_attributes_without_tags_pair_up_by_position() {
 }
 
 #[test]
-fn an_untagged_endpoint_takes_the_password_of_the_tag_that_has_no_endpoint() {
+fn untagged_endpoint_uses_an_unpaired_tagged_password() {
     let (next, _) = read_built(|reply| {
         reply
             .tagged_octets(TUNNEL_SERVER_ENDPOINT, 0, b"192.0.2.1")
@@ -172,7 +172,7 @@ fn every_listed_vpdn_key_is_read() {
 }
 
 #[test]
-fn the_least_preferred_lnss_beyond_the_limit_are_dropped() {
+fn least_preferred_endpoints_beyond_the_limit_are_dropped() {
     let (next, wrong) = read_built(|reply| {
         (1..=20).fold(reply, |reply, tag| {
             let list = format!("192.0.2.{tag},198.51.100.{tag}");

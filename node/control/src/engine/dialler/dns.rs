@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use holdfast_lns::dialling::dns_cache::Lookup;
-use holdfast_lns::dialling::endpoint::Endpoint;
+use holdfast_lns::dialling::dns_cache::DnsLookupDecision;
+use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
@@ -14,7 +14,7 @@ const LOG_TARGET: &str = "holdfast::actors::dialler::dns";
 
 /// The addresses of an endpoint, as far as they are known.
 #[derive(Debug, Default)]
-pub struct Resolved {
+pub struct ResolvedAddresses {
     /// The addresses of an IP version that this node listens on.
     pub addresses: Vec<SocketAddr>,
     /// Whether a DNS lookup is pending and has not timed out.
@@ -24,25 +24,25 @@ pub struct Resolved {
 }
 
 /// Returns the cached addresses, and starts a DNS lookup if the cache needs one. It never blocks.
-pub fn resolve(shard: &ShardContext, endpoint: &Endpoint) -> Resolved {
+pub fn resolve(shard: &ShardContext, endpoint: &LnsAddressOrHostname) -> ResolvedAddresses {
     let shared = &shard.shared;
     if let Some(host) = endpoint.host() {
         let lookup = endpoints(shared).names.refresh(shared.now().monotonic, host);
         match lookup {
-            Lookup::Start => shard.emit(Output::Resolve(host.clone())),
-            Lookup::Deferred => shared.metrics.count(Counter::LnsLookupsDeferred),
-            Lookup::NotNeeded => {}
+            DnsLookupDecision::Start => shard.emit(Output::Resolve(host.clone())),
+            DnsLookupDecision::Deferred => shared.metrics.count(Counter::LnsLookupsDeferred),
+            DnsLookupDecision::NotNeeded => {}
         }
     }
     cached(shared, endpoint)
 }
 
 /// Returns the cached addresses without starting a lookup.
-pub fn cached(shared: &ControlPlaneState, endpoint: &Endpoint) -> Resolved {
+pub fn cached(shared: &ControlPlaneState, endpoint: &LnsAddressOrHostname) -> ResolvedAddresses {
     let Some(host) = endpoint.host() else {
-        return Resolved {
+        return ResolvedAddresses {
             addresses: endpoint.address().into_iter().collect(),
-            ..Resolved::default()
+            ..ResolvedAddresses::default()
         };
     };
     let answer = endpoints(shared).names.answer(shared.now().monotonic, host);
@@ -56,7 +56,7 @@ pub fn cached(shared: &ControlPlaneState, endpoint: &Endpoint) -> Resolved {
         None => none_usable
             .then(|| "the DNS name has no address of an IP version that [node] listen uses".to_owned()),
     };
-    Resolved {
+    ResolvedAddresses {
         addresses,
         is_pending: answer.is_pending,
         error,

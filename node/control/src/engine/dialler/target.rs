@@ -4,10 +4,10 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use holdfast_config::{Config, Digest, ForwardConfig, PseudowireConfig, RADIUS_TUNNEL_NAME, SiteConfig};
-use holdfast_lns::dialling::endpoint::Endpoint;
-use holdfast_lns::dialling::endpoint_health::{Destination, TunnelCredentials};
+use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
+use holdfast_lns::dialling::endpoint_health::{TunnelCredentials, TunnelDestination};
 use holdfast_lns::rows::ethernet::PREFIX;
-use holdfast_lns::subscriber_profile::{NextLns, Priority};
+use holdfast_lns::subscriber_profile::{LnsPriority, NextLns};
 use holdfast_lns::switching::relayed_avps::RelayOptions;
 use holdfast_protocol::v3;
 
@@ -22,30 +22,30 @@ const RELAY_NOTHING: RelayOptions = RelayOptions {
 
 /// An LNS that may take a session, and how it is dialled.
 #[derive(Clone, Debug)]
-pub struct Target {
+pub struct TargetLns {
     /// The name of the `[[forward]]` or `[[site]]`, or a name derived from a Tunnel-Assignment-ID.
     pub name: String,
     /// The endpoint as the configuration or the RADIUS server specifies it.
-    pub endpoint: Endpoint,
+    pub endpoint: LnsAddressOrHostname,
     /// `None` until the endpoint's DNS name is resolved.
     pub address: Option<SocketAddr>,
     /// The target's position in the order of attempts.
-    pub priority: Priority,
+    pub priority: LnsPriority,
     /// The tunnel secret, and the host name that this node sends.
     pub offer: TunnelCredentials,
     /// The tunnel's source address. `None` selects the first address that LACs dial.
     pub source: Option<IpAddr>,
     /// Which details of the call are sent to this LNS.
     pub told: RelayOptions,
-    pub(super) sharing: Sharing,
+    pub(super) sharing: TunnelSharing,
     /// Set if L2TPv3 is offered.
     pub(super) v3: Option<(v3::Offer, v3::Transport)>,
 }
 
 /// Whether calls to a target share a tunnel.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Sharing {
-    /// Each node has one tunnel for all calls with the same [`Destination`].
+pub(super) enum TunnelSharing {
+    /// Each node has one tunnel for all calls with the same [`TunnelDestination`].
     Shared,
     /// The call has its own tunnel.
     Dedicated {
@@ -54,21 +54,21 @@ pub(super) enum Sharing {
     },
 }
 
-impl Target {
+impl TargetLns {
     /// The targets of a `[[forward]]`, in order of preference.
     pub fn for_forward(forward: &ForwardConfig) -> Vec<Self> {
-        let target = |(preference, endpoint): (u32, &Endpoint)| Self {
+        let target = |(preference, endpoint): (u32, &LnsAddressOrHostname)| Self {
             name: forward.name.clone(),
             endpoint: endpoint.clone(),
             address: endpoint.address(),
-            priority: Priority { preference, group: 0 },
+            priority: LnsPriority { preference, group: 0 },
             offer: (
                 forward.secret.as_ref().map(accept::protocol_secret),
                 forward.host_name.clone(),
             ),
             source: forward.source,
             told: forward.told,
-            sharing: Sharing::Shared,
+            sharing: TunnelSharing::Shared,
             v3: None,
         };
         (0..).zip(&forward.endpoints).map(target).collect()
@@ -76,11 +76,11 @@ impl Target {
 
     /// The targets of a `[[site]]`.
     pub fn for_site(site: &SiteConfig) -> Vec<Self> {
-        let target = |endpoint: &Endpoint| Self {
+        let target = |endpoint: &LnsAddressOrHostname| Self {
             name: site.name.clone(),
             endpoint: endpoint.clone(),
             address: endpoint.address(),
-            priority: Priority::default(),
+            priority: LnsPriority::default(),
             offer: (
                 site.secret.as_ref().map(accept::protocol_secret),
                 site.host_name.clone(),
@@ -88,7 +88,7 @@ impl Target {
             source: site.source,
             told: RELAY_NOTHING,
             v3: site.v3().map(|v3| (v3.offer, v3.transport)),
-            sharing: Sharing::Dedicated {
+            sharing: TunnelSharing::Dedicated {
                 needs_tie_breaker: site.peer_user.is_some(),
             },
         };
@@ -107,14 +107,14 @@ impl Target {
         };
         Some(Self {
             name: format!("{PREFIX}{}", lac.name),
-            endpoint: Endpoint::Address(address),
+            endpoint: LnsAddressOrHostname::Address(address),
             address: Some(address),
-            priority: Priority::default(),
+            priority: LnsPriority::default(),
             offer: (lac.secret.as_ref().map(accept::protocol_secret), None),
             source: wire.source,
             told: RELAY_NOTHING,
             v3: Some((offer, wire.transport())),
-            sharing: Sharing::Dedicated {
+            sharing: TunnelSharing::Dedicated {
                 needs_tie_breaker: true,
             },
         })
@@ -157,7 +157,7 @@ impl Target {
                 line: true,
                 proxy: true,
             },
-            sharing: Sharing::Shared,
+            sharing: TunnelSharing::Shared,
             v3: None,
         }
     }
@@ -180,8 +180,8 @@ impl Target {
     }
 
     /// `None` until the endpoint's DNS name is resolved.
-    pub fn destination(&self) -> Option<Destination> {
-        Some(Destination::new(&self.name, self.address?, &self.offer))
+    pub fn destination(&self) -> Option<TunnelDestination> {
+        Some(TunnelDestination::new(&self.name, self.address?, &self.offer))
     }
 
     /// Whether both targets would use the same tunnel.
@@ -192,7 +192,7 @@ impl Target {
     }
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for TargetLns {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.endpoint.host().zip(self.address) {
             Some((host, address)) => write!(f, "{host} at {address}"),

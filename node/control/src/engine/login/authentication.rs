@@ -3,21 +3,21 @@
 use std::sync::Weak;
 
 use holdfast_aaa::radius::attribute_results::Outcome;
-use holdfast_aaa::radius::client::{Purpose, RadiusRequest};
+use holdfast_aaa::radius::client::{AuthOrAccounting, RadiusRequest};
 use holdfast_aaa::radius::packet::Packet;
-use holdfast_aaa::radius::reply::{self, AccessRequestInfo, Decision, Refusal};
-use holdfast_aaa::radius::request::{AccessRequestError, NasIdentity, RequestContent, SessionFacts};
-use holdfast_aaa::radius::service::Context;
+use holdfast_aaa::radius::reply::{self, AccessRejectReason, AccessRequestInfo, LoginDecision};
+use holdfast_aaa::radius::request::{AccessRequestError, NasIdentity, ReportedSessionInfo, RequestContent};
+use holdfast_aaa::radius::service::AttributeContext;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_config::LocalUse;
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_lns::reason;
-use holdfast_lns::session::{Denial, Grant};
-use holdfast_lns::subscriber_profile::{Assignment, Profile};
+use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
+use holdfast_lns::subscriber_profile::{AddressAssignment, SubscriberProfile};
 use holdfast_planted_bugs::{Bug, first_value, is_planted};
 use holdfast_ppp::{AuthRequest, Credential};
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::messages::{AccessResult, SessionCommand, ShardInput};
+use holdfast_runtime::messages::{AccessRequestResult, SessionCommand, ShardInput};
 use holdfast_runtime::radius_sockets::{RadiusFailure, RadiusOutcome};
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
@@ -40,7 +40,7 @@ pub fn begin(
     row: &SessionRow,
     request: Box<AuthRequest>,
     span: impl Fn() -> EnteredSpan,
-) -> Option<Result<Grant, Denial>> {
+) -> Option<Result<AuthorizedLogin, LoginDenial>> {
     let shared = &*shard.shared;
     let config = shared.config.load();
     let tunnel = shared.directory.tunnel(ids.0);
@@ -51,7 +51,7 @@ pub fn begin(
     if groups.is_empty() || comes_first {
         return Some(authorization::authenticate_local(shared, ids, &request, span));
     }
-    let facts = SessionFacts {
+    let facts = ReportedSessionInfo {
         tunnel: ids.0,
         row,
         lac: tunnel.as_ref().map(|tunnel| tunnel.peer),
@@ -70,7 +70,7 @@ pub fn begin(
     let ask = RadiusRequest {
         token: token(ids),
         groups: groups.iter().map(|group| group.as_str().into()).collect(),
-        purpose: Purpose::Access,
+        purpose: AuthOrAccounting::Access,
         content,
         patience: config.aaa.patience,
         wanted: Some(wanted),
@@ -78,7 +78,7 @@ pub fn begin(
     };
     let inbox = shared.shard_of(ids.0).clone();
     let taker = move |answer| {
-        let answered = AccessResult {
+        let answered = AccessRequestResult {
             question,
             request,
             answer,
@@ -97,9 +97,9 @@ pub fn begin(
 pub fn finish(
     shared: &ControlPlaneState,
     ids: SessionIds,
-    answered: &AccessResult,
+    answered: &AccessRequestResult,
     span: impl Fn() -> EnteredSpan,
-) -> Result<Grant, Denial> {
+) -> Result<AuthorizedLogin, LoginDenial> {
     let request = &answered.request;
     match &answered.answer {
         RadiusOutcome::Reply {
@@ -111,7 +111,7 @@ pub fn finish(
             authorization::authenticate_local(shared, ids, request, span).map_err(|denial| {
                 match denial.reason.why() {
                     // The user may exist in RADIUS, so report the missing reply as the cause.
-                    Why::UnknownUser => Denial {
+                    Why::UnknownUser => LoginDenial {
                         reason: no_answer(*why),
                         ..denial
                     },
@@ -130,7 +130,7 @@ fn on_reply(
     (group, server): (&str, &str),
     octets: &[u8],
     span: impl Fn() -> EnteredSpan,
-) -> Result<Grant, Denial> {
+) -> Result<AuthorizedLogin, LoginDenial> {
     let cached = is_planted(Bug::AcceptRemembered).then(|| first_value(&request.name, octets));
     let packet = Packet::parse(cached.as_deref().unwrap_or(octets)).expect("the client has parsed it");
     let user = names::text(&request.name);
@@ -141,7 +141,7 @@ fn on_reply(
         ms_chap: matches!(request.credential, Credential::MsChapV2 { .. }),
         group,
         passes_on: config.aaa.forward,
-        context: Context {
+        context: AttributeContext {
             policies: &policies,
             settings: &config.aaa.attributes,
             time: shared.wall_time(),
@@ -157,29 +157,35 @@ fn on_reply(
         ignored_attributes::report(shared, &reading.findings, &request.name, server);
     }
     match reading.decision {
-        Decision::Accept(profile) if !profile.next.is_empty() => Ok(Grant::elsewhere(*profile)),
-        Decision::Accept(profile) => authorization::grant(shared, ids, &request.name, *profile, span),
-        Decision::Refuse(_) if is_planted(Bug::RejectIgnored) => {
-            let profile = Profile {
-                ipv4: Some(Assignment::Pool(None)),
-                ..Profile::default()
+        LoginDecision::Accept(profile) if !profile.next.is_empty() => {
+            Ok(AuthorizedLogin::elsewhere(*profile))
+        }
+        LoginDecision::Accept(profile) => authorization::grant(shared, ids, &request.name, *profile, span),
+        LoginDecision::Refuse(_) if is_planted(Bug::RejectIgnored) => {
+            let profile = SubscriberProfile {
+                ipv4: Some(AddressAssignment::Pool(None)),
+                ..SubscriberProfile::default()
             };
             authorization::grant(shared, ids, &request.name, profile, span)
         }
-        Decision::Refuse(refusal) => Err(denial_for_reject(shared, &packet, refusal)),
-        Decision::Unusable(why) => {
+        LoginDecision::Refuse(refusal) => Err(denial_for_reject(shared, &packet, refusal)),
+        LoginDecision::Unusable(why) => {
             shared.metrics.count(Counter::RadiusUnusable);
             let why = format!("{server}: {why}; correct the reply, or see [aaa] ignore_attributes");
-            Err(Denial::new(FAILED, Why::RadiusUnusable, why))
+            Err(LoginDenial::new(FAILED, Why::RadiusUnusable, why))
         }
-        Decision::UnknownName(unknown, why) => {
+        LoginDecision::UnknownName(unknown, why) => {
             ignored_attributes::count_unknown_name(shared, &unknown.0);
-            Err(Denial::new("Service not available", Why::Misconfigured, why))
+            Err(LoginDenial::new("Service not available", Why::Misconfigured, why))
         }
     }
 }
 
-fn denial_for_reject(shared: &ControlPlaneState, reply: &Packet<'_>, refusal: Refusal) -> Denial {
+fn denial_for_reject(
+    shared: &ControlPlaneState,
+    reply: &Packet<'_>,
+    refusal: AccessRejectReason,
+) -> LoginDenial {
     shared.metrics.count(Counter::AuthRejected);
     let said = [refusal.why.unwrap_or_default().as_bytes(), &refusal.message];
     let cause = reply
@@ -194,7 +200,7 @@ fn denial_for_reject(shared: &ControlPlaneState, reply: &Packet<'_>, refusal: Re
         .iter()
         .flatten()
         .fold(reason, |reason, code| reason::with_text(reason, code.as_bytes()));
-    Denial {
+    LoginDenial {
         message: if refusal.message.is_empty() {
             FAILED.to_vec()
         } else {
@@ -219,18 +225,18 @@ fn ms_chap_error(code: u16) -> String {
     format!("MS-CHAP error {code}{meaning}")
 }
 
-fn denial_for_request_error(shared: &ControlPlaneState, why: AccessRequestError) -> Denial {
+fn denial_for_request_error(shared: &ControlPlaneState, why: AccessRequestError) -> LoginDenial {
     shared.metrics.count(Counter::AuthRejected);
-    Denial::new(
+    LoginDenial::new(
         FAILED,
         Why::Misconfigured,
         format!("cannot build the Access-Request: {why}"),
     )
 }
 
-fn unavailable(shared: &ControlPlaneState, why: RadiusFailure) -> Denial {
+fn unavailable(shared: &ControlPlaneState, why: RadiusFailure) -> LoginDenial {
     shared.metrics.count(Counter::AuthUnavailable);
-    Denial {
+    LoginDenial {
         message: UNAVAILABLE.to_vec(),
         ms_chap_error: None,
         is_temporary: true,

@@ -10,14 +10,14 @@ use holdfast_aaa::address_conflict::DisplacedSession;
 use holdfast_aaa::prefixes::SessionPrefixes;
 use holdfast_aaa::{AllocationError, AllocationRequest, FixedAddressClaim};
 use holdfast_cluster::records::{Prefix, Why};
-use holdfast_lns::address_reuse::ReusedNetwork;
-use holdfast_lns::session::{Denial, Grant};
-use holdfast_lns::subscriber_profile::{Assignment, Profile};
+use holdfast_lns::address_reuse::ReusedPrefix;
+use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
+use holdfast_lns::subscriber_profile::{AddressAssignment, SubscriberProfile};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::AuthRequest;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use holdfast_runtime::messages::SessionCommand;
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::{names, throttled};
 use tracing::span::EnteredSpan;
@@ -36,7 +36,7 @@ pub fn authenticate_local(
     ids: SessionIds,
     request: &AuthRequest,
     span: impl Fn() -> EnteredSpan,
-) -> Result<Grant, Denial> {
+) -> Result<AuthorizedLogin, LoginDenial> {
     let open_sessions = |_: &str| profile_checks::other_sessions(shared, ids, &request.name);
     let judged = shared.subscribers.users.load().judge(request, open_sessions);
     let granted = judged.map_err(|rejection| {
@@ -51,9 +51,9 @@ pub fn grant(
     shared: &ControlPlaneState,
     ids: SessionIds,
     name: &[u8],
-    mut granted: Profile,
+    mut granted: SubscriberProfile,
     span: impl Fn() -> EnteredSpan,
-) -> Result<Grant, Denial> {
+) -> Result<AuthorizedLogin, LoginDenial> {
     // The row has the name as it was sent, so the pools must know the subscriber by that spelling too.
     granted.user = names::text(name);
     apply_policies(shared, name, &mut granted, &span)?;
@@ -75,7 +75,11 @@ pub fn grant(
     let prefixes = assigned.pair;
     if let (None, [None, None], Some(conflict)) = (address, prefixes, assigned.conflict) {
         shared.metrics.count(Counter::AddressTaken);
-        return Err(Denial::new(NO_ADDRESS, Why::AddressInUse, conflict.to_string()));
+        return Err(LoginDenial::new(
+            NO_ADDRESS,
+            Why::AddressInUse,
+            conflict.to_string(),
+        ));
     }
     if let Some(displaced) = assigned.displaced.filter(|displaced| displaced.is_pending) {
         end_pending(shared, displaced.session);
@@ -92,7 +96,7 @@ pub fn grant(
     if granted.dns6.is_empty() {
         granted.dns6.clone_from(&config.ppp.dns6);
     }
-    Ok(Grant {
+    Ok(AuthorizedLogin {
         address,
         link_prefix: prefixes[0],
         delegated_prefix: prefixes[1],
@@ -106,7 +110,7 @@ pub fn grant(
     })
 }
 
-fn no_address(shared: &ControlPlaneState, error: &AllocationError) -> Denial {
+fn no_address(shared: &ControlPlaneState, error: &AllocationError) -> LoginDenial {
     let (counter, why) = match error {
         AllocationError::Taken { .. } => (Counter::AddressTaken, Why::AddressInUse),
         AllocationError::Resting { .. } => (Counter::AddressResting, Why::AddressInUse),
@@ -117,7 +121,7 @@ fn no_address(shared: &ControlPlaneState, error: &AllocationError) -> Denial {
         }
     };
     shared.metrics.count(counter);
-    Denial::new(NO_ADDRESS, why, error.to_string())
+    LoginDenial::new(NO_ADDRESS, why, error.to_string())
 }
 
 /// Ends a login at this node that is still negotiating, since a newer one has taken over its reservation.
@@ -129,20 +133,20 @@ fn end_pending(shared: &ControlPlaneState, (tunnel, session): SessionIds) {
 fn apply_policies(
     shared: &ControlPlaneState,
     name: &[u8],
-    granted: &mut Profile,
+    granted: &mut SubscriberProfile,
     span: &impl Fn() -> EnteredSpan,
-) -> Result<(), Denial> {
+) -> Result<(), LoginDenial> {
     let count = |unknown: &str| super::ignored_attributes::count_unknown_name(shared, unknown);
     let completed = shared.subscribers.policies.load().complete_login(granted);
     let unknown = completed.map_err(|unknown| {
         count(&unknown.0);
-        Denial::new("Service not available", Why::Misconfigured, unknown.to_string())
+        LoginDenial::new("Service not available", Why::Misconfigured, unknown.to_string())
     })?;
     for unknown in unknown {
         let _span = span();
         count(&unknown);
         let fallback = &granted.service.policy;
-        throttled!(warn, target: LOG_TARGET, user = %Escaped(name), "the configuration has no [[policy]] or [[filter]] \
+        throttled!(warn, target: LOG_TARGET, user = %EscapedText(name), "the configuration has no [[policy]] or [[filter]] \
             {unknown:?}; the subscriber gets the fallback policy {fallback:?}");
     }
     Ok(())
@@ -153,7 +157,7 @@ fn apply_policies(
 fn assign(
     shared: &ControlPlaneState,
     claim: FixedAddressClaim<'_>,
-    assignment: &Assignment,
+    assignment: &AddressAssignment,
 ) -> Result<(Ipv4Addr, Option<DisplacedSession>), AllocationError> {
     let (key, user) = (claim.session, claim.user);
     let now = shared.now().monotonic;
@@ -167,9 +171,9 @@ fn assign(
         .address_of(key)
         .filter(|address| pools.is_held_by(*address, user));
     let (address, displaced) = match (assignment, own) {
-        (Assignment::Fixed(address), _) => (*address, pools.reserve_fixed(now, *address, claim)?),
-        (Assignment::Pool(_), Some(address)) => (address, None),
-        (Assignment::Pool(pool), None) => {
+        (AddressAssignment::Fixed(address), _) => (*address, pools.reserve_fixed(now, *address, claim)?),
+        (AddressAssignment::Pool(_), Some(address)) => (address, None),
+        (AddressAssignment::Pool(pool), None) => {
             let published = shared.table.published();
             let is_own = |group| published.owner(group) == published.me();
             let seat = allocation_request(shared, key, &is_own);
@@ -221,7 +225,7 @@ fn reused_networks(
     user: &str,
     address: Option<Ipv4Addr>,
     pair: SessionPrefixes,
-) -> Vec<ReusedNetwork> {
+) -> Vec<ReusedPrefix> {
     let now = shared.now().monotonic;
     let from = |address| {
         let pools = shared
@@ -230,7 +234,7 @@ fn reused_networks(
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let from = pools.inherited_from(now, address, user)?;
-        Some(ReusedNetwork {
+        Some(ReusedPrefix {
             network: Prefix::host(address.into()),
             from: names::bytes(from),
         })

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_aaa::radius::attribute_results::{AttributeResult, Outcome};
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
@@ -29,7 +29,7 @@ pub fn report(shared: &ControlPlaneState, findings: &[AttributeResult<'_>], user
             _ => {}
         }
     }
-    let user = Escaped(user);
+    let user = EscapedText(user);
     if let Some(what) = ignored.text() {
         // Not throttled, since it is not repeated. The table of counts bounds the number of these lines.
         tracing::warn!(target: LOG_TARGET, %user, server, "RADIUS attributes ignored: {what}. Each attribute is logged once \

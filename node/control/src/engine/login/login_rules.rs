@@ -4,8 +4,8 @@ use holdfast_aaa::{Rejection, login_defaults};
 use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::Why;
 use holdfast_config::Duplicate;
-use holdfast_lns::session::Denial;
-use holdfast_lns::subscriber_profile::Profile;
+use holdfast_lns::session::LoginDenial;
+use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::Counter;
 
@@ -20,14 +20,14 @@ pub fn admit(
     shared: &ControlPlaneState,
     ids: SessionIds,
     name: &[u8],
-    profile: &mut Profile,
-) -> Result<Option<SessionKey>, Denial> {
+    profile: &mut SubscriberProfile,
+) -> Result<Option<SessionKey>, LoginDenial> {
     let config = shared.config.load();
     let tunnel = shared.directory.tunnel(ids.0);
     let lac = tunnel.as_ref().map_or("", |tunnel| &tunnel.profile);
     login_defaults::apply_defaults(&config, lac, profile).map_err(|error| {
         shared.metrics.count(Counter::PoolExhausted);
-        Denial::new("No address available", Why::Misconfigured, error.to_string())
+        LoginDenial::new("No address available", Why::Misconfigured, error.to_string())
     })?;
     match config.login.duplicate_of(&profile.user) {
         Duplicate::Allow => Ok(None),
@@ -53,7 +53,11 @@ pub fn admit(
                 let rejection = Rejection::TooManySessions { open, limit: 1 };
                 profile_checks::count_rejection(shared, &rejection);
                 let detail = "this user is already online, and [login] duplicate is \"refuse\"";
-                Err(Denial::new(rejection.message(), Why::TooManySessions, detail))
+                Err(LoginDenial::new(
+                    rejection.message(),
+                    Why::TooManySessions,
+                    detail,
+                ))
             }
         },
     }

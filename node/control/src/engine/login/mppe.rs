@@ -3,8 +3,8 @@
 use holdfast_cluster::limits::MPPE_FROM;
 use holdfast_cluster::records::Why;
 use holdfast_lns::rows::mppe::{REJECT_WITHOUT_KEYS, lacks_keys};
-use holdfast_lns::session::Denial;
-use holdfast_lns::subscriber_profile::Profile;
+use holdfast_lns::session::LoginDenial;
+use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_ppp::mppe::Mode;
 use holdfast_protocol::TunnelId;
 
@@ -27,15 +27,15 @@ pub(crate) fn of_lac(shared: &ControlPlaneState, tunnel: TunnelId) -> Mode {
 pub(crate) fn decide(
     shared: &ControlPlaneState,
     tunnel: TunnelId,
-    profile: &mut Profile,
-) -> Result<(), Denial> {
+    profile: &mut SubscriberProfile,
+) -> Result<(), LoginDenial> {
     let is_local = profile.identity.server_group.is_empty();
     let mode = match profile.mppe {
         Some(mode) if is_local => mode,
         mode => of_lac(shared, tunnel).max(mode.unwrap_or_default()),
     };
     if mode == Mode::Required && lacks_keys(profile) {
-        return Err(Denial::new(
+        return Err(LoginDenial::new(
             "Service not available",
             Why::RadiusUnusable,
             REJECT_WITHOUT_KEYS,
@@ -47,12 +47,16 @@ pub(crate) fn decide(
 
 /// Returns the mode that the cluster can enforce. A member of an older release would send the session's
 /// packets in clear text.
-pub(crate) fn supported(shared: &ControlPlaneState, mode: Mode) -> Result<Mode, Denial> {
+pub(crate) fn supported(shared: &ControlPlaneState, mode: Mode) -> Result<Mode, LoginDenial> {
     match mode {
         mode if shared.table.published().version() >= MPPE_FROM => Ok(mode),
         Mode::Required => {
             let detail = "MPPE is required, but needs session table version 10; upgrade all members";
-            Err(Denial::new("Service not available", Why::Misconfigured, detail))
+            Err(LoginDenial::new(
+                "Service not available",
+                Why::Misconfigured,
+                detail,
+            ))
         }
         _ => Ok(Mode::Off),
     }

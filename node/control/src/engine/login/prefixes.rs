@@ -5,10 +5,10 @@ use std::sync::PoisonError;
 use holdfast_aaa::address_conflict::{DisplacedSession, FixedAddressClaim};
 use holdfast_aaa::prefixes::{PrefixError, PrefixKind, SessionPrefixes};
 use holdfast_config::unfit_prefix;
-use holdfast_lns::address_reuse::ReusedNetwork;
+use holdfast_lns::address_reuse::ReusedPrefix;
 use holdfast_lns::ipv6;
 use holdfast_lns::rows::grant_row;
-use holdfast_lns::subscriber_profile::{PrefixAssignment, Profile};
+use holdfast_lns::subscriber_profile::{PrefixAssignment, SubscriberProfile};
 use holdfast_protocol::{SessionId, TunnelId};
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::{names, throttled};
@@ -37,7 +37,7 @@ pub fn assign(
     shared: &ControlPlaneState,
     claim: FixedAddressClaim<'_>,
     displaced: Option<DisplacedSession>,
-    profile: &Profile,
+    profile: &SubscriberProfile,
     span: impl Fn() -> EnteredSpan,
 ) -> AssignedPrefixes {
     let mut assigned = AssignedPrefixes {
@@ -107,7 +107,7 @@ fn reserve(
 }
 
 /// The prefixes of a session that another user had until recently.
-pub fn reused_prefixes(shared: &ControlPlaneState, user: &str, pair: SessionPrefixes) -> Vec<ReusedNetwork> {
+pub fn reused_prefixes(shared: &ControlPlaneState, user: &str, pair: SessionPrefixes) -> Vec<ReusedPrefix> {
     let now = shared.now().monotonic;
     let prefixes = shared
         .subscribers
@@ -116,7 +116,7 @@ pub fn reused_prefixes(shared: &ControlPlaneState, user: &str, pair: SessionPref
         .unwrap_or_else(PoisonError::into_inner);
     let from = |prefix: Ipv6Net| {
         let from = prefixes.inherited_from(now, prefix, user)?;
-        Some(ReusedNetwork {
+        Some(ReusedPrefix {
             network: grant_row::prefix(prefix.into()),
             from: names::bytes(from),
         })
@@ -150,8 +150,8 @@ pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId)
 }
 
 /// Maps a session's IPv6 counter to the node's counter.
-pub const fn counter(counter: ipv6::Counter) -> Counter {
-    use ipv6::Counter as Ipv6;
+pub const fn counter(counter: ipv6::Ipv6Counter) -> Counter {
+    use ipv6::Ipv6Counter as Ipv6;
     match counter {
         Ipv6::RouterAdvertisements => Counter::RouterAdvertisements,
         Ipv6::RouterSolicitations => Counter::RouterSolicitations,

@@ -11,8 +11,8 @@ use holdfast_config::values::networks::{
     self, AssignmentError, InfrastructureAddresses, NON_POOL_NETWORKS_MAX,
 };
 use holdfast_lns::rows::netmask;
-use holdfast_lns::session::Denial;
-use holdfast_lns::subscriber_profile::Profile;
+use holdfast_lns::session::LoginDenial;
+use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::{names, throttled};
@@ -26,7 +26,11 @@ const LOG_TARGET: &str = "holdfast::actors::claims";
 ///
 /// # Errors
 /// The session limit is reached, or a network cannot be assigned.
-pub fn check(shared: &ControlPlaneState, ids: SessionIds, profile: &mut Profile) -> Result<(), Denial> {
+pub fn check(
+    shared: &ControlPlaneState,
+    ids: SessionIds,
+    profile: &mut SubscriberProfile,
+) -> Result<(), LoginDenial> {
     let open = |user: &str| other_sessions(shared, ids, &names::bytes(user));
     if let Err(rejection) = local_users::check_session_limit(profile, open) {
         count_rejection(shared, &rejection);
@@ -42,7 +46,7 @@ pub fn check(shared: &ControlPlaneState, ids: SessionIds, profile: &mut Profile)
             _ if profile.identity.server_group.is_empty() => Why::Misconfigured,
             _ => Why::RadiusUnusable,
         };
-        Denial::new("Service not available", why, misfit.to_string())
+        LoginDenial::new("Service not available", why, misfit.to_string())
     })
 }
 
@@ -63,13 +67,13 @@ pub fn other_sessions(shared: &ControlPlaneState, ids: SessionIds, name: &[u8]) 
 }
 
 /// The message for a rejected subscriber, and the reason for support staff.
-pub fn denial(rejection: &Rejection) -> Denial {
+pub fn denial(rejection: &Rejection) -> LoginDenial {
     let (why, detail) = match rejection {
         Rejection::UnknownUser => (Why::UnknownUser, String::new()),
         Rejection::WrongPassword => (Why::WrongPassword, String::new()),
         Rejection::TooManySessions { .. } => (Why::TooManySessions, rejection.to_string()),
     };
-    Denial::new(rejection.message(), why, detail)
+    LoginDenial::new(rejection.message(), why, detail)
 }
 
 /// Counts a rejection by its cause.
@@ -86,7 +90,7 @@ pub fn count_rejection(shared: &ControlPlaneState, rejection: &Rejection) {
 fn check_networks(
     shared: &ControlPlaneState,
     ids: SessionIds,
-    profile: &mut Profile,
+    profile: &mut SubscriberProfile,
 ) -> Result<(), AssignmentError> {
     let config = shared.config.load();
     if networks::fixed(profile).next().is_none() {
@@ -117,7 +121,7 @@ fn route_netmask(
     shared: &ControlPlaneState,
     config: &Config,
     own: &InfrastructureAddresses,
-    profile: &mut Profile,
+    profile: &mut SubscriberProfile,
 ) {
     let Some(network) = profile.network.take() else {
         return;
@@ -136,7 +140,7 @@ fn route_netmask(
     profile.routes.push(route);
 }
 
-fn has_outside_network(config: &Config, profile: &Profile) -> bool {
+fn has_outside_network(config: &Config, profile: &SubscriberProfile) -> bool {
     let wholes = config.whole_networks();
     networks::fixed(profile).any(|net| !wholes.iter().any(|whole| whole.contains(&net)))
 }

@@ -20,7 +20,7 @@ use holdfast_lns::rows::session_kind::{PppRole, SessionKind};
 use holdfast_lns::session::LIVENESS_TIMEOUT;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::members::remote_session_commands::{EchoAnswered, RemoteCommand};
+use holdfast_runtime::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
 use holdfast_telemetry::metrics::Counter;
 
 use crate::engine::{ControlPlaneState, session_commands};
@@ -63,7 +63,7 @@ pub(crate) struct EarlierSessionCheck {
 
 /// What the login does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CheckStep {
+pub(crate) enum EarlierSessionAction {
     /// Call [`EarlierSessionCheck::poll`] again after this long.
     Wait(Duration),
     /// Ask the table whether the Stop with this number is still pending, and call [`EarlierSessionCheck::handle_stop`].
@@ -84,7 +84,7 @@ impl EarlierSessionCheck {
             find_earlier_session(shared, ids, row, name).filter(|_| !is_planted(Bug::RedialNotSettled))?;
         let asked_at = shared.now().monotonic;
         shared.table.published().signs.expect(earlier);
-        session_commands::send(shared, &RemoteCommand::probe(earlier, &row));
+        session_commands::send(shared, &RemoteSessionCommand::probe(earlier, &row));
         Some(Self {
             shared: shared.clone(),
             earlier,
@@ -96,41 +96,41 @@ impl EarlierSessionCheck {
         })
     }
 
-    pub(crate) fn poll(&mut self) -> CheckStep {
+    pub(crate) fn poll(&mut self) -> EarlierSessionAction {
         let published = self.shared.table.published();
         if self.has_ended {
             let stop = published.accounting.stop_of(self.earlier);
-            return stop.map_or_else(|| self.back_off(), CheckStep::CheckStop);
+            return stop.map_or_else(|| self.back_off(), EarlierSessionAction::CheckStop);
         }
         let facts = self.shared.directory.session(self.earlier.0, self.earlier.1);
         let Some(facts) = facts.filter(|facts| facts.row.acct_session_id == self.row.acct_session_id) else {
             self.shared.metrics.count(Counter::RedialsSettled);
             (self.has_ended, self.pause) = (true, MIN_POLL_INTERVAL);
             self.until = self.shared.now().monotonic + MIN_POLL_INTERVAL + ACCOUNTING_STOP_TIMEOUT;
-            return CheckStep::Wait(MIN_POLL_INTERVAL);
+            return EarlierSessionAction::Wait(MIN_POLL_INTERVAL);
         };
         let was_heard_here = facts.shared.last_received().is_some_and(|at| at > self.asked_at);
         match was_heard_here || published.signs.has_come(self.earlier) {
-            true => CheckStep::Settled,
+            true => EarlierSessionAction::Settled,
             false => self.back_off(),
         }
     }
 
-    pub(crate) fn handle_stop(&mut self, is_pending: bool) -> CheckStep {
+    pub(crate) fn handle_stop(&mut self, is_pending: bool) -> EarlierSessionAction {
         if is_pending {
             self.back_off()
         } else {
-            CheckStep::Settled
+            EarlierSessionAction::Settled
         }
     }
 
-    fn back_off(&mut self) -> CheckStep {
+    fn back_off(&mut self) -> EarlierSessionAction {
         if self.shared.now().monotonic >= self.until {
-            return CheckStep::Settled;
+            return EarlierSessionAction::Settled;
         }
         let pause = self.pause;
         self.pause = (pause * 2).min(MAX_POLL_INTERVAL);
-        CheckStep::Wait(pause)
+        EarlierSessionAction::Wait(pause)
     }
 }
 
@@ -178,6 +178,6 @@ pub fn broadcast_liveness(shared: &ControlPlaneState, ids: SessionIds) {
         facts.shared.note_received(u64::try_from(now).unwrap_or(u64::MAX));
     }
     if let Some(cluster) = &shared.cluster {
-        cluster.order_all(&EchoAnswered(ids).encode());
+        cluster.order_all(&EchoReplyNotice(ids).encode());
     }
 }

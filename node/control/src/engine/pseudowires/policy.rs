@@ -6,26 +6,26 @@ use std::sync::Arc;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{EthernetRow, Service};
 use holdfast_config::{Config, PseudowireConfig};
-use holdfast_lns::rows::ethernet::{CircuitSettings, PREFIX};
+use holdfast_lns::rows::ethernet::{PREFIX, PseudowireSettings};
 use holdfast_lns::rows::v3::remote_end_text;
-use holdfast_lns::tunnel::{CallRefusal, CircuitPolicy};
+use holdfast_lns::tunnel::{CallRefusal, PseudowireLookup};
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::v3::Pseudowire;
 use holdfast_protocol::v3::iana::call_result::UNSUPPORTED_TYPE;
-use holdfast_runtime::table::indexes::directory::TunnelFacts;
+use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 
 use crate::engine::ControlPlaneState;
 
 /// The policy of one tunnel. It reads the configuration for each request, so that a reload applies to existing tunnels.
 #[derive(Debug)]
-pub struct ConfiguredCircuits {
+pub struct ConfiguredPseudowirePolicy {
     pub shared: Arc<ControlPlaneState>,
     pub tunnel: TunnelId,
 }
 
-impl ConfiguredCircuits {
+impl ConfiguredPseudowirePolicy {
     /// Finds the requested pseudowire among those that the peer may use.
     fn requested<'a>(&self, config: &'a Config, requested: &Pseudowire) -> Option<&'a PseudowireConfig> {
         let facts = self.shared.directory.tunnel(self.tunnel)?;
@@ -43,7 +43,7 @@ impl ConfiguredCircuits {
     }
 }
 
-impl CircuitPolicy for ConfiguredCircuits {
+impl PseudowireLookup for ConfiguredPseudowirePolicy {
     fn name(&self, requested: &Pseudowire) -> Option<String> {
         Some(
             self.requested(&self.shared.config.load(), requested)?
@@ -52,7 +52,7 @@ impl CircuitPolicy for ConfiguredCircuits {
         )
     }
 
-    fn find(&self, requested: &Pseudowire) -> Result<CircuitSettings, ResultCode> {
+    fn find(&self, requested: &Pseudowire) -> Result<PseudowireSettings, ResultCode> {
         let config = self.shared.config.load();
         let wire = check(self.requested(&config, requested), requested)?;
         match refusal(&self.shared, &config, wire) {
@@ -95,7 +95,7 @@ fn check<'a>(
 }
 
 /// The `[[lac]]` that describes a tunnel's peer, if the tunnel can carry signalled pseudowires.
-pub(super) fn lac_of<'a>(config: &Config, tunnel: &'a TunnelFacts) -> Option<&'a str> {
+pub(super) fn lac_of<'a>(config: &Config, tunnel: &'a TunnelIndexEntry) -> Option<&'a str> {
     // The packet threads enforce a changed IPsec mode only on tunnels that the peer has opened.
     let has_its_mode = |name: &&str| {
         config
@@ -139,7 +139,7 @@ pub(super) fn circuit(
     shared: &ControlPlaneState,
     config: &Config,
     wire: &PseudowireConfig,
-) -> CircuitSettings {
+) -> PseudowireSettings {
     let index = shared.directory.circuits();
     let mut row = EthernetRow::default();
     (row.name, row.trunk, row.vlan) = (
@@ -160,7 +160,7 @@ pub(super) fn circuit(
         .as_ref()
         .and_then(|name| config.policies.iter().find(|policy| policy.name == *name));
     let of_lac = || config.lac_named(wire.lac.as_ref()?)?.cookie;
-    CircuitSettings {
+    PseudowireSettings {
         ethernet: row,
         service: policy.map_or_else(Service::default, |policy| Service {
             policy: policy.name.clone(),

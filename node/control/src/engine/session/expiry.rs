@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_cluster::limits::EXPIRY_FROM;
 use holdfast_lns::rows::expiry;
-use holdfast_lns::subscriber_profile::Profile;
+use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_ppp::Cause;
 
 use super::SessionEngine;
@@ -40,7 +40,7 @@ impl SessionEngine {
     }
 
     /// Converts the date of a login to a session timeout while the table cannot store dates.
-    pub(super) fn make_expiry_storable(&self, profile: &mut Profile) {
+    pub(super) fn make_expiry_storable(&self, profile: &mut SubscriberProfile) {
         let shared = &self.shard.shared;
         if shared.table.published().version() < EXPIRY_FROM
             && let (Some(date), Some(core)) = (profile.expires_unix_s.take(), self.core())

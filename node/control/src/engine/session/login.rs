@@ -15,17 +15,17 @@ use holdfast_aaa::radius::client::DiscardedReply;
 use holdfast_cluster::records::Why;
 use holdfast_lns::reason;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_lns::session::{Denial, Grant, Phase, Progress};
+use holdfast_lns::session::{AuthorizedLogin, CallSetupPhase, CallSetupProgress, LoginDenial};
 use holdfast_lns::tunnel::SessionRequest;
 use holdfast_ppp::AuthRequest;
-use holdfast_runtime::messages::{AccessResult, SessionCommand};
-use holdfast_telemetry::logging::Escaped;
+use holdfast_runtime::messages::{AccessRequestResult, SessionCommand};
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
 use super::{SessionEngine, SessionInput};
 use crate::engine::login::authentication;
-use crate::engine::login::subscriber_redial::{self, CheckStep, EarlierSessionCheck};
+use crate::engine::login::subscriber_redial::{self, EarlierSessionAction, EarlierSessionCheck};
 use crate::engine::trace_events::SessionEvent;
 use crate::engine::{ActorMessage, Output, sites};
 
@@ -38,7 +38,7 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(2);
 
 /// A login that is not decided yet.
 #[derive(Debug)]
-pub(super) struct Login {
+pub(super) struct PendingLogin {
     number: u64,
     /// The number by which the core identifies its request.
     serial: u32,
@@ -60,17 +60,17 @@ enum LoginState {
 
 impl SessionEngine {
     /// Ends the pending login, if there is one, with this decision.
-    pub fn decide(&mut self, decision: Result<Grant, Denial>) {
+    pub fn decide(&mut self, decision: Result<AuthorizedLogin, LoginDenial>) {
         if let Some(login) = self.login.take() {
             self.apply_decision(login.serial, decision);
         }
     }
 
     /// Returns the call's setup status for support staff, or `None` while the actor restarts.
-    pub(super) fn progress(&self) -> Option<Progress> {
+    pub(super) fn progress(&self) -> Option<CallSetupProgress> {
         if let Some(switching) = &self.passed_on {
-            return Some(Progress {
-                phase: Phase::Switching,
+            return Some(CallSetupProgress {
+                phase: CallSetupPhase::Switching,
                 user: switching.user().to_vec(),
                 problem: None,
             });
@@ -102,7 +102,7 @@ impl SessionEngine {
     }
 
     pub(super) fn on_login_timer(&mut self, number: u64) {
-        let Some(Login { serial, stage, .. }) = self.take_login(number) else {
+        let Some(PendingLogin { serial, stage, .. }) = self.take_login(number) else {
             return;
         };
         match stage {
@@ -144,7 +144,7 @@ impl SessionEngine {
         self.run(|core, _| core.set_radius_overdue(overdue));
     }
 
-    pub(super) fn on_radius_answer(&mut self, answered: &AccessResult) {
+    pub(super) fn on_radius_answer(&mut self, answered: &AccessRequestResult) {
         let Some(login) = self.take_login(answered.question) else {
             return;
         };
@@ -168,7 +168,9 @@ impl SessionEngine {
             return;
         };
         let row = core.row();
-        if !row.is_open() && SessionKind::of(row).has_subscriber() && core.progress(false).phase == Phase::Ncp
+        if !row.is_open()
+            && SessionKind::of(row).has_subscriber()
+            && core.progress(false).phase == CallSetupPhase::Ncp
         {
             let stuck = reason::of(Why::NoAddressesAgreed, "the call ended during IPCP or IPV6CP");
             self.request(SessionRequest::Refused(Some(reason::with_user(
@@ -181,13 +183,13 @@ impl SessionEngine {
 
     /// Takes the pending login if it has this number. `None` also if the subscriber has hung up, because nothing would
     /// free an address that is reserved afterwards.
-    fn take_login(&mut self, number: u64) -> Option<Login> {
+    fn take_login(&mut self, number: u64) -> Option<PendingLogin> {
         let login = self.login.take_if(|login| login.number == number)?;
         self.shard.has_session(self.ids()).then_some(*login)
     }
 
     fn store_login(&mut self, (number, serial): (u64, u32), stage: LoginState) {
-        self.login = Some(Box::new(Login {
+        self.login = Some(Box::new(PendingLogin {
             number,
             serial,
             stage,
@@ -218,8 +220,8 @@ impl SessionEngine {
         throttled!(
             of self.shard.shared.lac(self.tunnel) => warn,
             target: LOG_TARGET,
-            user = %Escaped(&request.name),
-            calling = %Escaped(&core.row().calling_number),
+            user = %EscapedText(&request.name),
+            calling = %EscapedText(&core.row().calling_number),
             "this subscriber line redials too often: authentication is delayed by {:.1} s; check the CPE, \
              and why its earlier calls failed",
             seconds
@@ -249,14 +251,18 @@ impl SessionEngine {
         login: (u64, u32),
         request: Box<AuthRequest>,
         settling: EarlierSessionCheck,
-        next: CheckStep,
+        next: EarlierSessionAction,
     ) {
         match next {
-            CheckStep::Wait(delay) => self.wait(login, LoginState::Settling(request, settling), delay),
-            CheckStep::CheckStop(sequence) if self.query_stop(login.0, sequence) => {
+            EarlierSessionAction::Wait(delay) => {
+                self.wait(login, LoginState::Settling(request, settling), delay)
+            }
+            EarlierSessionAction::CheckStop(sequence) if self.query_stop(login.0, sequence) => {
                 self.store_login(login, LoginState::Settling(request, settling));
             }
-            CheckStep::CheckStop(_) | CheckStep::Settled => self.check_credentials(login, request),
+            EarlierSessionAction::CheckStop(_) | EarlierSessionAction::Settled => {
+                self.check_credentials(login, request)
+            }
         }
     }
 
@@ -290,7 +296,7 @@ impl SessionEngine {
         }
     }
 
-    fn apply_decision(&mut self, serial: u32, decision: Result<Grant, Denial>) {
+    fn apply_decision(&mut self, serial: u32, decision: Result<AuthorizedLogin, LoginDenial>) {
         if decision.is_ok()
             && !self.shard.shared.gate.carries
             && self.kind().is_none_or(SessionKind::has_subscriber)

@@ -10,7 +10,7 @@ use holdfast_lns::reason;
 use holdfast_lns::switching::lns_selection::LnsSelection;
 use holdfast_protocol::TunnelId;
 
-use crate::engine::dialler::{self, DialOutcome, Target};
+use crate::engine::dialler::{self, DialOutcome, TargetLns};
 use crate::engine::{ControlPlaneState, ShardContext};
 
 const LOOP_DETAIL: &str = "switching loop: the next LNS is this LNS, or the LAC that the call came from";
@@ -21,11 +21,11 @@ pub(super) struct NextLnsSearch {
     /// The tunnel of the inbound call.
     from: TunnelId,
     /// Every address that was tried or is queued, as a target.
-    listed: Vec<Target>,
+    listed: Vec<TargetLns>,
     /// DNS names that were queued a second time, to be resolved again.
-    names_repeated: Vec<Target>,
+    names_repeated: Vec<TargetLns>,
     /// Addresses that were queued a second time, for a new tunnel.
-    addresses_repeated: Vec<Target>,
+    addresses_repeated: Vec<TargetLns>,
     /// The tunnel of the current attempt, and whether it was established before.
     asked: Option<(TunnelId, bool)>,
     /// Why the last attempt failed.
@@ -38,8 +38,8 @@ impl NextLnsSearch {
     pub(super) fn begin(
         shard: &ShardContext,
         from: TunnelId,
-        targets: Vec<Target>,
-    ) -> (Self, VecDeque<Target>) {
+        targets: Vec<TargetLns>,
+    ) -> (Self, VecDeque<TargetLns>) {
         let mut search = Self {
             from,
             listed: Vec::new(),
@@ -64,7 +64,7 @@ impl NextLnsSearch {
     pub(super) fn find_tunnel(
         &mut self,
         shard: &ShardContext,
-        core: &mut LnsSelection<Target>,
+        core: &mut LnsSelection<TargetLns>,
     ) -> Option<TunnelId> {
         let (target, now) = (core.target()?.clone(), shard.now().monotonic);
         self.asked = None;
@@ -81,7 +81,7 @@ impl NextLnsSearch {
         None
     }
 
-    fn resolve(&mut self, shard: &ShardContext, core: &mut LnsSelection<Target>, target: &Target) {
+    fn resolve(&mut self, shard: &ShardContext, core: &mut LnsSelection<TargetLns>, target: &TargetLns) {
         let resolved = dialler::resolve(shard, &target.endpoint);
         if resolved.is_pending {
             return core.handle_tunnel(shard.now().monotonic, None);
@@ -96,7 +96,12 @@ impl NextLnsSearch {
     }
 
     /// Targets for those addresses that are new to this search and lead to no loop.
-    fn list(&mut self, shared: &ControlPlaneState, target: &Target, addresses: &[SocketAddr]) -> Vec<Target> {
+    fn list(
+        &mut self,
+        shared: &ControlPlaneState,
+        target: &TargetLns,
+        addresses: &[SocketAddr],
+    ) -> Vec<TargetLns> {
         let first = self.listed.len();
         for address in addresses {
             if self.is_loop(shared, *address) {
@@ -116,7 +121,7 @@ impl NextLnsSearch {
     }
 
     /// Records that the target has accepted or refused the call, which proves that its tunnel works.
-    pub(super) fn note_answer(&self, shared: &ControlPlaneState, target: &Target, tunnel: TunnelId) {
+    pub(super) fn note_answer(&self, shared: &ControlPlaneState, target: &TargetLns, tunnel: TunnelId) {
         if let Some(destination) = target.destination() {
             dialler::endpoints(shared).note_answer(tunnel, &destination);
         }
@@ -127,8 +132,8 @@ impl NextLnsSearch {
     pub(super) fn record_failure(
         &mut self,
         shared: &ControlPlaneState,
-        core: &mut LnsSelection<Target>,
-        target: &Target,
+        core: &mut LnsSelection<TargetLns>,
+        target: &TargetLns,
         (reason, is_silent): (&Reason, bool),
     ) {
         let (now, asked) = (shared.now().monotonic, self.asked.take());
@@ -157,13 +162,13 @@ impl NextLnsSearch {
     }
 }
 
-fn in_order(shard: &ShardContext, mut targets: Vec<Target>) -> Vec<Target> {
-    let place = |target: &Target| (target.priority, target.address);
+fn in_order(shard: &ShardContext, mut targets: Vec<TargetLns>) -> Vec<TargetLns> {
+    let place = |target: &TargetLns| (target.priority, target.address);
     dialler::endpoints(&shard.shared).sort(shard.now().monotonic, &mut targets, place);
     targets
 }
 
-fn repeat_once(repeated: &mut Vec<Target>, core: &mut LnsSelection<Target>, target: Target) {
+fn repeat_once(repeated: &mut Vec<TargetLns>, core: &mut LnsSelection<TargetLns>, target: TargetLns) {
     if !repeated.iter().any(|known| known.is_same_tunnel(&target)) {
         repeated.push(target.clone());
         core.add_target(target);
@@ -180,7 +185,7 @@ fn is_lost(shared: &ControlPlaneState, now: Duration, tunnel: TunnelId) -> bool 
 }
 
 /// Builds a failure reason that names the LNS and includes its CDN for the LAC.
-fn failure(target: &Target, reason: &Reason) -> Reason {
+fn failure(target: &TargetLns, reason: &Reason) -> Reason {
     let refused = if reason.cdn.is_empty() {
         ""
     } else {

@@ -8,7 +8,7 @@ use holdfast_cluster::Refusal;
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::session_kind::{self, SessionKind};
 use holdfast_lns::session::Session;
-use holdfast_lns::tunnel::{RefusedSession, SessionRequest};
+use holdfast_lns::tunnel::{RefusedSessionChange, SessionRequest};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::message::Proxy;
 use holdfast_runtime::messages::TunnelCommand;
@@ -51,7 +51,7 @@ impl SessionEngine {
 
     /// Restarts the session after the table has rejected a change. An open session continues without the
     /// change. Any other session renegotiates, and may get another address.
-    pub(super) fn on_refused(&mut self, refused: RefusedSession) {
+    pub(super) fn on_refused(&mut self, refused: RefusedSessionChange) {
         // Without a row, the call is being cleared.
         let Some(row) = refused.row else { return };
         if matches!(refused.refusal, Refusal::Address { .. }) {

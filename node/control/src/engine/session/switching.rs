@@ -11,15 +11,15 @@ use holdfast_cluster::limits::{NUMBERED_ONWARD_FROM, ONWARD_FROM};
 use holdfast_cluster::records::{Caller, Onward, Reason, SessionRow, Why};
 use holdfast_config::Config;
 use holdfast_io::inbound::is_terminate_request;
-use holdfast_lns::reason::{self, SessionEnd};
+use holdfast_lns::reason::{self, SessionEndCause};
 use holdfast_lns::rows::expiry::ExpiryChange;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::SEQUENCE_BLOCK;
-use holdfast_lns::session_change::Change;
+use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::session_timeouts::Timeouts;
-use holdfast_lns::subscriber_profile::{Identity, Profile};
+use holdfast_lns::subscriber_profile::{RadiusIdentity, SubscriberProfile};
 use holdfast_lns::switching::lns_selection::{self, LnsSelection};
-use holdfast_lns::switching::relayed_avps::{self, SwitchedSettings, SwitchedTraffic};
+use holdfast_lns::switching::relayed_avps::{self, SwitchedSessionSettings, SwitchedTraffic};
 use holdfast_lns::tunnel::{CallRefusal, OutboundCall, SessionRequest};
 use holdfast_lns::{rows, terminate_cause};
 use holdfast_ppp::{AuthRequest, Cause};
@@ -29,13 +29,13 @@ use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::{Cdn, Proxy};
 use holdfast_runtime::messages::{self, TunnelCommand};
 use holdfast_runtime::table::online_log;
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
 use super::next_lns_search::NextLnsSearch;
 use super::{SessionEngine, send};
-use crate::engine::dialler::Target;
+use crate::engine::dialler::TargetLns;
 use crate::engine::lcp_terminate;
 use crate::engine::trace_events::SessionEvent;
 
@@ -46,7 +46,7 @@ const LOG_TARGET: &str = "holdfast::actors::session::onward";
 pub(super) struct SwitchedSubscriber {
     user: Vec<u8>,
     /// The accounting attributes and time limits.
-    terms: SwitchedSettings,
+    terms: SwitchedSessionSettings,
     /// For proxy LCP and proxy authentication.
     proxy: Option<Box<Proxy>>,
 }
@@ -57,7 +57,7 @@ pub(super) struct SwitchedSession {
     /// The row that was last proposed.
     row: SessionRow,
     whose: SwitchedSubscriber,
-    core: LnsSelection<Target>,
+    core: LnsSelection<TargetLns>,
     /// `None` once an LNS has accepted the session.
     search: Option<Box<NextLnsSearch>>,
     timeouts: Timeouts,
@@ -71,7 +71,7 @@ impl SwitchedSession {
     fn new(
         row: &SessionRow,
         whose: SwitchedSubscriber,
-        core: LnsSelection<Target>,
+        core: LnsSelection<TargetLns>,
         search: Option<NextLnsSearch>,
     ) -> Box<Self> {
         Box::new(Self {
@@ -185,9 +185,9 @@ impl SessionEngine {
     }
 
     /// Switches the session to one of the LNSs that a RADIUS server has named.
-    pub(super) fn switch_by_radius(&mut self, request: &AuthRequest, profile: Profile) {
-        let targets = profile.next.into_iter().map(Target::from_radius).collect();
-        let terms = SwitchedSettings {
+    pub(super) fn switch_by_radius(&mut self, request: &AuthRequest, profile: SubscriberProfile) {
+        let targets = profile.next.into_iter().map(TargetLns::from_radius).collect();
+        let terms = SwitchedSessionSettings {
             identity: profile.identity,
             interim_interval_s: profile.interim_interval_s,
             session_timeout_s: profile.session_timeout_s,
@@ -199,20 +199,25 @@ impl SessionEngine {
 
     /// The LNSs of the matching `[[forward]]`, and how the session is accounted. `None` if the session is terminated
     /// here.
-    fn configured_targets(&self, user: Option<&[u8]>) -> Option<(Vec<Target>, SwitchedSettings)> {
+    fn configured_targets(&self, user: Option<&[u8]>) -> Option<(Vec<TargetLns>, SwitchedSessionSettings)> {
         let shared = &self.shard.shared;
         let config = shared.config.load();
         let profile = shared.directory.tunnel(self.tunnel).map(|tunnel| tunnel.profile);
         let lac = profile.as_deref().unwrap_or_default();
         let forward = config.forward(lac, user)?;
         Some((
-            Target::for_forward(forward),
+            TargetLns::for_forward(forward),
             default_switched_settings(&config, lac, user.unwrap_or_default()),
         ))
     }
 
     /// Switches a session whose PPP negotiation has begun here.
-    fn switch_after_lcp(&mut self, targets: Vec<Target>, request: &AuthRequest, terms: SwitchedSettings) {
+    fn switch_after_lcp(
+        &mut self,
+        targets: Vec<TargetLns>,
+        request: &AuthRequest,
+        terms: SwitchedSessionSettings,
+    ) {
         self.trace(|| {
             let endpoints: Vec<_> = targets.iter().map(ToString::to_string).collect();
             SessionEvent::Words(format!("switching the session to {}", endpoints.join(" or ")))
@@ -231,7 +236,7 @@ impl SessionEngine {
     }
 
     /// Starts the search for an LNS that accepts the session.
-    fn start_switching(&mut self, targets: Vec<Target>, whose: SwitchedSubscriber, row: &SessionRow) {
+    fn start_switching(&mut self, targets: Vec<TargetLns>, whose: SwitchedSubscriber, row: &SessionRow) {
         let shared = self.shard.shared.clone();
         self.core = None;
         self.login = None;
@@ -266,7 +271,7 @@ impl SessionEngine {
     }
 
     /// Runs `work` on the switching state machine, and carries out its commands.
-    fn run_switching(&mut self, work: impl FnOnce(&mut LnsSelection<Target>, Duration)) {
+    fn run_switching(&mut self, work: impl FnOnce(&mut LnsSelection<TargetLns>, Duration)) {
         let now = self.shard.now().monotonic;
         let Some(passed) = &mut self.passed_on else { return };
         work(&mut passed.core, now);
@@ -286,7 +291,7 @@ impl SessionEngine {
         self.wake_at_or_expiry(deadlines.flatten().min());
     }
 
-    fn execute_switching_command(&mut self, command: lns_selection::Command<Target>) {
+    fn execute_switching_command(&mut self, command: lns_selection::Command<TargetLns>) {
         use lns_selection::Command as C;
         let shared = self.shard.shared.clone();
         match command {
@@ -379,7 +384,7 @@ impl SessionEngine {
         }
     }
 
-    fn on_next_lns_failed(&mut self, target: &Target, reason: &Reason, is_silent: bool) {
+    fn on_next_lns_failed(&mut self, target: &TargetLns, reason: &Reason, is_silent: bool) {
         let shared = &self.shard.shared;
         let Some(passed) = &mut self.passed_on else { return };
         if let Some(search) = &mut passed.search {
@@ -388,10 +393,10 @@ impl SessionEngine {
         throttled!(
             of shared.lac(self.tunnel) => warn,
             target: LOG_TARGET,
-            user = %Escaped(passed.user()),
+            user = %EscapedText(passed.user()),
             forward = target.name,
             endpoint = %target,
-            why = %Escaped(&reason.detail),
+            why = %EscapedText(&reason.detail),
             "an LNS did not accept a switched session; trying the next endpoint"
         );
     }
@@ -424,8 +429,8 @@ impl SessionEngine {
             target: LOG_TARGET,
             tunnel = %self.tunnel,
             session = %self.id,
-            user = %Escaped(&passed.whose.user),
-            calling = %Escaped(&passed.row.calling_number),
+            user = %EscapedText(&passed.whose.user),
+            calling = %EscapedText(&passed.row.calling_number),
             forward = &*next.profile,
             endpoint = %next.peer,
             "subscriber switched to the next LNS"
@@ -456,7 +461,7 @@ impl SessionEngine {
     }
 
     /// Applies new time limits or accounting attributes from a CoA-Request or a Disconnect-Request.
-    pub(super) fn change_switched(&mut self, change: &Change) {
+    pub(super) fn change_switched(&mut self, change: &SessionSettingsChange) {
         let Some(passed) = &mut self.passed_on else { return };
         if let Some(row) = change.applied(passed.row.clone()) {
             passed.row = row;
@@ -499,7 +504,7 @@ impl SessionEngine {
         let (cdn, terminate_cause) = rows::cdn(cause);
         self.clear_call(
             cdn,
-            SessionEnd {
+            SessionEndCause {
                 terminate_cause,
                 reason,
             },
@@ -522,7 +527,7 @@ impl SessionEngine {
         let Some(core) = self.core.take() else { return };
         let text = CallRefusal::NoTun.text();
         let result = ResultCode::with_error(call_result::GENERAL_ERROR, error_code::TRY_ANOTHER, text);
-        let end = SessionEnd {
+        let end = SessionEndCause {
             terminate_cause: terminate_cause::SERVICE_UNAVAILABLE,
             reason: reason::of(Why::CallRefused, text),
         };
@@ -530,7 +535,7 @@ impl SessionEngine {
         self.clear_call(Cdn::new(result), end, core.name());
     }
 
-    fn clear_call(&mut self, cdn: Cdn, mut end: SessionEnd, user: &[u8]) {
+    fn clear_call(&mut self, cdn: Cdn, mut end: SessionEndCause, user: &[u8]) {
         self.wake_at(None);
         self.passed_on = None;
         end.reason = reason::with_user(end.reason, user);
@@ -552,13 +557,13 @@ impl SessionEngine {
 
 /// Returns the settings of a session that a `[[forward]]` switches. No RADIUS server has accepted it, so its
 /// accounting goes to the servers that would have been asked.
-fn default_switched_settings(config: &Config, lac: &str, user: &[u8]) -> SwitchedSettings {
+fn default_switched_settings(config: &Config, lac: &str, user: &[u8]) -> SwitchedSessionSettings {
     let group = config.radius_groups(lac, user).first();
-    SwitchedSettings {
-        identity: Identity {
+    SwitchedSessionSettings {
+        identity: RadiusIdentity {
             server_group: group.cloned().unwrap_or_default(),
-            ..Identity::default()
+            ..RadiusIdentity::default()
         },
-        ..SwitchedSettings::default()
+        ..SwitchedSessionSettings::default()
     }
 }

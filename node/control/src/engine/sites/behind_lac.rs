@@ -15,7 +15,7 @@ use holdfast_runtime::messages::TunnelCommand;
 use holdfast_telemetry::metrics::Counter;
 
 use super::{
-    Attempts, blocking_reason, close, is_called_by_peer, open_session, runs_on_shard, yields_to_peer,
+    SiteDialBackoff, blocking_reason, close, is_called_by_peer, open_session, runs_on_shard, yields_to_peer,
 };
 use crate::engine::{ControlPlaneState, ShardContext};
 
@@ -25,9 +25,9 @@ const TURN_MS: u64 = 7_000;
 
 /// The tunnels that can carry an outgoing call. They are listed at most once for all sites, and only if a site is down.
 #[derive(Debug, Default)]
-pub struct CallableTunnels(OnceCell<BTreeMap<Arc<str>, Vec<TunnelId>>>);
+pub struct OutgoingCallTunnels(OnceCell<BTreeMap<Arc<str>, Vec<TunnelId>>>);
 
-impl CallableTunnels {
+impl OutgoingCallTunnels {
     /// The tunnel of this `[[lac]]` whose turn it is.
     pub(super) fn current(&self, shared: &ControlPlaneState, lac: &str) -> Option<TunnelId> {
         let tunnels = self
@@ -40,7 +40,12 @@ impl CallableTunnels {
 }
 
 /// Calls a site that has no session, if this shard has the tunnel whose turn it is and an attempt is due.
-pub(super) fn call(shard: &ShardContext, site: &SiteConfig, tunnel: TunnelId, attempts: &mut Attempts) {
+pub(super) fn call(
+    shard: &ShardContext,
+    site: &SiteConfig,
+    tunnel: TunnelId,
+    attempts: &mut SiteDialBackoff,
+) {
     let shared = &shard.shared;
     let may_call = runs_on_shard(shard, tunnel)
         && !shared.gate.departures.is_going(tunnel.group())

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use holdfast_cluster::limits::RIDE_THROUGH_FROM;
-use holdfast_lns::ride_through::audit::{Action, Activity, Audit, gets_echoes};
+use holdfast_lns::ride_through::audit::{Action, SessionLivenessAudit, SubscriberActivity, gets_echoes};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::{code, protocol};
@@ -52,7 +52,7 @@ impl TunnelEngine {
             .core
             .as_ref()
             .map_or_else(Vec::new, |core| core.session_ids());
-        let audit = Audit::new(
+        let audit = SessionLivenessAudit::new(
             now,
             self.id,
             &sessions,
@@ -112,7 +112,7 @@ impl TunnelEngine {
     }
 }
 
-fn activity(shared: &ControlPlaneState, (tunnel, session): SessionIds) -> Option<Activity> {
+fn activity(shared: &ControlPlaneState, (tunnel, session): SessionIds) -> Option<SubscriberActivity> {
     let facts = shared
         .directory
         .session(tunnel, session)
@@ -122,7 +122,7 @@ fn activity(shared: &ControlPlaneState, (tunnel, session): SessionIds) -> Option
         .cluster
         .as_ref()
         .map(|cluster| cluster.traffic_elsewhere(&facts.row.acct_session_id));
-    Some(Activity {
+    Some(SubscriberActivity {
         heard_at: facts.shared.last_received(),
         packets_elsewhere: elsewhere.unwrap_or_default().rx_packets,
         reported_until,

@@ -3,13 +3,13 @@
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_lns::reason;
-use holdfast_lns::tunnel::{CallRefusal, RefusedSession, TunnelCounter};
+use holdfast_lns::tunnel::{CallRefusal, RefusedSessionChange, TunnelCounter};
 use holdfast_management::support::disconnect_reasons;
 use holdfast_protocol::CloseReason;
 use holdfast_protocol::iana::stop_result;
 use holdfast_runtime::messages::SessionCommand;
-use holdfast_runtime::table::ended_calls::{HistoryEvent, RefusedSetup};
-use holdfast_telemetry::logging::Escaped;
+use holdfast_runtime::table::ended_calls::{HistoryEvent, RefusedTunnelOrCall};
+use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::{names, throttled};
 
@@ -21,14 +21,14 @@ const LOG_TARGET: &str = "holdfast::actors::tunnel::report";
 impl TunnelEngine {
     /// The table has rejected one session's part of a change. That session starts over or is cleared, and the others
     /// continue.
-    pub(super) fn on_refused(&self, refused: Box<RefusedSession>) {
+    pub(super) fn on_refused(&self, refused: Box<RefusedSessionChange>) {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::SessionsRefused);
         throttled!(
             of self.shard.shared.lac(self.id) => warn,
             target: LOG_TARGET,
             session = %refused.session,
-            user = %Escaped(&refused.user),
+            user = %EscapedText(&refused.user),
             "the session table rejected a change to a subscriber's session: {}",
             refused.refusal
         );
@@ -91,7 +91,7 @@ impl TunnelEngine {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::CallsRefused);
         let [user, calling] = [&reason.user, &call.calling_number]
-            .map(|name| (!name.is_empty()).then(|| tracing::field::display(Escaped(name))));
+            .map(|name| (!name.is_empty()).then(|| tracing::field::display(EscapedText(name))));
         let why = names::escape_for_display(&reason.detail);
         throttled!(of self.shard.shared.lac(self.id) => warn, target: LOG_TARGET, profile = self.profile, why, user, calling, "call refused");
         self.record_refusal(reason, Some(call));
@@ -111,7 +111,7 @@ impl TunnelEngine {
         let Some(call) = call else {
             return accept::record_refusal(shared, self.peer, host_name, Vec::new(), reason);
         };
-        let away = RefusedSetup {
+        let away = RefusedTunnelOrCall {
             lac: self.peer,
             host_name: host_name.to_vec(),
             calling_number: call.calling_number.clone(),

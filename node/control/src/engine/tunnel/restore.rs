@@ -8,18 +8,18 @@ use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, SessionState};
 use holdfast_lns::rows::session_kind::{self, SessionKind};
 use holdfast_lns::terminate_cause;
-use holdfast_lns::tunnel::{RestoreParams, StoredRows, Tunnel, tie_breaker};
+use holdfast_lns::tunnel::{RestoreParams, SessionRowReader, Tunnel, tie_breaker};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::{SessionId, Settings, TunnelId};
 use holdfast_runtime::messages::TunnelSnapshot;
-use holdfast_runtime::table::indexes::directory::Directory;
+use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_telemetry::metrics::Counter;
 
 use super::{TunnelEngine, stop_sessions};
-use crate::engine::called_numbers::ConfiguredNumbers;
-use crate::engine::pseudowires::ConfiguredCircuits;
+use crate::engine::called_numbers::CalledNumberPolicy;
+use crate::engine::pseudowires::ConfiguredPseudowirePolicy;
 use crate::engine::shard::reclaim_tunnel;
 use crate::engine::supervision::catch_panic;
 use crate::engine::{TimerKey, accept, dialler, sites};
@@ -32,12 +32,12 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Reads session rows from the directory. They are current, because the table's thread updates the directory
 /// before it sends a change's result.
 #[derive(Debug)]
-struct DirectoryRows {
-    directory: Arc<Directory>,
+struct StoredSessionReader {
+    directory: Arc<TunnelSessionIndex>,
     tunnel: TunnelId,
 }
 
-impl StoredRows for DirectoryRows {
+impl SessionRowReader for StoredSessionReader {
     fn row(&self, session: SessionId) -> Option<Arc<SessionRow>> {
         let facts = self.directory.session(self.tunnel, session)?;
         facts.is_served.then_some(facts.row)
@@ -139,14 +139,14 @@ impl TunnelEngine {
                 let (shared, tunnel) = (self.shard.shared.clone(), self.id);
                 if row.is_v3() {
                     let shared = shared.clone();
-                    core.set_circuit_policy(Box::new(ConfiguredCircuits { shared, tunnel }));
+                    core.set_circuit_policy(Box::new(ConfiguredPseudowirePolicy { shared, tunnel }));
                 }
                 core.restore_extensions(image.extensions.clone());
-                core.set_stored_rows(Box::new(DirectoryRows {
+                core.set_stored_rows(Box::new(StoredSessionReader {
                     directory: shared.directory.clone(),
                     tunnel,
                 }));
-                core.set_number_policy(Box::new(ConfiguredNumbers { shared, tunnel }));
+                core.set_number_policy(Box::new(CalledNumberPolicy { shared, tunnel }));
                 self.core = Some(core);
             }
             // Every new core panics. Retry slowly, so that neither the log nor the disk is flooded.

@@ -7,7 +7,7 @@ use etherparse::PacketBuilder;
 use super::*;
 use crate::checksum::add;
 use crate::samples::gso::segments;
-use crate::samples::packets::{A, B, Tcp, fix_checksums, payload, udp};
+use crate::samples::packets::{A, B, TcpSegmentSpec, fix_checksums, payload, udp};
 use crate::samples::random::{any_packet_spec, flow, in_order, packets};
 
 /// Length of the IPv4 and TCP headers without options, and the offset of the TCP flags.
@@ -58,10 +58,10 @@ fn run_lengths(packets: &[Vec<u8>]) -> Vec<usize> {
 
 /// Builds two mergeable segments, then applies `change` to the second and fixes its checksums.
 fn pair(v6: bool, change: impl Fn(&mut Vec<u8>)) -> Vec<Vec<u8>> {
-    let tcp = Tcp {
+    let tcp = TcpSegmentSpec {
         v6,
         options: &[1, 1, 8, 10, 0, 0, 0, 1, 0, 0, 0, 2],
-        ..Tcp::default()
+        ..TcpSegmentSpec::default()
     };
     let mut packets = tcp.train(2);
     change(&mut packets[1]);
@@ -71,7 +71,7 @@ fn pair(v6: bool, change: impl Fn(&mut Vec<u8>)) -> Vec<Vec<u8>> {
 
 #[test]
 fn segments_of_one_connection_become_one_packet() {
-    let packets = Tcp::default().train(3);
+    let packets = TcpSegmentSpec::default().train(3);
     let [(header, whole)] = &written(&packets)[..] else {
         panic!("one packet")
     };
@@ -92,10 +92,10 @@ fn segments_of_one_connection_become_one_packet() {
         .collect();
     assert_eq!(whole[HEADERS..], payloads);
     assert_eq!(run_lengths(&packets), [3]);
-    let six = Tcp {
+    let six = TcpSegmentSpec {
         v6: true,
         options: &[1, 1, 8, 10, 0, 0, 0, 1, 0, 0, 0, 2],
-        ..Tcp::default()
+        ..TcpSegmentSpec::default()
     };
     let six = six.train(3);
     let (header, whole) = &written(&six)[0];
@@ -129,7 +129,7 @@ fn datagrams_of_one_flow_become_one_packet() {
 
 #[test]
 fn single_packet_is_unchanged() {
-    let packet = Tcp::default().packet();
+    let packet = TcpSegmentSpec::default().packet();
     assert_eq!(
         written(std::slice::from_ref(&packet)),
         [(VnetHeader::default(), packet)]
@@ -139,7 +139,7 @@ fn single_packet_is_unchanged() {
 #[test]
 fn protocols_without_kernel_offload_are_not_coalesced() {
     let packets = [
-        Tcp::default().train(2),
+        TcpSegmentSpec::default().train(2),
         vec![udp(false, 9, 1, 50), udp(false, 9, 2, 50)],
     ]
     .concat();
@@ -154,7 +154,7 @@ fn protocols_without_kernel_offload_are_not_coalesced() {
 }
 
 #[test]
-fn headers_that_differ_end_a_run() {
+fn packets_with_differing_headers_are_not_coalesced() {
     assert_eq!(run_lengths(&pair(false, |_| ())), [2]);
     assert_eq!(run_lengths(&pair(true, |_| ())), [2]);
     let v4: [(&str, usize, u8); 17] = [
@@ -211,7 +211,7 @@ fn headers_that_differ_end_a_run() {
 /// The reserved bits may be used by an extension that GSO does not support.
 #[test]
 fn segments_with_reserved_bits_are_not_coalesced() {
-    let mut packets = Tcp::default().train(2);
+    let mut packets = TcpSegmentSpec::default().train(2);
     for packet in &mut packets {
         packet[32] |= 1;
         fix_checksums(packet);
@@ -220,13 +220,13 @@ fn segments_with_reserved_bits_are_not_coalesced() {
 }
 
 /// Builds one packet each for `count` other flows that hash to the same bucket as `first`.
-fn colliding_flows(first: Tcp, count: usize) -> Vec<Vec<u8>> {
+fn colliding_flows(first: TcpSegmentSpec, count: usize) -> Vec<Vec<u8>> {
     let packet = first.packet();
     let PacketClass::Flow(layout) = classify_packet(&packet) else {
         panic!("it has ports")
     };
     let places = bucket_start(&packet, layout);
-    let others = (1..60_000).map(|port| Tcp { port, ..first }.packet());
+    let others = (1..60_000).map(|port| TcpSegmentSpec { port, ..first }.packet());
     let with_address = (1..60_000u16).map(|address| {
         let mut packet = packet.clone();
         packet[14..16].copy_from_slice(&address.to_be_bytes());
@@ -246,9 +246,9 @@ fn colliding_flows(first: Tcp, count: usize) -> Vec<Vec<u8>> {
 
 /// All flows that fit into one hash bucket are coalesced. One more flow closes the oldest run.
 #[test]
-fn full_hash_bucket_evicts_the_oldest_run() {
-    let first = Tcp::default();
-    let next = Tcp {
+fn full_hash_bucket_evicts_the_oldest_flow() {
+    let first = TcpSegmentSpec::default();
+    let next = TcpSegmentSpec {
         sequence: 1200,
         identification: 9,
         ..first
@@ -264,11 +264,11 @@ fn full_hash_bucket_evicts_the_oldest_run() {
 
 /// A packet that cannot join its flow's run closes that run, even if other flows share the bucket.
 #[test]
-fn unmergeable_packet_closes_its_run_in_a_shared_bucket() {
-    let first = Tcp::default();
+fn unmergeable_packet_ends_coalescing_of_its_flow_in_a_shared_bucket() {
+    let first = TcpSegmentSpec::default();
     let train = first.train(4);
     for other in colliding_flows(first, BUCKET_SLOTS - 1) {
-        let late = Tcp {
+        let late = TcpSegmentSpec {
             sequence: 90_000,
             identification: 9,
             ..first
@@ -282,9 +282,9 @@ fn unmergeable_packet_closes_its_run_in_a_shared_bucket() {
 fn many_interleaved_flows_are_each_coalesced() {
     let trains: Vec<_> = (0..64)
         .map(|port| {
-            Tcp {
+            TcpSegmentSpec {
                 port: 4000 + port,
-                ..Tcp::default()
+                ..TcpSegmentSpec::default()
             }
             .train(16)
         })
@@ -296,9 +296,9 @@ fn many_interleaved_flows_are_each_coalesced() {
 }
 
 #[test]
-fn psh_and_fin_end_a_run_and_cannot_start_one() {
+fn psh_or_fin_segment_can_only_be_last_in_a_coalesced_packet() {
     for flags in [PSH, FIN, PSH | FIN] {
-        let mut packets = Tcp::default().train(5);
+        let mut packets = TcpSegmentSpec::default().train(5);
         packets[2][FLAGS] |= flags;
         fix_checksums(&mut packets[2]);
         assert_eq!(run_lengths(&packets), [3, 2]);
@@ -310,13 +310,13 @@ fn psh_and_fin_end_a_run_and_cannot_start_one() {
 }
 
 #[test]
-fn a_shorter_packet_ends_a_run_and_a_longer_one_begins_another() {
+fn shorter_packet_ends_a_gso_packet_and_longer_one_starts_the_next() {
     let segment = |sequence, identification, payload| {
-        let tcp = Tcp {
+        let tcp = TcpSegmentSpec {
             sequence,
             identification,
             payload,
-            ..Tcp::default()
+            ..TcpSegmentSpec::default()
         };
         tcp.packet()
     };
@@ -336,12 +336,12 @@ fn a_shorter_packet_ends_a_run_and_a_longer_one_begins_another() {
 
 #[test]
 fn packets_without_payload_are_not_coalesced_or_reordered() {
-    let mut packets = Tcp::default().train(3);
-    let acknowledgement = Tcp {
+    let mut packets = TcpSegmentSpec::default().train(3);
+    let acknowledgement = TcpSegmentSpec {
         payload: 0,
         sequence: 1200,
         identification: 9,
-        ..Tcp::default()
+        ..TcpSegmentSpec::default()
     };
     packets.insert(2, acknowledgement.packet());
     packets[3][4..6].copy_from_slice(&10u16.to_be_bytes());
@@ -354,7 +354,7 @@ fn packets_without_payload_are_not_coalesced_or_reordered() {
 #[test]
 fn ipv4_id_must_increment_or_be_constant_with_df() {
     let with = |identifications: [u16; 3], dont_fragment: bool| {
-        let mut packets = Tcp::default().train(3);
+        let mut packets = TcpSegmentSpec::default().train(3);
         for (packet, identification) in packets.iter_mut().zip(identifications) {
             packet[4..6].copy_from_slice(&identification.to_be_bytes());
             packet[6] = if dont_fragment { 0x40 } else { 0 };
@@ -380,7 +380,7 @@ fn packet_with_bad_checksum_is_not_coalesced_or_repaired() {
     // Corrupt the payload, the TCP header and the IPv4 header in turn.
     for octet in [60, 36, 10] {
         for (wrong, expected) in [(0, &[1, 2][..]), (1, &[1, 1, 1]), (2, &[2, 1])] {
-            let mut packets = Tcp::default().train(3);
+            let mut packets = TcpSegmentSpec::default().train(3);
             packets[wrong][octet] ^= 0x11;
             assert_eq!(run_lengths(&packets), expected, "packet {wrong}, octet {octet}");
             let mut datagrams: Vec<_> = (0..3).map(|at| udp(false, 9, at, 50)).collect();
@@ -407,11 +407,11 @@ fn make_zero(packet: &mut [u8], filler: usize, at: usize, form: u16) {
 #[test]
 fn zero_checksum_that_gso_would_rewrite_is_not_coalesced() {
     for (form, expected) in [(0, &[2][..]), (0xffff, &[1, 1])] {
-        let mut packets = Tcp::default().train(2);
+        let mut packets = TcpSegmentSpec::default().train(2);
         let end = packets[1].len();
         make_zero(&mut packets[1], end - 2, 36, form);
         assert_eq!(run_lengths(&packets), expected, "TCP {form:#x}");
-        let mut packets = Tcp::default().train(2);
+        let mut packets = TcpSegmentSpec::default().train(2);
         make_zero(&mut packets[1], 4, 10, form);
         let mut before = packets[1].clone();
         let identification = word(&before, 4).wrapping_sub(1);
@@ -477,13 +477,13 @@ fn fragments_and_ip_options_are_not_coalesced_or_reordered() {
 }
 
 #[test]
-fn other_protocols_do_not_end_a_run() {
+fn other_protocols_do_not_interrupt_coalescing() {
     let mut echo = Vec::new();
     PacketBuilder::ipv4(A, B, 64)
         .icmpv4_echo_request(1, 2)
         .write(&mut echo, &[7; 8])
         .expect("a vector takes it");
-    let mut packets = Tcp::default().train(4);
+    let mut packets = TcpSegmentSpec::default().train(4);
     packets.insert(2, echo);
     assert_eq!(run_lengths(&packets), [4, 1]);
     let mut echo = Vec::new();
@@ -491,9 +491,9 @@ fn other_protocols_do_not_end_a_run() {
         .icmpv6_echo_request(1, 2)
         .write(&mut echo, &[7; 8])
         .expect("a vector takes it");
-    let mut packets = Tcp {
+    let mut packets = TcpSegmentSpec {
         v6: true,
-        ..Tcp::default()
+        ..TcpSegmentSpec::default()
     }
     .train(4);
     packets.insert(2, echo);
@@ -505,9 +505,9 @@ fn other_protocols_do_not_end_a_run() {
 fn interleaved_flows_are_each_coalesced() {
     let trains: Vec<_> = (0..8)
         .map(|port| {
-            Tcp {
+            TcpSegmentSpec {
                 port,
-                ..Tcp::default()
+                ..TcpSegmentSpec::default()
             }
             .train(6)
         })
@@ -519,12 +519,12 @@ fn interleaved_flows_are_each_coalesced() {
 }
 
 #[test]
-fn a_run_ends_at_64_packets_and_at_65535_octets() {
+fn coalescing_stops_at_64_packets_or_65535_octets() {
     assert_eq!(
         run_lengths(
-            &Tcp {
+            &TcpSegmentSpec {
                 payload: 10,
-                ..Tcp::default()
+                ..TcpSegmentSpec::default()
             }
             .train(130)
         ),
@@ -534,9 +534,9 @@ fn a_run_ends_at_64_packets_and_at_65535_octets() {
     assert_eq!(run_lengths(&datagrams), [64, 6]);
     assert_eq!(
         run_lengths(
-            &Tcp {
+            &TcpSegmentSpec {
                 payload: 1400,
-                ..Tcp::default()
+                ..TcpSegmentSpec::default()
             }
             .train(60)
         ),
@@ -545,9 +545,9 @@ fn a_run_ends_at_64_packets_and_at_65535_octets() {
     // 40 + 65,495 octets; one more does not fit.
     assert_eq!(
         run_lengths(
-            &Tcp {
+            &TcpSegmentSpec {
                 payload: 13_099,
-                ..Tcp::default()
+                ..TcpSegmentSpec::default()
             }
             .train(5)
         ),
@@ -555,9 +555,9 @@ fn a_run_ends_at_64_packets_and_at_65535_octets() {
     );
     assert_eq!(
         run_lengths(
-            &Tcp {
+            &TcpSegmentSpec {
                 payload: 13_100,
-                ..Tcp::default()
+                ..TcpSegmentSpec::default()
             }
             .train(5)
         ),
@@ -565,10 +565,10 @@ fn a_run_ends_at_64_packets_and_at_65535_octets() {
     );
     assert_eq!(
         run_lengths(
-            &Tcp {
+            &TcpSegmentSpec {
                 payload: 13_095,
                 v6: true,
-                ..Tcp::default()
+                ..TcpSegmentSpec::default()
             }
             .train(5)
         ),
@@ -576,10 +576,10 @@ fn a_run_ends_at_64_packets_and_at_65535_octets() {
     );
     assert_eq!(
         run_lengths(
-            &Tcp {
+            &TcpSegmentSpec {
                 payload: 13_096,
                 v6: true,
-                ..Tcp::default()
+                ..TcpSegmentSpec::default()
             }
             .train(5)
         ),
@@ -597,7 +597,7 @@ fn full_coalescer_is_drained_and_starts_a_new_batch() {
     assert_eq!(counts[counts.len() - 2..], [2, 1]);
     let mut coalescer = Coalescer::new(true, true);
     for _ in 0..2 {
-        let written = written_by(&mut coalescer, &Tcp::default().train(3));
+        let written = written_by(&mut coalescer, &TcpSegmentSpec::default().train(3));
         assert_eq!(written.len(), 1, "nothing of the batch before is left");
     }
 }

@@ -1,10 +1,10 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::samples::gso_packet::Flow;
+use crate::samples::gso_packet::GsoPacketSpec;
 
 fn split(header: &VnetHeader, packet: &[u8]) -> Result<Vec<Vec<u8>>, DropReason> {
-    let split = Split::new(header, packet)?;
+    let split = GsoSplitLayout::new(header, packet)?;
     let piece = |number| {
         let mut out = vec![0xee; split.headers() + 3];
         let payload = split.write_headers(packet, number, &mut out);
@@ -16,7 +16,7 @@ fn split(header: &VnetHeader, packet: &[u8]) -> Result<Vec<Vec<u8>>, DropReason>
     Ok((0..split.packets()).map(piece).collect())
 }
 
-fn check(flow: &Flow) {
+fn check(flow: &GsoPacketSpec) {
     let (header, packet) = flow.large();
     let (found, expected) = (split(&header, &packet).expect("well formed"), flow.packets());
     assert_eq!(found.len(), expected.len());
@@ -27,7 +27,7 @@ fn check(flow: &Flow) {
 
 #[test]
 fn two_tcp_segments_over_ipv4_have_the_expected_bytes() {
-    let mut flow = Flow::new(false, false, 5, 3);
+    let mut flow = GsoPacketSpec::new(false, false, 5, 3);
     (flow.tcp_options, flow.flags) = (0, 0x99); // CWR, ACK, PSH, FIN
     let (header, packet) = flow.large();
     let pieces = split(&header, &packet).expect("well formed");
@@ -50,7 +50,7 @@ fn segments_of_every_gso_type_match_etherparse() {
         for udp in [false, true] {
             for (length, segment) in [(65_000, 1348), (2000, 1000), (2001, 1000), (10, 11), (7, 1)] {
                 for flags in [0x10, 0x99, 0xd1] {
-                    let mut flow = Flow::new(ipv6, udp, length, segment);
+                    let mut flow = GsoPacketSpec::new(ipv6, udp, length, segment);
                     flow.flags = flags;
                     check(&flow);
                     (flow.ip_options, flow.tcp_options) = (2, 0);
@@ -63,7 +63,7 @@ fn segments_of_every_gso_type_match_etherparse() {
 
 #[test]
 fn a_udp_checksum_of_zero_is_written_as_all_ones() {
-    let mut flow = Flow::new(false, true, 4, 2);
+    let mut flow = GsoPacketSpec::new(false, true, 4, 2);
     flow.payload = vec![0; 4];
     // Using the current checksum as payload makes the first datagram's sum all ones.
     let checksum = &flow.packets()[0][26..28];
@@ -89,7 +89,7 @@ fn a_udp_checksum_of_zero_is_written_as_all_ones() {
 #[test]
 fn vnet_header_that_does_not_match_the_packet_is_rejected() {
     let malformed = |ipv6, udp, change: &dyn Fn(&mut VnetHeader, &mut Vec<u8>)| {
-        let (mut header, mut packet) = Flow::new(ipv6, udp, 100, 40).large();
+        let (mut header, mut packet) = GsoPacketSpec::new(ipv6, udp, 100, 40).large();
         change(&mut header, &mut packet);
         assert_eq!(split(&header, &packet), Err(DropReason::MalformedIp));
     };
@@ -114,7 +114,7 @@ fn vnet_header_that_does_not_match_the_packet_is_rejected() {
 #[test]
 fn partial_checksum_is_completed_unless_out_of_bounds() {
     for (ipv6, udp) in [(false, false), (false, true), (true, false), (true, true)] {
-        let flow = Flow::new(ipv6, udp, 33, 33);
+        let flow = GsoPacketSpec::new(ipv6, udp, 33, 33);
         let (header, mut packet) = flow.large();
         finish_checksum(&header, &mut packet).expect("its place is there");
         assert_eq!(packet, flow.packets()[0]);
@@ -139,7 +139,7 @@ proptest! {
     ) {
         // Limit the number of segments: thousands of tiny ones would only slow the test down.
         let segment = segment.max((payload.len() / 100) as u16 + 1);
-        check(&Flow { ipv6, udp, ip_options, tcp_options, identification, sequence, flags, payload, segment });
+        check(&GsoPacketSpec { ipv6, udp, ip_options, tcp_options, identification, sequence, flags, payload, segment });
     }
 
     #[test]
@@ -147,7 +147,7 @@ proptest! {
         (ipv6, udp) in any::<(bool, bool)>(), ip_options in 0usize..4, length in 0usize..300, segment in 1u16..100,
         changes in prop::collection::vec((0usize..120, any::<u8>()), 0..4),
     ) {
-        let mut flow = Flow::new(ipv6, udp, length, segment);
+        let mut flow = GsoPacketSpec::new(ipv6, udp, length, segment);
         flow.ip_options = ip_options;
         let (header, mut packet) = flow.large();
         let mut octets = header.encode();

@@ -125,7 +125,7 @@ fn v_05_another_address_or_transport_is_dropped() {
 }
 
 #[test]
-fn v_06_the_other_version_is_dropped() {
+fn v_06_data_with_the_wrong_l2tp_version_for_its_tunnel_is_dropped() {
     assert_eq!(
         v3_fixture(Transport::Udp).input(&data(10, None, &from_subscriber())),
         UplinkAction::Drop(DropReason::Version)

@@ -17,7 +17,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 
-use holdfast_dataplane::ipsec::Via;
+use holdfast_dataplane::ipsec::IpsecPath;
 
 /// Maximum number of messages per system call.
 pub(super) const MESSAGES: usize = 64;
@@ -46,7 +46,7 @@ pub(crate) struct Destination {
     /// TOS or Traffic Class of the outer header.
     pub(crate) tos: u8,
     /// The IPsec SA or interface through which it must leave.
-    pub(crate) via: Via,
+    pub(crate) via: IpsecPath,
     /// The datagram will be fragmented, which a burst cannot be.
     pub(crate) exceeds_path: bool,
 }
@@ -67,7 +67,7 @@ pub(super) struct Burst {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Piece {
+struct BurstByteRange {
     burst: u16,
     start: u32,
     end: u32,
@@ -76,7 +76,7 @@ struct Piece {
 /// The bursts queued for the next system call.
 pub(super) struct Bursts {
     bursts: Vec<Burst>,
-    pieces: Vec<Piece>,
+    pieces: Vec<BurstByteRange>,
     sorted: Vec<Range<usize>>,
     open: [u16; OPEN_BURSTS],
 }
@@ -160,7 +160,7 @@ impl Bursts {
         }
         burst.pieces += 1;
         burst.last_piece = self.pieces.len();
-        self.pieces.push(Piece {
+        self.pieces.push(BurstByteRange {
             burst: index as u16,
             start: piece.start as u32,
             end: piece.end as u32,
@@ -212,12 +212,12 @@ impl Burst {
     pub(super) fn iter_datagrams<'a>(
         &self,
         sorted: &'a [Range<usize>],
-    ) -> impl Iterator<Item = Datagram> + use<'a> {
+    ) -> impl Iterator<Item = DatagramByteRanges> + use<'a> {
         let mut pieces = sorted[self.pieces()].iter().cloned();
         let mut piece = 0..0;
         let (mut left, size) = (self.octets, self.size);
         std::iter::from_fn(move || {
-            let mut datagram = Datagram::default();
+            let mut datagram = DatagramByteRanges::default();
             let mut wanted = left.min(size);
             left -= wanted;
             while wanted > 0 {
@@ -236,12 +236,12 @@ impl Burst {
 
 /// The ranges of one datagram.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Datagram {
+pub(super) struct DatagramByteRanges {
     pieces: [Range<usize>; PIECES_PER_DATAGRAM],
     count: usize,
 }
 
-impl Datagram {
+impl DatagramByteRanges {
     fn add(&mut self, piece: Range<usize>) {
         self.pieces[self.count] = piece;
         self.count += 1;
@@ -280,7 +280,7 @@ mod tests {
 
     fn to(port: u16, tos: u8) -> Destination {
         Destination {
-            via: Via::Plain,
+            via: IpsecPath::Plain,
             exceeds_path: false,
             socket: 0,
             to: ([192, 0, 2, 1], port).into(),
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn sixteen_lacs_do_not_close_each_others_bursts() {
+    fn interleaved_datagrams_to_sixteen_lacs_still_form_bursts() {
         let mixed: Vec<_> = (0..64).map(|number| (40_000 + 7 * (number % 16), 100)).collect();
         let all = bursts(&mixed);
         assert_eq!(all.len(), 16);
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn in_order_datagram_joins_only_the_newest_burst() {
+    fn order_sensitive_datagram_joins_only_the_newest_burst() {
         let mut bursts = Bursts::new();
         for (destination, in_order) in [
             (to(1, 0), true),
@@ -375,7 +375,10 @@ mod tests {
         assert_eq!(bursts.sorted(), [0..20, 24..46, 60..68]);
         let mut each = bursts.all()[0].iter_datagrams(bursts.sorted());
         for expected in [&[0..10][..], &[10..20], &[24..34], &[34..44], &[44..46, 60..68]] {
-            assert_eq!(each.next().as_ref().map(Datagram::pieces), Some(expected));
+            assert_eq!(
+                each.next().as_ref().map(DatagramByteRanges::pieces),
+                Some(expected)
+            );
         }
         assert_eq!(each.next(), None);
     }

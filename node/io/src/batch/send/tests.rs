@@ -23,7 +23,7 @@ fn lac() -> UdpSocket {
 
 fn to(lac: &UdpSocket) -> Destination {
     Destination {
-        via: Via::Plain,
+        via: IpsecPath::Plain,
         exceeds_path: false,
         socket: 0,
         to: lac.local_addr().expect("it is bound"),
@@ -56,15 +56,15 @@ fn a_burst_arrives_as_the_datagrams_that_it_was_made_of() {
         push(&mut batch, &first, sizes);
         push(&mut batch, &second, sizes);
         let flushed = batch.flush(&socket);
-        let sent = Flushed {
+        let sent = FlushResult {
             sent: 2 * sizes.len() as u64,
-            ..Flushed::default()
+            ..FlushResult::default()
         };
         assert_eq!(flushed, sent);
         received(&first, sizes);
         received(&second, sizes);
     }
-    assert_eq!(batch.flush(&socket), Flushed::default());
+    assert_eq!(batch.flush(&socket), FlushResult::default());
 }
 
 /// A socket with checksums disabled rejects bursts (EINVAL), like a device without checksum offload (EIO).
@@ -130,7 +130,7 @@ fn each_datagram_of_a_failed_burst_is_counted() {
 }
 
 #[test]
-fn buffer_fits_a_held_gso_packet_and_a_slot_after_it() {
+fn send_buffer_fits_a_maximum_gso_packet_plus_one_datagram() {
     let (socket, lac) = ([socket()], lac());
     let mut batch = SendBatch::new(&socket);
     while batch.can_read_packet() {

@@ -21,7 +21,7 @@ use crate::packet_loop::backlog::tests::worker;
 use crate::packet_loop::egress::tests::join_cluster;
 use crate::poller::Poller;
 use crate::samples::entries::{session, tunnel};
-use crate::tun::{Offload, TunQueue, WriteRing};
+use crate::tun::{EnabledOffloads, TunQueue, UringWriter};
 
 /// Creates a worker with TUN offloads and tunnels 4 and 8, each with a session 10. Also returns the LAC's
 /// socket and the other end of the TUN queue.
@@ -34,7 +34,7 @@ fn worker_with_two_tunnels() -> (Worker, UdpSocket, OwnedFd) {
         SockFlag::SOCK_NONBLOCK,
     )
     .expect("a pair");
-    let offload = Offload {
+    let offload = EnabledOffloads {
         header: true,
         tcp: true,
         udp: true,
@@ -48,7 +48,7 @@ fn worker_with_two_tunnels() -> (Worker, UdpSocket, OwnedFd) {
         entry.peer = lac.local_addr().expect("it is bound");
         worker.table.apply(TableUpdate::Tunnel(entry));
         let mut session = session(id, 10, [10, 0, 0, id as u8]);
-        session.shared = std::sync::Arc::new(holdfast_dataplane::SessionShared::new(
+        session.shared = std::sync::Arc::new(holdfast_dataplane::SharedSessionState::new(
             1,
             holdfast_dataplane::sequence::SendSequence::default(),
         ));
@@ -159,7 +159,7 @@ fn packets_of_many_flows_are_all_written_in_order() {
     let written_with = |with_ring: bool| {
         let (mut worker, lac, core) = worker_with_two_tunnels();
         worker.ring =
-            with_ring.then(|| WriteRing::open().expect("io_uring is permitted where the tests run"));
+            with_ring.then(|| UringWriter::open().expect("io_uring is permitted where the tests run"));
         let datagrams: Vec<_> = (0..40u8)
             .map(|at| [data_message(4, 4, 1), data_message(8, 8, 1)][usize::from(at) % 2].clone())
             .enumerate()
@@ -185,7 +185,7 @@ fn packets_of_many_flows_are_all_written_in_order() {
 #[test]
 fn rejected_io_uring_writes_are_counted_per_packet() {
     let (mut worker, lac, core) = worker_with_two_tunnels();
-    worker.ring = Some(WriteRing::open().expect("io_uring is permitted where the tests run"));
+    worker.ring = Some(UringWriter::open().expect("io_uring is permitted where the tests run"));
     drop(core);
     let datagrams: Vec<_> = (0..6)
         .map(|at| data_message(4 + 4 * (at % 2), 4 + 4 * (at % 2), 7))
@@ -250,7 +250,7 @@ fn cross_shard_datagrams_are_handled_before_the_socket() {
         worker.shard.sockets[0].address,
     );
     let handed_over = CrossShardDatagrams {
-        via: Via::Plain,
+        via: IpsecPath::Plain,
         from,
         to,
         octets: data_message(4, 4, 1),
@@ -306,7 +306,7 @@ fn ppp_frame_flood_does_not_block_control_messages() {
 }
 
 #[test]
-fn control_traffic_survives_a_stall_unless_the_stall_was_long() {
+fn queued_control_messages_survive_only_a_short_stall() {
     let hello = vec![0xc8, 2, 0, 12, 0, 4, 0, 0, 0, 1, 0, 1];
     let sccrq = vec![0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0];
     let configure_request = vec![0, 2, 0, 4, 0, 10, 0xff, 3, 0xc0, 0x21, 1, 1, 0, 4];

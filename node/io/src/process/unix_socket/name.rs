@@ -28,7 +28,7 @@ const BACKLOG: i32 = 1024;
 
 /// The result of a search.
 #[derive(Debug, Default)]
-pub struct Search {
+pub struct SocketSearchResult {
     /// A non-blocking connection to the first listener of an accepted user.
     pub found: Option<Socket>,
     /// The users of the listeners that were skipped.
@@ -58,7 +58,7 @@ pub fn listen(name: &str) -> io::Result<Socket> {
 }
 
 /// Connects to the listener for `name` whose user ID `accepts` approves. Waits for at most [`BUSY_TIMEOUT`].
-pub fn find(name: &str, accepts: impl Fn(u32) -> bool) -> Search {
+pub fn find(name: &str, accepts: impl Fn(u32) -> bool) -> SocketSearchResult {
     search(candidates(name), accepts)
 }
 
@@ -68,8 +68,8 @@ pub fn find_at_once(name: &str) -> Option<Socket> {
     is_trusted_user(user).then_some(socket)
 }
 
-fn search(names: impl Iterator<Item = String>, accepts: impl Fn(u32) -> bool) -> Search {
-    let (mut search, mut busy) = (Search::default(), Vec::new());
+fn search(names: impl Iterator<Item = String>, accepts: impl Fn(u32) -> bool) -> SocketSearchResult {
+    let (mut search, mut busy) = (SocketSearchResult::default(), Vec::new());
     for name in names {
         if search.is_busy(&name, None, &accepts) {
             busy.push(name);
@@ -89,7 +89,7 @@ fn search(names: impl Iterator<Item = String>, accepts: impl Fn(u32) -> bool) ->
     search
 }
 
-impl Search {
+impl SocketSearchResult {
     /// Tries one name and records the result. Returns whether its backlog is full.
     fn is_busy(&mut self, name: &str, wait: Option<Duration>, accepts: impl Fn(u32) -> bool) -> bool {
         match connect(name, wait) {
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn free_name_is_bound_without_a_suffix_for_earlier_releases() {
+    fn free_socket_name_is_bound_unsuffixed_for_backward_compatibility() {
         let name = unique();
         let listener = listen(&name).unwrap();
         open().unwrap().connect(&address(&name).unwrap()).unwrap();
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn listener_with_a_suffix_is_found_even_after_the_name_is_freed() {
+    fn listener_on_a_suffixed_name_is_found_after_the_plain_name_is_freed() {
         let name = unique();
         let not_utf8 = open().unwrap();
         let path = [b"\0", name.as_bytes(), b"/\xff\n"].concat();

@@ -39,7 +39,7 @@ fn has_arrived(socket: &impl AsRawFd, payload: &[u8]) -> bool {
 
 #[test]
 #[ignore = "needs the bonding and 8021q modules"]
-fn vlans_on_a_bond_use_all_members_or_name_the_hash_policy() {
+fn vlan_on_a_bond_uses_all_members_with_the_suggested_hash_policy() {
     build_network();
     shell(BOND);
     ["far1", "far2"].into_iter().for_each(enable_gro);
@@ -50,7 +50,7 @@ fn vlans_on_a_bond_use_all_members_or_name_the_hash_policy() {
         config,
         Arc::new(u64::MAX.into()),
         Arc::default(),
-        RestartHandover::default(),
+        XdpRestartState::default(),
     );
     let fast = fast.expect("the kernel takes it");
     add_session(&fast);

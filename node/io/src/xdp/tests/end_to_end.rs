@@ -61,7 +61,7 @@ fn packets_are_forwarded_and_counted_until_the_session_ends() {
     let interfaces = interfaces();
     let (config, forward_until) = (config(&interfaces, &listen), Arc::new(AtomicU64::new(u64::MAX)));
     let fast =
-        FastPath::start(config, forward_until, Arc::default(), RestartHandover::default()).expect("it works");
+        FastPath::start(config, forward_until, Arc::default(), XdpRestartState::default()).expect("it works");
     let entry = session(4, 11, [10, 0, 0, 1]);
     let carrier = tunnel(4);
     fast.update(TableUpdate::Tunnel(carrier.clone()));

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use holdfast_dataplane::checksum;
-use holdfast_dataplane::ethernet::{Attachment, Circuit, CircuitEntry, MacTable, StaticKey, Vlan};
+use holdfast_dataplane::ethernet::{
+    EthernetPseudowire, EthernetPseudowireEntry, MacTable, StaticPseudowireKey, TrunkAttachment, Vlan,
+};
 use holdfast_protocol::SessionIds;
 use holdfast_protocol::v3::{Format, Transport};
 
@@ -13,7 +15,7 @@ use super::*;
 use crate::netlink::{Netlink, guard_ports};
 use crate::samples::entries::{PEER_ID, format, pseudowire, session, session_id, tunnel_id};
 use crate::samples::packets::udp;
-use crate::xdp::trunks::TrunkPorts;
+use crate::xdp::trunks::TrunkBpfMaps;
 use crate::xdp::{FastPath, UsableTrunk};
 
 const OWN_ID: u32 = 0x0004_000b;
@@ -39,12 +41,12 @@ fn usable(is_whole: bool) -> Vec<UsableTrunk> {
 }
 
 /// Builds a fixture with a trunk. The returned trunk maps must live as long as the fixture.
-fn trunk_fixture(is_whole: bool) -> (XdpFixture, TrunkPorts) {
+fn trunk_fixture(is_whole: bool) -> (XdpFixture, TrunkBpfMaps) {
     build_network();
     let interfaces = add_trunk();
     shell(SHOW_TAGS);
     let mut bed = XdpFixture::on(&interfaces);
-    let mut trunks = TrunkPorts::take(&mut bed.kernel, &interfaces).expect("maps");
+    let mut trunks = TrunkBpfMaps::take(&mut bed.kernel, &interfaces).expect("maps");
     let links = Netlink::open()
         .and_then(|mut netlink| netlink.links())
         .expect("netlink");
@@ -54,9 +56,9 @@ fn trunk_fixture(is_whole: bool) -> (XdpFixture, TrunkPorts) {
     (bed, trunks)
 }
 
-fn circuit(vlan: u16, carries_tag: bool, fixed: Option<StaticKey>) -> CircuitEntry {
-    CircuitEntry {
-        attachment: Attachment {
+fn circuit(vlan: u16, carries_tag: bool, fixed: Option<StaticPseudowireKey>) -> EthernetPseudowireEntry {
+    EthernetPseudowireEntry {
+        attachment: TrunkAttachment {
             trunk: "trunk".into(),
             vlan: Vlan::new(vlan),
         },
@@ -73,7 +75,7 @@ fn attach(
     bed: &mut XdpFixture,
     entry: &mut TunnelEntry,
     (transport, format): (Transport, Format),
-    circuit: impl FnOnce(&TunnelEntry) -> CircuitEntry,
+    circuit: impl FnOnce(&TunnelEntry) -> EthernetPseudowireEntry,
 ) {
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     owner.address = None;
@@ -92,7 +94,7 @@ fn frame(tags: &[u8], payload: usize) -> Vec<u8> {
 }
 
 #[test]
-fn frames_leave_as_on_the_slow_path() {
+fn fast_path_sends_the_same_ethernet_frames_as_the_slow_path() {
     const OURS: [u8; 4] = [0x81, 0, 0xa0, 7];
     const THEIRS: [u8; 4] = [0x81, 0, 0x63, 0xe7];
     for (vlan, carries_tag) in [(0, false), (7, false), (7, true)] {
@@ -107,7 +109,7 @@ fn frames_leave_as_on_the_slow_path() {
                 let (mut entry, settings) = (tunnel_over(is_ipv6), circuit(vlan, carries_tag, None));
                 attach(&mut bed, &mut entry, (transport, format), |_| settings.clone());
                 let (sent, mut expected) = (frame(&THEIRS, payload), [0; 2_000]);
-                let length = Circuit::new(settings)
+                let length = EthernetPseudowire::new(settings)
                     .to_trunk(Duration::ZERO, &sent, &mut expected)
                     .expect("valid");
                 let message = format.message(transport, OWN_ID, None, &sent);
@@ -147,8 +149,8 @@ fn v_48_static_pseudowires_are_found_by_their_peer() {
     ] {
         let mut entry = tunnel_over(is_ipv6);
         let key = |entry: &TunnelEntry| match is_keyed {
-            true => StaticKey::Keyed(entry.peer.ip(), entry.local.expect("an address").ip()),
-            false => StaticKey::Id(entry.peer, STATIC_ID),
+            true => StaticPseudowireKey::Keyed(entry.peer.ip(), entry.local.expect("an address").ip()),
+            false => StaticPseudowireKey::Id(entry.peer, STATIC_ID),
         };
         attach(&mut bed, &mut entry, (transport, format), |entry| {
             circuit(7, false, Some(key(entry)))
@@ -247,7 +249,7 @@ fn trunk_needs_a_standalone_node_and_vlan_offload_disabled() {
             config,
             Arc::new(u64::MAX.into()),
             Arc::default(),
-            RestartHandover::default(),
+            XdpRestartState::default(),
         )
         .expect("it starts")
     };
@@ -280,7 +282,7 @@ fn trunk_needs_a_standalone_node_and_vlan_offload_disabled() {
 }
 
 #[test]
-fn own_port_guard_rules_do_not_disable_the_fast_path() {
+fn daemons_own_nftables_rules_do_not_disable_the_fast_path() {
     build_network();
     guard_ports("tun0", &["isp"]).expect("nftables");
     assert_eq!(crate::xdp::bypass_checks::find("tun0").expect("netlink"), None);

@@ -147,7 +147,7 @@ fn fast_and_slow_path_share_one_rate_limit() {
 }
 
 #[test]
-fn both_paths_charge_the_same_for_the_overhead_of_a_line() {
+fn fast_and_slow_path_charge_the_same_access_line_overhead() {
     use holdfast_dataplane::rate::{AccessLine, Bucket, Limit, Medium};
 
     let packet = udp(false, 4000, 7, 29);
@@ -187,13 +187,13 @@ fn both_paths_charge_the_same_for_the_overhead_of_a_line() {
 }
 
 #[test]
-fn aggregate_counts_bytes_and_limits_a_session_to_its_share() {
-    use holdfast_dataplane::rate::{Direction, Membership};
+fn aggregate_rate_limit_counts_bytes_and_throttles_its_sessions() {
+    use holdfast_dataplane::rate::{AggregateMembership, Direction};
 
     let frame = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 72)));
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     // The burst lasts 100 s, so the test's run time does not matter.
-    let membership = Membership {
+    let membership = AggregateMembership {
         numbers: [1, 0, 255],
         weight: 2,
     };
@@ -212,7 +212,7 @@ fn aggregate_counts_bytes_and_limits_a_session_to_its_share() {
 
 #[test]
 fn protected_address_takes_the_slow_path_but_adjacent_ones_do_not() {
-    use holdfast_dataplane::Protected;
+    use holdfast_dataplane::ProtectedAddresses;
 
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     owner.ipv6 = true;
@@ -238,7 +238,7 @@ fn protected_address_takes_the_slow_path_but_adjacent_ones_do_not() {
             (vec![], vec![], REDIRECT),
         ] {
             let case = format!("{to} with {nets:?} and {lacs:?}");
-            bed.apply(TableUpdate::Protected(Arc::new(Protected::new(
+            bed.apply(TableUpdate::Protected(Arc::new(ProtectedAddresses::new(
                 nets,
                 lacs,
                 Vec::new(),

@@ -17,9 +17,9 @@ fn without_a_daemon_the_last_known_mac_addresses_are_used() {
     shell("ip route replace 192.0.2.1/32 via inet6 2001:db8:1::1 dev access");
     let (lac, isp) = (raw_socket("lac"), raw_socket("isp"));
     let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
-    let succession = RestartHandover {
+    let succession = XdpRestartState {
         linger: Duration::from_secs(600),
-        ..RestartHandover::default()
+        ..XdpRestartState::default()
     };
     let fast = FastPath::start(
         config(&interfaces, &listen),

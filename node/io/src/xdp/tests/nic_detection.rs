@@ -17,7 +17,7 @@ use crate::netlink::{Netlink, NotrackTable};
 use crate::samples::entries::session;
 use crate::samples::packets::udp;
 use crate::xdp::nic_health::ProbeResult;
-use crate::xdp::ports::Ports;
+use crate::xdp::ports::NicAttachments;
 use crate::xdp::{FastPath, FastPathStatus, arp_probe};
 
 /// A generous timeout, for busy machines.
@@ -41,17 +41,17 @@ ip addr add 192.0.2.1/32 dev lac
 ip route add 198.51.100.1/32 dev lac
 ip addr add 203.0.113.2/24 dev isp";
 
-type Job = Box<dyn FnOnce() + Send>;
+type NamespaceJob = Box<dyn FnOnce() + Send>;
 
 /// A thread in another network namespace.
 pub(super) struct PeerNamespace {
-    jobs: Sender<Job>,
+    jobs: Sender<NamespaceJob>,
     thread: i32,
 }
 
 impl PeerNamespace {
     fn new() -> Self {
-        let (jobs, work) = channel::<Job>();
+        let (jobs, work) = channel::<NamespaceJob>();
         let (tell, told) = channel();
         std::thread::spawn(move || {
             unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
@@ -115,7 +115,7 @@ fn start() -> FastPath {
         config(&[], &listen),
         forward_until,
         Arc::default(),
-        RestartHandover::default(),
+        XdpRestartState::default(),
     );
     fast.expect("the kernel takes it")
 }
@@ -213,11 +213,11 @@ fn jumbo_mtu_nics_use_xdp_and_pass_jumbo_frames_to_the_kernel() {
 }
 
 /// Attaches the XDP program to `core`, without starting a fast path.
-fn attach_core() -> (u32, Ports) {
+fn attach_core() -> (u32, NicAttachments) {
     let listen = [tunnel(4).local.expect("an address")];
     let interfaces = ["core".to_owned()];
     let mut kernel = XdpProgram::load(config(&interfaces, &listen)).expect("the kernel takes it");
-    let mut ports = Ports::take(&mut kernel, Vec::new()).expect("they are there");
+    let mut ports = NicAttachments::take(&mut kernel, Vec::new()).expect("they are there");
     let core = if_nametoindex("core").expect("it is there");
     ports.attach(core).expect("veth supports XDP");
     ports
@@ -246,8 +246,8 @@ fn replies_are_counted_only_from_the_probed_neighbour() {
     assert_eq!([probed, other].map(|one| ports.answers(one)), [1, 0]);
 }
 
-fn request(next_hop: std::net::Ipv4Addr) -> arp_probe::Request {
-    arp_probe::Request {
+fn request(next_hop: std::net::Ipv4Addr) -> arp_probe::ArpRequest {
+    arp_probe::ArpRequest {
         vlan: None,
         own_mac: OWN,
         own: [203, 0, 113, 1].into(),
@@ -262,7 +262,7 @@ mod debian_kernel {
     /// The peer drops redirected frames, so the only reply in the window is the one to the kernel's own request.
     #[test]
     #[ignore = "needs a kernel that sends probes: run by the suite `kernel`"]
-    fn a_reply_to_the_kernel_does_not_pass_the_test() {
+    fn reply_to_the_kernels_arp_request_does_not_count_as_a_probe_reply() {
         let far = build(&["lac"]);
         let (core, mut ports) = attach_core();
         let router = std::net::Ipv4Addr::new(203, 0, 113, 2);
@@ -392,7 +392,7 @@ fn shaping_in_a_child_qdisc_or_on_the_tun_disables_the_fast_path() {
 }
 
 #[test]
-fn uidrange_rule_matters_only_if_it_separates_user_and_root() {
+fn uidrange_rule_matters_only_if_daemon_user_and_root_route_differently() {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     let differs = |user| {
         Netlink::open()

@@ -2,7 +2,7 @@
 //! matter.
 
 use holdfast_dataplane::DropReason;
-use holdfast_dataplane::rate::{Direction, Limits, Membership};
+use holdfast_dataplane::rate::{AggregateMembership, Direction, Limits};
 
 use super::limits::{message, reply};
 use super::*;
@@ -10,7 +10,7 @@ use crate::samples::entries::session;
 use crate::samples::packets::udp;
 
 /// 40 bytes per second in each direction, with a burst of 160 packets of 1,000 bytes.
-fn policed(membership: Membership) -> (XdpFixture, Arc<SessionShared>) {
+fn policed(membership: AggregateMembership) -> (XdpFixture, Arc<SharedSessionState>) {
     let (mut owner, limit) = (session(4, 11, [10, 0, 0, 1]), (320, 159_500));
     owner.limits = Limits::new(limit, limit)
         .policing([limit.1; 2])
@@ -42,7 +42,7 @@ fn send(
 
 #[test]
 fn policer_drops_bulk_flows_first_and_small_packets_last() {
-    let (mut bed, shared) = policed(Membership::default());
+    let (mut bed, shared) = policed(AggregateMembership::default());
     for (direction, is_v6) in [(Direction::Down, true), (Direction::Up, false)] {
         let mut send = |port, bytes, count| send(&mut bed, direction, (is_v6, port, bytes), count);
         assert_eq!(send(1, 1_000, 999), (120, DROP), "six eighths of the burst");
@@ -67,7 +67,7 @@ fn policer_drops_bulk_flows_first_and_small_packets_last() {
 
 #[test]
 fn traffic_limited_by_an_aggregate_is_queued_not_policed() {
-    let (mut bed, _) = policed(Membership {
+    let (mut bed, _) = policed(AggregateMembership {
         numbers: [1, 0, 0],
         weight: 1,
     });

@@ -28,9 +28,9 @@ fn start(expected: &ConfiguredAddresses, hooks: Vec<XdpAttachment>) -> FastPath 
         simulates_resets: true,
         ..config(&[], &listen)
     };
-    let succession = RestartHandover {
+    let succession = XdpRestartState {
         hooks,
-        ..RestartHandover::default()
+        ..XdpRestartState::default()
     };
     FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), succession).expect("it starts")
 }
@@ -61,7 +61,7 @@ fn router_nics_are_attached_at_start_without_a_default_route() {
 }
 
 #[test]
-fn nic_needed_later_stays_pending_until_a_reset_is_allowed() {
+fn late_xdp_attach_waits_until_a_nic_reset_is_allowed() {
     let _far = build(&["lac", "isp"]);
     let fast = start(&ConfiguredAddresses::default(), Vec::new());
     fast.attach();

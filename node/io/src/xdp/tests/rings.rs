@@ -9,10 +9,10 @@ use super::limits::reply;
 use super::*;
 use crate::clock;
 use crate::samples::entries::session;
-use crate::xdp::{RING_PACKETS, Ring};
+use crate::xdp::{RING_PACKETS, RingBufferReader};
 
 /// A session that has used up its rate for hours, and a ring.
-fn at_limit(mtu: u16) -> (XdpFixture, Ring) {
+fn at_limit(mtu: u16) -> (XdpFixture, RingBufferReader) {
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     (owner.limits, owner.ipv6, owner.mtu) = (Limits::new((0, 0), (40, 100)), true, mtu);
     owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
@@ -23,7 +23,7 @@ fn at_limit(mtu: u16) -> (XdpFixture, Ring) {
     (bed, rings.expect("the kernel has ring buffers").remove(0))
 }
 
-fn read(ring: &mut Ring, now: Duration) -> Vec<Vec<u8>> {
+fn read(ring: &mut RingBufferReader, now: Duration) -> Vec<Vec<u8>> {
     let mut packets = Vec::new();
     ring.read(now, usize::MAX, |packet| packets.push(packet.to_vec()));
     packets

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use holdfast_dataplane::Protected;
+use holdfast_dataplane::ProtectedAddresses;
 use holdfast_dataplane::ip::IpHeaderView;
 
 use super::nic_detection::shell;
@@ -14,7 +14,7 @@ use super::*;
 use crate::clock;
 use crate::samples::entries::session;
 use crate::samples::packets::udp;
-use crate::shared_memory::Mapping;
+use crate::shared_memory::SharedMapping;
 use crate::xdp::FastPath;
 
 #[test]
@@ -103,7 +103,7 @@ fn host_address_inside_a_subscriber_prefix_goes_to_the_kernel() {
         .each_ref()
         .map(|packet| IpHeaderView::parse(packet).expect("a packet").destination.into());
     for (ours, verdict) in [(&addresses[..], PASS), (&[], REDIRECT)] {
-        let protected = Protected::new(ours.iter().copied(), [], Vec::new());
+        let protected = ProtectedAddresses::new(ours.iter().copied(), [], Vec::new());
         bed.apply(TableUpdate::Protected(Arc::new(protected)));
         for packet in &packets {
             assert_eq!(bed.kernel.test_run("core", &ethernet(packet)).0, verdict);
@@ -112,14 +112,14 @@ fn host_address_inside_a_subscriber_prefix_goes_to_the_kernel() {
 }
 
 #[test]
-fn the_lease_is_never_longer_than_the_node_may_forward() {
+fn xdp_forwarding_lease_never_outlasts_the_nodes_forwarding_deadline() {
     build_network();
     let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
     let (until_ms, linger) = (Arc::new(AtomicU64::new(u64::MAX)), Duration::from_secs(60));
-    let succession = RestartHandover {
+    let succession = XdpRestartState {
         linger,
         awaits_deposit: true,
-        ..RestartHandover::default()
+        ..XdpRestartState::default()
     };
     let before = clock::since_boot();
     let fast = FastPath::start(
@@ -129,7 +129,7 @@ fn the_lease_is_never_longer_than_the_node_may_forward() {
         succession,
     );
     let fast = fast.expect("it works");
-    let word = Mapping::of(fast.maps().expect("it is loaded").lease, 1).expect("a map");
+    let word = SharedMapping::of(fast.maps().expect("it is loaded").lease, 1).expect("a map");
     let lease = || Duration::from_nanos(word[0].0[0].load(Relaxed));
     assert_eq!(lease(), Duration::ZERO);
     fast.note_deposited();
@@ -156,7 +156,7 @@ fn forwarding_continues_without_the_tun_unless_a_rule_uses_iif() {
             config,
             Arc::new(u64::MAX.into()),
             Arc::default(),
-            RestartHandover::default(),
+            XdpRestartState::default(),
         );
         let fast = fast.expect("it works");
         nic_detection::add_session(&fast);
@@ -176,7 +176,7 @@ fn old_program_forwards_until_the_next_process_replaces_it() {
     let (lac, isp) = (end_to_end::raw_socket("lac"), end_to_end::raw_socket("isp"));
     let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
     let start = |hooks: Vec<XdpAttachment>| {
-        let succession = RestartHandover {
+        let succession = XdpRestartState {
             linger: Duration::from_secs(600),
             is_at_work: !hooks.is_empty(),
             hooks,

@@ -14,7 +14,7 @@ use proptest::test_runner::{Config, TestError, TestRunner};
 use super::limits::message;
 use super::*;
 use crate::samples::entries::session;
-use crate::samples::packets::{ACK, Tcp, udp};
+use crate::samples::packets::{ACK, TcpSegmentSpec, udp};
 use crate::samples::random::{self, any_packet_spec};
 
 const SYN: u8 = 2;
@@ -23,7 +23,7 @@ const TAG: [u8; 4] = [0x81, 0, 0x20, 7];
 
 /// The header variants that a LAC may use, and an optional corruption of the UDP payload.
 #[derive(Clone, Debug)]
-struct Datagram {
+struct DatagramVariant {
     tos: u8,
     is_tagged: bool,
     with_length: bool,
@@ -33,13 +33,13 @@ struct Datagram {
     spoil: Option<(usize, u8)>,
 }
 
-fn datagram() -> impl Strategy<Value = Datagram> {
+fn datagram() -> impl Strategy<Value = DatagramVariant> {
     let rare = prop::bool::weighted(0.3);
     let flags = prop::sample::select(vec![0, 0, 0, 0, 0, 0, 0, 0, 0x01, 0x08, 0x02]);
     let spoil = prop::option::weighted(0.2, (0..90_usize, 1_u8..));
     let front = (0_u8..4, rare);
     (front, rare, flags, prop::bool::weighted(0.8), rare, spoil).prop_map(
-        |((tos, is_tagged), with_length, flags, all_stations, short_protocol, spoil)| Datagram {
+        |((tos, is_tagged), with_length, flags, all_stations, short_protocol, spoil)| DatagramVariant {
             tos: 0x48 | tos,
             is_tagged,
             with_length,
@@ -51,7 +51,7 @@ fn datagram() -> impl Strategy<Value = Datagram> {
     )
 }
 
-impl Datagram {
+impl DatagramVariant {
     fn payload(&self, packet: &[u8]) -> Vec<u8> {
         let mut frame = Vec::new();
         if self.all_stations {
@@ -98,12 +98,12 @@ fn syn_segment() -> impl Strategy<Value = Vec<u8>> {
     let flags = prop::sample::select(vec![SYN, SYN | ACK]);
     let made = (any::<bool>(), flags, prop::sample::select(options));
     made.prop_map(|(v6, flags, options)| {
-        let segment = Tcp {
+        let segment = TcpSegmentSpec {
             v6,
             flags,
             options,
             payload: 0,
-            ..Tcp::default()
+            ..TcpSegmentSpec::default()
         };
         segment.packet()
     })
@@ -134,7 +134,7 @@ impl XdpFixture {
     fn compare_upstream(
         &mut self,
         entry: &TunnelEntry,
-        datagram: &Datagram,
+        datagram: &DatagramVariant,
         packet: &[u8],
     ) -> Result<bool, TestCaseError> {
         let mut octets = datagram.payload(packet);
@@ -167,7 +167,7 @@ impl XdpFixture {
     fn compare_downstream(
         &mut self,
         entry: &TunnelEntry,
-        datagram: &Datagram,
+        datagram: &DatagramVariant,
         packet: &[u8],
     ) -> Result<bool, TestCaseError> {
         let mut frame = ethernet(packet);
@@ -333,12 +333,12 @@ fn offloaded_partial_checksum_is_completed() {
         .chain(1300..1308)
         .flat_map(|payload| [(false, payload), (true, payload)])
     {
-        let segment = Tcp {
+        let segment = TcpSegmentSpec {
             v6,
             payload,
-            ..Tcp::default()
+            ..TcpSegmentSpec::default()
         };
-        let clamped = Tcp {
+        let clamped = TcpSegmentSpec {
             flags: SYN,
             options: &[2, 4, 5, 0xb4],
             ..segment

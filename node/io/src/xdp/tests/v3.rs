@@ -170,7 +170,7 @@ fn all_formats_are_forwarded() {
 }
 
 #[test]
-fn a_pseudowire_of_a_subscriber_is_forwarded_like_other_traffic() {
+fn subscribers_own_l2tpv3_packets_are_forwarded_like_other_traffic() {
     let mut bed = XdpFixture::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
     let mut packet = swap_addresses(&udp(false, 4000, 7, 50));
     packet[9] = IP_PROTOCOL;
@@ -179,7 +179,7 @@ fn a_pseudowire_of_a_subscriber_is_forwarded_like_other_traffic() {
 }
 
 #[test]
-fn v_40_a_circuit_that_is_down_leaves_the_fast_path() {
+fn v_40_pseudowire_that_is_down_is_removed_from_the_fast_path() {
     let (mut entry, mut owner) = (tunnel(4), session(4, 11, [10, 0, 0, 1]));
     pseudowire(
         &mut entry,

@@ -15,9 +15,9 @@ use std::time::Duration;
 use holdfast_ppp::Seed;
 use ipnet::Ipv6Net;
 
-use super::options::{Options, Writer, code, put_prefix};
-use super::{Association, Duid, message};
-use crate::entropy::Entropy;
+use super::options::{MessageBuilder, Options, code, put_prefix};
+use super::{Duid, IdentityAssociation, message};
+use crate::entropy::SeededRng;
 use crate::fnv1a;
 
 /// Number of unanswered Requests after which the client solicits again (RFC 8415 §7.6).
@@ -30,7 +30,7 @@ const ASSUMED_LIFETIME: Duration = Duration::from_secs(3600);
 pub struct Client {
     /// The IAID. It distinguishes our site-to-site links, which share one DUID.
     association: [u8; 4],
-    entropy: Entropy,
+    entropy: SeededRng,
     state: State,
     transaction: [u8; 3],
     /// When the first message of this exchange was sent.
@@ -78,7 +78,7 @@ impl Client {
         };
         let mut client = Self {
             association: fnv1a(site).to_be_bytes(),
-            entropy: Entropy::new(seed),
+            entropy: SeededRng::new(seed),
             state: State::Soliciting,
             transaction: [0; 3],
             began: now,
@@ -204,7 +204,7 @@ impl Client {
             (State::Rebinding, Some(_)) => (message::REBIND, None),
             _ => (message::SOLICIT, None),
         };
-        let mut writer = Writer::new(kind, self.transaction);
+        let mut writer = MessageBuilder::new(kind, self.transaction);
         writer.option(code::CLIENT_ID, &duid.0);
         if let Some(server) = server {
             writer.option(code::SERVER_ID, server);
@@ -253,7 +253,7 @@ impl<'a> ServerMessage<'a> {
         let server = options.find(code::SERVER_ID).filter(|_| is_ours)?;
         let associations = options.all().filter(|(code, _)| *code == code::IA_PD);
         let mut matching = associations
-            .filter_map(|(code, value)| Some((Association::parse(code, value)?, value)))
+            .filter_map(|(code, value)| Some((IdentityAssociation::parse(code, value)?, value)))
             .filter(|(association, _)| association.id == ours)
             .peekable();
         let has_our_ia = matching.peek().is_some();
@@ -268,7 +268,7 @@ impl<'a> ServerMessage<'a> {
     }
 }
 
-fn parse_offered_prefix(association: Association<'_>, value: &[u8]) -> Option<OfferedPrefix> {
+fn parse_offered_prefix(association: IdentityAssociation<'_>, value: &[u8]) -> Option<OfferedPrefix> {
     let word = |octets: &[u8], at: usize| {
         let word = octets.get(at..at + 4)?;
         Some(u32::from_be_bytes(word.try_into().ok()?))
@@ -364,7 +364,7 @@ mod tests {
     }
 
     fn without_option(octets: &[u8], left_out: u16) -> Vec<u8> {
-        let mut writer = Writer::new(octets[0], [octets[1], octets[2], octets[3]]);
+        let mut writer = MessageBuilder::new(octets[0], [octets[1], octets[2], octets[3]]);
         let options = Options::parse(&octets[4..]).expect("they are ours");
         options
             .all()

@@ -76,9 +76,9 @@ fn split(octets: &[u8]) -> Option<(u16, &[u8], &[u8])> {
 
 /// Builds a DHCPv6 message.
 #[derive(Debug)]
-pub(super) struct Writer(Vec<u8>);
+pub(super) struct MessageBuilder(Vec<u8>);
 
-impl Writer {
+impl MessageBuilder {
     pub(super) fn new(kind: u8, transaction: [u8; 3]) -> Self {
         let [a, b, c] = transaction;
         Self(vec![kind, a, b, c])

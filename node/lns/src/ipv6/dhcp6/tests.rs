@@ -57,7 +57,7 @@ fn request(kind: u8, options: &[&[u8]]) -> Vec<u8> {
 }
 
 /// An IA in a reply: its ID, its prefixes with preferred and valid lifetimes, and its status.
-type ReplyIa = (u8, Vec<(String, u32, u32)>, Option<u16>);
+type ReplyIdentityAssociation = (u8, Vec<(String, u32, u32)>, Option<u16>);
 
 /// A reply, parsed independently of the code under test.
 #[derive(Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ impl ParsedReply {
     }
 
     /// Returns the reply's IAs with this option code.
-    fn associations(&self, code: u16) -> Vec<ReplyIa> {
+    fn associations(&self, code: u16) -> Vec<ReplyIdentityAssociation> {
         let all = self.options.iter().filter(|(other, _)| *other == code);
         all.map(|(_, value)| {
             let inner = parse_options(&value[if code == code::IA_TA { 4 } else { 12 }..]);
@@ -170,7 +170,7 @@ fn rapid_commit_is_answered_by_a_reply() {
 }
 
 #[test]
-fn s_138_of_200_ia_pds_only_one_gets_a_prefix_and_hints_are_ignored() {
+fn s_138_only_the_first_of_many_ia_pds_gets_a_prefix() {
     let mut wishes = vec![client_id()];
     wishes.extend((0..200).map(|id| ia(code::IA_PD, id, &ia_prefix("2001:db8::/32"))));
     let wishes: Vec<&[u8]> = wishes.iter().map(Vec::as_slice).collect();
@@ -200,7 +200,7 @@ fn ia_pd_that_hints_the_delegated_prefix_gets_it() {
 }
 
 #[test]
-fn renew_and_rebind_need_no_state_beyond_the_row() {
+fn renew_and_rebind_work_without_a_stored_lease() {
     let held = ia(code::IA_PD, 7, &ia_prefix(&delegated().to_string()));
     let renew = request(message::RENEW, &[&client_id(), &server_id(), &held]);
     let rebind = request(message::REBIND, &[&client_id(), &held]);
@@ -296,7 +296,7 @@ fn confirm_reports_whether_the_addresses_are_on_link() {
         assert_eq!(said.get(code::STATUS), Some(&[0, status][..]));
     }
     let nothing = request(message::CONFIRM, &[&client_id(), &ia(code::IA_PD, 1, &[])]);
-    assert_eq!(build_reply(&server(&[]), &nothing), Err(Discard::NotForUs));
+    assert_eq!(build_reply(&server(&[]), &nothing), Err(DiscardReason::NotForUs));
 }
 
 #[test]
@@ -306,10 +306,10 @@ fn message_with_wrong_identifiers_or_type_is_discarded() {
     for kind in [message::SOLICIT, message::CONFIRM, message::REBIND] {
         assert_eq!(
             build_reply(&server(&[]), &request(kind, &[])),
-            Err(Discard::NotForUs)
+            Err(DiscardReason::NotForUs)
         );
         let named = request(kind, &[&client, &own]);
-        assert_eq!(build_reply(&server(&[]), &named), Err(Discard::NotForUs));
+        assert_eq!(build_reply(&server(&[]), &named), Err(DiscardReason::NotForUs));
     }
     for kind in [
         message::REQUEST,
@@ -321,18 +321,18 @@ fn message_with_wrong_identifiers_or_type_is_discarded() {
             let octets = request(kind, options);
             assert_eq!(
                 build_reply(&server(&[]), &octets),
-                Err(Discard::NotForUs),
+                Err(DiscardReason::NotForUs),
                 "{kind}"
             );
         }
     }
     let asks = request(message::INFORMATION_REQUEST, &[&ia(code::IA_PD, 1, &[])]);
-    assert_eq!(build_reply(&server(&[]), &asks), Err(Discard::NotForUs));
+    assert_eq!(build_reply(&server(&[]), &asks), Err(DiscardReason::NotForUs));
     for kind in [0, message::ADVERTISE, message::REPLY, 10, 12, 13, 14] {
         let octets = request(kind, &[&client]);
         assert_eq!(
             build_reply(&server(&[]), &octets),
-            Err(Discard::NotForUs),
+            Err(DiscardReason::NotForUs),
             "{kind}"
         );
     }
@@ -343,16 +343,19 @@ fn malformed_message_is_discarded() {
     let good = request(message::SOLICIT, &[&client_id(), &ia(code::IA_PD, 1, &[])]);
     for length in (0..good.len()).filter(|length| ![4, 18].contains(length)) {
         let cut = build_reply(&server(&[]), &good[..length]);
-        assert_eq!(cut, Err(Discard::Malformed), "{length}");
+        assert_eq!(cut, Err(DiscardReason::Malformed), "{length}");
     }
     let short = option(code::IA_PD, &[0; 11]);
     let inner = ia(code::IA_PD, 1, &[0, 26, 0, 99]);
     for bad in [short, inner] {
         let octets = request(message::SOLICIT, &[&client_id(), &bad]);
-        assert_eq!(build_reply(&server(&[]), &octets), Err(Discard::Malformed));
+        assert_eq!(build_reply(&server(&[]), &octets), Err(DiscardReason::Malformed));
     }
     let nameless = request(message::SOLICIT, &[&option(code::CLIENT_ID, &[0, 1])]);
-    assert_eq!(build_reply(&server(&[]), &nameless), Err(Discard::Malformed));
+    assert_eq!(
+        build_reply(&server(&[]), &nameless),
+        Err(DiscardReason::Malformed)
+    );
 }
 
 #[test]

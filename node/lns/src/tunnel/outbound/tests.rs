@@ -195,7 +195,7 @@ fn lns_at(port: u16) -> SocketAddr {
 }
 
 #[test]
-fn the_port_of_the_sccrp_is_the_peers_port_from_then_on() {
+fn sccrp_source_port_becomes_the_peer_port() {
     let mut pair = TunnelPair::new(Some("hunter2"));
     let zlb = [0xc8, 2, 0, 12, 0, 7, 0, 0, 0, 0, 0, 0];
     pair.ours.handle_input_from(NOW, lns_at(999), &zlb);
@@ -214,10 +214,13 @@ fn the_port_of_the_sccrp_is_the_peers_port_from_then_on() {
 }
 
 #[test]
-fn the_row_keeps_the_endpoint_that_was_dialled() {
+fn stored_tunnel_keeps_the_dialled_endpoint() {
     let tunnel = TunnelId::new(7).expect("not zero");
     let mut row = first_row(NOW, settings(None), tunnel, "next", (None, lns_at(1701)), None);
-    assert_eq!(dialled_endpoint(&row), Some(Endpoint::Address(lns_at(1701))));
+    assert_eq!(
+        dialled_endpoint(&row),
+        Some(LnsAddressOrHostname::Address(lns_at(1701)))
+    );
     let name = "lns.example:1701".parse().expect("a name");
     store_dialled_endpoint(&mut row, &name);
     assert_eq!(dialled_endpoint(&row), Some(name));
@@ -396,7 +399,7 @@ fn outbound_calls_are_limited_by_max_sessions() {
 }
 
 #[test]
-fn s_206_call_cancelled_before_the_tunnel_opens_leaves_no_row() {
+fn s_206_call_cancelled_before_the_tunnel_opens_leaves_no_stored_session() {
     let mut pair = TunnelPair::new(None);
     pair.ours.bring(NOW, outbound_call(1));
     let ids = (TunnelId::new(5).expect("not zero"), id(1));
@@ -489,7 +492,7 @@ fn s_208_tunnel_that_loses_the_tie_break_closes_silently() {
 }
 
 #[test]
-fn s_212_site_call_survives_a_restore_and_its_end_closes_the_tunnel() {
+fn s_212_site_to_site_call_is_resumed_after_failover_without_redialling() {
     let mut pair = TunnelPair::new(Some("hunter2"));
     pair.ours.dial_out(NOW, site(), None);
     assert!(pair.run_until_idle().iter().any(is_connected));

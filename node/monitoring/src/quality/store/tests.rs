@@ -1,5 +1,5 @@
 use super::super::bin::tests::bin;
-use super::super::replication::{Receiver, Sender};
+use super::super::replication::{FileReceiver, FileSender};
 use super::*;
 
 const HOUR: u64 = 1_800_000_000;
@@ -8,8 +8,8 @@ const RETENTION: Retention = Retention {
     hourly_s: 720 * 3_600,
 };
 
-fn open(folder: &tempfile::TempDir, id: u64) -> Store {
-    let store = Store::new(
+fn open(folder: &tempfile::TempDir, id: u64) -> MeasurementStore {
+    let store = MeasurementStore::new(
         folder.path().join(id.to_string()),
         NodeId::new(id),
         Arc::default(),
@@ -18,13 +18,13 @@ fn open(folder: &tempfile::TempDir, id: u64) -> Store {
     store
 }
 
-fn key(user: u64) -> Key {
-    Key::of_line(format!("user{user}").as_bytes(), b"line")
+fn key(user: u64) -> SeriesKey {
+    SeriesKey::of_line(format!("user{user}").as_bytes(), b"line")
 }
 
 /// Records the bins with these numbers. The latency equals the user's number, and the loss equals the bin's
 /// number.
-fn record(store: &Store, users: u64, bins: std::ops::Range<u64>) {
+fn record(store: &MeasurementStore, users: u64, bins: std::ops::Range<u64>) {
     for number in bins {
         store.memory().rotate(HOUR + number * 100);
         (1..=users).for_each(|user| _ = store.memory().open.add_line(key(user), bin(number, user)));
@@ -34,7 +34,7 @@ fn record(store: &Store, users: u64, bins: std::ops::Range<u64>) {
     }
 }
 
-fn merge_all(store: &Store) {
+fn merge_all(store: &MeasurementStore) {
     let now = HOUR + 3 * 3_600;
     let next = || store.catalog().next_merge(RETENTION, now, now);
     while let Some((slice, width)) = next() {
@@ -43,15 +43,15 @@ fn merge_all(store: &Store) {
     store.prune(RETENTION, now).unwrap();
 }
 
-fn read(store: &Store, user: u64, width: BinWidth) -> Vec<(u64, Bin)> {
-    let held = store.read(&Range::one(key(user)), width, 0);
+fn read(store: &MeasurementStore, user: u64, width: BinWidth) -> Vec<(u64, MeasurementBin)> {
+    let held = store.read(&SeriesKeyRange::one(key(user)), width, 0);
     held.into_values()
         .flat_map(BTreeMap::into_values)
         .flat_map(|series| series.0)
         .collect()
 }
 
-fn fine(user: u64, bins: std::ops::Range<u64>) -> Vec<(u64, Bin)> {
+fn fine(user: u64, bins: std::ops::Range<u64>) -> Vec<(u64, MeasurementBin)> {
     bins.map(|number| (HOUR + number * 100, bin(number, user)))
         .collect()
 }
@@ -84,16 +84,16 @@ fn a_series_is_the_same_before_and_after_a_merge_and_a_restart() {
 }
 
 #[test]
-fn a_range_gives_its_first_keys_with_all_their_bins() {
+fn range_read_returns_the_lowest_keys_up_to_its_limit() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(&folder, 1);
     record(&store, 3, 0..1);
     record(&store, 20, 1..2);
-    let range = Range {
-        keys: Key(0)..=Key(u128::MAX),
+    let range = SeriesKeyRange {
+        keys: SeriesKey(0)..=SeriesKey(u128::MAX),
         most: 5,
     };
-    let mut keys: Vec<Key> = (1..=20).map(key).collect();
+    let mut keys: Vec<SeriesKey> = (1..=20).map(key).collect();
     keys.sort();
     assert_eq!(
         Vec::from_iter(store.read(&range, BinWidth::Fine, 0).into_keys()),
@@ -109,7 +109,7 @@ fn erasing_a_user_leaves_the_others() {
     merge_all(&store);
     record(&store, 9, 3..4);
     store.memory().open.add_line(key(7), bin(0, 1));
-    store.erase(&Key::of_user(b"USER7")).unwrap();
+    store.erase(&SeriesKey::of_user(b"USER7")).unwrap();
     assert_eq!(
         (read(&store, 7, BinWidth::Fine), read(&store, 7, BinWidth::Hour)),
         (vec![], vec![])
@@ -118,7 +118,7 @@ fn erasing_a_user_leaves_the_others() {
 }
 
 #[test]
-fn a_damaged_file_is_a_gap() {
+fn damaged_file_leaves_a_gap_in_the_series() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(&folder, 1);
     record(&store, 9, 0..3);
@@ -136,12 +136,12 @@ fn a_damaged_file_is_a_gap() {
 }
 
 #[test]
-fn replication_survives_lost_chunks_and_omits_forgotten_users() {
+fn replication_survives_lost_chunks_and_omits_erased_users() {
     let folder = tempfile::tempdir().unwrap();
     let (own, other) = (open(&folder, 1), open(&folder, 2));
     record(&own, 3_000, 0..2);
-    let (mut sender, mut receiver) = (Sender::default(), Receiver::default());
-    receiver.forget(&other, Key::of_user(b"user9"), std::time::Duration::ZERO);
+    let (mut sender, mut receiver) = (FileSender::default(), FileReceiver::default());
+    receiver.forget(&other, SeriesKey::of_user(b"user9"), std::time::Duration::ZERO);
     for second in 0..200 {
         let now = std::time::Duration::from_secs(second);
         let Some((to, chunk)) = sender.poll(&own, &[other.me], now).unwrap() else {
@@ -163,7 +163,7 @@ fn replication_survives_lost_chunks_and_omits_forgotten_users() {
 
 /// Verifies the sizes stated in `docs/line-quality.md`.
 #[test]
-fn busy_line_takes_631_bytes_per_hour_fine_and_38_hourly() {
+fn busy_subscriber_hour_takes_631_bytes_in_fine_bins_and_38_merged() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(&folder, 1);
     for number in 0..36 {

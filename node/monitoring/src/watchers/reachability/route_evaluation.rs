@@ -10,28 +10,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use holdfast_cluster::ways::Found;
-use holdfast_io::anycast::bird_client::Routers;
+use holdfast_io::anycast::bird_client::BgpNeighbours;
 use holdfast_io::netlink;
 
 /// The kernel's route to each destination, if there is one.
-pub type Routes = BTreeMap<IpAddr, Option<netlink::MatchedRoute>>;
+pub type RoutesByDestination = BTreeMap<IpAddr, Option<netlink::MatchedRoute>>;
 
 /// The routes and router states that one poll has found.
 #[derive(Clone, Debug, Default)]
 pub struct RouteSnapshot {
     /// The routes to the LACs, with the address that each LAC dials as the source.
-    pub lacs: Routes,
+    pub lacs: RoutesByDestination,
     /// The routes that a subscriber's packet would take to sample addresses on the internet.
-    pub core: Routes,
+    pub core: RoutesByDestination,
     /// The routes to the configured routers.
-    pub neighbours: Routes,
+    pub neighbours: RoutesByDestination,
     /// The routers' states according to BIRD. `None` if BIRD could not be queried.
-    pub routers: Option<Routers>,
+    pub routers: Option<BgpNeighbours>,
 }
 
 /// The configured assignment of routers to the LAC side and the core side. A router may be in neither list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RouterSides {
+pub struct LacAndCoreRouters {
     /// The routers towards the LACs.
     pub lacs: BTreeSet<IpAddr>,
     /// The routers towards the core.
@@ -54,7 +54,7 @@ impl RouteSnapshot {
     }
 
     /// Classifies the route to each LAC. A route through the TUN device `tun` is unusable.
-    pub fn lacs(&self, sides: &RouterSides, tun: Option<u32>) -> BTreeMap<IpAddr, Found> {
+    pub fn lacs(&self, sides: &LacAndCoreRouters, tun: Option<u32>) -> BTreeMap<IpAddr, Found> {
         let down = self.down();
         let judge = |route: &Option<netlink::MatchedRoute>| classify_route(*route, &sides.lacs, &down, tun);
         self.lacs
@@ -67,7 +67,7 @@ impl RouteSnapshot {
     ///
     /// A network without internet access never has such a route. Until one has been `seen`, the state of the
     /// core-side routers decides.
-    pub fn core(&self, sides: &RouterSides, tun: Option<u32>, seen: bool) -> BTreeMap<IpAddr, Found> {
+    pub fn core(&self, sides: &LacAndCoreRouters, tun: Option<u32>, seen: bool) -> BTreeMap<IpAddr, Found> {
         let down = self.down();
         let judge =
             |route: &Option<netlink::MatchedRoute>| match classify_route(*route, &sides.core, &down, tun) {
@@ -97,7 +97,7 @@ impl RouteSnapshot {
 
     /// Returns the configured core-side routers, or by default the routers that are not the next hop to any
     /// LAC.
-    fn core_routers(&self, sides: &RouterSides) -> BTreeSet<IpAddr> {
+    fn core_routers(&self, sides: &LacAndCoreRouters) -> BTreeSet<IpAddr> {
         if !sides.core.is_empty() {
             return sides.core.clone();
         }
@@ -140,7 +140,7 @@ fn is_ipv6_link_local(address: IpAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_io::anycast::bird_client::Router;
+    use holdfast_io::anycast::bird_client::BgpNeighbourState;
 
     use super::*;
 
@@ -165,7 +165,7 @@ mod tests {
         core: Option<netlink::MatchedRoute>,
         up: [bool; 2],
     ) -> RouteSnapshot {
-        let router = |is_up| Router { is_up, announced: 1 };
+        let router = |is_up| BgpNeighbourState { is_up, announced: 1 };
         RouteSnapshot {
             lacs: [(ip("10.10.1.1"), lac)].into(),
             core: [(ip("198.41.0.4"), core)].into(),
@@ -196,7 +196,7 @@ mod tests {
         for (found, expected) in cases {
             let look = snapshot(found, None, [false, true]);
             assert_eq!(
-                first_result(&look.lacs(&RouterSides::default(), TUN)),
+                first_result(&look.lacs(&LacAndCoreRouters::default(), TUN)),
                 Some(expected),
                 "{found:?}"
             );
@@ -204,8 +204,8 @@ mod tests {
     }
 
     #[test]
-    fn configured_router_sides_take_precedence_over_routes() {
-        let sides = RouterSides {
+    fn configured_lac_and_core_routers_take_precedence_over_routes() {
+        let sides = LacAndCoreRouters {
             lacs: [ip("10.1.1.1")].into(),
             core: [ip("10.2.1.1")].into(),
         };
@@ -222,25 +222,25 @@ mod tests {
         let by_r1 = snapshot(None, route(0, 1, "10.1.1.1"), [true, false]);
         assert_eq!(first_result(&by_r1.core(&sides, TUN, true)), Some(Found::Nothing));
         assert_eq!(
-            first_result(&by_r1.core(&RouterSides::default(), TUN, true)),
+            first_result(&by_r1.core(&LacAndCoreRouters::default(), TUN, true)),
             Some(Found::Specific),
             "a router that offers a route has one"
         );
     }
 
     #[test]
-    fn core_router_state_decides_without_an_internet_route() {
+    fn core_reachability_follows_router_state_without_an_internet_route() {
         let lac = route(16, 1, "10.1.1.1");
         for (up, expected) in [(true, Found::Specific), (false, Found::Nothing)] {
             let look = snapshot(lac, None, [true, up]);
-            let core = look.core(&RouterSides::default(), TUN, false);
+            let core = look.core(&LacAndCoreRouters::default(), TUN, false);
             assert_eq!(core, [(ip("10.2.1.1"), expected)].into());
             assert_eq!(
-                first_result(&look.core(&RouterSides::default(), TUN, true)),
+                first_result(&look.core(&LacAndCoreRouters::default(), TUN, true)),
                 Some(Found::Nothing)
             );
         }
-        let nobody_knows = snapshot(None, None, [true, true]).core(&RouterSides::default(), TUN, false);
+        let nobody_knows = snapshot(None, None, [true, true]).core(&LacAndCoreRouters::default(), TUN, false);
         assert!(nobody_knows.is_empty());
     }
 

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use holdfast_cluster::ways::Sample;
 use holdfast_config::Config;
 use holdfast_dataplane::ipsec::Mode;
-use holdfast_io::anycast::bird_client::{BirdClient, Routers};
+use holdfast_io::anycast::bird_client::{BgpNeighbours, BirdClient};
 use holdfast_io::ipsec::Monitor;
 use holdfast_io::netlink::{INTERNET, INTERNET6, Netlink};
 
-use super::route_evaluation::{RouteSnapshot, Routes};
+use super::route_evaluation::{RouteSnapshot, RoutesByDestination};
 
 /// If BIRD does not answer, it is queried only every Nth poll, which is once per second.
 const BIRD_RETRY_POLLS: u32 = 5;
@@ -65,7 +65,7 @@ impl RouteQuerier {
 
     /// Returns the routers' states, or BIRD's error. A busy BIRD can block this thread, so it is queried less
     /// often after a failure. A single timeout is not reported.
-    fn routers(&mut self) -> (Option<Routers>, Option<io::Error>) {
+    fn routers(&mut self) -> (Option<BgpNeighbours>, Option<io::Error>) {
         let Some(speaker) = &mut self.speaker else {
             return (None, None);
         };
@@ -109,19 +109,19 @@ impl RouteQuerier {
                 true => Ok((lac, netlink.find_route(source(own), lac)?)),
                 false => Ok((lac, None)),
             })
-            .collect::<io::Result<Routes>>()?;
+            .collect::<io::Result<RoutesByDestination>>()?;
         let core = match self.subscriber.zip(self.tun) {
-            None => Routes::new(),
+            None => RoutesByDestination::new(),
             Some((subscriber, tun)) => internet_addresses(subscriber)
                 .iter()
                 .map(|place| Ok((*place, netlink.find_forward(subscriber, tun, *place)?)))
-                .collect::<io::Result<Routes>>()?,
+                .collect::<io::Result<RoutesByDestination>>()?,
         };
         let neighbours = self
             .neighbours
             .iter()
             .map(|router| Ok((*router, netlink.find_route(None, *router)?)))
-            .collect::<io::Result<Routes>>()?;
+            .collect::<io::Result<RoutesByDestination>>()?;
         Ok(RouteSnapshot {
             lacs,
             core,

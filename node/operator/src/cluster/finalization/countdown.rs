@@ -17,18 +17,18 @@ const STEP_MAX: Duration = Duration::from_secs(5);
 
 /// A member's reply to the query whether the upgrade can be finalized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Report {
+pub struct FinalizationReadiness {
     /// The newest table version that the member supports.
     pub version: u32,
     /// `None` if the member's `auto_finalize` is "never".
     pub remaining: Option<Duration>,
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<FinalizationBlocker>,
 }
 
 /// Why the upgrade cannot be finalized now. The most important reason sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Obstacle {
+pub enum FinalizationBlocker {
     OlderRelease(NodeId),
     NoAnswer(NodeId),
     /// The next start of the member may run an older release.
@@ -40,26 +40,30 @@ pub enum Obstacle {
 
 /// When the upgrade is finalized automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Due {
+pub enum AutoFinalizeTime {
     In(Duration),
     /// This member has disabled automatic finalization.
     Never(NodeId),
 }
 
 /// The result of asking all members.
-pub type Survey = Result<Due, Obstacle>;
+pub type FinalizationPollResult = Result<AutoFinalizeTime, FinalizationBlocker>;
 
 /// Combines the answers of all members.
-pub fn evaluate(answers: impl IntoIterator<Item = (NodeId, Result<Report, Obstacle>)>) -> Survey {
+pub fn evaluate(
+    answers: impl IntoIterator<Item = (NodeId, Result<FinalizationReadiness, FinalizationBlocker>)>,
+) -> FinalizationPollResult {
     let each = answers.into_iter().map(|(node, answer)| match answer? {
-        report if report.version < COMMAND_VERSION => Err(Obstacle::OlderRelease(node)),
-        Report {
+        report if report.version < COMMAND_VERSION => Err(FinalizationBlocker::OlderRelease(node)),
+        FinalizationReadiness {
             obstacle: Some(obstacle),
             ..
         } => Err(obstacle),
-        report => Ok(report.remaining.map_or(Due::Never(node), Due::In)),
+        report => Ok(report
+            .remaining
+            .map_or(AutoFinalizeTime::Never(node), AutoFinalizeTime::In)),
     });
-    let each: Vec<Survey> = each.collect();
+    let each: Vec<FinalizationPollResult> = each.collect();
     match each.iter().filter_map(|one| one.err()).min() {
         Some(obstacle) => Err(obstacle),
         None => Ok(each
@@ -72,7 +76,7 @@ pub fn evaluate(answers: impl IntoIterator<Item = (NodeId, Result<Report, Obstac
 
 /// One member's countdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Countdown {
+pub struct FinalizationCountdown {
     /// The value of `auto_finalize` under which the time was counted.
     delay: Option<Duration>,
     counted: Duration,
@@ -81,17 +85,17 @@ pub struct Countdown {
     running_since: Option<Duration>,
 }
 
-impl Countdown {
+impl FinalizationCountdown {
     /// Processes the result of a survey. `now` is a monotonic time, and `delay` the current value of
     /// `auto_finalize`.
-    pub fn handle_input(&mut self, now: Duration, delay: Option<Duration>, survey: Survey) {
-        if delay != self.delay || matches!(survey, Err(Obstacle::OlderRelease(_))) {
+    pub fn handle_input(&mut self, now: Duration, delay: Option<Duration>, survey: FinalizationPollResult) {
+        if delay != self.delay || matches!(survey, Err(FinalizationBlocker::OlderRelease(_))) {
             *self = Self {
                 delay,
                 ..Self::default()
             };
         }
-        let runs = matches!(survey, Ok(Due::In(_)));
+        let runs = matches!(survey, Ok(AutoFinalizeTime::In(_)));
         if let Some(since) = self.running_since.filter(|_| runs) {
             self.counted = self
                 .counted
@@ -122,7 +126,7 @@ impl Countdown {
     }
 }
 
-impl fmt::Display for Obstacle {
+impl fmt::Display for FinalizationBlocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OlderRelease(node) => write!(f, "node {node} runs an older release; upgrade it"),
@@ -148,11 +152,11 @@ mod tests {
     use super::*;
 
     const NODE: NodeId = NodeId::new(2);
-    const NO_OBSTACLE: Survey = Ok(Due::In(Duration::MAX));
+    const NO_OBSTACLE: FinalizationPollResult = Ok(AutoFinalizeTime::In(Duration::MAX));
 
     /// The seconds that remain after surveys at these times, each with its `auto_finalize`.
-    fn remaining(surveys: &[(u64, u64, Survey)]) -> u64 {
-        let mut countdown = Countdown::default();
+    fn remaining(surveys: &[(u64, u64, FinalizationPollResult)]) -> u64 {
+        let mut countdown = FinalizationCountdown::default();
         for (now, delay, survey) in surveys {
             countdown.handle_input(
                 Duration::from_secs(*now),
@@ -164,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn time_counts_only_between_two_surveys_without_an_obstacle() {
+    fn countdown_advances_only_while_no_member_blocks_finalization() {
         let with = |survey| {
             remaining(&[
                 (50, 60, NO_OBSTACLE),
@@ -175,17 +179,17 @@ mod tests {
             ])
         };
         assert_eq!(with(NO_OBSTACLE), 53);
-        assert_eq!(with(Err(Obstacle::NoAnswer(NODE))), 57);
-        assert_eq!(with(Ok(Due::Never(NODE))), 57);
+        assert_eq!(with(Err(FinalizationBlocker::NoAnswer(NODE))), 57);
+        assert_eq!(with(Ok(AutoFinalizeTime::Never(NODE))), 57);
         assert_eq!(
-            with(Err(Obstacle::OlderRelease(NODE))),
+            with(Err(FinalizationBlocker::OlderRelease(NODE))),
             59,
             "a rollback restarts the count"
         );
     }
 
     #[test]
-    fn a_jump_of_the_clock_does_not_count() {
+    fn clock_jump_does_not_advance_the_countdown() {
         assert_eq!(
             remaining(&[(0, 60, NO_OBSTACLE), (1_000_000, 60, NO_OBSTACLE)]),
             55
@@ -199,7 +203,7 @@ mod tests {
             3
         );
         let (long, short) = (Duration::from_secs(60), Some(Duration::from_secs(3)));
-        let countdown = Countdown {
+        let countdown = FinalizationCountdown {
             delay: Some(long),
             counted: long / 2,
             running_since: None,
@@ -208,9 +212,9 @@ mod tests {
     }
 
     #[test]
-    fn the_most_cautious_member_decides() {
+    fn finalization_waits_for_the_least_ready_member() {
         let report = |version, seconds: Option<u64>| {
-            Ok(Report {
+            Ok(FinalizationReadiness {
                 version,
                 remaining: seconds.map(Duration::from_secs),
                 obstacle: None,
@@ -220,17 +224,20 @@ mod tests {
         let due = report(COMMAND_VERSION, Some(0));
         assert_eq!(
             of(due, report(COMMAND_VERSION + 1, Some(9))),
-            Ok(Due::In(Duration::from_secs(9)))
+            Ok(AutoFinalizeTime::In(Duration::from_secs(9)))
         );
-        assert_eq!(of(due, report(COMMAND_VERSION, None)), Ok(Due::Never(NODE)));
         assert_eq!(
-            of(due, Err(Obstacle::NoAnswer(NODE))),
-            Err(Obstacle::NoAnswer(NODE))
+            of(due, report(COMMAND_VERSION, None)),
+            Ok(AutoFinalizeTime::Never(NODE))
+        );
+        assert_eq!(
+            of(due, Err(FinalizationBlocker::NoAnswer(NODE))),
+            Err(FinalizationBlocker::NoAnswer(NODE))
         );
         let older = report(COMMAND_VERSION - 1, Some(0));
         assert_eq!(
-            of(Err(Obstacle::MemberStopping), older),
-            Err(Obstacle::OlderRelease(NODE))
+            of(Err(FinalizationBlocker::MemberStopping), older),
+            Err(FinalizationBlocker::OlderRelease(NODE))
         );
     }
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 use holdfast_cluster::limits::COMMAND_VERSION;
 use serde::{Deserialize, Serialize};
 
-use super::countdown::Countdown;
+use super::countdown::FinalizationCountdown;
 
 const LOG_TARGET: &str = "holdfast::operator::finalization::stored";
 
@@ -26,7 +26,7 @@ pub struct StoredCountdown {
     pub incarnation: u64,
     /// Whether this release created the session table.
     pub is_founder: bool,
-    pub countdown: Countdown,
+    pub countdown: FinalizationCountdown,
 }
 
 impl StoredCountdown {
@@ -41,7 +41,7 @@ impl StoredCountdown {
             target_version: COMMAND_VERSION,
             incarnation,
             is_founder: false,
-            countdown: Countdown::default(),
+            countdown: FinalizationCountdown::default(),
         })
     }
 
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_is_ignored_if_it_is_damaged_or_another_release_has_run() {
+    fn saved_countdown_is_ignored_if_damaged_or_another_release_has_run() {
         let directory = tempfile::tempdir().expect("a directory");
         let read = |incarnation| StoredCountdown::read(directory.path(), incarnation);
         let stored = StoredCountdown {

@@ -10,7 +10,7 @@ use holdfast_io::{ThreadProgressRegistry, clock};
 use holdfast_management::api::{ApiError, ClusterOperation};
 use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::reclaim::{NodeState, Reclaim, ShareAmong};
+use holdfast_runtime::members::reclaim::{NodeState, RebalanceScope, TunnelGroupReclaimer};
 
 use crate::cluster::commands::{move_first_share, move_groups};
 
@@ -22,40 +22,41 @@ pub async fn run(shared: Arc<NodeHandles>, pulses: Arc<ThreadProgressRegistry>) 
     // An automatic member asks for its share in any case, and a joining one waits for the operator.
     let is_founder = shared.table.published().incarnation() == 1
         && matches!(&shared.config.load().cluster, Some(cluster) if !cluster.join && !cluster.automatic);
-    let mut reclaim = Reclaim::monitor(clock::since_boot(), is_founder);
+    let mut reclaim = TunnelGroupReclaimer::monitor(clock::since_boot(), is_founder);
     while let Some(among) = next_request(&shared, members, &mut reclaim, Some(&pulses)).await {
         let moved = move_share(&shared, members, among).await;
         if !reclaim.handle_result(clock::since_boot(), moved.as_ref().ok().copied()) {
             continue;
         }
         match (among, moved) {
-            (ShareAmong::AllMembers, Ok(groups)) => tracing::info!(
+            (RebalanceScope::AllMembers, Ok(groups)) => tracing::info!(
                 target: LOG_TARGET,
                 groups,
                 "this node has taken over its share of the tunnel groups"
             ),
-            (ShareAmong::FitMembers, Ok(groups)) => tracing::info!(
+            (RebalanceScope::FitMembers, Ok(groups)) => tracing::info!(
                 target: LOG_TARGET,
                 groups,
                 "this node has recovered and has taken its share of the tunnel groups back"
             ),
-            (ShareAmong::AllMembers, Err(error)) => {
+            (RebalanceScope::AllMembers, Err(error)) => {
                 tracing::debug!(target: LOG_TARGET, "this node cannot take its share yet: {error}")
             }
-            (ShareAmong::FitMembers, Err(error)) => {
+            (RebalanceScope::FitMembers, Err(error)) => {
                 tracing::debug!(target: LOG_TARGET, "this node cannot take its tunnel groups back yet: {error}")
             }
         }
     }
 }
 
-/// Drives `reclaim` until it asks for groups or ends. Only [`Reclaim::monitor`] needs the health of the threads.
+/// Drives `reclaim` until it asks for groups or ends. Only [`TunnelGroupReclaimer::monitor`] needs the health
+/// of the threads.
 pub(crate) async fn next_request(
     shared: &NodeHandles,
     members: &Members,
-    reclaim: &mut Reclaim,
+    reclaim: &mut TunnelGroupReclaimer,
     pulses: Option<&ThreadProgressRegistry>,
-) -> Option<ShareAmong> {
+) -> Option<RebalanceScope> {
     let published = shared.table.published();
     loop {
         tokio::time::sleep(reclaim.poll_timeout()?.saturating_sub(clock::since_boot())).await;
@@ -80,11 +81,11 @@ pub(crate) async fn next_request(
 pub(crate) async fn move_share(
     shared: &NodeHandles,
     members: &Members,
-    among: ShareAmong,
+    among: RebalanceScope,
 ) -> Result<u32, ApiError> {
     let node = shared.table.published().me();
     match among {
-        ShareAmong::AllMembers => move_first_share(shared, members).await,
-        ShareAmong::FitMembers => move_groups(shared, members, ClusterOperation::Undrain { node }).await,
+        RebalanceScope::AllMembers => move_first_share(shared, members).await,
+        RebalanceScope::FitMembers => move_groups(shared, members, ClusterOperation::Undrain { node }).await,
     }
 }

@@ -5,7 +5,7 @@ use holdfast_cluster::Timers;
 use holdfast_cluster::limits::TIMERS_FROM;
 use holdfast_cluster::liveness::Health;
 use holdfast_management::api::NodeStatus;
-use holdfast_runtime::members::Timing;
+use holdfast_runtime::members::ClusterTiming;
 
 /// The value of `health` in JSON.
 pub(super) const fn name(health: Health) -> &'static str {
@@ -36,7 +36,7 @@ pub(super) fn stall_warning(node: &NodeStatus, health: Health) -> Option<String>
 
 /// Returns a warning if the failure timeout is too short for the round-trip times. The required timeout
 /// includes a margin, so the warning appears before calls fail.
-pub(super) fn failure_timeout_warning(timing: &Timing, table_version: u32) -> Option<String> {
+pub(super) fn failure_timeout_warning(timing: &ClusterTiming, table_version: u32) -> Option<String> {
     let remedy = match () {
         () if timing.needed_timeout <= timing.timers.timeout() => return None,
         () if timing.needed_timeout > Timers::TIMEOUT_MAX => {
@@ -62,9 +62,9 @@ mod tests {
     #[test]
     fn timers_that_are_too_short_are_reported_with_the_reason() {
         let warning = |round_trip_ms, version| {
-            let timing = Timing {
+            let timing = ClusterTiming {
                 needed_timeout: Timers::timeout_for(Duration::from_millis(round_trip_ms)),
-                ..Timing::default()
+                ..ClusterTiming::default()
             };
             failure_timeout_warning(&timing, version).unwrap_or_default()
         };

@@ -42,7 +42,7 @@ impl ConfigDigests {
         if let Some(limit) = limit.filter(|limit| limit.as_secs() != ISOLATION_LIMIT_S) {
             members.push(format!("{limit:?}"));
         }
-        let mut subscribers = Digest::new();
+        let mut subscribers = DigestBuilder::new();
         for lac in &config.lacs {
             subscribers.add(&lac_text(lac));
             subscribers.add_bytes(lac.secret.as_ref().map_or(&[], |secret| secret.expose()));
@@ -86,8 +86,8 @@ impl ConfigDigests {
             subscribers.add(&format!("{filter:?}"));
         }
         Self {
-            pools: Digest::of(&pools),
-            members: Digest::of(&members),
+            pools: DigestBuilder::of(&pools),
+            members: DigestBuilder::of(&members),
             subscribers: subscribers.finish(),
         }
     }
@@ -240,9 +240,9 @@ impl Debug for ConfigDigests {
 
 /// Hashes a list of parts. Each part is prefixed with its length, so that different lists never produce the
 /// same input.
-struct Digest(Context);
+struct DigestBuilder(Context);
 
-impl Digest {
+impl DigestBuilder {
     fn new() -> Self {
         Self(Context::new(&SHA256))
     }

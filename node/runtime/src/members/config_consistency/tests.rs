@@ -27,8 +27,8 @@ fn hello(node: NodeId, versions: (u32, u32), said: Vec<u8>) -> Hello {
     }
 }
 
-fn with_reports(said: &[(u64, ConfigDigests)]) -> ConfigConsistency {
-    let agreements = ConfigConsistency::new(digests_of(1, 1), (1, 2));
+fn with_reports(said: &[(u64, ConfigDigests)]) -> ConfigConsistencyChecker {
+    let agreements = ConfigConsistencyChecker::new(digests_of(1, 1), (1, 2));
     for (node, theirs) in said {
         agreements.hello(
             NodeId::new(*node),
@@ -77,12 +77,18 @@ fn node_whose_pools_differ_from_the_majority_must_not_start() {
 #[test]
 fn different_secrets_are_reported_but_tolerated() {
     let agreements = with_reports(&[(2, digests_of(1, 9)), (3, digests_of(1, 9))]);
-    assert_eq!(agreements.differences(NodeId::new(2)), [Difference::Subscribers]);
+    assert_eq!(
+        agreements.differences(NodeId::new(2)),
+        [MemberMismatch::Subscribers]
+    );
     assert_eq!(agreements.refusal(NodeId::new(2)), None);
     agreements.changed(NodeId::new(2), digests_of(1, 1));
     assert_eq!(agreements.differences(NodeId::new(2)), []);
     agreements.reconfigure(digests_of(1, 9));
-    assert_eq!(agreements.differences(NodeId::new(2)), [Difference::Subscribers]);
+    assert_eq!(
+        agreements.differences(NodeId::new(2)),
+        [MemberMismatch::Subscribers]
+    );
     assert_eq!(agreements.differences(NodeId::new(3)), []);
 }
 
@@ -97,7 +103,7 @@ fn clock_skew_is_reported_until_it_is_corrected() {
     };
     assert_eq!(said(noon + Duration::from_secs(59)), []);
     let hour_ahead = said(noon + hour);
-    assert_eq!(hour_ahead, [Difference::Clock(3_600)]);
+    assert_eq!(hour_ahead, [MemberMismatch::Clock(3_600)]);
     assert!(
         hour_ahead[0]
             .text(NodeId::new(2))
@@ -108,14 +114,14 @@ fn clock_skew_is_reported_until_it_is_corrected() {
         hour_ahead,
         "one line is enough"
     );
-    assert_eq!(said(noon - hour), [Difference::Clock(-3_600)]);
+    assert_eq!(said(noon - hour), [MemberMismatch::Clock(-3_600)]);
     assert_eq!(agreements.refusal(NodeId::new(2)), None);
     assert_eq!(said(noon), []);
 }
 
 #[test]
 fn table_version_ranges_must_overlap() {
-    let agreements = ConfigConsistency::new(digests_of(1, 1), (2, 3));
+    let agreements = ConfigConsistencyChecker::new(digests_of(1, 1), (2, 3));
     agreements.hello(NodeId::new(2), &hello(NodeId::new(2), (3, 4), Vec::new()));
     assert_eq!(agreements.differences(NodeId::new(2)), []);
     agreements.hello(NodeId::new(2), &hello(NodeId::new(2), (4, 5), Vec::new()));

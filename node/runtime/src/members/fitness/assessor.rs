@@ -15,10 +15,12 @@ use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 
 pub use self::accounting_routes::AccountingRoute;
-use holdfast_aaa::radius::client::Purpose;
-use holdfast_aaa::radius::client::reachability::{GAP_MAX, REPLY_TIMEOUT, Service, ServiceReachability};
+use holdfast_aaa::radius::client::AuthOrAccounting;
+use holdfast_aaa::radius::client::reachability::{
+    GAP_MAX, REPLY_TIMEOUT, ServerGroupService, ServiceReachability,
+};
 
-use super::Deficiency;
+use super::MissingCapability;
 
 /// How long a member's fitness report is valid.
 const REPORT_LIFETIME: Duration = Duration::from_secs(3);
@@ -39,7 +41,7 @@ const HOLD_DOWN: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FitnessReport {
-    pub lacks: BTreeSet<Deficiency>,
+    pub lacks: BTreeSet<MissingCapability>,
     /// Whether the member should own no tunnel groups.
     pub is_unfit: bool,
     /// Whether the member authenticates subscribers with RADIUS.
@@ -47,14 +49,14 @@ pub struct FitnessReport {
     /// The server groups for which the member has an accounting server.
     pub accounts: BTreeSet<String>,
     /// The RADIUS services that the member suspects of an outage, and that all members should check.
-    pub doubts: BTreeSet<Service>,
+    pub doubts: BTreeSet<ServerGroupService>,
     /// The member's results for the services that are being checked.
-    pub reach: Vec<(Service, ServiceReachability)>,
+    pub reach: Vec<(ServerGroupService, ServiceReachability)>,
 }
 
 /// The state of another member, apart from its fitness report.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Peer {
+pub struct OtherMemberState {
     /// Whether the member could take over tunnel groups now.
     pub is_healthy: bool,
     pub is_witness: bool,
@@ -66,7 +68,7 @@ pub struct Peer {
 
 /// The inputs of one assessment.
 #[derive(Clone, Debug, Default)]
-pub struct AssessmentInputs {
+pub struct FitnessInputs {
     pub me: NodeId,
     pub is_witness: bool,
     pub owns_groups: bool,
@@ -77,14 +79,14 @@ pub struct AssessmentInputs {
     pub is_reloaded: bool,
     pub missing_filters: BTreeSet<String>,
     /// The reachability of every configured RADIUS service.
-    pub reach: BTreeMap<Service, ServiceReachability>,
+    pub reach: BTreeMap<ServerGroupService, ServiceReachability>,
     /// All other members, including those that are down.
-    pub peers: BTreeMap<NodeId, Peer>,
+    pub peers: BTreeMap<NodeId, OtherMemberState>,
 }
 
 /// A service that answers other members but not this node.
 #[derive(Clone, Copy, Debug)]
-struct Outage {
+struct LocalServiceOutage {
     since: Duration,
     /// When the next real request tests the service; `None` if checks can do that.
     next_trial: Option<Duration>,
@@ -95,18 +97,18 @@ struct Outage {
 pub struct FitnessAssessor {
     /// The time and the inputs of the last assessment.
     now: Duration,
-    view: AssessmentInputs,
+    view: FitnessInputs,
     started: Option<Duration>,
     own: FitnessReport,
     /// The last report of each member, with its time of arrival.
     notes: BTreeMap<NodeId, (Duration, FitnessReport)>,
-    outages: BTreeMap<Service, Outage>,
+    outages: BTreeMap<ServerGroupService, LocalServiceOutage>,
     /// When each missing filter was last in use.
     filters: BTreeMap<String, Duration>,
     had_radius: bool,
     /// The members that were seen without RADIUS servers while this node had none either.
     were_without_radius: BTreeSet<NodeId>,
-    routes: accounting_routes::RoutingState,
+    routes: accounting_routes::AccountingRoutingState,
     outranked_since: Option<Duration>,
     last_unfit: Option<Duration>,
     has_given_up_groups: bool,
@@ -118,7 +120,7 @@ impl FitnessAssessor {
     }
 
     /// Assesses this node and returns its fitness report.
-    pub fn assess(&mut self, now: Duration, view: AssessmentInputs) -> FitnessReport {
+    pub fn assess(&mut self, now: Duration, view: FitnessInputs) -> FitnessReport {
         self.started.get_or_insert(now);
         self.notes
             .retain(|node, _| view.peers.get(node).is_some_and(|peer| !peer.is_older));
@@ -153,7 +155,7 @@ impl FitnessAssessor {
     }
 
     /// Returns the services that this node or another member suspects of an outage.
-    pub fn wanted_checks(&self) -> BTreeSet<Service> {
+    pub fn wanted_checks(&self) -> BTreeSet<ServerGroupService> {
         let notes = self
             .serving_member_reports()
             .map(|(_, note)| note)
@@ -166,7 +168,7 @@ impl FitnessAssessor {
 
     /// Whether a healthy member forwards sessions whose packets this node drops.
     pub fn is_last_resort(&self) -> bool {
-        self.is_outranked(Deficiency::affects_forwarding)
+        self.is_outranked(MissingCapability::affects_forwarding)
     }
 
     /// Returns whether this node must not request groups, because a member with fewer deficiencies is
@@ -174,7 +176,7 @@ impl FitnessAssessor {
     pub fn is_held_down(&self) -> bool {
         let was_unfit = self.last_unfit.is_some_and(|at| self.now < at + HOLD_DOWN);
         self.outranked_since.is_some()
-            || (was_unfit && self.own.lacks.iter().any(Deficiency::affects_tunnels))
+            || (was_unfit && self.own.lacks.iter().any(MissingCapability::affects_tunnels))
     }
 
     /// Whether this node lost its groups by being unfit, rather than by a drain.
@@ -195,7 +197,7 @@ impl FitnessAssessor {
 
     fn update_outages(&mut self) {
         let (now, reach) = (self.now, &self.view.reach);
-        let is_over = |service: &Service, outage: &mut Outage| {
+        let is_over = |service: &ServerGroupService, outage: &mut LocalServiceOutage| {
             reach.get(service).is_none_or(|reach| {
                 let is_recent = |age| outage.since + age < now;
                 reach.request_answered.is_some_and(is_recent)
@@ -218,7 +220,7 @@ impl FitnessAssessor {
         for service in Vec::from_iter(proven.map(|(service, _)| service.clone())) {
             self.outages.insert(
                 service,
-                Outage {
+                LocalServiceOutage {
                     since: now,
                     next_trial: None,
                 },
@@ -226,7 +228,7 @@ impl FitnessAssessor {
         }
     }
 
-    fn answers_only_others(&self, service: &Service, own: &ServiceReachability) -> bool {
+    fn answers_only_others(&self, service: &ServerGroupService, own: &ServiceReachability) -> bool {
         let overlap = |(at, note): &(Duration, FitnessReport)| {
             let (first, last) = note.reachability_of(service)?.checks_answered?;
             let age = |then: Duration| then.saturating_add(self.now.saturating_sub(*at));
@@ -268,37 +270,37 @@ impl FitnessAssessor {
                 .any(|(node, note)| note.has_radius && is_unexpected(node))
     }
 
-    fn deficiencies(&self) -> BTreeSet<Deficiency> {
+    fn deficiencies(&self) -> BTreeSet<MissingCapability> {
         let filters = self
             .filters
             .keys()
             .cloned()
-            .map(|name| Deficiency::Filter { name });
-        let replies = self
-            .outages
-            .keys()
-            .cloned()
-            .map(|Service { group, purpose }| match purpose {
-                Purpose::Access => Deficiency::AccessReplies { group },
-                Purpose::Accounting => Deficiency::AccountingReplies { group },
-            });
+            .map(|name| MissingCapability::Filter { name });
+        let replies =
+            self.outages
+                .keys()
+                .cloned()
+                .map(|ServerGroupService { group, purpose }| match purpose {
+                    AuthOrAccounting::Access => MissingCapability::AccessReplies { group },
+                    AuthOrAccounting::Accounting => MissingCapability::AccountingReplies { group },
+                });
         let servers = self
             .routes
             .held
             .iter()
             .cloned()
-            .map(|group| Deficiency::AccountingServers { group });
+            .map(|group| MissingCapability::AccountingServers { group });
         filters
             .chain(replies)
             .chain(servers)
-            .chain(self.lacks_radius().then_some(Deficiency::Radius))
+            .chain(self.lacks_radius().then_some(MissingCapability::Radius))
             .collect()
     }
 
     fn decide_fitness(&mut self) {
         let now = self.now;
         self.outranked_since = self
-            .is_outranked(Deficiency::affects_tunnels)
+            .is_outranked(MissingCapability::affects_tunnels)
             .then(|| self.outranked_since.unwrap_or(now));
         self.own.is_unfit = self
             .outranked_since
@@ -313,7 +315,7 @@ impl FitnessAssessor {
 
     /// Returns whether a healthy member has a strict subset of this node's deficiencies, among those that
     /// `matters` selects.
-    fn is_outranked(&self, matters: fn(&Deficiency) -> bool) -> bool {
+    fn is_outranked(&self, matters: fn(&MissingCapability) -> bool) -> bool {
         let own = || self.own.lacks.iter().filter(|lack| matters(lack));
         let mut healthy = self.view.peers.iter().filter(|(_, peer)| peer.is_healthy);
         healthy.any(|(node, peer)| match self.report_of(*node) {
@@ -325,8 +327,8 @@ impl FitnessAssessor {
             None => {
                 peer.is_older
                     && own().any(|lack| match lack {
-                        Deficiency::Filter { .. } => peer.may_have_other_filters,
-                        other => matches!(other, Deficiency::AccountingServers { .. }),
+                        MissingCapability::Filter { .. } => peer.may_have_other_filters,
+                        other => matches!(other, MissingCapability::AccountingServers { .. }),
                     })
             }
         })
@@ -334,7 +336,7 @@ impl FitnessAssessor {
 
     fn update_radius_report(&mut self) {
         let all = || self.view.reach.iter();
-        let accounting = all().filter(|(service, _)| service.purpose == Purpose::Accounting);
+        let accounting = all().filter(|(service, _)| service.purpose == AuthOrAccounting::Accounting);
         self.own.accounts = accounting.map(|(service, _)| service.group.clone()).collect();
         self.own.has_radius = self.view.has_radius;
         let can_compare = self.serving_member_reports().next().is_some();
@@ -351,7 +353,7 @@ impl FitnessAssessor {
 }
 
 impl FitnessReport {
-    fn reachability_of(&self, service: &Service) -> Option<&ServiceReachability> {
+    fn reachability_of(&self, service: &ServerGroupService) -> Option<&ServiceReachability> {
         self.reach
             .iter()
             .find(|(of, _)| of == service)
@@ -360,14 +362,13 @@ impl FitnessReport {
 
     /// Returns whether the sender has what another node is missing. Not reporting the deficiency is not
     /// enough, because the sender may simply not need the resource.
-    fn can_provide(&self, lack: &Deficiency) -> bool {
+    fn can_provide(&self, lack: &MissingCapability) -> bool {
         !self.lacks.contains(lack)
             && match lack {
-                Deficiency::Radius | Deficiency::AccessReplies { .. } => self.has_radius,
-                Deficiency::AccountingReplies { group } | Deficiency::AccountingServers { group } => {
-                    self.accounts.contains(group)
-                }
-                Deficiency::Filter { .. } | Deficiency::Unknown => true,
+                MissingCapability::Radius | MissingCapability::AccessReplies { .. } => self.has_radius,
+                MissingCapability::AccountingReplies { group }
+                | MissingCapability::AccountingServers { group } => self.accounts.contains(group),
+                MissingCapability::Filter { .. } | MissingCapability::Unknown => true,
             }
     }
 }

@@ -4,13 +4,13 @@
 use std::fmt::Display;
 
 use holdfast_management::api::{Condition, ConditionCode as Code};
-use holdfast_telemetry::logging::Escaped;
+use holdfast_telemetry::logging::EscapedText;
 use serde::{Deserialize, Serialize};
 
 /// Something that a node needs for its work and does not have.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub enum Deficiency {
+pub enum MissingCapability {
     /// A filter that sessions use is not configured.
     Filter { name: String },
     /// No RADIUS server for logins is configured.
@@ -26,7 +26,7 @@ pub enum Deficiency {
     Unknown,
 }
 
-impl Deficiency {
+impl MissingCapability {
     /// The warning codes for a node's own deficiencies.
     pub const CODES: [Code; 3] = [Code::FilterMissing, Code::RadiusMissing, Code::RadiusUnreachable];
 
@@ -69,7 +69,7 @@ impl Deficiency {
             Self::Filter { name } => format!(
                 "{who} has no [[filter]] \"{}\", so it drops all packets of the sessions that use this filter; \
                  add the filter to its configuration and run \"holdfast reload\"",
-                Escaped(name.as_bytes())
+                EscapedText(name.as_bytes())
             ),
             Self::Radius => format!(
                 "{who} has no RADIUS server for logins, although other members do; copy their [[radius]] \

@@ -27,7 +27,7 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How well a member forwards. Better ranks compare as greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum ForwardingRank {
+pub enum ForwardingAbility {
     /// The member is starting or isolated, or is a witness.
     #[default]
     NotForwarding,
@@ -41,7 +41,7 @@ pub enum ForwardingRank {
 
 /// Whether a frozen member is about to be restarted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RestartTurn {
+pub enum RestartRequestState {
     #[default]
     NotWanted,
     Wanted,
@@ -50,24 +50,24 @@ pub enum RestartTurn {
 
 /// The state of another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OtherMember {
+pub enum OtherMemberStatus {
     /// The member is down, unreachable, stopping or still loading its table.
     Absent,
-    Frozen(ForwardingRank, RestartTurn),
+    Frozen(ForwardingAbility, RestartRequestState),
     /// The member's session table is running.
-    Running(ForwardingRank),
+    Running(ForwardingAbility),
 }
 
 /// The cluster as a frozen member sees it.
 #[derive(Clone, Debug)]
-pub struct FrozenView {
+pub struct FrozenRestartInputs {
     pub me: NodeId,
-    pub rank: ForwardingRank,
+    pub rank: ForwardingAbility,
     /// Whether this member's isolation limit has expired.
     pub is_isolated: bool,
     /// All other members together are not a quorum, as in a pair.
     pub is_in_every_quorum: bool,
-    pub others: BTreeMap<NodeId, OtherMember>,
+    pub others: BTreeMap<NodeId, OtherMemberStatus>,
 }
 
 /// Why a frozen member exits.
@@ -82,41 +82,42 @@ pub enum ExitReason {
 /// The state machine that decides when a frozen member exits or may be restarted.
 #[derive(Debug, Default)]
 pub struct FreezeState {
-    view: Option<FrozenView>,
+    view: Option<FrozenRestartInputs>,
     /// Since when a running member has forwarded at least as well as this one.
     replaced_since: Option<Duration>,
     /// When each other member was last seen frozen.
     seen_frozen: BTreeMap<NodeId, Duration>,
-    turn: RestartTurn,
+    turn: RestartRequestState,
     first_asked: Duration,
     last_asked: Duration,
 }
 
 impl FreezeState {
     /// Updates the view of the cluster. Returns a reason if this member must exit.
-    pub fn handle_view(&mut self, now: Duration, view: FrozenView) -> Option<ExitReason> {
-        let needed = view.rank.max(ForwardingRank::Impaired);
-        let replaces = |other: &OtherMember| matches!(other, OtherMember::Running(rank) if *rank >= needed);
+    pub fn handle_view(&mut self, now: Duration, view: FrozenRestartInputs) -> Option<ExitReason> {
+        let needed = view.rank.max(ForwardingAbility::Impaired);
+        let replaces =
+            |other: &OtherMemberStatus| matches!(other, OtherMemberStatus::Running(rank) if *rank >= needed);
         let is_replaced = view.others.values().any(replaces);
         self.replaced_since = is_replaced.then(|| self.replaced_since.unwrap_or(now));
         let frozen = view
             .others
             .iter()
-            .filter(|(_, other)| matches!(other, OtherMember::Frozen(..)));
+            .filter(|(_, other)| matches!(other, OtherMemberStatus::Frozen(..)));
         self.seen_frozen.extend(frozen.map(|(node, _)| (*node, now)));
         if now >= self.last_asked + REQUEST_LIFETIME {
-            self.turn = RestartTurn::NotWanted;
+            self.turn = RestartRequestState::NotWanted;
         }
         if self.view.insert(view).is_isolated {
             return Some(ExitReason::Isolated);
         }
         // A requested stop must not turn into a failure.
-        (self.turn == RestartTurn::NotWanted && self.is_replaced_for(EXIT_AFTER, now))
+        (self.turn == RestartRequestState::NotWanted && self.is_replaced_for(EXIT_AFTER, now))
             .then_some(ExitReason::Replaced)
     }
 
     /// Returns the state of this member's restart request, for its reports.
-    pub fn turn(&self) -> RestartTurn {
+    pub fn turn(&self) -> RestartRequestState {
         self.turn
     }
 
@@ -127,9 +128,11 @@ impl FreezeState {
     pub fn request_restart(&mut self, now: Duration) -> Result<(), String> {
         self.last_asked = now;
         match self.turn {
-            RestartTurn::Taken => return Ok(()),
-            RestartTurn::NotWanted => (self.turn, self.first_asked) = (RestartTurn::Wanted, now),
-            RestartTurn::Wanted => {}
+            RestartRequestState::Taken => return Ok(()),
+            RestartRequestState::NotWanted => {
+                (self.turn, self.first_asked) = (RestartRequestState::Wanted, now)
+            }
+            RestartRequestState::Wanted => {}
         }
         if !self.is_replaced_for(RESTART_AFTER, now) {
             let view = self
@@ -142,7 +145,7 @@ impl FreezeState {
             self.check_order(now, view)?;
             view.check_forwarding()?;
         }
-        self.turn = RestartTurn::Taken;
+        self.turn = RestartRequestState::Taken;
         Ok(())
     }
 
@@ -152,15 +155,19 @@ impl FreezeState {
 
     /// Checks that no other member restarts first. Members restart one at a time, and the one that forwards
     /// best restarts last.
-    fn check_order(&self, now: Duration, view: &FrozenView) -> Result<(), String> {
-        let goes_first = |node: NodeId, other: OtherMember| match other {
-            OtherMember::Frozen(_, RestartTurn::Taken) => true,
-            OtherMember::Frozen(rank, RestartTurn::Wanted) => (rank, node) < (view.rank, view.me),
-            OtherMember::Absent => self
+    fn check_order(&self, now: Duration, view: &FrozenRestartInputs) -> Result<(), String> {
+        let goes_first = |node: NodeId, other: OtherMemberStatus| match other {
+            OtherMemberStatus::Frozen(_, RestartRequestState::Taken) => true,
+            OtherMemberStatus::Frozen(rank, RestartRequestState::Wanted) => {
+                (rank, node) < (view.rank, view.me)
+            }
+            OtherMemberStatus::Absent => self
                 .seen_frozen
                 .get(&node)
                 .is_some_and(|at| now < *at + RESTART_TIMEOUT),
-            OtherMember::Frozen(_, RestartTurn::NotWanted) | OtherMember::Running(_) => false,
+            OtherMemberStatus::Frozen(_, RestartRequestState::NotWanted) | OtherMemberStatus::Running(_) => {
+                false
+            }
         };
         match view
             .others
@@ -175,15 +182,15 @@ impl FreezeState {
     }
 }
 
-impl FrozenView {
+impl FrozenRestartInputs {
     fn check_forwarding(&self) -> Result<(), String> {
         let others = || self.others.values();
         let has_stand_in =
-            others().any(|other| matches!(other, OtherMember::Frozen(rank, _) if *rank >= self.rank));
+            others().any(|other| matches!(other, OtherMemberStatus::Frozen(rank, _) if *rank >= self.rank));
         // If the quorum needs this member, the others cannot start forwarding, however long it waits.
         let is_awaited =
-            self.is_in_every_quorum && others().all(|other| matches!(other, OtherMember::Running(_)));
-        if has_stand_in || is_awaited || self.rank == ForwardingRank::NotForwarding {
+            self.is_in_every_quorum && others().all(|other| matches!(other, OtherMemberStatus::Running(_)));
+        if has_stand_in || is_awaited || self.rank == ForwardingAbility::NotForwarding {
             return Ok(());
         }
         Err("this node is frozen, and no other member could forward its traffic; restart the other members with a \
@@ -192,7 +199,7 @@ impl FrozenView {
     }
 }
 
-impl From<Extent> for ForwardingRank {
+impl From<Extent> for ForwardingAbility {
     fn from(extent: Extent) -> Self {
         match extent {
             Extent::Nothing => Self::Impaired,
@@ -206,22 +213,23 @@ impl From<Extent> for ForwardingRank {
 mod tests {
     use super::*;
 
-    const FROZEN: OtherMember = OtherMember::Frozen(ForwardingRank::Full, RestartTurn::NotWanted);
-    const STARTING: OtherMember = OtherMember::Running(ForwardingRank::NotForwarding);
-    const SERVING: OtherMember = OtherMember::Running(ForwardingRank::Full);
+    const FROZEN: OtherMemberStatus =
+        OtherMemberStatus::Frozen(ForwardingAbility::Full, RestartRequestState::NotWanted);
+    const STARTING: OtherMemberStatus = OtherMemberStatus::Running(ForwardingAbility::NotForwarding);
+    const SERVING: OtherMemberStatus = OtherMemberStatus::Running(ForwardingAbility::Full);
 
     fn at(second: u64) -> Duration {
         Duration::from_secs(1_000 + second)
     }
 
     /// How the frozen member `all[me]` sees the cluster.
-    fn view(me: usize, all: &[OtherMember]) -> FrozenView {
+    fn view(me: usize, all: &[OtherMemberStatus]) -> FrozenRestartInputs {
         let id = |index| NodeId::new(index as u64 + 1);
         let mut others: BTreeMap<_, _> = (0..).map(id).zip(all.iter().copied()).collect();
-        let Some(OtherMember::Frozen(rank, _)) = others.remove(&id(me)) else {
+        let Some(OtherMemberStatus::Frozen(rank, _)) = others.remove(&id(me)) else {
             panic!("the member is not frozen");
         };
-        FrozenView {
+        FrozenRestartInputs {
             me: id(me),
             rank,
             is_isolated: false,
@@ -232,7 +240,7 @@ mod tests {
 
     /// Returns the second in which the first member exits. `others` gives the other members' states for each
     /// second.
-    fn exit_time(others: impl Fn(u64) -> [OtherMember; 2]) -> Option<u64> {
+    fn exit_time(others: impl Fn(u64) -> [OtherMemberStatus; 2]) -> Option<u64> {
         let mut freeze = FreezeState::default();
         (0..600).find(|second| {
             let [two, three] = others(*second);
@@ -243,7 +251,7 @@ mod tests {
     }
 
     /// Returns the second in which the first member may restart, if all members were frozen at first.
-    fn restart_time(all: &[OtherMember]) -> Option<u64> {
+    fn restart_time(all: &[OtherMemberStatus]) -> Option<u64> {
         let mut freeze = FreezeState::default();
         freeze.handle_view(at(0), view(0, &vec![FROZEN; all.len()]));
         (0..600).find(|second| {
@@ -255,11 +263,11 @@ mod tests {
     #[test]
     fn frozen_member_exits_only_if_a_running_member_forwards_equally_well() {
         let useless = [
-            OtherMember::Absent,
+            OtherMemberStatus::Absent,
             FROZEN,
             STARTING,
-            OtherMember::Running(ForwardingRank::Impaired),
-            OtherMember::Running(ForwardingRank::Partial),
+            OtherMemberStatus::Running(ForwardingAbility::Impaired),
+            OtherMemberStatus::Running(ForwardingAbility::Partial),
         ];
         for one in useless {
             assert_eq!(exit_time(|_| [one, SERVING]), Some(10));
@@ -270,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_keeps_failing_is_no_replacement() {
+    fn repeatedly_failing_member_cannot_replace_a_frozen_one() {
         assert_eq!(
             exit_time(|second| [if second % 10 < 9 { SERVING } else { FROZEN }; 2]),
             None
@@ -279,7 +287,7 @@ mod tests {
 
     #[test]
     fn frozen_member_exits_at_the_isolation_limit() {
-        let isolated = FrozenView {
+        let isolated = FrozenRestartInputs {
             is_isolated: true,
             ..view(0, &[FROZEN; 3])
         };
@@ -291,8 +299,9 @@ mod tests {
 
     #[test]
     fn last_forwarding_member_may_not_restart() {
-        let witness = OtherMember::Frozen(ForwardingRank::NotForwarding, RestartTurn::NotWanted);
-        for other in [OtherMember::Absent, STARTING, witness] {
+        let witness =
+            OtherMemberStatus::Frozen(ForwardingAbility::NotForwarding, RestartRequestState::NotWanted);
+        for other in [OtherMemberStatus::Absent, STARTING, witness] {
             assert_eq!(restart_time(&[FROZEN, STARTING, other]), None, "{other:?}");
         }
         assert_eq!(restart_time(&[FROZEN, STARTING, SERVING]), Some(3));
@@ -302,12 +311,15 @@ mod tests {
     #[test]
     fn member_that_does_not_return_delays_the_next_restart() {
         assert_eq!(restart_time(&[FROZEN, STARTING, FROZEN]), Some(3));
-        assert_eq!(restart_time(&[FROZEN, OtherMember::Absent, FROZEN]), Some(60));
+        assert_eq!(
+            restart_time(&[FROZEN, OtherMemberStatus::Absent, FROZEN]),
+            Some(60)
+        );
     }
 
     #[test]
     fn second_node_of_a_pair_may_restart_once_the_first_is_running() {
-        assert_eq!(restart_time(&[FROZEN, OtherMember::Absent]), None);
+        assert_eq!(restart_time(&[FROZEN, OtherMemberStatus::Absent]), None);
         assert_eq!(restart_time(&[FROZEN, STARTING]), Some(3));
     }
 
@@ -331,33 +343,36 @@ mod tests {
                 let heard = all;
                 let has_quorum = heard
                     .iter()
-                    .filter(|one| matches!(one, OtherMember::Running(_)))
+                    .filter(|one| matches!(one, OtherMemberStatus::Running(_)))
                     .count()
                     >= 2;
                 for (me, freeze) in freezes.iter_mut().enumerate() {
                     all[me] = match heard[me] {
-                        OtherMember::Frozen(rank, _) => {
+                        OtherMemberStatus::Frozen(rank, _) => {
                             stopped[me] = second;
                             let exits = freeze.handle_view(at(second), view(me, &heard)).is_some();
                             match exits
                                 || second >= asks_from[me] && freeze.request_restart(at(second)).is_ok()
                             {
-                                true => OtherMember::Absent,
-                                false => OtherMember::Frozen(rank, freeze.turn()),
+                                true => OtherMemberStatus::Absent,
+                                false => OtherMemberStatus::Frozen(rank, freeze.turn()),
                             }
                         }
-                        OtherMember::Absent if second >= stopped[me] + 5 => STARTING,
+                        OtherMemberStatus::Absent if second >= stopped[me] + 5 => STARTING,
                         STARTING if has_quorum => SERVING,
                         same => same,
                     };
                 }
                 assert!(
                     all.iter()
-                        .any(|one| matches!(*one, OtherMember::Frozen(..) | SERVING)),
+                        .any(|one| matches!(*one, OtherMemberStatus::Frozen(..) | SERVING)),
                     "{case}"
                 );
                 assert!(
-                    all.iter().filter(|one| **one == OtherMember::Absent).count() <= 1,
+                    all.iter()
+                        .filter(|one| **one == OtherMemberStatus::Absent)
+                        .count()
+                        <= 1,
                     "{case}"
                 );
             }

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn failback_happens_only_for_groups_lost_through_sickness() {
+    fn failback_happens_only_for_groups_lost_while_the_node_was_unhealthy() {
         let due = |checks: &[_]| due(FailbackState::default(), checks);
         assert_eq!(
             due(&[
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_drained_while_it_hung_stays_empty() {
+    fn node_drained_while_it_hung_gets_no_failback() {
         let drained = FailbackState {
             is_drained: true,
             ..FailbackState::default()
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn each_relapse_doubles_the_wait() {
+    fn each_repeated_failure_doubles_the_failback_delay() {
         let relapse = |checks| {
             [HEALTHY, (Stalling, false)]
                 .into_iter()

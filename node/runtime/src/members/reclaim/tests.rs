@@ -1,21 +1,25 @@
 //! Tests of the retries and deadlines for reclaiming tunnel groups.
 
-use super::ShareAmong::{AllMembers, FitMembers};
+use super::RebalanceScope::{AllMembers, FitMembers};
 use super::*;
 
 fn at(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-fn poll(reclaim: &mut Reclaim, seconds: u64, change: fn(&mut NodeState)) -> Option<ShareAmong> {
+fn poll(
+    reclaim: &mut TunnelGroupReclaimer,
+    seconds: u64,
+    change: fn(&mut NodeState),
+) -> Option<RebalanceScope> {
     let mut node = NodeState::default();
     change(&mut node);
     reclaim.handle_timeout(at(seconds), node)
 }
 
 #[test]
-fn a_founder_asks_until_no_group_moves() {
-    let reclaim = &mut Reclaim::monitor(at(0), true);
+fn founding_member_requests_rebalancing_until_no_group_moves() {
+    let reclaim = &mut TunnelGroupReclaimer::monitor(at(0), true);
     assert_eq!(poll(reclaim, 0, |node| node.has_unowned_groups = true), None);
     assert_eq!(poll(reclaim, 1, |node| node.is_resetting_links = true), None);
     for (second, moved) in [(2, None), (3, Some(85)), (3, Some(0))] {
@@ -26,8 +30,8 @@ fn a_founder_asks_until_no_group_moves() {
 }
 
 #[test]
-fn a_drain_cancels_founding_and_recovery() {
-    let reclaim = &mut Reclaim::monitor(at(0), true);
+fn drain_cancels_initial_rebalancing_and_failback() {
+    let reclaim = &mut TunnelGroupReclaimer::monitor(at(0), true);
     assert!(!reclaim.handle_drain(at(0), || true));
     assert_eq!(poll(reclaim, 1, |node| node.owns_groups = true), None);
     assert_eq!(poll(reclaim, 2, |node| node.is_unfit = true), None);
@@ -37,9 +41,9 @@ fn a_drain_cancels_founding_and_recovery() {
 }
 
 #[test]
-fn only_an_automatic_member_retries_after_the_deadline() {
+fn overdue_rebalancing_is_retried_only_with_automatic_membership() {
     for is_automatic in [false, true] {
-        let reclaim = &mut Reclaim::rejoin(at(0), FitMembers, is_automatic);
+        let reclaim = &mut TunnelGroupReclaimer::rejoin(at(0), FitMembers, is_automatic);
         assert!(!reclaim.handle_drain(at(1), || unreachable!()));
         assert_eq!(poll(reclaim, 100, |node| node.is_held_down = true), None);
         assert!(!reclaim.handle_result(at(399), None), "hold-down extends it");

@@ -20,14 +20,17 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::super::certificate_authority::{CertificateAuthority, IssuedCertificate, Validity};
 use super::super::revocation::RevocationList;
 use super::super::tls::{Credentials, ExpectedPeer, TrustStore};
-use super::super::{Frame, Hello, Identity, PeerEvents, Peers, PeersConfig, PeersHandle, StoredMembership};
+use super::super::{
+    CertificateIdentity, Frame, Hello, PeerEventHandler, PeerTransport, PeersConfig, PeersHandle,
+    StoredMembership,
+};
 
 pub const CLUSTER: &str = "c-1";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A recorded call of [`PeerEvents`].
+/// A recorded call of [`PeerEventHandler`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum RecordedPeerEvent {
     Frame(u64, Frame),
     Datagram(u64, Vec<u8>),
     /// The node ID and the boot ID.
@@ -37,37 +40,37 @@ pub enum Event {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct EventLog(Arc<Mutex<Vec<Event>>>);
+pub struct EventLog(Arc<Mutex<Vec<RecordedPeerEvent>>>);
 
-impl PeerEvents for EventLog {
+impl PeerEventHandler for EventLog {
     fn on_frame(&self, from: NodeId, frame: Frame) {
-        self.push(Event::Frame(from.get(), frame));
+        self.push(RecordedPeerEvent::Frame(from.get(), frame));
     }
 
     fn on_datagram(&self, from: NodeId, octets: Vec<u8>) {
-        self.push(Event::Datagram(from.get(), octets));
+        self.push(RecordedPeerEvent::Datagram(from.get(), octets));
     }
 
     fn on_up(&self, node: NodeId, hello: Hello) {
         assert_eq!((hello.node, hello.cluster_id.as_str()), (node, CLUSTER));
-        self.push(Event::Up(node.get(), hello.boot));
+        self.push(RecordedPeerEvent::Up(node.get(), hello.boot));
     }
 
     fn on_superseded(&self, node: NodeId) {
-        self.push(Event::Superseded(node.get()));
+        self.push(RecordedPeerEvent::Superseded(node.get()));
     }
 
     fn on_down(&self, node: NodeId, refused: bool) {
-        self.push(Event::Down(node.get(), refused));
+        self.push(RecordedPeerEvent::Down(node.get(), refused));
     }
 }
 
 impl EventLog {
-    fn push(&self, event: Event) {
+    fn push(&self, event: RecordedPeerEvent) {
         self.0.lock().expect("no test panics in it").push(event);
     }
 
-    pub fn events(&self) -> Vec<Event> {
+    pub fn events(&self) -> Vec<RecordedPeerEvent> {
         self.0.lock().expect("no test panics in it").clone()
     }
 
@@ -75,7 +78,7 @@ impl EventLog {
         self.0.lock().expect("no test panics in it").clear();
     }
 
-    pub fn has(&self, event: &Event) -> bool {
+    pub fn has(&self, event: &RecordedPeerEvent) -> bool {
         self.events().contains(event)
     }
 }
@@ -197,7 +200,7 @@ impl TestCluster {
             revoked: self.folder.path().join(format!("{node}-revoked")),
         };
         let heard = EventLog::default();
-        let handle = Peers::start(config, heard.clone()).expect("started");
+        let handle = PeerTransport::start(config, heard.clone()).expect("started");
         RunningMember {
             handle,
             heard,
@@ -270,8 +273,8 @@ impl TestCluster {
     }
 }
 
-pub fn identity(node: u64) -> Identity {
-    Identity {
+pub fn identity(node: u64) -> CertificateIdentity {
+    CertificateIdentity {
         cluster_id: CLUSTER.to_owned(),
         node: NodeId::new(node),
     }

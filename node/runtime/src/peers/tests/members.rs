@@ -5,23 +5,23 @@ use holdfast_config::MemberAddress;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use tokio::net::TcpListener;
 
-use super::fixture::{Event, TestCluster, hello, identity, runtime, valid, wait_until};
+use super::fixture::{RecordedPeerEvent, TestCluster, hello, identity, runtime, valid, wait_until};
 use crate::peers::limits::{
     ANCHORED_QUEUE_BYTES_MAX, DATAGRAM_OCTETS_MAX, FRAME_OCTETS_MAX, LONG_OCTETS_MIN, QUEUE_OCTETS_MAX,
     RAFT_OCTETS_MAX,
 };
 use crate::peers::stream::{read_hello, write_hello};
-use crate::peers::{AnchoredPacket, Frame, Relay};
+use crate::peers::{Frame, RelayedControlMessage, TcpForwardedPacket};
 
 fn anchored_packet(octets: usize) -> Frame {
-    Frame::Passed(AnchoredPacket {
+    Frame::Passed(TcpForwardedPacket {
         tunnel: 0x0102,
         packet: vec![0x45; octets],
     })
 }
 
 fn relay() -> Frame {
-    Frame::Relay(Relay {
+    Frame::Relay(RelayedControlMessage {
         epoch: 7,
         from: "192.0.2.1:1701".parse().expect("an address"),
         to: "[2001:db8::1]:1701".parse().expect("an address"),
@@ -53,7 +53,7 @@ fn frames_arrive_in_order_and_datagrams_arrive_in_both_directions() {
                 .handle
                 .send_datagram(NodeId::new(you), vec![5; DATAGRAM_OCTETS_MAX])
         );
-        let datagram = Event::Datagram(me, vec![5; DATAGRAM_OCTETS_MAX]);
+        let datagram = RecordedPeerEvent::Datagram(me, vec![5; DATAGRAM_OCTETS_MAX]);
         wait_until("the last", || {
             nodes[there].heard.has(&datagram)
                 && nodes[there].count(Counter::PeersFramesReceived) == expected.len() as u64
@@ -63,7 +63,7 @@ fn frames_arrive_in_order_and_datagrams_arrive_in_both_directions() {
             .events()
             .into_iter()
             .filter_map(|event| match event {
-                Event::Frame(from, frame) => Some((from, frame)),
+                RecordedPeerEvent::Frame(from, frame) => Some((from, frame)),
                 _ => None,
             });
         assert!(frames.eq(expected.into_iter().map(|frame| (me, frame))));
@@ -114,16 +114,16 @@ fn a_long_message_does_not_keep_short_ones_waiting() {
     let taken = [sent, another, sent_short].map(|frame| nodes[0].handle.send(NodeId::new(2), frame));
     assert_eq!(taken, [true, false, true], "one long message at a time");
     wait_until("both", || nodes[1].count(Counter::PeersFramesReceived) == 2);
-    let [first, second] = <[Event; 2]>::try_from(
+    let [first, second] = <[RecordedPeerEvent; 2]>::try_from(
         nodes[1]
             .heard
             .events()
             .into_iter()
-            .filter(|event| matches!(event, Event::Frame(..)))
+            .filter(|event| matches!(event, RecordedPeerEvent::Frame(..)))
             .collect::<Vec<_>>(),
     )
     .expect("two");
-    assert!(first == Event::Frame(1, short) && second == Event::Frame(1, long));
+    assert!(first == RecordedPeerEvent::Frame(1, short) && second == RecordedPeerEvent::Frame(1, long));
 }
 
 #[test]
@@ -135,27 +135,29 @@ fn member_is_reported_down_and_reconnects_after_a_restart() {
     }
     drop(nodes.pop());
     for node in &nodes {
-        wait_until("refused", || node.heard.has(&Event::Down(3, true)));
-        assert!(node.heard.has(&Event::Down(3, false)));
+        wait_until("refused", || node.heard.has(&RecordedPeerEvent::Down(3, true)));
+        assert!(node.heard.has(&RecordedPeerEvent::Down(3, false)));
     }
     assert_eq!(nodes[0].connected(), [2]);
     assert!(nodes[0].handle.status()[1].last_error.is_some());
     let third = world.start(3, 2);
     for node in &nodes {
-        wait_until("up again", || node.heard.has(&Event::Up(3, 2)));
+        wait_until("up again", || node.heard.has(&RecordedPeerEvent::Up(3, 2)));
     }
     wait_until("up there", || third.connected() == [1, 2]);
     assert!(nodes[0].handle.send(NodeId::new(3), Frame::Order(vec![3])));
     assert!(nodes[0].handle.send_datagram(NodeId::new(3), vec![3]));
     wait_until("frame and datagram", || {
-        third.heard.has(&Event::Frame(1, Frame::Order(vec![3])))
-            && third.heard.has(&Event::Datagram(1, vec![3]))
+        third
+            .heard
+            .has(&RecordedPeerEvent::Frame(1, Frame::Order(vec![3])))
+            && third.heard.has(&RecordedPeerEvent::Datagram(1, vec![3]))
     });
     let downs = |node: u64| {
         let events = nodes[0].heard.events();
         events
             .iter()
-            .filter(|event| matches!(event, Event::Down(n, _) if *n == node))
+            .filter(|event| matches!(event, RecordedPeerEvent::Down(n, _) if *n == node))
             .count()
     };
     assert_eq!((downs(2), downs(3)), (0, 2));
@@ -208,10 +210,15 @@ fn stalled_peer_has_a_bounded_queue_and_is_disconnected() {
     assert!(first.count(Counter::PeersFramesDropped) > 0 && first.metrics.hits(Limit::PeerQueue) > 0);
     assert!(first.handle.send(NodeId::new(2), Frame::Order(vec![1])));
     wait_until("the other hears", || {
-        second.heard.has(&Event::Frame(1, Frame::Order(vec![1])))
+        second
+            .heard
+            .has(&RecordedPeerEvent::Frame(1, Frame::Order(vec![1])))
     });
-    wait_until("dropped", || first.heard.has(&Event::Down(3, false)));
-    assert!(!first.heard.has(&Event::Down(3, true)), "it still listens");
+    wait_until("dropped", || first.heard.has(&RecordedPeerEvent::Down(3, false)));
+    assert!(
+        !first.heard.has(&RecordedPeerEvent::Down(3, true)),
+        "it still listens"
+    );
     drop(stalled);
 }
 
@@ -243,7 +250,7 @@ fn members_can_be_added_removed_and_readdressed_at_run_time() {
     assert_eq!(nodes[0].handle.status()[0].member, moved[1]);
     assert!(nodes[0].handle.send_datagram(NodeId::new(2), vec![7]));
     wait_until("the datagram", || {
-        nodes[1].heard.has(&Event::Datagram(1, vec![7]))
+        nodes[1].heard.has(&RecordedPeerEvent::Datagram(1, vec![7]))
     });
     assert!(boot(&nodes[0]) >= before && before.is_some());
     told(&world.members[..2]);

@@ -9,15 +9,15 @@ use holdfast_telemetry::metrics::Counter;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::fixture::{
-    CLUSTER, Event, RunningMember, TestCluster, expired, hello, runtime, valid, wait_until,
+    CLUSTER, RecordedPeerEvent, RunningMember, TestCluster, expired, hello, runtime, valid, wait_until,
 };
 use crate::peers::certificate_authority::{CertificateAuthority, IssuedCertificate};
-use crate::peers::datagram::{Encryptor, Key};
+use crate::peers::datagram::{DatagramKeys, Encryptor};
 use crate::peers::frame::encode_hello;
 use crate::peers::limits::{HANDSHAKES_MAX, RAFT_FRAME_OCTETS_MAX};
 use crate::peers::revocation::Revocation;
 use crate::peers::stream::{read, read_hello, write_hello};
-use crate::peers::tls::Identity;
+use crate::peers::tls::CertificateIdentity;
 use crate::peers::{Frame, credentials};
 
 /// Starts and connects members 1 and 2. Member 3 never runs, and the tests connect from its address.
@@ -40,7 +40,7 @@ fn assert_still_connected(nodes: &[RunningMember], mark: u8) {
         wait_until("the other member", || {
             nodes[there]
                 .heard
-                .has(&Event::Frame(from, Frame::Order(vec![mark])))
+                .has(&RecordedPeerEvent::Frame(from, Frame::Order(vec![mark])))
         });
     }
     assert!(nodes.iter().all(|node| {
@@ -48,7 +48,7 @@ fn assert_still_connected(nodes: &[RunningMember], mark: u8) {
             .heard
             .events()
             .iter()
-            .any(|e| matches!(e, Event::Down(1 | 2, false)))
+            .any(|e| matches!(e, RecordedPeerEvent::Down(1 | 2, false)))
     }));
 }
 
@@ -127,7 +127,7 @@ fn untrusted_expired_and_mismatched_certificates_are_rejected() {
 fn certificate_of_another_cluster_with_the_same_ca_is_rejected() {
     let world = TestCluster::new(3);
     let nodes = start_first_two(&world);
-    let elsewhere = Identity {
+    let elsewhere = CertificateIdentity {
         cluster_id: "c-2".to_owned(),
         node: NodeId::new(3),
     };
@@ -170,7 +170,7 @@ fn malformed_input_before_and_inside_tls_is_rejected() {
         runtime().block_on(async {
             let mut tls = world.dial(3, &issued).await.expect("a handshake");
             write_hello(&mut tls, &hello(3, 1)).await.expect("written");
-            let certified = Identity {
+            let certified = CertificateIdentity {
                 cluster_id: CLUSTER.to_owned(),
                 node: NodeId::new(1),
             };
@@ -224,7 +224,7 @@ fn forged_replayed_and_late_datagrams_are_dropped() {
     let runtime = runtime();
     let (tls, sealer) = runtime.block_on(async {
         let mut tls = world.dial(3, &issued).await.expect("a handshake");
-        let sealer = Encryptor::new(Key::export(tls.get_ref().1).expect("a key"));
+        let sealer = Encryptor::new(DatagramKeys::export(tls.get_ref().1).expect("a key"));
         write_hello(&mut tls, &hello(3, 1)).await.expect("written");
         let certified = super::fixture::identity(1);
         read_hello(&mut tls, &certified).await.expect("greeted");
@@ -239,7 +239,9 @@ fn forged_replayed_and_late_datagrams_are_dropped() {
     send(&good);
     send(&good);
     wait_until("heard", || {
-        first.heard.has(&Event::Datagram(3, b"probe".to_vec()))
+        first
+            .heard
+            .has(&RecordedPeerEvent::Datagram(3, b"probe".to_vec()))
     });
     wait_until("counted", || {
         first.count(Counter::PeersDatagramsRefused) == 3 && first.count(Counter::PeersDatagramsReplayed) == 1

@@ -10,12 +10,12 @@ use holdfast_dataplane::TableUpdate;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use holdfast_telemetry::throttled;
 
-use super::Forwarding;
+use super::ForwardingUpdater;
 use crate::table::indexes::undecodable::RowId;
 
 const LOG_TARGET: &str = "holdfast::table::forwarding::decoding";
 
-impl Forwarding {
+impl ForwardingUpdater {
     /// Checks the row of an effect, and then applies the effect.
     ///
     /// Effects carry no extension lists, so those are read from `table`, as they are at the end of the log entry.

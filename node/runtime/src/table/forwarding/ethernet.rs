@@ -1,22 +1,22 @@
-//! The part of [`Forwarding`] that handles Ethernet pseudowires.
+//! The part of [`ForwardingUpdater`] that handles Ethernet pseudowires.
 
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
 use holdfast_dataplane::TableUpdate;
-use holdfast_dataplane::ethernet::{CircuitEntry, StaticKey};
+use holdfast_dataplane::ethernet::{EthernetPseudowireEntry, StaticPseudowireKey};
 use holdfast_lns::reason;
 use holdfast_lns::rows::ethernet;
 use holdfast_protocol::v3::Cookie;
 use holdfast_protocol::v3::iana::pseudowire_type::ETHERNET_VLAN;
 use holdfast_protocol::{SessionIds, TunnelId};
 
-use super::Forwarding;
-use crate::table::forwarding::trunk_ownership::{AppliedEntry, TrunkOwnership};
-use crate::table::indexes::directory::TunnelFacts;
+use super::ForwardingUpdater;
+use crate::table::forwarding::trunk_ownership::{AppliedLogPosition, TrunkOwnership};
+use crate::table::indexes::directory::TunnelIndexEntry;
 
-impl Forwarding {
+impl ForwardingUpdater {
     /// Attaches the pseudowires whose former owners have left the trunk. See [`TrunkOwnership::take_attached`].
     pub fn attach_circuits(
         &mut self,
@@ -34,8 +34,8 @@ impl Forwarding {
         self.holders.note_fenced(node);
     }
 
-    pub(super) fn change_holders(&mut self, change: impl FnOnce(&mut TrunkOwnership, AppliedEntry)) {
-        let applied = AppliedEntry {
+    pub(super) fn change_holders(&mut self, change: impl FnOnce(&mut TrunkOwnership, AppliedLogPosition)) {
+        let applied = AppliedLogPosition {
             index: self.applied,
             at: self.now,
         };
@@ -56,10 +56,10 @@ impl Forwarding {
         };
         let attachment = ethernet::attachment(&circuit);
         let fixed = circuit.static_id.and_then(|id| match id {
-            0 => Some(StaticKey::Keyed(tunnel.peer.ip(), tunnel.local?.ip())),
-            id => Some(StaticKey::Id(tunnel.peer, id)),
+            0 => Some(StaticPseudowireKey::Keyed(tunnel.peer.ip(), tunnel.local?.ip())),
+            id => Some(StaticPseudowireKey::Id(tunnel.peer, id)),
         });
-        let entry = CircuitEntry {
+        let entry = EthernetPseudowireEntry {
             attachment: attachment.clone(),
             carries_tag: wire.kind == u32::from(ETHERNET_VLAN),
             broadcast_rate: circuit.broadcast_rate,
@@ -80,7 +80,7 @@ impl Forwarding {
         &self,
         id: TunnelId,
         row: &TunnelRow,
-        facts: &TunnelFacts,
+        facts: &TunnelIndexEntry,
         before: Option<TunnelState>,
     ) {
         let (circuits, peer) = (self.directory.circuits(), facts.peer.ip());

@@ -42,7 +42,7 @@ impl FilterCombination {
 }
 
 #[derive(Debug)]
-struct CombinationEntry {
+struct FilterCombinationUsage {
     number: u16,
     sessions: usize,
 }
@@ -51,7 +51,7 @@ struct CombinationEntry {
 #[derive(Debug)]
 pub struct FilterCombinations {
     filters: Arc<Filters>,
-    known: HashMap<FilterCombination, CombinationEntry>,
+    known: HashMap<FilterCombination, FilterCombinationUsage>,
     /// The session count of each combination that got no number because of [`COMBINATIONS_MAX`].
     over_limit: HashMap<FilterCombination, usize>,
     /// Released numbers that can be reused.
@@ -159,7 +159,7 @@ impl FilterCombinations {
         // Sessions that hit the limit earlier also release this entry when they end.
         let sessions = 1 + self.over_limit.remove(combination).unwrap_or(0);
         self.known
-            .insert(combination.clone(), CombinationEntry { number, sessions });
+            .insert(combination.clone(), FilterCombinationUsage { number, sessions });
         self.count_missing(combination, 1);
         Some(self.update(combination, number))
     }
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn combination_is_sent_once_and_its_number_is_reused_after_release() {
+    fn filter_set_is_sent_once_and_its_number_is_reused_after_release() {
         let mut known = FilterCombinations::new(filters(&["a", "b"]), Arc::default());
         assert!(matches!(known.settle(None, None), (NO_FILTERS, None)));
         let (both, swapped) = (combination(&["a", "b"], &[]), combination(&["b", "a"], &[]));
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn combinations_over_the_limit_drop_all_packets() {
+    fn filter_sets_over_the_limit_drop_all_packets() {
         let metrics = Arc::new(Metrics::default());
         let mut known = FilterCombinations::new(filters(&[]), metrics.clone());
         let one = |number: u32| combination(&[&number.to_string()], &[]);

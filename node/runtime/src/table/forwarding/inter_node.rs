@@ -6,27 +6,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_io::inter_node::{Destination, InterNodeTransport, Lane, wire};
+use holdfast_io::inter_node::{Destination, InterNodeTransport, SenderThreadId, wire};
 use holdfast_protocol::TunnelId;
 
 use crate::members::Members;
-use crate::peers::{AnchoredPacket, Frame};
+use crate::peers::{Frame, TcpForwardedPacket};
 use crate::table::TableHandle;
 
 /// Implements [`InterNodeTransport`] with the published group owners and the peer transport.
 #[derive(Debug)]
-pub struct OwnerForwarder {
+pub struct TransportToGroupOwner {
     table: TableHandle,
     members: Arc<Members>,
 }
 
-impl OwnerForwarder {
+impl TransportToGroupOwner {
     pub fn new(table: TableHandle, members: Arc<Members>) -> Self {
         Self { table, members }
     }
 }
 
-impl InterNodeTransport for OwnerForwarder {
+impl InterNodeTransport for TransportToGroupOwner {
     fn owner(&self, tunnel: TunnelId) -> Option<NodeId> {
         let published = self.table.published();
         let owner = published.owner(tunnel.group());
@@ -51,7 +51,7 @@ impl InterNodeTransport for OwnerForwarder {
     }
 
     fn send_by_stream(&self, node: NodeId, tunnel: TunnelId, packet: &[u8]) -> bool {
-        let passed = AnchoredPacket {
+        let passed = TcpForwardedPacket {
             tunnel: u32::from(tunnel.get()),
             packet: packet.to_vec(),
         };
@@ -62,7 +62,7 @@ impl InterNodeTransport for OwnerForwarder {
         self.members.peers().packet_source(key)
     }
 
-    fn confirm(&self, node: NodeId, lane: Lane) {
+    fn confirm(&self, node: NodeId, lane: SenderThreadId) {
         self.members.peers().confirm_packets(node, lane);
     }
 

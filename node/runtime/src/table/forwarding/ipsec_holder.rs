@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn first_tier_always_has_the_same_owner_as_the_holder_group() {
+    fn preferred_tunnel_groups_always_belong_to_the_ipsec_node() {
         let groups: Vec<_> = Group::all().collect();
         // The manual gives the capacity that follows from these numbers.
         for (count, size) in [(0, 256), (3, 37), (5, 3)] {

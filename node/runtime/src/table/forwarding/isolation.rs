@@ -17,14 +17,14 @@ const UNASSIGNED_VALIDITY: Duration = Duration::from_millis(500);
 
 /// Publishes the forwarding deadline, and logs when isolation begins and ends. The table's thread owns it.
 #[derive(Debug)]
-pub(crate) struct Isolation {
+pub(crate) struct IsolationMonitor {
     members: Arc<Members>,
     metrics: Arc<Metrics>,
     /// Whether the current isolation has been logged.
     said: bool,
 }
 
-impl Isolation {
+impl IsolationMonitor {
     pub(crate) fn new(members: Arc<Members>, metrics: Arc<Metrics>) -> Self {
         Self {
             members,

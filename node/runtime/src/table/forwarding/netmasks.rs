@@ -10,15 +10,15 @@ use holdfast_lns::rows::netmask;
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::{names, throttled};
 
-use super::{Forwarding, address};
-use crate::table::indexes::netmasks::Subscriber;
+use super::{ForwardingUpdater, address};
+use crate::table::indexes::netmasks::SubscriberAddressing;
 
 const LOG_TARGET: &str = "holdfast::table::forwarding::netmasks";
 
 /// Sessions that are updated in one step of the table's thread.
 const BATCH: usize = 64;
 
-impl Forwarding {
+impl ForwardingUpdater {
     /// Withdraws and restores the routes of wide netmasks. Returns `false` if nothing was left to do.
     pub fn update_netmask_routes(&mut self, table: &Table) -> bool {
         let routes_all = self.config.load().login.netmask_routes == Some(NetmaskRoutes::All);
@@ -47,7 +47,7 @@ impl Forwarding {
     }
 }
 
-fn subscriber(login: &LoginConfig, row: &SessionRow) -> Option<Subscriber> {
+fn subscriber(login: &LoginConfig, row: &SessionRow) -> Option<SubscriberAddressing> {
     let (address, ppp) = (address(row)?, row.ppp.as_ref()?);
     // The sessions of a name in `shared_users` belong to different customers.
     let is_shared = login
@@ -55,7 +55,7 @@ fn subscriber(login: &LoginConfig, row: &SessionRow) -> Option<Subscriber> {
         .iter()
         .any(|name| name.as_bytes().eq_ignore_ascii_case(&ppp.user));
     let user = (names::folded(&ppp.user), is_shared.then_some(address));
-    Some(Subscriber {
+    Some(SubscriberAddressing {
         address,
         user: BuildHasherDefault::<DefaultHasher>::default().hash_one(user),
         claim: netmask::wide_route(ppp),

@@ -6,18 +6,18 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use holdfast_dataplane::TableUpdate;
-use holdfast_dataplane::ipsec::Interface;
+use holdfast_dataplane::ipsec::InterfaceIndex;
 use holdfast_io::Dataplane;
 use holdfast_io::ipsec::Monitor;
 
 use self::loader::BulkLoader;
 use super::path_mtu::PathMtuLookup;
-use crate::table::indexes::directory::TunnelFacts;
+use crate::table::indexes::directory::TunnelIndexEntry;
 
 const LOG_TARGET: &str = "holdfast::table::packet_path";
 
-/// The data plane, as [`super::Forwarding`] sees it.
-pub trait PacketPath: Debug + Send {
+/// The data plane, as [`super::ForwardingUpdater`] sees it.
+pub trait DataplaneControl: Debug + Send {
     /// The number of packet threads.
     fn shards(&self) -> usize;
 
@@ -31,22 +31,22 @@ pub trait PacketPath: Debug + Send {
     fn finish_load(&mut self) {}
 
     /// The largest IP packet, in bytes, that reaches the tunnel's peer, if that is known.
-    fn path_mtu(&mut self, tunnel: &TunnelFacts) -> Option<u16>;
+    fn path_mtu(&mut self, tunnel: &TunnelIndexEntry) -> Option<u16>;
 
     /// The IPsec interface that the route to the tunnel's peer uses, if any.
-    fn ipsec_interface(&self, tunnel: &TunnelFacts) -> Option<Interface>;
+    fn ipsec_interface(&self, tunnel: &TunnelIndexEntry) -> Option<InterfaceIndex>;
 }
 
 /// The daemon's packet threads, and the kernel's routes.
 #[derive(Debug)]
-pub struct PacketThreads {
+pub struct ThreadedDataplane {
     dataplane: Arc<Dataplane>,
     paths: PathMtuLookup,
     ipsec: Arc<Monitor>,
     loader: Option<BulkLoader<TableUpdate>>,
 }
 
-impl PacketThreads {
+impl ThreadedDataplane {
     pub fn new(dataplane: Arc<Dataplane>, paths: PathMtuLookup, ipsec: Arc<Monitor>) -> Self {
         Self {
             dataplane,
@@ -57,7 +57,7 @@ impl PacketThreads {
     }
 }
 
-impl PacketPath for PacketThreads {
+impl DataplaneControl for ThreadedDataplane {
     fn shards(&self) -> usize {
         self.dataplane.shards()
     }
@@ -81,11 +81,11 @@ impl PacketPath for PacketThreads {
         }
     }
 
-    fn path_mtu(&mut self, tunnel: &TunnelFacts) -> Option<u16> {
+    fn path_mtu(&mut self, tunnel: &TunnelIndexEntry) -> Option<u16> {
         self.paths.mtu(tunnel)
     }
 
-    fn ipsec_interface(&self, tunnel: &TunnelFacts) -> Option<Interface> {
+    fn ipsec_interface(&self, tunnel: &TunnelIndexEntry) -> Option<InterfaceIndex> {
         let local = tunnel.local.map(|local| local.ip());
         self.ipsec.interface_to(local, tunnel.peer.ip()).ok()?
     }

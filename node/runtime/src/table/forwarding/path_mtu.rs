@@ -9,7 +9,7 @@ use holdfast_config::Config;
 use holdfast_dataplane::ipsec::{ESP_OVERHEAD, Mode};
 use holdfast_io::path_mtu_query::PathMtuQuery;
 
-use crate::table::indexes::directory::TunnelFacts;
+use crate::table::indexes::directory::TunnelIndexEntry;
 
 /// Determines the path MTU of tunnels.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ impl PathMtuLookup {
     }
 
     /// The key of a tunnel's path.
-    pub fn way(tunnel: &TunnelFacts) -> PathKey {
+    pub fn way(tunnel: &TunnelIndexEntry) -> PathKey {
         let local = tunnel.local.map(|local| local.ip());
         (local, tunnel.peer.ip(), tunnel.profile.clone())
     }
@@ -38,7 +38,7 @@ impl PathMtuLookup {
     /// Returns the path MTU to the tunnel's LAC in bytes: the lower of the kernel route's MTU and the
     /// profile's `path_mtu` for the carrier's network, minus the IPsec overhead. Returns `None` if neither is
     /// known.
-    pub fn mtu(&mut self, tunnel: &TunnelFacts) -> Option<u16> {
+    pub fn mtu(&mut self, tunnel: &TunnelIndexEntry) -> Option<u16> {
         let (local, ..) = Self::way(tunnel);
         let routed = self.probe.mtu(local, tunnel.peer).ok();
         let config = self.config.load();
@@ -54,7 +54,7 @@ impl PathMtuLookup {
     }
 
     /// The bytes that IPsec adds without the route's MTU showing it.
-    pub fn esp_overhead(tunnel: &TunnelFacts) -> u16 {
+    pub fn esp_overhead(tunnel: &TunnelIndexEntry) -> u16 {
         match tunnel.ipsec {
             Some(Mode::Transport) => ESP_OVERHEAD,
             Some(Mode::Routed) | None => 0,

@@ -12,12 +12,12 @@ use holdfast_lns::rows;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::{Group, SessionIds, TunnelId};
 
-use super::{Forwarding, address};
+use super::{ForwardingUpdater, address};
 
 /// Rows that are loaded into the CPU's cache together.
 const BATCH: usize = 64;
 
-impl Forwarding {
+impl ForwardingUpdater {
     /// Derives all state from the table, so that packets are forwarded before any actor has started.
     pub fn rebuild(&mut self, now: Duration, table: &Table) {
         (self.now, self.applied) = (now, table.applied());

@@ -22,7 +22,7 @@ use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionIds};
 use ipnet::{IpNet, Ipv6Net};
 
-use crate::table::indexes::directory::Directory;
+use crate::table::indexes::directory::TunnelSessionIndex;
 
 /// The configured networks that are routed and announced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl PoolNetworks {
 
 /// The changes that have not been sent to the routes thread yet.
 #[derive(Debug, Default)]
-struct Changes {
+struct PendingRouteChanges {
     /// The changed rows, with `None` for a removed session.
     rows: BTreeMap<SessionIds, Option<Arc<SessionRow>>>,
     pools: Option<PoolNetworks>,
@@ -65,8 +65,8 @@ struct Changes {
 /// nothing.
 #[derive(Debug, Default)]
 pub struct RouteSync {
-    changes: Changes,
-    thread: Option<(Sender<Changes>, JoinHandle<()>)>,
+    changes: PendingRouteChanges,
+    thread: Option<(Sender<PendingRouteChanges>, JoinHandle<()>)>,
 }
 
 impl RouteSync {
@@ -78,14 +78,14 @@ impl RouteSync {
         pools: PoolNetworks,
         kernel: Option<KernelRoutes>,
         presence: Option<Arc<AnycastService>>,
-        directory: Arc<Directory>,
+        directory: Arc<TunnelSessionIndex>,
     ) -> std::io::Result<Self> {
         let (sender, changes) = crossbeam_channel::bounded(1);
         let run = move || worker::run(&changes, kernel, presence.as_deref(), &directory);
         Ok(Self {
-            changes: Changes {
+            changes: PendingRouteChanges {
                 pools: Some(pools),
-                ..Changes::default()
+                ..PendingRouteChanges::default()
             },
             thread: Some((
                 sender,

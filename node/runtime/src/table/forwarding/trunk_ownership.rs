@@ -14,13 +14,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_dataplane::ethernet::{Attachment, Vlan};
+use holdfast_dataplane::ethernet::{TrunkAttachment, Vlan};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, SessionIds};
 
 /// A position in the log, and when this node has applied it.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct AppliedEntry {
+pub struct AppliedLogPosition {
     pub index: u64,
     /// The time since boot.
     pub at: Duration,
@@ -33,10 +33,10 @@ pub struct TrunkOwnership {
     owners: [NodeId; Group::COUNT],
     /// The groups that this process has taken.
     anchored: [bool; Group::COUNT],
-    sessions: BTreeMap<SessionIds, (Attachment, u64)>,
+    sessions: BTreeMap<SessionIds, (TrunkAttachment, u64)>,
     /// The open sessions of each VLAN or port, sorted by generation.
-    candidates: BTreeMap<Attachment, BTreeSet<(u64, SessionIds)>>,
-    holders: BTreeMap<Attachment, (SessionIds, NodeId)>,
+    candidates: BTreeMap<TrunkAttachment, BTreeSet<(u64, SessionIds)>>,
+    holders: BTreeMap<TrunkAttachment, (SessionIds, NodeId)>,
     /// The nodes that may still be attached, each with the entry that detaches it and the time. `NONE` stands
     /// for any node.
     leaving: BTreeMap<(u64, NodeId), Duration>,
@@ -64,7 +64,13 @@ impl TrunkOwnership {
     }
 
     /// Adds an open session. Its attachment and its generation never change.
-    pub fn put(&mut self, applied: AppliedEntry, ids: SessionIds, attachment: Attachment, generation: u64) {
+    pub fn put(
+        &mut self,
+        applied: AppliedLogPosition,
+        ids: SessionIds,
+        attachment: TrunkAttachment,
+        generation: u64,
+    ) {
         if self
             .sessions
             .insert(ids, (attachment.clone(), generation))
@@ -78,7 +84,7 @@ impl TrunkOwnership {
         }
     }
 
-    pub fn remove(&mut self, applied: AppliedEntry, ids: SessionIds) {
+    pub fn remove(&mut self, applied: AppliedLogPosition, ids: SessionIds) {
         let Some((attachment, generation)) = self.sessions.remove(&ids) else {
             return;
         };
@@ -91,7 +97,7 @@ impl TrunkOwnership {
     }
 
     /// Records a group's owner.
-    pub fn set_owner(&mut self, applied: AppliedEntry, group: Group, owner: NodeId) {
+    pub fn set_owner(&mut self, applied: AppliedLogPosition, group: Group, owner: NodeId) {
         self.owners[group.index()] = owner;
         let of_group = self.sessions.range(super::sessions_of(group));
         for attachment in of_group
@@ -114,7 +120,7 @@ impl TrunkOwnership {
     }
 
     /// Records that the table was replaced or loaded, so that any node may be a former owner.
-    pub fn note_history_lost(&mut self, applied: AppliedEntry) {
+    pub fn note_history_lost(&mut self, applied: AppliedLogPosition) {
         self.leaving.insert((applied.index, NodeId::NONE), applied.at);
     }
 
@@ -149,8 +155,8 @@ impl TrunkOwnership {
 
     /// Updates the holders of an attachment and of its port. A pseudowire for the whole port waits until no
     /// VLAN of its trunk has a session. Both kinds coexist only during a configuration change.
-    fn update_holder_and_port(&mut self, applied: AppliedEntry, attachment: Attachment) {
-        let port = Attachment {
+    fn update_holder_and_port(&mut self, applied: AppliedLogPosition, attachment: TrunkAttachment) {
+        let port = TrunkAttachment {
             vlan: None,
             ..attachment.clone()
         };
@@ -158,7 +164,7 @@ impl TrunkOwnership {
         self.update_holder(applied, attachment);
     }
 
-    fn update_holder(&mut self, applied: AppliedEntry, attachment: Attachment) {
+    fn update_holder(&mut self, applied: AppliedLogPosition, attachment: TrunkAttachment) {
         let newest = self.candidates.get(&attachment).and_then(BTreeSet::last);
         let holder = newest.filter(|_| attachment.vlan.is_some() || !self.has_vlans(&attachment));
         let holder = holder.map(|(_, ids)| (*ids, self.owners[ids.0.group().index()]));
@@ -184,8 +190,8 @@ impl TrunkOwnership {
         }
     }
 
-    fn has_vlans(&self, port: &Attachment) -> bool {
-        let first = Attachment {
+    fn has_vlans(&self, port: &TrunkAttachment) -> bool {
+        let first = TrunkAttachment {
             vlan: Vlan::new(1),
             ..port.clone()
         };

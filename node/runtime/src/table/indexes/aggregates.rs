@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use arc_swap::ArcSwap;
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::{AggregateTerms, Config};
-use holdfast_dataplane::rate::{AGGREGATES_MAX, Aggregates, Membership};
-use holdfast_lns::rows::session_kind::{Leg, SessionKind};
+use holdfast_dataplane::rate::{AGGREGATES_MAX, AggregateMembership, Aggregates};
+use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use holdfast_management::api::AggregateStatus;
 
 /// The numbers, counters and status of this node's aggregates.
@@ -52,11 +52,13 @@ impl AggregateState {
 
     /// Returns the aggregates of a session in a tunnel of this `[[lac]]`. A switched session is counted once,
     /// on its inbound leg.
-    pub fn membership(&self, config: &Config, lac: &str, row: &SessionRow) -> Membership {
+    pub fn membership(&self, config: &Config, lac: &str, row: &SessionRow) -> AggregateMembership {
         match SessionKind::of(row) {
-            SessionKind::Terminated | SessionKind::Switched(Leg::Inbound(_)) => {}
-            SessionKind::Switched(Leg::Outbound(_)) | SessionKind::Site(_) | SessionKind::Ethernet => {
-                return Membership::default();
+            SessionKind::Terminated | SessionKind::Switched(SwitchedCallLeg::Inbound(_)) => {}
+            SessionKind::Switched(SwitchedCallLeg::Outbound(_))
+            | SessionKind::Site(_)
+            | SessionKind::Ethernet => {
+                return AggregateMembership::default();
             }
         }
         config.membership(&match_criteria(lac, row), |name| self.number(config, name))

@@ -29,23 +29,23 @@ use holdfast_aaa::coa::session_match::IdentifierHash;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_dataplane::path_mtu::UNLIMITED;
 use holdfast_dataplane::routes::BuildTrustedKeyHasher;
-use holdfast_dataplane::{SessionShared, SessionTotals, TunnelShared};
-use holdfast_io::PppRoute;
-use holdfast_lns::admission::sccrq_duplicates::{PeerKey, PeerKeyHolder};
-use holdfast_lns::dialling::endpoint::Endpoint;
+use holdfast_dataplane::{SessionTotals, SharedSessionState, SharedTunnelState};
+use holdfast_io::PppFrameAddressing;
+use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId};
+use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
 use holdfast_lns::switching::lns_selection;
-use holdfast_management::support::CallTerms;
+use holdfast_management::support::CallBloomFilters;
 use holdfast_telemetry::names;
 
 use crate::table::indexes::aggregates::AggregateState;
 use crate::table::indexes::coa_index::CoaIndex;
-use crate::table::indexes::netmasks::Netmasks;
-use crate::table::indexes::pseudowires::CircuitIndex;
+use crate::table::indexes::netmasks::NetmaskIndex;
+use crate::table::indexes::pseudowires::PseudowireIndex;
 use crate::table::indexes::session_counts::SessionCounts;
-use crate::table::indexes::tunnel_ids::TunnelIds;
+use crate::table::indexes::tunnel_ids::TunnelIdAllocator;
 use crate::table::indexes::undecodable::UndecodableRows;
 use crate::table::indexes::users::UserIndex;
-use crate::table::line_quality_queue::EndedSessions;
+use crate::table::line_quality_queue::EndedSessionQueue;
 use crate::table::site_status::SiteStatuses;
 use crate::table::switching_loops::SwitchingLoopDetector;
 
@@ -55,7 +55,7 @@ pub(crate) const LOCKS: usize = 256;
 
 /// The data about a tunnel that actors and operator commands read without a table query.
 #[derive(Clone, Debug)]
-pub struct TunnelFacts {
+pub struct TunnelIndexEntry {
     /// The LAC's address and port.
     pub peer: SocketAddr,
     /// The local address to which the LAC sends.
@@ -79,7 +79,7 @@ pub struct TunnelFacts {
     /// If this side has opened the tunnel, `profile` names a `[[forward]]` or `[[site]]`.
     pub initiator: Initiator,
     /// The configured endpoint of an outbound tunnel.
-    pub endpoint: Option<Endpoint>,
+    pub endpoint: Option<LnsAddressOrHostname>,
     /// The Tie Breaker in our SCCRQ, if both ends may open the tunnel.
     pub tie_breaker: Option<u64>,
     /// Whether the peer has announced Bearer Capabilities, which means that it answers outgoing calls.
@@ -89,37 +89,46 @@ pub struct TunnelFacts {
     /// Whether the LAC has acknowledged our StopCCN.
     pub heard: bool,
     /// Shared with the packet threads.
-    pub shared: Arc<TunnelShared>,
+    pub shared: Arc<SharedTunnelState>,
 }
 
-impl TunnelFacts {
+impl TunnelIndexEntry {
     /// Where our SCCRQ went. The peer may have answered from another port.
     pub fn dialled_address(&self) -> SocketAddr {
         let mut address = self.peer;
-        address.set_port(self.endpoint.as_ref().map_or(self.peer.port(), Endpoint::port));
+        address.set_port(
+            self.endpoint
+                .as_ref()
+                .map_or(self.peer.port(), LnsAddressOrHostname::port),
+        );
         address
     }
 
-    fn matches(&self, (peer, peer_tunnel): PeerKey, local: Option<SocketAddr>, state: TunnelState) -> bool {
+    fn matches(
+        &self,
+        (peer, peer_tunnel): PeerAddressAndTunnelId,
+        local: Option<SocketAddr>,
+        state: TunnelState,
+    ) -> bool {
         (self.peer, self.peer_tunnel, self.local, self.state) == (peer, peer_tunnel, local, state)
     }
 }
 
 /// The data about a session that actors and operator commands read without a table query.
 #[derive(Clone, Debug)]
-pub struct SessionFacts {
+pub struct SessionIndexEntry {
     /// The encapsulation of data messages to the LAC, with the LAC's IDs.
     pub encapsulation: holdfast_dataplane::Encapsulation,
     /// Shared with the packet threads.
-    pub shared: Arc<SessionShared>,
+    pub shared: Arc<SharedSessionState>,
     /// The IPv4 address in the session's row.
     pub address: Option<Ipv4Addr>,
     /// Lets a search skip the session without reading its row, which would cost several cache misses.
-    pub terms: CallTerms,
+    pub terms: CallBloomFilters,
     /// Caches [`holdfast_lns::rows::session_kind::is_connecting`], so that a search need not read the row.
     pub is_connecting: bool,
     /// The session's aggregates, according to the configuration when the row was last applied.
-    pub membership: holdfast_dataplane::rate::Membership,
+    pub membership: holdfast_dataplane::rate::AggregateMembership,
     /// Whether its policy has `rate_mode = "police"`.
     pub is_policed: bool,
     /// See [`holdfast_dataplane::SessionEntry::is_probed`].
@@ -130,7 +139,7 @@ pub struct SessionFacts {
     pub is_served: bool,
 }
 
-impl SessionFacts {
+impl SessionIndexEntry {
     fn user(&self) -> &[u8] {
         online_user(&self.row)
     }
@@ -138,19 +147,19 @@ impl SessionFacts {
 
 /// Thread-safe indexes of all tunnels and sessions in the table.
 #[derive(Debug)]
-pub struct Directory {
-    peers: DashMap<PeerKey, PeerKeyHolder>,
-    tunnels: DashMap<TunnelId, TunnelFacts, BuildTrustedKeyHasher>,
-    ids: TunnelIds,
+pub struct TunnelSessionIndex {
+    peers: DashMap<PeerAddressAndTunnelId, ExistingPeerTunnel>,
+    tunnels: DashMap<TunnelId, TunnelIndexEntry, BuildTrustedKeyHasher>,
+    ids: TunnelIdAllocator,
     ipsec: Mutex<BTreeSet<(Mode, TunnelId)>>,
     /// Boxed, because up to half of a hash map is empty.
-    sessions: DashMap<SessionIds, Box<SessionFacts>, BuildTrustedKeyHasher>,
+    sessions: DashMap<SessionIds, Box<SessionIndexEntry>, BuildTrustedKeyHasher>,
     addresses: DashMap<Ipv4Addr, SessionIds>,
     reserved: DashMap<SessionIds, Ipv4Addr>,
     users: UserIndex,
     names: CoaIndex,
     census: SessionCounts,
-    profiles: DashMap<Arc<str>, ProfileUse>,
+    profiles: DashMap<Arc<str>, LacProfileUsage>,
     /// The number of tunnels on each shard, including those whose SCCRQ is still being processed. A single
     /// lock, held briefly once per tunnel, keeps two concurrent placements from picking the same shard.
     load_of_shard: Mutex<Vec<usize>>,
@@ -163,10 +172,10 @@ pub struct Directory {
     onward: DashMap<SessionIds, (u32, SessionIds)>,
     passes: SwitchingLoopDetector,
     lines: SiteStatuses,
-    circuits: CircuitIndex,
+    circuits: PseudowireIndex,
     aggregates: AggregateState,
-    ended: EndedSessions,
-    netmasks: Mutex<Netmasks>,
+    ended: EndedSessionQueue,
+    netmasks: Mutex<NetmaskIndex>,
     undecodable: UndecodableRows,
     /// The expiry dates of the sessions that have one, in seconds since 1970.
     expiries: DashMap<SessionIds, u64, BuildTrustedKeyHasher>,
@@ -178,25 +187,25 @@ pub struct Directory {
 /// The traffic counters of an ended session.
 #[derive(Clone, Debug)]
 struct EndedSessionCounters {
-    shared: Arc<SessionShared>,
+    shared: Arc<SharedSessionState>,
     /// The index of the log entry that removed the session.
     index: u64,
 }
 
 /// The numbers of tunnels and sessions of one LAC profile.
 #[derive(Clone, Copy, Debug, Default)]
-struct ProfileUse {
+struct LacProfileUsage {
     tunnels: usize,
     sessions: usize,
 }
 
-impl Directory {
+impl TunnelSessionIndex {
     /// Creates an empty directory.
     pub fn new(shards: usize) -> Self {
         Self {
             peers: DashMap::new(),
             tunnels: DashMap::default(),
-            ids: TunnelIds::default(),
+            ids: TunnelIdAllocator::default(),
             ipsec: Mutex::default(),
             sessions: DashMap::with_hasher_and_shard_amount(BuildTrustedKeyHasher::default(), LOCKS),
             addresses: DashMap::with_shard_amount(LOCKS),
@@ -213,9 +222,9 @@ impl Directory {
             onward: DashMap::new(),
             passes: SwitchingLoopDetector::default(),
             lines: SiteStatuses::default(),
-            circuits: CircuitIndex::default(),
+            circuits: PseudowireIndex::default(),
             aggregates: AggregateState::new(shards),
-            ended: EndedSessions::default(),
+            ended: EndedSessionQueue::default(),
             netmasks: Mutex::default(),
             undecodable: UndecodableRows::default(),
             expiries: DashMap::default(),
@@ -259,7 +268,7 @@ impl Directory {
     }
 
     /// Returns the tunnel ID allocator.
-    pub fn ids(&self) -> &TunnelIds {
+    pub fn ids(&self) -> &TunnelIdAllocator {
         &self.ids
     }
 
@@ -274,23 +283,23 @@ impl Directory {
     }
 
     /// Returns the tunnels that match a predicate.
-    pub fn tunnels_where(&self, is_meant: impl Fn(&TunnelFacts) -> bool) -> BTreeSet<TunnelId> {
+    pub fn tunnels_where(&self, is_meant: impl Fn(&TunnelIndexEntry) -> bool) -> BTreeSet<TunnelId> {
         let meant = self.tunnels.iter().filter(|facts| is_meant(facts.value()));
         meant.map(|facts| *facts.key()).collect()
     }
 
-    pub fn tunnel(&self, tunnel: TunnelId) -> Option<TunnelFacts> {
+    pub fn tunnel(&self, tunnel: TunnelId) -> Option<TunnelIndexEntry> {
         self.tunnels.get(&tunnel).map(|facts| facts.clone())
     }
 
     /// Where the PPP frames of a session go.
-    pub fn route(&self, (tunnel, session): SessionIds) -> Option<PppRoute> {
+    pub fn route(&self, (tunnel, session): SessionIds) -> Option<PppFrameAddressing> {
         if !self.undecodable.serves((tunnel, session)) {
             return None;
         }
         let (local, peer) = self.tunnels.view(&tunnel, |_, lac| (lac.local, lac.peer))?;
         let call = self.sessions.get(&(tunnel, session))?;
-        Some(PppRoute {
+        Some(PppFrameAddressing {
             tunnel,
             session,
             local,
@@ -301,10 +310,10 @@ impl Directory {
         })
     }
 
-    pub fn session(&self, tunnel: TunnelId, session: SessionId) -> Option<SessionFacts> {
+    pub fn session(&self, tunnel: TunnelId, session: SessionId) -> Option<SessionIndexEntry> {
         self.sessions
             .get(&(tunnel, session))
-            .map(|facts| SessionFacts::clone(&facts))
+            .map(|facts| SessionIndexEntry::clone(&facts))
     }
 
     /// Returns the established tunnels of LACs that answer outgoing calls, by profile and sorted by ID. Scans
@@ -327,7 +336,7 @@ impl Directory {
     }
 
     /// The tunnels that use IPsec in this mode, unless they are closed.
-    pub fn ipsec_tunnels(&self, mode: Mode) -> Vec<(TunnelId, TunnelFacts)> {
+    pub fn ipsec_tunnels(&self, mode: Mode) -> Vec<(TunnelId, TunnelIndexEntry)> {
         let [first, last] = [1, u16::MAX].map(|id| (mode, TunnelId::new(id).expect("not zero")));
         let ids: Vec<_> = self.lock_ipsec().range(first..=last).map(|(_, id)| *id).collect();
         let tunnels = ids.into_iter().filter_map(|id| Some((id, self.tunnel(id)?)));
@@ -358,12 +367,12 @@ impl Directory {
     }
 
     /// The Ethernet pseudowires.
-    pub fn circuits(&self) -> &CircuitIndex {
+    pub fn circuits(&self) -> &PseudowireIndex {
         &self.circuits
     }
 
     /// The wide netmasks and the shared networks. The table's thread needs this lock for every session.
-    pub fn netmasks(&self) -> MutexGuard<'_, Netmasks> {
+    pub fn netmasks(&self) -> MutexGuard<'_, NetmaskIndex> {
         self.netmasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -382,7 +391,7 @@ impl Directory {
     }
 
     /// The sessions that have just ended.
-    pub fn ended(&self) -> &EndedSessions {
+    pub fn ended(&self) -> &EndedSessionQueue {
         &self.ended
     }
 
@@ -415,12 +424,12 @@ impl Directory {
         &self,
         user: &[u8],
         but: SessionIds,
-    ) -> impl Iterator<Item = (SessionIds, SessionFacts)> {
+    ) -> impl Iterator<Item = (SessionIds, SessionIndexEntry)> {
         self.of_user(user).filter(move |(ids, _)| *ids != but)
     }
 
     /// The open sessions of a user, the newest first.
-    pub fn of_user(&self, user: &[u8]) -> impl Iterator<Item = (SessionIds, SessionFacts)> {
+    pub fn of_user(&self, user: &[u8]) -> impl Iterator<Item = (SessionIds, SessionIndexEntry)> {
         let facts = self.users.recent_sessions(user).into_iter();
         let facts = facts.filter_map(|ids| Some((ids, self.session(ids.0, ids.1)?)));
         facts.filter(|(_, facts)| names::eq_folded(facts.user(), user))
@@ -499,7 +508,7 @@ impl Directory {
     }
 
     /// Calls `look` for every tunnel. The callback runs under a lock, and can block the table thread.
-    pub fn for_each_tunnel(&self, mut look: impl FnMut(TunnelId, &TunnelFacts)) {
+    pub fn for_each_tunnel(&self, mut look: impl FnMut(TunnelId, &TunnelIndexEntry)) {
         for entry in &self.tunnels {
             look(*entry.key(), entry.value());
         }

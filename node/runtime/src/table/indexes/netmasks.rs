@@ -17,7 +17,7 @@ use ipnet::Ipv4Net;
 
 /// The IPv4 address, the user and the netmask of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Subscriber {
+pub(crate) struct SubscriberAddressing {
     pub(crate) address: Ipv4Addr,
     /// A hash that the sessions of one user have in common.
     pub(crate) user: u64,
@@ -27,7 +27,7 @@ pub(crate) struct Subscriber {
 
 /// The wide netmasks in use, and the networks that are known to be shared.
 #[derive(Debug, Default)]
-pub struct Netmasks {
+pub struct NetmaskIndex {
     /// The session and the user of each address.
     online: BTreeMap<Ipv4Addr, (SessionIds, u64)>,
     /// The sessions whose netmask claims each network. Unless the network is in `shared`, only one user is
@@ -43,7 +43,7 @@ pub struct Netmasks {
     changed: BTreeSet<SessionIds>,
 }
 
-impl Netmasks {
+impl NetmaskIndex {
     /// Whether a netmask must not route this network.
     pub fn is_withheld(&self, network: Ipv4Net) -> bool {
         !self.routes_all && self.shared.contains(&network)
@@ -114,8 +114,8 @@ impl Netmasks {
     pub(crate) fn replace(
         &mut self,
         ids: SessionIds,
-        before: Option<Subscriber>,
-        after: Option<Subscriber>,
+        before: Option<SubscriberAddressing>,
+        after: Option<SubscriberAddressing>,
     ) -> Vec<Ipv4Net> {
         if before == after {
             return Vec::new();
@@ -151,7 +151,7 @@ impl Netmasks {
             .collect()
     }
 
-    fn insert(&mut self, ids: SessionIds, new: Subscriber) -> Vec<Ipv4Net> {
+    fn insert(&mut self, ids: SessionIds, new: SubscriberAddressing) -> Vec<Ipv4Net> {
         let around = std::iter::successors(Some(Ipv4Net::from(new.address)), Ipv4Net::supernet);
         let mut found: Vec<_> = around
             .take_while(|_| !self.claims.is_empty())
@@ -169,7 +169,7 @@ impl Netmasks {
         found
     }
 
-    fn remove(&mut self, ids: SessionIds, old: Subscriber) {
+    fn remove(&mut self, ids: SessionIds, old: SubscriberAddressing) {
         // After a snapshot, the new holder of an address may be seen before the former one.
         if self
             .online
@@ -225,7 +225,7 @@ mod tests {
     const NET: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(203, 0, 113, 0), 25);
 
     /// The last byte of the address, the user, and whether the reply has the netmask.
-    type Login = (u8, u64, bool);
+    type TestLogin = (u8, u64, bool);
 
     fn ids(host: u8) -> SessionIds {
         TunnelId::new(1)
@@ -233,16 +233,16 @@ mod tests {
             .expect("not zero")
     }
 
-    fn subscriber((host, user, has_mask): Login) -> Option<Subscriber> {
-        Some(Subscriber {
+    fn subscriber((host, user, has_mask): TestLogin) -> Option<SubscriberAddressing> {
+        Some(SubscriberAddressing {
             address: [203, 0, 113, host].into(),
             user,
             claim: has_mask.then_some(NET),
         })
     }
 
-    fn online(logins: &[Login]) -> Netmasks {
-        let mut netmasks = Netmasks::default();
+    fn online(logins: &[TestLogin]) -> NetmaskIndex {
+        let mut netmasks = NetmaskIndex::default();
         for login in logins {
             netmasks.replace(ids(login.0), None, subscriber(*login));
         }
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn two_users_inside_a_netmask_make_it_shared_in_any_order() {
+    fn subnet_with_two_users_is_marked_shared_in_any_login_order() {
         for (logins, is_shared) in [
             (&[(1, 1, true), (2, 2, true)][..], true),
             (&[(1, 1, true), (2, 2, false)], true),
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn consecutive_users_do_not_make_a_network_shared() {
+    fn subnet_used_by_one_user_at_a_time_is_not_marked_shared() {
         let mut netmasks = online(&[(1, 1, true)]);
         netmasks.replace(ids(1), subscriber((1, 1, true)), None);
         netmasks.replace(ids(2), None, subscriber((2, 2, true)));
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn shared_network_can_be_cleared_only_when_no_longer_contested() {
+    fn subnet_stays_marked_shared_while_two_users_are_in_it() {
         let mut netmasks = online(&[(1, 1, true), (2, 2, false)]);
         assert_eq!(netmasks.take_changed(9), [ids(1)]);
         let stored = Arc::new(BTreeSet::from_iter(netmasks.unstored()));
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_the_limit_a_network_is_withheld_while_it_is_claimed() {
+    fn shared_subnet_over_the_storage_limit_is_unrouted_only_while_in_use() {
         let mut netmasks = online(&[(1, 1, true)]);
         for number in 0..=SHARED_NETWORKS_MAX as u32 {
             netmasks.adopt(Ipv4Net::new_assert((number << 8).into(), 24));

@@ -10,40 +10,40 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub use crate::members::trunks::TrunkFaults;
 use arc_swap::ArcSwapOption;
 use holdfast_cluster::records::{EthernetRow, Reason, SessionRow};
-use holdfast_dataplane::ethernet::{Attachment, MacTable};
+use holdfast_dataplane::ethernet::{MacTable, TrunkAttachment};
 use holdfast_protocol::{SessionIds, TunnelId};
 
 /// The Ethernet pseudowires by name, and the L2TPv3 tunnels by peer.
 #[derive(Debug, Default)]
-pub struct CircuitIndex {
-    known: Mutex<IndexState>,
-    /// Counts the changes that can need an action of a pseudowire's owner.
+pub struct PseudowireIndex {
+    known: Mutex<PseudowireIndexState>,
+    /// Counts the changes that a pseudowire's owner may have to act on.
     changes: AtomicU64,
-    trunks: ArcSwapOption<TrunkView>,
+    trunks: ArcSwapOption<ClusterTrunkFaults>,
 }
 
 #[derive(Debug, Default)]
-struct IndexState {
-    by_name: BTreeMap<String, CircuitStatus>,
+struct PseudowireIndexState {
+    by_name: BTreeMap<String, PseudowireState>,
     /// The half-open and established L2TPv3 tunnels of each peer, by their age.
     tunnels: BTreeMap<IpAddr, BTreeSet<(u64, TunnelId)>>,
     /// Why the last tunnel to a peer did not open.
     unreached: BTreeMap<IpAddr, Arc<Reason>>,
-    /// The tunnels in which the last request of this side has failed.
+    /// The tunnels in which our last session request has failed.
     refusing: BTreeSet<TunnelId>,
     last_generation: u64,
 }
 
 /// The state of one pseudowire.
 #[derive(Clone, Debug, Default)]
-pub struct CircuitStatus {
+pub struct PseudowireState {
     /// The pseudowire's sessions, by generation. There are several only until the older ones are cleared.
     pub sessions: BTreeSet<(u64, SessionIds)>,
     /// Why the last session ended, or why a later request of the peer was refused.
     pub last_end: Option<Arc<Reason>>,
     /// The reason for refusing a peer's request that may have been meant for this pseudowire.
     pub unmatched: Option<Arc<Reason>>,
-    /// The end of the sequence numbers that its earlier sessions have reserved.
+    /// The high-water mark of the sequence numbers that its earlier sessions have reserved.
     pub numbers_used: u64,
     /// The MAC addresses behind the peer. They are kept across sessions.
     pub stations: Option<Arc<MacTable>>,
@@ -51,16 +51,16 @@ pub struct CircuitStatus {
 
 /// The trunk faults of all members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TrunkView {
+pub struct ClusterTrunkFaults {
     /// This node's faults.
     pub own: TrunkFaults,
     /// The faults of the other live members.
     pub others: BTreeMap<holdfast_cluster::NodeId, TrunkFaults>,
 }
 
-impl TrunkView {
+impl ClusterTrunkFaults {
     /// Whether no node can use this attachment.
-    pub fn is_down(&self, attachment: &Attachment) -> bool {
+    pub fn is_down(&self, attachment: &TrunkAttachment) -> bool {
         self.others
             .values()
             .chain([&self.own])
@@ -68,13 +68,13 @@ impl TrunkView {
     }
 }
 
-impl CircuitIndex {
+impl PseudowireIndex {
     /// Returns a counter that increases whenever a session, an owner or a trunk changes.
     pub fn changes(&self) -> u64 {
         self.changes.load(Relaxed)
     }
 
-    pub fn get(&self, name: &str) -> CircuitStatus {
+    pub fn get(&self, name: &str) -> PseudowireState {
         self.lock().by_name.get(name).cloned().unwrap_or_default()
     }
 
@@ -87,7 +87,7 @@ impl CircuitIndex {
     }
 
     /// All pseudowires that have a session.
-    pub fn all(&self) -> Vec<(String, CircuitStatus)> {
+    pub fn all(&self) -> Vec<(String, PseudowireState)> {
         let known = self.lock();
         let used = known
             .by_name
@@ -125,7 +125,7 @@ impl CircuitIndex {
         self.lock().unreached.get(&peer).cloned()
     }
 
-    /// Records a refusal of the pseudowire's peer, unless the pseudowire has a session.
+    /// Records why we refused a request from the pseudowire's peer, unless the pseudowire has a session.
     pub fn note_refused(&self, name: &str, reason: Arc<Reason>, is_meant: bool) {
         let mut known = self.lock();
         let status = known.by_name.entry(name.to_owned()).or_default();
@@ -137,12 +137,12 @@ impl CircuitIndex {
     }
 
     /// Returns the trunk faults, or `None` before the first check.
-    pub fn trunks(&self) -> Option<Arc<TrunkView>> {
+    pub fn trunks(&self) -> Option<Arc<ClusterTrunkFaults>> {
         self.trunks.load_full()
     }
 
     /// Publishes the result of a trunk check.
-    pub fn set_trunks(&self, view: TrunkView) {
+    pub fn set_trunks(&self, view: ClusterTrunkFaults) {
         if self.trunks.load().as_deref() != Some(&view) {
             self.trunks.store(Some(Arc::new(view)));
             self.note_change();
@@ -233,7 +233,7 @@ impl CircuitIndex {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, IndexState> {
+    fn lock(&self) -> MutexGuard<'_, PseudowireIndexState> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

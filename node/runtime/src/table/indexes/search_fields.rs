@@ -5,19 +5,19 @@ use std::net::IpAddr;
 use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::support::{CallIdentity, LineIds};
+use holdfast_management::support::{AccessLineIds, SearchableCallFields};
 use ipnet::IpNet;
 
 use crate::table::forwarding::address;
 
 /// Returns a session's searchable fields, except the LAC, which is only in the tunnel's row.
-pub fn of_session(row: &SessionRow) -> CallIdentity<'_> {
+pub fn of_session(row: &SessionRow) -> SearchableCallFields<'_> {
     let address = address(row).map(|address| IpAddr::V4(address).into());
     let [link, delegated] = prefixes_of_row(row).map(|prefix| prefix.map(IpNet::V6));
-    CallIdentity {
+    SearchableCallFields {
         user: row.user().unwrap_or_default(),
         site: SessionKind::of(row).site_name(),
-        line: LineIds::of(row),
+        line: AccessLineIds::of(row),
         lac: &[],
         networks: [None, address, link, delegated],
     }

@@ -2,7 +2,7 @@
 
 use dashmap::DashMap;
 use holdfast_cluster::records::{SessionRow, SessionState};
-use holdfast_lns::rows::session_kind::{Leg, SessionKind};
+use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use holdfast_protocol::TunnelId;
 
 /// Session counts by tunnel and state. Only the sessions that are listed to operators are included.
@@ -50,11 +50,11 @@ pub fn state(row: &SessionRow) -> &'static str {
         return "wait_connect";
     }
     match SessionKind::of(row) {
-        SessionKind::Switched(Leg::Inbound(_)) => "forwarded",
+        SessionKind::Switched(SwitchedCallLeg::Inbound(_)) => "forwarded",
         SessionKind::Terminated | SessionKind::Site(_) | SessionKind::Ethernet if row.is_open() => "open",
         SessionKind::Terminated
         | SessionKind::Site(_)
         | SessionKind::Ethernet
-        | SessionKind::Switched(Leg::Outbound(_)) => "negotiating",
+        | SessionKind::Switched(SwitchedCallLeg::Outbound(_)) => "negotiating",
     }
 }

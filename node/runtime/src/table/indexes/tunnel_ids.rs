@@ -15,12 +15,12 @@ const TAKEN: u64 = u64::MAX;
 
 /// The tunnel ID allocator. Times are table time in milliseconds.
 #[derive(Debug)]
-pub struct TunnelIds {
+pub struct TunnelIdAllocator {
     /// For each ID, the time from which it is free, or [`TAKEN`].
     free_from: Box<[AtomicU64]>,
 }
 
-impl Default for TunnelIds {
+impl Default for TunnelIdAllocator {
     fn default() -> Self {
         let ids = 0..=u16::MAX;
         Self {
@@ -29,7 +29,7 @@ impl Default for TunnelIds {
     }
 }
 
-impl TunnelIds {
+impl TunnelIdAllocator {
     /// Reserves an ID. Returns `false` if it is not free.
     pub fn take(&self, id: TunnelId, now_ms: u64) -> bool {
         let take = |free_from| (free_from <= now_ms).then_some(TAKEN);
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn id_is_reserved_once_and_reused_only_after_its_hold_down() {
-        let ids = TunnelIds::default();
+        let ids = TunnelIdAllocator::default();
         assert!(ids.take(id(0x0301), 5) && !ids.take(id(0x0301), 5));
         ids.give_back(id(0x0301));
         assert!(ids.take(id(0x0301), 5));
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn the_last_free_id_is_found_wherever_the_search_begins() {
-        let (ids, groups) = (TunnelIds::default(), [Group::new(0), Group::new(7)]);
+        let (ids, groups) = (TunnelIdAllocator::default(), [Group::new(0), Group::new(7)]);
         let all = || (1..256).chain(0x0700..0x0800).map(id);
         all().for_each(|one| ids.mark_taken(one));
         for random in [0, 1, 0x8000, u16::MAX] {

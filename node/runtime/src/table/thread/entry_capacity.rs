@@ -21,7 +21,7 @@ const ROUND_CHANGES_MIN: usize = 16;
 
 /// What one round of the table's thread has applied.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Round {
+pub(crate) struct ApplyRoundStats {
     /// The number of tunnel changes and ended sessions.
     pub(crate) changes: usize,
     /// The wall-clock duration, including the time in which other threads had the CPU.
@@ -32,29 +32,29 @@ pub(crate) struct Round {
 
 /// An adaptive limit on the number of changes in one log entry.
 #[derive(Debug)]
-pub(crate) struct EntryCapacity {
+pub(crate) struct ChangesPerEntryLimit {
     capacity: usize,
-    sample: Round,
+    sample: ApplyRoundStats,
 }
 
-impl Default for EntryCapacity {
+impl Default for ChangesPerEntryLimit {
     fn default() -> Self {
         Self {
             capacity: BATCH_COMMANDS_MAX,
-            sample: Round::default(),
+            sample: ApplyRoundStats::default(),
         }
     }
 }
 
-impl EntryCapacity {
+impl ChangesPerEntryLimit {
     /// Returns the number of changes for one entry.
-    pub(crate) fn update(&mut self, round: Round, failure_timeout: Duration) -> usize {
+    pub(crate) fn update(&mut self, round: ApplyRoundStats, failure_timeout: Duration) -> usize {
         if round.is_cut || round.changes >= ROUND_CHANGES_MIN {
             self.sample.changes += round.changes;
             self.sample.time += round.time;
         }
         if self.sample.changes >= SAMPLE_CHANGES {
-            let Round { changes, time, .. } = std::mem::take(&mut self.sample);
+            let ApplyRoundStats { changes, time, .. } = std::mem::take(&mut self.sample);
             let fitting = changes as f64 * (failure_timeout / ENTRIES_PER_TIMEOUT).div_duration_f64(time);
             // The capacity falls quickly and rises slowly, because some kinds of change are cheap.
             let fitting = (fitting as usize).clamp(self.capacity / 2, self.capacity + self.capacity / 8);
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn capacity_adapts_to_the_apply_speed_and_the_failure_timeout() {
-        let mut capacity = EntryCapacity::default();
+        let mut capacity = ChangesPerEntryLimit::default();
         for (changes, micros_each, timeout_ms, expected) in [
             (1, 900, 300, BATCH_COMMANDS_MAX),
             (50, 90, 300, 222),
@@ -79,7 +79,7 @@ mod tests {
             (50, 10, 300, BATCH_COMMANDS_MAX),
             (50, 0, 300, BATCH_COMMANDS_MAX),
         ] {
-            let round = Round {
+            let round = ApplyRoundStats {
                 changes,
                 time: Duration::from_micros(micros_each) * changes as u32,
                 is_cut: false,

@@ -11,8 +11,8 @@ use holdfast_io::clock;
 use holdfast_management::api::TableFailure;
 
 use super::{MESSAGES_PER_ROUND, TableThread};
-use crate::members::{FromPeer, Members};
-use crate::table::thread::handle::Request;
+use crate::members::{Members, PeerNotification};
+use crate::table::thread::handle::TableRequest;
 
 /// Time between two rounds of a frozen thread.
 const FROZEN_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -61,13 +61,13 @@ impl TableThread {
             alive.insert(self.queues.published.me());
             members.alive.store(Arc::new(alive));
             for message in self.queues.peers.try_iter().take(MESSAGES_PER_ROUND) {
-                if let FromPeer::Superseded(by) = message {
+                if let PeerNotification::Superseded(by) = message {
                     return Err(ReplicaError::Superseded { by });
                 }
             }
             // Dropping a request tells its sender that no answer will come.
             let mut requests = std::iter::from_fn(|| self.queues.poll_request()).take(MESSAGES_PER_ROUND);
-            if requests.any(|request| matches!(request, Request::Stop)) {
+            if requests.any(|request| matches!(request, TableRequest::Stop)) {
                 return Ok(());
             }
             std::thread::sleep(FROZEN_POLL_INTERVAL);

@@ -17,10 +17,10 @@ use holdfast_io::clock;
 use holdfast_protocol::Group;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 
-use self::rules::{WitnessLeadership, to_liveness_members};
-use crate::members::{FromPeer, Members, Timing};
+use self::rules::{WitnessAsLeaderTicks, to_liveness_members};
+use crate::members::{ClusterTiming, Members, PeerNotification};
 use crate::peers::StoredMembership;
-use crate::table::forwarding::isolation::Isolation;
+use crate::table::forwarding::isolation::IsolationMonitor;
 
 const LOG_TARGET: &str = "holdfast::table::detector";
 
@@ -38,7 +38,7 @@ pub struct LocalStatus {
 
 /// The result of one round of failure detection. The first three fields are set only on the leader.
 #[derive(Debug, Default)]
-pub struct DetectorDecisions {
+pub struct FailureDetectorOutput {
     /// The group reassignments to propose.
     pub assigns: Vec<Assign>,
     /// The next adjustment of the cluster's timers to propose.
@@ -55,13 +55,13 @@ pub struct DetectorDecisions {
 #[derive(Debug)]
 pub struct FailureDetector {
     node: NodeId,
-    witness_leadership: WitnessLeadership,
+    witness_leadership: WitnessAsLeaderTicks,
     members: Arc<Members>,
     liveness: Liveness,
     /// The cluster generation in this node's Hello.
     lineage: Lineage,
     metrics: Arc<Metrics>,
-    isolation: Isolation,
+    isolation: IsolationMonitor,
     /// The stored membership in this node's Hello.
     past: StoredMembership,
 }
@@ -84,10 +84,10 @@ impl FailureDetector {
         members.group.store(Arc::new(group));
         Self {
             node,
-            witness_leadership: WitnessLeadership::default(),
+            witness_leadership: WitnessAsLeaderTicks::default(),
             liveness,
             lineage,
-            isolation: Isolation::new(members.clone(), metrics.clone()),
+            isolation: IsolationMonitor::new(members.clone(), metrics.clone()),
             members,
             metrics,
             past: StoredMembership::default(),
@@ -122,23 +122,23 @@ impl FailureDetector {
     }
 
     /// Handles a member's heartbeat or the exit of its process.
-    pub fn handle(&mut self, now: Duration, from: FromPeer) {
+    pub fn handle(&mut self, now: Duration, from: PeerNotification) {
         match from {
             // The replica and the table thread handle these.
-            FromPeer::Raft(_) | FromPeer::Superseded(_) => {}
-            FromPeer::Probe(node, octets) => {
+            PeerNotification::Raft(_) | PeerNotification::Superseded(_) => {}
+            PeerNotification::Probe(node, octets) => {
                 if self.liveness.handle_message(now, node, &octets).is_err() {
                     self.metrics.count(Counter::ProbesMalformed);
                 }
             }
-            FromPeer::Gone(node) => self.liveness.handle_closed(now, node),
+            PeerNotification::Gone(node) => self.liveness.handle_closed(now, node),
         }
         self.process_outputs();
     }
 
     /// Sends the heartbeats that are due, and decides whether groups or the leadership must move to other
     /// nodes.
-    pub fn judge(&mut self, now: Duration, replica: &mut Replica, own: LocalStatus) -> DetectorDecisions {
+    pub fn judge(&mut self, now: Duration, replica: &mut Replica, own: LocalStatus) -> FailureDetectorOutput {
         let leadership = replica.leadership();
         self.update_liveness_inputs(now, replica, own);
         self.liveness.handle_timeout(now);
@@ -154,10 +154,10 @@ impl FailureDetector {
         }
         self.advertise_membership(stored_membership(replica));
         if !leadership.is_self {
-            return DetectorDecisions {
+            return FailureDetectorOutput {
                 forward_until,
                 knows_until,
-                ..DetectorDecisions::default()
+                ..FailureDetectorOutput::default()
             };
         }
         let groups: Vec<Ownership> = Group::all()
@@ -167,7 +167,7 @@ impl FailureDetector {
             .liveness
             .reassign(now, &groups, &self.members.witnesses.load());
         let assign = |reassign| self.assign(reassign, leadership.term);
-        DetectorDecisions {
+        FailureDetectorOutput {
             assigns: due.into_iter().map(assign).collect(),
             timers,
             next_leader: self.next_leader(now, &groups, replica),
@@ -188,7 +188,7 @@ impl FailureDetector {
 
     /// Publishes the timers and the round-trip times. Returns the step that this node has to propose as the leader.
     fn tune_timers(&mut self, now: Duration, replica: &mut Replica) -> Option<Timers> {
-        let timing = Timing {
+        let timing = ClusterTiming {
             timers: replica.table().timers(),
             needed_timeout: self.liveness.needed_timeout(now),
             round_trips: self.liveness.round_trips(now),

@@ -9,14 +9,14 @@ use holdfast_aaa::Filters;
 use holdfast_cluster::commands::{Command, ExtendedCommand, Take};
 use holdfast_cluster::replica::Replica;
 use holdfast_cluster::{Life, NodeId, Table, Verdict};
-use holdfast_lns::admission::sccrq_duplicates::PeerKey;
+use holdfast_lns::admission::sccrq_duplicates::PeerAddressAndTunnelId;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::sync::oneshot;
 
-use super::published::Published;
-use crate::members::FromPeer;
+use super::published::PublishedTableState;
+use crate::members::PeerNotification;
 use crate::table::forwarding::route_sync::PoolNetworks;
 
 /// How many requests may wait for the table thread. If the queue is full, a proposal is dropped and its proposer
@@ -31,7 +31,7 @@ const EARLIER_PROPOSALS_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Where the result of a proposal is sent.
 #[derive(Debug)]
-pub enum ReplyTo {
+pub enum ProposalReplyTarget {
     /// To a tunnel's actor: the answer to a change of this revision.
     Change {
         tunnel: TunnelId,
@@ -44,7 +44,7 @@ pub enum ReplyTo {
     Birth {
         tunnel: TunnelId,
         /// The peer's key that was claimed for the tunnel, if the tunnel is new.
-        key: Option<PeerKey>,
+        key: Option<PeerAddressAndTunnelId>,
     },
     /// To a tunnel's actor: the answer to the removal of its tombstone.
     Removal { tunnel: TunnelId },
@@ -57,19 +57,19 @@ pub enum ReplyTo {
 }
 
 /// Reads the table.
-pub type Query = Box<dyn FnOnce(&Table) + Send>;
+pub type TableQuery = Box<dyn FnOnce(&Table) + Send>;
 
 /// An operation on the Raft group itself.
 pub type ReplicaOperation = Box<dyn FnOnce(&mut Replica) + Send>;
 
 /// An input of the [`crate::table::engine::TableEngine`].
-pub enum Request {
+pub enum TableRequest {
     /// A command without extensions. It remains for programs written against earlier releases.
-    Propose(ReplyTo, Box<Command>),
+    Propose(ProposalReplyTarget, Box<Command>),
     /// See [`TableHandle::propose_extended`].
-    ProposeExtended(ReplyTo, Box<ExtendedCommand>),
+    ProposeExtended(ProposalReplyTarget, Box<ExtendedCommand>),
     /// See [`TableHandle::query`].
-    Query(Query),
+    Query(TableQuery),
     /// See [`TableHandle::steer`].
     Steer(ReplicaOperation),
     /// See [`TableHandle::set_pools`].
@@ -85,14 +85,14 @@ pub enum Request {
 /// The sending end of the queues to the table thread.
 #[derive(Clone, Debug)]
 pub struct TableHandle {
-    requests: Sender<Request>,
+    requests: Sender<TableRequest>,
     /// A separate queue, so that heartbeats do not wait behind proposals.
-    peers: Sender<FromPeer>,
-    published: Arc<Published>,
+    peers: Sender<PeerNotification>,
+    published: Arc<PublishedTableState>,
     metrics: Arc<Metrics>,
 }
 
-impl std::fmt::Debug for Request {
+impl std::fmt::Debug for TableRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Propose(reply, _) | Self::ProposeExtended(reply, _) => {
@@ -110,12 +110,12 @@ impl std::fmt::Debug for Request {
 
 impl TableHandle {
     /// The values that any thread can read without a query.
-    pub fn published(&self) -> &Published {
+    pub fn published(&self) -> &PublishedTableState {
         &self.published
     }
 
     /// Queues a message from another member. If the queue is full, the message is dropped, as on any network.
-    pub fn from_peer(&self, from: FromPeer) {
+    pub fn from_peer(&self, from: PeerNotification) {
         if !try_send_bounded(&self.peers, PEER_MESSAGES_MAX, from) {
             self.metrics.count(Counter::PeersFramesDropped);
         }
@@ -123,14 +123,14 @@ impl TableHandle {
 
     /// Proposes a command. Returns `false` if the queue is full. The proposal is then lost, as it can be in a cluster,
     /// and the proposer repeats it.
-    pub fn propose(&self, reply: ReplyTo, command: impl Into<Command>) -> bool {
+    pub fn propose(&self, reply: ProposalReplyTarget, command: impl Into<Command>) -> bool {
         self.propose_extended(reply, command.into().into())
     }
 
     /// Like [`Self::propose`], for a command of any table version.
-    pub fn propose_extended(&self, reply: ReplyTo, command: ExtendedCommand) -> bool {
+    pub fn propose_extended(&self, reply: ProposalReplyTarget, command: ExtendedCommand) -> bool {
         self.metrics.count(Counter::Proposals);
-        let taken = self.request(Request::ProposeExtended(reply, Box::new(command)));
+        let taken = self.request(TableRequest::ProposeExtended(reply, Box::new(command)));
         if !taken {
             self.metrics.count(Counter::ProposalsDropped);
         }
@@ -149,7 +149,7 @@ impl TableHandle {
 
     /// Runs `read` on the table after all earlier proposals. Returns `false` if the query cannot be queued.
     pub fn query(&self, read: impl FnOnce(&Table) + Send + 'static) -> bool {
-        self.request(Request::Query(Box::new(read)))
+        self.request(TableRequest::Query(Box::new(read)))
     }
 
     /// Like [`Self::query`], but returns the result. `None` if the queue is full or the thread has stopped.
@@ -190,32 +190,32 @@ impl TableHandle {
             // The caller may have stopped waiting.
             let _ = answer.send(change(replica));
         };
-        let asked = self.request(Request::Steer(Box::new(steer)));
+        let asked = self.request(TableRequest::Steer(Box::new(steer)));
         if asked { answered.await.ok() } else { None }
     }
 
     /// Replaces the pools that are routed and announced. Returns `false` if the request cannot be queued.
     pub fn set_pools(&self, pools: PoolNetworks) -> bool {
-        self.request(Request::Pools(pools))
+        self.request(TableRequest::Pools(pools))
     }
 
     /// Replaces the filters that apply to packets. Returns `false` if the request cannot be queued.
     pub fn set_filters(&self, filters: Arc<Filters>) -> bool {
-        self.request(Request::Filters(filters))
+        self.request(TableRequest::Filters(filters))
     }
 
     /// Puts these sessions into the aggregates of the current configuration. Returns `false` if the request
     /// cannot be queued.
     pub fn regroup(&self, sessions: Vec<holdfast_protocol::SessionIds>) -> bool {
-        self.request(Request::Regroup(sessions))
+        self.request(TableRequest::Regroup(sessions))
     }
 
     /// Stops the thread once all earlier proposals are on disk.
     pub fn stop(&self) {
-        let _ = self.requests.send(Request::Stop);
+        let _ = self.requests.send(TableRequest::Stop);
     }
 
-    fn request(&self, request: Request) -> bool {
+    fn request(&self, request: TableRequest) -> bool {
         self.published.failure().is_none() && try_send_bounded(&self.requests, REQUESTS_MAX, request)
     }
 }
@@ -229,9 +229,9 @@ fn try_send_bounded<T>(queue: &Sender<T>, most: usize, message: T) -> bool {
 /// The thread's end of a [`TableHandle`].
 #[derive(Debug)]
 pub struct TableReceiver {
-    pub(crate) requests: Receiver<Request>,
-    pub(crate) peers: Receiver<FromPeer>,
-    pub(crate) published: Arc<Published>,
+    pub(crate) requests: Receiver<TableRequest>,
+    pub(crate) peers: Receiver<PeerNotification>,
+    pub(crate) published: Arc<PublishedTableState>,
     pub(crate) metrics: Arc<Metrics>,
 }
 
@@ -241,11 +241,11 @@ impl TableReceiver {
         !self.requests.is_empty()
     }
 
-    /// The next request, or [`Request::Stop`] once all handles are gone.
-    pub fn poll_request(&self) -> Option<Request> {
+    /// The next request, or [`TableRequest::Stop`] once all handles are gone.
+    pub fn poll_request(&self) -> Option<TableRequest> {
         match self.requests.try_recv() {
             Ok(request) => Some(request),
-            Err(TryRecvError::Disconnected) => Some(Request::Stop),
+            Err(TryRecvError::Disconnected) => Some(TableRequest::Stop),
             Err(TryRecvError::Empty) => None,
         }
     }
@@ -255,7 +255,7 @@ impl TableReceiver {
 pub fn channel(node: NodeId, metrics: Arc<Metrics>) -> (TableHandle, TableReceiver) {
     let (sender, requests) = unbounded();
     let (to_table, peers) = unbounded();
-    let published = Arc::new(Published::new(node));
+    let published = Arc::new(PublishedTableState::new(node));
     let handle = TableHandle {
         requests: sender,
         peers: to_table,
@@ -301,7 +301,7 @@ mod tests {
             let mut deferred = Vec::new();
             while let Ok(request) = end.requests.recv_timeout(Duration::from_secs(30)) {
                 match request {
-                    Request::Steer(steer) => steer(&mut replica),
+                    TableRequest::Steer(steer) => steer(&mut replica),
                     request => deferred.push(request),
                 }
             }

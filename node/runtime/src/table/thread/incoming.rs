@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use holdfast_cluster::{NodeId, replica};
-use holdfast_io::{Inbound, clock};
+use holdfast_io::{InboundMessage, clock};
 use holdfast_protocol::TunnelId;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::sync::mpsc;
@@ -14,11 +14,11 @@ use tokio::sync::mpsc;
 use crate::members::config_consistency::ConfigDigests;
 use crate::members::joining::JoinRequest;
 use crate::members::leader_commands::LeaderMessage;
-use crate::members::remote_session_commands::{EchoAnswered, RemoteCommand};
+use crate::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
 use crate::members::{
-    FromPeer, SharedPeerState, call_history, handover, host_addresses, relay_codec, traces,
+    PeerNotification, SharedPeerState, call_history, handover, host_addresses, relay_codec, traces,
 };
-use crate::peers::{AnchoredPacket, Frame, Hello, PeerEvents};
+use crate::peers::{Frame, Hello, PeerEventHandler, TcpForwardedPacket};
 use crate::table::TableHandle;
 use crate::table::ended_calls::HistoryEvent;
 
@@ -28,7 +28,7 @@ const LOG_TARGET: &str = "holdfast::table::incoming";
 #[derive(Debug)]
 pub struct PeerDispatcher {
     table: TableHandle,
-    shards: Vec<mpsc::Sender<Inbound>>,
+    shards: Vec<mpsc::Sender<InboundMessage>>,
     heard: Arc<SharedPeerState>,
     metrics: Arc<Metrics>,
     /// The members that have been connected since their process last exited.
@@ -38,7 +38,7 @@ pub struct PeerDispatcher {
 impl PeerDispatcher {
     pub fn new(
         table: TableHandle,
-        shards: Vec<mpsc::Sender<Inbound>>,
+        shards: Vec<mpsc::Sender<InboundMessage>>,
         heard: Arc<SharedPeerState>,
         metrics: Arc<Metrics>,
     ) -> Self {
@@ -77,13 +77,13 @@ impl PeerDispatcher {
             }
             return;
         }
-        if let Some(order) = RemoteCommand::decode(order) {
+        if let Some(order) = RemoteSessionCommand::decode(order) {
             if !self.heard.remote_orders.take(order) {
                 self.metrics.count(Counter::OrdersDropped);
             }
             return;
         }
-        if let Some(EchoAnswered(ids)) = EchoAnswered::decode(order) {
+        if let Some(EchoReplyNotice(ids)) = EchoReplyNotice::decode(order) {
             return self.table.published().signs.note(ids);
         }
         if let Some(networks) = host_addresses::decode(order) {
@@ -131,7 +131,7 @@ impl PeerDispatcher {
     fn on_heartbeat(&self, from: NodeId, octets: Vec<u8>) {
         self.heard.frozen.record_heartbeat(clock::since_boot(), from);
         self.heard.stand_ins.note(clock::since_boot(), from, &octets);
-        self.table.from_peer(FromPeer::Probe(from, octets));
+        self.table.from_peer(PeerNotification::Probe(from, octets));
     }
 
     fn on_hand_over(&self, from: NodeId, order: handover::HandoverMessage) {
@@ -151,7 +151,7 @@ impl PeerDispatcher {
     }
 
     /// Passes an anchored session's packet directly to the packet thread of its tunnel.
-    fn on_anchored_packet(&self, AnchoredPacket { tunnel, packet }: AnchoredPacket) {
+    fn on_anchored_packet(&self, TcpForwardedPacket { tunnel, packet }: TcpForwardedPacket) {
         let tunnel = u16::try_from(tunnel).ok().and_then(TunnelId::new);
         let entrance = self.heard.entrance.get();
         let taken = tunnel
@@ -163,7 +163,7 @@ impl PeerDispatcher {
     }
 
     /// Sends a packet to the shard of its tunnel. An SCCRQ has no tunnel, so `spread` selects its shard.
-    fn deliver(&self, packet: Option<Inbound>, spread: usize) {
+    fn deliver(&self, packet: Option<InboundMessage>, spread: usize) {
         let shards = self.shards.len();
         let taken = packet.is_some_and(|packet| {
             let shard = relay_codec::tunnel_of(&packet)
@@ -176,11 +176,11 @@ impl PeerDispatcher {
     }
 }
 
-impl PeerEvents for PeerDispatcher {
+impl PeerEventHandler for PeerDispatcher {
     fn on_frame(&self, from: NodeId, frame: Frame) {
         match frame {
             Frame::Raft(message) if replica::sender(&message) == Some(from) => {
-                self.table.from_peer(FromPeer::Raft(message));
+                self.table.from_peer(PeerNotification::Raft(message));
             }
             Frame::Raft(_) => self.metrics.count(Counter::RaftForged),
             Frame::Relay(relayed) => {
@@ -217,7 +217,7 @@ impl PeerEvents for PeerDispatcher {
     }
 
     fn on_superseded(&self, node: NodeId) {
-        self.table.from_peer(FromPeer::Superseded(node));
+        self.table.from_peer(PeerNotification::Superseded(node));
     }
 
     fn on_down(&self, node: NodeId, refused: bool) {
@@ -229,7 +229,7 @@ impl PeerEvents for PeerDispatcher {
                 .note_exit(clock::since_boot(), node);
             // Report an exit only for a member that was connected before.
             if self.seen().remove(&node) {
-                self.table.from_peer(FromPeer::Gone(node));
+                self.table.from_peer(PeerNotification::Gone(node));
             }
         } else {
             tracing::info!(target: LOG_TARGET, node = node.get(), "disconnected from a member");
@@ -240,7 +240,7 @@ impl PeerEvents for PeerDispatcher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::members::config_consistency::ConfigConsistency;
+    use crate::members::config_consistency::ConfigConsistencyChecker;
     use crate::table::thread::handle;
 
     #[test]
@@ -249,7 +249,7 @@ mod tests {
         let (table, _end) = handle::channel(NodeId::new(1), metrics.clone());
         let (shard, mut delivered) = mpsc::channel(1);
         let own = ConfigDigests::decode(&[&[1_u8][..], &[0; 48]].concat()).expect("three digests");
-        let heard = Arc::new(SharedPeerState::new(ConfigConsistency::new(own, (1, 1))));
+        let heard = Arc::new(SharedPeerState::new(ConfigConsistencyChecker::new(own, (1, 1))));
         let incoming = PeerDispatcher::new(table, vec![shard], heard, metrics);
         let told = |order| incoming.on_frame(NodeId::new(2), Frame::Order(order));
         for tunnel in (1..=u16::MAX).filter_map(TunnelId::new) {

@@ -11,17 +11,17 @@ use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{Epoch, NodeId, Table};
 use holdfast_lns::Now;
 use holdfast_management::api::{TableFailure, TableStatus};
-use holdfast_management::support::{DropTimes, Tracer};
+use holdfast_management::support::{SessionDropSamples, Tracer};
 use holdfast_protocol::{Group, TunnelId};
 
 use crate::table::accounting_schedule::AccountingSchedule;
-use crate::table::echo_checks::EchoChecks;
+use crate::table::echo_checks::PendingEchoChecks;
 use crate::table::ended_calls::HistoryQueue;
-use crate::table::ride_through::RideThrough;
+use crate::table::ride_through::SharedRideThroughState;
 
 /// The table state that any thread can read without a query.
 #[derive(Debug)]
-pub struct Published {
+pub struct PublishedTableState {
     pub(crate) me: NodeId,
     pub(crate) table_ms: AtomicU64,
     elapsed_ms: AtomicU64,
@@ -50,18 +50,18 @@ pub struct Published {
     /// The schedule of interim updates, and notifications of pending accounting records.
     pub accounting: AccountingSchedule,
     /// Whether this node rides through, and the cluster's last outage.
-    pub ride_through: RideThrough,
+    pub ride_through: SharedRideThroughState,
     /// The queue of events for the call history.
     pub calls_over: HistoryQueue,
     /// The LCP echo checks that await a reply.
-    pub signs: EchoChecks,
+    pub signs: PendingEchoChecks,
     /// The active subscriber traces.
     pub tracer: Tracer,
     /// When sessions last dropped packets.
-    pub drop_times: DropTimes,
+    pub drop_times: SessionDropSamples,
 }
 
-impl Published {
+impl PublishedTableState {
     pub(crate) fn new(me: NodeId) -> Self {
         Self {
             me,
@@ -89,11 +89,11 @@ impl Published {
             failure: OnceLock::new(),
             is_frozen: AtomicBool::new(false),
             accounting: AccountingSchedule::default(),
-            ride_through: RideThrough::default(),
+            ride_through: SharedRideThroughState::default(),
             calls_over: HistoryQueue::default(),
-            signs: EchoChecks::default(),
+            signs: PendingEchoChecks::default(),
             tracer: Tracer::default(),
-            drop_times: DropTimes::default(),
+            drop_times: SessionDropSamples::default(),
         }
     }
 

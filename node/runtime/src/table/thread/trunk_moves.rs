@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::table::preferred_owner;
-use holdfast_dataplane::ethernet::Attachment;
+use holdfast_dataplane::ethernet::TrunkAttachment;
 use holdfast_lns::rows::ethernet;
 use holdfast_protocol::Group;
 
-use super::published::Published;
-use crate::table::indexes::directory::Directory;
-use crate::table::indexes::pseudowires::{TrunkFaults, TrunkView};
+use super::published::PublishedTableState;
+use crate::table::indexes::directory::TunnelSessionIndex;
+use crate::table::indexes::pseudowires::{ClusterTrunkFaults, TrunkFaults};
 
 /// Returns the groups to hand over, keyed by the `fit` member that can serve them better.
 pub fn groups_to_move(
-    directory: &Directory,
-    published: &Published,
-    view: &TrunkView,
+    directory: &TunnelSessionIndex,
+    published: &PublishedTableState,
+    view: &ClusterTrunkFaults,
     fit: &[NodeId],
 ) -> BTreeMap<NodeId, Vec<u32>> {
     let mut moves = BTreeMap::<_, Vec<u32>>::new();
@@ -28,7 +28,10 @@ pub fn groups_to_move(
     moves
 }
 
-fn own_attachments(directory: &Directory, published: &Published) -> BTreeMap<Group, Vec<Attachment>> {
+fn own_attachments(
+    directory: &TunnelSessionIndex,
+    published: &PublishedTableState,
+) -> BTreeMap<Group, Vec<TrunkAttachment>> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     let sessions = directory
         .circuits()
@@ -49,7 +52,12 @@ fn own_attachments(directory: &Directory, published: &Published) -> BTreeMap<Gro
 
 /// Finds a member that can use a strict superset of the attachments that this node can use. A group therefore
 /// never moves back automatically.
-fn better_owner(group: Group, needs: &[Attachment], view: &TrunkView, fit: &[NodeId]) -> Option<NodeId> {
+fn better_owner(
+    group: Group,
+    needs: &[TrunkAttachment],
+    view: &ClusterTrunkFaults,
+    fit: &[NodeId],
+) -> Option<NodeId> {
     let usable = |faults: &TrunkFaults| {
         needs
             .iter()
@@ -82,14 +90,14 @@ mod tests {
     }
 
     #[test]
-    fn a_group_moves_only_to_a_member_that_loses_none_of_its_pseudowires() {
-        let needs = ["a", "b"].map(|trunk| Attachment {
+    fn tunnel_group_moves_only_if_no_pseudowire_would_lose_its_trunk() {
+        let needs = ["a", "b"].map(|trunk| TrunkAttachment {
             trunk: trunk.into(),
             vlan: None,
         });
         let node = NodeId::new(2);
         let moves = |own: &[&str], theirs: &[&str], fit: &[NodeId]| {
-            let view = TrunkView {
+            let view = ClusterTrunkFaults {
                 own: lacking(own),
                 others: [(node, lacking(theirs))].into(),
             };

@@ -146,7 +146,7 @@ fn node_with_obsolete_data_cannot_be_promoted() {
 }
 
 #[test]
-fn one_survivor_of_three_is_promoted_and_automatic_members_return() {
+fn failed_members_rejoin_automatically_after_the_survivor_is_promoted() {
     let site = TestCluster::new();
     (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, "automatic = true"));
     let [first, second, _third] = site.start_three();
@@ -247,7 +247,7 @@ mod long {
     }
 
     #[test]
-    fn a_released_address_is_withheld_for_the_isolation_limit_across_a_restart() {
+    fn address_hold_down_after_a_promotion_survives_a_restart() {
         let site = TestCluster::new();
         let [first, second] = start_pair(&site, "100.64.0.0/30", "isolation_limit = 60");
         let mut line = subscriber_traffic::PingingLac::dial(&site, 1, false);

@@ -73,7 +73,7 @@ fn trigger_panic(site: &TestCluster, nodes: &[u8]) {
 }
 
 #[test]
-fn entry_can_be_discarded_only_while_the_other_members_are_frozen() {
+fn raft_entry_can_be_discarded_only_while_the_other_members_are_frozen() {
     let site = TestCluster::new();
     let [first, second, third] = [1, 2, 3].map(|node| start(&site, node, IN_APPLY));
     site.until_balanced(1, &[1, 2, 3]);
@@ -106,7 +106,7 @@ fn entry_can_be_discarded_only_while_the_other_members_are_frozen() {
 }
 
 #[test]
-fn a_standalone_node_is_repaired_and_the_dropped_sessions_get_their_stop() {
+fn repair_of_a_standalone_node_sends_acct_stop_for_dropped_sessions() {
     for (fault, flags) in [
         (IN_APPLY, &["--before", "--drop-tunnel"][..]),
         (IN_DERIVED_STATE, &["--drop-tunnel"]),
@@ -141,7 +141,7 @@ fn a_standalone_node_is_repaired_and_the_dropped_sessions_get_their_stop() {
 }
 
 #[test]
-fn the_stop_of_a_dropped_session_has_its_traffic() {
+fn acct_stop_of_a_dropped_session_includes_its_traffic_counters() {
     let site = TestCluster::new();
     let server = MockRadius::start(&site.address(0));
     make_standalone(&site, &server);

@@ -1,15 +1,15 @@
 //! L2TPv3 with message digests and cookies.
 
 use crate::caller::v3::Transport;
-use crate::load_generator::Plan;
+use crate::load_generator::LoadGeneratorConfig;
 
 /// Configuration: the keys of the first `[[lac]]` section, followed by a second section.
 pub const LAC: &str = "host_name = \"v3-*\"\nversions = [3]\nrequire_digest = true\nsecret = \"for all digests\"\n\n\
                        [[lac]]\nname = \"others\"\nhost_name = \"*\"\nversions = [2, 3]";
 
 /// Makes the plan's LACs match the first profile in [`LAC`].
-pub fn plan(plan: Plan, transport: Transport) -> Plan {
-    Plan {
+pub fn plan(plan: LoadGeneratorConfig, transport: Transport) -> LoadGeneratorConfig {
+    LoadGeneratorConfig {
         l2tpv3: Some(transport),
         host_name: "v3-%".into(),
         secret: Some("for all digests".into()),

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::meter::{Flow, Forwarded, Traffic};
-use super::timeline::{Span, Timeline};
-use crate::freeradius::Record;
-use crate::load_generator::Label;
+use super::meter::{CallTraffic, ForwardedBytes, OneWayTraffic};
+use super::timeline::{TimeSpan, Timeline};
+use crate::freeradius::AccountingRecord;
+use crate::load_generator::CallAccountingKey;
 
 /// How late a counter report or a fault sample may be on a busy machine.
 const SLACK: Duration = Duration::from_secs(2);
@@ -19,11 +19,11 @@ const SWITCHED_OVERHEAD_BYTES: u64 = 20;
 
 /// The records of one session, in the order of their arrival.
 #[derive(Debug, Default)]
-pub struct Bill<'a>(Vec<&'a Record>);
+pub struct SessionAccountingRecords<'a>(Vec<&'a AccountingRecord>);
 
 /// The bills by Acct-Session-Id.
-pub fn by_session(records: &[Record]) -> BTreeMap<&str, Bill<'_>> {
-    let mut bills = BTreeMap::<_, Bill<'_>>::new();
+pub fn by_session(records: &[AccountingRecord]) -> BTreeMap<&str, SessionAccountingRecords<'_>> {
+    let mut bills = BTreeMap::<_, SessionAccountingRecords<'_>>::new();
     for record in records.iter().filter(|record| record.contains_key("User-Name")) {
         bills
             .entry(record["Acct-Session-Id"].as_str())
@@ -34,19 +34,19 @@ pub fn by_session(records: &[Record]) -> BTreeMap<&str, Bill<'_>> {
     bills
 }
 
-impl Bill<'_> {
+impl SessionAccountingRecords<'_> {
     pub fn user(&self) -> &str {
         &self.0[0]["User-Name"]
     }
 
-    pub fn label(&self) -> Option<Label> {
-        Some(Label {
+    pub fn label(&self) -> Option<CallAccountingKey> {
+        Some(CallAccountingKey {
             nas_port: self.0[0].get("NAS-Port")?.parse().ok()?,
             serial: self.0[0].get("Acct-Tunnel-Connection")?.parse().ok()?,
         })
     }
 
-    pub fn record(&self, status: &str) -> Option<&Record> {
+    pub fn record(&self, status: &str) -> Option<&AccountingRecord> {
         self.0
             .iter()
             .copied()
@@ -70,7 +70,7 @@ impl Bill<'_> {
     }
 }
 
-fn counter(record: &Record, name: &str) -> u64 {
+fn counter(record: &AccountingRecord, name: &str) -> u64 {
     let number = |name: &str| {
         record
             .get(&format!("Acct-{name}"))
@@ -85,7 +85,7 @@ fn counter(record: &Record, name: &str) -> u64 {
 
 /// Billed and forwarded bytes of one direction of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Balance {
+pub struct BillingComparison {
     direction: &'static str,
     pub billed: u64,
     pub forwarded: u64,
@@ -94,7 +94,7 @@ pub struct Balance {
     offered: u64,
 }
 
-impl Balance {
+impl BillingComparison {
     pub fn violation(self) -> Option<String> {
         let Self {
             direction,
@@ -113,8 +113,12 @@ impl Balance {
 }
 
 /// Compares a Stop with the traffic of its session.
-pub fn balances(stop: &Record, traffic: &Traffic, timeline: &Timeline) -> [Balance; 2] {
-    let last = |flow: &Flow| flow.forwarded.last().map(|it| it.at);
+pub fn balances(
+    stop: &AccountingRecord,
+    traffic: &CallTraffic,
+    timeline: &Timeline,
+) -> [BillingComparison; 2] {
+    let last = |flow: &OneWayTraffic| flow.forwarded.last().map(|it| it.at);
     let ended = last(&traffic.up).max(last(&traffic.down)).unwrap_or_default();
     // A switched session is billed for whole PPP frames, including the control frames that the meter does not see.
     let overhead = |packets| match stop.contains_key("Tunnel-Server-Endpoint:1") {
@@ -122,7 +126,7 @@ pub fn balances(stop: &Record, traffic: &Traffic, timeline: &Timeline) -> [Balan
         false => 0,
     };
     let mut by_node = BTreeMap::new();
-    let mut is_excused = |it: &&Forwarded| {
+    let mut is_excused = |it: &&ForwardedBytes| {
         let spans = by_node
             .entry(it.node)
             .or_insert_with(|| unbilled_periods(timeline, it.node, ended));
@@ -132,7 +136,7 @@ pub fn balances(stop: &Record, traffic: &Traffic, timeline: &Timeline) -> [Balan
         ("upstream", "Input-Octets", "Input-Packets", &traffic.up),
         ("downstream", "Output-Octets", "Output-Packets", &traffic.down),
     ]
-    .map(|(direction, name, packets, flow)| Balance {
+    .map(|(direction, name, packets, flow)| BillingComparison {
         direction,
         billed: counter(stop, name),
         forwarded: flow.forwarded.iter().map(|it| it.bytes).sum(),
@@ -147,15 +151,15 @@ pub fn balances(stop: &Record, traffic: &Traffic, timeline: &Timeline) -> [Balan
 }
 
 /// The periods whose traffic through `node` may be missing from the bill of a session that ended at `ended`.
-fn unbilled_periods(timeline: &Timeline, node: u8, ended: Duration) -> Vec<Span> {
-    let with_interval = |span: &Span| span.start.saturating_sub(INTERVAL)..span.end;
+fn unbilled_periods(timeline: &Timeline, node: u8, ended: Duration) -> Vec<TimeSpan> {
+    let with_interval = |span: &TimeSpan| span.start.saturating_sub(INTERVAL)..span.end;
     let (failures, sick) = (
         timeline.failures(node),
         timeline.spans(REJOIN, |state| state.sick.contains(&node)),
     );
     let is_sick = |at: &Duration| sick.iter().any(|span| with_interval(span).contains(at));
     // A node that can neither report nor write has its counters only in memory.
-    let is_forgotten = |span: &Span| failures.iter().any(|at| span.contains(at) && is_sick(at));
+    let is_forgotten = |span: &TimeSpan| failures.iter().any(|at| span.contains(at) && is_sick(at));
     let absences = timeline.spans(REJOIN, |state| state.cannot_report(node));
     let absences = absences
         .iter()

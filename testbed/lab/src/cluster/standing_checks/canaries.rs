@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use holdfast_host::command::current_executable;
 
 use super::service_checks::LOGIN_LIMIT;
-use super::timeline::Span;
+use super::timeline::TimeSpan;
 use crate::cluster::error::Result;
 use crate::cluster::topology::{CORE, ChaosLab};
-use crate::load_generator::{Command, HangUp, Plan, SessionState, Simulator};
+use crate::load_generator::{Command, HangUpMethod, LoadGeneratorConfig, SessionState, Simulator};
 
 /// The names of the users and of the LACs start with this.
 pub const CANARY: &str = "canary";
@@ -34,25 +34,25 @@ const POLL: Duration = Duration::from_millis(500);
 
 /// The running canaries. They end on [`Self::stop`] or on drop.
 #[derive(Debug)]
-pub struct Canaries {
+pub struct CanarySubscribers {
     /// Prefix of the user names, which end in a number.
     pub prefix: String,
     /// For each login, the subscriber and the time from the first attempt to the success.
-    pub logins: Receiver<(u32, Span)>,
+    pub logins: Receiver<(u32, TimeSpan)>,
     thread: Option<(mpsc::Sender<()>, JoinHandle<Result<Simulator>>)>,
 }
 
 #[derive(Clone, Copy)]
-enum Phase {
+enum CanaryState {
     Online { since: Duration },
     Dialling { since: Duration, attempt: Duration },
 }
 
-impl Canaries {
+impl CanarySubscribers {
     /// Each `round` has its own users, and therefore its own graphs.
     pub fn start(bed: &ChaosLab, origin: Instant, round: u64) -> Result<Self> {
         let prefix = format!("{CANARY}{round}-");
-        let plan = Plan {
+        let plan = LoadGeneratorConfig {
             lacs: LACS,
             source: FIRST_LAC.into(),
             host_name: format!("{CANARY}%"),
@@ -102,15 +102,19 @@ fn redial(
     simulator: &mut Simulator,
     origin: Instant,
     stop: &Receiver<()>,
-    report: &mpsc::Sender<(u32, Span)>,
+    report: &mpsc::Sender<(u32, TimeSpan)>,
 ) -> Result<()> {
     let (mut phases, mut deadline) = (
-        [Phase::Online {
+        [CanaryState::Online {
             since: origin.elapsed(),
         }; LINES as usize],
         None,
     );
-    while deadline.is_none() || phases.iter().any(|phase| matches!(phase, Phase::Dialling { .. })) {
+    while deadline.is_none()
+        || phases
+            .iter()
+            .any(|phase| matches!(phase, CanaryState::Dialling { .. }))
+    {
         simulator.dial(2 * LINES, None)?;
         std::thread::sleep(POLL);
         let (sessions, now) = (simulator.sessions()?, origin.elapsed());
@@ -126,22 +130,22 @@ fn redial(
                 PPP_TIMEOUT
             };
             let since = match *phase {
-                Phase::Dialling { since, .. } if is_over => {
+                CanaryState::Dialling { since, .. } if is_over => {
                     // There is no receiver after the scenario has been aborted.
                     let _ = report.send((session.subscriber, since..now));
-                    *phase = Phase::Online { since: now };
+                    *phase = CanaryState::Online { since: now };
                     continue;
                 }
-                Phase::Dialling { since, attempt } if now > attempt + timeout => since,
-                Phase::Online { since } if now > since + lasts && deadline.is_none() => now,
-                Phase::Dialling { .. } | Phase::Online { .. } => continue,
+                CanaryState::Dialling { since, attempt } if now > attempt + timeout => since,
+                CanaryState::Online { since } if now > since + lasts && deadline.is_none() => now,
+                CanaryState::Dialling { .. } | CanaryState::Online { .. } => continue,
             };
-            *phase = Phase::Dialling { since, attempt: now };
+            *phase = CanaryState::Dialling { since, attempt: now };
             if matches!(session.state, SessionState::Open | SessionState::Pending) {
                 simulator.request(&Command::HangUp {
                     from: session.subscriber,
                     sessions: Some(1),
-                    by: HangUp::Disconnect,
+                    by: HangUpMethod::Disconnect,
                 })?;
             }
         }

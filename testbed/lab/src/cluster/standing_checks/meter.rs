@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::cluster::next_lns;
 use crate::cluster::topology::{ANYCAST, CORE};
-use crate::load_generator::Label;
+use crate::load_generator::CallAccountingKey;
 
 const ICMP: u8 = 1;
 const ECHO_REQUEST: u8 = 8;
@@ -16,7 +16,7 @@ const HEADER_BYTES_MAX: usize = 20;
 
 /// Bytes of IP packets that left a node at one time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Forwarded {
+pub struct ForwardedBytes {
     pub at: Duration,
     pub node: u8,
     pub bytes: u64,
@@ -24,28 +24,28 @@ pub struct Forwarded {
 
 /// One direction of a call.
 #[derive(Clone, Debug, Default)]
-pub struct Flow {
+pub struct OneWayTraffic {
     /// Bytes that the routers have sent to any node. Without a fault, all of them are forwarded.
     pub offered: u64,
-    pub forwarded: Vec<Forwarded>,
+    pub forwarded: Vec<ForwardedBytes>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Traffic {
-    pub up: Flow,
-    pub down: Flow,
+pub struct CallTraffic {
+    pub up: OneWayTraffic,
+    pub down: OneWayTraffic,
 }
 
 #[derive(Debug, Default)]
-pub struct Meter {
-    pub calls: BTreeMap<Label, Traffic>,
-    by_lac_ids: BTreeMap<u32, Label>,
+pub struct TrafficMeter {
+    pub calls: BTreeMap<CallAccountingKey, CallTraffic>,
+    by_lac_ids: BTreeMap<u32, CallAccountingKey>,
 }
 
-impl Meter {
+impl TrafficMeter {
     /// Counts an IPv4 packet captured on a link of `node`, in either direction.
     pub fn count(&mut self, at: Duration, node: u8, packet: &[u8]) {
-        for (offset, label, lac_ids) in Label::find_all(packet) {
+        for (offset, label, lac_ids) in CallAccountingKey::find_all(packet) {
             let (ping, is_tunnelled) = (&packet[offset..], offset > 0);
             if is_tunnelled && packet[9] == ICMP {
                 // An error that quotes a packet which has been counted.
@@ -57,10 +57,10 @@ impl Meter {
                 .filter_map(|word| word.try_into().ok())
                 .map(u32::from_be_bytes);
             self.by_lac_ids.insert(lac_ids, label);
-            let Traffic { up, down } = self.calls.entry(label).or_default();
+            let CallTraffic { up, down } = self.calls.entry(label).or_default();
             match (ping[20] == ECHO_REQUEST, is_tunnelled) {
                 (true, true) if packet[16..20] == next_lns::ADDRESS.octets() => {
-                    up.add(Forwarded { at, node, bytes })
+                    up.add(ForwardedBytes { at, node, bytes })
                 }
                 (false, true) if packet[12..16] == next_lns::ADDRESS.octets() => down.offered += bytes,
                 (true, true) if packet[12..16] == ANYCAST.octets() => down.offered += ERROR_BYTES + bytes,
@@ -69,10 +69,10 @@ impl Meter {
                     // A node answers pings to the gateway itself.
                     down.offered += if ping[16..20] == CORE.octets() { 0 } else { bytes };
                 }
-                (true, false) => up.add(Forwarded { at, node, bytes }),
+                (true, false) => up.add(ForwardedBytes { at, node, bytes }),
                 (false, false) => down.offered += bytes,
                 (false, true) if words.clone().any(|word| word == lac_ids) => {
-                    down.add(Forwarded { at, node, bytes })
+                    down.add(ForwardedBytes { at, node, bytes })
                 }
                 // A node whose table lags sends into the previous call of this address, and may bill that call.
                 (false, true) => {
@@ -85,8 +85,8 @@ impl Meter {
     }
 }
 
-impl Flow {
-    fn add(&mut self, more: Forwarded) {
+impl OneWayTraffic {
+    fn add(&mut self, more: ForwardedBytes) {
         match self.forwarded.last_mut() {
             Some(last) if (last.at, last.node) == (more.at, more.node) => last.bytes += more.bytes,
             _ => self.forwarded.push(more),

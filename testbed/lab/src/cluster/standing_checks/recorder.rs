@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::meter::Meter;
-use super::timeline::{Process, State, Timeline};
+use super::meter::TrafficMeter;
+use super::timeline::{LabSnapshot, ProcessStatus, Timeline};
 use crate::cluster::error::Result;
-use crate::cluster::mesh::Mesh;
+use crate::cluster::mesh::EmulatedClusterNetwork;
 use crate::cluster::radius_relay::RadiusRelay;
 use crate::ethernet::Port;
 use crate::namespace::Namespace;
@@ -25,10 +25,10 @@ const IPV4: [u8; 2] = [0x08, 0x00];
 
 /// The state of the nodes and the RADIUS server, which the lab updates and the recorder samples.
 #[derive(Clone, Debug, Default)]
-pub struct FaultRegistry(Arc<Mutex<Registry>>);
+pub struct FaultRegistry(Arc<Mutex<FaultRegistryState>>);
 
 #[derive(Debug, Default)]
-struct Registry {
+struct FaultRegistryState {
     /// For each member, the parent process's PID (`None` after a clean stop) and the fault directory.
     members: BTreeMap<u8, (Option<u32>, PathBuf)>,
     is_radius_down: bool,
@@ -53,17 +53,17 @@ impl FaultRegistry {
         lock(&self.0).members.remove(&node);
     }
 
-    fn sample(&self, cuts: BTreeSet<(u8, u8)>, is_radius_held: bool) -> State {
+    fn sample(&self, cuts: BTreeSet<(u8, u8)>, is_radius_held: bool) -> LabSnapshot {
         let registry = lock(&self.0);
-        let mut state = State {
+        let mut state = LabSnapshot {
             cuts,
             pinned: registry.pinned,
             is_radius_down: registry.is_radius_down || is_radius_held,
-            ..State::default()
+            ..LabSnapshot::default()
         };
         for (node, (pid, ailments)) in &registry.members {
-            let process = pid.map_or(Process::Stopped, |pid| {
-                daemon_state(pid).unwrap_or(Process::Crashed)
+            let process = pid.map_or(ProcessStatus::Stopped, |pid| {
+                daemon_state(pid).unwrap_or(ProcessStatus::Crashed)
             });
             state.members.insert(*node, process);
             state.sick.extend(ailments.exists().then_some(node));
@@ -73,25 +73,25 @@ impl FaultRegistry {
 }
 
 /// Returns the state of the daemon, which is the child of the supervising process `parent`.
-fn daemon_state(parent: u32) -> Option<Process> {
+fn daemon_state(parent: u32) -> Option<ProcessStatus> {
     let children = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).ok()?;
     let pid = children.split_whitespace().next()?.parse().ok()?;
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     match stat.rsplit_once(") ")?.1.chars().next()? {
         'Z' | 'X' => None,
-        'T' => Some(Process::Frozen),
-        _ => Some(Process::Running(pid)),
+        'T' => Some(ProcessStatus::Frozen),
+        _ => Some(ProcessStatus::Running(pid)),
     }
 }
 
 #[derive(Debug, Default)]
-pub struct Recording {
-    pub meter: Meter,
+pub struct LabRecording {
+    pub meter: TrafficMeter,
     pub timeline: Timeline,
     ports: Vec<(u8, Port)>,
 }
 
-impl Recording {
+impl LabRecording {
     fn read_ports(&mut self, now: Duration) {
         for (node, port) in &self.ports {
             while let Some(frame) = port.receive() {
@@ -108,16 +108,16 @@ impl Recording {
 
 /// Records until it is dropped.
 #[derive(Debug)]
-pub struct Recorder {
+pub struct LabRecorder {
     /// All recorded times count from here.
     pub origin: Instant,
-    recording: Arc<Mutex<Recording>>,
+    recording: Arc<Mutex<LabRecording>>,
     thread: Option<(mpsc::Sender<()>, JoinHandle<()>)>,
 }
 
-impl Recorder {
-    pub fn start(faults: FaultRegistry, mesh: &Mesh, relay: &RadiusRelay) -> Result<Self> {
-        let (origin, recording) = (Instant::now(), Arc::<Mutex<Recording>>::default());
+impl LabRecorder {
+    pub fn start(faults: FaultRegistry, mesh: &EmulatedClusterNetwork, relay: &RadiusRelay) -> Result<Self> {
+        let (origin, recording) = (Instant::now(), Arc::<Mutex<LabRecording>>::default());
         let (cuts, is_held) = (mesh.watch_partitions(), relay.watch_logins_held());
         let (shared, (stop, stopped)) = (recording.clone(), mpsc::channel());
         let thread = std::thread::Builder::new()
@@ -145,14 +145,14 @@ impl Recorder {
     }
 
     /// Returns the up-to-date recording. Recording pauses while the guard is held.
-    pub fn recording(&self) -> MutexGuard<'_, Recording> {
+    pub fn recording(&self) -> MutexGuard<'_, LabRecording> {
         let mut recording = lock(&self.recording);
         recording.read_ports(self.origin.elapsed());
         recording
     }
 }
 
-impl Drop for Recorder {
+impl Drop for LabRecorder {
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.thread.take() {
             drop(stop);

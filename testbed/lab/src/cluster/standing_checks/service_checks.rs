@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use holdfast_management::api::{Measurement, SessionInfo, StatusReport, TunnelInfo};
 
-use super::timeline::{Span, State, Timeline};
+use super::timeline::{LabSnapshot, TimeSpan, Timeline};
 
 pub const LOGIN_LIMIT: Duration = Duration::from_secs(30);
 
 /// Returns the longest part of a subscriber's wait during which the cluster had a healthy quorum and RADIUS.
-pub fn login_delay(wait: &Span, timeline: &Timeline) -> Duration {
-    let spans = timeline.spans(Duration::ZERO, State::must_accept_logins);
-    let overlap = |span: &Span| span.end.min(wait.end).saturating_sub(span.start.max(wait.start));
+pub fn login_delay(wait: &TimeSpan, timeline: &Timeline) -> Duration {
+    let spans = timeline.spans(Duration::ZERO, LabSnapshot::must_accept_logins);
+    let overlap = |span: &TimeSpan| span.end.min(wait.end).saturating_sub(span.start.max(wait.start));
     spans.iter().map(overlap).max().unwrap_or_default()
 }
 
@@ -32,7 +32,7 @@ pub fn false_loss(bins: &[Measurement]) -> Vec<String> {
 
 /// The tunnels, sessions and status of one node.
 #[derive(Debug, Default)]
-pub struct NodeResources {
+pub struct NodeSnapshot {
     pub tunnels: Vec<TunnelInfo>,
     pub sessions: Vec<SessionInfo>,
     pub status: StatusReport,
@@ -40,7 +40,7 @@ pub struct NodeResources {
 
 /// Lists the resources that a node should have released. `has_left` returns whether a tunnel's LAC has closed
 /// it; the sites and the real client stay connected.
-pub fn leftovers(held: &NodeResources, has_left: impl Fn(&TunnelInfo) -> bool) -> Vec<String> {
+pub fn leftovers(held: &NodeSnapshot, has_left: impl Fn(&TunnelInfo) -> bool) -> Vec<String> {
     let (staying, left): (Vec<_>, Vec<_>) = held
         .tunnels
         .iter()

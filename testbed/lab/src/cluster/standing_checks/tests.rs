@@ -5,37 +5,41 @@ use holdfast::call::echo_request;
 use holdfast_management::api::{Measurement, PoolStatus, SessionInfo, TunnelInfo};
 
 use super::billing;
-use super::meter::{Flow, Forwarded, Meter, Traffic};
-use super::service_checks::{self, NodeResources};
-use super::timeline::{Process, State, Timeline};
+use super::meter::{CallTraffic, ForwardedBytes, OneWayTraffic, TrafficMeter};
+use super::service_checks::{self, NodeSnapshot};
+use super::timeline::{LabSnapshot, ProcessStatus, Timeline};
 use crate::cluster::CORE;
-use crate::freeradius::Record;
-use crate::load_generator::Label;
+use crate::freeradius::AccountingRecord;
+use crate::load_generator::CallAccountingKey;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-type Fault = fn(&mut State);
+type InjectFaultFn = fn(&mut LabSnapshot);
 
-const NONE: Fault = |_| {};
-const CRASH: Fault = |state| _ = state.members.insert(1, Process::Crashed);
-const PARTITION: Fault = |state| state.cuts.extend([(1, 2), (1, 3)]);
-const OTHERS_CRASH: Fault = |state| state.members.extend([2, 3].map(|node| (node, Process::Crashed)));
+const NONE: InjectFaultFn = |_| {};
+const CRASH: InjectFaultFn = |state| _ = state.members.insert(1, ProcessStatus::Crashed);
+const PARTITION: InjectFaultFn = |state| state.cuts.extend([(1, 2), (1, 3)]);
+const OTHERS_CRASH: InjectFaultFn = |state| {
+    state
+        .members
+        .extend([2, 3].map(|node| (node, ProcessStatus::Crashed)))
+};
 
 /// Three nodes, with a fault from second 40 on.
-fn timeline(fault: Fault, until: u32) -> Timeline {
+fn timeline(fault: InjectFaultFn, until: u32) -> Timeline {
     let mut timeline = Timeline::default();
     for (second, change) in [(0, NONE), (40, fault), (until, NONE)] {
-        let mut state = State::default();
+        let mut state = LabSnapshot::default();
         state
             .members
-            .extend([1, 2, 3].map(|node| (node, Process::Running(7))));
+            .extend([1, 2, 3].map(|node| (node, ProcessStatus::Running(7))));
         change(&mut state);
         timeline.record(second * SECOND, state);
     }
     timeline
 }
 
-fn record(status: &str, bytes: u64) -> Record {
+fn record(status: &str, bytes: u64) -> AccountingRecord {
     let bytes = bytes.to_string();
     let pairs = [
         ("User-Name", "ada"),
@@ -51,18 +55,18 @@ fn record(status: &str, bytes: u64) -> Record {
 /// Returns the lowest and highest acceptable bill for one byte per second through node 1, for 100 seconds.
 fn acceptable_range(timeline: &Timeline) -> (u64, u64) {
     let forwarded = (0..100)
-        .map(|second| Forwarded {
+        .map(|second| ForwardedBytes {
             at: second * SECOND,
             node: 1,
             bytes: 1,
         })
         .collect();
-    let traffic = Traffic {
-        up: Flow {
+    let traffic = CallTraffic {
+        up: OneWayTraffic {
             offered: 100,
             forwarded,
         },
-        ..Traffic::default()
+        ..CallTraffic::default()
     };
     let is_right = |bytes: &u64| {
         billing::balances(&record("Stop", *bytes), &traffic, timeline)[0]
@@ -76,8 +80,8 @@ fn acceptable_range(timeline: &Timeline) -> (u64, u64) {
 }
 
 #[test]
-fn a_bill_is_exact_unless_its_own_node_fails() {
-    let stop: Fault = |state| _ = state.members.insert(1, Process::Stopped);
+fn billed_bytes_must_be_exact_unless_the_forwarding_node_fails() {
+    let stop: InjectFaultFn = |state| _ = state.members.insert(1, ProcessStatus::Stopped);
     for fault in [NONE, PARTITION, OTHERS_CRASH, stop] {
         assert_eq!(acceptable_range(&timeline(fault, 60)), (100, 100));
     }
@@ -85,7 +89,7 @@ fn a_bill_is_exact_unless_its_own_node_fails() {
 }
 
 #[test]
-fn failure_may_lose_one_interval_or_more_while_node_is_unreachable() {
+fn billing_check_allows_a_bounded_loss_after_a_node_failure() {
     assert_eq!(acceptable_range(&timeline(CRASH, 60)), (91, 100));
     assert_eq!(
         acceptable_range(&timeline(|state| _ = state.sick.insert(1), 150)),
@@ -95,8 +99,8 @@ fn failure_may_lose_one_interval_or_more_while_node_is_unreachable() {
 }
 
 #[test]
-fn counters_must_not_decrease_and_a_stop_needs_its_start() {
-    let found = |records: &[Record]| billing::by_session(records)["1"].inconsistencies();
+fn decreasing_counters_or_accounting_stop_without_start_are_reported() {
+    let found = |records: &[AccountingRecord]| billing::by_session(records)["1"].inconsistencies();
     let mut records = [record("Start", 0), record("Interim-Update", 9), record("Stop", 8)];
     assert_eq!(found(&records), ["Acct-Input-Octets decreases: [9, 8]"]);
     records[2].insert("Acct-Input-Gigawords".into(), "1".into());
@@ -105,13 +109,13 @@ fn counters_must_not_decrease_and_a_stop_needs_its_start() {
 }
 
 #[test]
-fn meter_distinguishes_offered_from_forwarded_pings() {
+fn meter_counts_pings_entering_and_leaving_the_lns_separately() {
     let (label, mut meter) = (
-        Label {
+        CallAccountingKey {
             nas_port: 5,
             serial: 6,
         },
-        Meter::default(),
+        TrafficMeter::default(),
     );
     let mut ping = echo_request(Ipv4Addr::new(100, 64, 0, 2), CORE, 1, 1, 32);
     label.write(0, &mut ping);
@@ -122,9 +126,9 @@ fn meter_distinguishes_offered_from_forwarded_pings() {
     meter.count(SECOND, 2, &twice_tunnelled(&ping));
     let to_another_call = [&[7; 38], &ping[..]].concat();
     meter.count(SECOND, 3, &to_another_call);
-    let Traffic { up, down } = &meter.calls[&label];
+    let CallTraffic { up, down } = &meter.calls[&label];
     let forwarded = |node, bytes| {
-        vec![Forwarded {
+        vec![ForwardedBytes {
             at: SECOND,
             node,
             bytes,
@@ -139,12 +143,13 @@ fn login_delay_excludes_only_quorum_and_radius_outages() {
     let delay =
         |fault| service_checks::login_delay(&(35 * SECOND..100 * SECOND), &timeline(fault, 90)).as_secs();
     assert_eq!([NONE, CRASH, PARTITION].map(delay), [65; 3]);
-    let (no_server, no_disks): (Fault, Fault) = (|it| it.is_radius_down = true, |it| it.sick.extend([1, 2]));
+    let (no_server, no_disks): (InjectFaultFn, InjectFaultFn) =
+        (|it| it.is_radius_down = true, |it| it.sick.extend([1, 2]));
     assert_eq!([OTHERS_CRASH, no_server, no_disks].map(delay), [10; 3]);
 }
 
 #[test]
-fn graph_may_have_gaps_but_no_false_loss() {
+fn graph_check_allows_missing_samples_but_not_false_packet_loss() {
     let bins = [(0, 0), (100, 0), (100, 1)].map(|(probes, lost)| Measurement {
         probes,
         lost,
@@ -158,7 +163,7 @@ fn graph_may_have_gaps_but_no_false_loss() {
 
 #[test]
 fn resources_of_disconnected_lacs_are_reported_as_leaks() {
-    let mut held = NodeResources::default();
+    let mut held = NodeSnapshot::default();
     held.tunnels.push(TunnelInfo {
         state: "established".into(),
         peer: "lac".into(),

@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 /// A period, measured from the start of the lab.
-pub type Span = Range<Duration>;
+pub type TimeSpan = Range<Duration>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Process {
+pub enum ProcessStatus {
     /// With its process ID, which reveals a restart between two samples.
     Running(u32),
     Frozen,
@@ -19,8 +19,8 @@ pub enum Process {
 
 /// The lab at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct State {
-    pub members: BTreeMap<u8, Process>,
+pub struct LabSnapshot {
+    pub members: BTreeMap<u8, ProcessStatus>,
     /// Members with an injected process fault, such as a stalled or full disk.
     pub sick: BTreeSet<u8>,
     /// Partitioned (sender, receiver) pairs.
@@ -30,9 +30,9 @@ pub struct State {
     pub pinned: Option<u8>,
 }
 
-impl State {
+impl LabSnapshot {
     pub fn is_running(&self, node: u8) -> bool {
-        matches!(self.members.get(&node), Some(Process::Running(_)))
+        matches!(self.members.get(&node), Some(ProcessStatus::Running(_)))
     }
 
     /// Whether the node is down, or is partitioned from a majority that can send Stops without it.
@@ -64,24 +64,24 @@ impl State {
 
 /// Each state with the time at which it began.
 #[derive(Clone, Debug, Default)]
-pub struct Timeline(Vec<(Duration, State)>);
+pub struct Timeline(Vec<(Duration, LabSnapshot)>);
 
 impl Timeline {
-    pub fn record(&mut self, now: Duration, state: State) {
+    pub fn record(&mut self, now: Duration, state: LabSnapshot) {
         if self.0.last().is_none_or(|(_, last)| *last != state) {
             self.0.push((now, state));
         }
     }
 
     /// The periods in which a condition held, each lengthened by `tail`. Periods that then touch are joined.
-    pub fn spans(&self, tail: Duration, holds: impl Fn(&State) -> bool) -> Vec<Span> {
+    pub fn spans(&self, tail: Duration, holds: impl Fn(&LabSnapshot) -> bool) -> Vec<TimeSpan> {
         let ends = self
             .0
             .iter()
             .skip(1)
             .map(|(at, _)| *at + tail)
             .chain([Duration::MAX]);
-        let mut spans: Vec<Span> = Vec::new();
+        let mut spans: Vec<TimeSpan> = Vec::new();
         for ((start, _), end) in self.0.iter().zip(ends).filter(|((_, state), _)| holds(state)) {
             match spans.last_mut() {
                 Some(last) if last.end >= *start => last.end = end,
@@ -93,9 +93,9 @@ impl Timeline {
 
     /// When a running process of the node crashed, froze or was replaced.
     pub fn failures(&self, node: u8) -> Vec<Duration> {
-        let has_failed = |pair: &&[(Duration, State)]| {
+        let has_failed = |pair: &&[(Duration, LabSnapshot)]| {
             let [before, after] = [0, 1].map(|at| pair[at].1.members.get(&node));
-            pair[0].1.is_running(node) && after != before && after != Some(&Process::Stopped)
+            pair[0].1.is_running(node) && after != before && after != Some(&ProcessStatus::Stopped)
         };
         self.0
             .windows(2)

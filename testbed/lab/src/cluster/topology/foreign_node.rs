@@ -19,7 +19,7 @@ const OUTSIDER_HOST: u8 = 250;
 
 /// A host on the cluster network that is not a member.
 #[derive(Debug)]
-pub(super) struct OutsiderHost {
+pub(super) struct NonMemberHost {
     stranger: Option<ProcessGroup>,
     /// Number of foreign nodes started so far.
     serial: u32,
@@ -74,11 +74,11 @@ impl ChaosLab {
         Ok(self.outsider_host()?.namespace.enter(work)??)
     }
 
-    fn outsider_host(&mut self) -> Result<&mut OutsiderHost> {
+    fn outsider_host(&mut self) -> Result<&mut NonMemberHost> {
         if self.outside.is_none() {
             let namespace = host("outside")?;
             self.mesh.connect(OUTSIDER_HOST, &namespace)?;
-            self.outside = Some(OutsiderHost {
+            self.outside = Some(NonMemberHost {
                 stranger: None,
                 serial: 0,
                 namespace,

@@ -8,16 +8,16 @@ use holdfast_protocol::SessionId;
 use holdfast_protocol::iana::{call_result, framing};
 use holdfast_protocol::message::Iccn;
 
-use super::super::channel::Tag;
+use super::super::channel::MessageTag;
 use super::super::ppp::{self, Client, Context, Phase};
-use super::super::protocol::{Event, Milestone, SessionState};
+use super::super::protocol::{Event, ProtocolMilestone, SessionState};
 use super::super::tunnel::{State, TunnelEvent};
-use super::Fleet;
+use super::LacFleet;
 
 /// Downstream rate that the LACs report, in bit/s.
 const TX_SPEED: u32 = 100_000_000;
 
-impl Fleet {
+impl LacFleet {
     pub(super) fn handle_tunnel_event(&mut self, now: Duration, index: u32, happening: TunnelEvent) {
         match happening {
             TunnelEvent::Up => self.tunnel_up(index),
@@ -88,10 +88,10 @@ impl Fleet {
         };
         let event = step(client, &mut ctx);
         let moments = [
-            (!held && client.holds(), Milestone::Held),
+            (!held && client.holds(), ProtocolMilestone::Held),
             (
                 before == Phase::Authenticate && client.phase() == Phase::Network,
-                Milestone::Authenticated,
+                ProtocolMilestone::Authenticated,
             ),
         ];
         let tunnel = self.subscribers[index as usize].tunnel;
@@ -113,7 +113,7 @@ impl Fleet {
             ppp::Event::Renegotiated => self.renegotiated(now, index),
             ppp::Event::Acknowledged => {
                 let tunnel = self.subscribers[index as usize].tunnel;
-                self.count_milestone(tunnel, Milestone::AddressAcknowledged);
+                self.count_milestone(tunnel, ProtocolMilestone::AddressAcknowledged);
             }
             ppp::Event::EchoAnswered => self.note_echo_answered(index),
             ppp::Event::Terminated => self.disconnect(now, index, Some("LCP Terminate-Request".into())),
@@ -152,15 +152,15 @@ impl Fleet {
         }
     }
 
-    fn note_acknowledged(&mut self, now: Duration, index: u32, tag: Tag) {
-        self.count_milestone(index, Milestone::ControlAcknowledged);
+    fn note_acknowledged(&mut self, now: Duration, index: u32, tag: MessageTag) {
+        self.count_milestone(index, ProtocolMilestone::ControlAcknowledged);
         match tag {
-            Tag::Connect => self.count_milestone(index, Milestone::CallConnected),
-            Tag::Clear => self.count_milestone(index, Milestone::CallCleared),
-            Tag::Hello | Tag::Call(_) | Tag::Plain => {}
+            MessageTag::Connect => self.count_milestone(index, ProtocolMilestone::CallConnected),
+            MessageTag::Clear => self.count_milestone(index, ProtocolMilestone::CallCleared),
+            MessageTag::Hello | MessageTag::Call(_) | MessageTag::Plain => {}
         }
-        if tag == Tag::Hello {
-            self.count_milestone(index, Milestone::HelloAcknowledged);
+        if tag == MessageTag::Hello {
+            self.count_milestone(index, ProtocolMilestone::HelloAcknowledged);
             self.note_hello_answered(index);
             if let Some(mark) = &mut self.mark {
                 mark.note_hello_answered(index, now);
@@ -170,7 +170,10 @@ impl Fleet {
 
     fn call_accepted(&mut self, now: Duration, index: u32, session: SessionId, peer: SessionId) {
         let (eager, proxy, sequencing) = (self.plan.eager, self.plan.proxy, self.plan.sequencing);
-        self.count_milestone(self.subscribers[index as usize].tunnel, Milestone::CallTaken);
+        self.count_milestone(
+            self.subscribers[index as usize].tunnel,
+            ProtocolMilestone::CallTaken,
+        );
         let subscriber = &mut self.subscribers[index as usize];
         let tunnel = subscriber.tunnel;
         let Some(call) = subscriber
@@ -216,7 +219,7 @@ impl Fleet {
     }
 
     fn opened(&mut self, now: Duration, index: u32, address: Ipv4Addr) {
-        self.count_milestone(self.subscribers[index as usize].tunnel, Milestone::Opened);
+        self.count_milestone(self.subscribers[index as usize].tunnel, ProtocolMilestone::Opened);
         let interval = self.ping_interval(index);
         let subscriber = &mut self.subscribers[index as usize];
         let Some(call) = &mut subscriber.call else { return };

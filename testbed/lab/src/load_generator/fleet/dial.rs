@@ -5,17 +5,17 @@ use std::time::Duration;
 use holdfast_protocol::iana::stop_result;
 use rand::RngExt;
 
-use super::super::protocol::{HangUp, SessionState};
+use super::super::protocol::{HangUpMethod, SessionState};
 use super::super::subscriber::Call;
 use super::super::tunnel::State;
-use super::Fleet;
+use super::LacFleet;
 
 /// Maximum number of calls placed in one pass, so that replies are read in between.
 const MAX_PER_PASS: u32 = 256;
 
 /// Calls still to be placed, and how fast.
 #[derive(Debug, Default)]
-pub struct Dialler {
+pub struct DialSchedule {
     remaining: u32,
     /// Interval between calls. Zero means no pacing.
     gap: Duration,
@@ -26,7 +26,7 @@ pub struct Dialler {
     cursor: u32,
 }
 
-impl Dialler {
+impl DialSchedule {
     /// Calls that are still to be placed.
     pub fn remaining(&self) -> u32 {
         self.remaining
@@ -38,7 +38,7 @@ impl Dialler {
     }
 }
 
-impl Fleet {
+impl LacFleet {
     /// Places calls for `sessions` idle subscribers, at `rate` per second and with at most `concurrency`
     /// setups in progress.
     pub fn dial(&mut self, now: Duration, sessions: u32, rate: Option<f64>, concurrency: Option<u32>) {
@@ -46,7 +46,7 @@ impl Fleet {
             .filter(|rate| *rate > 0.0)
             .map_or(Duration::ZERO, |rate| Duration::from_secs_f64(1.0 / rate));
         let concurrency = concurrency.map_or(u64::MAX, u64::from);
-        self.dialler = Dialler {
+        self.dialler = DialSchedule {
             remaining: sessions,
             gap,
             next: now,
@@ -138,7 +138,7 @@ impl Fleet {
     }
 
     /// Ends up to `sessions` calls, starting at subscriber index `from`.
-    pub fn hang_up(&mut self, now: Duration, from: u32, sessions: Option<u32>, by: HangUp) {
+    pub fn hang_up(&mut self, now: Duration, from: u32, sessions: Option<u32>, by: HangUpMethod) {
         let mut left = sessions.unwrap_or(u32::MAX);
         for index in from..self.subscribers.len() as u32 {
             if left == 0 {
@@ -153,12 +153,14 @@ impl Fleet {
             call.ping.stop();
             subscriber.state = SessionState::Closing;
             match by {
-                HangUp::Terminate if call.client.is_some() => self.drive_client(now, index, |client, ctx| {
-                    client.terminate(ctx);
-                    None
-                }),
-                HangUp::Terminate | HangUp::Disconnect => self.disconnect(now, index, None),
-                HangUp::PowerLoss => {
+                HangUpMethod::Terminate if call.client.is_some() => {
+                    self.drive_client(now, index, |client, ctx| {
+                        client.terminate(ctx);
+                        None
+                    })
+                }
+                HangUpMethod::Terminate | HangUpMethod::Disconnect => self.disconnect(now, index, None),
+                HangUpMethod::PowerLoss => {
                     let (tunnel, session) = (subscriber.tunnel, call.local);
                     self.tunnels[tunnel as usize].forget_call(session);
                     self.call_ended(now, index, None);

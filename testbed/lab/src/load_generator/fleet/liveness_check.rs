@@ -5,11 +5,11 @@ use std::time::Duration;
 use holdfast::call::{EchoReply, echo_request, parse_echo_reply};
 use holdfast_ppp_client::packet;
 
-use super::super::label::Label;
+use super::super::label::CallAccountingKey;
 use super::super::ppp;
 use super::super::protocol::{Event, LivenessResult, SessionState};
-use super::super::subscriber::{CHECK_SEQUENCE, CheckState};
-use super::Fleet;
+use super::super::subscriber::{CHECK_SEQUENCE, PendingLivenessReplies};
+use super::LacFleet;
 
 /// Payload bytes of a ping.
 const PING_PAYLOAD_LEN: usize = 32;
@@ -18,7 +18,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A separate ping interval for the first `sessions` subscribers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FastPing {
+pub struct FastPingSettings {
     pub sessions: u32,
     pub interval: Duration,
 }
@@ -52,14 +52,14 @@ impl LivenessCheck {
     }
 }
 
-impl Fleet {
+impl LacFleet {
     /// Sets the ping interval and target. An interval of zero disables pings.
     pub fn set_ping(
         &mut self,
         now: Duration,
         interval_ms: u64,
         host: Option<std::net::Ipv4Addr>,
-        fast: FastPing,
+        fast: FastPingSettings,
     ) {
         self.plan.ping_interval_ms = interval_ms;
         self.plan.ping_host = host;
@@ -157,7 +157,7 @@ impl Fleet {
         }
         for &index in &sessions {
             if let Some(call) = &mut self.subscribers[index as usize].call {
-                call.check = CheckState {
+                call.check = PendingLivenessReplies {
                     echo_pending: true,
                     ping_pending: true,
                 };
@@ -233,7 +233,7 @@ impl Fleet {
         let Some(call) = &self.subscribers[index as usize].call else {
             return;
         };
-        let CheckState {
+        let PendingLivenessReplies {
             echo_pending,
             ping_pending,
         } = call.check;
@@ -262,7 +262,8 @@ impl Fleet {
         if let Some((peer_tunnel, peer_session)) = tunnel.peer().zip(call.peer) {
             let join = |tunnel: u16, session: u16| u32::from(tunnel) << 16 | u32::from(session);
             let (nas_port, serial) = (join(peer_tunnel.get(), peer_session.get()), call.serial);
-            Label { nas_port, serial }.write(join(tunnel.local.get(), call.local.get()), &mut packet);
+            CallAccountingKey { nas_port, serial }
+                .write(join(tunnel.local.get(), call.local.get()), &mut packet);
         }
         let frame = match client.mppe() {
             Some(mppe) => mppe.encrypt(&packet),

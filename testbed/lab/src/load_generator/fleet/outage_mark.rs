@@ -3,22 +3,22 @@
 
 use std::time::Duration;
 
-use super::super::protocol::SinceMark;
-use super::Fleet;
+use super::super::protocol::OutageReport;
+use super::LacFleet;
 use super::calls::millis;
 
 /// The start of an outage measurement, and each tunnel's progress since then.
 #[derive(Debug)]
-pub struct OutageMark {
+pub struct OutageMeasurement {
     at: Duration,
     sessions: u64,
     /// Indexed like the fleet's tunnels.
-    tunnels: Vec<TunnelMark>,
+    tunnels: Vec<TunnelRecoveryTimes>,
 }
 
 /// A tunnel's first HELLO acknowledgement and first new call after the mark.
 #[derive(Clone, Copy, Debug, Default)]
-struct TunnelMark {
+struct TunnelRecoveryTimes {
     was_up: bool,
     hello_sent: bool,
     answered: Option<Duration>,
@@ -26,7 +26,7 @@ struct TunnelMark {
     opened: Option<Duration>,
 }
 
-impl OutageMark {
+impl OutageMeasurement {
     pub fn note_hello_sent(&mut self, tunnel: u32, now: Duration) {
         self.tunnels[tunnel as usize].hello_sent |= now >= self.at;
     }
@@ -56,7 +56,7 @@ impl OutageMark {
     }
 }
 
-impl Fleet {
+impl LacFleet {
     /// Starts a new outage measurement. The sessions that are established now must survive the fault.
     pub fn mark(&mut self, now: Duration) {
         let mut sessions = 0;
@@ -68,18 +68,18 @@ impl Fleet {
                 sessions += u64::from(call.established);
             }
         }
-        let tunnels = (0..self.tunnels.len() as u32).map(|index| TunnelMark {
+        let tunnels = (0..self.tunnels.len() as u32).map(|index| TunnelRecoveryTimes {
             was_up: self.is_tunnel_up(index),
-            ..TunnelMark::default()
+            ..TunnelRecoveryTimes::default()
         });
-        self.mark = Some(OutageMark {
+        self.mark = Some(OutageMeasurement {
             at: now,
             sessions,
             tunnels: tunnels.collect(),
         });
     }
 
-    pub(super) fn since_mark(&self, now: Duration) -> Option<SinceMark> {
+    pub(super) fn since_mark(&self, now: Duration) -> Option<OutageReport> {
         let mark = self.mark.as_ref()?;
         let gaps = |fast: bool| {
             let sessions = self.subscribers.iter().zip(0..);
@@ -92,7 +92,7 @@ impl Fleet {
                 .collect()
         };
         let tunnels = mark.tunnels.iter();
-        Some(SinceMark {
+        Some(OutageReport {
             at_ms: millis(mark.at),
             sessions_before: mark.sessions,
             control_gaps_ms: tunnels

@@ -2,31 +2,31 @@
 
 use std::time::Duration;
 
-use super::Fleet;
+use super::LacFleet;
 
 /// Schedules one HELLO per `interval`.
 #[derive(Debug)]
-pub struct Prober {
+pub struct HelloScheduler {
     interval: Duration,
     next: Duration,
     /// Index at which the search for the next tunnel resumes.
     cursor: u32,
 }
 
-impl Prober {
+impl HelloScheduler {
     pub fn poll_timeout(&self) -> Duration {
         self.next
     }
 }
 
-impl Fleet {
+impl LacFleet {
     /// Sets the interval between HELLOs, and the retransmission interval (`repeat`) of all control messages.
     pub fn set_probe(&mut self, now: Duration, interval: Option<Duration>, repeat: Option<Duration>) {
         self.repeat = repeat;
         self.tunnels
             .iter_mut()
             .for_each(|tunnel| tunnel.set_retransmit_interval(repeat));
-        self.prober = interval.map(|interval| Prober {
+        self.prober = interval.map(|interval| HelloScheduler {
             interval,
             next: now,
             cursor: 0,

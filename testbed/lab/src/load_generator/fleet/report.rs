@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::stats::Samples;
+use crate::stats::DurationSamples;
 
-use super::super::protocol::{CallIds, Report, Session};
+use super::super::protocol::{CallIds, SessionReport, SimulatorReport};
 use super::super::subscriber::Subscriber;
-use super::Fleet;
+use super::LacFleet;
 use super::calls::millis;
 
 /// Maximum number of distinct failure reasons. Further reasons are counted as "other".
@@ -15,7 +15,7 @@ const MAX_REASONS: usize = 32;
 
 /// Running totals.
 #[derive(Debug, Default)]
-pub struct Counts {
+pub struct RunningTotals {
     pub asked: u64,
     pub established: u64,
     pub pending: u64,
@@ -38,7 +38,7 @@ pub struct Counts {
     pub numbers_missing: u64,
     /// Retransmissions of tunnels that have ended.
     pub retransmitted: u64,
-    pub setups: Samples,
+    pub setups: DurationSamples,
     /// Times of the first SCCRQ, the first ICRQ and the last IPCP completion since the last reset.
     pub first_opening: Option<Duration>,
     pub first_asked: Option<Duration>,
@@ -47,7 +47,7 @@ pub struct Counts {
     losses: BTreeMap<String, u64>,
 }
 
-impl Counts {
+impl RunningTotals {
     pub fn failed(&mut self, reason: &str) {
         count_reason(&mut self.failures, reason);
     }
@@ -57,9 +57,9 @@ impl Counts {
     }
 }
 
-impl Fleet {
+impl LacFleet {
     /// Returns the current counters and measurements.
-    pub fn report(&self, now: Duration) -> Report {
+    pub fn report(&self, now: Duration) -> SimulatorReport {
         let counts = &self.counts;
         let longest = self
             .subscribers
@@ -78,7 +78,7 @@ impl Fleet {
             .iter()
             .filter(|subscriber| subscriber.is_open())
             .count() as u64;
-        Report {
+        SimulatorReport {
             at_ms: millis(now),
             sessions_asked: counts.asked,
             sessions_established: counts.established,
@@ -131,7 +131,7 @@ impl Fleet {
 
     /// Returns the time from the first SCCRQ or ICRQ to the last IPCP completion.
     fn bring_up(&self) -> Duration {
-        let Counts {
+        let RunningTotals {
             first_opening,
             first_asked,
             last_opened,
@@ -144,10 +144,10 @@ impl Fleet {
     }
 
     /// Returns the status of each subscriber.
-    pub fn sessions(&self, now: Duration) -> Vec<Session> {
+    pub fn sessions(&self, now: Duration) -> Vec<SessionReport> {
         let lines = self.subscribers.iter().enumerate().map(|(index, subscriber)| {
             let (sent, answered, gap) = subscriber.pings(now);
-            Session {
+            SessionReport {
                 subscriber: index as u32,
                 state: subscriber.state,
                 address: subscriber.address,

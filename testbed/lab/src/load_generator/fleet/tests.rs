@@ -3,22 +3,22 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::super::protocol::{Event, HangUp, SessionState};
+use super::super::protocol::{Event, HangUpMethod, SessionState};
 use super::super::tiny_lns::{self, TinyLns};
 use super::*;
 
 const STEP: Duration = Duration::from_millis(5);
 
 struct Fixture {
-    fleet: Fleet,
+    fleet: LacFleet,
     lns: TinyLns,
     now: Duration,
 }
 
 impl Fixture {
-    fn new(plan: Plan) -> Self {
+    fn new(plan: LoadGeneratorConfig) -> Self {
         Self {
-            fleet: Fleet::new(plan),
+            fleet: LacFleet::new(plan),
             lns: TinyLns::default(),
             now: Duration::from_secs(1000),
         }
@@ -48,7 +48,7 @@ impl Fixture {
         }
     }
 
-    fn with_open_sessions(plan: Plan) -> Self {
+    fn with_open_sessions(plan: LoadGeneratorConfig) -> Self {
         let sessions = plan.sessions;
         let mut world = Self::new(plan);
         world.fleet.dial(world.now, sessions, None, None);
@@ -59,13 +59,13 @@ impl Fixture {
     }
 }
 
-fn plan() -> Plan {
-    Plan {
+fn plan() -> LoadGeneratorConfig {
+    LoadGeneratorConfig {
         lacs: 3,
         tunnels: 7,
         sessions: 100,
         ping_interval_ms: 100,
-        ..Plan::default()
+        ..LoadGeneratorConfig::default()
     }
 }
 
@@ -166,7 +166,7 @@ fn a_configure_request_on_an_open_session_is_a_renegotiation() {
 }
 
 #[test]
-fn a_terminate_request_loses_the_session() {
+fn terminate_request_from_the_lns_counts_as_a_lost_session() {
     let mut world = Fixture::with_open_sessions(plan());
     world.lns.send_to_all(&[0xff, 3, 0xc0, 0x21, 5, 9, 0, 4]);
     world.run(Duration::from_secs(1));
@@ -187,8 +187,12 @@ fn a_terminate_request_loses_the_session() {
 #[test]
 fn intentional_hang_ups_are_not_counted_as_lost_sessions() {
     let mut world = Fixture::with_open_sessions(plan());
-    world.fleet.hang_up(world.now, 10, Some(30), HangUp::Disconnect);
-    world.fleet.hang_up(world.now, 10, Some(30), HangUp::Terminate);
+    world
+        .fleet
+        .hang_up(world.now, 10, Some(30), HangUpMethod::Disconnect);
+    world
+        .fleet
+        .hang_up(world.now, 10, Some(30), HangUpMethod::Terminate);
     world.run(Duration::from_secs(10));
     assert_eq!(world.fleet.report(world.now).sessions_open, 40);
     world.fleet.dial(world.now, 60, None, Some(10));
@@ -221,7 +225,7 @@ fn held_acknowledgements_keep_sessions_from_opening_until_released() {
     world.fleet.set_hold(world.now, true);
     world.fleet.dial(world.now, 100, None, None);
     world.run(Duration::from_secs(3));
-    assert_eq!(world.fleet.milestone_count(Milestone::Held), 100);
+    assert_eq!(world.fleet.milestone_count(ProtocolMilestone::Held), 100);
     assert_eq!(world.fleet.report(world.now).sessions_pending, 100);
     world.fleet.set_hold(world.now, false);
     world.run(Duration::from_secs(1));
@@ -246,9 +250,9 @@ fn a_dead_lns_fails_every_call() {
 }
 
 #[test]
-fn control_and_data_outages_are_measured_from_the_mark() {
+fn control_and_data_outages_are_timed_from_the_measurement_start() {
     let mut world = Fixture::with_open_sessions(plan());
-    let fast = FastPing {
+    let fast = FastPingSettings {
         sessions: 7,
         interval: Duration::from_millis(5),
     };
@@ -289,7 +293,7 @@ fn control_and_data_outages_are_measured_from_the_mark() {
 }
 
 #[test]
-fn new_calls_are_timed_from_the_mark_but_not_marked() {
+fn calls_dialled_after_the_measurement_start_are_reported_separately() {
     let mut world = Fixture::new(plan());
     world.fleet.dial(world.now, 50, None, None);
     world.run(Duration::from_secs(3));
@@ -315,7 +319,7 @@ fn new_calls_are_timed_from_the_mark_but_not_marked() {
 }
 
 #[test]
-fn milestones_are_counted_only_on_watched_tunnels() {
+fn protocol_events_are_counted_only_on_selected_tunnels() {
     let mut world = Fixture::with_open_sessions(plan());
     let watched = world
         .fleet
@@ -325,18 +329,18 @@ fn milestones_are_counted_only_on_watched_tunnels() {
         .map(|tunnel| (tunnel.lac, tunnel.local.get()))
         .collect::<Vec<_>>();
     world.fleet.watch(Some(&watched));
-    let before = world.fleet.milestone_count(Milestone::HelloAcknowledged);
+    let before = world.fleet.milestone_count(ProtocolMilestone::HelloAcknowledged);
     world.fleet.hello(world.now);
     world.run(Duration::from_millis(100));
     assert_eq!(
-        world.fleet.milestone_count(Milestone::HelloAcknowledged),
+        world.fleet.milestone_count(ProtocolMilestone::HelloAcknowledged),
         before + 2
     );
     world.fleet.watch(None);
     world.fleet.hello(world.now);
     world.run(Duration::from_millis(100));
     assert_eq!(
-        world.fleet.milestone_count(Milestone::HelloAcknowledged),
+        world.fleet.milestone_count(ProtocolMilestone::HelloAcknowledged),
         before + 9
     );
 }

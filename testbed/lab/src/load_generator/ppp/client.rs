@@ -17,7 +17,7 @@ use holdfast_ppp_client::packet::{self, Frame, Packet};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-pub use authentication::Authentication;
+pub use authentication::AllowedAuthMethods;
 
 /// Time until an unanswered request is retransmitted (RFC 1661 §4.6).
 const RESTART_INTERVAL: Duration = Duration::from_secs(3);
@@ -28,10 +28,10 @@ const PASSIVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Credentials and PPP options of one subscriber.
 #[derive(Clone, Debug)]
-pub struct Login {
+pub struct LoginSettings {
     pub user: String,
     pub password: String,
-    pub authentication: Authentication,
+    pub authentication: AllowedAuthMethods,
     pub mru: Option<u16>,
     pub ipv6: bool,
 }
@@ -40,7 +40,7 @@ pub struct Login {
 #[derive(Debug)]
 pub struct Context<'a> {
     pub now: Duration,
-    pub login: &'a Login,
+    pub login: &'a LoginSettings,
     /// Whether the network may duplicate packets. If so, an exact copy of the last request on an open link is
     /// not a renegotiation.
     pub network_repeats: bool,
@@ -131,7 +131,7 @@ pub struct Client {
     magic: u32,
     refused_mru: bool,
     refused_magic: bool,
-    method: Option<authentication::Method>,
+    method: Option<authentication::NegotiatedAuthMethod>,
     pap_id: u8,
     expected_proof: Option<Box<str>>,
     /// Identifier and data of the last response, until it is answered.

@@ -9,7 +9,7 @@ use holdfast_protocol::Settings;
 use holdfast_protocol::header::{self, DataHeader, Packet};
 
 use super::topology::{ClusterTopology, LAC, LNS};
-use super::{Kind, Result};
+use super::{BenchSessionKind, Result};
 
 pub const SESSIONS: u16 = 100;
 
@@ -40,7 +40,7 @@ pub fn users() -> String {
 }
 
 impl Lac {
-    pub fn dial(bed: &ClusterTopology, kind: Kind) -> Result<Self> {
+    pub fn dial(bed: &ClusterTopology, kind: BenchSessionKind) -> Result<Self> {
         let (socket, name) = (bed.bind(LAC)?, format!("{kind:?}"));
         socket.set_read_timeout(Some(IDLE_TIME))?;
         let settings = Settings {
@@ -56,7 +56,7 @@ impl Lac {
             SESSIONS,
             settings,
         );
-        lac.line.sequencing = kind == Kind::Sequenced;
+        lac.line.sequencing = kind == BenchSessionKind::Sequenced;
         let (mut lac, start) = (
             Self {
                 name,

@@ -21,8 +21,8 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_lab::topology::Veth;
 use holdfast_management::api::TunnelInfo;
 
-use super::super::cores::Cores;
-use super::super::counter::Counter;
+use super::super::cores::CpuCoreAssignment;
+use super::super::counter::InterfaceCounterReader;
 use super::super::cpu;
 use super::super::topology::{POOL, SINK, quiet_router};
 use super::{Result, lac};
@@ -41,7 +41,7 @@ pub struct Member {
     id: u8,
     pub node: NodeUnderTest,
     /// Counts the packets that this member has sent to the outside namespace.
-    arrivals: Counter,
+    arrivals: InterfaceCounterReader,
     pub namespace: Namespace,
 }
 
@@ -54,12 +54,12 @@ pub struct ClusterTopology {
 
 impl ClusterTopology {
     /// Starts two members without the fast path.
-    pub fn build(program: &Path, cores: &Cores) -> Result<Self> {
+    pub fn build(program: &Path, cores: &CpuCoreAssignment) -> Result<Self> {
         Self::with_members(2, program, cores, lac::users())
     }
 
     /// Starts `count` members. `users` contains the `[[user]]` sections and any further configuration.
-    pub fn with_members(count: u8, program: &Path, cores: &Cores, users: String) -> Result<Self> {
+    pub fn with_members(count: u8, program: &Path, cores: &CpuCoreAssignment, users: String) -> Result<Self> {
         let (outside, has_mesh) = (quiet_router("out")?, count == 2);
         let namespaces = (1..=count)
             .map(|id| quiet_router(&format!("m{id}")))
@@ -109,7 +109,7 @@ impl ClusterTopology {
             };
             let mut node = NodeUnderTest::with(program, &settings)?;
             node.daemon.spawn()?;
-            let arrivals = Counter::open(&outside, &format!("m{id}"))?;
+            let arrivals = InterfaceCounterReader::open(&outside, &format!("m{id}"))?;
             members.push(Member {
                 id,
                 node,

@@ -25,11 +25,11 @@ use holdfast_lab::process::ProcessGroup;
 use holdfast_lab::topology::Veth;
 use serde::Serialize;
 
-use super::super::cores::Cores;
-use super::super::counter::Counter;
+use super::super::cores::CpuCoreAssignment;
+use super::super::counter::InterfaceCounterReader;
 use super::super::frame_loop::NapiThreads;
 use super::super::topology::quiet_router;
-use super::{Case, Result};
+use super::{EthernetBenchCase, Result};
 
 const LNS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const PEER: Ipv4Addr = Ipv4Addr::new(10, 72, 0, 2);
@@ -42,7 +42,7 @@ const TIME: Duration = Duration::from_secs(1);
 /// The implementation that terminates the pseudowire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Server {
+pub enum PseudowireImplementation {
     Qemu,
     Fast,
     Slow,
@@ -51,7 +51,7 @@ pub enum Server {
 
 /// One measurement, in frames per second.
 #[derive(Clone, Copy, Debug)]
-pub struct Reading {
+pub struct FrameRateMeasurement {
     pub rate: f64,
     pub per_core: f64,
 }
@@ -67,18 +67,22 @@ pub struct PseudowireTopology {
     certificates: tempfile::TempDir,
 }
 
-impl Server {
+impl PseudowireImplementation {
     pub const ALL: [Self; 4] = [Self::Qemu, Self::Fast, Self::Slow, Self::Cluster];
 }
 
 impl PseudowireTopology {
-    pub fn build(program: &Path, server: Server, cores: &Cores) -> Result<Self> {
+    pub fn build(
+        program: &Path,
+        server: PseudowireImplementation,
+        cores: &CpuCoreAssignment,
+    ) -> Result<Self> {
         let create = |name: &str, address| -> Result<Namespace> {
             let namespace = quiet_router(&format!("{name}{}", server as u8))?;
             namespace.ip(&format!("addr add {address}/32 dev lo"))?;
             Ok(namespace)
         };
-        let names = &["one", "two"][..1 + usize::from(server == Server::Cluster)];
+        let names = &["one", "two"][..1 + usize::from(server == PseudowireImplementation::Cluster)];
         let (peer, hosts) = (create("peer", PEER)?, names.iter().map(|name| create(name, LNS)));
         let hosts = hosts.collect::<Result<Vec<_>>>()?;
         let mut bed = Self {
@@ -98,10 +102,10 @@ impl PseudowireTopology {
         bed.nodes
             .push(bed.spawn(&bed.peer, (PEER, LNS), listed, Settings::default(), &cores.others)?);
         match server {
-            Server::Qemu => bed.start_qemu(cores)?,
-            Server::Cluster => bed.start_cluster(cores)?,
-            Server::Fast | Server::Slow => {
-                let listed = if server == Server::Fast {
+            PseudowireImplementation::Qemu => bed.start_qemu(cores)?,
+            PseudowireImplementation::Cluster => bed.start_cluster(cores)?,
+            PseudowireImplementation::Fast | PseudowireImplementation::Slow => {
+                let listed = if server == PseudowireImplementation::Fast {
                     "['trunk', 'access1']"
                 } else {
                     "[]"
@@ -118,7 +122,7 @@ impl PseudowireTopology {
         for at in 0..bed.nodes.len() {
             bed.nodes[at].daemon.wait_listening()?;
             bed.wait_for_output(at, "pseudowires", " up ")?;
-            if at == 0 || server == Server::Fast {
+            if at == 0 || server == PseudowireImplementation::Fast {
                 bed.wait_for_output(at, "status", "fast path  trunk, ")?;
             }
         }
@@ -127,14 +131,14 @@ impl PseudowireTopology {
 
     /// Repeats a failed measurement once. In a cluster the loop sometimes runs empty; a lapsed lease is
     /// suspected, not proven.
-    pub fn measure(&self, case: Case) -> Result<Reading> {
+    pub fn measure(&self, case: EthernetBenchCase) -> Result<FrameRateMeasurement> {
         self.measure_once(case).or_else(|error| {
             eprintln!("repeating {case:?}: {error}");
             self.measure_once(case)
         })
     }
 
-    fn measure_once(&self, case: Case) -> Result<Reading> {
+    fn measure_once(&self, case: EthernetBenchCase) -> Result<FrameRateMeasurement> {
         // Frames are put on the trunk at the end that has just decapsulated them, and counted at the other one.
         let (first, second, to) = match case.to_trunk {
             true => (&self.hosts[0], &self.peer, LNS),
@@ -147,7 +151,7 @@ impl PseudowireTopology {
         );
         second.ip(&route)?;
         self.wait_for_output(1, "pseudowires", " up ")?;
-        let arrivals = Counter::open(second, "trunk")?;
+        let arrivals = InterfaceCounterReader::open(second, "trunk")?;
         // A first frame resolves the next hops and confirms the members' inter-node forwarding path.
         for count in [1, FRAMES - 1] {
             let port = Port::open(first, "trunk", None)?;
@@ -175,7 +179,7 @@ impl PseudowireTopology {
         sleep(SETTLE);
         second.ip(&route)?;
         expect_that(frames > 0.0, || format!("no frame circulates\n{}", self.drops()))?;
-        Ok(Reading {
+        Ok(FrameRateMeasurement {
             rate: frames / wall.as_secs_f64(),
             per_core: frames / used.as_secs_f64(),
         })
@@ -234,7 +238,7 @@ impl PseudowireTopology {
         Ok(node)
     }
 
-    fn start_cluster(&mut self, cores: &Cores) -> Result<()> {
+    fn start_cluster(&mut self, cores: &CpuCoreAssignment) -> Result<()> {
         let addresses = BTreeMap::from([1, 2].map(|id| (id, Ipv4Addr::new(10, 72, 9, id))));
         for (id, sections) in membership::sections(
             &self.program,
@@ -259,7 +263,7 @@ impl PseudowireTopology {
     }
 
     /// Starts QEMU and bridges its TAP interface to the trunk.
-    fn start_qemu(&mut self, cores: &Cores) -> Result<()> {
+    fn start_qemu(&mut self, cores: &CpuCoreAssignment) -> Result<()> {
         let (host, options) = (
             &self.hosts[0],
             "udp=on,srcport=1701,dstport=1701,txsession=1,rxsession=1",
@@ -284,7 +288,7 @@ fn pid(group: &ProcessGroup) -> u32 {
 }
 
 /// Creates the veth pairs and gives each end a NAPI thread.
-fn connect(peer: &Namespace, hosts: &[Namespace], cores: &Cores) -> Result<NapiThreads> {
+fn connect(peer: &Namespace, hosts: &[Namespace], cores: &CpuCoreAssignment) -> Result<NapiThreads> {
     let (mut near, mut far) = (Vec::new(), vec![(peer, "trunk")]);
     let cable = |ends: [&Namespace; 2], name: &str, mtu: u16, net: Option<usize>| -> Result<()> {
         let veth = Veth::create(ends.map(|end| (end, name)), &format!("mtu {mtu}"))?;

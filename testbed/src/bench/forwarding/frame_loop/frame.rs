@@ -34,7 +34,7 @@ pub struct LoopSubscriber {
 
 /// The traffic in the loop.
 #[derive(Clone, Copy, Debug)]
-pub struct LoopLoad<'a> {
+pub struct FrameLoopTraffic<'a> {
     pub direction: Direction,
     /// Size of an inner packet.
     pub octets: u16,
@@ -42,7 +42,7 @@ pub struct LoopLoad<'a> {
     pub members: &'a [LoopSubscriber],
 }
 
-impl LoopLoad<'_> {
+impl FrameLoopTraffic<'_> {
     /// Whether the frames have L2TP headers when they reach the server.
     pub fn is_tunnelled(&self) -> bool {
         self.direction == Direction::Up && self.members.iter().any(|member| member.ids.is_some())
@@ -160,7 +160,7 @@ pub mod tests {
     }
 
     fn session(direction: Direction) -> [u8; SESSION_ENTRY_LEN] {
-        let load = LoopLoad {
+        let load = FrameLoopTraffic {
             direction,
             octets: 64,
             members: &[member(7)],

@@ -10,7 +10,7 @@ use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use holdfast_lab::namespace::Namespace;
 
-use super::super::cores::{self, Cores};
+use super::super::cores::{self, CpuCoreAssignment};
 use super::super::cpu;
 use super::super::topology::BenchTopology;
 
@@ -23,7 +23,7 @@ pub struct NapiThreads {
 
 impl NapiThreads {
     /// Gives each interface of the topology a pinned NAPI thread.
-    pub fn pin(bed: &BenchTopology, cores: &Cores) -> Result<Self> {
+    pub fn pin(bed: &BenchTopology, cores: &CpuCoreAssignment) -> Result<Self> {
         // A veth uses NAPI only if GRO is on.
         bed.set_peer_gro(true)?;
         let near = [(&bed.server, "access"), (&bed.server, "core")];
@@ -31,7 +31,11 @@ impl NapiThreads {
     }
 
     /// Like [`Self::pin`], for any interfaces that have GRO on.
-    pub fn of(near: &[(&Namespace, &str)], far: &[(&Namespace, &str)], cores: &Cores) -> Result<Self> {
+    pub fn of(
+        near: &[(&Namespace, &str)],
+        far: &[(&Namespace, &str)],
+        cores: &CpuCoreAssignment,
+    ) -> Result<Self> {
         let threads = |interfaces: &[(&Namespace, &str)], cores| -> Result<Vec<u32>> {
             interfaces
                 .iter()

@@ -11,7 +11,7 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::namespace::Namespace;
 use nix::net::if_::if_nametoindex;
 
-use super::LoopLoad;
+use super::FrameLoopTraffic;
 use super::frame::SESSION_ENTRY_LEN;
 
 /// Compiled by `testbed/bpf/build.sh`.
@@ -23,14 +23,14 @@ const SESSIONS_MAX: usize = 4096;
 const INTERFACE: &str = "eth0";
 
 /// The loaded XDP program. The loop stops at its time limit or when this is dropped.
-pub struct Program {
+pub struct XdpLoopProgram {
     program: Ebpf,
     states: Array<MapData, [u64; 5]>,
 }
 
 /// The XDP program's counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct State {
+pub struct XdpLoopCounters {
     /// Completed passes. `strange` counts frames with the wrong session or address.
     pub turned: u64,
     pub strange: u64,
@@ -38,9 +38,13 @@ pub struct State {
     pub left: u64,
 }
 
-impl Program {
+impl XdpLoopProgram {
     /// Loads the program into the kernel. It runs for `limit` after its first frame.
-    pub fn load(load: &LoopLoad<'_>, sessions: &[[u8; SESSION_ENTRY_LEN]], limit: Duration) -> Result<Self> {
+    pub fn load(
+        load: &FrameLoopTraffic<'_>,
+        sessions: &[[u8; SESSION_ENTRY_LEN]],
+        limit: Duration,
+    ) -> Result<Self> {
         expect_that((1..=SESSIONS_MAX).contains(&sessions.len()), || {
             format!("{} sessions for a frame loop", sessions.len())
         })?;
@@ -83,9 +87,9 @@ impl Program {
         program.try_into().map_err(bpf_error)
     }
 
-    pub fn state(&self) -> Result<State> {
+    pub fn state(&self) -> Result<XdpLoopCounters> {
         let [_, turned, strange, left, _] = self.states.get(&0, 0).map_err(bpf_error)?;
-        Ok(State {
+        Ok(XdpLoopCounters {
             turned,
             strange,
             left,
@@ -140,14 +144,14 @@ mod tests {
     #[test]
     #[ignore = "needs root"]
     fn frame_in_the_wrong_session_is_counted() {
-        let load = LoopLoad {
+        let load = FrameLoopTraffic {
             direction: Direction::Down,
             octets: 64,
             members: &[member(1), member(2)],
         };
         let sessions = load.sessions_with_macs(&[2; 12]);
         let mut wheel =
-            Program::load(&load, &sessions, Duration::from_secs(60)).expect("the kernel takes it");
+            XdpLoopProgram::load(&load, &sessions, Duration::from_secs(60)).expect("the kernel takes it");
         for (session, named, strange) in [(1, 0, 0), (2, 1, 0), (2, 0, 1), (1, 9, 2)] {
             let frame = frame(session, named);
             let options = TestRunOptions {
@@ -163,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_object_was_compiled_from_this_source() {
+    fn bpf_object_is_up_to_date_with_its_source() {
         let source = include_str!("../../../../bpf/wheel.bpf.c");
         assert!(is_compiled_from(OBJECT, source), "run testbed/bpf/build.sh");
     }

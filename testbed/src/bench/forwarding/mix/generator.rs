@@ -12,11 +12,11 @@ use nix::net::if_::if_nametoindex;
 use nix::sys::socket::{setsockopt, sockopt};
 use nix::time::ClockId;
 
-use super::super::cores::Cores;
+use super::super::cores::CpuCoreAssignment;
 use super::super::frame_loop::NapiThreads;
 use super::super::topology::BenchTopology;
 use super::Result;
-use super::traffic::{Frame, Traffic};
+use super::traffic::{Frame, StreamFrames};
 
 /// Compiled by `testbed/bpf/build.sh`.
 static OBJECT: &[u8] = include_bytes_aligned!("../../../../bpf/mix.bpf.o");
@@ -43,7 +43,7 @@ const POLLING: &str =
 
 /// Configures the LAC and core interfaces, and adds the loop's veth pair with a NAPI thread on the load's
 /// cores.
-pub fn prepare(bed: &BenchTopology, cores: &Cores) -> Result<()> {
+pub fn prepare(bed: &BenchTopology, cores: &CpuCoreAssignment) -> Result<()> {
     for end in [&bed.lac, &bed.core] {
         run(end.command("sh").args(["-c", POLLING]))?;
     }
@@ -78,7 +78,7 @@ pub struct Generator {
 }
 
 impl Generator {
-    pub fn attach(bed: &BenchTopology, traffic: &Traffic) -> Result<Self> {
+    pub fn attach(bed: &BenchTopology, traffic: &StreamFrames) -> Result<Self> {
         let mut programs = Ebpf::load(OBJECT)?;
         let mut frames = Array::<_, Frame>::try_from(programs.map_mut("frames").ok_or("no frames")?)?;
         for (number, frame) in (0..).zip(traffic.mixed.iter().chain(&traffic.downloads)) {
@@ -161,7 +161,7 @@ impl std::ops::Sub for StreamCounters {
 }
 
 #[test]
-fn the_object_was_compiled_from_this_source() {
+fn bpf_object_is_up_to_date_with_its_source() {
     let source = include_str!("../../../../bpf/mix.bpf.c");
     assert!(
         super::super::frame_loop::is_compiled_from(OBJECT, source),

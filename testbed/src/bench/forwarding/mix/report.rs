@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::super::results::Range;
+use super::super::results::MinMedianMax;
 use super::ServerVariant::{self, BaselineLimited, BaselineUnlimited, L2tpns, Limited, Policed, Unlimited};
 use super::Workload::{self, Downloads, Mix};
 
@@ -22,7 +22,7 @@ const RATIOS: [(&str, Workload, ServerVariant); 4] = [
 
 /// Result of one server under one workload. The rates include only forwarded packets.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(super) struct MixMeasurement {
+pub(super) struct TrafficMixMeasurement {
     pub subject: ServerVariant,
     pub workload: Workload,
     pub downloads: u32,
@@ -38,22 +38,26 @@ pub(super) struct MixMeasurement {
 
 /// Results of [`super::isp_mix`], in round order.
 #[derive(Debug, Default, Serialize)]
-pub struct MixResult {
-    measurements: Vec<MixMeasurement>,
+pub struct TrafficMixResult {
+    measurements: Vec<TrafficMixMeasurement>,
 }
 
-impl MixResult {
-    pub(super) fn add(&mut self, measured: MixMeasurement) {
+impl TrafficMixResult {
+    pub(super) fn add(&mut self, measured: TrafficMixMeasurement) {
         self.measurements.push(measured);
     }
 
-    fn rounds(&self, workload: Workload, subject: ServerVariant) -> impl Iterator<Item = &MixMeasurement> {
+    fn rounds(
+        &self,
+        workload: Workload,
+        subject: ServerVariant,
+    ) -> impl Iterator<Item = &TrafficMixMeasurement> {
         let all = self.measurements.iter();
         all.filter(move |one| (one.workload, one.subject) == (workload, subject))
     }
 }
 
-impl fmt::Display for MixMeasurement {
+impl fmt::Display for TrafficMixMeasurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -70,12 +74,12 @@ impl fmt::Display for MixMeasurement {
     }
 }
 
-impl fmt::Display for MixResult {
+impl fmt::Display for TrafficMixResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "isp-mix, as the median (minimum to maximum) of the rounds")?;
         let mut line = |mode: &str, name: &str, values: Vec<f64>| {
-            Range::of(&values).map_or(Ok(()), |range| {
-                let Range {
+            MinMedianMax::of(&values).map_or(Ok(()), |range| {
+                let MinMedianMax {
                     minimum,
                     median,
                     maximum,
@@ -91,7 +95,8 @@ impl fmt::Display for MixResult {
             ("policed", Policed),
             ("unlimited", Unlimited),
         ] {
-            let own = |figure: fn(&MixMeasurement) -> f64| self.rounds(Mix, subject).map(figure).collect();
+            let own =
+                |figure: fn(&TrafficMixMeasurement) -> f64| self.rounds(Mix, subject).map(figure).collect();
             line(
                 mode,
                 "mix, million packets/s per core",

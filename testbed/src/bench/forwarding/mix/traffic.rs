@@ -1,7 +1,7 @@
 //! Builds the frames for `bench --isp-mix`.
 
 use super::super::cases::Direction::{self, Down, Up};
-use super::super::frame_loop::{LoopLoad, LoopSubscriber, TEMPLATE_LEN};
+use super::super::frame_loop::{FrameLoopTraffic, LoopSubscriber, TEMPLATE_LEN};
 use super::super::packet::{ENCAPSULATION, HEADERS};
 use super::super::topology::BenchTopology;
 use super::Result;
@@ -31,13 +31,13 @@ const IPV6_EXTRA: u32 = 20;
 pub type Frame = [u8; TEMPLATE_LEN + 8];
 
 /// The frames of both streams, in the order in which they are sent.
-pub struct Traffic {
+pub struct StreamFrames {
     pub mixed: Vec<Frame>,
     /// One for each download.
     pub downloads: Vec<Frame>,
 }
 
-impl Traffic {
+impl StreamFrames {
     pub fn of(bed: &BenchTopology, members: &[LoopSubscriber]) -> Result<Self> {
         let kinds = MIXED.map(|(direction, bytes)| frames(bed, members, direction, bytes));
         let kinds = kinds.into_iter().collect::<Result<Vec<_>>>()?;
@@ -58,7 +58,7 @@ fn frames(
     direction: Direction,
     octets: u16,
 ) -> Result<Vec<Frame>> {
-    let load = LoopLoad {
+    let load = FrameLoopTraffic {
         direction,
         octets,
         members,
@@ -87,7 +87,7 @@ fn frames(
 }
 
 #[test]
-fn the_downloads_have_a_third_of_the_bytes() {
+fn downloads_make_up_a_third_of_the_traffic_mix() {
     let mean = f64::from(MIXED.iter().map(|(_, bytes)| bytes).sum::<u16>()) / MIXED.len() as f64;
     let share = f64::from(DOWNLOAD_BYTES) / (f64::from(DOWNLOAD_BYTES) + MIXED_PER_DOWNLOAD * mean);
     assert!((0.33..0.34).contains(&share), "{share}");

@@ -27,7 +27,7 @@ const STOP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const BATCH: usize = 64;
 
 /// An emulated subscriber line. `device` and `socket` must be non-blocking.
-pub struct Line<'a> {
+pub struct EmulatedSubscriberLine<'a> {
     pub device: &'a SyncDevice,
     pub socket: &'a UdpSocket,
     pub header: [u8; ENCAPSULATION],
@@ -37,7 +37,7 @@ pub struct Line<'a> {
 
 type DelayQueue = VecDeque<(Instant, Vec<u8>)>;
 
-impl Line<'_> {
+impl EmulatedSubscriberLine<'_> {
     pub fn run(&self, stop: &AtomicBool) -> io::Result<()> {
         let (mut up, mut down, mut buffer) = (DelayQueue::new(), DelayQueue::new(), [0; 2_048]);
         let mut busy_until = Instant::now();

@@ -26,7 +26,7 @@ pub const RATE: f64 = ((KINDS[0].0 + KINDS[1].0) * FLOWS / 2 * 8) as f64 / INTER
 pub struct VoiceFlows(Vec<UdpSocket>);
 
 /// Round-trip times and loss of all flows together.
-pub struct Replies {
+pub struct RoundTripStats {
     sent: u32,
     /// Sorted.
     round_trips: Vec<Duration>,
@@ -54,7 +54,7 @@ impl VoiceFlows {
         Ok(Self(near.into_iter().chain(far).collect()))
     }
 
-    pub fn measure(&self, time: Duration) -> io::Result<Replies> {
+    pub fn measure(&self, time: Duration) -> io::Result<RoundTripStats> {
         let (begun, gap) = (Instant::now(), INTERVAL / FLOWS as u32);
         let (sent, mut round_trips) = (time.div_duration_f64(gap) as u32, Vec::new());
         for number in 0..sent {
@@ -66,7 +66,7 @@ impl VoiceFlows {
         }
         self.receive(begun, time + REPLY_TIMEOUT, &mut round_trips)?;
         round_trips.sort_unstable();
-        Ok(Replies { sent, round_trips })
+        Ok(RoundTripStats { sent, round_trips })
     }
 
     /// Echoes packets in the core and times the replies, until `begun + until`.
@@ -98,7 +98,7 @@ impl VoiceFlows {
     }
 }
 
-impl Replies {
+impl RoundTripStats {
     pub fn loss_percent(&self) -> f64 {
         100.0 * (1.0 - self.round_trips.len() as f64 / f64::from(self.sent))
     }

@@ -26,20 +26,20 @@ const HAS_NUMBER: u32 = 0x4000_0000;
 const NUMBERS: u32 = 1 << 24;
 
 /// Where frames enter and leave a pseudowire.
-pub enum End {
+pub enum PseudowireEndpoint {
     Port(Port),
     /// The peer of a static pseudowire, with the last sequence numbers that it has sent and received.
     Peer(UdpSocket, u32, Option<u32>),
 }
 
 /// The traffic thread. It runs until [`Self::stop`].
-pub struct Traffic {
-    state: Arc<Mutex<State>>,
+pub struct TrafficThread {
+    state: Arc<Mutex<TrafficState>>,
     thread: JoinHandle<()>,
 }
 
 #[derive(Default)]
-struct State {
+struct TrafficState {
     is_stopped: bool,
     is_silent: bool,
     number: u32,
@@ -50,7 +50,7 @@ struct State {
     faults: BTreeSet<String>,
 }
 
-impl End {
+impl PseudowireEndpoint {
     pub fn static_peer(socket: UdpSocket) -> Self {
         Self::Peer(socket, 0, None)
     }
@@ -83,10 +83,10 @@ impl End {
     }
 }
 
-impl Traffic {
+impl TrafficThread {
     /// Starts the traffic. Each entry of `wires` has a pseudowire's end at the switch, then its remote end.
-    pub fn start(mut wires: [[End; 2]; 2]) -> Self {
-        let state = Arc::<Mutex<State>>::default();
+    pub fn start(mut wires: [[PseudowireEndpoint; 2]; 2]) -> Self {
+        let state = Arc::<Mutex<TrafficState>>::default();
         let shared = state.clone();
         let thread = std::thread::spawn(move || {
             while lock(&shared).step(&mut wires) {
@@ -136,8 +136,8 @@ impl Traffic {
     }
 }
 
-impl State {
-    fn step(&mut self, wires: &mut [[End; 2]; 2]) -> bool {
+impl TrafficState {
+    fn step(&mut self, wires: &mut [[PseudowireEndpoint; 2]; 2]) -> bool {
         self.number += 1;
         for (wire, ends) in (0..).zip(wires) {
             let host = |host| [2, 0, 0, 0, wire, host];
@@ -188,6 +188,6 @@ fn side(host: u8) -> usize {
     usize::from(matches!(host, FAR_TALKER | FAR_SILENT))
 }
 
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+fn lock(state: &Mutex<TrafficState>) -> MutexGuard<'_, TrafficState> {
     state.lock().expect("nothing panics with the state locked")
 }

@@ -8,7 +8,7 @@ use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::features::radius::COA_PORT;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::ChaosLab;
-use holdfast_lab::freeradius::{Record, SECRET};
+use holdfast_lab::freeradius::{AccountingRecord, SECRET};
 use holdfast_lab::load_generator::{Command, Impairment};
 use holdfast_lab::radclient;
 use holdfast_management::api::types::SessionInfo;
@@ -221,9 +221,9 @@ fn send_request(stage: &ChaosFixture, node: u8, kind: &str, attributes: &str) ->
 }
 
 /// Waits for a session's Stop and returns it.
-fn wait_for_stop(stage: &mut ChaosFixture, session: &SessionInfo) -> Result<Record> {
+fn wait_for_stop(stage: &mut ChaosFixture, session: &SessionInfo) -> Result<AccountingRecord> {
     let (id, user) = (&session.acct_session_id, &session.user);
-    let find = |stage: &ChaosFixture| -> Result<Option<Record>> {
+    let find = |stage: &ChaosFixture| -> Result<Option<AccountingRecord>> {
         let mut records = subscriber_records(stage)?;
         records.retain(|record| record["Acct-Status-Type"] == "Stop" && record["Acct-Session-Id"] == *id);
         Ok(records.pop())
@@ -241,7 +241,7 @@ fn expect(said: &str, words: &str) -> Result<()> {
     }
 }
 
-fn expect_attribute(record: &Record, name: &str, value: &str) -> Result<()> {
+fn expect_attribute(record: &AccountingRecord, name: &str, value: &str) -> Result<()> {
     match record.get(name).is_some_and(|found| found == value) {
         true => Ok(()),
         false => Err(Error::Unmet(format!("no {name} = {value} in {record:?}"))),

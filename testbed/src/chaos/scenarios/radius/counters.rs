@@ -14,8 +14,8 @@ use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::process_faults::ProcessFault;
 use holdfast_lab::cluster::topology::{ChaosLab, POOL};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::freeradius::{Record, SECRET};
-use holdfast_lab::load_generator::{Command, HangUp};
+use holdfast_lab::freeradius::{AccountingRecord, SECRET};
+use holdfast_lab::load_generator::{Command, HangUpMethod};
 use holdfast_lab::radclient;
 
 use super::{record_checks, subscriber_records, wait_until};
@@ -239,14 +239,14 @@ fn hang_up_from(stage: &mut ChaosFixture, from: u32) -> Result<()> {
     stage.simulator.request(&Command::HangUp {
         from,
         sessions: None,
-        by: HangUp::Disconnect,
+        by: HangUpMethod::Disconnect,
     })?;
     wait_until(stage, "the Stops", |stage| {
         Ok(record_checks::open(&open_session_records(stage)?).len() <= from as usize)
     })
 }
 
-fn open_session_records(stage: &ChaosFixture) -> Result<Vec<Record>> {
+fn open_session_records(stage: &ChaosFixture) -> Result<Vec<AccountingRecord>> {
     // Callers poll this, and reading all records is expensive.
     sleep(Duration::from_millis(200));
     let records = subscriber_records(stage)?;

@@ -11,7 +11,9 @@ use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::features::radius::{SUBSCRIBERS, leases};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::FIRST_LAC;
-use holdfast_lab::load_generator::{Command, HangUp, Plan, Session, SessionState, Simulator};
+use holdfast_lab::load_generator::{
+    Command, HangUpMethod, LoadGeneratorConfig, SessionReport, SessionState, Simulator,
+};
 
 use super::POLL_INTERVAL;
 
@@ -45,7 +47,7 @@ pub fn failovers(stage: &mut ChaosFixture) -> Result<()> {
         lines.request(&Command::HangUp {
             from: 0,
             sessions: None,
-            by: HangUp::Terminate,
+            by: HangUpMethod::Terminate,
         })?;
         let deadline = Instant::now() + TIMEOUT;
         while self::stops(stage)? < stops + usize::from(SUBSCRIBERS) {
@@ -67,14 +69,14 @@ pub fn failovers(stage: &mut ChaosFixture) -> Result<()> {
     lines.request(&Command::HangUp {
         from: 0,
         sessions: None,
-        by: HangUp::PowerLoss,
+        by: HangUpMethod::PowerLoss,
     })?;
     expect_all_log_in(stage, &mut lines, "after a loss of power")?;
     Ok(())
 }
 
 fn subscribers(stage: &ChaosFixture, source: Ipv4Addr, sessions: u32, user: &str) -> Result<Simulator> {
-    let plan = Plan {
+    let plan = LoadGeneratorConfig {
         lacs: 1,
         source: source.into(),
         tunnels: TUNNELS.min(sessions),
@@ -90,7 +92,7 @@ fn subscribers(stage: &ChaosFixture, source: Ipv4Addr, sessions: u32, user: &str
 }
 
 /// Dials all subscribers and returns their resulting states.
-fn dial(lines: &mut Simulator) -> Result<Vec<Session>> {
+fn dial(lines: &mut Simulator) -> Result<Vec<SessionReport>> {
     let sessions = lines.sessions()?.len();
     lines.dial(u32::try_from(sessions).unwrap_or(u32::MAX), None)?;
     lines.wait_until("the calls", TIMEOUT, |report| {

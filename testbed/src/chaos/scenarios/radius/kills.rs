@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::radius_relay::ReplyKind;
-use holdfast_lab::load_generator::{Command, HangUp, Milestone};
+use holdfast_lab::load_generator::{Command, HangUpMethod, ProtocolMilestone};
 use rand::RngExt;
 
 use super::{check_accounting, subscriber_records, wait_until};
@@ -28,7 +28,7 @@ pub fn kills(stage: &mut ChaosFixture) -> Result<()> {
     stage.simulator.request(&Command::HangUp {
         from: 0,
         sessions: Some(stage.setting.sessions / 4 * 3),
-        by: HangUp::Terminate,
+        by: HangUpMethod::Terminate,
     })?;
     check_accounting(stage, "after the end of most sessions")?;
     let records = subscriber_records(stage)?;
@@ -74,7 +74,7 @@ fn kill_after_authentication(stage: &mut ChaosFixture) -> Result<()> {
     let count = stage.rng.random_range(1..=u64::from(CALLS_PER_ROUND / 10));
     let victim = owner_of_most_tunnels(stage)?;
     let found = stage.measure_kill_at(
-        (Milestone::Authenticated, count, Duration::ZERO),
+        (ProtocolMilestone::Authenticated, count, Duration::ZERO),
         victim,
         |simulator| Ok(simulator.dial(CALLS_PER_ROUND, None)?),
     );

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-pub use holdfast_lab::freeradius::Record;
+pub use holdfast_lab::freeradius::AccountingRecord;
 
 /// Attributes that may differ between retransmissions of a record: the time and the sender.
 const PER_COPY_ATTRIBUTES: [&str; 5] = [
@@ -33,7 +33,7 @@ const COUNTERS: [(&str, &str); 5] = [
 pub type OnlineUsers = BTreeMap<String, String>;
 
 /// Returns the IDs of the sessions that have no Stop.
-pub fn open(records: &[Record]) -> Vec<&str> {
+pub fn open(records: &[AccountingRecord]) -> Vec<&str> {
     let sessions = by_session(records);
     let open = sessions
         .into_iter()
@@ -43,7 +43,7 @@ pub fn open(records: &[Record]) -> Vec<&str> {
 
 /// Lists missing records: each online user needs exactly one open session with the right address, and each
 /// ended session needs a Stop.
-pub fn missing(records: &[Record], living: &OnlineUsers) -> Vec<String> {
+pub fn missing(records: &[AccountingRecord], living: &OnlineUsers) -> Vec<String> {
     let sessions = by_session(records);
     let open = open(records);
     let mut users: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -71,7 +71,7 @@ pub fn missing(records: &[Record], living: &OnlineUsers) -> Vec<String> {
 }
 
 /// Lists all inconsistencies within sessions, and overlapping sessions with the same user or address.
-pub fn inconsistencies(records: &[Record]) -> Vec<String> {
+pub fn inconsistencies(records: &[AccountingRecord]) -> Vec<String> {
     let sessions = by_session(records);
     let mut faults: Vec<String> = sessions
         .iter()
@@ -105,14 +105,14 @@ pub fn inconsistencies(records: &[Record]) -> Vec<String> {
 }
 
 /// The time of a session's Start, plus the session time in its Stop.
-pub fn billed_end(records: &[Record], id: &str) -> Option<u64> {
+pub fn billed_end(records: &[AccountingRecord], id: &str) -> Option<u64> {
     SessionSpan::of(id, by_session(records).get(id)?)?
         .end
         .checked_add(1)
 }
 
-fn by_session(records: &[Record]) -> BTreeMap<&str, Vec<&Record>> {
-    let mut sessions: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
+fn by_session(records: &[AccountingRecord]) -> BTreeMap<&str, Vec<&AccountingRecord>> {
+    let mut sessions: BTreeMap<&str, Vec<&AccountingRecord>> = BTreeMap::new();
     for record in records {
         let id = record.get("Acct-Session-Id").map_or("", String::as_str);
         sessions.entry(id).or_default().push(record);
@@ -120,21 +120,21 @@ fn by_session(records: &[Record]) -> BTreeMap<&str, Vec<&Record>> {
     sessions
 }
 
-fn has_status(record: &Record, status: &str) -> bool {
+fn has_status(record: &AccountingRecord, status: &str) -> bool {
     record
         .get("Acct-Status-Type")
         .is_some_and(|found| found == status)
 }
 
-fn number(record: &Record, name: &str) -> u64 {
+fn number(record: &AccountingRecord, name: &str) -> u64 {
     record.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
 }
 
 /// Checks the records of one session, given in arrival order.
-fn check_session(records: &[&Record]) -> Vec<String> {
+fn check_session(records: &[&AccountingRecord]) -> Vec<String> {
     let mut faults = Vec::new();
     for status in ["Start", "Stop"] {
-        let copies: Vec<Record> = records
+        let copies: Vec<AccountingRecord> = records
             .iter()
             .filter(|record| has_status(record, status))
             .map(|record| normalized(record))
@@ -183,7 +183,7 @@ fn check_session(records: &[&Record]) -> Vec<String> {
 }
 
 /// Returns the record without the attributes that differ between retransmissions.
-fn normalized(record: &Record) -> Record {
+fn normalized(record: &AccountingRecord) -> AccountingRecord {
     let mut said = record.clone();
     said.retain(|name, _| !PER_COPY_ATTRIBUTES.contains(&name.as_str()));
     said
@@ -200,7 +200,7 @@ struct SessionSpan<'a> {
 }
 
 impl<'a> SessionSpan<'a> {
-    fn of(id: &'a str, records: &[&'a Record]) -> Option<Self> {
+    fn of(id: &'a str, records: &[&'a AccountingRecord]) -> Option<Self> {
         let start = records.iter().find(|record| has_status(record, "Start"))?;
         let stop = records.iter().find(|record| has_status(record, "Stop"));
         let begin = number(start, "Timestamp") - number(start, "Acct-Delay-Time");
@@ -222,7 +222,7 @@ impl<'a> SessionSpan<'a> {
 mod tests {
     use super::*;
 
-    fn record(id: &str, status: &str, more: &[(&str, &str)]) -> Record {
+    fn record(id: &str, status: &str, more: &[(&str, &str)]) -> AccountingRecord {
         let base = [
             ("Acct-Session-Id", id),
             ("Acct-Status-Type", status),
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn only_online_users_have_exactly_one_open_session() {
+    fn open_accounting_sessions_must_match_the_online_users() {
         let living = |all: &[&str]| -> OnlineUsers {
             let all = all.iter();
             all.map(|name| ((*name).to_owned(), (*name).to_owned())).collect()

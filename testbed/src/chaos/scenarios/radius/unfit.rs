@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::fixture::ChaosFixture;
-use holdfast_lab::cluster::radius_relay::{Ports, ReplyKind};
+use holdfast_lab::cluster::radius_relay::{BlockedPorts, ReplyKind};
 use holdfast_lab::cluster::topology::{ANYCAST, CORE, FIRST_LAC, LACS, POOL};
 use holdfast_lab::freeradius::SECRET;
 use holdfast_lab::load_generator::Command;
@@ -23,21 +23,21 @@ const FEW_HELLOS: Command = Command::Probe {
 };
 
 /// A change of the configuration: the text before and after.
-type Edit<'a> = [&'a str; 2];
+type ConfigEdit<'a> = [&'a str; 2];
 
-const USE_FILTER: Edit<'_> = [
+const USE_FILTER: ConfigEdit<'_> = [
     "[aaa]\n",
     "[[filter]]\nname = \"tariff\"\nrules = [\"permit both ip from any to any\"]\n\
      [[policy]]\nname = \"filtered\"\nfilters = [\"tariff\"]\n[aaa]\ndefault_policy = \"filtered\"\n",
 ];
-const UNCHANGED: Edit<'_> = ["", ""];
+const UNCHANGED: ConfigEdit<'_> = ["", ""];
 /// Placeholder for a removed section, so that it can be put back.
 const REMOVED: &str = "# removed\n";
 
 /// One node gets no replies: first for accounting only, and then none at all.
 pub fn unreachable(stage: &mut ChaosFixture) -> Result<()> {
     let victim = busiest(stage, |_| true)?;
-    for ports in [Ports::Accounting, Ports::Both] {
+    for ports in [BlockedPorts::Accounting, BlockedPorts::Both] {
         let (before, begun) = (shares(stage)?, Instant::now());
         stage.bed.relay()?.drop_replies(victim, ports);
         place_calls(stage)?;
@@ -50,7 +50,7 @@ pub fn unreachable(stage: &mut ChaosFixture) -> Result<()> {
         until_all_report(stage, "radius_unreachable", &[victim])?;
         stage.measure_event(|_| Ok(()))?;
         check_accounting(stage, "after the calls have ended")?;
-        if ports == Ports::Accounting {
+        if ports == BlockedPorts::Accounting {
             expect_shares(stage, &before)?;
         }
         stage.bed.relay()?.reconnect();
@@ -73,7 +73,7 @@ pub fn down_for_all(stage: &mut ChaosFixture) -> Result<()> {
                 false => bed
                     .nodes
                     .keys()
-                    .for_each(|node| relay.drop_replies(*node, Ports::Both)),
+                    .for_each(|node| relay.drop_replies(*node, BlockedPorts::Both)),
             }
             Ok(())
         })?;
@@ -208,7 +208,7 @@ fn place_calls(stage: &mut ChaosFixture) -> Result<()> {
     Ok(())
 }
 
-fn reload(stage: &ChaosFixture, nodes: &[u8], [from, to]: Edit<'_>) -> Result<()> {
+fn reload(stage: &ChaosFixture, nodes: &[u8], [from, to]: ConfigEdit<'_>) -> Result<()> {
     nodes
         .iter()
         .try_for_each(|node| stage.bed.nodes[node].reconfigure(|text| text.replace(from, to)))
@@ -216,7 +216,7 @@ fn reload(stage: &ChaosFixture, nodes: &[u8], [from, to]: Edit<'_>) -> Result<()
 
 /// Restarts a node with an edited configuration. As in any rolling restart, the node then requests its share
 /// of the groups.
-fn restart_with(stage: &mut ChaosFixture, node: u8, [from, to]: Edit<'_>) -> Result<()> {
+fn restart_with(stage: &mut ChaosFixture, node: u8, [from, to]: ConfigEdit<'_>) -> Result<()> {
     let node = stage.bed.node(node)?;
     node.wait_for_turn()?;
     node.terminate()?;

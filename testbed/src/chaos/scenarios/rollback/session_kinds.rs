@@ -12,7 +12,7 @@ use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::next_lns;
 use holdfast_lab::cluster::topology::{ANYCAST, CORE, ChaosLab, FIRST_LAC, LACS};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::load_generator::{Command, Plan, Simulator};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::NodeUnderTest;
 
@@ -21,46 +21,46 @@ const CALLS: u32 = 8;
 const ROUNDS_MAX: u32 = 5;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Kind {
+struct TestedSessionKind {
     /// The name of the LAC and of its profile.
     name: &'static str,
     /// Further keys of the profile.
     keys: &'static str,
-    adjust: fn(&mut Plan),
+    adjust: fn(&mut LoadGeneratorConfig),
 }
 
-const KINDS: [Kind; 7] = [
-    Kind {
+const KINDS: [TestedSessionKind; 7] = [
+    TestedSessionKind {
         name: "dual-stack-and-outgoing",
         keys: "",
         adjust: |plan| (plan.ipv6, plan.outgoing) = (true, true),
     },
-    Kind {
+    TestedSessionKind {
         name: "proxy-and-shaped",
         keys: "",
         adjust: |plan| (plan.proxy, plan.user) = (true, "shaped".into()),
     },
-    Kind {
+    TestedSessionKind {
         name: "sequenced",
         keys: "",
         adjust: |plan| plan.sequencing = true,
     },
-    Kind {
+    TestedSessionKind {
         name: "mppe",
         keys: "mppe = 'required'",
         adjust: |_| {},
     },
-    Kind {
+    TestedSessionKind {
         name: "l2tpv3-udp",
         keys: "versions = [3]",
         adjust: |plan| plan.l2tpv3 = Some(Transport::Udp),
     },
-    Kind {
+    TestedSessionKind {
         name: "ipsec",
         keys: "ipsec = 'routed'",
         adjust: |_| {},
     },
-    Kind {
+    TestedSessionKind {
         name: "switched",
         keys: "",
         adjust: |plan| plan.proxy = true,
@@ -72,14 +72,14 @@ const SECTIONS: &str = "\n[ipsec]\ninterfaces = ['r1']\n\n[[policy]]\nname = 'sh
                         [[user]]\nname = 'shaped'\npassword = 'bench'\npolicy = 'shaped'\n\n";
 
 /// The LACs, and the LNS that takes the switched calls.
-pub struct Callers {
+pub struct LacsAndNextLns {
     lacs: Vec<Simulator>,
     /// Calls of each LAC so far.
     placed: u64,
     _next_lns: NodeUnderTest,
 }
 
-impl Callers {
+impl LacsAndNextLns {
     /// Adds the profiles to every node's configuration, and starts the LACs.
     pub fn start(bed: &ChaosLab) -> Result<Self> {
         bed.router(2)
@@ -88,9 +88,9 @@ impl Callers {
         let next_lns = next_lns::start(bed.program(), &bed.core)?;
         let addresses = (u32::from(FIRST_LAC) + u32::from(LACS)..).map(Ipv4Addr::from);
         let (mut profiles, mut lacs) = (String::new(), Vec::new());
-        for (Kind { name, keys, adjust }, address) in KINDS.into_iter().zip(addresses) {
+        for (TestedSessionKind { name, keys, adjust }, address) in KINDS.into_iter().zip(addresses) {
             profiles += &format!("[[lac]]\nname = '{name}'\naddresses = ['{address}/32']\n{keys}\n\n");
-            let mut plan = Plan {
+            let mut plan = LoadGeneratorConfig {
                 lacs: 1,
                 source: address.into(),
                 host_name: name.into(),
@@ -132,7 +132,7 @@ impl Callers {
     /// disturbed.
     pub fn place_and_check(&mut self, bed: &ChaosLab) -> Result<()> {
         self.placed += u64::from(CALLS);
-        for (lac, Kind { name, .. }) in self.lacs.iter_mut().zip(KINDS) {
+        for (lac, TestedSessionKind { name, .. }) in self.lacs.iter_mut().zip(KINDS) {
             lac.dial(CALLS, None)?;
             lac.wait_until(&format!("the calls of {name} are up"), TIMEOUT, |report| {
                 report.sessions_open == self.placed

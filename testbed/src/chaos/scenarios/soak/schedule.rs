@@ -57,9 +57,9 @@ const MILD: [Fault; 6] = [
 const NO_QUORUM_EVERY: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Step {
+pub struct ScheduledFault {
     pub fault: Fault,
-    /// The victim's position among the members, whose IDs change.
+    /// The victim's index in the member list, because a replaced node gets a new ID.
     pub member: usize,
     /// The time until the next step, or until all faults end.
     pub pause: Duration,
@@ -67,7 +67,7 @@ pub struct Step {
 
 /// Episodes of overlapping faults. One node is always spared, so no session may be lost. The first episode
 /// replaces a node and loses the quorum, so that a short run has both.
-pub fn episodes(seed: u64, members: usize) -> impl Iterator<Item = Vec<Step>> {
+pub fn episodes(seed: u64, members: usize) -> impl Iterator<Item = Vec<ScheduledFault>> {
     let (mut rng, mut severe) = (StdRng::seed_from_u64(seed), SEVERE);
     (0..).map(move |number| {
         if number % severe.len() == 0 {
@@ -93,7 +93,7 @@ pub fn episodes(seed: u64, members: usize) -> impl Iterator<Item = Vec<Step>> {
             } else {
                 OVERLAP_MS
             };
-            Step {
+            ScheduledFault {
                 fault,
                 member,
                 pause: Duration::from_millis(rng.random_range(range)),

@@ -9,16 +9,16 @@ use holdfast_cluster::table::Tunnel;
 use holdfast_cluster::{Replica, Table};
 use holdfast_config::{Config, test_config};
 use holdfast_control::engine::{Clock, ControlPlaneState, EngineHandles};
-use holdfast_dataplane::ipsec::Interface;
-use holdfast_dataplane::xdp::{Capacity, XdpPlanner};
+use holdfast_dataplane::ipsec::InterfaceIndex;
+use holdfast_dataplane::xdp::{XdpSessionCapacity, XdpUpdateTranslator};
 use holdfast_dataplane::{ForwardingTable, TableUpdate};
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::messages::ShardSender;
 use holdfast_runtime::table::engine::TableEngine;
-use holdfast_runtime::table::forwarding::Forwarding;
-use holdfast_runtime::table::forwarding::packet_path::PacketPath;
+use holdfast_runtime::table::forwarding::ForwardingUpdater;
+use holdfast_runtime::table::forwarding::packet_path::DataplaneControl;
 use holdfast_runtime::table::forwarding::route_sync::RouteSync;
-use holdfast_runtime::table::indexes::directory::{Directory, TunnelFacts};
+use holdfast_runtime::table::indexes::directory::{TunnelIndexEntry, TunnelSessionIndex};
 use holdfast_runtime::table::thread::handle::{self, TableReceiver};
 use holdfast_telemetry::metrics::Metrics;
 
@@ -36,33 +36,34 @@ static CONFIG: LazyLock<Arc<Config>> = LazyLock::new(|| {
 pub(super) struct Node {
     shared: ControlPlaneState,
     requests: TableReceiver,
-    packets: Packets,
+    packets: MockPacketPath,
 }
 
 /// The fast path's plan, which contains a forwarding table.
 #[derive(Clone, Debug)]
-struct Packets(Arc<Mutex<XdpPlanner>>);
+struct MockPacketPath(Arc<Mutex<XdpUpdateTranslator>>);
 
 #[derive(Debug)]
 struct StoppedClock;
 
 impl Node {
     /// Starts a node as if it had loaded `table` from disk.
-    pub(super) fn start(table: &Table) -> (Self, Forwarding) {
+    pub(super) fn start(table: &Table) -> (Self, ForwardingUpdater) {
         let metrics = Arc::<Metrics>::default();
         let (handle, requests) = handle::channel(ME, metrics.clone());
         let surroundings = EngineHandles {
             config: Arc::new(CONFIG.clone().into()),
             table: handle,
-            directory: Arc::new(Directory::new(1)),
+            directory: Arc::new(TunnelSessionIndex::new(1)),
             shards: vec![ShardSender::channel().0],
             cluster: None,
             clock: Arc::new(StoppedClock),
             metrics,
         };
         let shared = ControlPlaneState::new(surroundings, table, true);
-        let plan = XdpPlanner::new(&CONFIG.node.listen, Capacity::new(16)).with_trunks(&[String::new()]);
-        let packets = Packets(Arc::new(Mutex::new(plan)));
+        let plan = XdpUpdateTranslator::new(&CONFIG.node.listen, XdpSessionCapacity::new(16))
+            .with_trunks(&[String::new()]);
+        let packets = MockPacketPath(Arc::new(Mutex::new(plan)));
         let filters = Arc::new(Filters::new(&CONFIG.filters, &Filters::default()));
         let mut forwarding = shared.forwarding(Box::new(packets.clone()), RouteSync::default(), filters);
         forwarding.rebuild(now(table), table);
@@ -77,7 +78,7 @@ impl Node {
         )
     }
 
-    pub(super) fn engine(&self, replica: Replica, forwarding: Forwarding) -> TableEngine {
+    pub(super) fn engine(&self, replica: Replica, forwarding: ForwardingUpdater) -> TableEngine {
         self.shared.table.published().bear();
         TableEngine::new(&self.requests, replica, forwarding, self.shared.shards.clone())
     }
@@ -158,7 +159,7 @@ fn forwarded(packets: &ForwardingTable, tunnel: &Tunnel, ids: SessionIds) -> Str
     format!("{ids:?} {entry:?}")
 }
 
-impl PacketPath for Packets {
+impl DataplaneControl for MockPacketPath {
     fn shards(&self) -> usize {
         1
     }
@@ -167,12 +168,12 @@ impl PacketPath for Packets {
         self.0.lock().expect("one thread").apply(update);
     }
 
-    fn path_mtu(&mut self, _: &TunnelFacts) -> Option<u16> {
+    fn path_mtu(&mut self, _: &TunnelIndexEntry) -> Option<u16> {
         Some(1500)
     }
 
-    fn ipsec_interface(&self, _: &TunnelFacts) -> Option<Interface> {
-        Some(Interface::MIN)
+    fn ipsec_interface(&self, _: &TunnelIndexEntry) -> Option<InterfaceIndex> {
+        Some(InterfaceIndex::MIN)
     }
 }
 

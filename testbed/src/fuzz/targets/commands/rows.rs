@@ -7,7 +7,7 @@ use holdfast_cluster::records::{
     Caller, ControlRow, EthernetRow, NcpRow, Onward, PppRow, Prefix, PseudowireRow, Service, SessionRow,
     SessionState, TunnelRow,
 };
-use holdfast_lns::line_rate::LineRate;
+use holdfast_lns::line_rate::LineRatePolicy;
 use prost::Message;
 
 pub(super) const ADDRESSES: u8 = 16;
@@ -128,11 +128,11 @@ pub(super) fn advance(row: &mut SessionRow, phase: u8, terms: u8, now_ms: u64) {
     }
     row.ppp = Some(ppp);
     row.sequence_reserved = row.sequence_reserved.saturating_add(1024);
-    LineRate::store(
+    LineRatePolicy::store(
         row,
-        [LineRate {
+        [LineRatePolicy {
             percent: terms & 0x40,
-            ..LineRate::default()
+            ..LineRatePolicy::default()
         }; 2],
     );
 }

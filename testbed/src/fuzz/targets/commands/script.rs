@@ -16,7 +16,7 @@ use super::{ME, rows};
 const OTHER_NODE: u64 = 2;
 
 #[derive(Default)]
-pub(super) struct Script {
+pub(super) struct CommandSequenceBuilder {
     table: Table,
     commands: Vec<ExtendedCommand>,
     last: ExtendedCommand,
@@ -24,7 +24,7 @@ pub(super) struct Script {
     has_damage: bool,
 }
 
-impl Script {
+impl CommandSequenceBuilder {
     pub(super) fn new() -> Self {
         let mut script = Self::default();
         script.push(Raise {

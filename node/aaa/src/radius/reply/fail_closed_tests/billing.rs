@@ -1,6 +1,6 @@
 //! Tests of Access-Accepts in the formats that open-source billing systems send.
 
-use holdfast_lns::subscriber_profile::Assignment;
+use holdfast_lns::subscriber_profile::AddressAssignment;
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn mpd(rule: &str) -> RawAttribute<'_> {
 }
 
 #[test]
-fn each_vendor_has_its_own_unit_and_directions() {
+fn rate_attributes_use_their_vendors_unit_and_direction() {
     for (vendor, down, up, per_kilobit) in [
         (25506, 5, 2, 1_000_u32),
         (25506, 4, 1, 1_000),
@@ -55,7 +55,7 @@ fn mpd_rates_for_all_traffic_apply_and_other_rules_reject() {
 }
 
 #[test]
-fn the_value_decides_whether_an_unsupported_attribute_restricts() {
+fn unsupported_attribute_rejects_the_login_only_if_its_value_restricts() {
     let cases: [(u32, u8, &[u8], &[u8]); 6] = [
         (4874, 67, &[1, 0, 0, 0], &[1, 0, 0, 9]),
         (13644, 3, &[0; 4], &[1, 0, 0, 0]),
@@ -86,12 +86,12 @@ fn a_volume_of_4_gib_is_not_reported_as_unlimited() {
 }
 
 #[test]
-fn a_named_pool_wins_over_the_zero_address() {
+fn named_pool_overrides_an_all_zero_framed_ip_address() {
     for pool in [(0, 88, &b"p"[..]), cisco_av_pair("ip:addr-pool=p")] {
         let login = login("", &[(0, 8, &[0; 4]), (0, 9, &[255, 255, 255, 0]), pool]);
         assert_eq!(
             login.accepted().ipv4,
-            Some(Assignment::Pool(Some("p".to_owned())))
+            Some(AddressAssignment::Pool(Some("p".to_owned())))
         );
         assert_eq!(login.accepted().network, None);
     }

@@ -9,7 +9,10 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
-use super::{Deficiency, FitnessAssessor, FitnessReport, Outage, Purpose, Service};
+use super::{
+    AuthOrAccounting, FitnessAssessor, FitnessReport, LocalServiceOutage, MissingCapability,
+    ServerGroupService,
+};
 
 /// Without proof of an outage, a record goes to another member after this long. With the default timers, the RADIUS
 /// client would send a new copy at about that time anyway.
@@ -36,7 +39,7 @@ pub enum AccountingRoute {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct RoutingState {
+pub(super) struct AccountingRoutingState {
     /// The server groups whose records are held.
     pub(super) held: BTreeSet<String>,
     /// The server groups that have had an accounting server on any member since this node started.
@@ -47,10 +50,10 @@ pub(super) struct RoutingState {
     failed: NodeId,
 }
 
-fn accounting_service(group: &str) -> Service {
-    Service {
+fn accounting_service(group: &str) -> ServerGroupService {
+    ServerGroupService {
         group: group.to_owned(),
-        purpose: Purpose::Accounting,
+        purpose: AuthOrAccounting::Accounting,
     }
 }
 
@@ -70,7 +73,7 @@ impl FitnessAssessor {
     pub fn route(&mut self, group: &str) -> AccountingRoute {
         match self.outages.get_mut(&accounting_service(group)) {
             None => AccountingRoute::Local,
-            Some(Outage {
+            Some(LocalServiceOutage {
                 next_trial: Some(at), ..
             }) if *at <= self.now => {
                 *at = self.now + TRIAL_INTERVAL;
@@ -114,7 +117,7 @@ impl FitnessAssessor {
     /// two relayed successes proves an outage, even if the server ignores Status-Server.
     pub fn handle_fallback_delivered(&mut self, now: Duration, group: &str, tried: Duration) {
         if self.is_failing(group) && *self.routes.relayed.entry(group.to_owned()).or_insert(now) <= tried {
-            let outage = Outage {
+            let outage = LocalServiceOutage {
                 since: now,
                 next_trial: Some(now + TRIAL_INTERVAL),
             };
@@ -167,7 +170,7 @@ impl FitnessAssessor {
     fn choose_relay(&self, group: &str) -> Option<NodeId> {
         let (service, lack) = (
             accounting_service(group),
-            Deficiency::AccountingReplies {
+            MissingCapability::AccountingReplies {
                 group: group.to_owned(),
             },
         );

@@ -13,23 +13,23 @@ const GROUP: &str = "default";
 const DEAD_REALM: &str = "dead";
 const TICKS_PER_SECOND: u32 = 4;
 const NO_NODES: [usize; 0] = [];
-const BOTH_PURPOSES: [Purpose; 2] = [Purpose::Access, Purpose::Accounting];
+const BOTH_PURPOSES: [AuthOrAccounting; 2] = [AuthOrAccounting::Access, AuthOrAccounting::Accounting];
 
 #[derive(Default)]
-struct Node {
+struct SimulatedNode {
     assessor: FitnessAssessor,
     client: Client,
-    view: AssessmentInputs,
+    view: FitnessInputs,
     /// This node's state as the other nodes see it.
-    peer: Peer,
+    peer: OtherMemberState,
     is_down: bool,
-    cut_off: Vec<Purpose>,
+    cut_off: Vec<AuthOrAccounting>,
 }
 
 #[derive(Default)]
 struct TestCluster {
     now: Duration,
-    nodes: [Node; 3],
+    nodes: [SimulatedNode; 3],
     has_status_server: bool,
     packets: u64,
     tokens: u64,
@@ -68,7 +68,7 @@ impl TestCluster {
     }
 
     /// Sends a RADIUS request. The NAS-Identifier carries the realm.
-    fn request(&mut self, index: usize, purpose: Purpose, realm: &str) {
+    fn request(&mut self, index: usize, purpose: AuthOrAccounting, realm: &str) {
         let nas = NasIdentity {
             identifier: realm.into(),
             ..NasIdentity::default()
@@ -106,7 +106,7 @@ impl TestCluster {
         if node.is_down || node.peer.is_older {
             return;
         }
-        let view = AssessmentInputs {
+        let view = FitnessInputs {
             peers,
             reach: node.client.reachability(now),
             ..node.view.clone()
@@ -142,12 +142,12 @@ impl TestCluster {
             let code = match (purpose, request.code()) {
                 _ if node.cut_off.contains(&purpose) || realm == Some(DEAD_REALM.as_bytes()) => continue,
                 (_, Code::STATUS_SERVER) if !self.has_status_server => continue,
-                (Purpose::Accounting, _) => Code::ACCOUNTING_RESPONSE,
-                (Purpose::Access, Code::STATUS_SERVER) => Code::ACCESS_ACCEPT,
-                (Purpose::Access, _) => Code::ACCESS_REJECT,
+                (AuthOrAccounting::Accounting, _) => Code::ACCOUNTING_RESPONSE,
+                (AuthOrAccounting::Access, Code::STATUS_SERVER) => Code::ACCESS_ACCEPT,
+                (AuthOrAccounting::Access, _) => Code::ACCESS_REJECT,
             };
             let mut reply = Builder::new(code, request.id());
-            if purpose == Purpose::Access {
+            if purpose == AuthOrAccounting::Access {
                 reply.message_authenticator();
             }
             let reply = reply
@@ -157,7 +157,7 @@ impl TestCluster {
         }
     }
 
-    fn cut_off(&mut self, nodes: &[usize], purposes: &[Purpose]) {
+    fn cut_off(&mut self, nodes: &[usize], purposes: &[AuthOrAccounting]) {
         nodes
             .iter()
             .for_each(|index| self.nodes[*index].cut_off = purposes.to_vec());
@@ -186,8 +186,8 @@ impl TestCluster {
 fn one_unanswered_login_makes_an_idle_node_unfit_until_it_recovers() {
     for has_status_server in [true, false] {
         let mut world = TestCluster::new(has_status_server);
-        world.cut_off(&[1], &[Purpose::Access]);
-        world.request(1, Purpose::Access, "a");
+        world.cut_off(&[1], &[AuthOrAccounting::Access]);
+        world.request(1, AuthOrAccounting::Access, "a");
         world.advance(16);
         for _ in 0..600 {
             assert_eq!(world.unfit(), [1]);
@@ -211,10 +211,10 @@ fn one_unanswered_login_makes_an_idle_node_unfit_until_it_recovers() {
 }
 
 #[test]
-fn second_node_without_radius_replies_is_detected_before_any_login() {
+fn one_unanswered_login_reveals_all_nodes_cut_off_from_radius() {
     let mut world = TestCluster::new(true);
     world.cut_off(&[1, 2], &BOTH_PURPOSES);
-    world.request(1, Purpose::Access, "a");
+    world.request(1, AuthOrAccounting::Access, "a");
     world.advance(13);
     assert_eq!(world.unfit(), [1, 2]);
 }
@@ -256,8 +256,8 @@ fn unresponsive_realm_on_one_node_makes_no_node_unfit() {
 #[test]
 fn accounting_outage_relays_records_without_moving_tunnels() {
     let mut world = TestCluster::new(true);
-    world.cut_off(&[0], &[Purpose::Accounting]);
-    world.request(0, Purpose::Accounting, "a");
+    world.cut_off(&[0], &[AuthOrAccounting::Accounting]);
+    world.request(0, AuthOrAccounting::Accounting, "a");
     world.advance(13);
     assert_eq!(world.unfit(), NO_NODES);
     assert_eq!(world.first().route(GROUP), AccountingRoute::Through(id(1)));
@@ -271,11 +271,11 @@ fn accounting_outage_relays_records_without_moving_tunnels() {
 #[test]
 fn accounting_outage_and_recovery_are_detected_without_status_server() {
     let mut world = TestCluster::new(false);
-    world.cut_off(&[0], &[Purpose::Accounting]);
+    world.cut_off(&[0], &[AuthOrAccounting::Accounting]);
     for seconds in [15, 3] {
         let tried = world.now;
         assert_eq!(world.first().route(GROUP), AccountingRoute::Local);
-        world.request(0, Purpose::Accounting, "a");
+        world.request(0, AuthOrAccounting::Accounting, "a");
         world.advance(seconds);
         let now = world.now;
         assert_eq!(world.first().fallback_relay(GROUP, (now - tried) / 2), None);
@@ -286,13 +286,13 @@ fn accounting_outage_and_recovery_are_detected_without_status_server() {
     assert_eq!(world.first().route(GROUP), AccountingRoute::Local, "one trial");
     assert_eq!(world.first().route(GROUP), AccountingRoute::Through(id(1)));
     world.cut_off(&[0], &[]);
-    world.request(0, Purpose::Accounting, "a");
+    world.request(0, AuthOrAccounting::Accounting, "a");
     world.advance(1);
     assert!(world.first().own.lacks.is_empty());
 }
 
 #[test]
-fn a_record_is_discarded_only_if_no_member_has_its_group() {
+fn accounting_record_is_discarded_only_if_no_member_has_its_servers() {
     assert_eq!(
         FitnessAssessor::default().route_without_server(GROUP, false),
         AccountingRoute::Hold
@@ -326,7 +326,7 @@ fn a_record_is_discarded_only_if_no_member_has_its_group() {
 }
 
 #[test]
-fn a_group_that_never_had_accounting_loses_no_records() {
+fn server_group_without_accounting_does_not_count_as_losing_records() {
     let mut world = TestCluster::new(true);
     assert_eq!(
         world.first().route_without_server("logins", true),
@@ -341,7 +341,7 @@ fn a_group_that_never_had_accounting_loses_no_records() {
 }
 
 #[test]
-fn a_rolling_change_to_radius_and_back_moves_nothing() {
+fn enabling_or_disabling_radius_node_by_node_makes_no_node_unfit() {
     let mut world = TestCluster::without_radius(&[0, 1, 2]);
     for has_radius in [true, false] {
         for index in 0..3 {
@@ -354,7 +354,7 @@ fn a_rolling_change_to_radius_and_back_moves_nothing() {
 }
 
 #[test]
-fn missing_filter_makes_a_node_unfit_only_if_a_member_misses_fewer() {
+fn node_is_unfit_only_if_it_lacks_more_filters_than_another_member() {
     for (missing, unfit) in [
         (["a", "", ""], &[0][..]),
         (["a", "b", ""], &[0, 1]),
@@ -370,7 +370,7 @@ fn missing_filter_makes_a_node_unfit_only_if_a_member_misses_fewer() {
 }
 
 #[test]
-fn a_node_without_a_filter_serves_while_no_other_is_healthy() {
+fn node_missing_a_filter_keeps_serving_if_no_other_node_is_healthy() {
     let mut world = TestCluster::new(true);
     world.set_missing_filters(["a", "", ""]);
     world.nodes[1..]
@@ -382,7 +382,7 @@ fn a_node_without_a_filter_serves_while_no_other_is_healthy() {
 }
 
 #[test]
-fn missing_filter_is_cleared_by_a_reload_but_not_by_a_redial() {
+fn node_that_lacked_a_filter_stays_unfit_until_a_reload() {
     let mut world = TestCluster::new(true);
     world.set_missing_filters(["a", "", ""]);
     world.set_missing_filters([""; 3]);
@@ -393,7 +393,7 @@ fn missing_filter_is_cleared_by_a_reload_but_not_by_a_redial() {
 }
 
 #[test]
-fn different_deficiencies_on_all_members_move_traffic_but_no_groups() {
+fn node_missing_a_filter_is_last_resort_not_unfit_if_others_lack_radius() {
     let mut world = TestCluster::without_radius(&[1, 2]);
     world.set_missing_filters(["a", "", ""]);
     assert_eq!(world.unfit(), NO_NODES);
@@ -404,7 +404,7 @@ fn different_deficiencies_on_all_members_move_traffic_but_no_groups() {
 }
 
 #[test]
-fn members_of_the_previous_release_take_over_filters_and_records() {
+fn node_lacking_filter_or_radius_is_unfit_if_older_members_may_have_it() {
     let mixed = || {
         let mut world = TestCluster::without_radius(&[0]);
         world.nodes[1..]
@@ -437,5 +437,5 @@ fn members_of_the_previous_release_take_over_filters_and_records() {
 fn report_with_unknown_fields_is_decoded() {
     let text = r#"{"lacks":[{"kind":"future","x":1}],"is_unfit":true,"future":2}"#;
     let note: FitnessReport = serde_json::from_str(text).expect("a note");
-    assert!(note.is_unfit && note.lacks.contains(&Deficiency::Unknown));
+    assert!(note.is_unfit && note.lacks.contains(&MissingCapability::Unknown));
 }

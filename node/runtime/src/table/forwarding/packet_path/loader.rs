@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_updates_are_applied_in_order_by_the_end() {
+    fn loader_applies_all_updates_in_order_before_it_finishes() {
         let (sender, applied) = std::sync::mpsc::channel();
         let loader = BulkLoader::start(move |update| _ = sender.send(update)).expect("a thread");
         let updates = 0..2 * WAITING_MAX * BATCH + 7;

@@ -9,16 +9,16 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use holdfast_cluster::records::SessionRow;
 use holdfast_io::KernelRoutes;
-use holdfast_io::anycast::{AnycastService, Networks, Slices, SubscriberRoutes};
+use holdfast_io::anycast::{AnycastService, NetworksToAnnounce, PoolSliceUsage, SubscriberRoutes};
 use holdfast_lns::rows;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionIds};
 use ipnet::IpNet;
 
-use super::{Changes, PoolNetworks};
+use super::{PendingRouteChanges, PoolNetworks};
 use crate::table::forwarding::address;
 use crate::table::forwarding::ipsec_holder::HOLDER_GROUP;
-use crate::table::indexes::directory::Directory;
+use crate::table::indexes::directory::TunnelSessionIndex;
 
 const LOG_TARGET: &str = "holdfast::table::reach::routes";
 
@@ -29,12 +29,12 @@ const RECOMMENDED_ROUTES_MAX: usize = 16_384;
 
 /// Runs until the sender is dropped.
 pub(super) fn run(
-    changes: &Receiver<Changes>,
+    changes: &Receiver<PendingRouteChanges>,
     mut kernel: Option<KernelRoutes>,
     presence: Option<&AnycastService>,
-    directory: &Directory,
+    directory: &TunnelSessionIndex,
 ) {
-    let (mut routes, mut has_warned) = (Routes::default(), false);
+    let (mut routes, mut has_warned) = (RouteSyncWorker::default(), false);
     // The first changes are the whole table. Until then, the routes of an earlier process stay.
     let mut next = changes.recv().map_err(RecvTimeoutError::from);
     while !matches!(next, Err(RecvTimeoutError::Disconnected)) {
@@ -64,17 +64,17 @@ pub(super) fn run(
 }
 
 #[derive(Debug, Default)]
-struct Routes {
+struct RouteSyncWorker {
     rows: BTreeMap<SessionIds, Arc<SessionRow>>,
     outside: SubscriberRoutes,
-    slices: Slices,
+    slices: PoolSliceUsage,
     ipsec: Vec<IpNet>,
     owned: BTreeSet<Group>,
     are_slices_changed: bool,
 }
 
-impl Routes {
-    fn apply(&mut self, changes: Changes) {
+impl RouteSyncWorker {
+    fn apply(&mut self, changes: PendingRouteChanges) {
         if let Some(pools) = changes.pools {
             self.configure(pools);
         }
@@ -97,7 +97,7 @@ impl Routes {
         self.outside.configure(&pools.all, &pools.blocks);
         // A block has no slices, because its addresses are not allocated by tunnel group.
         let former = self.outside.wholes() - &pools.blocks.iter().chain(&pools.all).copied().collect();
-        self.slices = Slices::new(pools.all.into_iter().chain(former).collect(), pools.units);
+        self.slices = PoolSliceUsage::new(pools.all.into_iter().chain(former).collect(), pools.units);
         (self.ipsec, self.are_slices_changed) = (pools.ipsec, true);
         let rows = std::mem::take(&mut self.rows);
         rows.iter()
@@ -128,13 +128,13 @@ impl Routes {
     }
 
     /// Returns the networks to announce, or `None` if nothing has changed since the last call.
-    fn announcement(&mut self, changed: &[IpNet]) -> Option<Networks> {
+    fn announcement(&mut self, changed: &[IpNet]) -> Option<NetworksToAnnounce> {
         if !std::mem::take(&mut self.are_slices_changed) && changed.is_empty() {
             return None;
         }
         let mut slices = self.slices.announced(&self.owned);
         slices.extend(self.ipsec.iter().filter(|_| self.owned.contains(&HOLDER_GROUP)));
-        Some(Networks {
+        Some(NetworksToAnnounce {
             wholes: self.outside.wholes().clone(),
             slices,
             owned: self.owned.clone(),

@@ -13,15 +13,15 @@ fn ids(group: u16) -> SessionIds {
         .expect("not zero")
 }
 
-fn at(index: u64) -> AppliedEntry {
-    AppliedEntry {
+fn at(index: u64) -> AppliedLogPosition {
+    AppliedLogPosition {
         index,
         at: Duration::from_secs(index),
     }
 }
 
-fn vlan(id: u16) -> Attachment {
-    Attachment {
+fn vlan(id: u16) -> TrunkAttachment {
+    TrunkAttachment {
         trunk: "trunk".into(),
         vlan: Vlan::new(id),
     }
@@ -79,7 +79,7 @@ fn a_newer_session_takes_the_vlan() {
 }
 
 #[test]
-fn attach_waits_for_the_owner_of_an_ended_session() {
+fn vlan_is_reused_only_after_the_previous_sessions_node_has_detached() {
     let mut holders = holders();
     holders.put(at(2), ids(2), vlan(7), 1);
     holders.remove(at(3), ids(2));
@@ -106,7 +106,7 @@ fn vlan_pseudowire_takes_precedence_over_a_whole_port() {
 }
 
 #[test]
-fn a_process_attaches_only_after_it_has_taken_its_groups() {
+fn node_attaches_a_vlan_only_after_activating_its_tunnel_group() {
     let mut holders = holders();
     holders.set_anchored(Group::new(1), false);
     holders.put(at(2), ids(1), vlan(7), 1);

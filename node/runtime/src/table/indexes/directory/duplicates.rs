@@ -1,26 +1,26 @@
 //! Finds tunnels by the peer's address and tunnel ID, to detect retransmitted SCCRQs and superseded tunnels.
 
-use holdfast_lns::admission::sccrq_duplicates::{PeerKey, PeerKeyHolder, RepeatedSccrq};
+use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId, RepeatedSccrq};
 use holdfast_protocol::TunnelId;
 
-use super::Directory;
+use super::TunnelSessionIndex;
 
-impl Directory {
+impl TunnelSessionIndex {
     /// Classifies an SCCRQ whose peer key a tunnel already holds. Returns `None` if the key is free.
-    pub fn repeated(&self, key: &PeerKey, sccrq_hash: u64) -> Option<RepeatedSccrq> {
+    pub fn repeated(&self, key: &PeerAddressAndTunnelId, sccrq_hash: u64) -> Option<RepeatedSccrq> {
         self.peers.get_mut(key).map(|mut known| known.judge(sccrq_hash))
     }
 
     /// Returns the half-open tunnel that holds this key. An established tunnel ignores messages without its
     /// ID, because the real peer has that ID, and an attacker who only guesses the peer's address does not.
-    pub fn half_open(&self, key: &PeerKey) -> Option<TunnelId> {
+    pub fn half_open(&self, key: &PeerAddressAndTunnelId) -> Option<TunnelId> {
         let known = self.peers.get(key)?;
         (!known.is_established()).then_some(known.tunnel)
     }
 
     /// Claims a peer key for a tunnel that is about to be proposed. Returns `false` if a half-open tunnel
     /// holds the key.
-    pub fn claim(&self, key: PeerKey, new: PeerKeyHolder) -> bool {
+    pub fn claim(&self, key: PeerAddressAndTunnelId, new: ExistingPeerTunnel) -> bool {
         let mut claimed = true;
         self.peers
             .entry(key)
@@ -31,7 +31,7 @@ impl Directory {
 
     /// Completes a claim. If the table rejected the tunnel, its ID and shard slot are released, and the key
     /// returns to its previous holder.
-    pub fn claim_judged(&self, key: &PeerKey, tunnel: TunnelId, accepted: bool) {
+    pub fn claim_judged(&self, key: &PeerAddressAndTunnelId, tunnel: TunnelId, accepted: bool) {
         if accepted {
             return;
         }
@@ -41,7 +41,7 @@ impl Directory {
     }
 
     /// Releases a peer key if this tunnel holds it.
-    pub(super) fn release_peer_key(&self, key: &PeerKey, tunnel: TunnelId) {
+    pub(super) fn release_peer_key(&self, key: &PeerAddressAndTunnelId, tunnel: TunnelId) {
         let gone = self.peers.remove_if(key, |_, known| known.tunnel == tunnel);
         // If a half-open tunnel fails, the key returns to the established tunnel that held it before.
         if let Some(earlier) = gone.and_then(|(_, known)| known.withdrawn()) {

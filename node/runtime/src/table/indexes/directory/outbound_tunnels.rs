@@ -7,11 +7,11 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::TunnelId;
 
-use super::{Directory, TunnelFacts};
+use super::{TunnelIndexEntry, TunnelSessionIndex};
 
 pub(super) type OutboundTunnels = BTreeMap<(Arc<str>, SocketAddr), BTreeMap<TunnelId, usize>>;
 
-impl Directory {
+impl TunnelSessionIndex {
     /// Finds a half-open or established outbound tunnel to this endpoint with fewer than `most` calls.
     pub fn dialled(
         &self,
@@ -56,7 +56,7 @@ impl Directory {
         self.dialled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn update_outbound_tunnel(&self, tunnel: TunnelId, facts: &TunnelFacts, is_up: bool) {
+    pub(super) fn update_outbound_tunnel(&self, tunnel: TunnelId, facts: &TunnelIndexEntry, is_up: bool) {
         let key = (facts.profile.clone(), facts.dialled_address());
         let mut known = self.lock_outbound();
         if is_up {

@@ -4,12 +4,12 @@ use std::sync::{MutexGuard, PoisonError};
 
 use holdfast_protocol::TunnelId;
 
-use super::Directory;
+use super::TunnelSessionIndex;
 
 /// A slot for a new tunnel on a shard, and the tunnel's ID. Dropping the reservation releases both.
 #[derive(Debug)]
 pub struct TunnelReservation<'a> {
-    directory: &'a Directory,
+    directory: &'a TunnelSessionIndex,
     shard: usize,
     drawn: Option<TunnelId>,
     kept: bool,
@@ -47,7 +47,7 @@ impl Drop for TunnelReservation<'_> {
     }
 }
 
-impl Directory {
+impl TunnelSessionIndex {
     /// Reserves a slot on the shard with the fewest tunnels.
     pub fn place(&self) -> TunnelReservation<'_> {
         let mut load = self.loads();

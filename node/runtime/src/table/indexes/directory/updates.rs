@@ -7,17 +7,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use holdfast_aaa::coa::session_match;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
-use holdfast_lns::admission::sccrq_duplicates::{PeerKey, PeerKeyHolder};
+use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId};
 use holdfast_lns::ride_through::responder;
 use holdfast_lns::rows;
-use holdfast_lns::rows::session_kind::{Leg, SessionKind};
+use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use holdfast_lns::rows::{ipsec, v3};
 use holdfast_lns::tunnel::{dialled_endpoint, tie_breaker};
 use holdfast_protocol::{SessionIds, TunnelId};
 
-use super::{Directory, EndedSessionCounters, SessionFacts, TunnelFacts, online_user};
+use super::{EndedSessionCounters, SessionIndexEntry, TunnelIndexEntry, TunnelSessionIndex, online_user};
 
-impl Directory {
+impl TunnelSessionIndex {
     /// Returns whether the entry of an established L2TPv2 tunnel already matches this row. Most changes
     /// concern only sequence numbers and messages.
     pub(in crate::table) fn is_unchanged(&self, tunnel: TunnelId, row: &TunnelRow) -> bool {
@@ -98,7 +98,7 @@ impl Directory {
             }
             Some(_) => {}
         }
-        let facts = TunnelFacts {
+        let facts = TunnelIndexEntry {
             peer,
             local,
             peer_tunnel,
@@ -134,14 +134,14 @@ impl Directory {
         before
     }
 
-    fn update_peer_key(&self, key: PeerKey, tunnel: TunnelId, row: &TunnelRow) {
+    fn update_peer_key(&self, key: PeerAddressAndTunnelId, tunnel: TunnelId, row: &TunnelRow) {
         // The key detects repeated SCCRQs, so outbound tunnels do not need it.
         if row.initiator() == Initiator::Local {
             return;
         }
         match row.state() {
             TunnelState::HalfOpen | TunnelState::Established => {
-                let new = PeerKeyHolder::of_row(tunnel, row);
+                let new = ExistingPeerTunnel::of_row(tunnel, row);
                 self.peers.entry(key).or_insert(new).note(new);
             }
             TunnelState::Closing | TunnelState::Closed => self.release_peer_key(&key, tunnel),
@@ -193,8 +193,8 @@ impl Directory {
     pub(in crate::table) fn put_session(
         &self,
         session: SessionIds,
-        facts: SessionFacts,
-    ) -> Option<SessionFacts> {
+        facts: SessionIndexEntry,
+    ) -> Option<SessionIndexEntry> {
         if let Some(address) = facts.address {
             self.addresses.insert(address, session);
             self.reserved
@@ -227,9 +227,11 @@ impl Directory {
 
     fn session_count_changed(&self, tunnel: TunnelId, row: &SessionRow, more: bool) {
         match SessionKind::of(row) {
-            SessionKind::Switched(Leg::Outbound(_)) => self.update_outbound_call_count(tunnel, more),
+            SessionKind::Switched(SwitchedCallLeg::Outbound(_)) => {
+                self.update_outbound_call_count(tunnel, more)
+            }
             SessionKind::Terminated
-            | SessionKind::Switched(Leg::Inbound(_))
+            | SessionKind::Switched(SwitchedCallLeg::Inbound(_))
             | SessionKind::Site(_)
             | SessionKind::Ethernet => {
                 match more {
@@ -249,7 +251,7 @@ impl Directory {
     }
 
     /// Removes a session, and returns its entry.
-    pub(in crate::table) fn remove_session(&self, session: SessionIds) -> Option<SessionFacts> {
+    pub(in crate::table) fn remove_session(&self, session: SessionIds) -> Option<SessionIndexEntry> {
         let removed = self.sessions.remove(&session);
         self.undecodable.set((session.0, Some(session.1)), None);
         self.set_expiry(session, None);
@@ -265,7 +267,7 @@ impl Directory {
 
     /// Keeps the local traffic counters of a session that the log entry `index` removed, until
     /// [`Self::forget_departed`].
-    pub(in crate::table) fn retain_ended_counters(&self, facts: &SessionFacts, index: u64) {
+    pub(in crate::table) fn retain_ended_counters(&self, facts: &SessionIndexEntry, index: u64) {
         let totals = facts.shared.totals();
         if totals.received_packets > 0 || totals.sent_packets > 0 {
             let shared = facts.shared.clone();

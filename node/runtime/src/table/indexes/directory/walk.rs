@@ -8,28 +8,28 @@ use std::sync::Arc;
 
 use dashmap::mapref::multiple::RefMulti;
 use holdfast_cluster::records::SessionRow;
-use holdfast_dataplane::SessionShared;
+use holdfast_dataplane::SharedSessionState;
 use holdfast_protocol::SessionIds;
 
-use super::{Directory, SessionFacts};
+use super::{SessionIndexEntry, TunnelSessionIndex};
 
 /// Sessions in one batch. The table's thread waits at most while one batch is copied.
 const BATCH: usize = 64;
 
-/// A session whose [totals](SessionShared::totals) have been prefetched.
+/// A session whose [totals](SharedSessionState::totals) have been prefetched.
 #[derive(Debug)]
 pub struct PrefetchedSession {
     pub ids: SessionIds,
     pub row: Arc<SessionRow>,
-    pub shared: Arc<SessionShared>,
+    pub shared: Arc<SharedSessionState>,
 }
 
-impl Directory {
+impl TunnelSessionIndex {
     /// Visits the sessions that exist now, except those that end before their turn. No lock is held during `visit`.
     pub fn walk(&self, mut visit: impl FnMut(&[PrefetchedSession])) {
         for ids in self.all_sessions().chunks(BATCH) {
             let batch = self.copy(ids);
-            SessionShared::fetch_for_totals(batch.iter().map(|session| &*session.shared));
+            SharedSessionState::fetch_for_totals(batch.iter().map(|session| &*session.shared));
             visit(&batch);
         }
     }
@@ -38,7 +38,7 @@ impl Directory {
     pub fn select(
         &self,
         most: usize,
-        is_meant: impl Fn(SessionIds, &SessionFacts) -> bool,
+        is_meant: impl Fn(SessionIds, &SessionIndexEntry) -> bool,
     ) -> Vec<(SessionIds, Arc<SessionRow>)> {
         let sessions = self.scan();
         let meant = sessions.filter(|entry| is_meant(*entry.key(), entry.value()));
@@ -49,20 +49,20 @@ impl Directory {
     }
 
     /// Calls `look` for every session. The callback runs under a lock, and can block the table thread.
-    pub fn for_each_session(&self, mut look: impl FnMut(SessionIds, &SessionFacts)) {
+    pub fn for_each_session(&self, mut look: impl FnMut(SessionIds, &SessionIndexEntry)) {
         for entry in self.scan() {
             look(*entry.key(), entry.value());
         }
     }
 
     /// The accounting IDs and the counters of the ended sessions that have not been forgotten yet.
-    pub fn ended_session_counters(&self) -> Vec<(String, Arc<SessionShared>)> {
+    pub fn ended_session_counters(&self) -> Vec<(String, Arc<SharedSessionState>)> {
         let all = self.departed.iter();
         all.map(|gone| (gone.key().clone(), gone.shared.clone()))
             .collect()
     }
 
-    fn scan(&self) -> impl Iterator<Item = RefMulti<'_, SessionIds, Box<SessionFacts>>> {
+    fn scan(&self) -> impl Iterator<Item = RefMulti<'_, SessionIds, Box<SessionIndexEntry>>> {
         let mut entries = self.sessions.iter();
         let batches = std::iter::from_fn(move || {
             let batch: Vec<_> = entries.by_ref().take(BATCH).collect();

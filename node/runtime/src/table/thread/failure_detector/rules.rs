@@ -16,9 +16,9 @@ const MIXED_VERSION_TIMEOUT_MAX: Duration = Duration::from_millis(800);
 
 /// Counts the ticks for which a witness has been the leader.
 #[derive(Debug, Default)]
-pub struct WitnessLeadership(u32);
+pub struct WitnessAsLeaderTicks(u32);
 
-impl WitnessLeadership {
+impl WitnessAsLeaderTicks {
     /// Returns whether to transfer the leadership at this tick.
     pub fn tick(&mut self, leads_as_witness: bool) -> bool {
         self.0 = if leads_as_witness {

@@ -26,7 +26,7 @@ const MS_CHAP_VALUE: &[u8] = &[0xc2, 0x23, 0x81];
 /// Which methods the subscriber agrees to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
-pub enum Authentication {
+pub enum AllowedAuthMethods {
     /// Any method that the LNS requests
     #[default]
     Any,
@@ -37,13 +37,13 @@ pub enum Authentication {
 
 /// The method that was agreed on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Method {
+pub enum NegotiatedAuthMethod {
     Pap,
     ChapMd5,
     MsChapV2,
 }
 
-impl Method {
+impl NegotiatedAuthMethod {
     /// The value of LCP's option 3 for this method.
     pub fn option(self) -> &'static [u8] {
         match self {
@@ -54,14 +54,14 @@ impl Method {
     }
 }
 
-impl Authentication {
+impl AllowedAuthMethods {
     /// Returns the method that the server's option requests, or else the option value to suggest in a
     /// Configure-Nak.
-    pub fn negotiate_method(self, asked: &[u8]) -> Result<Method, &'static [u8]> {
+    pub fn negotiate_method(self, asked: &[u8]) -> Result<NegotiatedAuthMethod, &'static [u8]> {
         let (method, wanted) = match asked {
-            PAP_VALUE => (Some(Method::Pap), PAP_VALUE),
-            CHAP_VALUE => (Some(Method::ChapMd5), CHAP_VALUE),
-            MS_CHAP_VALUE => (Some(Method::MsChapV2), MS_CHAP_VALUE),
+            PAP_VALUE => (Some(NegotiatedAuthMethod::Pap), PAP_VALUE),
+            CHAP_VALUE => (Some(NegotiatedAuthMethod::ChapMd5), CHAP_VALUE),
+            MS_CHAP_VALUE => (Some(NegotiatedAuthMethod::MsChapV2), MS_CHAP_VALUE),
             _ => (None, CHAP_VALUE),
         };
         let wanted = match self {
@@ -81,11 +81,13 @@ impl Client {
         (self.chap_response, self.mppe) = (None, None);
         match self.method {
             None => self.begin_network(ctx),
-            Some(Method::Pap) => {
+            Some(NegotiatedAuthMethod::Pap) => {
                 self.pap_id = self.pap_id.wrapping_add(1);
                 self.send_pap(ctx);
             }
-            Some(Method::ChapMd5 | Method::MsChapV2) => self.deadline = Some(ctx.now + RESTART_INTERVAL),
+            Some(NegotiatedAuthMethod::ChapMd5 | NegotiatedAuthMethod::MsChapV2) => {
+                self.deadline = Some(ctx.now + RESTART_INTERVAL)
+            }
         }
     }
 
@@ -96,7 +98,7 @@ impl Client {
         if self.lcp.tries >= MAX_TRIES {
             return self.fail("authentication unanswered");
         }
-        if self.method == Some(Method::Pap) {
+        if self.method == Some(NegotiatedAuthMethod::Pap) {
             self.send_pap(ctx);
             return None;
         }
@@ -109,7 +111,10 @@ impl Client {
     }
 
     pub(super) fn handle_pap(&mut self, ctx: &mut Context<'_>, packet: Packet<'_>) -> Option<Event> {
-        if self.phase != Phase::Authenticate || self.method != Some(Method::Pap) || packet.id != self.pap_id {
+        if self.phase != Phase::Authenticate
+            || self.method != Some(NegotiatedAuthMethod::Pap)
+            || packet.id != self.pap_id
+        {
             return None;
         }
         match packet.code {
@@ -156,8 +161,8 @@ impl Client {
         let user = ctx.login.user.as_bytes();
         let mut data = Vec::new();
         match self.method? {
-            Method::Pap => return None,
-            Method::ChapMd5 => {
+            NegotiatedAuthMethod::Pap => return None,
+            NegotiatedAuthMethod::ChapMd5 => {
                 data.push(16);
                 data.extend_from_slice(&chap_response(
                     packet.id,
@@ -165,7 +170,7 @@ impl Client {
                     challenge,
                 ));
             }
-            Method::MsChapV2 => {
+            NegotiatedAuthMethod::MsChapV2 => {
                 let peer: [u8; 16] = ctx.rng.random();
                 let answer = mschap::answer(challenge.try_into().ok()?, &peer, user, &ctx.login.password);
                 self.mppe = Some(Box::new(Mppe::new(&ctx.login.password, &answer.response)));
@@ -224,17 +229,20 @@ mod tests {
     #[test]
     fn client_naks_methods_other_than_the_configured_one() {
         assert_eq!(
-            Authentication::Any.negotiate_method(MS_CHAP_VALUE),
-            Ok(Method::MsChapV2)
+            AllowedAuthMethods::Any.negotiate_method(MS_CHAP_VALUE),
+            Ok(NegotiatedAuthMethod::MsChapV2)
         );
         assert_eq!(
-            Authentication::Any.negotiate_method(&[0xc2, 0x27]),
+            AllowedAuthMethods::Any.negotiate_method(&[0xc2, 0x27]),
             Err(CHAP_VALUE)
         );
-        assert_eq!(Authentication::Pap.negotiate_method(CHAP_VALUE), Err(PAP_VALUE));
         assert_eq!(
-            Authentication::Chap.negotiate_method(CHAP_VALUE),
-            Ok(Method::ChapMd5)
+            AllowedAuthMethods::Pap.negotiate_method(CHAP_VALUE),
+            Err(PAP_VALUE)
+        );
+        assert_eq!(
+            AllowedAuthMethods::Chap.negotiate_method(CHAP_VALUE),
+            Ok(NegotiatedAuthMethod::ChapMd5)
         );
     }
 }

@@ -50,16 +50,16 @@ mod tests {
     use rand::rngs::StdRng;
 
     use super::*;
-    use crate::load_generator::Plan;
+    use crate::load_generator::LoadGeneratorConfig;
     use holdfast_ppp_client::packet::{PROTOCOL_IPV6CP, split};
 
     #[test]
     fn ipv6_client_adopts_the_suggested_interface_identifier() {
         let given = [1, 10, 0, 0, 0, 0, 0, 0, 0, 9];
         for (ipv6, expected) in [(true, 3), (false, 0)] {
-            let login = Plan {
+            let login = LoadGeneratorConfig {
                 ipv6,
-                ..Plan::default()
+                ..LoadGeneratorConfig::default()
             }
             .login(0);
             let (mut rng, mut frames) = (StdRng::seed_from_u64(1), Vec::new());

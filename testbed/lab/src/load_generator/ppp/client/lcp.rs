@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_ppp_client::packet::{self, Packet, options, push_option};
 use rand::RngExt;
 
-use super::authentication::Method;
+use super::authentication::NegotiatedAuthMethod;
 use super::{Client, Context, Event, Phase, RESTART_INTERVAL, fingerprint};
 
 const MRU: u8 = 1;
@@ -133,7 +133,11 @@ impl Client {
 
     /// Evaluates the server's options. Returns the reply code, the agreed authentication method, and the
     /// options for a Nak or Reject.
-    fn evaluate_lcp_options(&self, ctx: &Context<'_>, data: &[u8]) -> Option<(u8, Option<Method>, Vec<u8>)> {
+    fn evaluate_lcp_options(
+        &self,
+        ctx: &Context<'_>,
+        data: &[u8],
+    ) -> Option<(u8, Option<NegotiatedAuthMethod>, Vec<u8>)> {
         let mut method = None;
         let (mut naks, mut rejects) = (Vec::new(), Vec::new());
         for (kind, value) in options(data)? {

@@ -6,7 +6,7 @@ use holdfast_protocol::iana::proxy_authen;
 use holdfast_protocol::message::Proxy;
 use rand::RngExt;
 
-use super::authentication::{Authentication, Method, chap_response};
+use super::authentication::{AllowedAuthMethods, NegotiatedAuthMethod, chap_response};
 use super::{Client, Context, Phase, RESTART_INTERVAL};
 
 /// Octets of the challenge that the LAC sent.
@@ -15,13 +15,15 @@ const CHALLENGE_LEN: usize = 16;
 impl Client {
     /// Returns a client with LCP already open, and the proxy AVPs for the ICCN.
     ///
-    /// The AVPs hold the password for [`Authentication::Pap`], and otherwise a CHAP response. There is no
+    /// The AVPs hold the password for [`AllowedAuthMethods::Pap`], and otherwise a CHAP response. There is no
     /// standard for proxying MS-CHAPv2, so such a client uses CHAP until the LNS renegotiates.
     pub fn start_proxied(ctx: &mut Context<'_>) -> (Self, Proxy) {
         let mut client = Self::new(ctx);
         let method = match ctx.login.authentication {
-            Authentication::Pap => Method::Pap,
-            Authentication::Any | Authentication::Chap | Authentication::MsChapV2 => Method::ChapMd5,
+            AllowedAuthMethods::Pap => NegotiatedAuthMethod::Pap,
+            AllowedAuthMethods::Any | AllowedAuthMethods::Chap | AllowedAuthMethods::MsChapV2 => {
+                NegotiatedAuthMethod::ChapMd5
+            }
         };
         client.method = Some(method);
         client.lcp.ours_acknowledged = true;
@@ -32,7 +34,7 @@ impl Client {
         (client, proxy)
     }
 
-    fn proxy(&self, ctx: &mut Context<'_>, method: Method) -> Proxy {
+    fn proxy(&self, ctx: &mut Context<'_>, method: NegotiatedAuthMethod) -> Proxy {
         let (user, password) = (ctx.login.user.as_bytes(), ctx.login.password.as_bytes());
         let received = self.lcp_options(ctx.login.mru);
         let mut proxy = Proxy::default();
@@ -42,11 +44,11 @@ impl Client {
         proxy.authen_name = Some(user.to_vec());
         proxy.authen_id = Some(u16::from(self.pap_id));
         match method {
-            Method::Pap => {
+            NegotiatedAuthMethod::Pap => {
                 proxy.authen_type = Some(proxy_authen::PAP);
                 proxy.authen_response = Some(password.to_vec());
             }
-            Method::ChapMd5 | Method::MsChapV2 => {
+            NegotiatedAuthMethod::ChapMd5 | NegotiatedAuthMethod::MsChapV2 => {
                 let challenge: [u8; CHALLENGE_LEN] = ctx.rng.random();
                 proxy.authen_type = Some(proxy_authen::CHAP);
                 proxy.authen_challenge = Some(challenge.to_vec());
@@ -58,7 +60,7 @@ impl Client {
 }
 
 /// The LAC's last Configure-Request: MRU 1500, authentication, a magic number.
-fn sent_by_lac(method: Method, magic: u32) -> Vec<u8> {
+fn sent_by_lac(method: NegotiatedAuthMethod, magic: u32) -> Vec<u8> {
     let mut options = Vec::new();
     push_option(&mut options, 1, &1500_u16.to_be_bytes());
     push_option(&mut options, 3, method.option());
