@@ -377,7 +377,7 @@ impl UnconvertedVariables<'_> {
         let auth_port = port.as_ref().map_or(RADIUS_PORT, |(port, _)| *port);
         match port {
             Some((port, origin)) => {
-                drop(server.set("auth_port", ValueWithOrigin::new(i64::from(port), origin)))
+                server.set("auth_port", ValueWithOrigin::new(i64::from(port), origin));
             }
             None => server
                 .set("auth_port", ValueWithOrigin::own(i64::from(RADIUS_PORT)))

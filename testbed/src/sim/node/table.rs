@@ -139,10 +139,10 @@ impl Process {
                 // Errors are ignored, because the operator repeats the command until it succeeds.
                 TableThreadInput::Members(change) => drop(replica.propose_members(&[change])),
                 TableThreadInput::PassLead { at_once: true } => {
-                    drop(replica.pass_leadership_at_once(&self.witnesses))
+                    replica.pass_leadership_at_once(&self.witnesses);
                 }
                 TableThreadInput::PassLead { at_once: false } => {
-                    drop(replica.pass_leadership_on(&BTreeSet::new()))
+                    replica.pass_leadership_on(&BTreeSet::new());
                 }
                 TableThreadInput::Tick => replica.tick(self.now, self.unix)?,
             }
