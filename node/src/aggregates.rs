@@ -23,7 +23,8 @@ pub use self::ControlThread as Thread;
 
 /// How often to check whether the configuration has been reloaded.
 const RELOAD_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The table's thread regroups this many sessions at a time, so that its other work does not wait long.
+/// The table's thread reassigns this many sessions to their aggregates at a time, so that its other work does
+/// not wait long.
 const REGROUP_BATCH_SIZE: usize = 500;
 
 /// Reassigns sessions to aggregates after each configuration reload. Never returns, so spawn it as a task.
@@ -64,7 +65,8 @@ async fn regroup(common: &RuntimeHandles, config: Arc<Config>) -> Option<()> {
 fn sessions_to_regroup(directory: &TunnelSessionIndex, config: &Config) -> Vec<SessionIds> {
     let mut lacs = HashMap::new();
     directory.for_each_tunnel(|tunnel, facts| _ = lacs.insert(tunnel, facts.profile.clone()));
-    // Matching takes too long to be done while a part of the directory is locked.
+    // Copy the candidates first, because matching takes too long to be done while a part of the session index
+    // is locked.
     let mut sessions = Vec::new();
     let is_configured =
         !config.aggregates.is_empty() || config.policies.iter().any(|policy| policy.polices());

@@ -12,8 +12,8 @@ pub const VENDOR_ADSL_FORUM: u16 = 3561;
 /// Vendor id under which PPP Disconnect Cause was sent before RFC 3145.
 pub const VENDOR_DISCONNECT_PRESTANDARD: u16 = 43;
 
-/// The message type Connect-Speed-Update-Notification (RFC 5515 §4.1). [`MessageType`] is exhaustive, and
-/// cannot gain it.
+/// The message type Connect-Speed-Update-Notification (RFC 5515 §4.1). It is not a [`MessageType`] variant,
+/// because adding one would break callers' exhaustive matches.
 pub const CSUN: u16 = 28;
 
 /// The value of the Message Type attribute (RFC 2661 §3.2).

@@ -102,8 +102,8 @@ impl TunnelId {
         Group((self.get() >> 8) as u8)
     }
 
-    /// Returns the shard whose socket receives the packets for this local tunnel ID:
-    /// `(group + index) % shards`.
+    /// Returns the shard (pair of worker threads) whose socket receives the packets for this local tunnel ID:
+    /// `(high byte + low byte) % shards`.
     ///
     /// `get() % shards` would put the first tunnel of every group on shard 0.
     pub const fn shard(self, shards: usize) -> usize {

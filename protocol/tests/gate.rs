@@ -1,7 +1,8 @@
 //! Tests the commit gate and restoring a connection from a snapshot.
 //!
-//! The commit gate holds back every message that acknowledges or advances state until that state is
-//! committed. A restored connection continues exactly from the stored state.
+//! The commit gate holds back every message that acknowledges or advances state until the application has
+//! stored (committed) that state and called `Connection::accept`. A restored connection continues exactly
+//! from the stored state.
 
 mod support;
 

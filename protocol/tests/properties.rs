@@ -1,7 +1,8 @@
 //! Property tests of the codec and the control channel.
 //!
 //! Decoding inverts encoding, and decoders never panic. The channel delivers each message once and in order
-//! on any network, and sends nothing that has not been committed.
+//! on any network, and sends nothing that the application has not committed (confirmed as stored with
+//! `Connection::accept`).
 
 mod support;
 

@@ -34,11 +34,11 @@ use scenarios::soak;
 
 pub use scenarios::{LabRequirement, Scenario};
 
-/// Programs and packages required to build the real client's image.
+/// Programs and packages required to build the virtual machine image with xl2tpd and pppd.
 const CLIENT_IMAGE_PROGRAMS: &[(&str, &str)] =
     &[("dpkg-deb", "dpkg"), ("tar", "tar"), ("chroot", "coreutils")];
 
-/// Two serving nodes plus the witness.
+/// Two serving nodes plus the witness, which only votes in Raft.
 const NODES_WITH_WITNESS: u8 = 3;
 
 /// Options of `chaos`.
@@ -247,7 +247,7 @@ fn all_but_soak() -> impl Iterator<Item = &'static Scenario> {
         .filter(|scenario| scenario.name != soak::NAME)
 }
 
-/// The names of all scenarios except the soak.
+/// The names of all scenarios except the long-running soak test.
 pub fn scenario_names() -> impl Iterator<Item = &'static str> {
     all_but_soak().map(|scenario| scenario.name)
 }

@@ -97,7 +97,7 @@ pub fn check(config: &Config, reader: &Reader) {
 /// An error in one of the cluster's certificate or key files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateFileError {
-    /// The `[cluster]` key that names the file: `ca`, `certificate` or `key`.
+    /// The `[cluster]` setting that names the file: `ca`, `certificate` or `key`.
     pub key: &'static str,
     /// The problem and its remedy. It never contains private key material.
     pub text: String,
@@ -124,7 +124,7 @@ pub fn check_certificate_files(config: &Config, reader: &Reader, judge: Certific
     let Some(cluster) = &config.cluster else { return };
     let named = [&cluster.ca, &cluster.certificate, &cluster.key];
     if cluster.id.is_empty() || named.iter().any(|path| path.as_os_str().is_empty()) {
-        // The missing key has already been reported.
+        // The missing setting has already been reported.
         return;
     }
     for finding in judge(cluster, config.node.id) {

@@ -95,7 +95,7 @@ impl Config {
             protect,
             web,
             accounts,
-            // The member list has its own digest, on which automatic membership depends.
+            // The member list is compared through a separate digest, on which automatic membership depends.
             members,
             log: _,
             http: _,

@@ -1,4 +1,5 @@
-//! Generates the key tables of `docs/configuration.md`, and the schema of `config` in the chart's values.
+//! Generates the key tables of `docs/configuration.md`, and the schema of `config` in the Helm chart's
+//! values.
 //!
 //! `cargo testbed chart-schema` writes both files.
 
@@ -9,7 +10,8 @@ use crate::sections::{SECTIONS, SectionInfo};
 
 const TABLE_HEADER: &str = "| Key | Default | Values | Reload | Description |";
 
-/// The keys that the chart sets, and that its values therefore must not contain. No keys means the whole section.
+/// The keys that the Helm chart sets itself, and that its values therefore must not contain. An empty list
+/// means the whole section.
 const SET_BY_CHART: [(&str, &[&str]); 7] = [
     ("node", &["id", "name", "data_dir", "reload_on_change"]),
     (

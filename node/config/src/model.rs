@@ -128,7 +128,7 @@ impl Config {
     }
 
     /// The entries that `[l2tp] max_sessions` sessions can need in the session table and the fast path. A
-    /// switched session needs two.
+    /// session that is switched to another LNS needs two.
     pub fn session_entries(&self) -> usize {
         self.l2tp.max_sessions
             * if self.aaa.forward || !self.forwards.is_empty() {

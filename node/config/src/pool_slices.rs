@@ -1,4 +1,5 @@
-//! Divides an address pool into slices, and assigns each slice to tunnel groups.
+//! Divides an address pool into slices (equal subnets), and assigns each slice to tunnel groups. A tunnel
+//! group is one of 256 sets of tunnels, and one node owns it.
 //!
 //! A session gets its address from the slices of its own group (`holdfast_aaa::Pools`), so the owner of a
 //! group announces only a few whole slices (`holdfast_io::anycast::PoolSliceUsage`).

@@ -152,7 +152,8 @@ impl ReloadDiffBuilder {
         }
     }
 
-    /// Adding or removing an optional section needs a restart.
+    /// Reports an added or removed optional section as needing a restart, and resets `new` to `old` until
+    /// then.
     fn added_or_removed<T: Clone>(&mut self, section: &str, old: &Option<T>, new: &mut Option<T>) {
         if old.is_some() != new.is_some() {
             let what = if new.is_some() { "added" } else { "removed" };
@@ -194,7 +195,8 @@ fn members(running: &Config, file: &Config) -> Vec<MemberConfig> {
     let own = running.node.id;
     let cluster = |config: &Config| config.cluster.as_ref().map(|cluster| cluster.id.clone());
     if file.node.id != own || cluster(file).is_none() || cluster(file) != cluster(running) {
-        // The list is meant for another node, or for another cluster.
+        // The file has a different node ID or cluster ID, or no `[cluster]`, so its member list does not
+        // apply to this process.
         return running.members.clone();
     }
     let to_run_with = |member: &MemberConfig| {

@@ -14,7 +14,8 @@ use super::values::duration;
 const DAY_S: u64 = 86_400;
 const DELAY_MAX: Duration = Duration::from_secs(365 * DAY_S);
 
-/// The value of `[node] auto_finalize`: a delay, or `None` for "never".
+/// The value of `[node] auto_finalize`: the delay before an upgrade is finalized, which rules out a rollback.
+/// `None` means "never".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AutoFinalize(pub Option<Duration>);
 

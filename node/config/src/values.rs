@@ -149,8 +149,8 @@ impl Scalar for PathBuf {
     fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
         let path = PathBuf::from(text);
-        // Reject relative paths: started from another working directory, the daemon would not find its
-        // sessions.
+        // Reject relative paths: started from another working directory, the daemon would open a different
+        // data directory and miss its stored sessions.
         if path.is_absolute() {
             Ok(path)
         } else {

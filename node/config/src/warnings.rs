@@ -124,7 +124,8 @@ impl Config {
         if self.is_witness() {
             return Vec::new();
         }
-        // Sites and pseudowires need no login, and a [[lac]] only if they name one.
+        // Site-to-site tunnels and pseudowires work without subscriber logins. They need a [[lac]] only if
+        // they name one.
         let has_links = !self.sites.is_empty() || !self.pseudowires.is_empty();
         if has_links
             && self.users.is_empty()

@@ -1,4 +1,5 @@
-//! Packet counters per shard and per session, and the session and tunnel state that threads share.
+//! Packet counters per shard (packet thread) and per session, and the session and tunnel state that threads
+//! share.
 //!
 //! Each counter is written only by its own shard, so an update is a plain load and store without a locked
 //! instruction. Only some per-session drop counters have several writers. Readers on other threads sum over
@@ -125,7 +126,8 @@ pub struct SharedSessionState {
     takes: AtomicU16,
     /// Whether the session belongs to a site-to-site tunnel. See [`SharedSessionState::set_line`].
     is_line: AtomicBool,
-    /// Set by [`SharedSessionState::join`]. Lets sessions without aggregates skip the access to `buckets`.
+    /// Whether [`SharedSessionState::join`] has linked the session to the aggregates (rate limits on many
+    /// sessions together). Lets other sessions skip the access to `buckets`.
     has_joined: AtomicBool,
     /// Link addresses of a site-to-site session: local in the high 32 bits, remote in the low. 0.0.0.0 means
     /// none.
@@ -153,7 +155,7 @@ impl SharedSessionState {
         Self::with_counters(PerShardCounters::Own(lines), sequence)
     }
 
-    /// Like [`Self::new`], but stores the counters in the ledger, where they outlive the process.
+    /// Like [`Self::new`], but stores the counters in the ledger: shared memory that outlives the process.
     pub fn in_ledger(account: SessionCounterBlock, sequence: SendSequence) -> Self {
         Self::with_counters(PerShardCounters::InLedger(account), sequence)
     }
@@ -177,7 +179,8 @@ impl SharedSessionState {
         }
     }
 
-    /// Prefetches the fields that a probe and its reply need into the CPU cache.
+    /// Prefetches the fields that a probe (an LCP echo that measures the line) and its reply need into the
+    /// CPU cache.
     #[inline]
     pub fn fetch_for_probe(&self) {
         black_box((self.last_received_ms.load(Relaxed), self.onward.load(Relaxed)));

@@ -69,8 +69,8 @@ pub fn lacks_ipsec(table: &ForwardingTable, session: &Session) -> bool {
             .is_none()
 }
 
-/// Returns the shard of the session's tunnel, which must send the packets of an anchored session. Returns
-/// `None` if the current shard may send them.
+/// Returns the shard (packet thread) of the session's tunnel if only that shard may send the session's
+/// packets, as with sequence numbers or MPPE. Returns `None` if the current shard may send them.
 pub fn anchor_shard(table: &ForwardingTable, session: &Session, policy: &ShardSettings) -> Option<usize> {
     if !session.is_anchored() {
         return None;
@@ -212,7 +212,7 @@ fn write_headers(
 pub struct EncapsulatedPacket {
     /// Offset of the L2TP header.
     pub start: usize,
-    /// See [`NextSequence::ask`].
+    /// Set if the caller must request the next block; see [`NextSequence::ask`].
     pub ask: Option<u64>,
 }
 
@@ -252,7 +252,8 @@ pub fn encapsulate_encrypted(
     length: usize,
     ns: Option<u32>,
 ) -> Option<usize> {
-    // Every shard has a copy of the cipher. Another shard's queue can hold packets from before MPPE was negotiated.
+    // Only the tunnel's shard may encrypt, or an MPPE key would be used twice: every shard has a copy of the
+    // cipher. Another shard can get here with packets that it queued before MPPE was negotiated.
     if anchor_shard(table, table.session(index), policy).is_some() {
         return None;
     }

@@ -120,8 +120,8 @@ pub enum TableUpdate {
     IpsecRules(Arc<IpsecRequirements>),
     /// Replaces the set of available IPsec SAs and interfaces.
     IpsecChannels(Arc<SasAndInterfaces>),
-    /// Whether this node holds the MPPE keys of the group's sessions from now on. `true` begins a new term
-    /// even if the node held them before.
+    /// Whether this node holds the MPPE keys of the sessions in this tunnel group (a range of tunnel IDs)
+    /// from now on. `true` begins a new period of ownership even if the node held them before.
     Anchor(Group, bool),
     /// Adds a tunnel, or updates a tunnel and keeps its sessions.
     Tunnel(TunnelEntry),
@@ -133,7 +133,8 @@ pub enum TableUpdate {
     Session(SessionEntry),
     /// The session carries Ethernet. This comes before each [`Self::Session`] of that session.
     Circuit(SessionIds, Box<EthernetPseudowireEntry>),
-    /// Whether this node may use the trunk for that session from now on, as long as it has a lease.
+    /// Whether this node may use the trunk interface for this Ethernet session from now on. It also needs a
+    /// lease, the cluster leader's time-limited permission to send.
     Attach(SessionIds, bool),
     /// Removes a session.
     RemoveSession(TunnelId, SessionId),

@@ -1,5 +1,5 @@
-//! Ethernet pseudowires (RFC 4719, RFC 8159): forwards frames between an L2TPv3 session and one VLAN or the
-//! whole port of a trunk.
+//! Ethernet pseudowires (RFC 4719, RFC 8159): forwards frames between an L2TPv3 session and a local Ethernet
+//! interface (the trunk), either one VLAN of it or the whole port.
 //!
 //! This is not a bridge. Frames are not filtered by address, and MAC addresses ([`MacTable`]) are learned
 //! only to announce them after a failover.
@@ -42,7 +42,7 @@ pub struct EthernetPseudowireEntry {
     pub broadcast_rate: u32,
     /// Whether link control frames, such as BPDUs, are forwarded.
     pub link_control: bool,
-    /// Set if the pseudowire has no control connection.
+    /// The lookup key of a static pseudowire, which has no control connection. `None` for a signalled one.
     pub fixed: Option<StaticPseudowireKey>,
     /// A second cookie that the peer may send.
     pub previous_cookie: Option<Cookie>,

@@ -50,7 +50,7 @@ pub enum DenyReply {
     Silence,
 }
 
-/// Packets that a filter has denied, on all shards since the process started.
+/// Packets that a filter has denied, on all packet threads since the process started.
 #[derive(Debug, Default)]
 pub struct FilterCounters {
     /// Denied upstream packets, whether answered or not.

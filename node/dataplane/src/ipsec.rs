@@ -119,7 +119,7 @@ pub struct Ipsec {
 }
 
 impl IpsecRequirements {
-    /// The mode that a LAC must use for datagrams to `local`.
+    /// The IPsec mode that a LAC must use for datagrams to `local`, or `None` if clear text is allowed.
     pub fn mode(&self, local: Option<IpAddr>, lac: IpAddr) -> Option<Mode> {
         if local.is_some_and(|local| self.addresses.contains(&local)) {
             return Some(Mode::Transport);
@@ -264,7 +264,8 @@ impl Ipsec {
         let Some(mode) = self.rules.mode(local.map(|local| local.ip()), peer.ip()) else {
             return Some((peer, IpsecPath::Plain));
         };
-        // Without a tunnel the route is not known, and another interface may lead to another carrier.
+        // Use an IPsec interface only if there is exactly one. Without a tunnel the route is not known, and
+        // the wrong interface may lead to another carrier.
         let channel = match (mode, self.channels.interfaces()) {
             (Mode::Routed, [(only, _)]) => only.get(),
             _ => 0,

@@ -1,5 +1,8 @@
-//! Stores per-session traffic counters in shared memory, so that another process can recover them after this
-//! one is killed at any instruction.
+//! Stores per-session traffic counters in shared memory (the ledger), so that another process can recover
+//! them after this one is killed at any instruction.
+//!
+//! An account holds the counters of one session. A slot pair is the two XDP map entries, upstream and
+//! downstream, in which the kernel counts a session's traffic. A shard is a packet thread.
 //!
 //! ```text
 //!   head      version, number of shards, of XDP slot pairs, and of accounts ever opened
@@ -256,7 +259,8 @@ mod tests {
         SharedMemoryCounters::new(lines.leak(), SHAPE)
     }
 
-    /// The second pair has counted 1, 10, 2 and 20.
+    /// Two XDP slot pairs. The second has counted 1 packet and 10 bytes upstream, and 2 packets and 20 bytes
+    /// downstream.
     fn slots() -> [CacheLine; 4] {
         lines([
             [9; 8],

@@ -1,12 +1,13 @@
-//! Stateless 128-bit MPPE (RFC 3078) that survives a change of owner without using a key twice.
+//! Stateless 128-bit MPPE (RFC 3078) that never uses a key twice, even if another node takes over as the
+//! session's owner. Each packet has its own key.
 //!
-//! **Sending.** The owner uses only keys that the session table has reserved for it, and the next owner
-//! starts after them. Linux treats a jump of more than 2,048 packets as a late packet, and CCP cannot be
-//! renegotiated, so at most two [`BLOCK`]s are reserved. A new owner reserves nothing until it has a packet
-//! to send, because the unused reservations of several owners would add up.
+//! **Sending.** The owner uses only keys that the replicated session table has reserved for it, and the next
+//! owner starts after them. A Linux peer treats a jump of more than 2,048 packets as a late packet, and CCP
+//! cannot be renegotiated, so at most two [`BLOCK`]s are reserved. A new owner reserves nothing until it has
+//! a packet to send, because the unused reservations of several owners would add up.
 //!
-//! **Receiving.** The owner stores its position once per [`BLOCK`]. The next owner searches from there
-//! ([`Receiver`]).
+//! **Receiving.** The owner stores its position in the key sequence once per [`BLOCK`]. The next owner
+//! searches from there ([`Receiver`]).
 
 mod chain;
 mod ciphers;

@@ -28,8 +28,8 @@ pub use schedule::Schedule;
 use super::lcp_echo::{ECHO_REPLY, ECHO_REQUEST, PPP_LCP};
 use super::uplink::ADDRESS_CONTROL;
 
-/// Length of a probe's PPP frame. A Holdfast node that switches the session would treat a longer frame as
-/// traffic, and never consider the session idle.
+/// Length of a probe's PPP frame. It must not be longer: a Holdfast node that relays the session as a tunnel
+/// switch would count it as user traffic, and never consider the session idle.
 pub const FRAME_BYTES: usize = 16;
 
 /// XORed with the node ID, so that zero padding in a CPE's keepalive reply does not decode to a typical node
@@ -43,7 +43,8 @@ pub struct ProbeSettings {
     pub node: u32,
     /// Seconds between the probes of a line. 0 disables probing.
     pub interval_s: u16,
-    /// Whether this node probes the sessions that are not sequenced. The owner probes the others.
+    /// Whether this node probes the sessions without data sequence numbers. Those with sequence numbers are
+    /// probed by the node that runs their PPP (the owner).
     pub is_prober: bool,
     /// Interval in seconds at which a probe reply is also passed to the session's owner as a keepalive; 0 on
     /// the owner. This is needed because probes can make a CPE that rate-limits echoes drop the owner's

@@ -40,7 +40,7 @@ impl Hasher for TrustedKeyHasher {
     }
 }
 
-/// Makes an [`TrustedKeyHasher`].
+/// Builds a [`TrustedKeyHasher`].
 pub type BuildTrustedKeyHasher = BuildHasherDefault<TrustedKeyHasher>;
 
 /// A hash map whose keys an attacker cannot choose. See [`TrustedKeyHasher`].
@@ -50,8 +50,8 @@ pub type TrustedKeyMap<K, V> = HashMap<K, V, BuildTrustedKeyHasher>;
 /// time (newest first) and the IDs, so that every node picks the same session.
 pub type RoutePreference = (u32, Reverse<u64>, u32);
 
-/// The session that has a prefix. Packed like [`PackedNetworkAddress`], because every forwarding table has
-/// several for each session.
+/// The session that a prefix is routed to. Packed like [`PackedNetworkAddress`] to save memory, because every
+/// forwarding table has several for each session.
 #[derive(Clone, Copy, Debug)]
 #[repr(Rust, packed(4))]
 struct RouteTarget {

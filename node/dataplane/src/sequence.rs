@@ -1,10 +1,11 @@
 //! Sequence numbers of data messages (RFC 2661 §5.4).
 //!
-//! **Sending.** If the LAC requires sequencing (AVP 39), every data message carries an Ns. The session table
-//! commits these numbers in blocks of [`BLOCK`], so that after a failover the new owner can start beyond all
-//! of them. The next block is requested when half of the last one is used. If no number is left, the packet
-//! is dropped; a number is never used twice. Only the owner of the session's group assigns numbers, because
-//! two nodes that used the same committed block would send duplicates.
+//! **Sending.** If the LAC requires sequencing (AVP 39), every data message carries an Ns. These numbers are
+//! reserved ("committed") in the replicated session table in blocks of [`BLOCK`], so that after a failover
+//! the new owner can start beyond all of them. The next block is requested when half of the last one is used.
+//! If no number is left, the packet is dropped; a number is never used twice. Only the node that owns the
+//! session's tunnel assigns numbers, because two nodes that used the same committed block would send
+//! duplicates.
 //!
 //! **Receiving.** This is the algorithm of RFC 3931 Appendix C without a reordering delay. A message with an
 //! old number is dropped. [`RESYNC_RUN`] consecutive old numbers mean that the peer has restarted its

@@ -57,7 +57,8 @@ impl<K: Hash + Eq, V> PartitionedHashMap<K, V> {
 fn part(key: &impl Hash) -> usize {
     // The best-mixed 12 bits. A part takes its bucket from the bits below them.
     let bits = (BuildTrustedKeyHasher::default().hash_one(key) >> 14) as usize & 0xfff;
-    // The slope of this parabola doubles, so the first part gets twice as many keys as the last.
+    // Map these bits to a part along a parabola whose slope doubles from start to end, so that the first part
+    // gets twice as many keys as the last.
     (bits * (bits + 0x2000)) >> 20
 }
 

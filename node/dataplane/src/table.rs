@@ -105,7 +105,8 @@ pub struct Session {
 }
 
 impl Session {
-    /// Whether one thread of the owner must send all of the session's packets.
+    /// Whether the session is anchored: one thread of the node that owns it must send all its packets,
+    /// because they use sequence numbers or MPPE keys.
     pub fn is_anchored(&self) -> bool {
         self.sequencing || self.encrypted
     }
@@ -120,7 +121,8 @@ impl Session {
         self.limited.then(|| self.shared.buckets.up.limit()).flatten()
     }
 
-    /// The limit that applies now, with its bucket. An aggregate can make it lower than the session's own.
+    /// The rate limit that applies now, with its token bucket. An aggregate (a limit on the sum of many
+    /// sessions) can make it lower than the session's own.
     pub fn rate(&self, direction: Direction) -> Option<LimitAndBucket<'_>> {
         self.limited
             .then(|| self.shared.buckets.rate(direction))
@@ -311,17 +313,18 @@ impl ForwardingTable {
             .expect("indexes come from this table and no update lies between")
     }
 
-    /// Whether the anchored sessions of this session's tunnel are anchored at this node.
+    /// Whether this node is the one that sends the packets of the anchored sessions in this session's tunnel.
+    /// See [`Session::is_anchored`].
     pub fn is_anchor(&self, session: &Session) -> bool {
         self.ciphers.is_anchor(self.tunnel_of(session).id)
     }
 
-    /// The cipher of the session at this index, if it has MPPE and is anchored at this node.
+    /// The cipher of the session at this index, if it has MPPE and this node holds its keys.
     pub fn cipher(&mut self, index: u32) -> Option<&mut Cipher> {
         self.with_cipher(index).map(|(_, cipher, _)| cipher)
     }
 
-    /// Like [`Self::cipher`], but also returns the session and this thread's key search budget.
+    /// Like [`Self::cipher`], but also returns the session and this thread's budget for MPPE key searches.
     pub(crate) fn with_cipher(
         &mut self,
         index: u32,

@@ -1,12 +1,14 @@
 //! Derives the XDP program's map entries (`node/bpf`) from the forwarding table, without I/O. This module
-//! decides which sessions use the fast path, and under which keys the program finds them.
+//! decides which sessions use the fast path, and under which keys the program finds them. A slot is an array
+//! element that holds the [`FlowEntry`] for one direction of a session, so each session has a pair of slots.
 //!
 //! ```text
 //!   TableUpdate --> write a slot | point a key at it | remove a key | retire a slot
 //! ```
 //!
-//! Open sessions and tunnel-switched sessions use the fast path. Anchored sessions, sites, switched L2TPv3
-//! sessions and tunnels with IPsec use the slow path, which can serve any session.
+//! Open sessions and tunnel-switched sessions use the fast path. Sessions with sequence numbers or MPPE,
+//! site-to-site sessions, switched L2TPv3 sessions and tunnels with IPsec use the slow path (the daemon's
+//! packet threads), which can serve any session.
 //!
 //! A slot is written before any key points to it, and is never modified while a key does. A session that
 //! changes gets new slots, so no packet sees a partly updated session.
@@ -86,7 +88,7 @@ pub enum MapUpdate {
     Filters(u32, u32),
     /// Like [`MapUpdate::Retire`], for a rule list ([`XdpUpdateTranslator::free_list`]).
     RetireList(u32),
-    /// Replaces the set of protected addresses.
+    /// Replaces the set of addresses that subscribers must not reach.
     Protected(Arc<ProtectedAddresses>),
 }
 
@@ -123,7 +125,7 @@ pub struct XdpUpdateTranslator {
 }
 
 /// The map keys that an update may affect. Each address and prefix records the slot that it pointed to before
-/// the update, so the planner needs no copy of the kernel's maps.
+/// the update, so the translator needs no copy of the kernel's maps.
 #[derive(Debug, Default)]
 struct AffectedKeys {
     sessions: BTreeSet<SessionIds>,
@@ -132,7 +134,7 @@ struct AffectedKeys {
 }
 
 impl XdpUpdateTranslator {
-    /// Creates the planner for a node that listens at `listen`.
+    /// Creates the translator for a node that listens at `listen`.
     pub fn new(listen: &[SocketAddr], capacity: XdpSessionCapacity) -> Self {
         Self {
             table: ForwardingTable::new(listen),

@@ -43,8 +43,8 @@ fn release_binary(given: Option<&Path>) -> io::Result<PathBuf> {
     )
 }
 
-/// Fails if the binary contains test faults. Cargo unifies features, so one wrong dependency would compile
-/// them into a release.
+/// Fails if the binary contains the fault injection code for tests. Cargo unifies features, so one wrong
+/// dependency would compile it into a release.
 fn without_test_faults(binary: PathBuf) -> io::Result<PathBuf> {
     let marker = holdfast_planted_bugs::table_panic::VARIABLE.as_bytes();
     if std::fs::read(&binary)?

@@ -56,7 +56,7 @@ pub struct DraftKeyValue {
     pub remark: Option<String>,
 }
 
-/// A section, or one table of a list.
+/// A TOML table: a `[section]`, or one element of a `[[section]]` array.
 #[derive(Clone, Debug)]
 pub struct DraftTable {
     /// The name of the section.

@@ -32,7 +32,8 @@ use source::{FileLoader, Files, SourceError, SourceFile};
 const NOT_UTF8: &str = "contains non-ASCII characters that are not UTF-8. Holdfast uses their UTF-8 form, \
                         which the peer will not accept; agree on a new secret with the peer";
 
-/// Holdfast requires signed replies by default, and neither old program checks the signature.
+/// The remark on accepting unsigned RADIUS replies. Holdfast requires a signature by default, but neither
+/// l2tpns nor accel-ppp checks it.
 const UNSIGNED_REPLIES: &str = "The old LNS did not check the Message-Authenticator of replies. Set \
                                 \"yes\", which is safer, once your RADIUS server signs its replies (see \
                                 docs/radius.md).";
@@ -65,7 +66,8 @@ pub struct ImportResult {
     pub notes: Notes,
     /// The settings that the operator must fill in before the file can be used, with their lines in `text`.
     pub missing: Vec<ValidationError>,
-    /// The settings that must differ between the two LNSs while both run, one sentence each.
+    /// The settings that must differ between the old LNS and Holdfast while they run side by side, one
+    /// sentence each.
     pub beside: Vec<String>,
 }
 

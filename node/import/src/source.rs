@@ -62,7 +62,7 @@ impl SourceLocation {
         }
     }
 
-    /// Whether it was made by [`Self::default_of`].
+    /// Whether this stands for a default of the old LNS instead of a line. See [`Self::default_of`].
     pub fn is_default(&self) -> bool {
         self.line == 0
     }

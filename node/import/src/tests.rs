@@ -41,7 +41,8 @@ fn config(imported: &ImportResult) -> Config {
     Config::parse_to_check(Path::new("new.toml"), &imported.text).expect("no mistakes")
 }
 
-/// The notes on lines of the old files, of both kinds. Those on defaults are left out.
+/// Returns the notes of either severity that refer to a line of the old files. Notes on defaults are left
+/// out.
 fn notes(imported: &ImportResult) -> Vec<String> {
     let all = [NoteSeverity::Change, NoteSeverity::Unused]
         .into_iter()

@@ -9,8 +9,8 @@ use super::draft::{DraftConfig, DraftTable, ValueOrList};
 use super::source::SourceLocation;
 use super::{SourceFormat, write};
 
-/// The maximum number of validation rounds. An invalid value hides errors between values, so several rounds
-/// are needed, but never this many.
+/// The maximum number of validation rounds. Conflicts between values show only after the invalid values are
+/// removed, so several rounds are needed, but never this many.
 const ROUNDS: usize = 16;
 /// If one of these keys is rejected, its whole table is removed.
 const ESSENTIAL_KEYS: [&str; 7] = [

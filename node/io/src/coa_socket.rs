@@ -11,7 +11,7 @@ use tokio::io::unix::AsyncFd;
 use super::batch::{Destination, ReceiveBatch, SendBatch};
 use super::socket::{ShardSocket, SocketError, SocketGroup};
 
-/// Offset of a reply in its send slot.
+/// Offset of a reply in the buffer of the send batch.
 const REPLY_OFFSET: usize = 4;
 
 /// A received datagram.

@@ -51,8 +51,9 @@ pub struct PppFrameAddressing {
 /// withdrawn. An idle thread loops every 50 ms; the factor of ten allows for a host that is short of CPU.
 const PACKET_THREAD_HANG_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A shard is woken when this many table updates are queued. Fewer can wait, because the shard applies them
-/// before any packet and at least every 50 ms. A wake-up for each would cost more than the update.
+/// A shard (packet thread) is woken when this many table updates are queued. Fewer can wait, because the
+/// shard applies them before any packet and at least every 50 ms. A wake-up for each would cost more than the
+/// update.
 const UPDATE_WAKE_THRESHOLD: usize = 256;
 
 /// The reason why a message could not be queued.
@@ -253,7 +254,7 @@ impl Dataplane {
         &self.inner.tap
     }
 
-    /// The trunks of Ethernet pseudowires.
+    /// Returns the state of the trunks: the local interfaces that Ethernet pseudowires attach to.
     pub fn trunks(&self) -> &SharedTrunkState {
         &self.inner.trunks
     }
@@ -401,7 +402,8 @@ impl Dataplane {
     pub fn set_forward_until(&self, until: Duration) {
         let until = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         let before = self.inner.forward_until_ms.swap(until, Ordering::Relaxed);
-        // A mere extension can wait for the next lease renewal.
+        // Tell the XDP program at once if the deadline moves closer or forwarding resumes. A mere extension
+        // can wait for the next periodic renewal.
         let is_urgent = until < before || before == 0 && until > 0;
         if let Some(fast) = self.fast().filter(|_| is_urgent) {
             fast.renew();
@@ -425,7 +427,7 @@ impl Dataplane {
         TlsPacketSink::new(self.inner.links.iter().map(|link| link.remote.clone()))
     }
 
-    /// The totals of each shard.
+    /// Returns the counter totals of each shard.
     pub fn totals(&self) -> Vec<ShardTotals> {
         self.inner
             .links

@@ -40,7 +40,7 @@ pub enum InboundMessage {
     },
     /// A message that another node relayed, because its table shows this node as the tunnel's owner.
     Relayed {
-        /// The epoch of the tunnel's group, according to the relaying node.
+        /// The epoch (the count of ownership changes) of the tunnel's group, according to the relaying node.
         epoch: Epoch,
         /// A control message or a PPP frame.
         message: Box<InboundMessage>,
@@ -52,7 +52,8 @@ pub enum InboundMessage {
         /// The local session ID, or `None` for the whole tunnel.
         session: Option<SessionId>,
     },
-    /// Half of the last block of Ns is used: commit the next one and grant it
+    /// A session has used half of its last block of data sequence numbers (Ns). The control plane must
+    /// reserve the next block in the session table, and then grant it
     /// ([`holdfast_dataplane::sequence::SendSequence::grant`]).
     SequenceLow {
         /// The local tunnel ID.

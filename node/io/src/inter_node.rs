@@ -37,7 +37,8 @@ pub const STREAM_PACKETS_PER_SECOND: u32 = 5_000;
 /// The most packet threads that a node can have.
 const LANES_MAX: usize = 256;
 
-/// Identifies the datagram stream of one sending packet thread. The value is that thread's shard number.
+/// Identifies a lane: the datagram stream of one sending packet thread. The value is that thread's shard
+/// number.
 pub type SenderThreadId = u16;
 
 /// Why a packet could not be forwarded to the owner of its session.

@@ -1,8 +1,9 @@
 //! Follows the kernel's IPsec state, and publishes it to the packet threads ([`holdfast_dataplane::ipsec`]).
 //!
-//! The kernel is the only source, so Holdfast needs no connection to the IKE daemon. The monitor also keeps
-//! the guard policies installed, deletes the [`orphans`] of a crashed IKE daemon, and stops the fast path
-//! when a policy appears that the XDP program would bypass.
+//! The kernel is the only source, so Holdfast needs no connection to the IKE daemon. The monitor also
+//! maintains the guard policies, which keep datagrams that are marked for IPsec from leaving unencrypted. It
+//! deletes the leftover SAs of a crashed IKE daemon ([`orphans`]), and stops the fast path when a policy
+//! appears that the XDP program would bypass.
 
 mod associations;
 mod orphans;
@@ -27,12 +28,14 @@ const LOG_TARGET: &str = "holdfast::io::ipsec";
 
 /// How often the interfaces are read, and a failed read of the SAs is repeated.
 const POLL: Duration = Duration::from_secs(1);
-/// After reading all SAs, the monitor pauses this many times as long, which bounds its share of a core.
+/// After reading all SAs, the monitor pauses for this multiple of the time that the read took, which bounds
+/// its CPU use.
 const PAUSE_FACTOR: u32 = 4;
 /// The kinds of interface that encrypt everything they send.
 const INTERFACE_KINDS: [&str; 3] = ["xfrm", "vti", "vti6"];
 const IKE_PORT: u16 = 500;
-/// strongSwan is not expected to count its marks up to this one, which takes half a year at one connection per second.
+/// Routing rules for packet marks from this value up are ignored. strongSwan numbers its connections' marks
+/// consecutively, and would need half a year at one connection per second to get this far.
 const UNREACHED_MARK: u32 = 1 << 24;
 
 /// The IPsec state that the monitor has published.
@@ -61,7 +64,8 @@ pub struct Monitor {
 #[derive(Debug, Default)]
 struct Settings {
     rules: Arc<IpsecRequirements>,
-    /// `None` if nothing uses routed mode. An empty list selects the interfaces by their kind.
+    /// Name patterns of the IPsec interfaces, or `None` if nothing uses routed mode. An empty list selects
+    /// the interfaces by their kind.
     interfaces: Option<Vec<Pattern>>,
     /// A read of the kernel has failed, so it must be repeated.
     is_stale: bool,
@@ -123,7 +127,8 @@ impl Monitor {
     }
 
     fn update(&self, update: TableUpdate) {
-        // The packet threads end only with the node.
+        // Ignore the error: it means that the packet threads have stopped, which happens only when the node
+        // stops.
         let _ = self.dataplane.upgrade().map(|dataplane| dataplane.update(update));
     }
 

@@ -23,8 +23,8 @@ pub const OUTGOING_CAPACITY: usize = 8192;
 /// counted.
 pub const HAND_OVER_CAPACITY: usize = 1024;
 
-/// Capacity of a shard's queue of packet batches for anchored sessions, from other nodes or shards. Further
-/// packets are dropped and counted.
+/// Capacity of a shard's queue of packet batches from other nodes or shards, for sessions whose packets only
+/// this shard may send (anchored sessions). Further packets are dropped and counted.
 pub const PASSED_CAPACITY: usize = 1024;
 
 /// A message that the control plane wants sent.

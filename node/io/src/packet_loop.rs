@@ -79,7 +79,8 @@ pub(crate) struct PacketThreadResources {
     pub(crate) policy: ShardSettings,
     pub(crate) sockets: Vec<ShardSocket>,
     pub(crate) tun: Option<TunQueue>,
-    /// Delivers the fast path's ring, if one is ever created.
+    /// Delivers the ring buffer through which the XDP program passes packets for shaping, if one is ever
+    /// created.
     pub(crate) coming_ring: crossbeam_channel::Receiver<RingBufferReader>,
     /// Whether packets may have queued up in the sockets and the TUN device while no daemon was running.
     pub(crate) has_backlog: bool,
@@ -99,7 +100,8 @@ pub(crate) struct PacketThreadResources {
     pub(crate) knows_until_ms: Arc<AtomicU64>,
     /// The local source addresses that the kernel accepts from the TUN device.
     pub(crate) accepted: AcceptedSources,
-    /// The trunks of Ethernet pseudowires, and the lease for them.
+    /// The trunks (local interfaces) of Ethernet pseudowires, and the ownership lease without which this node
+    /// must not use them.
     pub(crate) trunks: Arc<SharedTrunkState>,
     /// Selects the packets to copy for an operator's packet trace.
     pub(crate) tap: Arc<PacketCapture>,
@@ -164,12 +166,13 @@ struct Worker {
     leaving: Vec<Vec<u8>>,
     /// Delivers the packets that the fast path redirects to the shaping queues.
     fast_ring: Option<RingBufferReader>,
-    /// Packets of other shards' anchored sessions that were collected in this iteration, indexed by shard.
+    /// Packets from this iteration that another shard must handle, because it has their session's sequence
+    /// numbers or MPPE keys. Indexed by shard.
     parcels: Vec<PacketBundle>,
     /// Inter-node forwarding state. `None` on a standalone node.
     members: Option<InterNodeIo>,
-    /// The end of the ownership lease, as read before the latest table updates were applied. Trunks and MPPE
-    /// keys need the lease.
+    /// The end of the ownership lease (the leader's short permission to act as the owner of tunnels), as read
+    /// before the latest table updates were applied. Trunks and MPPE keys may be used only until then.
     lease: Duration,
     ethernet: TrunkIoState,
     probing: LineProbingState,

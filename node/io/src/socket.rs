@@ -24,7 +24,7 @@ const LOG_TARGET: &str = "holdfast::io::socket";
 /// Requested size of each socket buffer in bytes, enough for about ten milliseconds at 4 Gb/s.
 const BUFFER: usize = 4 << 20;
 
-/// asm-generic/socket.h
+/// A socket option from asm-generic/socket.h.
 const SO_RCVMARK: c_int = 75;
 
 /// Why the sockets could not be opened.
@@ -203,8 +203,9 @@ impl SocketGroup {
                     )?,
                 ));
             }
-            // The kernel answers "protocol unreachable" if all sockets are full, as they are while only the
-            // keeper holds them. This one never fills up.
+            // Add a socket that drops everything, and so never fills up. The kernel answers "protocol
+            // unreachable" if all sockets are full, as they are during a restart, when only the keeper
+            // process holds them.
             opened.push((0, open_raw(ip, steering::drop_all())?));
         }
         opened

@@ -1,9 +1,10 @@
 //! The classic BPF program that steers each datagram to a socket of the `SO_REUSEPORT` group by its tunnel ID
 //! (RFC 2661 §3.1).
 //!
-//! The program computes `(group + index) % shards`, like [`holdfast_protocol::TunnelId::shard`]. A message
-//! with tunnel ID 0, which is an SCCRQ, is steered by its source port. The program's offsets are relative to
-//! the UDP payload. If a datagram is too short for a load, the program returns 0, and shard 0 drops the runt.
+//! The program computes `(high byte + low byte) % shards` of the ID, like
+//! [`holdfast_protocol::TunnelId::shard`]. A message with tunnel ID 0, which is an SCCRQ, is steered by its
+//! source port. The program's offsets are relative to the UDP payload. If a datagram is too short for a load,
+//! the program returns 0, and shard 0 drops the runt.
 
 use libc::{BPF_NET_OFF, sock_filter};
 
@@ -144,8 +145,9 @@ pub(crate) fn by_vlan(shard: u32, shards: u32) -> Vec<sock_filter> {
     ]
 }
 
-/// The program for the cluster port, whose first socket belongs to the peers thread. A datagram that begins
-/// with `magic` goes to one of the `shards` further sockets, by the 16-bit number at `lane_at`.
+/// The program for the cluster port. A datagram that begins with `magic` goes to one of the `shards` sockets
+/// of the packet threads, by the sending thread's 16-bit number at offset `lane_at`. All others go to the
+/// first socket, which belongs to the cluster transport.
 pub(crate) fn by_lane(magic: u32, lane_at: u32, shards: u32) -> Vec<sock_filter> {
     vec![
         instruction(code::LOAD_WORD, 0),

@@ -1,4 +1,5 @@
-//! The trunks of Ethernet pseudowires: one packet socket for each trunk and packet thread (packet(7)).
+//! The trunks, which are the local interfaces that Ethernet pseudowires attach to. There is one packet socket
+//! for each trunk and packet thread (packet(7)).
 //!
 //! Holdfast reads and writes the VLAN tags itself, so the kernel needs no interface for a VLAN. All frames of
 //! one pseudowire reach the same thread, which keeps their order.
@@ -28,7 +29,8 @@ const PACKET_VNET_HDR: libc::c_int = 15;
 #[derive(Debug)]
 pub struct SharedTrunkState {
     usable: ArcSwap<Vec<Trunk>>,
-    /// End of the ownership lease, in milliseconds since boot.
+    /// End of the ownership lease (the leader's short permission for this node to act as the owner of its
+    /// pseudowires), in milliseconds since boot.
     lease_until_ms: AtomicU64,
     /// How often a pseudowire has been detached. It is counted before the packet threads get the update.
     detaches: AtomicU64,

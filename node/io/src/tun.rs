@@ -33,8 +33,8 @@ const CLONE_DEVICE: &str = "/dev/net/tun";
 /// Valid MTUs of the device in bytes, from the minimum in RFC 791 §3.2 to the limit of a packet buffer.
 pub const MTU_RANGE: std::ops::RangeInclusive<u16> = 68..=9000;
 
-/// Must be below 32, the metric of the fallback routes that BIRD keeps in the same table for when the device
-/// is gone. The kernel would treat 0 as 1024.
+/// Metric of the IPv6 routes to the device. It must be below 32, the metric of the fallback routes that BIRD
+/// keeps in the same table for when the device is gone. The kernel would treat 0 as 1024.
 const IPV6_METRIC: u32 = 1;
 
 /// Settings of the TUN device.

@@ -2,10 +2,10 @@
 //! bypassing this process.
 //!
 //! Each forwarding table update goes to the BPF maps first and then to the packet threads, in the same call
-//! ([`holdfast_dataplane::xdp`]). A packet that arrives later therefore sees the change on either path. A
-//! thread renews the lease under which the XDP program forwards, and the lease expires some time after this
-//! process hangs or exits. Until then, the keeper holds the [`XdpAttachment`]s so that the program stays attached
-//! (`holdfast_runtime::keeper`).
+//! ([`holdfast_dataplane::xdp`]). A packet that arrives later therefore sees the change on either path. The
+//! XDP program forwards only until a deadline, its lease. A thread keeps renewing the lease, so it expires
+//! some time after this process hangs or exits. Until then, the keeper, a separate process that outlives the
+//! daemon, holds the [`XdpAttachment`]s so that the program stays attached (`holdfast_runtime::keeper`).
 //!
 //! ```text
 //!   table updates --> planner --> BPF maps of sessions <-- maintenance: lease, counters
@@ -92,7 +92,8 @@ pub struct FastPathConfig<'a> {
 
 /// The size of the fast path for a configuration.
 pub fn capacity(config: &holdfast_config::Config) -> XdpSessionCapacity {
-    /// A reload can raise a low `max_sessions` up to its default without a restart.
+    /// The lowest capacity, so that a reload can raise a low `max_sessions` up to its default without a
+    /// restart.
     const MIN_SESSIONS: usize = 200_000;
     XdpSessionCapacity::new(
         config
@@ -119,8 +120,9 @@ pub struct XdpRestartState {
     /// Whether the previous program is still forwarding. If so, it stays in place until
     /// [`FastPath::take_over`].
     pub is_at_work: bool,
-    /// This process's program gets no lease until [`FastPath::note_deposited`]. Otherwise it could outlive
-    /// the process with a lease that the keeper cannot end and counters that it cannot save.
+    /// Whether this process's program gets no lease until its maps have been offered to the keeper
+    /// ([`FastPath::note_deposited`]). Otherwise it could outlive the process with a lease that the keeper
+    /// cannot end and counters that it cannot save.
     pub awaits_deposit: bool,
 }
 
@@ -135,7 +137,8 @@ struct FastPathInner {
     has_caught_up: AtomicBool,
     /// Makes the NIC monitor thread poll immediately. That thread ends when this sender is dropped.
     wake: mpsc::SyncSender<()>,
-    /// Set while the last poll found no tunnel or no subscriber: the first one must not wait for the next poll.
+    /// Set while the last NIC poll found no tunnel, so that the first tunnel triggers a poll at once.
+    /// `awaits_subscriber` does the same for subscribers.
     awaits_lac: AtomicBool,
     awaits_subscriber: AtomicBool,
     /// See [`FastPath::may_reset_at_start`].
@@ -175,7 +178,8 @@ struct FastPathInner {
 struct BpfMapState {
     kernel: XdpProgram,
     plan: XdpUpdateTranslator,
-    /// Slot pairs written since the last round of [`maintenance`].
+    /// The slot pairs (a session's two flow entries in the BPF array) written since the last round of
+    /// [`maintenance`].
     written: Vec<(u32, maintenance::ActivityTracker)>,
     /// Slot pairs that no map key points to any more.
     retired: Vec<(u32, Arc<SharedSessionState>)>,
@@ -261,7 +265,8 @@ impl FastPath {
         Ok(Self { shared })
     }
 
-    /// Sends each packet thread its ring when the program is loaded. Does not block.
+    /// Once the XDP program is loaded, sends each packet thread the ring buffer through which it gets packets
+    /// for shaping. Does not block.
     pub(super) fn open_rings(&self, threads: Vec<crossbeam_channel::Sender<RingBufferReader>>) {
         let warn = |why: FastPathError| {
             tracing::warn!(
@@ -317,7 +322,8 @@ impl FastPath {
         self.shared.wake();
     }
 
-    /// Sets the trunks on which the slow path serves every pseudowire. The program uses no other trunk.
+    /// Sets the trunks (local interfaces of Ethernet pseudowires) that the XDP program may use: those on
+    /// which the slow path can serve every pseudowire.
     pub fn note_trunks(&self, usable: Vec<UsableTrunk>) {
         *lock(&self.shared.usable_trunks) = usable;
         self.wake();
@@ -387,8 +393,8 @@ impl FastPath {
         self.renew();
     }
 
-    /// Ends the lease at once while the host has IPsec policies that the program would bypass. A poll finds
-    /// them too, but may be busy with a NIC's test.
+    /// Ends the lease at once while the host has IPsec policies that the program would bypass. The NIC
+    /// monitor finds them too, but may be busy testing a NIC.
     pub(super) fn note_ipsec_policies(&self, are_bypassed: bool) {
         let bypasses = self.shared.bypasses_ipsec.as_ref();
         if bypasses.is_some_and(|flag| flag.swap(are_bypassed, Ordering::Relaxed) != are_bypassed) {

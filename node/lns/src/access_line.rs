@@ -53,7 +53,8 @@ pub fn speeds(row: &SessionRow) -> Speeds {
     }
 }
 
-/// Writes the known speeds of a CSUN into the row. They also replace the actual data rates, which a LAC cannot update.
+/// Writes the nonzero speeds of a CSUN (Connect-Speed-Update-Notification) into the session's stored record.
+/// They also replace the actual data rates, which a LAC cannot update.
 pub(crate) fn update(row: &mut SessionRow, speeds: Speeds) {
     for (connect, speed) in [(&mut row.tx_speed, speeds.tx), (&mut row.rx_speed, speeds.rx)] {
         if speed > 0 {

@@ -177,9 +177,9 @@ impl TunnelAdmission {
         self.strangers.take()
     }
 
-    /// Returns whether a half-open tunnel of `source` occupies a slot that a queued SCCRQ needs. SCCRQs that
-    /// are queued only because the table is busy need no slot: this node causes that delay, which also keeps
-    /// the tunnels of legitimate LACs half-open for a long time.
+    /// Returns whether the half-open tunnels of `source` count towards an exhausted half-open limit that
+    /// holds up a queued SCCRQ. SCCRQs that are queued only because the table is busy are ignored: this node
+    /// causes that delay, which also keeps the tunnels of legitimate LACs half-open for a long time.
     pub fn needs_place_of(&self, source: IpAddr) -> bool {
         let own = self.sources.get(&source).map_or(0, |source| source.half_open);
         let is_full = self.half_open >= self.limits.half_open_total;

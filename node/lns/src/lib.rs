@@ -37,9 +37,11 @@ pub mod tunnel;
 pub struct Now {
     /// Time since an arbitrary fixed origin. It keeps advancing while the machine is suspended.
     pub monotonic: Duration,
-    /// The session table's time in milliseconds, as of the last applied entry.
+    /// The replicated clock of the session table (table time) in milliseconds, as of the last applied Raft
+    /// entry.
     pub table_ms: u64,
-    /// The session table's elapsed time in milliseconds, or 0 while rows do not store elapsed time.
+    /// The session table's replicated clock for measuring durations (elapsed time) in milliseconds, or 0
+    /// while the stored records do not use that clock.
     pub elapsed_ms: u64,
 }
 

@@ -24,7 +24,8 @@ use holdfast_io::clock;
 /// The names of the session table's files begin with one of these.
 const TABLE_FILE_PREFIXES: [&str; 2] = ["segment-", "snapshot-"];
 
-/// Makes the node the only member of its cluster, and returns the new generation.
+/// Makes the node the only member of its cluster, and returns the new cluster generation, which supersedes
+/// that of the removed members.
 ///
 /// # Errors
 /// The data directory cannot be written.

@@ -1,5 +1,6 @@
-//! Delivers RADIUS accounting records. One task reads the session table's outbox and sends what the state
-//! machines in [`holdfast_aaa::accounting`] select.
+//! Delivers RADIUS accounting records. One task reads the outbox, the session table's replicated queue of
+//! undelivered Start and Stop records, and sends what the state machines in [`holdfast_aaa::accounting`]
+//! select.
 //!
 //! ```text
 //!   table thread --new records--> DeliveryTask --Send--> RADIUS client --outcome--> DeliveryTask
@@ -7,7 +8,7 @@
 //!         +--Acknowledge, Finalize---+  +--final counters of ended sessions--> other members
 //! ```
 //!
-//! Each node delivers the records of the groups that it owns. For the sessions of other groups it only
+//! Each node delivers the records of the tunnel groups that it owns. For the sessions of other groups it only
 //! reports to the other members how much it has forwarded, because a Stop record carries the sum over all
 //! nodes.
 
@@ -59,11 +60,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The minimum interval between reads of the outbox, so that new records are batched.
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long to wait for the result of a proposal.
+/// How long to wait for the session table to accept or refuse a command.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Maximum `Finalize` commands in flight. They have priority over the commands of calls, and must not starve
-/// those.
+/// Maximum `Finalize` commands in flight, which store the final counters of Stop records. They have priority
+/// over the commands of calls, and must not starve those.
 const FINALIZING_MAX: usize = 2;
 
 /// The result of a background job of the delivery task.
@@ -92,7 +93,7 @@ struct AccountingDeliveryTask {
     courier: Arc<dyn AccountingClient>,
     sender: Sender,
     closing: FinalCounterTracker,
-    /// See [`FINALIZING_MAX`].
+    /// The number of `Finalize` commands in flight, at most [`FINALIZING_MAX`].
     finalizing: usize,
     /// Whether a batch of Interim-Updates is waiting for its counters. Only one batch runs at a time, to keep
     /// them in order.
@@ -103,7 +104,8 @@ struct AccountingDeliveryTask {
     looked_at: Duration,
     /// Whether the outbox has new records since the last read.
     has_news: bool,
-    /// The epoch of each group that this node owned at the last check.
+    /// The epoch (count of ownership changes) of each tunnel group at the last check, or `None` if this node
+    /// did not own the group.
     epochs: Vec<Option<Epoch>>,
     epochs_changed_at: Duration,
     /// Whether an Accounting-On may still have to be sent.

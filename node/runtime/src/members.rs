@@ -76,21 +76,22 @@ pub struct Members {
     pub(crate) alive: ArcSwap<BTreeSet<NodeId>>,
     /// The last applied log index that each member has reported.
     pub(crate) applied: ArcSwap<BTreeMap<NodeId, u64>>,
-    /// The end of this node's ownership lease, in milliseconds of CLOCK_BOOTTIME.
+    /// The end of this node's lease, the leader's permission to act as the owner of its tunnels, in
+    /// milliseconds of CLOCK_BOOTTIME.
     pub(crate) fresh_until_ms: AtomicU64,
     pub(crate) lonely: AtomicBool,
     /// How long this node may keep forwarding while it is out of sync with the leader.
     pub(crate) isolation_limit: Duration,
-    /// Milliseconds since boot until which this node may forward. A deadline also passes while the table's
-    /// thread hangs.
+    /// Milliseconds since boot until which this node may forward. It is a deadline and not a flag, so that it
+    /// expires even if the table's thread hangs.
     pub(crate) forward_until_ms: AtomicU64,
-    /// Every node that still forwards has applied this log entry.
+    /// The index of the last Raft log entry that all nodes which still forward have applied.
     pub(crate) horizon: AtomicU64,
     /// This node's reachability of the LACs and the core, which it reports to the other members.
     pub(crate) own_ways: ArcSwap<Ways>,
     /// The reachability that each live member reports, including this node.
     pub(crate) ways: ArcSwap<BTreeMap<NodeId, Ways>>,
-    /// Each member's level of service. Groups go to the members with the highest level.
+    /// How well each member can serve subscribers. Tunnel groups go to the members with the highest level.
     pub(crate) services: ArcSwap<BTreeMap<NodeId, Service>>,
     /// The live members whose disks are full.
     pub(crate) full: ArcSwap<BTreeSet<NodeId>>,
@@ -188,8 +189,8 @@ impl Members {
         self.health.load().get(&node).copied().unwrap_or_default()
     }
 
-    /// Returns the best confirmed reachability among the other nodes that serve subscribers and are not sick,
-    /// or `None` if there is no such node.
+    /// Returns the best confirmed reachability of the LACs and the core among the other nodes that serve
+    /// subscribers and are not sick (stalling or hung), or `None` if there is no such node.
     pub fn best_stand_in(&self) -> Option<Extent> {
         let serves = |node| !self.is_witness(node) && !self.drops_sessions(node);
         self.heard.stand_ins.best(clock::since_boot(), serves)
@@ -220,7 +221,8 @@ impl Members {
         self.heard.drained.swap(false, Relaxed)
     }
 
-    /// While this is set, the node does not ask for groups.
+    /// Sets whether this node is attaching the XDP program, which resets its NICs' links. Meanwhile it does
+    /// not ask for tunnel groups.
     pub fn set_resetting_links(&self, is_so: bool) {
         self.heard.resets_links.store(is_so, Relaxed);
     }
@@ -360,7 +362,7 @@ impl Members {
         placement::others_reach_core(&self.ways.load(), me)
     }
 
-    /// What the other members have reported about trunks and pseudowires.
+    /// What the other members have reported about Ethernet pseudowires and their trunk interfaces.
     pub fn trunks(&self) -> &trunks::TrunkReports {
         &self.heard.trunks
     }
@@ -437,7 +439,8 @@ impl Members {
         self.peers.order_all(&knock.encode());
     }
 
-    /// Grants a member the restart lock. Call this only on the leader, with its Raft `term`.
+    /// Grants a member the restart lock, which lets only one member restart at a time. Call this only on the
+    /// leader, with its Raft `term`.
     ///
     /// # Errors
     /// The member must not restart yet. The text explains what it has to wait for.
@@ -459,8 +462,8 @@ impl Members {
             .any(|voter| !voter.is_witness && !voter.is_stopping && voter.lacks.is_none())
     }
 
-    /// Describes the voter `node`, including any problem that `other` does not share. A route that both lack
-    /// does not make `other` indispensable.
+    /// Describes whether the voter `node` could stand in for `other`. A problem that both have, such as a
+    /// missing route, is ignored, because `node` would be no worse.
     fn voter(&self, node: NodeId, other: NodeId) -> Voter {
         let beside = self.ways(other);
         let applied = self.applied();

@@ -121,7 +121,8 @@ pub struct Hello {
     pub configuration: Vec<u8>,
     /// The boot ID: a random number that identifies the sender's process.
     pub boot: u64,
-    /// The generation of the cluster to which the sender's log belongs.
+    /// The generation of the cluster to which the sender's Raft log belongs. Each recovery from a lost quorum
+    /// begins a new one.
     pub lineage: Lineage,
     /// The membership according to the sender's log and table.
     pub past: StoredMembership,

@@ -3,12 +3,12 @@
 //! ```text
 //!   proposals, queries --handle--> engine (Raft, log, apply) --results, rows--> the shards
 //!   other members --incoming--^     |
-//!                                   +--> forwarding: packet threads' tables, directory, pools, routes, filters
+//!                                   +--> forwarding: packet threads' tables, indexes, pools, routes, filters
 //!                                   +--> published: values that any thread reads without a query
 //! ```
 //!
-//! `thread` drives the engine, and runs the failure detector (`failure_detector`, `isolation`). `route_sync`
-//! computes the routes. [`RuntimeHandles`] bundles the handles to all of this.
+//! `thread` drives the engine and runs the failure detector. `forwarding::route_sync` computes the routes.
+//! [`RuntimeHandles`] bundles the handles to all of this.
 
 pub mod accounting_schedule;
 pub mod echo_checks;

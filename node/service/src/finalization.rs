@@ -1,4 +1,5 @@
-//! Describes a pending finalization for `status`, `cluster status` and the console.
+//! Describes an upgrade that is not finalized yet, and so can still be rolled back, for `status`,
+//! `cluster status` and the console.
 
 use holdfast_management::api::PendingFinalization;
 

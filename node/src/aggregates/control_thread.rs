@@ -1,5 +1,6 @@
-//! The thread that measures the traffic of each aggregate, exchanges the measurements with the other members,
-//! and sets the levels.
+//! The thread that measures the traffic of each aggregate (a rate limit on the sum of many sessions),
+//! exchanges the measurements with the other members, and sets its level: the rate that a session gets per
+//! unit of weight.
 //!
 //! This work has a dedicated thread because traffic exceeds the rate limit if a level is set late.
 
@@ -117,7 +118,8 @@ impl AggregateController {
         );
         let mut before = std::mem::take(&mut self.sides);
         let kept = Vec::from_iter(keys.iter().map(|key| before.remove(key)));
-        // Sessions keep the number of a removed aggregate until they are regrouped.
+        // Lift the limits of removed aggregates, because sessions keep using their numbers until they are
+        // reassigned.
         for ((_, number), _) in before {
             Direction::BOTH
                 .into_iter()

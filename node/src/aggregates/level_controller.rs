@@ -1,8 +1,10 @@
-//! Feedback controller that keeps the total traffic of an aggregate within its rate limit, in one direction.
-//! Its output is the level: the rate that a session gets per unit of weight. This module does no I/O.
+//! Feedback controller that keeps the total traffic of an aggregate (a set of sessions with a common rate
+//! limit) within that limit, in one direction. Its output is the level: the rate that a session gets per unit
+//! of weight. This module does no I/O.
 //!
-//! Sessions below their share do not react to the level, and the others send `level * weight`. Every node has
-//! both sums for the whole cluster, and solves for the level. Neither sum depends on a node's previous level,
+//! A session's share is `level * weight`. Sessions that send less do not react to the level, and the others
+//! are throttled to their share. Every node knows two sums for the whole cluster, the unthrottled traffic and
+//! the throttled sessions' weights, and solves for the level. Neither sum depends on a node's previous level,
 //! so late reports do not cause oscillation.
 
 use std::iter::Sum;
@@ -164,7 +166,8 @@ impl FairShareController {
         let debt = debt + (all.used - limit - debt / DEBT_DECAY_S) * seconds;
         self.debt = debt.clamp(-limit * CREDIT_MAX_S, limit * DEBT_MAX_S);
         let target = (limit - self.debt / REPAYMENT_S).max(limit / 2.0);
-        // While no session is held back, only the direction is known. The step then grows with the error.
+        // While no session is throttled, the level cannot be calculated; it is only known whether it must
+        // rise or fall. The step then grows with the error.
         let ratio = target / all.used.max(1.0);
         let (lowest, highest) = (level * ratio.clamp(0.5, 0.9), level * ratio.clamp(1.02, 1.25));
         let next = match all.weight > 0.0 {

@@ -91,7 +91,7 @@ async fn connect(lns: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-/// A raw socket for IP protocol 115. It sends and receives like a connected UDP socket.
+/// Opens a raw socket for L2TPv3 over IP (protocol 115). It sends and receives like a connected UDP socket.
 fn connect_raw(lns: SocketAddr) -> io::Result<UdpSocket> {
     let socket = holdfast_io::socket::raw_socket(lns)
         .map_err(|error| io::Error::other(format!("IP protocol 115 needs root or CAP_NET_RAW: {error}")))?;

@@ -1,4 +1,5 @@
-//! `holdfast keeper`: runs or controls the keeper process; see [`holdfast_runtime::keeper`].
+//! `holdfast keeper`: runs or controls the process that keeps the fast path forwarding while the daemon
+//! restarts; see [`holdfast_runtime::keeper`].
 
 use std::io;
 

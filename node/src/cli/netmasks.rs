@@ -1,4 +1,6 @@
-//! `holdfast clear-shared-network`, and the shared networks in `holdfast status`.
+//! `holdfast clear-shared-network`, and the shared networks in `holdfast status`. The network of a
+//! Framed-IP-Netmask counts as shared once two users were online in it, and is then no longer routed to one
+//! subscriber.
 
 use holdfast_management::api::{Reply, Request};
 use ipnet::Ipv4Net;
@@ -10,7 +12,7 @@ use super::{CliError, NodeArgs};
 /// The maximum number of networks that `holdfast status` prints without `--json`.
 const SHOWN_MAX: usize = 32;
 
-/// Clears the network on all members.
+/// Makes all members forget that the network is shared.
 pub fn clear(node: &NodeArgs, network: Ipv4Net, json: bool) -> Result<(), CliError> {
     match request_reply(node, Request::ClearSharedNetwork { network })? {
         Reply::SharedNetworkCleared if json => output::print_json(&serde_json::json!({ "cleared": network })),

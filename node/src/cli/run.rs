@@ -25,8 +25,9 @@ const PORT: u16 = 1701;
 pub fn run(args: RunArgs) -> ExitCode {
     logging::stderr::detach();
     start(args).unwrap_or_else(|error| match super::report_error(&error) {
-        // The service manager does not restart after a configuration error, but NTP may correct the clock at
-        // any moment.
+        // A certificate may look invalid only because the clock is wrong, which NTP may correct at any
+        // moment. Exit with a plain failure, because the service manager does not restart after a
+        // configuration error.
         _ if may_be_wrong_clock(&error) => ExitCode::FAILURE,
         code => code,
     })

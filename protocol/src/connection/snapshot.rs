@@ -1,7 +1,8 @@
 //! Saves a connection's state, and restores it after a restart or failover.
 //!
-//! Everything in a snapshot is treated as committed. Deadlines use the clock of `now`, so the application
-//! must convert them for storage. A snapshot omits out-of-order messages, which the peer retransmits, and the
+//! Everything in a snapshot is treated as committed (safely stored), so a restored connection may send or
+//! acknowledge it at once. Deadlines use the same clock as the `now` arguments, so the application must
+//! convert them for storage. A snapshot omits out-of-order messages, which the peer retransmits, and the
 //! congestion window, which is only an estimate and restarts with slow start.
 
 use std::time::Duration;
@@ -22,7 +23,8 @@ pub struct Snapshot {
     pub peer: Peer,
     /// The state of the control connection.
     pub state: State,
-    /// When the setup times out or, for a closed tunnel, when the retention time ends.
+    /// When the setup times out or, for a closed tunnel, when it stops acknowledging the peer's late
+    /// messages.
     pub deadline: Option<Duration>,
     /// The local challenge, which the peer's next message must answer.
     pub challenge: Option<[u8; 16]>,

@@ -1,5 +1,5 @@
 //! L2TPv3 support in a connection: validates the peer's messages, and translates them to L2TPv2 for the
-//! shared state machines. See [`crate::v3`].
+//! shared state machines. A handle is a 16-bit stand-in for one of the peer's 32-bit IDs. See [`crate::v3`].
 
 use std::time::Duration;
 
@@ -65,9 +65,9 @@ impl V3State {
 
 /// The public operations.
 impl Connection {
-    /// As [`Self::respond`], in version 3. If `settings` has a challenge, the peer must authenticate: by its
-    /// digests, or else by a challenge of its own and a response. `previous` is the secret that is being
-    /// replaced, if any.
+    /// Like [`Self::respond`], for L2TPv3. If `settings` has a challenge, the peer must authenticate: either
+    /// with message digests, or by sending its own challenge and answering the local one. `previous` is the
+    /// old secret during a secret rotation.
     pub fn respond_v3(
         mut settings: Settings,
         previous: Option<Secret>,
@@ -153,7 +153,8 @@ impl Connection {
         }
     }
 
-    /// Changes the secrets of a version 3 connection, which uses them for as long as it exists.
+    /// Replaces the secrets of an L2TPv3 connection, which needs them for message digests throughout its
+    /// lifetime.
     pub fn set_secrets(&mut self, secrets: Secrets) {
         if let Some(v3) = &mut self.v3 {
             v3.secrets = secrets;
@@ -257,7 +258,8 @@ impl Connection {
         let Some(v3) = &mut self.v3 else { return Ok(None) };
         let header = Header::decode(datagram)?.ok_or(DropReason::NotControl)?;
         let kind = header.message_type();
-        // A peer repeats its fallback SCCRQ until it has the answer.
+        // Exempt SCCRQs: a peer that offers both versions sends its SCCRQ with an L2TPv2 header, and repeats
+        // it until it has the answer.
         if header.version != VERSION && kind != Some(MessageType::Sccrq.wire()) {
             if !v3.control.may_fall_back {
                 return Err(HeaderError::Version(header.version as u8).into());

@@ -34,8 +34,9 @@ pub struct Local {
 /// The options with which this side opens a control connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offer {
-    /// With a secret, the digests authenticate both sides; without one, they are checksums. If there is a
-    /// secret and no digest, the challenge of version 2 is used.
+    /// The algorithm for message digests, or `None` to send none. With a secret, the digests authenticate
+    /// both sides; without one, they are checksums. If there is a secret and no digest, the L2TPv2 challenge
+    /// is used.
     pub digest: Option<Algorithm>,
     /// Whether the peer may answer in version 2 (RFC 3931 §4.7.3). This works only over UDP.
     pub fallback: bool,
@@ -119,7 +120,7 @@ impl<'a> Header<'a> {
         message_type(self.body()).ok().map(|(wire, _)| wire)
     }
 
-    /// The value of an AVP that is not hidden, or else that of Cisco's equivalent.
+    /// Returns the value of this AVP or, if it is absent, of Cisco's equivalent AVP. Hidden AVPs are skipped.
     pub(crate) fn peek(&self, attribute: u16) -> Option<&'a [u8]> {
         let find = |wanted: (u16, u16)| {
             let mut avps = Avps::new(self.body()).map_while(Result::ok);
@@ -287,7 +288,8 @@ pub(crate) fn read_opening(
         attributes.put(HOST_NAME, Ipv4Addr::from(router).to_string());
     }
     let mut message = Message::from_attributes(kind, &mut attributes)?;
-    // Bearer Capabilities would announce outgoing calls, which exist only in version 2 here.
+    // Bearer Capabilities would mean that the peer can place outgoing calls, which this crate supports only
+    // in L2TPv2.
     match &mut message {
         Message::Sccrq(sccrq) => sccrq.bearer = None,
         Message::Sccrp(sccrp) => sccrp.bearer = None,

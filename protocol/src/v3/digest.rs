@@ -142,7 +142,8 @@ pub(crate) fn sign(message: &[u8], style: DigestFormat, secrets: &Secrets, nonce
         false => (VENDOR_IETF, MESSAGE_DIGEST),
     };
     let avp = Avp {
-        // A version 2 peer must be able to ignore the digest of a fallback SCCRQ.
+        // An SCCRQ that offers both versions has an L2TPv2 header, and an L2TPv2 peer must be able to ignore
+        // its digest.
         mandatory: u16::from(message[1] & 0x0f) == VERSION,
         hidden: false,
         reserved: false,

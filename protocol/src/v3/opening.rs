@@ -46,7 +46,7 @@ pub enum Rejection {
 /// peer.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The decoded message. Its 16-bit tunnel ID is only a handle, not the peer's Control Connection ID.
+    /// The decoded message. Its 16-bit tunnel ID is only a placeholder, not the peer's Control Connection ID.
     pub sccrq: Sccrq,
     control: Control,
 }

@@ -74,7 +74,8 @@ impl Side {
     }
 }
 
-/// A LAC and an LNS with one tunnel. Progress is committed immediately, except on the `withheld` side.
+/// A LAC and an LNS with one tunnel. A connection sends only after its progress (its sequence numbers) is
+/// committed with `accept`. That happens immediately here, except on the `withheld` side.
 pub struct ConnectionPair {
     pub now: Duration,
     pub lac: Connection,

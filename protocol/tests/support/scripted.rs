@@ -1,5 +1,5 @@
-//! Test fixture: a scripted peer that sends exact messages to one connection, whose progress is committed
-//! immediately.
+//! Test fixture: a scripted peer that sends exact messages to one connection. The connection's state counts
+//! as stored (committed) immediately, so its replies are never held back.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Draws the cluster demo's live chart: ping replies as a row of bars, and the groups of each node.
+//! Draws the cluster demo's live chart: ping replies as a row of bars, and how many of the 256 tunnel groups
+//! each node owns.
 //!
 //! On a terminal, the chart is redrawn below the messages. Otherwise, one plain line is printed per second.
 

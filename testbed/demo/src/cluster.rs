@@ -1,5 +1,6 @@
-//! The cluster demo: three nodes behind an anycast address. The node with the most groups is killed, and its
-//! groups fail over. Finally two nodes are killed, and the last one keeps the subscribers online.
+//! The cluster demo: three nodes behind an anycast address. Tunnels are divided into groups, and one node
+//! owns each group. The node with the most groups is killed, and its groups fail over. Finally two nodes are
+//! killed, and the last one keeps the subscribers online.
 //!
 //! The demo uses the lab, the LACs and the checks of the chaos scenarios. A second thread injects the faults,
 //! while the main thread draws the chart.
@@ -30,7 +31,7 @@ const MAX_PINGS_PER_MS: u32 = 10;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 /// How often the cluster status is polled. Each poll starts a process.
 const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Pause between a node's restart and its undrain.
+/// Pause between a node's restart and the `cluster undrain` that gives it tunnel groups again.
 const PAUSE_AFTER_RESTART: Duration = Duration::from_secs(1);
 /// A LAC gives up its tunnel after this time without a reply.
 const LAC_TIMEOUT: Duration = Duration::from_secs(31);
@@ -58,7 +59,7 @@ struct ClusterDemo {
     ping_interval_ms: u32,
 }
 
-/// The gaps that one demo step caused.
+/// The interruptions of pings and control messages that one demo step caused.
 struct DemoStepResult {
     what: &'static str,
     node: u8,
@@ -134,7 +135,7 @@ impl ClusterDemo {
         Ok(())
     }
 
-    /// Leaves one node without a quorum.
+    /// Kills a second node, which leaves the last one without a quorum for the duration of `outage`.
     fn kill_second(&mut self, first: u8, outage: Duration) -> Result<DemoStepResult> {
         let (second, last) = (first % NODES + 1, (first + 1) % NODES + 1);
         let pid = self.stage.bed.node(second)?.pid().unwrap_or_default();
@@ -221,7 +222,7 @@ impl ClusterDemo {
         }
     }
 
-    /// Prints and returns the gaps since the last mark.
+    /// Prints and returns the traffic gaps since the last [`Self::event`] began.
     fn report_gaps(&mut self, what: &'static str, node: u8) -> Result<DemoStepResult> {
         let report = self.stage.simulator.report()?;
         let seen = DemoStepResult {

@@ -67,7 +67,7 @@ struct DemoParams {
 }
 
 impl Options {
-    /// Plays the demonstration. Exit code 1 if a subscriber noticed more than silence.
+    /// Runs the demo. Exits with code 1 if a subscriber noticed more than a pause in traffic.
     ///
     /// `packages` selects the packages for the build of the daemon. It must give the features that the
     /// calling program was built with, or cargo compiles the dependencies again.

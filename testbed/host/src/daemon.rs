@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 
 use crate::toolchain::{cargo, workspace};
 
-/// The command for [`build`]. `packages` are cargo's options that select packages, and so decide the features
-/// of dependencies.
+/// Returns the cargo command for [`build`]. `packages` holds options such as `--package=holdfast`. They also
+/// determine which features of the dependencies cargo enables.
 pub fn build_command(profile: &str, packages: &[&str]) -> Command {
     let mut command = cargo();
     command

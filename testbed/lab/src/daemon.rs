@@ -99,7 +99,8 @@ impl Daemon {
         }
     }
 
-    /// `holdfast run --config FILE` behind a launcher, which may be empty. The log is next to the file.
+    /// Describes a node that runs `holdfast run --config FILE`. `launcher` is prepended to the command line,
+    /// and may be empty. The log is next to the file.
     pub fn with_config(launcher: Vec<String>, program: &Path, file: &Path, address: SocketAddr) -> Self {
         let arguments = vec!["run".into(), "--config".into(), file.display().to_string()];
         let mut daemon = Self::new(program, arguments, address, file.with_file_name("log"));

@@ -1,4 +1,4 @@
-//! Runs a real DHCPv6 client in a guest, and reads the guest's IPv6 addresses.
+//! Runs a real DHCPv6 client in a guest (virtual machine), and reads the guest's IPv6 addresses.
 
 use std::net::Ipv6Addr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Configures, dials, hangs up and monitors xl2tpd and pppd in a guest.
+//! Configures, dials, hangs up and monitors xl2tpd and pppd in a guest (virtual machine).
 
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -62,7 +62,8 @@ pub struct PppInterface {
 #[derive(Debug)]
 pub struct Xl2tpdClient<'a> {
     pub guest: &'a Guest,
-    /// The journal's length at the last dial. Earlier events are ignored.
+    /// Number of lines that the guest had written to its serial line at the last dial. Earlier events are
+    /// ignored.
     since: usize,
 }
 

@@ -1,5 +1,5 @@
-//! Raw Ethernet frames for the tests of pseudowires. The host's kernel may lack VLAN interfaces, so ports
-//! write their own tags.
+//! Raw Ethernet frames for the tests of pseudowires. The host's kernel may lack VLAN interfaces, so [`Port`]
+//! adds the VLAN tags.
 
 use std::io::Read;
 use std::net::IpAddr;

@@ -41,7 +41,7 @@ pub struct Guest {
     serial: UnixStream,
     journal: Arc<SerialConsoleLog>,
     jobs: AtomicU32,
-    /// See [`BootSettings::patience`].
+    /// Timeout for booting and for each command; see [`BootSettings::patience`].
     patience: Duration,
 }
 
@@ -189,7 +189,7 @@ impl Guest {
             .len()
     }
 
-    /// The lines the guest has sent since the journal had length `from`.
+    /// Returns the lines of the guest's serial output from index `from` on.
     pub fn journal_since(&self, from: usize) -> Vec<String> {
         self.journal
             .lines

@@ -67,7 +67,7 @@ pub const CORE_HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
 pub const CORE_HOST_ADDRESS6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xff, 0, 0, 0, 0, 2);
 /// Large enough for a subscriber's full-size packet plus the L2TP headers, without outer fragmentation.
 pub const ACCESS_MTU: u16 = 1600;
-/// Last octet of the first guest's address.
+/// Last octet of the address of the first guest (a user-mode Linux virtual machine).
 const FIRST_GUEST: u8 = 2;
 
 /// One access network with an LNS and a host behind it.

@@ -44,13 +44,14 @@ pub struct Settings {
     pub half_open: (u32, u32),
     /// SCCRQs per second and source.
     pub sccrq_rate: u32,
-    /// Applies only with a TUN interface, where it sizes the fast path. Other nodes get the highest limit.
+    /// The session limit of a node with a TUN interface, where it sizes the XDP maps. Other nodes get the
+    /// highest limit.
     pub max_sessions: u32,
     /// Prefix of the pool.
     pub pool: &'static str,
     /// Additional lines of the `[[pool]]` section.
     pub pool_lines: String,
-    /// The one LAC profile, without its name.
+    /// The lines of the `[[lac]]` section, except `name`.
     pub lac: &'static str,
     /// Node ID in the cluster.
     pub id: u64,
@@ -156,7 +157,7 @@ impl NodeUnderTest {
         expect_that(status.success(), || format!("the node ended with {status}"))
     }
 
-    /// Runs a command against a node's socket.
+    /// Runs a `holdfast` command against the node's control socket, and returns its output.
     pub fn ask(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(&self.program);
         run(command.args(arguments).arg("--socket").arg(self.socket()))

@@ -24,8 +24,8 @@ pub fn find_or_build_in(profile: &str, given: Option<&Path>) -> io::Result<PathB
     }
 }
 
-/// Builds a mock future release in a separate target directory. It has a higher table version and an extra
-/// field in its rows (`COMMAND_VERSION` in `cluster/src/limits.rs`).
+/// Builds a mock future release in a separate target directory. It has a higher storage format version
+/// (`COMMAND_VERSION` in `cluster/src/limits.rs`) and an extra field in its stored records.
 pub fn build_next() -> io::Result<PathBuf> {
     let mut flags = std::env::var("RUSTFLAGS").unwrap_or_default();
     flags += " --cfg holdfast_next";
@@ -65,8 +65,8 @@ pub fn build_release(commit: &str) -> io::Result<PathBuf> {
     )
 }
 
-/// Uses the features of the whole workspace, with which this program was built too, so only the last step is
-/// left to do.
+/// Returns the command that builds the daemon. It selects the whole workspace's features, with which this
+/// program was built too, so that cargo reuses the compiled dependencies.
 fn build_command(profile: &str) -> Command {
     daemon::build_command(profile, &["--workspace"])
 }

@@ -99,7 +99,8 @@ busybox poweroff -f
 /// kernel would consider the timer broken when QEMU is short of CPU time.
 const KERNEL_ARGUMENTS: &str = "console=ttyS0 quiet panic=-1 mitigations=off no_timer_check";
 
-/// The name changes with [`PACKAGES`], so that a cached tree never lacks a package.
+/// Returns the cache directory name of the root file system. It changes with [`PACKAGES`], so that a cached
+/// tree never lacks a package.
 fn root_name() -> String {
     let mut hasher = DefaultHasher::new();
     PACKAGES.hash(&mut hasher);
@@ -128,8 +129,8 @@ struct EmulatedIgbNics {
 }
 
 impl EmulatedIgbNics {
-    /// With `-icount`, the machine's time depends on the instructions that it executes and not on the host's
-    /// load, so timeouts of milliseconds work.
+    /// Returns the QEMU command with the igb NICs. With `-icount`, the machine's time depends on the
+    /// instructions that it executes and not on the host's load, so timeouts of milliseconds work.
     fn emulator(&self) -> Command {
         let mut command = Command::new(self.qemu.join("usr/bin/qemu-system-x86_64"));
         command.env("QEMU_MODULE_DIR", self.qemu.join("usr/lib/x86_64-linux-gnu/qemu"));
@@ -219,7 +220,8 @@ impl Machine {
     pub fn command(&self, program: &Path, arguments: &[&str], folder: &Path) -> Result<Command> {
         let initramfs = self.pack(program, folder)?;
         let mut plain = Command::new("qemu-system-x86_64");
-        // The kernel frees the maps of a finished test only some time later.
+        // Allow plenty of memory, because the kernel frees the BPF maps of a finished test only some time
+        // later.
         plain.args(["-smp", "2", "-m", "4G"]);
         let mut command = self.igb.as_ref().map_or(plain, EmulatedIgbNics::emulator);
         command

@@ -50,7 +50,7 @@ pub struct Settings {
     pub fast_path: bool,
     /// Whether the daemon sends HELLOs and LCP echoes.
     pub keepalives: bool,
-    /// Additional keys of the `[[lac]]` section.
+    /// Additional lines of the `[[lac]]` section.
     pub lac: &'static str,
     /// Further sections of the configuration.
     pub sections: String,

@@ -8,7 +8,8 @@ use crate::{mschap, packet};
 
 const PING_INTERVAL: Duration = Duration::from_secs(4);
 
-/// Packets encrypted per ping. Only the last is sent, so that a run advances through many key blocks cheaply.
+/// Packets encrypted per ping. Only the last is sent. Each packet advances the MPPE key, so a test uses up
+/// many keys with little traffic.
 pub const PACKETS_PER_PING: usize = 40;
 
 /// MS-CHAPv2 and MPPE state of a client.

@@ -34,7 +34,7 @@ const PAGES: [(&str, &str); 12] = [
     ("profile with all lines", "/lac?name=any"),
 ];
 const ROUNDS: usize = 21;
-/// Long enough for the first line quality bin of every line to reach the disk.
+/// Long enough for every line's first interval of loss and latency measurements to reach the disk.
 const WARM_UP: Duration = Duration::from_secs(105);
 /// History records per subscriber: two per day for the default retention.
 const PAST_CALLS: u64 = 13;
@@ -42,8 +42,8 @@ const PAST_CALL_MS: u64 = 12 * 3_600_000;
 const FLOOD: Duration = Duration::from_secs(15);
 const FLOOD_CLIENTS: usize = 16;
 
-/// Result for a standalone node with line probing on. Each subscriber has a week of earlier calls in the
-/// history.
+/// Result for a standalone node that measures its lines with LCP echoes. Each subscriber has a week of
+/// earlier calls in the history.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ConsoleBenchResult {
     pub sessions: u32,

@@ -1,4 +1,5 @@
-//! `bench --probes`: the CPU time, memory and disk space needed to probe the quality of every line.
+//! `bench --probes`: the CPU time, memory and disk space needed to measure the loss and latency of every line
+//! with LCP echoes (probes).
 
 use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
@@ -18,7 +19,8 @@ const OFF: &str = "[quality]\nprobe_interval = '0s'\nhours = 0\ndays = 0\n";
 const ON: &str = "[quality]\ncpu_percent = 6400\n";
 /// Long enough for probing to reach its steady state on all lines.
 const WARM_UP: Duration = Duration::from_secs(10);
-/// Longer than a bin, so that the cost of writing one is included.
+/// Longer than a bin (the interval over which a line's results are summed), so that the cost of writing one
+/// to disk is included.
 const TIME_ON: Duration = Duration::from_secs(101);
 const TIME_OFF: Duration = Duration::from_secs(30);
 

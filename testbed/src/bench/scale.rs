@@ -1,7 +1,7 @@
 //! `bench --scale` and `bench --redial`: three nodes behind real routers, with many dual-stack subscribers
 //! whose addresses are fixed by RADIUS.
 //!
-//! The bulk simulator (`many_sessions`) provides the load. A small second simulator, that of the chaos
+//! The bulk simulator (the field `crowd`) provides the load. A small second simulator, that of the chaos
 //! fixture, measures traffic gaps, so that the bulk simulator's own backlog does not appear as a gap.
 
 mod many_sessions;
@@ -101,7 +101,8 @@ impl ScaleFixture {
         let bed = ChaosLab::build(&cluster::ChaosLabSettings {
             program: setting.program.clone(),
             nodes: 3,
-            // The routers share the overloaded cores, and a killed process withdraws its routes without BFD.
+            // Use a long BFD interval, because the routers share the overloaded cores. A killed daemon's
+            // routes are withdrawn without BFD anyway.
             bfd_ms: 1_000,
             ipv6: true,
             sessions: room + SPARE_SESSIONS,

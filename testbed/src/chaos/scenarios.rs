@@ -49,13 +49,13 @@ pub enum LabRequirement {
     PreviousRelease,
     /// Several serving nodes, between routers without a direct link.
     Apart,
-    /// Two nodes that serve and a witness.
+    /// Two serving nodes and a witness, which only votes in Raft.
     Witness,
     /// Two nodes without a witness.
     Pair,
     /// Two nodes that start with the previous release.
     PreviousPair,
-    /// Several nodes that serve, whose cluster is replaced by a promotion.
+    /// Several serving nodes, one of which is then promoted to a new one-member cluster.
     Recovery,
     /// Several nodes that serve, FreeRADIUS, and IPv6.
     Radius,
@@ -65,7 +65,7 @@ pub enum LabRequirement {
     Ipsec,
     /// Several nodes whose subscribers must use MPPE.
     Mppe,
-    /// Several nodes whose LACs and sites use L2TPv3.
+    /// Several nodes whose LACs and site-to-site tunnels use L2TPv3.
     L2tpv3,
 }
 

@@ -34,7 +34,7 @@ pub struct AttributeContext<'c> {
     pub time: WallTime,
 }
 
-/// A configuration without policies, filters or exceptions.
+/// A configuration without policies, filters or overrides of the attribute table.
 impl Default for AttributeContext<'_> {
     fn default() -> Self {
         static EMPTY: LazyLock<(Policies, AttributeSettings)> = LazyLock::new(Default::default);
@@ -47,7 +47,7 @@ impl Default for AttributeContext<'_> {
     }
 }
 
-/// Collects the service attributes of one packet.
+/// Collects the service attributes of one packet: those that set rate limits, policies or filters.
 #[derive(Debug)]
 pub struct RateAndFilterCollector<'c> {
     context: AttributeContext<'c>,
@@ -66,7 +66,8 @@ pub struct RequestedRatesAndFilters {
     pub up: Option<Limit>,
     /// The rate limit for the download, if the packet sets one.
     pub down: Option<Limit>,
-    /// The scopes of the rules, if they come from Cisco access lists.
+    /// The directions and address families that `service.rules` covers, if the rules come from Cisco access
+    /// lists.
     pub lists: Vec<FilterScope>,
 }
 
@@ -83,8 +84,9 @@ impl<'c> RateAndFilterCollector<'c> {
         }
     }
 
-    /// Applies an item if the attribute table or a `[[rate_attribute]]` makes it a service attribute, and
-    /// otherwise returns `None`. `place` is the item's index in the results.
+    /// Applies an attribute that sets a rate limit, policy or filter according to the attribute table or a
+    /// `[[rate_attribute]]`. Returns `None` for any other attribute. `place` is its index in the `findings`
+    /// that `finish` receives.
     pub fn take(&mut self, place: usize, item: &ClassifiedAttribute<'_>) -> Option<Outcome> {
         self.rates.source = RateLimitSource {
             place,

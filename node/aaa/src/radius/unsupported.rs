@@ -35,7 +35,8 @@ pub fn is_main_vrf(name: &str) -> bool {
     matches!(name, "default" | "default:default")
 }
 
-/// Keeps the low word of a volume from being reported as "no limit" when its Gigawords are not 0.
+/// If any data quota attribute is rejected, also rejects those that are 0. Otherwise a low word of 0 would be
+/// reported as "no limit" although its Gigawords attribute is not 0.
 pub fn join_volumes(findings: &mut [AttributeResult<'_>]) {
     let is_volume = |finding: &AttributeResult<'_>| {
         finding.item.action == Action::Unsupported(UnsupportedRestriction::Quota)

@@ -52,7 +52,8 @@ impl PrecedingLacProfiles {
             let mut addresses = addresses.iter();
             addresses.all(|net| having(net).any(|profiles| profiles.binary_search(profile).is_ok()))
         };
-        // Profiles may share some networks, so the rarest one gives the fewest candidates.
+        // A covering profile must contain every network, so try only the profiles that contain the least
+        // common one.
         let rarest = addresses
             .iter()
             .min_by_key(|net| having(net).map(Vec::len).sum::<usize>());

@@ -15,9 +15,11 @@ pub struct KeyInfo {
     pub examples: Vec<&'static str>,
     pub missing: MissingKeyBehaviour,
     pub needs_restart: bool,
-    /// The table version of the first release that has the key; 0 if commit 05707f7 has it.
+    /// The session table's format version in the first release that has the key; 0 if the key already existed
+    /// at commit 05707f7.
     pub since: u32,
-    /// The key that precedes this one in the hint "valid keys", if that is not the previous declaration.
+    /// The key that precedes this one in the "valid keys" list of an unknown-key error. `None` keeps the
+    /// order of declaration.
     pub listed_after: Option<&'static str>,
 }
 

@@ -120,7 +120,7 @@ pub fn combined<S: 'static, T: FieldValue>(
     }
 }
 
-/// A field that no key sets. The rules of the section fill it in.
+/// A field that no key sets. The section's rules function, which runs after all keys are read, fills it in.
 pub fn no_key<T: FieldValue + Default>() -> Key<T> {
     Key {
         keys: Vec::new(),
@@ -147,7 +147,7 @@ impl<T: FieldValue> Key<T> {
             .formatted_with(move |value| value.as_ref().map_or_else(|| "not set".to_owned(), &show))
     }
 
-    /// A missing key is `value`, which the rules of the section may replace. The manual shows
+    /// A missing key gives `value`, which the section's rules function may replace. The manual shows
     /// `meaning` as the default.
     pub fn unset(mut self, meaning: &'static str, value: T) -> Self {
         self.fallback = Some(value);
@@ -192,8 +192,8 @@ impl<T: FieldValue> Key<T> {
         self.with(|key| key.needs_restart = true)
     }
 
-    /// Sets the table version of the first release that has the key. `holdfast check` then lists the key as
-    /// an obstacle to a rollback.
+    /// Records which release added the key, as that release's format version of the session table.
+    /// `holdfast check` then lists the key as an obstacle to a rollback.
     pub fn since(mut self, version: u32) -> Self {
         self.keys.iter_mut().for_each(|key| key.since = version);
         self
@@ -214,7 +214,7 @@ impl<T: FieldValue> Key<T> {
         self.with(|key| key.kind = KeyValueType::Text)
     }
 
-    /// Lists the key after `other` in the hint "valid keys".
+    /// Places the key after `other` in the "valid keys" list of an unknown-key error.
     pub fn listed_after(self, other: &'static str) -> Self {
         self.with(|key| key.listed_after = Some(other))
     }

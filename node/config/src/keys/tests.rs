@@ -182,7 +182,7 @@ fn candidates(key: &KeyInfo) -> Vec<String> {
     if key.name == "transport" {
         all.push(TLS.to_owned());
     }
-    // The examples of hashes show only their form.
+    // The example hashes contain the placeholder `HASH`, so substitute valid digits.
     if key.name.ends_with("_hash") {
         all = all
             .iter()

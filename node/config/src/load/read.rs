@@ -178,7 +178,7 @@ impl<'r> Section<'r> {
         value
     }
 
-    /// Whether a secret from a file is the file's content, and not a placeholder.
+    /// Whether secret files are really read. If not, each file's path stands in for its secret.
     pub fn reads_secret_files(&self) -> bool {
         matches!(self.reader.secrets, SecretFileAccess::Below(_))
     }

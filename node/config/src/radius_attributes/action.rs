@@ -4,13 +4,13 @@
 /// How Holdfast handles one kind of RADIUS attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Applies to every session, terminated here or switched.
+    /// Applies to every session, whether this LNS runs its PPP or switches it to another LNS.
     Session(SessionAttribute),
-    /// Addresses and routes of a session that is terminated here. A CoA-Request cannot change them.
+    /// Addresses and routes of a session whose PPP this LNS runs. A CoA-Request cannot change them.
     Network(AddressingAttribute),
-    /// Rate limits and filters of a session that is terminated here. A CoA-Request can change them.
+    /// Rate limits and filters of a session whose PPP this LNS runs. A CoA-Request can change them.
     Service(RateOrFilterAttribute),
-    /// MPPE for a session that is terminated here.
+    /// MPPE encryption for a session whose PPP this LNS runs.
     Mppe(MppeAttribute),
     /// Requests tunnel switching. `is_read` is false for a tunnel attribute whose value Holdfast ignores.
     Tunnel {
@@ -29,7 +29,8 @@ pub enum Action {
 #[allow(missing_docs)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionAttribute {
-    /// Belongs to the RADIUS exchange, and was checked with the packet's signature.
+    /// Part of the RADIUS protocol itself and not a session setting. It was checked with the packet's
+    /// signature.
     Envelope,
     ServiceType,
     FramedProtocol,

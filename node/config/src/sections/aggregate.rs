@@ -56,7 +56,8 @@ impl AggregateTerms<'_> {
     }
 }
 
-/// How an aggregate selects its sessions. A session is in one aggregate of each kind at most.
+/// How an aggregate selects its sessions: all of them, by LAC, or by the subscriber's realm, policy or Class.
+/// A session is in one aggregate of each kind at most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     All,
@@ -100,8 +101,8 @@ impl Config {
         }
     }
 
-    /// Returns the first aggregate of each kind that selects the session, and the session's weight.
-    /// `number_of` maps an aggregate's name to its number.
+    /// Returns the first aggregate of each `Kind` that selects the session, and the highest `weight` of the
+    /// session's policies. `number_of` maps an aggregate's name to its number.
     pub fn membership(
         &self,
         session: &AggregateTerms<'_>,
@@ -180,7 +181,8 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     }
 }
 
-/// Whether `one` selects sessions that `other` names explicitly. Other overlaps depend on what RADIUS sends.
+/// Whether the aggregates are of the same kind, and each selector list of `one` is empty or shares an entry
+/// with that of `other`. Other overlaps depend on what RADIUS sends, and are not detected.
 fn overlap(one: &AggregateConfig, other: &AggregateConfig) -> bool {
     fn share<T>(one: &[T], other: &[T], same: impl Fn(&T, &T) -> bool) -> bool {
         one.is_empty() || one.iter().any(|one| other.iter().any(|other| same(one, other)))

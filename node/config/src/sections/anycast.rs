@@ -52,8 +52,8 @@ section! {
 }
 
 impl AnycastConfig {
-    /// Returns the path of BIRD's control socket. Returns `None` if neither a socket nor a router is
-    /// configured, so that there is no BIRD.
+    /// Returns the path of the control socket of BIRD, the BGP speaker. `None` means that BIRD is not used:
+    /// neither `bird_socket` nor `neighbours` is set.
     pub fn speaker(&self) -> Option<&Path> {
         let standard = || (!self.neighbours.is_empty()).then_some(Path::new(BIRD_SOCKET));
         self.bird_socket.as_deref().or_else(standard)

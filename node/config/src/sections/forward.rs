@@ -124,7 +124,8 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     }
 }
 
-/// A reserved name is only a warning, because earlier releases accept it.
+/// Warns about each `[[forward]]` whose name is reserved for RADIUS tunnels. This is not an error, because
+/// earlier releases accept such names.
 pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = String> {
     let reserved = config
         .forwards

@@ -1,4 +1,4 @@
-//! `[ipsec]`, and the rules that follow from the `ipsec` keys of other sections.
+//! `[ipsec]`, and the rules that follow from the `ipsec` setting of other sections.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -153,7 +153,7 @@ const ROUTED_NEEDS_IPV4: &str = "\"routed\" needs the peers' IPv4 addresses, and
     tunnel itself may use IPv6";
 
 fn addresses(config: &Config, reader: &Reader) {
-    // A witness needs neither [anycast] nor a socket for LACs.
+    // Skip these checks on a witness. It only votes, so it needs neither [anycast] nor a socket for LACs.
     let addresses = config.ipsec.addresses.iter().filter(|_| !config.is_witness());
     for (index, address) in addresses.enumerate() {
         let mistake = |text: String| reader.mistake(&format!("ipsec.addresses[{index}]"), text);

@@ -1,4 +1,5 @@
-//! `[login]`: rules for every login that is not switched, whether RADIUS or a `[[user]]` accepts it.
+//! `[login]`: rules for every login that is not switched to another LNS, whether RADIUS or a `[[user]]`
+//! accepts it.
 
 use holdfast_telemetry::names::without_realm;
 use ipnet::IpNet;
@@ -140,7 +141,7 @@ pub(crate) fn login_rules(config: &mut LoginConfig, s: &Section<'_>) {
     }
 }
 
-/// Every pool that is named must exist and have addresses of the right kind.
+/// Reports references to pools that do not exist, or that lack the needed kind of address or prefix.
 pub(crate) fn check(config: &Config, reader: &Reader) {
     let expect = |key: String, name: &Option<String>, list: &str, has: fn(&PoolConfig) -> bool| {
         let Some(name) = name else { return };

@@ -1,4 +1,4 @@
-//! The key `mppe` of `[[lac]]`, `[[user]]` and `[[site]]`.
+//! The `mppe` setting (PPP encryption) of `[[lac]]`, `[[user]]` and `[[site]]`.
 
 use holdfast_ppp::mppe::Mode;
 

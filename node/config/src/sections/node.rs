@@ -141,7 +141,8 @@ pub(crate) fn node(mut s: Section<'_>) -> NodeConfig {
     })
 }
 
-/// The pods of a StatefulSet are numbered from 0, so `lns-0` is node 1.
+/// Derives a node ID from a Kubernetes pod name. The pods of a StatefulSet are numbered from 0, so `lns-0` is
+/// node 1.
 fn id_of_pod(name: &str) -> Option<NodeId> {
     let (_, ordinal) = name.rsplit_once('-').filter(|(name, _)| !name.is_empty())?;
     let id = ordinal.parse::<u32>().ok()?.checked_add(1)?;

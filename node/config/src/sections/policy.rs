@@ -59,7 +59,7 @@ section! {
     }
 }
 
-/// What the fast path does with a subscriber's packets above the rate limit.
+/// What the XDP fast path does with a subscriber's packets above the rate limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RateMode {
     /// Passes them to the queues of the packet threads.

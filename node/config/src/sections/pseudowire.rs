@@ -15,7 +15,8 @@ use crate::{Config, Digest, LacIpsec, Secret, SiteTransport, Version};
 
 /// The maximum number of pseudowires.
 pub const PSEUDOWIRES_MAX: usize = 4_096;
-/// The maximum number of trunks. Each packet thread has one socket per trunk.
+/// The maximum number of trunks, the local Ethernet interfaces on which pseudowires end. Each packet thread
+/// has one socket per trunk.
 const TRUNKS_MAX: usize = 16;
 
 choices! {

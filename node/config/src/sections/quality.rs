@@ -1,4 +1,5 @@
-//! `[quality]`: how lines are probed, and how long the results are kept.
+//! `[quality]`: how often LCP echoes ("probes") measure the loss and latency of subscriber lines, and how
+//! long the results are kept.
 
 use std::time::Duration;
 
@@ -7,7 +8,8 @@ use crate::keys::{default_from_keys, duration, number, section};
 use crate::load::read::Section;
 use crate::values::duration::{MINUTE, SECOND};
 
-/// The longest time between the probes of a line. Each 100-second bin gets at least one.
+/// The longest time between the probes of a line. Results are stored in 100-second bins, and each bin must
+/// get at least one.
 pub(crate) const PROBE_INTERVAL_MAX: Duration = MINUTE;
 
 section! {
@@ -62,7 +64,8 @@ pub(crate) fn check_probe_interval(s: &Section<'_>, interval: Duration) {
 }
 
 impl Config {
-    /// The time between the probes of a line. `lac` names the profile of its LAC; a site has none.
+    /// The time between the probes of a line. `lac` names the profile of its LAC; a site-to-site tunnel has
+    /// none.
     pub fn probe_interval(&self, lac: Option<&str>) -> Duration {
         let own = lac.and_then(|name| self.lac_named(name)?.probe_interval);
         own.unwrap_or(self.quality.probe_interval)

@@ -181,7 +181,8 @@ pub(crate) fn aaa_rules(aaa: &mut AaaConfig, s: &Section<'_>, servers: &[RadiusC
     }
 }
 
-/// `position` is the index of the section among all `[[radius]]` sections.
+/// Checks a `[[radius]]` section, and fills in its dependent defaults. `position` is its index among those
+/// sections, which is the default priority.
 pub(crate) fn server_rules(server: &mut RadiusConfig, s: &Section<'_>, position: usize) {
     if server.transport != Transport::Udp {
         for (key, port) in [
@@ -215,7 +216,8 @@ pub(crate) fn server_rules(server: &mut RadiusConfig, s: &Section<'_>, position:
     server.label = format!("{} {} {auth_port} {acct_port}", server.group, server.address);
 }
 
-/// TLS requires its files, and UDP forbids all TLS keys.
+/// Builds the transport. TLS requires the settings `ca`, `certificate` and `key`, and UDP rejects all TLS
+/// settings.
 fn transport(keys: TransportKeys, s: &Section<'_>) -> Transport {
     let files = ["ca", "certificate", "key"].into_iter();
     if keys.transport == TransportName::Udp {

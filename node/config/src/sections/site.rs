@@ -117,7 +117,8 @@ pub(crate) fn site_rules(config: &mut SiteConfig, s: &Section<'_>) {
     }
 }
 
-/// A site behind a LAC uses that LAC's tunnel, so the keys for a tunnel of its own would have no effect.
+/// Checks a site that is reached by an outgoing call through a LAC. It uses that LAC's tunnel, so the
+/// settings for a tunnel of its own are rejected.
 fn lac_rules(config: &SiteConfig, s: &Section<'_>) {
     if config.call_number.is_none() {
         s.add_error("lac", "requires call_number, the number that the LAC must dial");

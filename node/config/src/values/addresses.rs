@@ -41,7 +41,7 @@ impl Scalar for Route {
 
 /// Reports pools that contain an address of the node itself or a reserved address.
 pub fn check_pools(config: &Config, reader: &Reader) {
-    // Gateways lie within the pools; they are left out when addresses are picked.
+    // A pool may contain its gateway, because the gateway is skipped when addresses are assigned.
     let own = InfrastructureAddresses::but_gateways(config);
     for (index, pool) in config.pools.iter().enumerate() {
         for (position, prefix) in pool.prefixes.iter().enumerate() {
@@ -65,7 +65,7 @@ pub fn check_pools(config: &Config, reader: &Reader) {
     }
 }
 
-/// Reports blocks whose route would capture traffic that is not for subscribers.
+/// Reports `[login] fixed_blocks` whose route would capture traffic that is not for subscribers.
 pub fn check_blocks(config: &Config, reader: &Reader) {
     let own = InfrastructureAddresses::but_gateways(config);
     for (index, block) in config.login.fixed_blocks.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! The address of a member: an IP address, or a DNS name whose address may change.
+//! The address of a cluster member: an IP address, or a DNS name whose address may change.
 
 use std::fmt::{self, Debug, Display};
 use std::net::{IpAddr, SocketAddr};

@@ -22,9 +22,9 @@ pub use index::NetIndex;
 /// The maximum number of routes of one session.
 pub const ROUTES_MAX: usize = 64;
 
-/// The cluster-wide limit on fixed networks outside the pools and blocks. It allows an address, two prefixes
-/// and a route for every session. Each is a route in every node's kernel and in the routers. At the limit, a
-/// login that needs another is rejected.
+/// The cluster-wide limit on subscribers' fixed networks outside the pools and `[login] fixed_blocks`. It
+/// allows an address, two prefixes and a route for every session. Each is a route in every node's kernel and
+/// in the routers. At the limit, a login that needs another is rejected.
 pub const NON_POOL_NETWORKS_MAX: usize = 4 * holdfast_cluster::limits::SESSIONS_MAX;
 
 /// The special-purpose ranges that no internet host may use (RFC 6890), each with its description.
@@ -82,7 +82,7 @@ impl InfrastructureAddresses {
         own
     }
 
-    /// Collects the addresses that must be outside all pools. That excludes the gateways.
+    /// Like [`Self::of`], but without the pools' gateways. No pool may contain any of these addresses.
     pub fn but_gateways(config: &Config) -> Self {
         let mut own = BTreeMap::new();
         let mut note = |address: IpAddr, what: String| {
@@ -189,8 +189,8 @@ pub fn fixed(profile: &SubscriberProfile) -> impl Iterator<Item = IpNet> {
 }
 
 /// Returns the route for a subscriber's Framed-IP-Netmask. There is none if the network overlaps a pool, or
-/// contains a fixed block or an infrastructure address, because all subscribers share such a network.
-/// `[login] netmask_routes` may exclude further networks.
+/// contains an entry of `[login] fixed_blocks` or an infrastructure address, because such a network does not
+/// belong to one subscriber. `[login] netmask_routes` may exclude further networks.
 pub fn route_of_netmask(config: &Config, own: &InfrastructureAddresses, network: Ipv4Net) -> Option<Route> {
     let net = IpNet::V4(network);
     let overlaps = |pool: &IpNet| pool.contains(&net) || net.contains(pool);

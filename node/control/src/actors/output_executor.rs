@@ -15,8 +15,8 @@ use super::session::SessionActor;
 use super::tunnel::TunnelActor;
 use crate::engine::{ActorMessage, Output, SessionInput, ShardContext, handle_lookup, radius_token};
 
-/// The packet thread is woken at the latest after this many messages, so that it need not wait for the end of
-/// a long turn.
+/// Beyond this many queued messages, the packet thread is woken at once, without waiting until all actors
+/// have run.
 const UNSENT_MAX: usize = 64;
 
 /// Executes engine outputs for all actors of one Arbiter.
@@ -114,7 +114,7 @@ impl OutputExecutor {
     }
 
     fn resolve(&self, host: &Arc<str>) {
-        // A slow DNS server must not keep a node alive that is stopping.
+        // Hold only a weak reference, so that a slow DNS lookup does not keep a stopping node's state alive.
         let (engine, name) = (Arc::downgrade(&self.node.engine), host.clone());
         let started = resolver::resolve(host.clone(), move |result| {
             if let Some(engine) = engine.upgrade() {

@@ -1,7 +1,8 @@
-//! The root actor of one Arbiter. It feeds the shard's engine from the inbox and from a timer.
+//! The root actor of a shard: the part of the node's tunnels that runs on one actix Arbiter (thread). It
+//! feeds the shard's engine from the inbox and from a timer.
 //!
 //! If it dies, the server starts another one on a new Arbiter. The inbox outlives it, and the shard's tunnels
-//! are restored from their rows.
+//! are restored from the session table.
 
 use std::pin::Pin;
 use std::rc::Rc;
@@ -40,7 +41,8 @@ enum InboxMessage {
     Packet(InboundMessage, usize),
 }
 
-/// The inbox as a stream. Inputs have priority over packets, because the table's results release held output.
+/// The inbox as a stream. Inputs have priority over packets, because they include the session table's commit
+/// results, which replies to peers are waiting for.
 struct InboxStream {
     inbox: OwnedMutexGuard<Inbox>,
     packets_in_turn: usize,
@@ -137,9 +139,9 @@ impl StreamHandler<InboxMessage> for ShardActor {
     }
 }
 
-/// Calls `work` once per turn, and skips the turns that a busy thread has missed. Each turn starts a bounded
-/// number of actors. `run_interval` would make up for missed turns all at once, so each round of a slow
-/// thread would be longer than the one before, until the tunnels time out.
+/// Calls `work` every [`ShardEngine::TURN`], and skips the ticks that a busy thread has missed. Each tick
+/// starts a bounded number of actors. `run_interval` would make up for missed ticks all at once, so each
+/// round of a slow thread would be longer than the one before, until the tunnels time out.
 fn every_turn<A: Actor<Context = Context<A>>>(ctx: &mut Context<A>, work: fn(&mut A)) {
     ctx.run_later(ShardEngine::TURN, move |actor, ctx| {
         work(actor);

@@ -41,8 +41,8 @@ const LOG_TARGET: &str = "holdfast::actors::accept";
 /// How many random tunnel IDs are tried before a free one is searched for.
 const TUNNEL_ID_DRAWS: u32 = 16;
 
-/// How many queued SCCRQs one shard admits per 10 ms turn. Each tunnel brings calls, and their load on the table shows
-/// only later.
+/// How many queued SCCRQs one shard admits per 10 ms tick. The limit is needed because a new tunnel's calls
+/// load the session table only later.
 const SERVED_PER_TURN: usize = 16;
 
 /// A LAC answers within one round trip. While other SCCRQs are queued, a half-open tunnel is evicted after this
@@ -53,8 +53,8 @@ const HALF_OPEN_EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// HELLOs of established tunnels, and make admitted calls time out.
 pub const CONTROL_WAITING_MAX: usize = 256;
 
-/// Handles a control message with tunnel ID 0. `relayed` means that it came through a node that has no groups, or no
-/// free ID in them.
+/// Handles a control message with tunnel ID 0. `relayed` means that another node passed it on, because that
+/// node owns no tunnel groups (ranges of tunnel IDs) or has no free ID in them.
 pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8], relayed: bool) {
     let shared = &shard.shared;
     shared.metrics.count(Counter::SccrqReceived);
@@ -136,7 +136,8 @@ pub fn evict_half_open(shard: &ShardContext) {
     {
         half_open.pop_front();
     }
-    // On a busy node, the answer may be waiting here, and a free slot would admit no tunnel anyway.
+    // Do not evict on a busy node: the LAC's answer may still be queued here, and no new tunnel would be
+    // admitted anyway.
     if admission(shared).waiting() == 0 || exceeded_backlog_limit(shard).is_some() {
         return;
     }
@@ -157,7 +158,7 @@ pub fn evict_half_open(shard: &ShardContext) {
     });
 }
 
-/// The limit that the backlog of the table or of this control thread exceeds, if any.
+/// The limit that the backlog of the session table or of this control thread exceeds, if any.
 fn exceeded_backlog_limit(shard: &ShardContext) -> Option<Limit> {
     match () {
         () if shard.shared.table.waiting() > shard.starts.borrow().limits.table_waiting => {
@@ -180,7 +181,9 @@ fn on_admitted(shard: &ShardContext, request: &PendingSccrq) {
     }
 }
 
-/// Returns whether a tunnel was claimed. The table thread then tracks its half-open slot.
+/// Parses the message, and opens a tunnel if it is an acceptable SCCRQ. Returns whether a tunnel was reserved
+/// for it. If so, the caller must leave it in the half-open count, which the session table's thread
+/// maintains.
 fn open_tunnel(shard: &ShardContext, request: &PendingSccrq) -> bool {
     let PendingSccrq {
         from,
@@ -193,7 +196,8 @@ fn open_tunnel(shard: &ShardContext, request: &PendingSccrq) -> bool {
     let mut place = shared.directory.place();
     let mode = config.ipsec_mode(to.ip(), from.ip());
     let Some(local) = draw_tunnel_id(shard, &mut place, mode) else {
-        // No other node has the SA of a client in transport mode.
+        // With IPsec transport mode, the SCCRQ cannot be relayed, because only this node has the client's
+        // security association.
         if relayed || shared.cluster.is_none() || mode == Some(Mode::Transport) {
             shared.metrics.hit(Limit::Tunnels);
             shared.metrics.hit(Limit::TunnelIds);
@@ -248,7 +252,8 @@ const fn limit(over: ExceededLimit) -> Limit {
     }
 }
 
-/// Returns whether a tunnel was claimed for the candidate.
+/// Checks a valid SCCRQ for retransmission, ties, limits and IPsec, and proposes its tunnel to the session
+/// table. Returns whether a tunnel was reserved for it.
 fn on_candidate(
     shard: &ShardContext,
     config: &Config,
@@ -419,14 +424,14 @@ fn capacity_refusal(
     }
 }
 
-/// Picks an unpredictable free ID on the reserved shard, in a group that this node owns. If few IDs are free, it takes
-/// the first one after a random ID.
+/// Picks an unpredictable free tunnel ID that maps to the shard of `place`, and to a tunnel group that this
+/// node owns. If few IDs are free, it takes the first one after a random ID.
 pub(super) fn draw_tunnel_id(
     shard: &ShardContext,
     place: &mut TunnelReservation<'_>,
     ipsec: Option<Mode>,
 ) -> Option<TunnelId> {
-    // Skip the groups that are about to be handed over.
+    // Skip the tunnel groups that are about to move to another node.
     let groups = shard.shared.table.published().own_groups();
     let groups: Vec<Group> = groups
         .filter(|group| !shard.shared.gate.departures.is_going(*group))
@@ -545,7 +550,8 @@ fn send_refusal(shard: &ShardContext, from: SocketAddr, to: SocketAddr, refusal:
 }
 
 fn profile(shared: &ControlPlaneState, lac: &LacConfig, from: SocketAddr) -> LacProfile {
-    // A site can be the reason why there are sockets for IP protocol 115.
+    // Check `over_ip` here too: even if it is off, the sockets for IP protocol 115 may be open for a
+    // `[[site]]`.
     let has_transport = header::transport(&from) == Transport::Udp || shared.config.load().l2tp.over_ip;
     LacProfile {
         allows_v2: lac.versions.contains(&Version::V2),

@@ -43,7 +43,7 @@ pub struct ShardContext {
     pub(super) timers: RefCell<TimerTable<TimerKey>>,
     /// The tunnels that have an actor.
     pub(super) tunnels: RefCell<BTreeSet<TunnelId>>,
-    /// The rows of the tunnels that are still waiting to be restored.
+    /// The stored state of the tunnels that are still waiting to be restored from the session table.
     pub(super) takeover: RefCell<RestoreQueue>,
     /// The sessions that have an actor, or wait for one in `starts`.
     pub(super) sessions: RefCell<BTreeSet<SessionIds>>,
@@ -54,11 +54,11 @@ pub struct ShardContext {
     pub(super) half_open: RefCell<VecDeque<(Duration, TunnelId)>>,
     /// Frames that arrived before their session had an actor.
     pub(super) early: RefCell<EarlyFrames>,
-    /// When this process took over each group from another node.
+    /// When this process took over each tunnel group (a range of tunnel IDs) from another node.
     pub(super) taken: RefCell<HashMap<Group, Now>>,
-    /// Packets that wait for their group to get an owner.
+    /// Packets that wait until a node owns their tunnel group.
     pub(super) held: owner_relay::HeldPackets,
-    /// How long the table last took to accept a change of a tunnel of this shard.
+    /// How long the session table took to accept the latest change from a tunnel of this shard.
     pub(super) table_took: Cell<Duration>,
     /// About this many packets of admitted tunnels wait for this shard.
     pub(super) backlog: Cell<usize>,

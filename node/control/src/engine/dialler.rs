@@ -1,4 +1,4 @@
-//! Opens tunnels to other LNSs, for switched sessions and for sites.
+//! Opens tunnels to other LNSs, for tunnel switching and for site-to-site tunnels ("sites").
 //!
 //! Both take the same steps: they list their [`TargetLns`]s, [`resolve`] them to addresses, and [`dial`] one.
 //! The caller (`session/next_lns_search.rs` or [`super::sites`]) decides which address to try next, and when.
@@ -58,8 +58,8 @@ pub fn dial(shard: &ShardContext, target: &TargetLns) -> DialOutcome {
         TunnelSharing::Dedicated { needs_tie_breaker } => {
             let mut known = endpoints(&shard.shared);
             if let Some(host) = target.endpoint.host() {
-                // The next lookup is needed only when this tunnel has failed, and must not return the same
-                // cached answer.
+                // Expire the cached DNS answer: the name is looked up again only after this tunnel fails, and
+                // the answer must then be fresh.
                 known.names.expire(host);
             }
             open(

@@ -1,4 +1,5 @@
-//! Decides whether a tunnel that uses IPsec may be opened, and in which groups.
+//! Decides whether a tunnel that uses IPsec may be opened, and in which tunnel groups (ranges of tunnel IDs,
+//! each owned by one node).
 
 use std::net::SocketAddr;
 
@@ -13,7 +14,8 @@ use super::ControlPlaneState;
 /// Why a LAC's tunnel is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IpsecRefusalReason {
-    /// The LAC's profile demands IPsec, but the addresses of this tunnel do not.
+    /// The LAC's profile requires an IPsec mode that is not enforced for this tunnel's source and destination
+    /// addresses.
     Unprotected,
     /// A member of an older release would send the tunnel's packets in clear text.
     OldMember,
@@ -48,7 +50,8 @@ pub(super) fn is_supported(shared: &ControlPlaneState) -> bool {
     shared.table.published().version() >= IPSEC_FROM
 }
 
-/// The mode of a LAC's new tunnel. The packet threads have already enforced it on the SCCRQ.
+/// Returns the IPsec mode of a LAC's new tunnel, or why the tunnel is refused. The packet threads have
+/// already enforced that mode on the SCCRQ.
 pub(super) fn admit(
     shared: &ControlPlaneState,
     config: &Config,

@@ -55,13 +55,14 @@ pub enum Output {
         route: PppFrameAddressing,
         /// The frame.
         frame: Vec<u8>,
-        /// In a cluster, the end of this node's lease. The frame must be dropped if it cannot be sent by
-        /// then.
+        /// In a cluster, the end of this node's lease: the leader's time-limited permission to send. The
+        /// frame must be dropped if it cannot be sent by then.
         fresh_until: Option<Duration>,
     },
     /// Send an Access-Request, and pass the answer to the callback.
     AskRadius(Box<RadiusRequest>, OutcomeCallback),
-    /// Answer with [`SessionInput::RadiusPending`] for the login with this number.
+    /// Ask the RADIUS client whether it has discarded a reply for this session, and deliver the result as
+    /// [`SessionInput::RadiusPending`] with this login number.
     InspectRadius(SessionIds, u64),
     /// Resolve a DNS name, and pass the result to [`super::handle_lookup`].
     Resolve(Arc<str>),

@@ -1,8 +1,10 @@
 //! Relays control messages and PPP control frames that arrive at a node which does not own their tunnel.
 //!
-//! Each goes to the owner once, with its original addresses and the epoch that the sender knows. The owner answers the
-//! LAC directly. If the owner is dead or unknown, the message is held for the next owner, for at most a second. A
-//! relayed message is never relayed again, except by an owner that is handing the group over.
+//! Nodes own tunnels in groups (ranges of tunnel IDs), and a group's epoch counts its changes of owner. Each
+//! message goes to the owner once, with its original addresses and the epoch that the sender knows. The owner
+//! answers the LAC directly. If the owner is dead or unknown, the message is held for the next owner, for at
+//! most a second. A relayed message is never relayed again, except by an owner that is handing the group
+//! over.
 
 use std::cell::RefCell;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -86,8 +88,9 @@ pub fn relay_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datag
     }
 }
 
-/// A free ID in these groups, whose owner gets the SCCRQ. A retransmission goes to the same node, which recognizes it.
-/// Another node would start a second tunnel, which the table rejects.
+/// Picks a free tunnel ID in these groups from a hash of the SCCRQ, which is then relayed to that ID's owner.
+/// A retransmission thus reaches the same node, which recognizes it. Another node would start a second
+/// tunnel, which the session table rejects.
 fn free_id_for_sccrq(
     directory: &TunnelSessionIndex,
     groups: &[Group],
@@ -147,7 +150,8 @@ pub fn receive_relayed(shard: &ShardContext, epoch: Epoch, packet: InboundMessag
     } else if is_planted(Bug::RelayedTwice) {
         relay_to_owner(shard, tunnel, packet);
     } else {
-        // The sender will learn of the new owner from the table too.
+        // This node does not own the tunnel, so drop the packet. The relaying node will learn the new owner
+        // from the session table.
         metrics.count(Counter::RelaysDropped);
     }
     None
@@ -233,8 +237,8 @@ fn is_negotiation_frame(shard: &ShardContext, packet: &InboundMessage) -> bool {
     known.is_none_or(|facts| is_negotiating(&facts.row))
 }
 
-/// Whether PPP has started but is not open. PPP has not started while the ICCN is held, usually ahead of the client's
-/// first frame.
+/// Whether PPP has started but is not open. A call that awaits its ICCN does not count: that ICCN is usually
+/// in the hold queue too, ahead of the client's first frame.
 fn is_negotiating(row: &SessionRow) -> bool {
     match row.state() {
         SessionState::WaitConnect => false,

@@ -1,10 +1,10 @@
-//! Ethernet pseudowires: which node opens them, and how their sessions follow the configuration and the
-//! trunks.
+//! Ethernet pseudowires ("circuits"): which node opens them, and how their sessions follow the configuration
+//! and the trunk interfaces.
 //!
 //! All pseudowires of a peer share a control connection, whichever end has opened it. If there is none, the
-//! owner of the group into which the peer's address hashes dials. The owner of the connection requests the
-//! sessions. A static pseudowire has a tunnel of its own, which the owner of the group into which its name
-//! hashes creates.
+//! peer's address is hashed to a tunnel group (a range of tunnel IDs), and the node that owns that group
+//! dials. The node that owns the connection requests the sessions. A static pseudowire has a tunnel of its
+//! own, and a hash of its name selects the node that creates it in the same way.
 
 mod policy;
 

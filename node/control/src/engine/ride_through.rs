@@ -1,5 +1,6 @@
-//! A shard's part of [ride-through](holdfast_lns::ride_through): it acknowledges control messages of any
-//! tunnel without the session table's thread, and pauses its own tunnels meanwhile.
+//! A shard's part of [ride-through](holdfast_lns::ride_through), which keeps tunnels alive while the node has
+//! no quorum. The shard acknowledges and discards control messages of any tunnel without the session table's
+//! thread, and pauses its own tunnels meanwhile.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -22,11 +23,12 @@ pub const REPLIES_PER_SECOND_MAX: u16 = 1_000;
 /// After an outage the tunnels wake up this far apart, so that their changes do not crowd out new calls.
 const WAKE_SPACING: Duration = Duration::from_micros(200);
 
-/// The shard's copy of the node's state, and its rate limit.
+/// The shard's copy of the node's ride-through state, and the rate limit on its acknowledgements.
 #[derive(Debug, Default)]
 pub(super) struct QuorumLossState {
     pub(super) decision: RideThroughDecision,
-    /// The audit that a recent outage of the cluster calls for.
+    /// Set after a recent cluster outage. Each tunnel must then check that its subscribers are still there,
+    /// because a CDN may have been discarded.
     pub(super) outage: Option<AuditDue>,
     /// The second since boot in which `replies` were counted.
     second: u64,
@@ -77,7 +79,8 @@ pub(super) fn acknowledge_and_discard(shard: &ShardContext, packet: &InboundMess
     }
 }
 
-/// The decision is up to a tenth of a second old, so the deadline and the lease are checked again.
+/// Whether ride-through is active now. The cached decision is up to 100 ms old, so this checks that its
+/// deadline has not passed, and that the leader has not renewed this node's lease.
 fn is_riding(shard: &ShardContext) -> bool {
     let RideThroughMode::Riding { until } = shard.ride_through.borrow().decision.mode else {
         return false;

@@ -1,7 +1,8 @@
-//! The engine of one session: feeds the session's state machine (its core), sends the core's frames, and has the
-//! subscriber authenticated.
+//! The engine of one session: feeds the session's state machine (its core), sends the core's frames, and has
+//! the subscriber authenticated.
 //!
-//! If the core panics or the table rejects one of its changes, the engine drops it and restores a new one from the row.
+//! If the core panics or the replicated session table rejects one of its changes, the engine drops the core
+//! and restores a new one from the session's row in that table.
 
 mod expiry;
 mod login;
@@ -42,7 +43,8 @@ use super::{Output, ShardContext, TimerKey, TunnelInput, sites};
 
 const LOG_TARGET: &str = "holdfast::actors::session";
 
-/// While this node has no lease, a session's timers are postponed by this much.
+/// While this node has no lease (the cluster leader's time-limited permission to send), a session's timers
+/// are postponed by this much.
 const NO_LEASE_RETRY: Duration = Duration::from_millis(100);
 /// The longer postponement during an outage, in which the timers of all sessions become due and would keep
 /// the shard busy.
@@ -85,7 +87,7 @@ impl From<SessionCommand> for SessionInput {
     }
 }
 
-/// Runs one session, whether it is terminated here or switched.
+/// Runs one session, whether this node runs its PPP or switches it to another LNS.
 #[derive(Debug)]
 pub struct SessionEngine {
     shard: Rc<ShardContext>,
@@ -109,8 +111,8 @@ pub struct SessionEngine {
     /// How many changes the table has rejected since it last accepted one.
     refusals: u32,
     traced: TraceBuffer,
-    /// Whether a new core must announce itself to the tunnel, which ignores this session's rows after a
-    /// rejection until then.
+    /// Set when the table has rejected a change. The tunnel then ignores this session's updates until the
+    /// restored core sends [`SessionRequest::BegunAnew`].
     begins_anew: bool,
     /// The core keeps panicking, so the session waits for its tunnel to clear it.
     given_up: bool,
@@ -168,7 +170,8 @@ fn restore(
 ) {
     shard.send_to_session(ids, SessionInput::Restore { row, proxy, is_new });
     let early = shard.early.borrow_mut().take(shard.now().monotonic, ids);
-    // Frames that were meant for a former owner would disturb the new negotiation.
+    // Deliver buffered frames only to a new call. Otherwise they were meant for the node that had the session
+    // before, and would disturb the restarted negotiation.
     for frame in early.into_iter().filter(|_| is_new) {
         shard.send_to_session(ids, SessionInput::Frame(frame));
     }
@@ -191,8 +194,8 @@ pub(super) fn send(shard: &ShardContext, (tunnel, session): SessionIds, frame: V
         return;
     };
     let fresh_until = lease_end(shard);
-    // A node gets a new lease as soon as it has applied the loss of its groups, which may be before this actor is
-    // stopped.
+    // A valid lease does not prove ownership: a node that has lost this tunnel gets a new lease once it has
+    // applied that loss, which may be before this actor is stopped.
     if shared.table.published().owns(tunnel) {
         shard.emit(Output::Frame {
             route,
@@ -528,7 +531,7 @@ impl SessionEngine {
                 self.share_row();
                 self.refusals = 0;
                 if is_switched {
-                    // The table may have a new expiry date.
+                    // The accepted change may include a new expiry date, so reset the timer.
                     self.set_timer();
                 }
             }
@@ -547,7 +550,7 @@ impl SessionEngine {
                 core.give_reason(reason::of(why, ""));
                 core.close(now, Cause::Administrative);
             }),
-            // The operator may have stopped waiting.
+            // Ignore a failed send: the operator may have stopped waiting.
             SessionCommand::Describe(answer) => _ = self.progress().map(|progress| answer.send(progress)),
             SessionCommand::InjectPanic => self.run(|core, _| panic!("injected into session {}", core.id())),
         }

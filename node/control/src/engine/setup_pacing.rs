@@ -2,10 +2,10 @@
 //! thread.
 //!
 //! * **After a failover,** starting the actors of all open sessions at once would delay the tunnels' replies
-//!   for seconds. A few start in each turn instead.
+//!   for seconds. A few start in each 10 ms turn instead.
 //! * **In a mass redial,** PPP negotiations that all run at once become slower than the CPEs' timers, and the
-//!   retransmissions then use up the CPU. Only a window of calls negotiates, and the others wait in FIFO
-//!   order.
+//!   retransmissions then use up the CPU. Only a limited set of calls (the window) negotiates, and the others
+//!   wait in FIFO order.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -25,8 +25,8 @@ const NEGOTIATIONS_MIN: usize = 256;
 const NEGOTIATIONS_MAX: usize = 512;
 /// From this many calls in the window, the limits adapt to the speed of the host.
 const ADAPTIVE_THRESHOLD: usize = NEGOTIATIONS_MIN / 4;
-/// A call leaves the window after this multiple of the commit latency, because it must be waiting for its CPE
-/// or for RADIUS.
+/// A call leaves the window after this multiple of the session table's commit latency, because by then it
+/// must be waiting for its CPE or for RADIUS.
 const WINDOW_TIMEOUT_COMMITS: u32 = 16;
 const WINDOW_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 /// PPP's restart timer (RFC 1661 §4.6).
@@ -34,8 +34,8 @@ const WINDOW_TIMEOUT_MAX: Duration = Duration::from_secs(3);
 /// The range of [`Limits::new_tunnels`].
 const NEW_TUNNELS_MIN: usize = 8;
 const NEW_TUNNELS_MAX: usize = 32;
-/// The longest admission period for tunnels. A commit that an election has delayed does not predict later
-/// commits.
+/// The longest admission period, in which at most [`Limits::new_tunnels`] tunnels are opened. The period
+/// follows the commit latency, but a commit that a Raft election has delayed does not predict later commits.
 const TUNNEL_PERIOD_MAX: Duration = Duration::from_millis(400);
 /// The shortest admission period after the window was full. A LAC may place its calls long after the table
 /// has accepted its tunnel.
@@ -116,7 +116,8 @@ impl SetupPacer {
         start: SessionStartParams,
     ) -> Option<SessionStartParams> {
         let row = &start.row;
-        // The traffic of an anchored session needs the actor, which reserves sequence numbers and keys.
+        // A session with sequence numbers or MPPE cannot wait: its traffic needs the actor, which reserves
+        // those numbers and the MPPE keys.
         let is_anchored = row.sequencing_required || row.ppp.as_ref().is_some_and(mppe::is_on);
         match (SessionKind::of(row), row.is_open()) {
             (SessionKind::Switched(_) | SessionKind::Site(_) | SessionKind::Ethernet, _) => Some(start),

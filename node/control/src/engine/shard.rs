@@ -1,5 +1,5 @@
-//! The engine of a shard: routes packets and the session table's results to tunnels and sessions, runs their
-//! timers, and starts and stops them.
+//! The engine of a shard, which is one control thread's part of the node's tunnels. It routes packets and the
+//! session table's results to tunnels and sessions, runs their timers, and starts and stops them.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const LOG_TARGET: &str = "holdfast::actors::shard";
 pub struct ShardEngine {
     context: Rc<ShardContext>,
     stale: StalePacketFilter,
-    /// One bit for each of the last packets: set unless the packet was an SCCRQ.
+    /// One bit for each of the last 64 packets: set unless the packet was an SCCRQ.
     of_tunnels: u64,
 }
 
@@ -49,8 +49,8 @@ impl ShardEngine {
         }
     }
 
-    /// Must be called before the first packet, with the number of packets that wait. A process receives
-    /// packets while it waits for its groups, which takes long without a quorum.
+    /// Must be called before the first packet, with the number of queued packets. A starting process queues
+    /// packets until the cluster confirms which tunnels it owns, which takes long without a quorum.
     pub fn note_start(&mut self, waiting: usize) {
         let shared = &self.context.shared;
         self.stale
@@ -281,7 +281,8 @@ impl ShardEngine {
     /// session that is not in the table has ended.
     fn buffer_early_frame(&self, tunnel: TunnelId, session: SessionId, frame: Vec<u8>) {
         let facts = self.context.shared.directory.session(tunnel, session);
-        // The next LNS sent this frame before the packet threads had linked the two legs.
+        // Tunnel switching: the next LNS sent this frame before the packet threads had linked the outbound
+        // call to the subscriber's call.
         if let Some((caller, _)) = facts
             .as_ref()
             .and_then(|facts| SessionKind::of(&facts.row).caller())
@@ -312,7 +313,8 @@ impl ShardEngine {
         });
     }
 
-    /// Stops the group's actors without a message to any peer. The new owner continues from the rows.
+    /// Handles a change of owner of a tunnel group (a range of tunnel IDs). Stops the group's actors without
+    /// a message to any peer, because the new owner continues from the session table.
     fn on_group_taken(&self, group: Group) {
         let published = self.context.shared.table.published();
         if published.own_groups().any(|own| own == group) {
@@ -373,8 +375,8 @@ impl ShardEngine {
             None => match refusal {
                 // The tunnel that was to be restored has left the table.
                 None | Some(Refusal::NoTunnel(_)) => tunnel::stop(&self.context, tunnel),
-                // Another tunnel has taken the new tunnel's ID or key meanwhile, or the proposed generation
-                // is outdated.
+                // Another tunnel has meanwhile taken the new tunnel's ID, or its peer address and peer tunnel
+                // ID. Or the proposed generation (fencing token) is outdated.
                 Some(refusal) => {
                     self.context.shared.metrics.count(Counter::TunnelsNotBorn);
                     tracing::debug!(target: LOG_TARGET, %tunnel, %refusal, "the session table rejected the new tunnel");
@@ -396,7 +398,8 @@ impl ShardEngine {
 /// Why a shard restores its tunnels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreReason {
-    /// The process has just taken its groups, so the generations in the table are unused.
+    /// The process has just taken ownership of its tunnels, so no actor has used their current generations
+    /// (fencing tokens) yet.
     AtStart,
     /// The shard's actors have died. Each tunnel needs a new generation, which fences off their proposals.
     AfterCrash,

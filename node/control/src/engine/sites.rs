@@ -1,8 +1,10 @@
-//! Site-to-site tunnels: which node dials, when, and which address.
+//! Site-to-site tunnels: which node dials, when, and which address. A site is a remote network that Holdfast
+//! connects to as an L2TP client.
 //!
-//! The owner of the group into which a site's name hashes is responsible for that site, and opens a tunnel if the site
-//! has none. The tunnel places the call, and the session is the far end's PPP client. Tunnel and session are restored
-//! from the table, so a new owner does not dial again. The owner of a tunnel closes it when it is no longer needed.
+//! A site's name is hashed to a tunnel group (a range of tunnel IDs). The node that owns that group is
+//! responsible for the site, and opens a tunnel if the site has none. The tunnel places the call, and the
+//! session is the far end's PPP client. Tunnel and session are restored from the session table, so a new
+//! owner does not dial again. The owner of a tunnel closes it when it is no longer needed.
 
 mod behind_lac;
 
@@ -255,8 +257,9 @@ fn is_surplus(
     yields_to_peer(shared, site, open.is_some())
 }
 
-/// If both ends have dialled successfully, the session with the lower user name stays. Case is ignored,
-/// because the two ends may spell the names differently.
+/// Whether this side must give up its connection because the far end has dialled in. If both ends have
+/// dialled successfully, the session with the lower user name stays. Case is ignored, because the two ends
+/// may spell the names differently.
 fn yields_to_peer(shared: &ControlPlaneState, site: &SiteConfig, is_open: bool) -> bool {
     let lower = |name: &str| name.to_ascii_lowercase();
     let is_lower = |peer: &String| lower(peer) < lower(&site.user);

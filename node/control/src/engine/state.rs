@@ -63,7 +63,7 @@ pub struct EngineHandles {
     pub config: Arc<ArcSwap<Config>>,
     /// The queue to the session table.
     pub table: TableHandle,
-    /// Indexes over the session table.
+    /// The in-memory index of the session table's tunnels and sessions.
     pub directory: Arc<TunnelSessionIndex>,
     /// The queues to the shards, by number.
     pub shards: Vec<ShardSender>,
@@ -88,7 +88,8 @@ pub struct ControlPlaneState {
     pub endpoints: Mutex<EndpointHealth>,
     /// When the process began to receive packets, as time since boot.
     pub(super) started: Duration,
-    /// The low half of the next generation for a restarted tunnel.
+    /// The counter that forms the low 32 bits of the next generation (fencing token) for a restarted tunnel
+    /// actor.
     next_life: AtomicU32,
 }
 
@@ -138,7 +139,7 @@ pub struct AdmissionState {
     pub closing: AtomicBool,
     /// Subscriber lines that redial too often. It is locked once per call.
     pub redials: Mutex<LoginThrottle>,
-    /// Groups that are about to go to another node.
+    /// Tunnel groups (ranges of tunnel IDs) that are about to move to another node.
     pub departures: Arc<GroupHandovers>,
     /// Whether this node can forward subscriber traffic, or is configured to accept calls even if it cannot.
     pub carries: bool,
@@ -164,7 +165,8 @@ impl std::ops::Deref for ControlPlaneState {
 }
 
 impl ControlPlaneState {
-    /// See [`ClusterView::traffic_reported_until`]. It must be read before the counters.
+    /// The time up to which the other nodes have reported their traffic counts; see
+    /// [`ClusterView::traffic_reported_until`]. It must be read before the counters.
     pub fn traffic_reported_until(&self) -> Duration {
         self.cluster
             .as_ref()
@@ -209,7 +211,8 @@ impl ControlPlaneState {
         }
     }
 
-    /// Creates the part of the table's engine that keeps this state up to date.
+    /// Creates the updater that applies the session table's changes to the forwarding tables, the in-memory
+    /// index and the pools.
     pub fn forwarding(
         &self,
         packets: Box<dyn DataplaneControl>,
@@ -231,7 +234,7 @@ impl ControlPlaneState {
         )
     }
 
-    /// This node's clock and the table's.
+    /// The current time, by this node's monotonic clock and by the session table's replicated clock.
     pub fn now(&self) -> Now {
         self.table.published().now(self.clock.since_boot())
     }
@@ -327,8 +330,8 @@ impl ControlPlaneState {
         &self.shards[tunnel.shard(self.shards.len())]
     }
 
-    /// Returns a generation that is higher than every earlier one of this epoch, or `None` if another node
-    /// owns the tunnel.
+    /// Returns a generation (fencing token) for a tunnel's actor that is higher than all since this node took
+    /// over the tunnel. `None` if another node owns the tunnel.
     pub fn new_life(&self, tunnel: TunnelId) -> Option<Life> {
         let epoch = self.table.published().own_epoch(tunnel.group())?;
         Some(Life::within(epoch, self.next_life.fetch_add(1, Relaxed)))

@@ -1,7 +1,8 @@
-//! Contains panics. A state machine that has panicked is dropped, and a new one is restored from the row.
+//! Recovers from panics. A tunnel's or session's state machine (its core) that has panicked is dropped, and a
+//! new one is restored from its row in the session table.
 //!
-//! actix restarts an actor that has stopped, but not one that has panicked, so each engine runs its state machine
-//! inside [`catch_panic`].
+//! actix restarts an actor that has stopped, but not one that has panicked, so each engine runs its state
+//! machine inside [`catch_panic`].
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;

@@ -179,7 +179,8 @@ pub fn trace_control(shared: &ControlPlaneState, tunnel: TunnelId, came: bool, d
     trace_decoded_control(shared, tunnel, came, TracedControlMessage::read(datagram));
 }
 
-/// Traces a control message that ride-through discards.
+/// Traces a control message that was acknowledged and discarded because the node has no quorum
+/// (ride-through).
 pub(super) fn trace_discarded(shared: &ControlPlaneState, tunnel: TunnelId, datagram: &[u8]) {
     if shared.table.published().tracer.is_active() {
         let mut call = TracedControlMessage::read(datagram);

@@ -1,6 +1,8 @@
 //! The engine of one tunnel: feeds the tunnel's state machine (its core) and carries out the core's commands.
 //!
-//! If the core panics or the table rejects one of its changes, the engine drops it and restores a new one from the row.
+//! If the core panics or the replicated session table rejects one of its changes, the engine drops the core
+//! and restores a new one from the tunnel's row in that table. Each core has a new generation: a fencing
+//! token with which the table rejects changes from earlier cores.
 
 mod audit;
 mod report;
@@ -59,12 +61,12 @@ pub enum TunnelInput {
     Verdict {
         /// The generation of the core that proposed the change.
         life: Life,
-        /// The revision of the change.
+        /// The change's sequence number within the tunnel.
         revision: u64,
         /// `None` if the change was accepted.
         refusal: Option<Refusal>,
     },
-    /// The table's answer to the removal of the tombstone.
+    /// The table's answer to the request to delete the closed tunnel's row.
     Removed(Option<Refusal>),
     /// The deadline has passed.
     Wake,
@@ -75,7 +77,7 @@ pub enum TunnelInput {
     /// An input for one of the tunnel's sessions. It goes through the tunnel, because the session's actor
     /// exists only after the tunnel is restored.
     ForSession(SessionId, Box<SessionInput>),
-    /// Send the next Terminate-Requests.
+    /// Send the next batch of LCP Terminate-Requests to the subscribers of a closing tunnel.
     Goodbye(Box<TunnelTeardown>),
 }
 
@@ -111,7 +113,8 @@ pub struct TunnelEngine {
     /// The tunnel's subscribers are being sent Terminate-Requests.
     closing: bool,
     audit: Option<Box<SessionLivenessAudit>>,
-    /// The end of the last outage that this actor has audited, in the table's elapsed time.
+    /// The end of the last cluster outage after which this actor has checked that its subscribers are still
+    /// there (the audit). It is on the replicated clock of [`Now::elapsed_ms`].
     outage_ms: u64,
 }
 
@@ -210,7 +213,8 @@ impl TunnelEngine {
         match input {
             TunnelInput::Restore(image) => self.on_image(&image),
             TunnelInput::Restarted => self.reclaim(),
-            // The core would run its timers, and could not reply. The peer retransmits.
+            // Drop the message while tunnels are paused during a cluster outage: the core would run its
+            // timers, and could not reply. The peer retransmits.
             TunnelInput::Datagram(..) if self.shard.is_paused() => {}
             TunnelInput::Datagram(from, datagram) => {
                 self.trace(true, &datagram);
@@ -443,7 +447,7 @@ impl TunnelEngine {
         self.clear(session, "replaced by a newer session of the user", end);
     }
 
-    /// Clears the outbound leg of a switched session that has ended.
+    /// Clears the call to the next LNS for a switched session that has ended.
     fn clear_outbound_leg(&mut self, session: SessionId, reason: Option<&Reason>) {
         let is_lost = reason.is_some_and(|reason| reason.why() == Why::LineLost);
         let result = match is_lost {
@@ -501,7 +505,8 @@ impl TunnelEngine {
     }
 
     fn on_tunnel_command(&mut self, order: TunnelCommand) {
-        // Sessions are restored with their tunnel in any case.
+        // Without a core, queue the command. A request to restore a session need not wait, because all
+        // sessions are restored with their tunnel.
         let waits = self.core.is_none()
             && !matches!(order, TunnelCommand::BearSession(_) | TunnelCommand::Describe(_));
         if waits && self.waiting.len() < PENDING_COMMANDS_MAX {
@@ -577,7 +582,7 @@ impl TunnelEngine {
                 self.clear(session, "the call is no longer needed", end);
             }
             TunnelCommand::Cross(sccrq) => self.run(|core, now| core.cross(now, &sccrq)),
-            // The operator may have stopped waiting.
+            // Ignore a failed send: the operator may have stopped waiting.
             TunnelCommand::Describe(answer) => {
                 _ = self.core.as_ref().map(|core| answer.send(core.unacknowledged()))
             }

@@ -77,17 +77,18 @@ pub struct ShardTotals {
     pub handed_over: u64,
     /// Datagrams that other shards handed to this one.
     pub taken_over: u64,
-    /// Packets of anchored sessions passed to the node or the shard that handles them.
+    /// Packets passed to the only node or shard that may handle their session, such as a session with
+    /// sequence numbers or MPPE.
     pub passed_on: u64,
     /// The subset of `passed_on` that was sent over a TLS connection instead of UDP.
     pub passed_by_stream: u64,
-    /// Packets of anchored sessions that other nodes or shards passed to this one.
+    /// Packets that other nodes or shards passed to this one: the receiving side of `passed_on`.
     pub passed_in: u64,
     /// LCP Echo-Requests answered.
     pub lcp_echoes: u64,
     /// Packets that a rate limit marked with ECN instead of dropping them.
     pub ecn_marks: u64,
-    /// Probes sent; see [`crate::probe`].
+    /// LCP echoes sent to measure subscriber lines; see [`crate::probe`].
     pub probes: u64,
     /// Time spent on sending probes and processing their replies.
     pub probing: Duration,

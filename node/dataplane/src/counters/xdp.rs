@@ -8,7 +8,7 @@ use crate::ledger::{self, TrafficCounts};
 #[derive(Debug, Default)]
 #[repr(C)]
 pub struct XdpFlowSlot {
-    /// The fields before the counters.
+    /// The raw bytes of the entry's forwarding fields, which precede the counters.
     pub way: [AtomicU8; 32],
     /// Packet and byte counters. Only the kernel writes them.
     pub counted: [AtomicU64; 2],

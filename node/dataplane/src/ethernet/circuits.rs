@@ -1,4 +1,7 @@
-//! The Ethernet pseudowires in one shard's forwarding table, and the rules for their frames.
+//! The Ethernet pseudowires in one packet thread's forwarding table, and the rules for their frames.
+//!
+//! A pseudowire ends on a local Ethernet interface, its trunk. It is "attached" on the one node that may use
+//! the trunk for it.
 
 use std::collections::hash_map::{Entry, HashMap};
 use std::net::{IpAddr, SocketAddr};
@@ -65,7 +68,8 @@ impl EthernetPseudowire {
         }
     }
 
-    /// Returns whether this node may use the trunk for the pseudowire, provided that it holds a lease.
+    /// Returns whether this node may use the trunk for the pseudowire, provided that it holds a lease (the
+    /// cluster leader's time-limited permission to send).
     pub fn is_attached(&self) -> bool {
         self.attached.is_some()
     }

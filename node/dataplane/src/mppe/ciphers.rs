@@ -1,4 +1,5 @@
-//! The ciphers of a forwarding table, and the groups in which this node may use them.
+//! The MPPE ciphers of a forwarding table, and the tunnel groups (ranges of tunnel IDs) for which this node
+//! may use them.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +7,8 @@ use holdfast_protocol::{Group, SessionIds, TunnelId};
 
 use super::{Cipher, KeyCheckpoint, KeySearchBudget};
 
-/// The MPPE ciphers of all sessions. They change only through table updates, and therefore in Raft log order.
-/// That order decides which node a reserved block belongs to.
+/// The MPPE ciphers of all sessions. Their key reservations change only through table updates, and therefore
+/// in Raft log order. That order decides which node a reserved block of keys belongs to.
 #[derive(Debug)]
 pub struct Ciphers {
     by_group: Vec<BTreeMap<SessionIds, Cipher>>,
@@ -31,8 +32,8 @@ impl Ciphers {
         self.is_anchor[tunnel.group().index()]
     }
 
-    /// Returns the session's cipher and this thread's key search budget, if the session is anchored at this
-    /// node.
+    /// Returns the session's cipher and this thread's key search budget, if this node is the one that
+    /// encrypts and decrypts for the session.
     pub fn get(&mut self, ids: SessionIds) -> Option<(&mut Cipher, &mut KeySearchBudget)> {
         let is_anchor = self.is_anchor(ids.0);
         let cipher = self.by_group[ids.0.group().index()].get_mut(&ids)?;

@@ -139,7 +139,8 @@ fn parse_layout(header: &VnetHeader, packet: &[u8], view: &IpHeaderView) -> Opti
         GsoType::Udp => true,
     };
     let transport = usize::from(header.checksum_start);
-    // The kernel also merges TCP inside tunnels, whose inner headers would keep the wrong lengths.
+    // Require `checksum_start` to point at the outermost transport header. The kernel also merges TCP inside
+    // tunnels, and splitting that would leave wrong lengths in the inner headers.
     let upper = if ipv4 {
         Some((view.protocol, view.header))
     } else {

@@ -1,4 +1,5 @@
-//! Tracks the in-flight probes of one subscriber line, and matches replies to them.
+//! Tracks the in-flight probes (LCP echoes that measure loss and latency) of one subscriber line, and matches
+//! replies to them. The packet thread visits each line once per second.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ enum ProbeStatus {
     None,
     Awaited,
     Answered,
-    /// A reply is timed, but the probe counts as neither answered nor lost.
+    /// Excluded from the loss statistics. A reply still gives a round-trip time.
     Excused,
 }
 
@@ -52,7 +53,8 @@ pub struct LineProber {
     /// The in-flight probes, newest first.
     probes: [Probe; IN_FLIGHT],
     judge: LossClassifier,
-    /// Counts visits, from a value that differs between lines. Longer intervals are thus spread evenly too.
+    /// Counts visits. It starts from a different value on each line, so that lines with intervals above a
+    /// second are not all probed in the same second.
     visits: u32,
     /// Visits since the last probe.
     idle: u16,

@@ -1,4 +1,5 @@
-//! Decides whether unanswered probes are loss, or come from a CPE that ignores or rate-limits echoes.
+//! Decides whether unanswered probes (LCP echoes that measure a line) are loss, or come from a CPE that
+//! ignores or rate-limits echoes.
 //!
 //! ```text
 //!   Unanswered --a reply--> Watching --minutes without loss--> Trusted
@@ -8,9 +9,9 @@
 //!                            Trial --no loss--> Confirming --loss--> Limited
 //! ```
 //!
-//! Real loss does not depend on the rate of the probes. A trial therefore probes more slowly, and a CPE counts as
-//! rate-limiting only if the loss disappears in the trial and returns at the normal rate. Outcomes that may be due to a
-//! rate limit are held back until that is known.
+//! Real loss does not depend on the rate of the probes. A trial therefore probes more slowly, and a CPE
+//! counts as rate-limiting only if the loss disappears in the trial and returns at the normal rate. Outcomes
+//! that may be due to a rate limit are held back until that is known.
 
 /// After this many probes without any reply, a line is probed every [`SILENT_PERIOD_S`].
 const SILENT_PROBES: u16 = 10;
@@ -27,7 +28,8 @@ const CONFIRMING_LOSSES: u32 = 2;
 /// line should rarely be probed more slowly.
 const TRIAL_GAP_FIRST: u16 = 64;
 const TRIAL_GAP_LATER: u16 = 1_024;
-/// After this many probes, the last 64 of them answered, every loss is real. A token bucket would be empty by then.
+/// After this many probes, the last 64 of them answered, every loss counts as real. A CPE that rate-limits
+/// echoes would have used up its burst by then.
 const TRUSTED_AFTER: u16 = 256;
 /// The longest time between the probes of a trial, and the longest that a CPE may need to answer again.
 const LIMIT_PERIOD_MAX_S: u32 = 60;

@@ -1,5 +1,5 @@
-//! Accumulates a session's probe results until they are recorded. The packet thread adds to them, and the
-//! recorder takes them.
+//! Accumulates the loss and latency that LCP echoes (probes) measure on a session's line. The packet thread
+//! adds the results, and another thread periodically takes and records them.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64};
@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64};
 use super::loss_classifier::{EchoBehaviour, ProbeLossCounts};
 use crate::{DropReason, SessionTotals};
 
-/// The number of replies shares a word with the sum of their round-trip times, so that the two always agree.
+/// Counts one reply in the `replies` word. The count is in the high bits and the sum of round-trip times in
+/// the low bits, so that the two always agree.
 const REPLY: u64 = 1 << 44;
 /// The time after which a reading has about a third of its weight in the trend, in seconds.
 const TREND_S: f32 = 200.0;
@@ -20,7 +21,7 @@ pub struct LineQualityMeter {
     replies: AtomicU64,
     /// Probes in the high half, losses in the low half.
     outcomes: AtomicU64,
-    /// The complement of the minimum, so that 0 means none.
+    /// The bitwise complement of the shortest round-trip time, so that 0 means none.
     shortest_us: AtomicU32,
     longest_us: AtomicU32,
     echoes: AtomicU8,

@@ -1,8 +1,8 @@
-//! Spreads the probes of one packet thread evenly over each second.
+//! Spreads one packet thread's probes (LCP echoes that measure subscriber lines) evenly over each second.
 //!
-//! A line's IDs determine its time slot, so its probes stay a second apart when other sessions come and go.
-//! Within a slot the lines are ordered by tunnel, so that the probes for one LAC can be sent in one system
-//! call.
+//! A line's tunnel and session IDs determine its 10 ms time slot, so its probes stay a second apart when
+//! other sessions come and go. Within a slot the lines are ordered by tunnel, so that the probes for one LAC
+//! can be sent in one system call.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,7 +57,8 @@ impl Schedule {
     /// Returns whether [`Self::next_due`] may return a line. Must be called in every loop iteration.
     pub fn is_due(&mut self, now: Duration) -> bool {
         let is_due = tick(now) >= self.quiet_until;
-        // Otherwise a line that is added to a slot which has passed would be due at once.
+        // Keep advancing while idle. Otherwise a line that is added to a slot which has passed would be due
+        // at once.
         if !is_due && self.tick <= tick(now) {
             (self.tick, self.next_ids) = (tick(now) + 1, 0);
         }

@@ -1,9 +1,9 @@
-//! The packet path's part of aggregate rate limits: counts each aggregate's bytes, and limits each session to
-//! its share.
+//! The packet path's part of aggregates, which limit the total rate of many sessions: counts each aggregate's
+//! bytes, and limits each session to its share.
 //!
-//! An aggregate has no queue and no bucket. It has a *level*, which is the rate that a session may have per
-//! unit of its weight. A thread of the daemon adjusts the level until the sum fits. `docs/design/shaping.md`
-//! explains why.
+//! An aggregate has no queue and no bucket. It has a *level* in bit/s, and a session's *share* is that level
+//! times the session's weight. A thread of the daemon adjusts the level until the total fits the limit.
+//! `docs/design/shaping.md` explains why.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -170,7 +170,8 @@ impl XdpAggregates {
     pub const COUNTERS_LINES: usize = Self::CPUS * NUMBERS * 2 / WORDS;
     /// Number of per-CPU counter sets. Additional CPUs share them.
     const CPUS: usize = 64;
-    /// A level is stored as the cost of `1 << PRICE_SHIFT` bytes, in virtual clock steps.
+    /// A level is stored as the time that `1 << PRICE_SHIFT` bytes take at that rate, in the token buckets'
+    /// clock steps ([`STEPS_PER_SECOND`]).
     const PRICE_SHIFT: u32 = 16;
 
     /// Like [`Aggregates::set`], for the XDP program.

@@ -1,4 +1,5 @@
-//! The upstream and downstream token buckets of a session, and its membership in aggregates.
+//! The upstream and downstream token buckets of a session, and its membership in aggregates. An aggregate
+//! limits the total rate of many sessions by giving each a rate, its share.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};

@@ -18,8 +18,8 @@ pub enum QueueBypassReason {
 }
 
 impl QueueBypassReason {
-    /// Returns the priority of a tunnel-switched PPP frame. Control protocols rank as voice, so that a full
-    /// aggregate does not end sessions.
+    /// Returns the priority of a tunnel-switched PPP frame. Control protocols rank as voice, so that a
+    /// saturated rate limit on many sessions (an aggregate) does not drop their keepalives and end them.
     pub fn of_frame(frame: &[u8]) -> Option<Self> {
         let protocol = frame.strip_prefix(&[0xff, 3]).unwrap_or(frame).first();
         let is_control = protocol.is_some_and(|first| *first >= 0x80 && first % 2 == 0);

@@ -16,8 +16,8 @@ pub const RATE_MAX: u64 = 400_000_000_000;
 /// Virtual clock steps per nanosecond. At 10 Gbit/s, the smallest packet costs 500 steps.
 const STEPS_PER_NS: u64 = 16;
 pub(super) const STEPS_PER_SECOND: u64 = STEPS_PER_NS * 1_000_000_000;
-/// The default burst. It is short because a line that is barely faster than the rate takes many times as long
-/// to drain a burst, from a queue without flow isolation.
+/// The default burst. It is short because a burst queues up at an access line that is barely faster than the
+/// rate. That queue has no flow isolation, and takes many times the burst's duration to drain.
 const BURST: Duration = Duration::from_millis(10);
 /// The default burst for policing. It substitutes for a queue; without either, TCP stays far below the rate.
 const POLICED_BURST: Duration = Duration::from_millis(125);
@@ -74,9 +74,10 @@ pub struct Limits {
     pub up: Option<Limit>,
     /// To the subscriber.
     pub down: Option<Limit>,
-    /// See [`Self::within`].
+    /// The aggregates (limits on the total rate of many sessions) that the session belongs to. See
+    /// [`Self::within`].
     pub membership: AggregateMembership,
-    /// See [`Self::policing`].
+    /// Whether the XDP fast path drops excess traffic instead of having it queued. See [`Self::policing`].
     pub is_policed: bool,
 }
 
@@ -120,8 +121,8 @@ impl Limits {
         }
     }
 
-    /// Makes the session a member of aggregates. A share is enforced by the session's own bucket, so a
-    /// direction without a limit gets the highest one.
+    /// Makes the session a member of aggregates. The session's own bucket enforces its part of their rate, so
+    /// an unlimited direction gets a bucket with [`RATE_MAX`].
     pub fn within(self, membership: AggregateMembership, is_switched: bool) -> Self {
         if membership.is_empty() {
             return self;
@@ -417,7 +418,8 @@ mod tests {
             1_000_000_000,
             10_000_000_000,
         ] {
-            // Otherwise the test would count more than a billion packets.
+            // Use only large packets at high rates. Otherwise the test would count more than a billion
+            // packets.
             let sizes = if rate < 1_000_000_000 {
                 &[64, 576, 1500][..]
             } else {

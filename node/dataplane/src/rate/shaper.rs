@@ -1,5 +1,5 @@
-//! The traffic shaper of one shard in one direction. It has a queue for each session that exceeds its rate
-//! limit.
+//! The traffic shaper of one packet thread in one direction. It has a queue for each session that exceeds its
+//! rate limit.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

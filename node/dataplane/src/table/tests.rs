@@ -87,7 +87,8 @@ fn reassigned_address_survives_removal_of_its_previous_session() {
     assert_eq!(route(&table, 1), Some((2, 30)));
 }
 
-/// Session 10 with a route, then session 20 with the same one.
+/// Builds a table in which sessions 10 and 20 have the same route, each with the given metric and opening
+/// time.
 fn shared_route(first: (u32, u64), second: (u32, u64)) -> ForwardingTable {
     let mut table = table();
     for (id, octet, (metric, opened_ms)) in [(10, 1, first), (20, 2, second)] {

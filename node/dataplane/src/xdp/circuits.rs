@@ -1,4 +1,5 @@
-//! Builds the XDP flow entries and map keys of Ethernet pseudowires.
+//! Builds the XDP flow entries and map keys of Ethernet pseudowires. A key points to a slot: the array
+//! element that holds the flow entry for one direction.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,7 +13,8 @@ use crate::table::{ForwardingTable, Session};
 /// A key of a pseudowire in the program's maps, in addition to its IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum XdpPseudowireKey {
-    /// For frames from a trunk: its number in the upper half, and the VLAN ID or 0 in the lower half.
+    /// For frames from a trunk (the local Ethernet interface): the trunk's number in the upper 16 bits, and
+    /// the VLAN ID or 0 in the lower 16.
     Vlan(u32),
     /// For the messages of a static pseudowire. Mirrors `struct static_key` of `node/bpf/fast.h`.
     Peer([u8; 40]),

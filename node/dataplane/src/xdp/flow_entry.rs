@@ -28,7 +28,8 @@ pub(super) const CARRIES_TAG: u8 = 128;
 /// Only filter set IDs below this limit have rules in the kernel. Sessions with higher IDs use the slow path.
 pub const FILTERS_MAX: u16 = 1024;
 
-/// Flag in [`FlowEntry::burst`]: the session belongs to an aggregate ([`FlowEntryPair::membership`]).
+/// Flag in [`FlowEntry::burst`]: the session belongs to an aggregate, a rate limit on the sum of many
+/// sessions ([`FlowEntryPair::membership`]).
 const IS_MEMBER: u32 = 1 << 31;
 /// Flag in [`FlowEntry::burst`]: the session is policed, not shaped. See [`crate::rate::Limits::policing`].
 const IS_POLICED: u32 = 1 << 30;
@@ -39,7 +40,7 @@ const IS_POLICED: u32 = 1 << 30;
 #[repr(C)]
 pub struct FlowEntry {
     /// The subscriber's IPv4 address, or zeros if there is none. With tunnel switching: the local IDs of the
-    /// other leg.
+    /// session that the frames are relayed to.
     pub inner: [u8; 4],
     /// The LAC's address, if the tunnel uses IPv4.
     pub lac: [u8; 4],
@@ -55,7 +56,7 @@ pub struct FlowEntry {
     pub outer_sum: u16,
     /// The ID of the session's filter set.
     pub filters: u16,
-    /// Index of this pair of slots.
+    /// Index of the session's pair of slots, the two array elements that hold its flow entries.
     pub session: u32,
     /// Flags such as [`IPV6`].
     pub traits: u8,

@@ -154,7 +154,8 @@ fn addresses() -> [Ipv4Addr; 4] {
     [0, 1, 2, 3].map(|last| Ipv4Addr::new(10, 0, 0, last))
 }
 
-/// Returns the table index of the session that has `address`, unless it is a host address.
+/// Returns the table index of the session that has `address`, unless the address is protected as this host's
+/// own.
 fn holder(plan: &XdpUpdateTranslator, address: Ipv4Addr) -> Option<u32> {
     let is_ours = plan.ours.contains(&host_prefix(address));
     plan.table.route(address.into()).filter(|_| !is_ours)

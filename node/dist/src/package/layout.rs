@@ -39,7 +39,8 @@ const SCRIPTS: &[(&str, bool)] = &[
     ("postrm", true),
     ("triggers", false),
 ];
-/// Debian's formats require an address. The project has none, so this names the local administrator.
+/// Debian's formats require a maintainer's email address. The project has none, so this names the local
+/// administrator.
 const MAINTAINER: &str = "Local build <root@localhost>";
 const BASH: &str = "usr/share/bash-completion/completions";
 const ZSH: &str = "usr/share/zsh/vendor-completions";

@@ -87,8 +87,8 @@ impl OptionConverter<'_> {
                 );
             }
         }
-        // With `replace` a user's own earlier session is gone before the address is checked, which is
-        // Holdfast's default.
+        // With `replace`, accel-ppp ends a user's earlier session before it checks the address. That matches
+        // Holdfast's default, so no setting is needed.
         let [older, newer] = ["ppp", "common"].map(|section| self.number(section, "check-ip"));
         match older.or(newer) {
             Some((0, setting)) => self.draft.warn(

@@ -50,7 +50,7 @@ impl Modules {
         self.has(first) && self.0.get(first) < self.0.get(second)
     }
 
-    /// Returns whether the module is new.
+    /// Records a module as loaded. Returns `false` if it was already loaded.
     fn load(&mut self, name: &str) -> bool {
         let next = self.0.len();
         *self.0.entry(name.to_owned()).or_insert(next) == next

@@ -34,7 +34,8 @@ enum Mode {
 }
 
 impl OptionConverter<'_> {
-    /// Sets `mppe`. Returns the line that requires MPPE if Holdfast could never negotiate it.
+    /// Sets `mppe` in the `[[lac]]` section. If the old file requires MPPE without MS-CHAPv2, which Holdfast
+    /// cannot negotiate, returns that line instead.
     pub(super) fn mppe(&mut self, lac: &mut DraftTable) -> Option<SourceLocation> {
         let has_ccp = self.number("ppp", "ccp").is_none_or(|(number, _)| number > 0);
         let [of_l2tp, of_ppp] = ["l2tp", "ppp"].map(|section| self.mode(section));
@@ -68,7 +69,8 @@ impl OptionConverter<'_> {
             .any(|other| self.modules.is_before(other, MS_CHAP_V2));
         let (value, note) = match mode {
             Mode::Deny => (None, follows_radius.then_some(STRICTER_DENY)),
-            // A default that the operator never chose must not change how every subscriber authenticates.
+            // Enabling MPPE would put MS-CHAPv2 first for every subscriber. Do not do that for a default that
+            // the operator never chose.
             Mode::Allow if reorders && origin.is_default() => (None, Some(NOT_OFFERED)),
             Mode::Allow => (Some("optional"), Some(OFFERED)),
             Mode::Prefer => (Some("optional"), None),

@@ -187,7 +187,8 @@ impl OptionConverter<'_> {
             table.set("priority", ValueWithOrigin::new(priority, origin.clone()));
         }
         set_timers(&mut table, server, timers);
-        // `blast-protection` only signs requests.
+        // accel-ppp did not check the signature of replies even with `blast-protection`, which only signs
+        // requests.
         table
             .set("require_message_authenticator", ValueWithOrigin::own("auto"))
             .remark(UNSIGNED_REPLIES);

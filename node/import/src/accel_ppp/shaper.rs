@@ -174,7 +174,8 @@ impl OptionConverter<'_> {
         };
         for (name, direction) in uses {
             let Some(name) = name else { continue };
-            // Filter-Id is written too, so that it takes precedence over rate attributes that accel-ppp did not read.
+            // Skip only Cisco-AVPair, which needs no setting. Filter-Id gets a `[[rate_attribute]]`, so that
+            // it takes precedence over rate attributes that accel-ppp did not read.
             if name.value.as_str() == Some(CISCO_AVPAIR) {
                 continue;
             }

@@ -139,7 +139,7 @@ fn extended(words: &[&str]) -> Option<ConvertedRuleClause> {
     })
 }
 
-/// Parses `any`, `host ADDRESS` or `ADDRESS WILDCARD_ERROR`. A non-contiguous wildcard becomes the smallest prefix
+/// Parses `any`, `host ADDRESS` or `ADDRESS WILDCARD`. A non-contiguous wildcard becomes the smallest prefix
 /// that covers it.
 fn parse_address_match<'w>(words: &'w [&'w str]) -> Option<(ConvertedRuleClause, &'w [&'w str])> {
     let (text, is_exact, rest) = match words {

@@ -13,7 +13,7 @@ const MALFORMED: &str = "is left out, so the sessions of these users are not swi
 /// One `setforward` command.
 #[derive(Debug)]
 pub struct SetForwardCommand {
-    /// A user whose name contains this is switched.
+    /// A session is relayed to `endpoint` if its user name contains this text.
     pub mask: String,
     endpoint: SocketAddrV4,
     secret: String,

@@ -90,7 +90,7 @@ impl UnconvertedVariables<'_> {
         }
     }
 
-    /// Writes the `[[policy]]` for `throttle=yes`.
+    /// Writes the `[[policy]]` for subscribers whose RADIUS reply has the Cisco-AVPair `throttle=yes`.
     pub(super) fn throttle(&mut self, has_plugin: bool) {
         let (speed, origin) = match self.number("throttle_speed") {
             Some((speed, origin)) => (speed, Some(origin)),

@@ -46,7 +46,7 @@ pub enum AnnouncementLevel {
     /// The anycast addresses and pools, with a longer AS path. The node has no quorum, or cannot reach LACs
     /// that other nodes reach, so it should get traffic only if no other node can take it.
     LastResort,
-    /// The anycast addresses, the pools and this node's slices.
+    /// The anycast addresses, the pools and this node's slices ([`Announcement::slices`]).
     Ready,
 }
 
@@ -55,15 +55,18 @@ pub enum AnnouncementLevel {
 pub struct Announcement {
     /// The announcement level.
     pub standing: AnnouncementLevel,
-    /// The pools and blocks.
+    /// The networks that every node announces whole: the address pools, and the configured blocks of static
+    /// addresses.
     pub wholes: BTreeSet<IpNet>,
-    /// The slices of this node's groups. They are announced only when the node is ready.
+    /// The more specific prefixes of the pools (slices) that hold mostly this node's subscribers. They are
+    /// announced only when the node is ready.
     pub slices: BTreeSet<IpNet>,
-    /// The groups that this node owns.
+    /// The tunnel groups (sets of tunnels that move between nodes together) that this node owns.
     pub owned: BTreeSet<Group>,
 }
 
-/// Changes of the networks outside the pools and blocks: each with the group of its session, or `None` if it is gone.
+/// Changes to the subscriber networks outside the pools and blocks. Each network maps to the tunnel group of
+/// its session, or to `None` if it is gone.
 pub type SubscriberRouteChanges = BTreeMap<IpNet, Option<Group>>;
 
 /// A backend that announces routes to the routers.

@@ -103,8 +103,8 @@ pub fn addresses(config: &Config) -> Vec<IpNet> {
     addresses.map(|address| IpNet::from(*address)).collect()
 }
 
-/// Returns the routes that a ready node announces even without sessions: the anycast addresses, pools and
-/// blocks.
+/// Returns the routes that a ready node announces even without sessions: the anycast addresses, the pools and
+/// the blocks of static addresses.
 fn always_announced(config: &Config) -> Vec<IpNet> {
     let mut always = addresses(config);
     always.extend(config.whole_networks());

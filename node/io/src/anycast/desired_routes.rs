@@ -24,13 +24,14 @@ pub(super) struct DesiredRoutes {
     always: Vec<IpNet>,
     announcement: Announcement,
     outside: BTreeMap<IpNet, Group>,
-    /// Anycast addresses, pools and slices whose kernel routes may be out of date. `others` holds all other
-    /// such networks.
+    /// Anycast addresses, pools and slices (more specific prefixes of a pool) whose kernel routes may be out
+    /// of date. They are updated before `others`, which holds all other outdated networks.
     urgent: BTreeSet<IpNet>,
     others: BTreeSet<IpNet>,
     /// Where the next batch begins, so that routes that keep failing hold up no others.
     cursor: IpNet,
-    /// Removed blocks, which stay until the networks in them have their own routes.
+    /// Address blocks that were removed from the configuration. Each stays announced until the subscriber
+    /// networks in it have their own routes.
     replaced: BTreeSet<IpNet>,
 }
 

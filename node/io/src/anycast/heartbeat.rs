@@ -115,8 +115,8 @@ impl HeartbeatSender {
         self.leash.beat(beat);
         self.watch.beat(beat);
         self.pulses.set_watched(now, self.watch.is_connected());
-        // Rely on their notifications, not on our own timing: they may have set the link down just before
-        // this heartbeat.
+        // Rely on the notifications of the parent and watch processes, not on our own timing: either may have
+        // set the link down just before this heartbeat.
         self.down |= self.leash.link_was_set_down();
         self.down |= self.watch.link_was_set_down();
         if !self.down {

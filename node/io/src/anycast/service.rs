@@ -50,7 +50,7 @@ pub struct NetworksToAnnounce {
     pub slices: BTreeSet<IpNet>,
     /// See [`Announcement::owned`].
     pub owned: BTreeSet<Group>,
-    /// Changes to the networks outside the pools and blocks.
+    /// Changes to the subscriber networks that lie outside `wholes`, and so need routes of their own.
     pub outside: SubscriberRouteChanges,
 }
 
@@ -97,7 +97,8 @@ impl AnycastService {
             .transpose()?;
         let restored = heart.as_ref().map_or_else(Default::default, Heartbeat::restored);
         let mut addresses = bird_config::addresses(config);
-        // IPsec addresses are announced by only one node, together with its slices.
+        // Only one node announces the IPsec addresses. It gets them through `NetworksToAnnounce::slices`
+        // instead.
         addresses.retain(|address| !config.ipsec.addresses.contains(&address.addr()));
         let announcer = BirdTableAnnouncer::open(link.clone(), anycast.table, addresses, restored.clone())?;
         let wishes = Arc::new(SharedDesiredState::default());

@@ -20,7 +20,8 @@ use holdfast_config::pool_slices::{ipv6_slice_containing, slice};
 use holdfast_protocol::Group;
 use ipnet::{IpNet, Ipv6Net};
 
-/// The addresses in use, by slice and by group.
+/// Counts the addresses in use per slice (a part of a pool, such as a /24 of a /16) and per tunnel group (a
+/// set of tunnels with one owner).
 #[derive(Clone, Debug, Default)]
 pub struct PoolSliceUsage {
     pools: Vec<IpNet>,
@@ -42,8 +43,8 @@ impl PoolSliceUsage {
         }
     }
 
-    /// Adds or removes an address or prefix of a session in `group`. Returns whether that changes the group
-    /// of a slice.
+    /// Adds or removes an address or prefix of a session in `group`. Returns whether that changes which group
+    /// its slice belongs to.
     pub fn set(&mut self, net: IpNet, group: Group, is_gained: bool) -> bool {
         let Some(slice) = self.slice_of(net) else {
             return false;

@@ -22,7 +22,8 @@ use ipnet::IpNet;
 /// time (newest first) and the local IDs, so every node picks the same session.
 pub type RoutePreference = (u32, Reverse<u64>, SessionIds);
 
-/// The subscriber networks outside all pools and blocks, with the sessions that claim them.
+/// The subscriber networks outside all pools and blocks (configured ranges of static addresses), with the
+/// sessions that claim them.
 #[derive(Clone, Debug, Default)]
 pub struct SubscriberRoutes {
     pools: Vec<IpNet>,
@@ -107,7 +108,7 @@ impl SubscriberRoutes {
         &self.wholes
     }
 
-    /// The group of the session that has this network, if the network has a route of its own.
+    /// The tunnel group of the session that has this network, if the network has a route of its own.
     pub fn group_of(&self, net: IpNet) -> Option<Group> {
         let (found, rank) = self.claims.range((net, None)..).next()?;
         rank.filter(|_| *found == net)

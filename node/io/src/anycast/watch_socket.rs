@@ -27,8 +27,8 @@ const HEARTBEATS_PER_SEARCH: u32 = 10;
 pub struct WatchProcessConnection {
     name: String,
     socket: Option<Socket>,
-    /// A search takes longer the more sockets other users open, and a late heartbeat takes the node off the
-    /// network. So it has its own thread.
+    /// The running search for the watch process's socket. It has its own thread, because it takes longer the
+    /// more sockets other users open, and a late heartbeat takes the node off the network.
     search: Option<JoinHandle<SocketSearchResult>>,
     /// Heartbeats until the next search.
     search_in: u32,
@@ -232,7 +232,8 @@ mod tests {
         server.expect("it is our own user's")
     }
 
-    /// Sends heartbeats until one has arrived; a search may take some.
+    /// Sends heartbeats until the daemon has connected. Several may be needed while it searches for the
+    /// socket.
     fn connected(server: &mut WatchProcessConnection, listener: &Listener) -> DaemonConnection {
         for _ in 0..60_000 {
             server.beat(HeartbeatMessage::of(7));

@@ -28,7 +28,8 @@ const INDISPENSABLE_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct HeartbeatMessage {
     /// The index of the daemon's TUN device.
     pub interface: u32,
-    /// See [`crate::HealthAssessment`].
+    /// Whether no other node can replace this one, which lengthens its timeout. See
+    /// [`crate::HealthAssessment`].
     pub is_indispensable: bool,
 }
 

@@ -43,7 +43,7 @@ mod bursts;
 
 const LOG_TARGET: &str = "holdfast::io::batch::send";
 
-/// Size of a send slot: headroom plus the largest packet.
+/// Size of a send slot, the buffer for one datagram: headroom plus the largest packet.
 const SEND_SLOT: usize = HEADROOM + MAX_DATAGRAM;
 /// Buffer space for one read from the TUN device: the virtio-net header and the largest packet.
 const TUN_READ_SIZE: usize = VNET_HEADER + 65_535;
@@ -194,8 +194,8 @@ impl SendBatch {
         self.bursts.add(destination, &[piece], segments, in_order);
     }
 
-    /// Returns the maximum number of datagrams per burst. IPsec gets 1, because it rejects bursts, and those
-    /// failures would suspend GSO for all LACs.
+    /// Returns the maximum number of datagrams per burst. It is 1 for datagrams that will be fragmented, and
+    /// for IPsec, which rejects bursts: those failures would suspend GSO for all LACs.
     fn segments(&self, destination: &Destination) -> usize {
         match destination.via {
             IpsecPath::Plain if !destination.exceeds_path => self.sockets[destination.socket].segments,

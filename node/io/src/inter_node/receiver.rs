@@ -10,7 +10,8 @@ use holdfast_dataplane::uplink::ShardSettings;
 use super::wire::{DATAGRAM, Header, Reassembly};
 use super::{InterNodeTransport, SenderThreadId};
 
-/// Minimum interval between two confirmations of a lane. It is shorter than the sender's probe interval.
+/// Minimum interval between two confirmations that a lane (the datagram stream of one sending thread)
+/// arrives. It is shorter than the sender's probe interval.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The receiving side of inter-node forwarding in one packet thread.

@@ -19,13 +19,14 @@ use crate::event_limiter::PerSecondLimiter;
 
 const LOG_TARGET: &str = "holdfast::io::passage::sender";
 
-/// The time between two probes while there are packets for a member. An idle lane sends nothing.
+/// The time between two probes, which test whether UDP datagrams reach a member. They are sent only while
+/// there are packets for that member.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// If a probe is not confirmed within this time, packets use the TLS connection until one is.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How a packet travels to its owner.
+/// How a packet travels to the node that owns its session: in a UDP datagram, or over the TLS stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Transport {
     Datagram,

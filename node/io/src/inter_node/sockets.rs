@@ -1,8 +1,9 @@
 //! The UDP sockets over which a packet thread exchanges packets with other members.
 //!
 //! The receiving sockets join the `SO_REUSEPORT` group of the cluster port, so firewalls need no further
-//! port. A classic BPF program gives each lane to one packet thread, and every other datagram to the group's
-//! first socket, where the liveness probes therefore never queue behind subscriber traffic.
+//! port. A classic BPF program gives each lane (the datagram stream of one sending thread) to one packet
+//! thread. All other datagrams go to the group's first socket, so the members' heartbeats never queue behind
+//! subscriber traffic.
 //!
 //! Each thread sends from its own source port. The receiver's GRO then never merges datagrams of different
 //! lanes, and its NIC spreads the lanes over its queues.

@@ -75,7 +75,7 @@ impl InterNodeTransport for LoopbackCluster {
     }
 }
 
-/// A sender on lane 4, and a receiver in the second of the owner's three packet threads.
+/// The sender of packet thread 4, and a receiver in the second of the owner's three packet threads.
 struct InterNodeFixture {
     cluster: Arc<LoopbackCluster>,
     sender: Sender,

@@ -10,8 +10,8 @@
 //! the whole batch as one packet (UDP GSO and GRO). `first` is the offset of the first record that begins in
 //! the datagram, which lets the receiver continue after a loss.
 //!
-//! Each TLS connection has its own key, and each lane counts its datagrams, so lane and number form a unique
-//! nonce.
+//! A lane is the datagram stream of one sending thread. Each TLS connection has its own key, and each lane
+//! counts its datagrams, so lane and number form a unique nonce.
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 

@@ -9,7 +9,7 @@ use holdfast_dataplane::ipsec::{Mark, SaPair, SasAndInterfaces};
 
 use crate::netlink::ipsec::{Action, Policy, XfrmState};
 
-/// Most clients send from L2TP's own port.
+/// The client's port if the policy names none. Most clients send from L2TP's own port.
 const USUAL_PORT: u16 = 1701;
 
 /// Why a transport-mode policy for L2TP cannot be used.

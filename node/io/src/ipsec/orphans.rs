@@ -26,7 +26,7 @@ pub struct OrphanedSasAndPolicies<'a> {
 #[derive(Default)]
 struct XfrmEntriesOfMark<'a> {
     policies: Vec<&'a Policy>,
-    /// Each SA has the NAT's port, which identifies the client.
+    /// The outbound SAs, each with the client's port on the NAT, which identifies the client.
     outbound: Vec<(&'a XfrmState, Option<u16>)>,
     inbound: Vec<(&'a XfrmState, Option<u16>)>,
 }

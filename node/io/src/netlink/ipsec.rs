@@ -42,13 +42,14 @@ const POLICY_ID: usize = 64;
 const STATE_ID: usize = 24;
 
 const OUT: u8 = 1;
-/// Higher directions belong to single sockets, such as those of the IKE daemon.
+/// The policy direction for forwarded packets. Higher values mark the policies of single sockets, such as
+/// those of the IKE daemon.
 const FORWARD: u8 = 2;
 const TRANSPORT_MODE: u8 = 0;
 const ESP: u8 = libc::IPPROTO_ESP as u8;
 const UDP: u8 = libc::IPPROTO_UDP as u8;
 
-/// The guard's two policies rank below all others.
+/// The priorities of the two policies from [`Policy::guard`], which rank below all others.
 const GUARD_ALLOW: u32 = u32::MAX - 1;
 const GUARD_BLOCK: u32 = u32::MAX;
 
@@ -73,7 +74,7 @@ pub struct Policy {
     pub direction: u8,
     /// The lowest number wins.
     pub priority: u32,
-    /// The value and the mask.
+    /// The packet mark that the policy matches, as value and mask.
     pub mark: (u32, u32),
     pub interface_id: u32,
     pub action: Action,

@@ -1,5 +1,5 @@
-//! Forwards the packets of an anchored session to the only thread that may handle them: the tunnel's shard on
-//! the owner node. See [`crate::inter_node`].
+//! Forwards the packets of an anchored session, such as one with sequence numbers or MPPE, to the only thread
+//! that may handle them: the tunnel's shard on the owner node. See [`crate::inter_node`].
 //!
 //! The first four bits of a forwarded packet identify its content:
 //!
@@ -9,7 +9,7 @@
 //! | 0 | A frame of a switched session, after an L2TP header with the outgoing leg's local IDs. |
 //! | 1 | An MPPE frame from a subscriber, after the outer TOS and the local IDs. |
 //! | 2 | An Ethernet frame from the peer of a pseudowire, after the same header. |
-//! | 3 | The reply to a probe, for the node that sent the probe. |
+//! | 3 | The reply to an LCP echo that measures a line, for the node that sent the echo. |
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -60,7 +60,8 @@ impl InterNodeIo {
 }
 
 impl Worker {
-    /// Passes the packet of `length` bytes in the free slot to the node that owns the session.
+    /// Passes the packet of `length` bytes in the free slot (the send batch's next buffer) to the node that
+    /// owns the session.
     pub(super) fn forward_to_owner(&mut self, index: u32, length: usize) {
         let session = self.table.session(index);
         if !session.open && session.shared.onward().is_none() {
@@ -92,7 +93,8 @@ impl Worker {
         self.forward_with_ids(index, [UPSTREAM << 4, tos], frame);
     }
 
-    /// Passes a frame of an Ethernet pseudowire to the node that uses the trunk for it.
+    /// Passes a frame of an Ethernet pseudowire to the owner node, which alone may write it to the local
+    /// Ethernet interface.
     pub(super) fn forward_ethernet_to_owner(&mut self, index: u32, frame: &[u8]) {
         self.forward_with_ids(index, [ETHERNET << 4, 0], frame);
     }

@@ -65,11 +65,12 @@ impl Worker {
         }
     }
 
-    /// Sends a locally generated reply, which is the `length` bytes in the free slot, to the session that
-    /// triggered it.
+    /// Sends a locally generated reply, which is the `length` bytes in [`Self::free_slot`], to the session
+    /// that triggered it.
     ///
-    /// The destination may be link-local or not belong to the session. If the session is anchored on another
-    /// node, such a reply is dropped, because that node could not find the session from the address.
+    /// The destination may be link-local or not belong to the session. If only another node may send the
+    /// session's packets, such a reply is dropped, because that node could not find the session from the
+    /// address.
     pub(super) fn send_reply(&mut self, session: u32, length: usize) {
         let view =
             IpHeaderView::parse(&self.send.slot()[HEADROOM..HEADROOM + length]).expect("it was just written");

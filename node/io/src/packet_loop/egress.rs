@@ -155,8 +155,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Sends the packet in the free slot to a session, or to the node or the shard where the session is
-    /// anchored. A node that lacks the session's IPsec SA passes the packet to the owner too.
+    /// Sends the packet in the free slot (the send batch's next buffer) to a session. If the session is
+    /// anchored, meaning that only one thread of its owner may send for it, passes the packet to that node or
+    /// shard. A node that lacks the session's IPsec SA passes the packet to the owner too.
     pub(super) fn deliver(&mut self, session: u32, view: IpHeaderView) {
         let entry = self.table.session(session);
         if downlink::is_anchored_elsewhere(&self.table, entry) || downlink::lacks_ipsec(&self.table, entry) {
@@ -470,7 +471,8 @@ pub(super) mod tests {
         );
     }
 
-    /// A site's SCCRQ is queued right behind its tunnel, and its StopCCN can be overtaken by the tunnel's removal.
+    /// The SCCRQ of a site-to-site tunnel is queued right after the table update that adds the tunnel. Its
+    /// StopCCN can be overtaken by the update that removes the tunnel.
     #[test]
     fn ipsec_tunnel_sends_no_clear_text_while_being_added_or_removed() {
         let (mut worker, remote, _core) = worker();

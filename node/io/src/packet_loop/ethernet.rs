@@ -1,7 +1,8 @@
-//! Ethernet pseudowires on the slow path: frames between the trunks and the peers.
+//! Ethernet pseudowires on the slow path: moves frames between the trunks (the local Ethernet interfaces) and
+//! the L2TP peers.
 //!
-//! Only the owner of a pseudowire uses the trunk for it, and only while it has a lease (see
-//! `runtime/table/forwarding/trunk_ownership.rs`). Other nodes pass the peer's frames to the
+//! Only the node that owns a pseudowire uses the trunk for it, and only while it has an ownership lease from
+//! the leader (see `runtime/table/forwarding/trunk_ownership.rs`). Other nodes pass the peer's frames to the
 //! owner, and ignore the trunk's.
 
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use crate::clock;
 use crate::poller::Poller;
 use crate::trunk::{FRAMES, FrameBatchReader, FrameBatchWriter, Trunk};
 
-/// More frames than a socket holds.
+/// Maximum frames to read when draining a trunk's socket. This is more than a socket holds.
 const BACKLOG_FRAMES: usize = 16_384;
 
 /// A packet thread's state for the trunks. It has no buffers while there is no trunk.
@@ -28,7 +29,7 @@ pub(super) struct TrunkIoState {
     trunks: Arc<Vec<Trunk>>,
     queues: Vec<TrunkQueue>,
     reader: Option<Box<FrameBatchReader>>,
-    /// Number of detach events (`Trunks::detaches`) that this thread has applied.
+    /// Number of detach events (`SharedTrunkState::detaches`) that this thread has applied.
     detaches: u64,
     /// The L2TP sockets that may fragment while frames from a trunk are being sent, each with its fragment size.
     fragmenting: Vec<(usize, u16)>,
@@ -38,8 +39,8 @@ pub(super) struct TrunkIoState {
 /// A packet thread's state for one trunk.
 struct TrunkQueue {
     writer: FrameBatchWriter,
-    /// The attachment count (`Circuits::attached`) when the socket was last drained. A frame that arrived
-    /// before its pseudowire was attached may already have been forwarded by the former owner.
+    /// The attachment count (`EthernetPseudowireTable::attached`) when the socket was last drained. A frame
+    /// that arrived before its pseudowire was attached may already have been forwarded by the former owner.
     fresh_for: u64,
     /// The socket's drop counter; `None` before the first frame.
     dropped: Option<u32>,
@@ -149,7 +150,8 @@ impl Worker {
         for (queue, trunk) in ethernet.queues.iter_mut().zip(ethernet.trunks.iter()) {
             match queue.writer.frames() {
                 0 => {}
-                // The thread may have been suspended since it queued them, and another node may have taken over.
+                // The thread may have been suspended since it queued these frames, and another node may have
+                // taken over.
                 _ if clock::since_boot() >= self.lease || is_behind() => {
                     counters.count_drops(DropReason::TrunkDown, queue.writer.clear() as u64)
                 }
@@ -193,7 +195,8 @@ impl Worker {
         };
         let received = reader.receive(self.ethernet.trunks[trunk].socket(self.shard.policy.shard));
         if let Ok(count @ 1..) = received {
-            // Nothing else may be sent while the sockets fragment.
+            // Flush all other datagrams first: they must not be sent while IP fragmentation is enabled on the
+            // sockets for these frames.
             self.flush();
             self.retry_oversized_datagrams();
             self.flush();

@@ -1,9 +1,9 @@
-//! Handles downstream input: the packets that the kernel routes to the TUN interface, and those from the fast
-//! path's ring.
+//! Handles downstream input: the packets that the kernel routes to the TUN interface, and those that the XDP
+//! program passes through its ring buffer for shaping.
 //!
 //! Ordinary packets and the segments of GSO packets are sent directly from the read buffer
-//! ([`crate::batch`]). A packet that needs a sequence number or encryption, exceeds the session's MTU or
-//! goes to another node is first moved to a slot and then handled individually.
+//! ([`crate::batch`]). A packet that needs a sequence number or encryption, exceeds the session's MTU or goes
+//! to another node is first moved to a buffer of its own (a slot) and then handled individually.
 
 use holdfast_dataplane::DropReason;
 use holdfast_dataplane::downlink::{self, HEADROOM, V2_DATA_HEADERS_LEN};

@@ -64,7 +64,7 @@ impl IcmpErrorGenerator {
 }
 
 impl Worker {
-    /// Sends ICMP Fragmentation Needed or Packet Too Big to the sender of the packet in the free slot
+    /// Sends ICMP Fragmentation Needed or Packet Too Big to the sender of the packet in [`Self::free_slot`]
     /// (S-101).
     pub(super) fn send_icmp_too_big(&mut self, view: IpHeaderView, mtu: u16) {
         let error = IcmpErrorKind::TooBig(mtu);

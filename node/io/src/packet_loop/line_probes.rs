@@ -30,7 +30,7 @@ pub(super) struct LineProbingState {
     doubt_until: Duration,
     /// Until this time, a missing reply may have been lost in inter-node forwarding.
     passage_doubt_until: Duration,
-    /// When a line was last visited rather than skipped.
+    /// When a line was last checked for a due probe (visited) rather than skipped.
     active_at: Duration,
     /// When [`Worker::skip_probing_if_idle`] last checked the tunnels.
     checked_at: Duration,
@@ -66,8 +66,8 @@ impl LineProbingState {
         self.passage_doubt_until = now + Duration::from_secs(1);
     }
 
-    /// Records a socket overflow, which must not be counted as line loss. One second is enough to visit every
-    /// line.
+    /// Records a socket overflow, so that the replies that it dropped are not counted as line loss. This
+    /// holds for one second, which is enough to visit every line.
     pub(super) fn note_overflow(&mut self, now: Duration) {
         self.doubt_until = now + Duration::from_secs(1);
     }

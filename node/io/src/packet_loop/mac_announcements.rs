@@ -1,4 +1,5 @@
-//! Announces the MAC addresses behind a pseudowire on the trunk, after the pseudowire has moved to this node.
+//! After a pseudowire has moved to this node, announces the MAC addresses of its remote hosts on the trunk
+//! (the local Ethernet interface).
 //!
 //! A killed daemon leaves its port up. Without an announcement, the switch would keep sending frames for an
 //! idle host to that port for minutes.
@@ -24,7 +25,8 @@ const PAUSES: [Duration; 3] = [
 const STEP: Duration = Duration::from_millis(1);
 const PER_STEP: usize = 32;
 
-/// How long an announcement waits while there is no lease or no trunk.
+/// How long an announcement waits while the trunk is unavailable, or this node has no ownership lease that
+/// allows it to use the trunk.
 const RETRY: Duration = Duration::from_millis(50);
 
 /// The announcements that are not finished.

@@ -25,9 +25,10 @@ const KEY_WAIT_MAX: Duration = Duration::from_secs(1);
 /// cluster may have no quorum.
 const KEY_CHECK_MIN: Duration = Duration::from_micros(200);
 
-/// How long this node still uses its keys after the ownership lease has ended, to bridge a leader election.
-/// After that, the new owner may be more than 2,048 keys ahead. The subscriber would then interpret a packet
-/// from this node as a jump forward, and could no longer decrypt.
+/// How long this node still uses its keys after the ownership lease (the leader's short permission to act as
+/// the session's owner) has ended, to bridge a leader election. After that, the new owner may be more than
+/// 2,048 keys ahead. The subscriber would then interpret a packet from this node as a jump forward, and could
+/// no longer decrypt.
 const LEASE_GRACE: Duration = Duration::from_millis(500);
 
 /// Whether the queued packets of an MPPE session can be sent, must wait for a key, or must be dropped.
@@ -56,13 +57,15 @@ impl Worker {
         }
     }
 
-    /// Queues the packet in the free slot if its encrypted session has no key for it. Returns whether it did so.
+    /// Queues the packet in the free slot (the send batch's next buffer) if its encrypted session has no key
+    /// for it. Returns whether it did so.
     pub(super) fn hold_for_key(&mut self, index: u32, view: &IpHeaderView) -> bool {
         let has_key =
             self.now < self.keys_until() && self.table.cipher(index).is_some_and(|cipher| cipher.has_key());
         let session = self.table.session(index);
         let ids = (self.table.tunnel_of(session).id.get(), session.id.get());
-        // With a rate limit, the shaper itself keeps the order.
+        // Do not overtake packets that still wait for a key. With a rate limit, the shaper itself keeps the
+        // order.
         if has_key && (session.down_limit().is_some() || !self.shapers.down.has_waiting(ids)) {
             return false;
         }

@@ -31,8 +31,8 @@ pub(super) struct Shapers {
 impl Shapers {
     /// Reserves the memory that this session may need.
     pub(super) fn prepare(&mut self, entry: &SessionEntry) {
-        // Prepare both directions, because another shard can set the session's second limit before this shard
-        // receives the update.
+        // Prepare both directions: the limits are shared, so another shard can add a limit for the other
+        // direction before this shard receives that update.
         let is_limited = !entry.limits.is_unlimited();
         if is_limited || entry.mppe.is_some() {
             self.down.prepare();
@@ -56,7 +56,7 @@ impl Shapers {
 }
 
 impl Worker {
-    /// Returns whether the downstream packet in the free slot may be sent now. Otherwise the packet is
+    /// Returns whether the downstream packet in [`Self::free_slot`] may be sent now. Otherwise the packet is
     /// queued, or dropped and counted.
     pub(super) fn shape(&mut self, index: u32, view: &IpHeaderView) -> bool {
         let session = self.table.session(index);

@@ -31,7 +31,7 @@ impl Worker {
                 self.table.session(from).shared.count_received(shard, frame.len());
                 self.shard.counters.count_uplink(1);
             }
-            // The drop has already been counted for the other leg, which is the subscriber's.
+            // The drop has already been counted for session `to`, which faces the subscriber.
             Err(DropReason::RateDown) => {}
             Err(reason) => {
                 self.table.session(from).shared.count_drop(shard, reason);

@@ -8,8 +8,9 @@ use std::alloc::{GlobalAlloc, Layout};
 use libmimalloc_sys::mi_malloc;
 use mimalloc::MiMalloc;
 
-/// [`MiMalloc`], except that it first tries an ordinary block. mimalloc often serves a request for an aligned
-/// block from the next size class, although nearly all of its blocks have the alignment anyway.
+/// [`MiMalloc`], except that it first allocates without requesting an alignment. mimalloc often serves a
+/// request for an aligned block from the next size class, although nearly all of its blocks have the
+/// alignment anyway.
 #[derive(Debug)]
 pub struct Allocator;
 

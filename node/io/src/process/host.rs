@@ -28,7 +28,8 @@ pub fn raise_capabilities() {
     }
 }
 
-/// Opens raw sockets with `CAP_NET_RAW`, if this thread may have it. Nothing else needs it, so it is not kept.
+/// Runs `open` with `CAP_NET_RAW` raised, if that capability is permitted. Only raw sockets need it, so it is
+/// lowered again afterwards.
 pub(crate) fn with_raw_sockets<T>(open: impl FnOnce() -> T) -> T {
     let is_raised = !caps::has_cap(None, CapSet::Effective, Capability::CAP_NET_RAW).unwrap_or(true)
         && caps::raise(None, CapSet::Effective, Capability::CAP_NET_RAW).is_ok();

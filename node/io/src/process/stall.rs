@@ -8,12 +8,12 @@
 use std::time::Duration;
 
 /// A thread has stalled if it did not run for longer than this. The value equals the time for which an
-/// acknowledged leader heartbeat proves that the node is still the owner.
+/// acknowledged leader heartbeat proves that this node still owns its tunnels.
 pub(crate) const STALL_THRESHOLD: Duration = Duration::from_millis(200);
 
-/// Maximum idle wait. A stall can overlap the unused part of a wait, so it can exceed [`STALL_THRESHOLD`] by this much
-/// without being detected. The sum stays below the failure timeout of 300 ms. Twenty idle wake-ups per second
-/// have no measurable cost.
+/// Maximum idle wait. A stall can overlap the unused part of a wait, so it can exceed [`STALL_THRESHOLD`] by
+/// this much without being detected. The sum stays below the 300 ms of silence after which the leader
+/// declares a node down. Twenty idle wake-ups per second have no measurable cost.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_millis(50);
 
 /// Detects the stalls of one thread. All times are since boot ([`crate::clock::since_boot`]), so they include

@@ -30,7 +30,7 @@ const LENGTH_BITS: u32 = 20;
 pub struct ThreadProgressRegistry {
     threads: Mutex<Vec<Arc<MonitoredThread>>>,
     condition: Mutex<HealthAssessment>,
-    /// Start of the current period in which no watch process receives the heartbeats.
+    /// Since when no watch process (`holdfast anycast watch`) has been receiving the heartbeats.
     unwatched_since: Mutex<Option<Duration>>,
 }
 

@@ -9,7 +9,7 @@ use holdfast_dataplane::ipsec::Protection;
 use holdfast_dataplane::table::Tunnel;
 
 /// Maximum number of LACs whose routes are looked up per poll. Further LACs are unlikely to use another NIC;
-/// if one does, its packets are counted as `port`.
+/// if one does, its packets take the slow path and are counted under the outcome `port`.
 const LACS_MAX: usize = 4096;
 /// Number of sessions per tunnel to search for a sample address.
 const SESSIONS_SAMPLED: usize = 4;

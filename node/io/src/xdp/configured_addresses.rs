@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use holdfast_config::{Config, LacIpsec};
 
-/// Bounds the route lookups of each poll.
+/// Maximum number of LAC prefixes to use, which bounds the route lookups of each poll.
 const PREFIXES_MAX: usize = 1024;
 
 /// The configured addresses and trunks that determine NIC selection.
@@ -19,7 +19,7 @@ pub struct ConfiguredAddresses {
     pub lac_side: Vec<IpAddr>,
     /// One pool address of each family.
     pub subscribers: Vec<IpAddr>,
-    /// The trunks of the Ethernet pseudowires.
+    /// The names of the local interfaces that Ethernet pseudowires attach to.
     pub trunks: Vec<String>,
 }
 

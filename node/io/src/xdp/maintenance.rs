@@ -1,5 +1,6 @@
-//! Periodic maintenance of the fast path: renews its lease, reclaims unused slots, and notes which sessions have sent
-//! packets.
+//! Periodic maintenance of the fast path: renews its lease (the deadline until which the XDP program
+//! forwards), reclaims unused slots (the flow entries in the BPF array, a pair per session), and notes which
+//! sessions have sent packets.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
@@ -19,8 +20,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval for checking which sessions have sent packets.
 const ACTIVITY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Maximum number of waiting sessions to install per round. It bounds how long the session table's thread is
-/// blocked.
+/// Maximum number of sessions to install per round, of those that wait for free slots. It bounds how long the
+/// session table's thread is blocked.
 const WAITING_PER_ROUND: usize = 1_024;
 /// Maximum number of slot pairs to free while holding the lock, so that a mass disconnect does not block the
 /// session table's thread.
@@ -70,7 +71,8 @@ pub(super) fn run(seen: &Weak<FastPathInner>) {
         exclude_traced_sessions(&shared, &mut lock(state));
         reclaim_retired(state, &mut watched);
         install_waiting_sessions(&mut lock(state));
-        // The kernel has forgotten a next hop, whose MAC address may have changed: the next poll resolves it.
+        // If the XDP program has used a last known MAC address, the kernel has forgotten that next hop. Its
+        // MAC address may have changed, so trigger a poll, which resolves it.
         let uses = lock(state).kernel.last_known_uses();
         if std::mem::replace(&mut last_known_uses, uses) != uses {
             shared.wake();
@@ -97,7 +99,7 @@ fn install_waiting_sessions(state: &mut BpfMapState) {
 
 fn reclaim_retired(state: &Mutex<BpfMapState>, watched: &mut ActivityTrackers) {
     let pairs = std::mem::take(&mut lock(state).retired);
-    // Take `written` second, so that every retired pair is known to the list.
+    // Take `written` after `retired`, so that every retired pair has its entry in `watched`.
     let written = std::mem::take(&mut lock(state).written);
     for (pair, watch) in written {
         watched.resize_with(watched.len().max(pair as usize + 1), || None);

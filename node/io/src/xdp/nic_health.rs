@@ -3,7 +3,7 @@
 
 use std::net::Ipv4Addr;
 
-/// Consecutive unanswered probes after which a NIC is closed.
+/// Consecutive unanswered probes after which the fast path stops sending through a NIC.
 const UNANSWERED_PROBES_MAX: u32 = 4;
 
 /// The result of one probe.

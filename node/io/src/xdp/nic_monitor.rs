@@ -323,7 +323,7 @@ impl NicMonitor {
         if card.program != 0 && !has_ours {
             return Some("another XDP program is attached".to_owned());
         }
-        // Other drivers report this feature only while they have a program.
+        // Drivers other than veth report this feature only while they have a program.
         if (has_ours || card.kind == "veth") && driver_features::sends_redirected(card.index) == Some(false) {
             return Some(redirect_unsupported_reason(card));
         }
@@ -468,7 +468,8 @@ impl NicMonitor {
     }
 
     fn probe(&mut self, card: u32, requests: &[arp_probe::ArpRequest]) -> ProbeResult {
-        // The previous program would count the replies, and the start must not wait.
+        // Do not probe while the previous process's program is attached: it would count the replies instead
+        // of ours, and the start must not wait.
         if self.ports.is_inherited() {
             return ProbeResult::NotYet;
         }

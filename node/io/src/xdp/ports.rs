@@ -219,7 +219,7 @@ impl NicAttachments {
 
     /// Ends [`Self::count_answers`].
     pub fn forget_answers(&mut self, neighbour: Ipv4Addr) {
-        // Two VLANs can have neighbours with the same address.
+        // The entry may already be gone, because two VLANs can have neighbours with the same address.
         let _ = self.answers.remove(&neighbour.octets());
     }
 
@@ -295,8 +295,8 @@ pub(super) fn index_of(name: &str) -> Result<u32, FastPathError> {
 
 #[cfg(test)]
 impl XdpProgram {
-    /// Attaches the program to these interfaces and opens them for sending. An interface named `trunk` is
-    /// treated as a trunk.
+    /// Attaches the program to these interfaces and opens them for sending. An interface named `trunk` is set
+    /// up for Ethernet pseudowires only.
     pub fn attach(&mut self, interfaces: &[String]) -> Result<Vec<XdpAttachment>, String> {
         let links = crate::netlink::Netlink::open().and_then(|mut netlink| netlink.links());
         let links = links.map_err(|error| error.to_string())?;

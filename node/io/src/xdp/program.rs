@@ -65,7 +65,7 @@ const FAST: u32 = 0;
 const DOWN: u32 = OUTCOMES.len() as u32;
 /// The index of `ONWARD_TO`: packets forwarded from tunnel to tunnel.
 const ONWARD_TO: u32 = DOWN + 1;
-/// The index of `LAST_KNOWN`.
+/// The index of `LAST_KNOWN`: uses of a next hop's last known MAC address.
 const LAST_KNOWN: u32 = ONWARD_TO + 1;
 
 /// The XDP program's packet counters since it was loaded.
@@ -260,7 +260,8 @@ impl XdpProgram {
         self.lease.set(0, until_ns, 0)
     }
 
-    /// Returns the memory-mapped counters and token buckets of a slot pair.
+    /// Returns the memory-mapped counters and token buckets of a slot pair: the two flow entries of a
+    /// session, one per direction.
     pub fn slots(&self, pair: u32) -> SessionXdpSlots {
         SessionXdpSlots {
             directions: &self.slots.as_chunks().0[pair as usize],

@@ -27,7 +27,7 @@ const RINGS: usize = 1;
 
 /// The time between two polls.
 const POLL: Duration = Duration::from_millis(1);
-/// A thread starts to poll when packets arrive more often than this.
+/// A thread starts to poll when the gap between packets is shorter than this.
 const BUSY: Duration = Duration::from_millis(2);
 /// How long a promise to poll lasts.
 const PROMISE: Duration = Duration::from_millis(10);

@@ -1,4 +1,4 @@
-//! Enables the fast path on the trunks of Ethernet pseudowires.
+//! Enables the fast path on trunks: the local interfaces that Ethernet pseudowires attach to.
 //!
 //! A trunk receives frames from customers, who could pose as a LAC or as the core. The XDP program therefore
 //! never forwards subscriber packets on a NIC that carries a trunk.
@@ -17,7 +17,7 @@ pub const TRUNKS_MAX: usize = 64;
 /// The fields of `struct trunk` in `node/bpf/fast.h`: number, port, MTU, and whether one pseudowire has the whole port.
 type TrunkMapEntry = [u32; 4];
 
-/// A trunk without any fault.
+/// A trunk on which the slow path can serve every pseudowire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UsableTrunk {
     /// The index of its interface.
@@ -33,7 +33,7 @@ pub struct TrunkBpfMaps {
     pub usable: Vec<UsableTrunk>,
     trunks: Array<MapData, TrunkMapEntry>,
     trunk_of: HashMap<MapData, u32, u32>,
-    /// For each open NIC, its map entry and its ingress interfaces.
+    /// The map entry and the ingress interfaces of each NIC whose frames the program forwards.
     open: BTreeMap<u32, (TrunkMapEntry, Vec<u32>)>,
 }
 
@@ -117,7 +117,7 @@ impl TrunkBpfMaps {
 
 /// Whether one of the trunks is this NIC, or an interface on top of it.
 pub fn is_carried_by(card: &Link, trunks: &[String], links: &[Link]) -> bool {
-    // The interface below a veth is its peer.
+    // Stop at a veth, because the kernel reports its peer as its parent.
     let below = |link: &&Link| {
         links
             .iter()

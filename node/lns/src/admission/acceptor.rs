@@ -1,6 +1,7 @@
-//! Validates an SCCRQ and builds the new tunnel's first row (RFC 2661 §7.2.1, state idle).
+//! Validates an SCCRQ and builds the new tunnel's first row, its record in the replicated session table
+//! (RFC 2661 §7.2.1, state idle).
 //!
-//! This step does no I/O, and runs after [`super`] and duplicate detection. The row already
+//! This step does no I/O, and runs after the limits of [`super`] and duplicate detection. The row already
 //! contains the SCCRP. When the session table has accepted the row, a tunnel actor starts from it and sends
 //! the SCCRP.
 
@@ -196,7 +197,8 @@ fn parse_initial_message_v3(
         &secrets,
         known.as_ref().is_some_and(|profile| profile.permissive),
     );
-    // A digest made with the secret would let an unauthenticated sender guess the secret offline.
+    // If the sender's digest is wrong, do not sign the refusal with the secret: that would let an
+    // unauthenticated sender guess the secret offline.
     let signer = if matches!(read, Err(v3::Rejection::Digest(_))) {
         Secrets::default()
     } else {

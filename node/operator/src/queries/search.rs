@@ -19,7 +19,8 @@ pub(crate) const FOUND_MAX: usize = 100_000;
 /// A session's IDs and its row.
 pub(crate) type FoundSession = (SessionIds, Arc<SessionRow>);
 
-/// The user names of calls that are not online yet, by [`pack_session_ids`] IDs.
+/// The user names of calls that are not online yet, keyed by their tunnel and session ID as packed by
+/// [`pack_session_ids`].
 pub(crate) type ConnectingUserNames = HashMap<u32, Vec<u8>>;
 
 /// Returns the sessions that match best, sorted and limited by [`sort_and_limit`].

@@ -20,8 +20,8 @@ use holdfast_runtime::table::forwarding;
 use holdfast_runtime::table::forwarding::route_sync;
 use holdfast_telemetry::names;
 
-/// Builds the report on a session. The last argument is the table's time and its elapsed time, in
-/// milliseconds.
+/// Builds the report on a session. `now_ms` and `elapsed_ms` are the session table's two replicated clocks:
+/// the first gives the call's age, the second how long it has been connected.
 pub fn build(
     shared: &NodeHandles,
     checkpoint: &CounterCheckpoint,

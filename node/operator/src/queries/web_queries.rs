@@ -46,7 +46,7 @@ impl MemberRpc {
         &self.backend
     }
 
-    /// The configuration, the counters and the session directory.
+    /// Returns the configuration, the counters and the in-memory index of tunnels and sessions.
     pub fn common(&self) -> &RuntimeHandles {
         &self.backend.shared.common
     }
@@ -139,7 +139,8 @@ impl NodeBackend {
         .await
     }
 
-    /// The top sessions among those that match a search text, or else those of a user, or else all.
+    /// Ranks the sessions that match the search text `who`, and returns the top ones. Without `who`, it ranks
+    /// the sessions of `user`, and without either, all sessions.
     pub async fn rank(
         &self,
         who: Option<&str>,

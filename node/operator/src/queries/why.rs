@@ -219,7 +219,8 @@ fn search_locally(
     })
 }
 
-/// The `[[site]]` that has this name. One that has never come up has no session and no history.
+/// Returns the `[[site]]` that the search names. It needs its own lookup, because a site that has never come
+/// up has no session and no history.
 fn site(shared: &NodeHandles, who: &SubscriberQuery) -> Option<SiteInfo> {
     let is_meant = |site: &SiteInfo| {
         who.matches(&SearchableCallFields {
@@ -276,7 +277,7 @@ fn has_tunnel(shared: &NodeHandles, lac: &CallRecord) -> bool {
 /// sessions.
 fn node_problems(shared: &NodeHandles, process: &ProcessState, sessions: &[SessionInfo]) -> Vec<String> {
     let me = shared.config.load().node.id;
-    // A frozen node's ownership information is outdated.
+    // If this node's session table has failed ("frozen"), the owners that it lists are outdated.
     let is_frozen = shared.table.published().frozen().is_some();
     let is_ours = is_frozen || sessions.is_empty() || sessions.iter().any(|session| session.owner == me);
     let ours = process.hindrances(shared).into_iter().filter(|_| is_ours);
@@ -314,7 +315,7 @@ fn missing_resources(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<Stri
     nodes.into_iter().flat_map(of_node).collect()
 }
 
-/// Returns a warning for each other node that owns one of these sessions that has no route to the core or the
+/// Returns a warning for each other node that owns one of these sessions but has no route to the core or the
 /// LACs.
 fn reachability_warnings(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<String> {
     let Some(members) = &shared.members else {

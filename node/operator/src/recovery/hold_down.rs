@@ -1,9 +1,10 @@
 //! Address hold-down after a recovery: a released address is not assigned to a different user until the
-//! removed members must have stopped forwarding.
+//! removed members are certain to have stopped forwarding.
 //!
-//! The end of the hold-down is stored in table time, which survives a restart, ignores clock steps and never
-//! runs faster than real time. It is kept in a file and not in the table, so that it needs no table version.
-//! Members that join meanwhile receive it in a message.
+//! The end of the hold-down is stored in table time: the session table's replicated clock, which survives a
+//! restart, ignores clock steps and never runs faster than real time. The end is kept in a file and not in
+//! the table, so that the table's format needs no new version. Members that join meanwhile receive it in a
+//! message.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

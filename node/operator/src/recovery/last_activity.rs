@@ -1,7 +1,8 @@
-//! Carries the time of each session's last packet across a promotion. A call that was cleared during the outage is
-//! billed up to that time, which is otherwise only in memory.
+//! Saves the time of each session's last packet across the restart of `holdfast cluster promote`. A call that
+//! was cleared during the outage is billed up to that time, which is otherwise only in memory.
 //!
-//! The times are since boot, so the file is valid only together with the promotion's marker.
+//! The times count from boot, so the file is valid only together with the promotion's marker file, which
+//! records the boot ID.
 
 use std::fs;
 use std::path::Path;
@@ -42,7 +43,8 @@ impl SavedLastPacketTimes {
         Self(serde_json::from_slice(&text).unwrap_or_default())
     }
 
-    /// Copies the saved times into the sessions. Call this after the directory has been filled.
+    /// Copies the saved times into the sessions. Call this after `directory`, the in-memory index of
+    /// sessions, has been filled.
     pub fn restore(self, directory: &TunnelSessionIndex) {
         for (tunnel, session, heard_ms) in self.0 {
             let ids = TunnelId::new(tunnel).zip(SessionId::new(session));

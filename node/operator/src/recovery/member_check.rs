@@ -15,7 +15,8 @@ use holdfast_runtime::peers::{Frame, Hello, PeerEventHandler, PeerTransport, Pee
 
 /// How long a member may take to accept a connection. A lost SYN is retransmitted after a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a frozen member may take to connect to this node and report that it is frozen.
+/// How long a frozen member (one whose session table has failed) may take to connect to this node and report
+/// that.
 const FROZEN_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Members with their cluster addresses.

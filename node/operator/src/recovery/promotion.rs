@@ -1,9 +1,9 @@
-//! `holdfast cluster promote`: recovers a running node.
+//! `holdfast cluster promote`: makes a running node the only member of its cluster.
 //!
-//! Raft is not replaced inside a running process. The daemon writes a single-use marker, stops as it does on
-//! SIGTERM, and executes its own binary again, so it needs no supervisor and keeps its process ID. The new
-//! process finds the marker, and recovers the log after it has contacted the keeper, which therefore resets
-//! no link.
+//! Raft is not replaced inside a running process. The daemon writes a single-use marker file, stops as it
+//! does on SIGTERM, and executes its own binary again, so it needs no supervisor and keeps its process ID.
+//! The new process finds the marker and recovers the Raft log. It first contacts the keeper, the process that
+//! holds the XDP links during a restart, so that the keeper resets no link.
 
 use std::ffi::CString;
 use std::os::unix::process::CommandExt;
@@ -38,7 +38,8 @@ const MARKER: &str = "promote";
 const MARKER_LIFETIME: Duration = Duration::from_secs(120);
 /// Lets the reply reach the operator before the daemon stops.
 const REPLY_DELAY: Duration = Duration::from_millis(200);
-/// A session table that takes longer to answer could not be stopped either.
+/// How long to wait for the session table's thread to answer. A slower one could not be stopped for the
+/// restart either.
 const TABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether the process must restart for a promotion. It is a static because it applies both during and after

@@ -44,7 +44,8 @@ const INTERVAL_PER_SESSION: Duration = Duration::from_micros(40);
 /// A member that has connected gets its report early, but at least this long after the previous one.
 const EARLY_REPORT_PAUSE: Duration = Duration::from_millis(250);
 
-/// See [`CounterCheckpoint::missing_reports`].
+/// After this many intervals without a member's report, [`CounterCheckpoint::missing_reports`] warns about
+/// it.
 const REPORTS_MISSED: u32 = 4;
 
 /// How long a report waits for the table's thread, which hangs while the disk stalls.
@@ -53,21 +54,22 @@ const TABLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often ended sessions are forgotten. It leaves time for the call history, and for a table that lags.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(20);
 
-/// An owner that is in sync with the leader, but gets no answers from a majority, sends its Stops after this time.
+/// How long Stop records wait for a majority of the members to send their counters. After that, a node that
+/// is in sync with the leader sends the Stops anyway.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(10);
 const GATHER_PAUSE: Duration = Duration::from_millis(250);
 
 /// A file is synced in pieces of this size, because the syncs of the Raft log may have to wait for each.
 const SYNC_BYTES: usize = 1 << 20;
 
-/// See [`CounterCheckpoint::update`].
+/// With more sessions than this, [`CounterCheckpoint::update`] does nothing.
 const UPDATE_SESSIONS_MAX: usize = 131_072;
 
 /// Rounds after which a new process has the other members' counters. They send these to a reconnected member
 /// in their own next round.
 const ROUNDS_UNTIL_COMPLETE: u32 = 3;
 
-/// See [`CounterCheckpoint::refresh`].
+/// The minimum time between two writes by [`CounterCheckpoint::refresh`].
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const REFRESH_SESSIONS_MAX: usize = 5_000;
 
@@ -206,7 +208,8 @@ impl CounterCheckpoint {
         }
     }
 
-    /// Writes the totals for an operator's command, unless the command would have to wait for about a second.
+    /// Writes the totals for an operator's command, unless there are so many sessions that this would take
+    /// about a second.
     pub async fn update(self: &Arc<Self>) {
         if self.common.directory.sessions() <= UPDATE_SESSIONS_MAX {
             self.write_within(self.disk_timeout()).await;
@@ -227,7 +230,8 @@ impl CounterCheckpoint {
     /// updated.
     async fn run_round(self: &Arc<Self>, disk_timeout: Duration) -> Option<()> {
         let (mut round, checkpoint) = (self.round.clone().lock_owned().await, self.clone());
-        // Read this before the counters, so that they are final for these Stops.
+        // This node has finished counting for the Stop records below this sequence number. Read it before the
+        // counters, so that the counters are final for those Stops.
         let closed_before = self.common.table.published().accounting.closed_before();
         let mut counted = spawn_blocking(move || checkpoint.count_live()).await.ok()?;
         // Read the Stops after the live sessions, so that a session that ends in between is in one of the two

@@ -17,7 +17,8 @@ const INTERIM_RETRY_MS: u64 = 1_000;
 
 impl AccountingDeliveryTask {
     pub(super) async fn make_interims(&mut self) {
-        // Without a lease, another node may own these sessions already, and would send other counters.
+        // Without the leader's lease, which confirms this node's ownership, another node may own these
+        // sessions already and would send different counters.
         if self
             .common
             .members

@@ -30,7 +30,7 @@ enum RelayMessage {
     Done { id: u64, is_confirmed: bool },
 }
 
-/// The relayed requests in flight. Both maps are bounded by the senders' windows.
+/// The relayed requests in flight. Both maps are bounded, because each node limits its outstanding requests.
 #[derive(Debug, Default)]
 struct RelayedRequests {
     /// This node's requests, keyed by the relaying member and the request ID.
@@ -42,7 +42,7 @@ struct RelayedRequests {
 /// Relays accounting requests through other members, and on their behalf.
 #[derive(Clone, Debug)]
 pub(super) struct AccountingRelay {
-    /// Weak, because the members own their listeners.
+    /// Weak to avoid a reference cycle: `Members` holds this relay as a listener.
     members: Weak<Members>,
     servers: Arc<DirectAccountingClient>,
     requests: Arc<Mutex<RelayedRequests>>,

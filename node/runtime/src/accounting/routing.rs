@@ -1,5 +1,6 @@
 //! Routes each accounting record: directly to a server, through another member, held for later, or discarded.
-//! The fitness assessor chooses the [`AccountingRoute`].
+//! The fitness assessor, which tracks the RADIUS servers that each member can reach, chooses the
+//! [`AccountingRoute`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the other member's reply may take after its own timeout.
 const REPLY_MARGIN: Duration = Duration::from_secs(2);
 
-/// The records of a group without accounting leave the table within this time.
+/// The records of a server group without accounting leave the session table within this time. An older record
+/// must therefore have been waiting for a server.
 const SETTLED_WITHIN_MS: u64 = 2_000;
 
 /// The accounting client of a running node. It sends each record directly or through another member.
@@ -33,7 +35,7 @@ pub struct DirectOrRelayedClient {
     common: RuntimeHandles,
     servers: Arc<DirectAccountingClient>,
     relay: Option<AccountingRelay>,
-    /// When this client was created, in table time.
+    /// When this client was created, on the session table's replicated clock.
     started_ms: u64,
 }
 
@@ -167,7 +169,8 @@ impl AccountingClient for DirectOrRelayedClient {
         self.servers.groups()
     }
 
-    /// Only a group that is configured without accounting has no records. Those of an unknown group must not vanish.
+    /// Only a server group that is configured without accounting has no records. A group that is missing from
+    /// the configuration returns `true`, so that its records do not vanish silently.
     fn accounts(&self, group: &str) -> bool {
         self.servers.accounts(group)
             || !self.is_group_configured(group)

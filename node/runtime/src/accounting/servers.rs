@@ -29,7 +29,8 @@ const ACCOUNTING_ON_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an Accounting-Off is retried. The shutdown waits for it.
 const ACCOUNTING_OFF_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The first token of accounting requests, above all tokens of Access-Requests.
+/// A token identifies a request to the RADIUS client. Those of accounting start here, above all tokens of
+/// Access-Requests.
 const FIRST_TOKEN: u64 = 1 << 63;
 
 /// The first token of the requests sent at shutdown, above all other accounting tokens.

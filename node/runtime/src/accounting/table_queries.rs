@@ -11,7 +11,8 @@ use holdfast_protocol::SessionIds;
 
 use crate::table::{RuntimeHandles, TableHandle, stop_times};
 
-/// An Interim-Update that waits for an audit is due again after this many milliseconds.
+/// After a loss of quorum, an audit checks which sessions still exist. An Interim-Update that must wait for
+/// that check is due again after this many milliseconds.
 const RETRY_MS: u64 = 5_000;
 
 /// Maximum records per query, so that the table's thread is not blocked for long.
@@ -68,7 +69,7 @@ pub(super) async fn read_page(table: &TableHandle, from: u64) -> Option<OutboxPa
 pub(super) struct DueInterimUpdate {
     pub tunnel: Arc<TunnelRow>,
     pub session: Arc<SessionRow>,
-    /// The table's elapsed time.
+    /// When the rows were read, on the replicated clock that measures Acct-Session-Time.
     pub elapsed_ms: u64,
     is_audited: bool,
 }
@@ -100,7 +101,8 @@ pub(super) async fn read_due_interims(
         found.collect()
     };
     let due: Vec<DueInterimUpdate> = common.table.peek(read).await.unwrap_or_default();
-    // During an audit the other members cannot predict these records, and a next owner's Stop must not be earlier.
+    // During an audit the other members cannot predict when Interim-Updates are sent. Tell them, so that a
+    // later owner of the session does not date its Stop before the last update.
     if let Some(members) = &common.members {
         let audited = due.iter().filter(|due| due.is_audited);
         for message in

@@ -1,5 +1,6 @@
-//! Takes over from the keeper at start-up: fetches the file descriptors that the previous daemon left, and
-//! either adopts them or stops their forwarding.
+//! Takes over at start-up from the keeper, the process that keeps the fast path running during a restart.
+//! Fetches the file descriptors that the previous daemon left, and either adopts them or stops their
+//! forwarding.
 
 use std::fs::File;
 use std::io;
@@ -36,7 +37,8 @@ pub struct InheritedResources {
     /// The XDP hooks and state for the fast path.
     pub succession: XdpRestartState,
     pub(super) connection: Option<KeeperConnection>,
-    /// The leases and counters of earlier daemons whose XDP program is still forwarding.
+    /// The leases (forwarding deadlines) and counters of earlier daemons whose XDP program is still
+    /// forwarding.
     pub(super) earlier: DescriptorSet,
 }
 
@@ -74,7 +76,7 @@ impl StartupKeeperConnection {
 }
 
 impl InheritedResources {
-    /// Ends the previous process's forwarding. The hooks stay, so that no link is reset.
+    /// Ends the previous process's forwarding. The XDP hooks stay attached, so that no NIC resets its link.
     pub fn give_up(&mut self) {
         let given_up = std::mem::take(self);
         self.succession.hooks = given_up.succession.hooks;
@@ -125,7 +127,8 @@ fn claim(
     stop_previous_forwarding(connection, kept.bpf_links(), why)
 }
 
-/// Ends the previous process's forwarding. This process reuses its `hooks`, so that no link is reset.
+/// Ends the previous process's forwarding. This process reuses its XDP `hooks`, so that no NIC resets its
+/// link.
 fn stop_previous_forwarding(
     connection: KeeperConnection,
     hooks: Vec<XdpAttachment>,
@@ -153,8 +156,9 @@ fn adopt(
     };
     kept.retain(&[LEASE, LEDGER, SLOTS, LOOKUP, BASE_COUNTERS, TOTALS_FILE]);
     if !succession.is_at_work {
-        // The old maps are no longer updated, so stop their forwarding now: the cluster reassigns an address
-        // once this node reports that it has applied its release.
+        // The old XDP maps are no longer updated, so stop their forwarding now. Otherwise they could forward
+        // for a reassigned address: the cluster reuses an address once this node reports that it has applied
+        // the end of the old session.
         close(&std::mem::take(&mut kept));
     }
     let routes = before.routes;

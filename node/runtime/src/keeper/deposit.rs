@@ -1,6 +1,6 @@
-//! Deposits the running daemon's file descriptors with the keeper. While the fast path forwards on any NIC,
-//! the daemon sends all descriptors that forwarding needs. Otherwise it sends only the XDP hooks whose
-//! closing would reset a link.
+//! Gives copies of the daemon's file descriptors to the keeper, the process that holds them open during a
+//! restart. While the fast path forwards on any NIC, this "deposit" has all descriptors that forwarding
+//! needs. Otherwise it has only the XDP hooks whose closing would reset a NIC's link.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -32,8 +32,8 @@ const LOG_TARGET: &str = "holdfast::keeper::deposit";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay before a failed deposit is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// The capacity of the counter ledger. It exceeds the session limit, because an ended session keeps its entry
-/// until its accounting Stop has the totals.
+/// The capacity of the ledger, the shared memory with the sessions' traffic counters. It exceeds the session
+/// limit, because an ended session keeps its entry until its accounting Stop has the totals.
 const ACCOUNTS_MAX: usize = 2 * SESSIONS_MAX;
 
 /// What happens to forwarding if this process exits now.
@@ -56,10 +56,10 @@ pub struct DaemonDescriptors {
     /// A random ID that distinguishes this process's descriptors from those of earlier processes.
     number: u64,
     always: DescriptorSet,
-    /// The marker [`HOLD`].
+    /// The marker [`HOLD`], which tells the keeper to keep the XDP hooks attached after forwarding ends.
     hold: DescriptorSet,
-    /// A lease that never expires, for deposits made while no NIC is forwarding. An older keeper would
-    /// release such a deposit when the real lease expires.
+    /// A lease (forwarding deadline) that never expires, for deposits made while no NIC is forwarding. A
+    /// keeper of an older release would close such a deposit when the real lease expires.
     endless_lease: DescriptorSet,
     tun: Arc<File>,
     folder: PathBuf,

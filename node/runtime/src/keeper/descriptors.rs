@@ -1,7 +1,8 @@
-//! The file descriptors that the keeper holds. Each has a label whose first word is its kind.
+//! The file descriptors that the keeper process holds open while the daemon restarts. Each has a label whose
+//! first word is its kind.
 //!
-//! The keeper and the daemon may be of different releases, so a kind never changes its meaning, and descriptors of
-//! unknown kinds are kept too.
+//! The keeper and the daemon may be of different releases, so a kind never changes its meaning, and
+//! descriptors of unknown kinds are kept too.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -28,18 +29,20 @@ pub const SOCKET: &str = "socket";
 pub const TUN: &str = "tun";
 /// An XDP hook. The label also has the NIC's interface index, and whether the hook is forwarding.
 pub const HOOK: &str = "hook";
-/// Marks that the hooks must outlive the lease, because closing them would reset links. Older keepers ignore it.
+/// Marks that the XDP hooks must stay attached after forwarding ends, because closing them would reset the
+/// NICs' links. Older keepers ignore it.
 pub const HOLD: &str = "hold";
-/// The forwarding lease. There is one for each process whose XDP program may still be forwarding.
+/// The lease: a map with the time until which an XDP program may forward. There is one for each process whose
+/// program may still be forwarding.
 pub const LEASE: &str = "lease";
-/// The traffic counters in shared memory, and the fast path's map of session slots. Both labels also have the
-/// ID of their process.
+/// `LEDGER` is the traffic counters in shared memory, and `SLOTS` is the XDP map with each session's fast
+/// path counters. Both labels also have the ID of their process.
 pub const LEDGER: &str = "ledger";
 pub const SLOTS: &str = "slots";
 /// A map in which the program looks up sessions. The next process [disposes](holdfast_io::xdp::dispose_of) of it.
 pub const LOOKUP: &str = "lookup";
-/// A copy of a counter file from before the first of these processes started counting. The checkpoint comes
-/// first.
+/// A copy of a counter file from before any `LEDGER` in the set started counting. The first such copy is the
+/// daemon's checkpoint file.
 pub const BASE_COUNTERS: &str = "before";
 /// The file to which the counter totals are written when forwarding ends.
 pub const TOTALS_FILE: &str = "sums";

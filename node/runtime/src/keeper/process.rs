@@ -1,4 +1,5 @@
-//! The keeper process. It has one thread, and needs no configuration and no privileges.
+//! The keeper process, which holds the daemon's file descriptors so that the fast path forwards while the
+//! daemon restarts. It has one thread, and needs no configuration and no privileges.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -25,7 +26,8 @@ use super::descriptors::{DescriptorSet, LOCK, SOCKET};
 const PROCESS_NAME: &std::ffi::CStr = c"lns-keeper";
 /// The maximum number of connections: the daemon, and a few commands.
 const CONNECTIONS_MAX: usize = 16;
-/// How often the lease and the data directory are checked while no daemon is connected.
+/// How often the lease (the XDP program's forwarding deadline) and the data directory are checked while no
+/// daemon is connected.
 const POLL_INTERVAL_MS: u8 = 20;
 /// How long a keeper that a daemon has spawned waits for that daemon to connect.
 const FIRST_CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);

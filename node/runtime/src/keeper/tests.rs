@@ -32,8 +32,8 @@ struct KeeperFixture {
 }
 
 impl KeeperFixture {
-    /// Starts a keeper, and also returns the daemon's connection to it. The deposit has the ledgers of two
-    /// processes, each with one packet of 100 bytes.
+    /// Starts a keeper, and also returns the daemon's connection to it. The keeper is given the traffic
+    /// counters of two processes, each with one packet of 100 bytes.
     fn new() -> (Self, KeeperConnection) {
         let name = format!("holdfast-test-{}", rand::random::<u64>());
         let (keeper, (stopped, stop)) = (DescriptorKeeper::listen(&name).unwrap(), pipe().unwrap());
@@ -164,7 +164,8 @@ fn held_bpf_hooks_outlive_the_lease_until_the_keeper_must_stop() {
     }
 }
 
-/// Without [`HOLD`], this keeper behaves like an older one.
+/// Without [`HOLD`], this keeper behaves like that of an older release: it closes everything when the last
+/// lease (forwarding deadline) expires.
 #[test]
 fn endless_lease_stops_an_older_keeper_from_closing_descriptors() {
     let (bed, mut connection) = KeeperFixture::new();

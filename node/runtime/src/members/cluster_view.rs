@@ -16,8 +16,8 @@ pub trait ClusterView: Debug + Send + Sync {
     /// Returns whether a member responds to heartbeats.
     fn is_alive(&self, node: NodeId) -> bool;
 
-    /// Returns the end of this node's lease. Until then the node may send frames that do not depend on a
-    /// commit.
+    /// Returns the end of this node's lease, the leader's permission to act as the owner of its tunnels.
+    /// Until then the node may send frames that do not wait for a Raft commit.
     fn fresh_until(&self) -> Duration;
 
     /// The cluster's timers.

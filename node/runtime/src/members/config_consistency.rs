@@ -26,7 +26,8 @@ const LOG_TARGET: &str = "holdfast::members::agreement";
 /// The smallest clock difference that is reported, in seconds.
 const CLOCK_SKEW_MIN_S: u64 = 60;
 
-/// Releases that support this table version send fitness notes.
+/// Releases that support this table version send fitness reports, which list a member's missing filters and
+/// RADIUS servers.
 const FITNESS_FROM: u32 = 12;
 
 /// A difference between a member and this node.
@@ -191,7 +192,7 @@ impl ConfigConsistencyChecker {
         }
     }
 
-    /// Records the per-key digests that a member has sent.
+    /// Records the digests of individual settings that a member has sent.
     pub(super) fn set_settings_of(&self, node: NodeId, settings: SettingDigests) {
         let mut state = self.state();
         let sections = state.settings.differences(&settings);
@@ -201,7 +202,7 @@ impl ConfigConsistencyChecker {
         }
     }
 
-    /// Sets the digests of this node's keys.
+    /// Sets the digests of this node's individual settings.
     pub(super) fn set_own_settings(&self, settings: SettingDigests) {
         let mut state = self.state();
         for heard in state.heard.values_mut() {
@@ -213,7 +214,7 @@ impl ConfigConsistencyChecker {
         }
     }
 
-    /// Whether a member runs a release that neither sends nor reads fitness notes.
+    /// Whether a member runs a release that neither sends nor reads fitness reports.
     pub fn is_before_fitness(&self, node: NodeId) -> bool {
         self.state()
             .heard
@@ -255,8 +256,8 @@ impl ConfigConsistencyChecker {
         self.differences(node).contains(&MemberMismatch::Members)
     }
 
-    /// Returns the cluster history that each member last reported. After a recovery, a joining node can also
-    /// reach nodes with obsolete data, whose history is treated as empty.
+    /// Returns the membership that each member last reported from its stored data. After a recovery, a
+    /// joining node can also reach nodes with obsolete data, whose membership is treated as empty.
     pub fn pasts(&self) -> BTreeMap<NodeId, StoredMembership> {
         let heard = &self.state().heard;
         let newest = heard.values().map(|heard| heard.generation).max();

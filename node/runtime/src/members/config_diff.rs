@@ -75,7 +75,7 @@ impl fmt::Debug for SettingDigests {
 
 impl TopicListener for ConfigConsistencyChecker {
     fn on_message(&self, from: NodeId, message: &[u8]) {
-        // The parser's error could quote a digest.
+        // The parser's error is not logged, because it could quote a digest.
         match serde_json::from_slice(message) {
             Ok(settings) => self.set_settings_of(from, settings),
             Err(_) => tracing::debug!(

@@ -61,7 +61,8 @@ impl Members {
         &self.heard.counters.exchange
     }
 
-    /// Exchanges the tallies of these sessions with the connected members. Returns whether a majority took part.
+    /// Exchanges the traffic counters of these sessions with the connected members. Returns whether a
+    /// majority took part.
     pub(crate) async fn query_counters(&self, ids: &[&str]) -> bool {
         let (query, messages) = self.exchange().query(self.counter_peers(), ids.iter().copied());
         for node in query.recipients() {

@@ -29,7 +29,8 @@ impl FailoverCandidates {
         }
     }
 
-    /// The best reachability among the members that serve subscribers and are not sick.
+    /// The best reachability of the LACs and the core among the members that serve subscribers and whose
+    /// threads neither stall nor hang.
     pub fn best(&self, now: Duration, serves: impl Fn(NodeId) -> bool) -> Option<Extent> {
         let reports = self.reports(now).into_iter();
         let fit = reports.filter(|(node, report)| !report.health.is_sick() && serves(*node));

@@ -2,8 +2,8 @@
 //! them.
 //!
 //! Members exchange [`FitnessReport`]s several times per second. From these, each node's [`FitnessAssessor`]
-//! decides whether the node is *unfit*. The leader moves the groups of an unfit node as it does for a full
-//! disk.
+//! decides whether the node is *unfit*. The leader moves the tunnel groups of an unfit node to other members,
+//! as it does for a node with a full disk.
 
 mod assessor;
 mod deficiency;
@@ -71,7 +71,7 @@ impl Members {
         self.is_unfit(node) && self.lacks(node).iter().any(MissingCapability::affects_forwarding)
     }
 
-    /// Sends this node's note to the other members.
+    /// Sends this node's fitness report to the other members.
     pub fn send_fitness(&self, note: &FitnessReport) {
         let message = serde_json::to_vec(note).expect("a note has no maps");
         self.peers.order_all(&Topic::Fitness.encode(&message));

@@ -141,8 +141,8 @@ impl Members {
         }
     }
 
-    /// Estimates the rank of a member whose release sends no reports, since a rollback can be the remedy for
-    /// a freeze. Such a member forwards if it is in sync with a leader.
+    /// Estimates how well a member forwards if its older release sends no reports. This case arises when an
+    /// operator rolls back to fix a freeze. Such a member forwards if it is in sync with a leader.
     fn rank_of_older_release(&self, node: NodeId) -> Option<ForwardingAbility> {
         let peer = self
             .peers

@@ -1,5 +1,5 @@
-//! Tracks the groups that are about to be handed over to another node, and defines the messages between nodes about
-//! them.
+//! Tracks the tunnel groups (the 256 sets in which tunnels change owner) that are about to be handed over to
+//! another node, and defines the messages between nodes about them.
 //!
 //! [`holdfast_lns::handover`] decides when a group may move, and the daemon's
 //! `holdfast_operator::cluster::handover` moves it.
@@ -81,7 +81,8 @@ impl GroupHandovers {
     }
 }
 
-/// One tunnel's entry in its group's count of tunnels with work in progress. Dropping the flag clears it.
+/// One tunnel's entry in its group's count of tunnels with work in progress. Dropping the guard removes the
+/// tunnel from the count.
 #[derive(Debug)]
 pub struct BusyTunnelGuard {
     departures: Arc<GroupHandovers>,
@@ -90,7 +91,7 @@ pub struct BusyTunnelGuard {
 }
 
 impl BusyTunnelGuard {
-    /// Creates a cleared flag.
+    /// Creates the guard for a tunnel without work in progress.
     pub fn new(departures: Arc<GroupHandovers>, group: Group) -> Self {
         Self {
             departures,
@@ -140,8 +141,8 @@ pub struct HandoverRequest {
     pub lead: bool,
 }
 
-/// The type octets of the messages. A configuration digest starts with its version, 1, and has a different
-/// length.
+/// The type octets of the messages. They cannot be confused with a configuration digest, which uses the same
+/// frame type but starts with its version, 1, and has a different length.
 const HAND_OVER: u8 = 0xd0;
 const STOPPING: u8 = 0xd1;
 const DRAINED: u8 = 0xdf;

@@ -1,5 +1,5 @@
-//! The addresses of the other members' hosts and of their neighbouring routers. Subscribers cannot reach these
-//! addresses, whichever node forwards their packets.
+//! The addresses of the other members' hosts and of their neighbouring routers. Members exchange them so that
+//! every node blocks subscribers' packets to them.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -18,7 +18,7 @@ pub const JOIN_REQUEST_LIFETIME: Duration = Duration::from_secs(5);
 /// A node's request to join the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinRequest {
-    /// The boot ID of the sending process. Requests of earlier processes are ignored.
+    /// The random ID that the sending process chose at its start. Requests of earlier processes are ignored.
     pub boot: u64,
     /// Whether the node was a member and has lost its data. It must then be removed before it can be added
     /// again.

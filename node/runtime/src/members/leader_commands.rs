@@ -37,7 +37,7 @@ const NOT_MEMBER_TAG: u8 = 4;
 pub enum LeaderCommandOutcome {
     /// The command has completed.
     Done {
-        /// How many of the 256 groups are about to move.
+        /// How many of the 256 tunnel groups are about to move.
         groups_moved: u32,
     },
     /// The command removes the leader itself. It has handed over its groups and the leadership, so the

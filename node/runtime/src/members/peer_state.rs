@@ -65,14 +65,15 @@ pub struct SharedPeerState {
     pub(crate) resets_links: AtomicBool,
     /// Members that are being stopped.
     pub(crate) stopping: ArcSwap<BTreeSet<NodeId>>,
-    /// The restart lock. It is used only while this node is the leader.
+    /// Lets only one member restart at a time. It is used only while this node is the leader.
     pub(crate) turns: Mutex<RestartLock>,
     /// The boot ID of each member's most recently connected process.
     boots: Mutex<BTreeMap<NodeId, u64>>,
     pub(crate) hand_overs: mpsc::Sender<HandoverRequest>,
     /// The receiver of handover requests, until the server takes it.
     pub(crate) ordered: Mutex<Option<mpsc::Receiver<HandoverRequest>>>,
-    /// Set later, because the packet threads start after the peer connections.
+    /// Passes packets that other members relay over TLS to the packet threads. It is set later, because those
+    /// threads start after the peer connections.
     pub(crate) entrance: OnceLock<TlsPacketSink>,
 }
 

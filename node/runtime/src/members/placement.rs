@@ -9,7 +9,9 @@ use holdfast_cluster::ways::{Extent, Ways};
 /// Tunnel groups by their new owner.
 pub type GroupsByNewOwner = BTreeMap<NodeId, Vec<u32>>;
 
-/// Drains `from`, or else rebalances all groups, over `owners`. With `to`, returns only the moves to that node.
+/// Plans which tunnel groups move to which of `owners`, given the current ownership in `shares`. With `from`,
+/// it moves all groups of that node; otherwise it rebalances. With `to`, it returns only the moves to that
+/// node.
 pub fn plan_moves(
     shares: &Shares,
     owners: &[NodeId],
@@ -29,7 +31,7 @@ pub fn plan_moves(
     moves
 }
 
-/// The best confirmed reachability among the other members, except witnesses.
+/// The best confirmed reachability of the LACs and the core among the other members, except witnesses.
 pub fn best_reachability(
     ways: &BTreeMap<NodeId, Ways>,
     me: NodeId,

@@ -1,6 +1,8 @@
-//! Decides when a node asks for its share of the tunnel groups without a command, and when it retries or gives up.
+//! Decides when a node automatically asks for a rebalance that gives it its share of the 256 tunnel groups,
+//! and when it retries or gives up.
 //!
-//! This module does no I/O. The caller moves the groups, and reports the result before the next timeout.
+//! This module does no I/O. The caller moves the groups, and reports the result before it calls
+//! `handle_timeout` again.
 
 mod hold_down;
 #[cfg(test)]
@@ -20,14 +22,15 @@ const REJOIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Failures are expected for this long after a restart, because routes to the LACs and the core may still be missing.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The condition of the node at a timeout.
+/// The condition of this node at a periodic check.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NodeState {
     /// The health of the node's threads.
     pub health: Health,
     /// The node lacks a filter or RADIUS.
     pub is_unfit: bool,
-    /// Another member is fitter, or may be absent only briefly.
+    /// The node must not ask for groups, because a member that lacks fewer filters or RADIUS servers is
+    /// available, or may be absent only briefly.
     pub is_held_down: bool,
     pub is_resetting_links: bool,
     pub owns_groups: bool,
@@ -55,11 +58,14 @@ pub struct TunnelGroupReclaimer {
 enum State {
     /// Waits until every group of a new cluster has an owner, and continues with `Founding`.
     AwaitingOwners,
-    /// Asks until no group moves or the node is drained, and continues with `Monitoring`.
+    /// A founding member of a new cluster asks for its share until no group moves or it is drained, and
+    /// continues with `Monitoring`.
     Founding,
-    /// Asks whenever the node has recovered from a sickness that cost it its groups. Never ends.
+    /// Asks whenever the node is healthy again after it lost its groups through stalls, or for lack of a
+    /// filter or RADIUS. Never ends.
     Monitoring(FailbackState),
-    /// Asks until the first success. `deadline` is `None` once an automatic member has missed it.
+    /// Asks until the first success or the `deadline`. With `[cluster] automatic`, a missed deadline becomes
+    /// `None`, and the node keeps asking.
     Rejoining {
         among: RebalanceScope,
         is_automatic: bool,
@@ -69,9 +75,9 @@ enum State {
 }
 
 impl TunnelGroupReclaimer {
-    /// Runs for the life of a process. The leader of a new cluster distributes the groups over the nodes that
-    /// run at that moment, and unevenly if the table has not reached its newest version yet, so a founder
-    /// first asks for its share.
+    /// Creates the reclaimer that runs for the life of the process. A founding member of a new cluster first
+    /// asks for its share, because the leader distributes the groups only over the nodes that run at that
+    /// moment, and unevenly if the table has not reached its newest version yet.
     pub fn monitor(now: Duration, is_founder: bool) -> Self {
         let (state, poll_at) = match is_founder {
             true => (State::AwaitingOwners, now),
@@ -80,7 +86,8 @@ impl TunnelGroupReclaimer {
         Self { state, poll_at }
     }
 
-    /// Runs once after a restart, a link reset or a change of role. An automatic member never gives up.
+    /// Creates a reclaimer that gets the node its share once, after a restart, a link reset or a change of
+    /// role. With `is_automatic` (`[cluster] automatic`), it never gives up.
     pub fn rejoin(now: Duration, among: RebalanceScope, is_automatic: bool) -> Self {
         Self {
             state: State::Rejoining {
@@ -97,7 +104,8 @@ impl TunnelGroupReclaimer {
         (!matches!(self.state, State::Done)).then_some(self.poll_at)
     }
 
-    /// Consumes the notice of a drain, except while rejoining. Returns whether the drain also cancels recovery.
+    /// Calls `take_notice` to learn whether an operator has drained this node, except while rejoining.
+    /// Returns whether the drain cancels the automatic return of groups after a fault.
     pub fn handle_drain(&mut self, now: Duration, take_notice: impl FnOnce() -> bool) -> bool {
         if matches!(self.state, State::Rejoining { .. } | State::Done) || !take_notice() {
             return false;
@@ -110,7 +118,7 @@ impl TunnelGroupReclaimer {
         true
     }
 
-    /// Returns the share to ask for now, if any.
+    /// If the node should ask for a rebalance now, returns the members over which to divide the groups.
     pub fn handle_timeout(&mut self, now: Duration, node: NodeState) -> Option<RebalanceScope> {
         if now < self.poll_at {
             return None;
@@ -170,8 +178,8 @@ impl TunnelGroupReclaimer {
 }
 
 impl NodeState {
-    /// Maps fitness to health, so that an unfit node fails back by the same rules as a sick one, including
-    /// the backoff.
+    /// Treats a node that lacks a filter or RADIUS like one whose threads stall, so that both get their
+    /// groups back by the same rules, including the backoff.
     fn overall_health(self) -> Health {
         self.health.max(match () {
             () if self.is_unfit => Health::Stalling,

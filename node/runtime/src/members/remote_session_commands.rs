@@ -103,8 +103,8 @@ impl RemoteSessionCommand {
             });
         };
         match self.end || self.probe {
-            // Once the row has a cause, any owner ends the session. Leaving the open state is not enough,
-            // because the link could be renegotiated.
+            // Once the row has a termination cause, whichever node owns the session will end it. Leaving the
+            // open state is not enough, because the link could be renegotiated.
             true => terminating::cause(row)
                 .is_some()
                 .then_some(RemoteCommandOutcome::Done),

@@ -1,4 +1,5 @@
-//! Collects the cluster state for the ride-through decision.
+//! Collects the cluster state that decides on ride-through, in which a node without a quorum keeps tunnels
+//! alive by acknowledging their control messages.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -9,7 +10,8 @@ use holdfast_lns::ride_through::decision::RideThroughInputs;
 use super::Members;
 
 impl Members {
-    /// Returns an observation with only the cluster's fields set. It does not wait for the table's thread.
+    /// Returns the inputs of that decision, with only the cluster's fields set. It does not wait for the
+    /// table's thread.
     pub fn observe(&self, me: NodeId) -> RideThroughInputs {
         let (group, connected) = (self.group(), self.peers.connected());
         // A connected node with a quorum would appear in `best_other`, unless it is a witness.

@@ -20,19 +20,19 @@ pub enum Topic {
     Keyring,
     /// Fitness reports, which list a member's deficiencies.
     Fitness,
-    /// The digests of a member's configuration keys.
+    /// The digests of a member's configuration settings.
     Settings,
     /// Accounting records that one member sends for another.
     Records,
-    /// The traffic of aggregates.
+    /// The traffic under each aggregate, a rate limit that many sessions share.
     Aggregates,
     /// When a member last received packets of sessions that were cleared during an outage.
     LastHeard,
-    /// The end of the hold-down after a recovery.
+    /// Until when released addresses go only to their last user, after a recovery from a lost quorum.
     HoldDown,
-    /// The reports of frozen members, and the replies to them.
+    /// The reports of members whose session table has failed, and the replies to them.
     Frozen,
-    /// The traffic counters of sessions, by node and incarnation.
+    /// The traffic counters of sessions, by the node and the process that counted them.
     Counters,
 }
 

@@ -1,5 +1,6 @@
-//! Reports that members exchange for Ethernet pseudowires, outside the Raft log: which trunks they can use,
-//! and which MAC addresses are behind the pseudowires that they own.
+//! Reports that members exchange for Ethernet pseudowires, outside the Raft log: which trunks (the Ethernet
+//! interfaces on which pseudowires end) they can use, and which MAC addresses are behind the pseudowires that
+//! they own.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -26,15 +26,16 @@ pub enum TunnelCommand {
     CloseSpare,
     /// Drop the tunnel without sending a message, because its LAC has restarted.
     Abandon,
-    /// Close the tunnel if its LAC has not answered yet, because queued SCCRQs need its half-open slot.
+    /// Close the tunnel if its LAC has not answered yet, because the number of half-open tunnels is limited
+    /// and other SCCRQs are waiting.
     GiveWay,
     /// Send a HELLO, so that the peer answers through its new IPsec SA.
     Probe,
     /// Clear a session that a newer session of the same user has replaced.
     ClearReplaced(SessionId),
-    /// Restore a session from its row, for example after its core has panicked.
+    /// Restore a session from its row in the session table, for example after its state machine has panicked.
     BearSession(SessionId),
-    /// Clear a session whose core keeps panicking.
+    /// Clear a session whose state machine keeps panicking.
     GiveUpSession(SessionId),
     /// Clear a session that has no actor because this node cannot decode its row.
     ClearUndecodable(SessionId, Why),
@@ -56,7 +57,7 @@ pub enum TunnelCommand {
     ClearCircuit(SessionId, Why, &'static str),
     /// Reserve the block of an Ethernet pseudowire's sequence numbers that begins here.
     ReserveNumbers(SessionId, u64),
-    /// Place an outgoing call to the site with this name.
+    /// Place an outgoing call to the remote network (`[[site]]`) with this name.
     CallSite(String),
     /// Clear a site's session in a LAC's tunnel, because the site is gone or has another session.
     ClearSite(SessionId),
@@ -86,7 +87,7 @@ pub enum SessionCommand {
     /// The table has rejected a change of this session. The session continues from its row, and the tunnel's other
     /// sessions are not affected.
     Refused(Box<RefusedSessionChange>),
-    /// Half of the reserved data sequence numbers are used.
+    /// Reserve more data sequence numbers in the session table, because half of the reserved ones are used.
     ReserveSequence,
     /// Reserve MPPE keys, or store the receive position.
     Checkpoint(Box<holdfast_dataplane::mppe::KeyCheckpointRequest>),

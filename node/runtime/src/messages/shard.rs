@@ -1,4 +1,5 @@
-//! The inputs that the rest of the node sends to a shard.
+//! The inputs that the rest of the node sends to a shard's control thread, which runs L2TP and PPP for a
+//! subset of the tunnels.
 
 use std::sync::Arc;
 
@@ -9,22 +10,23 @@ use tokio::sync::mpsc;
 
 use super::{SessionCommand, TunnelCommand, TunnelSnapshot};
 
-/// An input for a shard. The queue has no length limit, because each result answers a proposal, and the
-/// number of proposals in flight is bounded.
+/// An input for a shard. The queue has no length limit, because each result from the session table answers a
+/// proposed change, and the number of those in flight is bounded.
 #[derive(Debug)]
 pub enum ShardInput {
     /// The table's answer to a change.
     ChangeVerdict {
         /// The tunnel that proposed the change.
         tunnel: TunnelId,
-        /// The generation under which the change was proposed.
+        /// The generation of the tunnel's actor that proposed the change. Each restart of the actor begins a
+        /// new one.
         life: Life,
         /// The revision of the change.
         revision: u64,
         /// Why the table rejected the change; `None` if it was accepted.
         refusal: Option<Refusal>,
     },
-    /// The table's answer to the removal of a tombstone.
+    /// The table's answer to the removal of a tombstone, the row that a closed tunnel leaves behind.
     RemovalVerdict {
         /// The tunnel whose tombstone was to be removed.
         tunnel: TunnelId,

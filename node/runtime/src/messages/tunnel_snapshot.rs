@@ -18,7 +18,8 @@ pub struct TunnelSnapshot {
     pub extensions: ExtensionLists,
     /// The generation (a fencing token) under which the table now accepts changes.
     pub life: Life,
-    /// Session IDs in hold-down, each with the table time of its release.
+    /// Session IDs that must not be reused yet, each with the time of its release on the table's replicated
+    /// clock.
     pub resting: Vec<(SessionId, u64)>,
     /// Sessions that a newer session has replaced, and that must still be cleared.
     pub replaced: Vec<SessionId>,

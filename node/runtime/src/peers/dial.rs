@@ -179,7 +179,8 @@ impl Dialler {
             (sealer, packets),
             shown,
         ));
-        // The member may have been disconnected when a certificate was revoked.
+        // Send the whole revocation list, because the member may have been disconnected when a certificate
+        // was revoked.
         let revoked = self.shared.revoked.all();
         if !revoked.is_empty() {
             connection.send_revocations(&revoked);

@@ -15,19 +15,20 @@ use super::{Hello, StoredMembership, proto};
 pub enum Frame {
     /// A message of the Raft group.
     Raft(Vec<u8>),
-    /// A datagram for the owner of its group.
+    /// A LAC's datagram, relayed to the node that owns its tunnel.
     Relay(RelayedControlMessage),
     /// A command or report outside the Raft log. The payload is opaque here.
     Order(Vec<u8>),
     /// Traffic counters; opaque here.
     Counters(Vec<u8>),
-    /// A subscriber packet for the owner of an anchored session. It is never forwarded to a third node.
+    /// A subscriber packet that only the session's owner can process, for example because of MPPE or sequence
+    /// numbers. It is never forwarded to a third node.
     Passed(TcpForwardedPacket),
     /// A heartbeat or its reply; opaque here.
     Probe(Vec<u8>),
 }
 
-/// A packet of an anchored session that is sent over TCP, because the packet threads cannot use UDP
+/// A subscriber packet on its way to the session's owner over TCP, because the packet threads cannot use UDP
 /// ([`holdfast_io::inter_node`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TcpForwardedPacket {
@@ -37,10 +38,10 @@ pub struct TcpForwardedPacket {
     pub packet: Vec<u8>,
 }
 
-/// A control message or PPP control frame on its way to the owner of its group; never relayed again.
+/// A control message or PPP control frame on its way to the node that owns its tunnel; never relayed again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelayedControlMessage {
-    /// The group's epoch according to the sender.
+    /// The tunnel group's count of ownership changes, according to the sender.
     pub epoch: u64,
     /// The LAC's address.
     pub from: SocketAddr,

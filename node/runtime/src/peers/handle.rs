@@ -136,7 +136,7 @@ pub(super) struct MemberConnection {
 /// A send queue of a connection.
 #[derive(Debug)]
 pub(super) struct SendQueue {
-    /// Bounded by `queued`.
+    /// The encoded frames. The channel is unbounded, but senders check `queued` against a limit.
     octets: UnboundedSender<Vec<u8>>,
     /// Bytes that are queued or being written.
     pub(super) queued: AtomicUsize,
@@ -291,7 +291,7 @@ impl PeersHandle {
         self.shared.udp.as_fd()
     }
 
-    /// Returns this process's boot ID.
+    /// Returns the boot ID, a random number that identifies this process.
     pub fn boot(&self) -> u64 {
         self.shared.hello.load().boot
     }
@@ -509,8 +509,8 @@ impl TransportState {
         }
     }
 
-    /// Checks that the peer belongs to this node's generation of the cluster. Notifies `events` if this node
-    /// has been superseded.
+    /// Checks that the peer belongs to this node's generation of the cluster; each recovery from a lost
+    /// quorum begins a new one. Notifies `events` if the cluster was recovered without this node.
     pub(super) fn check_generation(
         &self,
         theirs: &Hello,

@@ -102,7 +102,8 @@ impl AccountingSchedule {
         panics::note_done();
     }
 
-    /// Removes and returns up to `max` sessions, of any owner, that are due at this table time.
+    /// Removes and returns up to `max` sessions, of any owner, that are due at `now_ms` on the table's
+    /// replicated clock.
     pub fn take_due(&self, now_ms: u64, max: usize) -> Vec<SessionIds> {
         self.interims().take_due(now_ms, max)
     }

@@ -1,5 +1,5 @@
-//! Tracks the sessions that are being probed with an LCP echo on behalf of a new call at this node. The sessions'
-//! owners report the replies.
+//! Tracks LCP echo checks. When a subscriber seems to redial at this node, an echo tests whether the old
+//! session is still alive. The node that owns that session reports the reply.
 
 use dashmap::DashMap;
 use holdfast_protocol::SessionIds;

@@ -45,9 +45,9 @@ pub struct EndedCall {
     pub row: Arc<SessionRow>,
     /// Why the session ended, or `None` if the release that removed it records no reason.
     pub reason: Option<Arc<Reason>>,
-    /// The table time of the removal.
+    /// The time of the removal on the table's replicated clock, which pauses while there is no leader.
     pub table_ms: u64,
-    /// The table's elapsed time at the removal.
+    /// The same time on the replicated clock that also counts such outages.
     pub elapsed_ms: u64,
     /// The Unix time of the removal.
     pub unix_s: u64,

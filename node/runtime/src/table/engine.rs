@@ -45,7 +45,8 @@ pub struct TableEngine {
     published: Arc<PublishedTableState>,
     forwarding: ForwardingUpdater,
     shards: Vec<ShardSender>,
-    /// This process has taken its groups, and so assigns the sequence numbers of their sequenced sessions.
+    /// Whether this process has committed its start-up claim to its tunnel groups (`Take`). Only then does it
+    /// assign their sessions' data sequence numbers.
     numbers: bool,
     /// A group has changed its owner since the routes were last updated.
     groups_changed: bool,
@@ -71,7 +72,7 @@ pub enum EngineStepResult {
 struct DeferredRequest {
     /// The token of the first proposal that came after it.
     before: u64,
-    /// `None` ends the engine.
+    /// The query to run, or `None` for a request to stop the engine.
     query: Option<TableQuery>,
 }
 
@@ -203,15 +204,16 @@ impl TableEngine {
         })
     }
 
-    /// Lets the packet threads use the trunks for the pseudowires whose former owners have left them.
+    /// Lets the packet threads attach Ethernet pseudowires to their interfaces, once the nodes that owned
+    /// them before have detached.
     pub fn attach_circuits(&mut self, now: Duration, cluster: Option<&dyn ClusterView>) {
         let patience = cluster.map_or(Duration::ZERO, |cluster| cluster.timers().former_owner());
         let has_applied = |node, index| cluster.is_some_and(|cluster| cluster.has_applied(node, index));
         self.forwarding.attach_circuits(now, patience, has_applied);
     }
 
-    /// For the failure detector: the nodes whose Assign was decided or lost, each with the last log index that was
-    /// applied then.
+    /// For the failure detector: the nodes for which an `Assign`, which moves their tunnel groups to other
+    /// members, was decided or lost. Each comes with the last log index that was applied then.
     pub fn take_decided_assigns(&mut self) -> Vec<(NodeId, u64)> {
         std::mem::take(&mut self.decided_assigns)
     }
@@ -256,8 +258,9 @@ impl TableEngine {
         }
     }
 
-    /// This process assigns sequence numbers for its groups only after its Take is applied. Until then, the log may
-    /// still bring sequence numbers that an earlier process of this node has reserved and used.
+    /// Starts assigning data sequence numbers once this process's claim to its tunnel groups (`Take`) is
+    /// applied. Until then, the log may still bring sequence numbers that an earlier process of this node has
+    /// reserved and used.
     fn start_sequencing(&mut self) {
         if self.numbers || !self.published.bearing.load(Relaxed) {
             return;
@@ -349,8 +352,8 @@ impl TableEngine {
         self.note_stop_time(effect);
         let created = self.created_tunnel(effect);
         self.forwarding.check_and_apply(now, effect, self.replica.table());
-        // The proposal's result cannot start the actor, because it never arrives if the commit outlasts the
-        // replica's timeout.
+        // Start the actor here, and not on the proposal's result, which never arrives if the commit outlasts
+        // the replica's timeout.
         if let Some(tunnel) = created.filter(|_| self.published.bearing.load(Relaxed)) {
             self.restore_tunnel(tunnel);
         }
@@ -391,7 +394,8 @@ impl TableEngine {
         }
     }
 
-    /// The tunnel that this effect creates. Must run before the directory has it.
+    /// Returns the tunnel that this effect creates. Must run before the tunnel is added to the in-memory
+    /// index.
     fn created_tunnel(&self, effect: &Effect) -> Option<TunnelId> {
         match effect {
             Effect::TunnelChanged { tunnel, row } if row.revision == 1 => self
@@ -404,7 +408,8 @@ impl TableEngine {
         }
     }
 
-    /// Must run while the directory and the interim schedule still have the session.
+    /// Records the last activity of a session that is removed after an outage, so that its Accounting Stop
+    /// can be backdated. Must run while the in-memory index and the interim schedule still have the session.
     fn note_stop_time(&self, effect: &Effect) {
         let (Effect::SessionRemoved {
             tunnel, session, row, ..
@@ -448,13 +453,15 @@ impl TableEngine {
             .note(&self.metrics, HistoryEvent::Over(over));
     }
 
-    /// The group's actors on this node stop silently. If this node is the new owner, it restores them from their rows.
+    /// Handles a change of a tunnel group's ownership. The group's actors on this node stop without sending
+    /// anything. If this node is the new owner, it restores them from their rows.
     fn on_group_taken(&mut self, group: Group, owner: NodeId, epoch: Epoch) {
         self.groups_changed = true;
         let ours = owner == self.published.me;
         let is_new = ours && self.published.owner(group) != owner;
-        // After a snapshot the epoch may be unchanged. Then nothing fences off the proposals of the stopped
-        // actors, and their successors would take the results of those proposals for their own.
+        // After a snapshot, the epoch (the group's count of ownership changes) may be unchanged. The table
+        // would then still accept the stopped actors' proposals, and the new actors would treat the results
+        // as their own. `Reclaim` prevents that by giving each tunnel a new generation.
         let is_epoch_used = self.published.own_epoch(group) == Some(epoch) && !is_planted(Bug::LifeReused);
         self.published.set_owner(group, owner, epoch);
         self.forwarding.set_anchor(group, ours && self.numbers);
@@ -480,8 +487,9 @@ impl TableEngine {
         }
     }
 
-    /// Drops an older tunnel with the same peer and key as a newly established one, because the LAC has forgotten it.
-    /// The older tunnel's owner does this, whichever node established the new one.
+    /// Drops an older tunnel with the same peer address and peer tunnel ID as a newly established one,
+    /// because the LAC has forgotten it. The older tunnel's owner does this, whichever node established the
+    /// new one.
     fn drop_stale_tunnels(&mut self) {
         for tunnel in self.forwarding.take_established() {
             let stale = self.forwarding.directory().superseded_by(tunnel);
@@ -580,7 +588,7 @@ impl TableEngine {
                 if let Some(key) = key {
                     self.forwarding.claim_judged(&key, tunnel, refusal.is_none());
                     if refusal.is_none() {
-                        // The effect has started the actor.
+                        // `on_effect` has already started the new tunnel's actor.
                         return;
                     }
                 }

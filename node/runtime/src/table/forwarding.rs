@@ -68,7 +68,7 @@ pub fn limits(row: &SessionRow) -> Limits {
 /// The pools of IPv4 addresses and IPv6 prefixes.
 ///
 /// The table thread fails on a poisoned lock, because the pool may be half changed. Other threads ignore the
-/// poison, because they keep running on a frozen node.
+/// poison, because they keep running after the session table has failed.
 #[derive(Clone, Debug)]
 pub struct AddressPools {
     /// The IPv4 address pools.
@@ -97,9 +97,9 @@ pub struct ForwardingUpdater {
     now: Duration,
     /// Tunnels that have just been established.
     established: Vec<TunnelId>,
-    /// The groups for whose sessions this node assigns data sequence numbers.
+    /// The tunnel groups for whose sessions this node assigns data sequence numbers.
     numbered: [bool; 256],
-    /// The sequenced sessions of all groups.
+    /// The sessions whose data messages carry sequence numbers, whichever node owns them.
     sequenced: BTreeMap<SessionIds, Arc<SharedSessionState>>,
     holders: TrunkOwnership,
     /// See [`Self::take_undecodable`].
@@ -138,7 +138,8 @@ impl ForwardingUpdater {
         }
     }
 
-    /// Stores the counters of all later sessions in `ledger`, so that they survive a restart.
+    /// Stores the counters of all later sessions in the shared memory `ledger`, so that they survive a
+    /// restart.
     pub fn count_in(&mut self, ledger: Arc<SharedMemoryCounters>, metrics: Arc<Metrics>) {
         self.ledger = Some((ledger, metrics));
     }
@@ -148,8 +149,8 @@ impl ForwardingUpdater {
         std::mem::take(&mut self.established)
     }
 
-    /// Sets whether this node assigns the sequence numbers and MPPE keys of the anchored sessions in `group`,
-    /// from this point of the log on.
+    /// Sets whether this node assigns the data sequence numbers and MPPE keys for the sessions of a tunnel
+    /// group, from this point of the log on. Only the group's owner may do that.
     pub fn set_anchor(&mut self, group: Group, here: bool) {
         let was_here = std::mem::replace(&mut self.numbered[group.index()], here);
         if here || (was_here && !is_planted(Bug::FormerOwnerEncrypts)) {
@@ -373,7 +374,7 @@ impl ForwardingUpdater {
         let shared = known.map_or_else(|| self.new_shared(row), |facts| facts.shared);
         match SessionKind::of(row) {
             SessionKind::Terminated | SessionKind::Ethernet => {}
-            // `join` pairs the legs once the packet threads know both.
+            // `connect_legs` pairs the inbound and the outbound call once the packet threads know both.
             SessionKind::Switched(_) => {}
             SessionKind::Site(_) => shared.set_line(rows::ipv4_addresses(row)),
         }

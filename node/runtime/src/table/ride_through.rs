@@ -1,5 +1,7 @@
-//! The state of ride-through that the threads of a node share. The health monitor writes the decision, and the table's
-//! thread the outages.
+//! The shared state of ride-through, in which a node without a quorum keeps tunnels alive by acknowledging
+//! and discarding their control messages. Afterwards, an audit checks which sessions still exist.
+//!
+//! The health monitor writes whether to ride through, and the table's thread records the outages.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,8 +12,8 @@ use holdfast_lns::ride_through::audit;
 use holdfast_lns::ride_through::decision::{DELAY, RideThroughDecision, RideThroughMode};
 use holdfast_protocol::TunnelId;
 
-/// For this long after an outage, every tunnel is treated as under audit. By then each tunnel's row has its
-/// own audit mark.
+/// For this long after an outage, every tunnel is treated as under audit. By then each tunnel's own row
+/// records that an audit is due.
 const MARKING_TIME: Duration = Duration::from_secs(60);
 
 /// The latest decision and the latest outage.
@@ -21,7 +23,8 @@ pub struct SharedRideThroughState(Mutex<RideThroughState>);
 #[derive(Debug, Default)]
 struct RideThroughState {
     decision: RideThroughDecision,
-    /// How much time the table had missed in total when it was last seen.
+    /// The total length of all outages at the last check: the difference between the table's two clocks, only
+    /// one of which counts time without a leader.
     missed_ms: Option<u64>,
     outage: Option<AuditDue>,
 }
@@ -37,8 +40,8 @@ impl SharedRideThroughState {
         self.state().decision.clone()
     }
 
-    /// Returns the audit that a recent outage of the whole cluster requires. `elapsed_ms` is the table's
-    /// elapsed time.
+    /// Returns the audit that a recent outage of the whole cluster requires. `elapsed_ms` is the current time
+    /// on the table's clock that includes outages.
     pub fn recent_outage(&self, elapsed_ms: u64) -> Option<AuditDue> {
         let state = self.state();
         let is_recent = |outage: &AuditDue| elapsed_ms < outage.begun_ms + MARKING_TIME.as_millis() as u64;

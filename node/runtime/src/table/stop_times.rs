@@ -1,5 +1,5 @@
-//! Backdates the Accounting Stop of sessions that are removed by the audit after an outage, so that the
-//! outage is not billed.
+//! Backdates the Accounting Stop of sessions that are removed during an audit, so that an outage is not
+//! billed. The audit checks which sessions still exist after the cluster had no quorum.
 //!
 //! Such a session may have been cleared long ago, by a CDN that was discarded. It ended when any node last
 //! received a packet from it, but not before the outage began, and not before its last Interim-Update. This
@@ -37,10 +37,11 @@ struct StopTimesState {
 struct RemovedSession {
     /// `None` while only another member has reported the session.
     audit: Option<AuditDue>,
-    /// The table's elapsed time at the last Interim-Update.
+    /// The time of the last Interim-Update, in elapsed time: the table's replicated clock that includes
+    /// outages.
     reported_ms: u64,
-    /// When this node last received a packet of the session, since boot. It is converted late, because the
-    /// table's clock lags while this node catches up.
+    /// When this node last received a packet of the session, since boot. It is converted to elapsed time only
+    /// when it is used, because the table's clock lags while this node catches up.
     heard_here: Option<Duration>,
     /// The latest activity that another member has reported, in the table's elapsed time.
     heard_elsewhere_ms: u64,

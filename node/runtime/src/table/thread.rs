@@ -55,7 +55,8 @@ pub struct TableThread {
 }
 
 impl TableThread {
-    /// Starts the thread. It ends with [`super::TableHandle::stop`], or with a failure that does not freeze it.
+    /// Starts the thread. It ends with [`super::TableHandle::stop`], or with a failure after which the node
+    /// must exit rather than keep forwarding.
     pub fn start(
         queues: TableReceiver,
         engine: TableEngine,

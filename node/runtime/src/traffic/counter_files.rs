@@ -42,8 +42,8 @@ impl CounterFileContents {
         Self::of(reports, counted)
     }
 
-    /// Records this process's counters for these sessions, and builds the files from their tallies. If a
-    /// session occurs twice, the higher totals apply.
+    /// Records this process's counters for these sessions, and builds the files from all nodes' counters for
+    /// them. If a session occurs twice, the higher totals apply.
     pub fn of(
         reports: &CounterStore,
         counted: impl Iterator<Item = (impl Into<CompactString>, TrafficTotals)>,

@@ -43,9 +43,9 @@ pub struct CounterExchangePeer {
 /// What a report contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportScope {
-    /// This node's parts, where they have changed since the last report.
+    /// Only this node's own counters, for the sessions where they have changed since the last report.
     Own,
-    /// The whole tallies that have changed.
+    /// All nodes' counters, for the sessions where any have changed.
     Changed,
     All,
 }
@@ -99,7 +99,8 @@ struct CounterExchangeState {
     /// The members that each member has no connection from.
     missing: BTreeMap<NodeId, Vec<u64>>,
     last_query: u64,
-    /// By query number, the members that have replied, and whether they had read their files.
+    /// By query number, the members that have replied, and whether they had already loaded their counter
+    /// files.
     replies: BTreeMap<u64, BTreeMap<NodeId, bool>>,
     /// See [`CounterExchange::take_settled`].
     is_settled: bool,
@@ -134,7 +135,8 @@ impl CounterExchange {
     /// report, which that release does not mark.
     pub fn handle_totals(&self, now: Duration, from: NodeId, report: &[u8]) -> Option<ReportOutcome> {
         let report = Counters::decode(report).ok()?;
-        // The frame with the path MTUs comes last. Frames about ended sessions have one of these fields.
+        // A periodic report ends with the frame of path MTUs, which has neither of these fields. Frames about
+        // ended sessions have at least one.
         if report.sessions.is_empty() && report.closed_before == 0 {
             self.freshness.note_report(now, from);
         }
@@ -211,7 +213,8 @@ impl CounterExchange {
     ) -> (PendingCounterQuery, Vec<Vec<u8>>) {
         let mut messages: Vec<_> = split(ids.map(|id| self.reports.encoded(id))).collect();
         let mut state = self.state();
-        // A late reply to this node's previous process must not match.
+        // Query numbers start from this process's incarnation (start count), so that a late reply to this
+        // node's previous process cannot match.
         let first = state.last_query.max(self.reports.identity().1.number << 32) + 1;
         for (number, message) in (first..).zip(&mut messages) {
             (message.query, state.last_query) = (number, number);
@@ -278,7 +281,8 @@ impl CounterExchange {
             .missing
             .insert(from, end.missing.clone())
             .unwrap_or_default();
-        // The lost member's last report may have reached only this node.
+        // The sender has lost its connection to a third member, whose last report may have reached only this
+        // node. So the sender gets a full report.
         if end.missing.iter().any(|node| !before.contains(node)) {
             state.in_sync.remove(&from);
         }

@@ -4,8 +4,12 @@
 //! ID [NODE] TOTALS [GENERATION INCARNATION BASE COUNTED]... [GENERATION INCARNATION BASE]
 //! ```
 //!
-//! `TOTALS`, `BASE` and `COUNTED` are four numbers each. The last part's count is left out where it follows from the
-//! totals. The keeper and the previous release read only up to the totals, and write no parts.
+//! Each bracket after the totals is a *part*: the traffic of one process, which `GENERATION` and
+//! `INCARNATION` identify. `BASE` is a lower bound of what the node's earlier processes forwarded.
+//!
+//! `TOTALS`, `BASE` and `COUNTED` are four numbers each. The last part's count is left out where it follows
+//! from the totals. The keeper process and the previous release read only up to the totals, and write no
+//! parts.
 
 use std::fmt::{Display, Write as _};
 

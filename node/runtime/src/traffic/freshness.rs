@@ -67,7 +67,8 @@ impl ReportFreshness {
                 .retain(|node, _| peers.iter().any(|peer| peer.node == *node));
             let expected = peers.iter().filter(|peer| peer.forwards).filter(|peer| {
                 let member = state.members.entry(peer.node).or_default();
-                // The previous release sends no reports while its disk is full.
+                // Do not time out a connected member of the previous release, because it sends no reports
+                // while its disk is full.
                 let seen_at = member
                     .seen_at
                     .filter(|_| !(peer.is_legacy && peer.is_heard))

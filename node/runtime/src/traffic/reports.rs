@@ -45,7 +45,7 @@ const LOCKS: usize = 256;
 
 #[derive(Debug, Default)]
 struct StoredSessionCounters {
-    /// The encoded tally, which takes a quarter of the memory.
+    /// The session's counters from all nodes. Encoded, they take a quarter of the memory.
     tally: Box<[u8]>,
     /// Whether this node's table has or had the session.
     found: bool,
@@ -235,7 +235,8 @@ impl CounterStore {
         let mut parts = parts.into_iter().filter(|_| !is_planted(Bug::CountersForgotten));
         let restore = |tally: &mut SessionTrafficByProcess| {
             let has_room = parts.all(|part| tally.add(part));
-            // The files do not record how much of this an Interim-Update has carried.
+            // The files do not record how much of this traffic an Interim-Update has reported, so assume all
+            // of it.
             tally.billed = tally.billed.highest(tally.sum().without_drops());
             has_room
         };

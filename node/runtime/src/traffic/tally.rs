@@ -1,8 +1,8 @@
-//! The traffic counters of one session, in a form that members can merge in any order.
+//! The traffic counters of one session (its *tally*), in a form that members can merge in any order.
 //!
-//! Each process counts from zero, and has its own [`ProcessTraffic`]. A part also has a *base*: a lower bound of what
-//! the node's earlier processes forwarded. A node's total is found by going through its parts from the
-//! oldest:
+//! Each process counts from zero, and has its own *part* of the tally, a [`ProcessTraffic`]. A part also has
+//! a *base*: a lower bound of what the node's earlier processes forwarded. A node's total is found by going
+//! through its parts from the oldest:
 //!
 //! ```text
 //! total = max(total, base) + counted
@@ -26,10 +26,11 @@ pub const NODE_PARTS_MAX: usize = 4;
 /// Parts per session, including those of removed members. The tally must fit into a frame.
 const PARTS_MAX: usize = 256;
 
-/// Orders the processes of a node. Both numbers come from the session table, so they survive the loss of a disk.
+/// Identifies one process of a node, and sorts in the order of their starts. Both numbers come from the
+/// session table, so they survive the loss of a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProcessIncarnation {
-    /// A recovered table may hand out a number again, but has a higher generation.
+    /// Rises with each recovery from a lost quorum, after which the table may hand out a `number` again.
     pub generation: u64,
     pub number: u64,
 }
@@ -52,7 +53,8 @@ pub struct ProcessTraffic {
 }
 
 impl ProcessTraffic {
-    /// A node's total without details, as the keeper and the previous release provide it.
+    /// Creates a total without details, that is, not broken down by process. The keeper process and the
+    /// previous release provide only such totals.
     pub fn at_least(node: NodeId, total: TrafficTotals) -> Self {
         Self {
             node,

@@ -61,7 +61,8 @@ fn history(
                 continue;
             }
             2 if is_lossy => tally.compact(),
-            // As after a rollback of the member that held this state.
+            // Merge only each node's total, as if the member that held this state had been rolled back to the
+            // previous release.
             3 if is_lossy => assert!(
                 old.by_node()
                     .all(|parts| tally.add(ProcessTraffic::at_least(parts[0].node, total(parts))))

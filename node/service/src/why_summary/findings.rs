@@ -321,8 +321,8 @@ fn dropped(count: &DropCount) -> DiagnosisFinding {
     }
 }
 
-/// Reports a subscriber that got no DNS server. Sites have their own DNS servers, and switched sessions get
-/// them from the next LNS, so both are exempt.
+/// Reports a subscriber that got no DNS server. Site-to-site tunnels have their own DNS servers, and switched
+/// sessions get them from the next LNS, so both are exempt.
 fn without_dns(session: &SessionInfo) -> Option<DiagnosisFinding> {
     let expects_dns = match session.kind() {
         ReportedSessionKind::Terminated => session.diagnosis.is_some(),

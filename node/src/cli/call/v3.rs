@@ -1,4 +1,5 @@
-//! The arguments of `holdfast call` for L2TPv3. They correspond to the keys of a `[[site]]`.
+//! The arguments of `holdfast call` for L2TPv3. They correspond to the settings of a `[[site]]` section,
+//! which configures an outbound tunnel.
 
 use clap::{Args, ValueEnum};
 use holdfast_config::Digest;

@@ -1,4 +1,5 @@
-//! `holdfast cluster finalize`, and the lines about a pending finalization in the status commands.
+//! `holdfast cluster finalize`, the last step of an upgrade, which enables the new storage formats and rules
+//! out a rollback. Also prints the status lines about an upgrade that is not finalized yet.
 
 use holdfast_io::clock;
 use holdfast_management::api::{ClientError, ErrorCode, PendingFinalization, Reply, Request};

@@ -76,7 +76,7 @@ async fn delete_stranded_resources(
 }
 
 /// Returns whether a surviving member is ready, which requires a quorum. Without the lost members, it has one
-/// only after a promotion.
+/// only after `holdfast cluster promote`.
 async fn has_ready_survivor(
     api: &KubernetesClient,
     members: &[MemberResourcePaths],

@@ -68,8 +68,8 @@ impl ScriptedLac {
         self.line.place_call(now, local, u32::from(session), client);
     }
 
-    /// Handles the connection's events, and returns the calls that were answered or closed. A LAC has no
-    /// session table to wait for, so all output is released at once.
+    /// Handles the connection's events, and returns the calls that were answered or closed. Unlike the LNS,
+    /// this LAC stores no state before it replies, so all output is released at once.
     pub fn process_events(&mut self, now: Duration) -> Vec<SessionId> {
         let mut started = Vec::new();
         while let Some(event) = self.line.connection.poll_event() {

@@ -1,6 +1,6 @@
 //! Makes an L2TPv2 LAC speak L2TPv3, by translating its datagrams in both directions.
 //!
-//! It uses nothing of `holdfast_protocol::v3`, so that it checks that code instead of agreeing with it. A
+//! It uses nothing of `holdfast_protocol::v3`, so that a bug there is not repeated on both sides of a test. A
 //! 32-bit ID is the 16-bit tunnel ID followed by the session ID, which is also how Holdfast assigns its own.
 
 use std::collections::HashMap;
@@ -135,7 +135,8 @@ impl V2ToV3Translator {
         }
     }
 
-    /// Translates what the LAC sends. `None` if the LNS has never assigned its IDs.
+    /// Translates what the LAC sends. Returns `None` if it is addressed to a tunnel or session that the LNS
+    /// has never assigned.
     pub fn outgoing(&mut self, datagram: &[u8]) -> Option<Vec<u8>> {
         match header::decode(datagram).ok()? {
             Packet::Data(packet) => self.outgoing_data(&packet),
@@ -244,7 +245,8 @@ impl V2ToV3Translator {
         body.take(39);
         body.put(63, own.to_be_bytes());
         body.put(64, theirs.to_be_bytes());
-        // An SLI reports the last two bytes of its ACCM as the Circuit Status.
+        // L2TPv2 has no Circuit Status AVP, so a test passes that value in the last two bytes of an SLI's
+        // ACCM.
         if let Some(maps) = body.take(35) {
             body.put(71, *maps.last_chunk::<2>()?);
         }

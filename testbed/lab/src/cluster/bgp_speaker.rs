@@ -83,7 +83,8 @@ impl BgpSpeaker {
 /// The networks of the LACs and of the core.
 const SIDES: [&str; 2] = ["10.10.0.0/16", "0.0.0.0/0"];
 
-/// Returns the prefix of a router's own side, then that of the other router's side.
+/// Returns the prefix behind this router, then the one behind the other router. Router 1 leads to the LACs,
+/// and router 2 to the core.
 fn near_and_far(side: &RouterParams) -> [&'static str; 2] {
     let [lacs, core] = SIDES;
     if side.number == 1 {

@@ -43,7 +43,8 @@ impl ChaosLab {
         for name in ["counters", "counters-of-others", "counters-kept"] {
             let file = File::options().append(true).create(true).open(data.join(name))?;
             file.set_len(file.metadata()?.len() / 3)?;
-            // A keeper would write its totals into the file that it has open.
+            // Replace the file with a copy. Otherwise the keeper process, which outlives the daemon and has
+            // the file open, would write its totals into it again.
             std::fs::copy(data.join(name), data.join("truncated"))?;
             std::fs::rename(data.join("truncated"), data.join(name))?;
         }

@@ -1,5 +1,8 @@
 //! The test fixture of the chaos scenarios: a lab with established sessions, and methods that inject a fault
 //! and measure its effect.
+//!
+//! The simulator is the load generator that plays the LACs and subscribers. The real client is xl2tpd and
+//! pppd in a virtual machine. A group is a set of tunnels that one node owns.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -40,10 +43,11 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Subscribers in addition to the permanent ones. They dial only during faults.
 pub const SPARE_SUBSCRIBERS: u32 = 200;
-/// Sessions that ping every millisecond; the others do every second.
+/// Number of "fast" sessions, which ping every millisecond. The other, "slow" sessions ping every second.
 const FAST_SESSIONS: u32 = 20;
 const FAST_INTERVAL_US: u64 = 1_000;
-/// The fast ping interval when the standing checks capture every ping.
+/// The fast ping interval in a lab with RADIUS, where [`InvariantChecks`] compares every captured ping with
+/// the accounting.
 const METERED_INTERVAL_US: u64 = 10_000;
 const SLOW_INTERVAL_MS: u64 = 1_000;
 /// Maximum total rate of slow pings per second, which four cores can handle. With more sessions, the interval
@@ -53,7 +57,7 @@ const MAX_SLOW_RATE: u64 = 5_000;
 const MIN_SETUP_RATE: u32 = 250;
 /// Default of `--rounds`.
 pub const ROUNDS: u32 = 6;
-/// The default duration of the soak.
+/// The default duration of the soak test, a long run of faults.
 pub const SOAK_SECONDS: u64 = 3600;
 /// Interval between new HELLOs. `HELLO_REPEAT_MS` is their retransmission interval.
 const HELLO_INTERVAL_MS: u64 = 10;
@@ -93,11 +97,12 @@ impl ScenarioParams {
 /// A lab with its subscribers, on which scenarios run in sequence.
 #[derive(Debug)]
 pub struct ChaosFixture {
-    /// Must be dropped before the lab, because it runs in one of the lab's namespaces.
+    /// The simulated LACs and subscribers. Must be dropped before the lab, because it runs in one of the
+    /// lab's namespaces.
     pub simulator: Simulator,
-    /// Must also be dropped before the lab.
+    /// xl2tpd and pppd in a virtual machine. Must also be dropped before the lab.
     real: Option<RealClient>,
-    /// Present during a scenario with RADIUS.
+    /// The checks of billing, logins and cleanup. Present during a scenario with RADIUS.
     pub checks: Option<InvariantChecks>,
     image: Option<Image>,
     pub bed: ChaosLab,
@@ -372,8 +377,8 @@ impl ChaosFixture {
         self.hang_up_spare_calls()
     }
 
-    /// Stops dialling and hangs up the event's calls. Calls that ride-through has discarded need this,
-    /// because the simulated LACs have no call timeout.
+    /// Stops dialling and hangs up the event's calls. A node without a quorum acknowledges but discards new
+    /// calls (ride-through), and these would stay pending, because the simulated LACs have no call timeout.
     pub fn hang_up_spare_calls(&mut self) -> Result<()> {
         self.simulator.dial(0, None)?;
         self.simulator.request(&Command::HangUp {
@@ -544,7 +549,7 @@ impl ChaosFixture {
         Ok(verdict)
     }
 
-    /// Completes the standing checks, if any. This ends all sessions of the simulated LACs.
+    /// Completes the [`InvariantChecks`], if any. This ends all sessions of the simulated LACs.
     fn finish_checks(&mut self) {
         let Some(mut checks) = self.checks.take() else {
             return;

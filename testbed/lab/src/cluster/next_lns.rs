@@ -1,4 +1,5 @@
-//! The next LNS for the tunnel switching scenarios. It runs in the core namespace.
+//! The LNS to which the nodes relay sessions in the tunnel switching scenarios. It runs in the core
+//! namespace.
 
 use std::net::Ipv4Addr;
 use std::path::Path;

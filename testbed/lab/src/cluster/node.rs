@@ -36,7 +36,8 @@ const MAX_BEHIND: u64 = 500;
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The site's user. Its address and network are routed and announced only while its session is up.
+/// A subscriber with a fixed address and a network behind it. Both are routed and announced only while its
+/// session is up.
 const SITE_USER: &str = r#"[[user]]
 name = "site"
 password = "site"
@@ -105,7 +106,7 @@ bird_socket = "{socket}"
 #[derive(Debug)]
 pub struct Node {
     pub id: u8,
-    /// Whether the node is a witness, which votes but owns no groups.
+    /// Whether the node is a witness, which votes in Raft but serves no tunnels.
     pub witness: bool,
     daemon: Daemon,
     speaker: Option<BgpSpeaker>,
@@ -126,11 +127,12 @@ pub struct ParsedClusterStatus {
     pub leader: u8,
     pub term: u64,
     pub groups_without_owner: u32,
-    /// Groups that a command is about to move.
+    /// Number of tunnel groups (the 256 sets in which nodes own tunnels) that a command is about to move.
     pub groups_moved: u32,
-    /// Version of commands and rows that the table uses.
+    /// The storage format version that the replicated session table uses.
     pub table_version: u32,
-    /// Rows in this node's table that have the next version's field. The older binary does not report this.
+    /// Records in this node's session table that have a field of the next format version. The older binary
+    /// does not report this.
     pub rows_of_next_version: Option<u64>,
     pub failure_timeout_ms: u64,
     pub nodes: Vec<MemberStatus>,
@@ -230,7 +232,8 @@ impl Node {
         self.daemon.set_program(program);
     }
 
-    /// From the next start on, the node has this [`table_panic`]; an empty text means none.
+    /// Injects a panic into the node's session table from the next start on; see [`table_panic`]. An empty
+    /// `fault` injects none.
     pub fn set_table_panic(&mut self, fault: &str) {
         self.daemon.set_environment(table_panic::VARIABLE, fault);
     }
@@ -388,7 +391,8 @@ impl Node {
         process_faults::clear(&self.ailments)
     }
 
-    /// Starts or kills the watch process.
+    /// Starts or kills `holdfast anycast watch`, which withdraws the routes if the daemon and its parent
+    /// process both stop running.
     pub fn set_watch(&mut self, runs: bool) -> Result<()> {
         self.watch = None;
         self.watch = runs.then(|| self.start_watch()).transpose()?;
@@ -545,7 +549,7 @@ impl Node {
     }
 }
 
-/// Returns the `[[lac]]` keys for the nodes and for the remote LNS of their sites.
+/// Returns the `[[lac]]` settings for the nodes and for the remote LNS of their site-to-site tunnels.
 pub fn lac_keys(has_mppe: bool, is_v3: bool) -> &'static str {
     match (has_mppe, is_v3) {
         (true, _) => mppe::LAC,

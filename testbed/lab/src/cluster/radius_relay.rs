@@ -145,7 +145,8 @@ impl RadiusRelay {
         self.shared.lock().held = Some(what);
     }
 
-    /// Returns the users, other than canaries, whose replies to `node` are being held.
+    /// Returns the users whose replies to `node` are being held, except the canaries (background subscribers
+    /// that test logins).
     pub fn held_users(&self, node: u8) -> BTreeSet<String> {
         let state = self.shared.lock();
         let there = state

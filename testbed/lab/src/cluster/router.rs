@@ -12,7 +12,8 @@ use crate::namespace::Namespace;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RouterSetup {
     pub program: RoutingDaemon,
-    /// Whether the routers have no direct link. Each then announces only its own side to the nodes.
+    /// Whether the routers have no direct link. Each then announces only the network behind it (LACs or core)
+    /// to the nodes.
     pub apart: bool,
 }
 
@@ -123,7 +124,7 @@ impl Router {
         for route in routes.as_array().into_iter().flatten() {
             let hops = route["nexthops"].as_array();
             let hops = hops.map_or(std::slice::from_ref(route), Vec::as_slice);
-            // 10.NUMBER.NODE.2
+            // The gateway address is 10.ROUTER.NODE.2.
             let node =
                 |hop: &serde_json::Value| hop["gateway"].as_str()?.split('.').nth(2)?.parse::<u8>().ok();
             nodes.extend(hops.iter().filter_map(node));

@@ -14,7 +14,7 @@ pub struct ScenarioResult {
     pub scenario: String,
     pub seed: u64,
     pub nodes: usize,
-    /// Sessions established before the (last) event.
+    /// Sessions established before the last event (an injected fault or an operator action).
     pub sessions: u64,
     /// Established sessions that ended without the subscriber hanging up.
     pub sessions_lost: u64,
@@ -32,7 +32,7 @@ pub struct ScenarioResult {
     pub lines_lost: u64,
     /// Site-to-site tunnels that renegotiated PPP.
     pub lines_renegotiated: u64,
-    /// Whether the real client was disturbed. `None` without a real client.
+    /// Whether xl2tpd and pppd in the virtual machine were disturbed. `None` if they did not run.
     pub real_client: Option<ClientDisturbance>,
     /// Each fast-pinging session's longest time without a reply.
     pub data_gap_ms: MedianAndMax,

@@ -13,11 +13,12 @@ use crate::namespace::Namespace;
 use crate::node_api;
 use crate::node_config::{NodeUnderTest, Settings};
 
-/// Enough that every node owns some.
+/// Number of site-to-site tunnels: enough that every node owns some.
 const SITE_COUNT: usize = 12;
 /// Listen address of the remote LNS.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 10, 3, 1);
-/// The remote LNS is declared dead after 40 s, and a lost site is redialled within a minute.
+/// How long to wait for all site-to-site tunnels. The remote LNS is declared dead after 40 s, and a lost
+/// tunnel is redialled within a minute.
 const SITES_UP_TIMEOUT: Duration = Duration::from_secs(110);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

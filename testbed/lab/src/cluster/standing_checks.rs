@@ -7,7 +7,8 @@
 //! 3. Line quality graphs show no loss that did not happen.
 //! 4. After the last session has ended, no tunnel, address or pending accounting record is left.
 //!
-//! [`recorder`], [`canaries`] and this file collect the data. The other modules do no I/O.
+//! [`recorder`], [`canaries`] (background subscribers that no scenario touches) and this file collect the
+//! data. The other modules do no I/O.
 
 mod billing;
 mod canaries;
@@ -36,7 +37,8 @@ use crate::node_api;
 pub use self::canaries::CANARY;
 pub use self::recorder::{FaultRegistry, LabRecorder};
 
-/// Covers the longest pause between two attempts to deliver a record, and a tunnel's retransmissions.
+/// How long the nodes may take to release everything. Covers the longest pause between two attempts to
+/// deliver an accounting record, and a tunnel's retransmissions.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(75);
 const POLL: Duration = Duration::from_millis(500);
 /// The longest period that a graph shows at full resolution.
@@ -49,15 +51,16 @@ const LISTED_MAX: usize = 6;
 /// The checks of one scenario.
 #[derive(Debug)]
 pub struct InvariantChecks {
-    /// A closed tunnel is kept for 31 seconds to acknowledge retransmissions (RFC 2661 §5.7). Short scenarios
-    /// do not wait.
+    /// Whether the cleanup check waits until closed tunnels are deleted. They are kept for 31 seconds to
+    /// acknowledge retransmissions (RFC 2661 §5.7), so short scenarios do not wait.
     pub waits_for_closed_tunnels: bool,
     canaries: CanarySubscribers,
     /// The Acct-Session-Ids whose Stop has been checked.
     checked: BTreeSet<String>,
     balances: Vec<BillingComparison>,
     login_delays: Vec<Duration>,
-    /// For each user, the number of probes in the graph and the number of wrong bins already reported.
+    /// For each user, the number of LCP echoes in the line quality graph, and the number of its time
+    /// intervals already reported as wrong.
     graphs: BTreeMap<String, (u64, usize)>,
 }
 

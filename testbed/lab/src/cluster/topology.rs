@@ -62,7 +62,7 @@ pub struct ChaosLabSettings {
     /// The binary to upgrade to, if a scenario needs one.
     pub next_program: Option<PathBuf>,
     pub nodes: u8,
-    /// Whether the last node is a witness.
+    /// Whether the last node is a witness, which votes in Raft but serves no tunnels.
     pub witness: bool,
     pub bfd_ms: u32,
     /// Whether FreeRADIUS in the core authenticates the subscribers. Also enables IPv6.
@@ -89,7 +89,7 @@ pub struct ChaosLabSettings {
 /// The running lab. Dropping it removes everything, in the order of the fields.
 #[derive(Debug)]
 pub struct ChaosLab {
-    /// Records data for the standing checks. Present only with RADIUS.
+    /// Records traffic and faults for the billing and login checks. Present only with RADIUS.
     recorder: Option<LabRecorder>,
     pub faults: FaultRegistry,
     pub nodes: BTreeMap<u8, Node>,
@@ -256,8 +256,8 @@ impl ChaosLab {
         self.wait_balanced()
     }
 
-    /// Waits until the groups of a new cluster are evenly distributed, so that no rebalancing happens during
-    /// a scenario.
+    /// Waits until the nodes of a new cluster own equally many tunnel groups, so that no rebalancing happens
+    /// during a scenario.
     fn wait_balanced(&self) -> Result<()> {
         let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
         while self.nodes.len() > 1 && !self.cluster_view()?.is_balanced() {
@@ -292,7 +292,7 @@ impl ChaosLab {
         self.node(id)?.spawn()
     }
 
-    /// Returns the simulator plan for the lab: ten LACs, each with its own address.
+    /// Returns the load generator's configuration for the lab: ten LACs, each with its own address.
     pub fn plan(&self) -> LoadGeneratorConfig {
         let (user, password) = match self.radius {
             Some(_) => (radius::USER, radius::PASSWORD),

@@ -180,8 +180,8 @@ impl Channel {
                 }
             }
             ahead @ 1..0x8000 => {
-                // Before the SCCRP, the message belongs to an earlier tunnel with our ID that the peer has
-                // not given up yet.
+                // Buffer only after the SCCRP. Before it, the message belongs to an earlier tunnel with the
+                // same local ID that the peer has not given up yet.
                 if ahead < MAX_OUT_OF_ORDER && self.peer.is_some() {
                     self.early.insert(packet.header.ns, message);
                 }

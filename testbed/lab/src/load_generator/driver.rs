@@ -1,8 +1,9 @@
-//! The load generator's event loop: runs a [`LacFleet`] with real sockets and a real clock, and reads commands
-//! from a control port.
+//! The load generator's event loop: runs a [`LacFleet`] with real sockets and a real clock, and reads
+//! commands from a control port ([`CommandStreams`], such as standard input).
 //!
 //! One thread polls the control port and one UDP socket per LAC. After each datagram it sends the replies and
-//! checks the armed triggers, so that a kill immediately follows the event that triggers it.
+//! checks the triggers, which can kill a node at a chosen protocol event. The kill therefore follows its
+//! event immediately.
 
 use std::fs::File;
 use std::io::{self, Read, Write};

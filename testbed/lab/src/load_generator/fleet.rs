@@ -77,7 +77,8 @@ pub struct LacFleet {
     outbox: VecDeque<DatagramToSend>,
     events: VecDeque<Event>,
     moments: [u64; ProtocolMilestone::ALL.len()],
-    /// Tunnels whose events are counted for triggers. `None` means all tunnels.
+    /// Tunnels whose protocol events count towards a trigger (`Command::Trigger`, which can kill a node).
+    /// `None` means all tunnels.
     watched: Option<HashSet<u32>>,
     counts: RunningTotals,
     serial: u32,

@@ -1,7 +1,7 @@
 //! Generates malformed L2TP datagrams for flood tests.
 //!
-//! None is addressed to an established tunnel, because the RFC decides how a malformed message affects its
-//! own tunnel. These datagrams must therefore not affect any session.
+//! None is addressed to an established tunnel, which the RFC may require the LNS to close in response. These
+//! datagrams must therefore not affect any session.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

@@ -170,7 +170,8 @@ impl Simulator {
         .map(drop)
     }
 
-    /// Arms a trigger; see [`Command::Trigger`].
+    /// Sets a trigger that fires `delay` after `moment` has occurred `count` more times, and then kills the
+    /// process `kill`, if given. See [`Command::Trigger`].
     pub fn arm(
         &mut self,
         moment: ProtocolMilestone,
@@ -287,8 +288,8 @@ impl Drop for Simulator {
     }
 }
 
-/// Runs a simulator on a control port until it quits. The first line is the plan, and the following lines are
-/// commands.
+/// Runs a simulator on these streams until it quits. The first input line is a [`LoadGeneratorConfig`] in
+/// JSON, and the following lines are commands.
 pub fn serve(mut port: CommandStreams) -> io::Result<()> {
     match read_plan(&mut port)? {
         Some(plan) => FleetIoDriver::new(plan, port)?.run(),

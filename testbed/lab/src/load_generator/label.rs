@@ -15,8 +15,9 @@ pub struct CallAccountingKey {
 }
 
 impl CallAccountingKey {
-    /// Overwrites the zeros in a ping's data. The complement follows the label, so that the checksum stays valid.
-    /// `lac_ids` are the tunnel ID and the session ID in the call's downstream data messages.
+    /// Writes the label into a ping's all-zero payload, followed by its bitwise complement, so that the ICMP
+    /// checksum stays valid. `lac_ids` are the tunnel ID and the session ID in the call's downstream data
+    /// messages.
     pub fn write(self, lac_ids: u32, ping: &mut [u8]) {
         let words = [
             MAGIC,

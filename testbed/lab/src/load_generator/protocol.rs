@@ -77,7 +77,7 @@ pub enum Command {
         within_ms: u64,
     },
     /// Emits an event `delay_us` after `moment` has occurred `count` more times. If `kill` is a PID, also
-    /// sets a mark and sends SIGKILL to that process.
+    /// starts an outage measurement, like [`Command::Mark`], and sends SIGKILL to that process.
     Trigger {
         moment: ProtocolMilestone,
         count: u64,
@@ -305,11 +305,11 @@ pub struct SimulatorReport {
     /// Data messages from the LNS without an Ns where one is required.
     #[serde(default)]
     pub data_numbers_missing: u64,
-    /// Lost sessions that had been established before the preceding mark. `marked_renegotiated` counts
-    /// renegotiations likewise.
+    /// Lost sessions that had been established before the preceding [`Command::Mark`]. `marked_renegotiated`
+    /// counts renegotiations likewise.
     pub marked_lost: u64,
     pub marked_renegotiated: u64,
-    /// Present once there has been a mark.
+    /// The outage measurement since the last [`Command::Mark`], if there has been one.
     #[serde(default)]
     pub since_mark: Option<OutageReport>,
 }
@@ -369,7 +369,7 @@ pub struct CallIds {
     /// The IDs assigned by the LNS.
     pub peer_tunnel: u16,
     pub peer_session: u16,
-    /// Each side's two IDs together are an L2TPv3 Session ID.
+    /// Whether the call uses L2TPv3. Each side's tunnel ID and session ID then form its 32-bit Session ID.
     pub is_v3: bool,
 }
 

@@ -30,7 +30,7 @@ pub struct Call {
     /// IPCP has opened at least once, so an unexpected end counts as a lost session.
     pub established: bool,
     pub renegotiated: bool,
-    /// The call was established before the last mark.
+    /// The call was already established when the current outage measurement began (`Command::Mark`).
     pub marked: bool,
     /// The subscriber is hanging up, so later errors are not counted.
     pub ending: bool,

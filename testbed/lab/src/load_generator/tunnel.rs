@@ -366,7 +366,7 @@ impl Tunnel {
                     happenings.push(TunnelEvent::CallEnded { subscriber, reason });
                 }
             }
-            // The PPP client starts with the OCRP, and the OCCN follows at once.
+            // The OCCN needs no action, because the PPP client has already started on the OCRP.
             (_, Message::Hello | Message::Occn(_) | Message::Sli(_) | Message::Unknown(_)) => {}
             // Late answers to a tunnel that is going down or has gone.
             (State::Closing | State::Idle, _) => {}

@@ -1,7 +1,8 @@
-//! `bench --aggregate`: how well an aggregate rate holds in a cluster of three, and how it is shared.
+//! `bench --aggregate`: how accurately three nodes enforce an aggregate (one rate limit on the sum of many
+//! sessions), and how fairly the sessions share it.
 //!
-//! Each of the sessions has a bulk flow that ignores loss and a thin flow, in both directions. The phases
-//! follow each other without a pause, and each begins with the event that it is named after.
+//! Each of the sessions has a bulk flow that ignores loss and a thin (low-rate) flow, in both directions. The
+//! phases follow each other without a pause, and each begins with the event that it is named after.
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};

@@ -1,5 +1,6 @@
-//! The packet rates of anchored sessions (sequence numbers, MPPE) in a cluster, compared with plain sessions
-//! in the same run.
+//! The packet rates of anchored sessions in a cluster, compared with plain sessions in the same run. A
+//! session with sequence numbers or MPPE is anchored: only the node that owns it can send its packets, so
+//! other nodes pass them to that node.
 //!
 //! MPPE cannot be measured by overloading the node, because a session does not survive the loss of thousands
 //! of packets in a row. The generator therefore keeps a fixed number of packets in flight.
@@ -115,7 +116,8 @@ pub fn anchored(program: &Path, rounds: usize) -> Result<SequencedAndMppeResult>
     Ok(SequencedAndMppeResult { rows: rows.collect() })
 }
 
-/// The plain case comes first in each direction and size. Sequence numbers anchor only the downstream direction.
+/// Lists the cases, with the plain one first in each direction and size. Sequenced sessions are measured only
+/// downstream, because any node can forward their upstream packets.
 fn cases() -> Vec<SessionBenchCase> {
     let anchored = |kind| [(kind, false), (kind, true)];
     let mut cases = Vec::new();

@@ -177,7 +177,7 @@ pub struct CaseGroup {
     pub rate: Option<u32>,
     /// Whether to compare Holdfast switching all sessions to a next LNS with Holdfast terminating them.
     pub forwards: bool,
-    /// The servers to compare in a fast path group. Empty in other groups.
+    /// The servers to compare in a group that measures the fast path (XDP forwarding). Empty in other groups.
     pub fast: &'static [ServerKind],
     pub cells: Vec<BenchCase>,
 }

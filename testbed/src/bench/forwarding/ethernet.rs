@@ -74,7 +74,9 @@ pub fn ethernet(program: &Path, rounds: usize) -> Result<EthernetBenchResult> {
     Ok(EthernetBenchResult { rows: rows.collect() })
 }
 
-/// QEMU comes first in each direction and size. Frames from the trunk always reach the owner.
+/// Lists the cases, with QEMU first in each direction and size. Frames from the trunk (the local Ethernet
+/// port) always arrive at the node that owns the pseudowire, so only the other direction has a case via the
+/// other node.
 fn cases() -> Vec<EthernetBenchCase> {
     let mut cases = Vec::new();
     for (bytes, to_trunk) in SIZES

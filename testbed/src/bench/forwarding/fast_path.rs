@@ -1,4 +1,5 @@
-//! Measures the fast path, and the servers that it is compared with, using a [frame loop](super::frame_loop).
+//! Measures the fast path (XDP forwarding), and the servers that it is compared with, using a [frame
+//! loop](super::frame_loop).
 
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;

@@ -12,7 +12,7 @@ use super::sessions::Sessions;
 use super::topology::{BenchTopology, CORE, SERVER};
 
 const PAYLOAD: &[u8] = b"one packet that is looked at in full";
-/// A packet may be lost right after the pings of 100,000 sessions.
+/// Attempts at the exchange, because a packet may be lost right after 100,000 sessions have pinged.
 const ATTEMPTS: u32 = 3;
 
 /// Checks that one packet in each direction arrives intact. Returns the server's downstream encapsulation

@@ -112,7 +112,7 @@ impl UdpLoad {
             if now > seen {
                 (seen, progress) = (now, Instant::now());
             } else if progress.elapsed() > stall {
-                // A path that loses everything must not take one `stall` for every window.
+                // If nothing has arrived at all, give up now instead of waiting for `stall` once per window.
                 lost = if seen == 0 {
                     count
                 } else {

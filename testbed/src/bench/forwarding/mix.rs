@@ -37,7 +37,7 @@ const RATE: f64 = 50e6;
 /// The burst is 10 ms for every server, so that the downloads soon reach their limit.
 const POLICY: &str =
     "policy = 'line'\n[[policy]]\nname = 'line'\nrate_down = '50M'\nrate_up = '20M'\nburst_down = 62500\n";
-/// An aggregate rate limit that the load never reaches.
+/// An aggregate (a rate limit on the sum of all sessions) that the load never reaches.
 const AGGREGATE: &str = "[[aggregate]]\nname = 'all'\nrate_down = '100G'\nrate_up = '100G'\n";
 /// A rate-limited download sends at this multiple of its limit, until its window is full.
 const OVERLOAD_FACTOR: f64 = 1.15;

@@ -1,4 +1,5 @@
-//! The next LNS for the tunnel switching benchmark. It runs in the core namespace.
+//! The LNS to which the server under test relays sessions in the tunnel switching benchmark. It runs in the
+//! core namespace.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -31,8 +32,8 @@ pub fn start(bed: &BenchTopology, program: &Path) -> Result<NodeUnderTest> {
     Ok(node)
 }
 
-/// Keeps the next LNS frozen until dropped. Its interface still counts packets, and its full socket drops
-/// them cheaply.
+/// Keeps the next LNS stopped with SIGSTOP until dropped. Its interface still counts packets, and its full
+/// socket drops them cheaply.
 pub struct FreezeGuard<'a>(&'a NodeUnderTest);
 
 impl<'a> FreezeGuard<'a> {

@@ -204,8 +204,8 @@ pub struct Comparison {
     pub ratio: MinMedianMax,
 }
 
-/// Computes the comparisons: TCP against the bare forwarder, several shards against one, the cost of rate
-/// limits and tunnel switching, and the fast path.
+/// Computes the comparisons: TCP against a minimal TUN forwarder ("bare"), several packet threads (shards)
+/// against one, the cost of rate limits and tunnel switching, and the XDP fast path.
 pub fn comparisons(all: &[ResultRow]) -> Vec<Comparison> {
     // Secondary metrics have a space in their row name.
     let rows: Vec<&ResultRow> = all.iter().filter(|row| !row.cell.contains(' ')).collect();

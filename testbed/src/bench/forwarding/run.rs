@@ -41,7 +41,7 @@ pub struct BenchRunParams {
     pub tcp_seconds: u64,
     /// Duration of a latency measurement.
     pub latency: Duration,
-    /// Datagrams per batch of plain load.
+    /// Datagrams that the generator passes to its kernel at once, for load without GSO on the wire.
     pub train: usize,
     pub servers: Vec<ServerKind>,
     /// LACs over which the tunnels are spread.
@@ -182,7 +182,7 @@ fn ceilings(
     Ok(())
 }
 
-/// Measures TCP with the bare forwarder instead of a server.
+/// Measures TCP with a minimal TUN forwarder instead of a server, as a baseline.
 fn bare_tcp(
     plan: &BenchRunParams,
     stage: &CaseGroup,

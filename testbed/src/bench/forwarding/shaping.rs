@@ -49,8 +49,8 @@ enum Shaper {
     Cake,
     /// The fast path with `rate_mode = "police"`.
     Police,
-    /// An aggregate with only this session, on the fast path. The session has a high weight, so the aggregate
-    /// must converge on the right rate per unit of weight.
+    /// An aggregate (a rate limit on the sum of sessions) with only this session, on the fast path. The
+    /// session has a high weight, so the aggregate must converge on the right rate per unit of weight.
     Aggregate,
 }
 
@@ -154,7 +154,8 @@ fn cases() -> Vec<ShapingCase> {
 fn measure_all(program: &Path, cores: &CpuCoreAssignment, cases: &[ShapingCase]) -> Result<Vec<CaseResult>> {
     let (ShapingCase { shaper, rate, .. }, bed, folder) =
         (cases[0], BenchTopology::build(1)?, tempfile::tempdir()?);
-    // A veth hands only single frames to an XDP program, and takes frames from one only with GRO.
+    // On a veth, XDP receives only frames without segmentation offload, and frames from XDP are accepted only
+    // with GRO on.
     for namespace in [&bed.lac, &bed.core] {
         namespace.offload("eth0", "tx off tso off gso off gro on")?;
     }

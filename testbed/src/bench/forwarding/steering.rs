@@ -62,27 +62,27 @@ const fn jump(code: u16, k: u32, jt: u8, jf: u8) -> sock_filter {
 
 const PROGRAM: [sock_filter; 21] = [
     /*  0 */ step(code::LOAD_HALF, 0),
-    /*  1 */ jump(code::JUMP_ANY_BIT, NOT_PLAIN, 16, 0), // 18 or 2
-    /*  2 */ jump(code::JUMP_ANY_BIT, LENGTH | ODD_VERSION, 2, 0), // 5 or 3
+    /*  1 */ jump(code::JUMP_ANY_BIT, NOT_PLAIN, 16, 0), // to 18 if true, else 2
+    /*  2 */ jump(code::JUMP_ANY_BIT, LENGTH | ODD_VERSION, 2, 0), // to 5 if true, else 3
     /*  3 */ step(code::LOAD_X, 6),
-    /*  4 */ step(code::JUMP, 1), // 6
+    /*  4 */ step(code::JUMP, 1), // to 6
     /*  5 */ step(code::LOAD_X, 8),
     // X is the offset of the PPP frame, which may start with the address and control fields.
     /*  6 */
     step(code::LOAD_HALF_AT_X, 0),
-    /*  7 */ jump(code::JUMP_EQUAL, 0xff03, 0, 3), // 8 or 11
+    /*  7 */ jump(code::JUMP_EQUAL, 0xff03, 0, 3), // to 8 if true, else 11
     /*  8 */ step(code::X_TO_A, 0),
     /*  9 */ step(code::ADD, 2),
     /* 10 */ step(code::A_TO_X, 0),
     // X is the offset of the PPP protocol field, two octets before the IP header.
     /* 11 */
     step(code::LOAD_HALF_AT_X, 0),
-    /* 12 */ jump(code::JUMP_EQUAL, 0x0021, 0, 5), // 13 or 18
+    /* 12 */ jump(code::JUMP_EQUAL, 0x0021, 0, 5), // to 13 if true, else 18
     /* 13 */ step(code::LOAD_OCTET_AT_X, 2 + 9),
-    /* 14 */ jump(code::JUMP_EQUAL, TCP, 4, 0), // 19 or 15
-    /* 15 */ jump(code::JUMP_EQUAL, UDP, 0, 2), // 16 or 18
+    /* 14 */ jump(code::JUMP_EQUAL, TCP, 4, 0), // to 19 if true, else 15
+    /* 15 */ jump(code::JUMP_EQUAL, UDP, 0, 2), // to 16 if true, else 18
     /* 16 */ step(code::LOAD_OCTET_AT_X, 2 + 1),
-    /* 17 */ jump(code::JUMP_EQUAL, PROBE_TOS as u32, 2, 1), // 20 or 19
+    /* 17 */ jump(code::JUMP_EQUAL, PROBE_TOS as u32, 2, 1), // to 20 if true, else 19
     /* 18 */ step(code::RETURN, SIMULATOR),
     /* 19 */ step(code::RETURN, LOAD),
     /* 20 */ step(code::RETURN, PROBE),

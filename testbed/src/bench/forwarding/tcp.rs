@@ -20,7 +20,8 @@ use super::steering::LacSockets;
 use super::topology::{BenchTopology, CORE, FIRST_SUBSCRIBER, POOL, SERVER, lac_address};
 use super::tun_forwarder::{TunForwarder, TunnelEndpoint};
 
-/// Names of the TUN devices of the subscriber and of the bare forwarder.
+/// Names of the TUN devices of the subscriber and of the bare forwarder, a minimal baseline that replaces the
+/// server.
 const DEVICE: &str = "sub0";
 const BARE_DEVICE: &str = "bare0";
 const PORT: &str = "5201";

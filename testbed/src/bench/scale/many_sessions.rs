@@ -36,7 +36,7 @@ pub fn hold(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<Sc
     run.fill(setting.concurrency)?;
     run.time_queries()?;
     run.kill(run.stage.leader()?, "leader killed")?;
-    // The former leader has no groups now, so the busiest node has half of all sessions.
+    // The former leader owns no tunnels now, so the busiest node has half of all sessions.
     run.kill(run.stage.owner()?, "busiest node killed")?;
     run.finish()
 }

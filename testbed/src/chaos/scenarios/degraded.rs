@@ -1,5 +1,5 @@
-//! Scenarios with a degraded node: one that has lost its link to the core or the LACs, or is frozen. The
-//! routers have no direct link, so they cannot route around the failure.
+//! Scenarios with a degraded node: one that has lost its link to the core or the LACs, or is frozen with
+//! SIGSTOP. The routers have no direct link, so they cannot route around the failure.
 
 use std::time::{Duration, Instant};
 
@@ -23,8 +23,8 @@ const LINK_DOWN_DELAY: Duration = Duration::from_secs(1);
 const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The owner of the most groups loses its link to the core. Then all nodes do, because the core router
-/// restarts.
+/// The node that owns the most groups (sets of tunnels that move together) loses its link to the core. Then
+/// all nodes do, because the core router restarts.
 pub fn core_link(stage: &mut ChaosFixture) -> Result<()> {
     let victim = stage.owner()?;
     let what = format!("node {victim} without its link to the core");
@@ -161,7 +161,8 @@ pub(super) fn expect_not_next_hop(stage: &mut ChaosFixture, router: u8, victim: 
     Ok(())
 }
 
-/// Waits until the node reaches both the LACs and the core again, then undrains it.
+/// Waits until the node reaches both the LACs and the core again, then gives it tunnel groups back with
+/// `cluster undrain`.
 pub(super) fn undrain_when_reachable(stage: &mut ChaosFixture, victim: u8) -> Result<()> {
     wait_reachable(&stage.bed, victim)?;
     stage.restore()?;

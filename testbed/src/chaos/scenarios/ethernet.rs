@@ -137,7 +137,8 @@ fn inject_faults(stage: &mut ChaosFixture, switch: &Namespace, traffic: &Traffic
             traffic.take_longest_gap();
             inflict(bed, switch, owner)
         })?;
-        // The switch remembers a host for five minutes, so only an announcement can make this succeed.
+        // The switch remembers a MAC address's port for five minutes, so frames reach the silent host only if
+        // the new owner announces that address.
         traffic.wait_for_all()?;
         stage.note(format!(
             "{name}: {} ms to a silent host",

@@ -26,9 +26,10 @@ pub struct FilterCollector {
     names: Vec<(String, FilterScope)>,
     /// The entries of each Cisco access list, with their sequence numbers.
     lists: BTreeMap<AclKey, Vec<(u32, AclEntry)>>,
-    /// Index of the last access list entry in the results.
+    /// Index of the last access list entry among the packet's attributes.
     last_entry: usize,
-    /// The concatenated values of all NAS-Filter-Rule attributes, and their indexes in the results.
+    /// The concatenated values of all NAS-Filter-Rule attributes, and their indexes among the packet's
+    /// attributes.
     filter_rules: (Vec<u8>, Vec<usize>),
 }
 
@@ -77,7 +78,8 @@ impl FilterCollector {
         places.push(place);
     }
 
-    /// Returns the session's filter names and inline rules.
+    /// Returns the session's filter names and inline rules. Calls `correct` with the index of each attribute
+    /// that it rejects.
     pub fn finish(mut self, correct: &mut impl FnMut(usize, Outcome)) -> (Vec<String>, Vec<String>) {
         for entries in self.lists.values_mut() {
             entries.sort_by_key(|(sequence, _)| *sequence);
@@ -107,7 +109,7 @@ impl FilterCollector {
         (names, rules)
     }
 
-    /// Returns the scopes that the Cisco access lists cover.
+    /// Returns the directions and address families that the Cisco access lists cover.
     pub fn lists(&self) -> Vec<FilterScope> {
         let scope = |&(direction, family): &AclKey| match self.has_ipv6_list(direction) {
             true => FilterScope::of(direction, family),

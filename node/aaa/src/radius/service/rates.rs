@@ -15,7 +15,7 @@ const OVERRIDDEN: &str = "another attribute of the packet sets this rate limit";
 /// The attribute that a limit comes from.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RateLimitSource {
-    /// The attribute's index in the results.
+    /// The attribute's index among the packet's attributes.
     pub place: usize,
     /// Whether a `[[rate_attribute]]` names it.
     pub is_configured: bool,
@@ -32,7 +32,7 @@ pub struct RateCollector {
     overridden: Vec<usize>,
     /// The lowest Cisco limit that covers all traffic.
     cisco: [Limit; 2],
-    /// Cisco limits that cover only some traffic, with their indexes in the results.
+    /// Cisco limits that cover only some traffic, each with the index of its attribute.
     partial: Vec<(usize, CiscoLimit)>,
     /// Limits that apply if nothing else limits their direction.
     fallbacks: Vec<(Direction, Limit)>,
@@ -87,7 +87,8 @@ impl RateCollector {
         self.ascend.push(limit);
     }
 
-    /// Returns the upstream and downstream limits.
+    /// Returns the upstream and downstream limits. Calls `correct` with the index of each attribute that it
+    /// ignores or rejects.
     pub fn finish(mut self, correct: &mut impl FnMut(usize, Outcome)) -> [Option<Limit>; 2] {
         // Interpret Ascend-Data-Rate as RouterOS does: one instance applies to both directions. With two, the
         // first is for the download.

@@ -1,7 +1,7 @@
 //! Authorizes an authenticated subscriber: applies policies and limits, and assigns an address.
 //!
-//! An address is reserved here, before the session opens. The table's acceptance of the open row confirms it
-//! ([`holdfast_runtime::table::forwarding`]), and the end of the session frees it.
+//! An address is reserved here, before the session opens. The reservation is confirmed when the session table
+//! stores the session as open ([`holdfast_runtime::table::forwarding`]), and the end of the session frees it.
 
 use std::net::Ipv4Addr;
 use std::sync::PoisonError;
@@ -54,7 +54,7 @@ pub fn grant(
     mut granted: SubscriberProfile,
     span: impl Fn() -> EnteredSpan,
 ) -> Result<AuthorizedLogin, LoginDenial> {
-    // The row has the name as it was sent, so the pools must know the subscriber by that spelling too.
+    // The session table stores the name as the subscriber sent it, so the pools must use that spelling too.
     granted.user = names::text(name);
     apply_policies(shared, name, &mut granted, &span)?;
     super::mppe::decide(shared, ids.0, &mut granted)?;
@@ -212,14 +212,15 @@ pub fn allocation_request<'a>(
     }
 }
 
-/// See [`AllocationRequest::horizon`].
+/// The index of the last Raft log entry that every forwarding node has applied. See
+/// [`AllocationRequest::horizon`].
 fn horizon(shared: &ControlPlaneState) -> u64 {
     let members = shared.cluster.as_ref();
     members.map_or(u64::MAX, |members| members.horizon())
 }
 
-/// The subscriber's networks that the table still has in hold-down under another user name, or under another spelling
-/// of the same name.
+/// The subscriber's networks that the session table still reserves for their previous user (hold-down), if
+/// that user's name differs, even only in spelling.
 fn reused_networks(
     shared: &ControlPlaneState,
     user: &str,

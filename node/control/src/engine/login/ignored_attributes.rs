@@ -11,7 +11,8 @@ use crate::engine::ControlPlaneState;
 
 const LOG_TARGET: &str = "holdfast::actors::attributes";
 
-/// Counts the findings of one RADIUS packet, and logs the new ones. `server` sent the packet about `user`.
+/// Counts the attributes of one RADIUS packet that were not applied, and logs the new ones. `server` sent the
+/// packet about `user`.
 ///
 /// A server sends the same attributes for most subscribers, so an ignored attribute is logged only the first
 /// time. A wrong value is an error in one subscriber's record, so it is logged each time. The caller logs a

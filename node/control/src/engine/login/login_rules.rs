@@ -42,7 +42,8 @@ pub fn admit(
                 facts.row.ethernet().is_none() && facts.row.user().is_some_and(is_same)
             });
             Ok(earlier.map(|((tunnel, session), facts)| SessionKey {
-                // The session table compares names byte by byte.
+                // The session table compares user names byte by byte, so skip its check if the earlier
+                // session spelt the name differently.
                 any_user: facts.row.user() != Some(name),
                 ..SessionKey::new(tunnel, session)
             }))

@@ -10,7 +10,8 @@ use holdfast_protocol::TunnelId;
 
 use crate::engine::ControlPlaneState;
 
-/// The stricter mode of the profile that the tunnel was opened with and of the one that matches its LAC now.
+/// Returns the stricter MPPE mode of two `[[lac]]` sections: the one that the tunnel was opened with, and the
+/// one that matches its LAC now.
 pub(crate) fn of_lac(shared: &ControlPlaneState, tunnel: TunnelId) -> Mode {
     let config = shared.config.load();
     let Some(facts) = shared.directory.tunnel(tunnel) else {
@@ -45,8 +46,8 @@ pub(crate) fn decide(
     Ok(())
 }
 
-/// Returns the mode that the cluster can enforce. A member of an older release would send the session's
-/// packets in clear text.
+/// Returns `mode` if all cluster members support MPPE. Otherwise turns MPPE off, or denies a login that
+/// requires it, because a member of an older release would send the session's packets in clear text.
 pub(crate) fn supported(shared: &ControlPlaneState, mode: Mode) -> Result<Mode, LoginDenial> {
     match mode {
         mode if shared.table.published().version() >= MPPE_FROM => Ok(mode),

@@ -115,8 +115,8 @@ fn check_networks(
     Ok(())
 }
 
-/// Turns a Framed-IP-Netmask into a route. A network that is known to be shared stays out of the row, so that
-/// members of an older release do not route it either.
+/// Turns a Framed-IP-Netmask into a route. A network that is known to contain several users is not stored
+/// with the session, so that members of an older release do not route it either.
 fn route_netmask(
     shared: &ControlPlaneState,
     config: &Config,

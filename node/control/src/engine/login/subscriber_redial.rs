@@ -66,7 +66,8 @@ pub(crate) struct EarlierSessionCheck {
 pub(crate) enum EarlierSessionAction {
     /// Call [`EarlierSessionCheck::poll`] again after this long.
     Wait(Duration),
-    /// Ask the table whether the Stop with this number is still pending, and call [`EarlierSessionCheck::handle_stop`].
+    /// Ask the session table whether the accounting Stop with this sequence number is still pending, and call
+    /// [`EarlierSessionCheck::handle_stop`].
     CheckStop(u64),
     /// Authenticate the subscriber.
     Settled,

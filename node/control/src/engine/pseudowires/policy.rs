@@ -59,7 +59,8 @@ impl PseudowireLookup for ConfiguredPseudowirePolicy {
             Some(why) => Err(why.incoming_result()),
             None => {
                 let mut circuit = circuit(&self.shared, &config, wire);
-                // The ICRP reports an active circuit, and an SLI follows if that is not so.
+                // The ICRP always reports the circuit as up. If it is down, a Set-Link-Info (SLI) message
+                // follows.
                 circuit.ethernet.is_down = false;
                 Ok(circuit)
             }

@@ -1,4 +1,4 @@
-//! Ends a session at its expiry date, whether it is terminated here or switched.
+//! Ends a session at its expiry date, whether this node runs its PPP or switches it to another LNS.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use holdfast_ppp::Cause;
 use super::SessionEngine;
 
 impl SessionEngine {
-    /// See [`expiry::time_until_recheck`]. `None` unless the session is online and has a date that it has not acted on.
+    /// How long until the expiry date must be checked again; see [`expiry::time_until_recheck`]. `None`
+    /// unless the session is online, has a date, and is not already being ended for it.
     pub(super) fn expiry_wait(&self) -> Option<Duration> {
         let shared = &self.shard.shared;
         let is_online = self.passed_on.is_some() || self.core().is_some_and(|core| core.row().is_open());
@@ -39,7 +40,8 @@ impl SessionEngine {
         });
     }
 
-    /// Converts the date of a login to a session timeout while the table cannot store dates.
+    /// Converts a login's expiry date to a session timeout if the session table's format version is too old
+    /// to store dates.
     pub(super) fn make_expiry_storable(&self, profile: &mut SubscriberProfile) {
         let shared = &self.shard.shared;
         if shared.table.published().version() < EXPIRY_FROM

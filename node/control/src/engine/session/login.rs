@@ -40,7 +40,7 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct PendingLogin {
     number: u64,
-    /// The number by which the core identifies its request.
+    /// The number by which the session's state machine (the core) identifies its authentication request.
     serial: u32,
     stage: LoginState,
 }
@@ -127,7 +127,7 @@ impl SessionEngine {
         }
     }
 
-    /// Prepares the reason that the history gets if the call ends before RADIUS answers.
+    /// Prepares the reason that the call history records if the call ends before RADIUS answers.
     pub(super) fn on_radius_pending(&mut self, number: u64, discarded: Option<DiscardedReply>) {
         let Some(mut login) = self.take_login(number) else {
             return;

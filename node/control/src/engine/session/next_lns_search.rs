@@ -1,5 +1,5 @@
-//! The search for an LNS that accepts a switched session: which addresses are tried in which order, and which get a
-//! second attempt.
+//! The search for an LNS that accepts a tunnel-switched session: which addresses are tried in which order,
+//! and which get a second attempt.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ pub(super) struct NextLnsSearch {
     names_repeated: Vec<TargetLns>,
     /// Addresses that were queued a second time, for a new tunnel.
     addresses_repeated: Vec<TargetLns>,
-    /// The tunnel of the current attempt, and whether it was established before.
+    /// The tunnel of the current attempt, and whether it was already established when the attempt began.
     asked: Option<(TunnelId, bool)>,
     /// Why the last attempt failed.
     failure: Option<Reason>,

@@ -1,5 +1,5 @@
-//! Restores a session from its row: when it is new, after a panic or a rejected change, after a restart, and after a
-//! failover.
+//! Restores a session's state machine (its core) from its row in the session table: when it is new, after a
+//! panic or a rejected change, after a restart, and after a failover.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,8 +33,8 @@ impl SessionEngine {
         }
     }
 
-    /// Asks the tunnel for the row, which is read once all earlier requests of this session are decided. A session that
-    /// keeps panicking is cleared instead.
+    /// Asks the tunnel for the row, which is read once the table has accepted or rejected all earlier changes
+    /// of this session. A session that keeps panicking is cleared instead.
     pub(super) fn ask_for_row(&self) {
         self.ask_tunnel(match self.given_up {
             true => TunnelCommand::GiveUpSession(self.id),
@@ -90,8 +90,8 @@ impl SessionEngine {
         }
         // A request for sequence numbers may have been lost with an earlier core.
         session.shared.sequence.ask_again();
-        // After a failover, sequence numbers continue after the former owner's block. Reserve the next block before a
-        // packet needs it.
+        // Data sequence numbers are reserved in blocks, and a failover skips the rest of the previous node's
+        // block. Reserve the next block before a packet needs it.
         let needs_numbers = session.shared.sequence.is_used_up() && row.sequencing_required;
         self.shared = Some(session.shared);
         let overhead = session

@@ -54,7 +54,7 @@ pub(super) struct SwitchedSubscriber {
 /// The state of a switched session.
 #[derive(Debug)]
 pub(super) struct SwitchedSession {
-    /// The row that was last proposed.
+    /// The session's record, as last proposed to the session table.
     row: SessionRow,
     whose: SwitchedSubscriber,
     core: LnsSelection<TargetLns>,
@@ -115,7 +115,7 @@ impl SessionEngine {
             return true;
         }
         if SessionKind::of(row).next_lns().is_some() || self.passed_on.is_some() {
-            // The outbound call ended while this session had no owner.
+            // The outbound call ended while no node was running this session.
             self.clear_switched(
                 &reason::of(Why::OnwardCleared, ""),
                 row.user().unwrap_or_default(),
@@ -146,7 +146,8 @@ impl SessionEngine {
             && recorded.is_none()
             && next.is_some_and(|next| Config::is_ordered_by_radius(&next.profile))
         {
-            // The name and the time limits from RADIUS were lost with the former owner. The subscriber dials again.
+            // The user name and the time limits from RADIUS were lost with the failed node. Clear the call,
+            // so that the subscriber dials again.
             let reason = reason::of(Why::OnwardSilent, "a failover interrupted the setup");
             return self.clear_switched(&reason, b"");
         }
@@ -161,7 +162,7 @@ impl SessionEngine {
             None,
         ));
         match recorded {
-            // The former owner died before it could write the row.
+            // The node that had this session died before it could store the next LNS in the row.
             None => self.store_next_lns(call),
             Some(_) => self.update_switched_timeouts(),
         }
@@ -197,8 +198,8 @@ impl SessionEngine {
         self.switch_after_lcp(targets, request, terms);
     }
 
-    /// The LNSs of the matching `[[forward]]`, and how the session is accounted. `None` if the session is terminated
-    /// here.
+    /// The LNSs of the matching `[[forward]]`, and how the session is accounted. `None` if no `[[forward]]`
+    /// matches.
     fn configured_targets(&self, user: Option<&[u8]>) -> Option<(Vec<TargetLns>, SwitchedSessionSettings)> {
         let shared = &self.shard.shared;
         let config = shared.config.load();
@@ -258,7 +259,7 @@ impl SessionEngine {
         if let Some(hindrance) = hindrance {
             return self.clear_switched(&reason::of(Why::OnwardSilent, hindrance), &whose.user);
         }
-        // Table time ensures that later attempts have higher numbers, on any node.
+        // Start the attempt number from the replicated clock, so that it keeps rising after a failover.
         let first = self.shard.now().table_ms as u32;
         let (search, targets) = NextLnsSearch::begin(&self.shard, self.tunnel, targets);
         self.passed_on = Some(SwitchedSession::new(

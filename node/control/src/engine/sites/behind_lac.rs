@@ -1,8 +1,8 @@
-//! Sites that are called through a tunnel which a LAC has opened.
+//! Remote sites (`[[site]]`) that are called through a tunnel which a LAC has opened.
 //!
-//! Only a tunnel's owner can place a call in it. The tunnels of the site's `[[lac]]` therefore take turns by
-//! the table's clock, on which all nodes agree, and the owner of the tunnel whose turn it is calls. If two
-//! owners call at the change of a turn, the spare session is cleared.
+//! Only the node that owns a tunnel can place a call in it. The tunnels of the site's `[[lac]]` therefore
+//! take turns by the replicated clock, on which all nodes agree, and the owner of the current tunnel calls.
+//! If two owners call at the change of a turn, the spare session is cleared.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;

@@ -1,4 +1,6 @@
-//! Runs the [audit](holdfast_lns::ride_through::audit) of a tunnel whose control messages may have been discarded.
+//! Runs a tunnel's [audit](holdfast_lns::ride_through::audit): finds and clears the sessions whose
+//! subscribers no longer answer LCP echoes. It is needed because a node without a quorum may have
+//! acknowledged and discarded their CDNs.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -18,7 +20,8 @@ use crate::engine::{ControlPlaneState, session};
 const LOG_TARGET: &str = "holdfast::actors::tunnel::audit";
 
 impl TunnelEngine {
-    /// The latest period in which a member may have been riding through; `None` if no member can.
+    /// The latest period in which a member without a quorum may have acknowledged and discarded control
+    /// messages (ride-through); `None` if no member can do that.
     pub(super) fn doubt_period(&self) -> Option<Range<Duration>> {
         let shared = &self.shard.shared;
         let is_possible = shared.cluster.is_some() && shared.table.published().version() >= RIDE_THROUGH_FROM;
@@ -36,7 +39,8 @@ impl TunnelEngine {
         );
     }
 
-    /// Begins the audit for an outage of the cluster, once. A LAC that stays quiet would never reveal a gap.
+    /// Begins one audit for each outage of the cluster. Waiting for a gap in the LAC's sequence numbers is
+    /// not enough, because the LAC may stay quiet.
     pub(super) fn audit_after_outage(&mut self) {
         let outage = self.shard.ride_through.borrow().outage;
         if let Some(outage) = outage.filter(|outage| self.core.is_some() && outage.begun_ms != self.outage_ms)
@@ -68,7 +72,8 @@ impl TunnelEngine {
             return;
         };
         let (shared, tunnel, now) = (self.shard.shared.clone(), self.id, self.shard.now().monotonic);
-        // Without a lease, the echoes would be dropped and count as unanswered.
+        // Without a lease (the leader's permission to send), the echoes would be dropped and count as
+        // unanswered.
         if shared
             .cluster
             .as_ref()

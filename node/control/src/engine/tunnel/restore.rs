@@ -1,5 +1,5 @@
-//! Restores a tunnel from its rows: when it is new, after a panic or a rejected change, after a restart, and after a
-//! failover.
+//! Restores a tunnel's state machine (its core) from its rows in the session table: when it is new, after a
+//! panic or a rejected change, after a restart, and after a failover.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,11 +26,12 @@ use crate::engine::{TimerKey, accept, dialler, sites};
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel::restore";
 
-/// How often a tunnel without a core repeats its request for a new generation.
+/// How often a tunnel without a core repeats its request for a new generation, the fencing token that the
+/// table requires with each change.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Reads session rows from the directory. They are current, because the table's thread updates the directory
-/// before it sends a change's result.
+/// Reads session rows from the in-memory index of tunnels and sessions. They are current, because the table's
+/// thread updates the index before it sends a change's result.
 #[derive(Debug)]
 struct StoredSessionReader {
     directory: Arc<TunnelSessionIndex>,
@@ -61,7 +62,8 @@ impl TunnelEngine {
             return;
         }
         self.life = Some(image.life);
-        // Within one epoch, only this actor has acted for the tunnel, so a core that still runs can continue.
+        // An unchanged epoch means that the tunnel has had no other owner meanwhile, so a core that still
+        // runs can continue.
         let is_current = |core: &Tunnel| core.life().epoch() == image.life.epoch();
         match self.core.as_deref().is_some_and(is_current) {
             true => self.run(|core, now| core.take_life(now, image.life, &image.row, &image.sessions)),
@@ -162,8 +164,8 @@ impl TunnelEngine {
     /// Repeats the commands that may have been lost with the previous core, and executes the queued ones.
     fn finish_restore(&mut self, image: &TunnelSnapshot) {
         if let Some(what) = self.shard.shared.directory.undecodable().of_tunnel(self.id) {
-            // Only the owner can keep the tunnel alive. Leaving it in the table would only block its
-            // addresses and keep its accounting open.
+            // This node cannot decode the tunnel's stored state, and no other node may keep the tunnel alive.
+            // Leaving it in the table would only block its addresses and keep its accounting open.
             return self.run(|core, now| core.abandon_undecodable(now, what));
         }
         if self.shard.shared.directory.is_superseded(self.id) {
@@ -183,7 +185,7 @@ impl TunnelEngine {
         if let Some(audit) = self.core.as_ref().and_then(|core| core.extension(None)) {
             self.run(|core, now| core.begin_audit(now, audit));
         }
-        // These sessions were replaced before this core started.
+        // Newer logins replaced these sessions before this core started.
         for session in &image.replaced {
             self.clear_replaced(*session);
         }

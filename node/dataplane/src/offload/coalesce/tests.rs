@@ -1,4 +1,5 @@
-//! Tests which packets are coalesced, what ends a run, and that GSO reproduces the original packets.
+//! Tests which packets are coalesced, what ends a run of merged packets, and that GSO reproduces the original
+//! packets.
 
 mod random;
 

@@ -47,7 +47,8 @@ pub(crate) struct Destination {
     pub(crate) tos: u8,
     /// The IPsec SA or interface through which it must leave.
     pub(crate) via: IpsecPath,
-    /// The datagram will be fragmented, which a burst cannot be.
+    /// Whether the datagram exceeds the path MTU. It is then sent alone, because a burst cannot be
+    /// fragmented.
     pub(crate) exceeds_path: bool,
 }
 

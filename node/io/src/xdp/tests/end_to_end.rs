@@ -67,7 +67,7 @@ fn packets_are_forwarded_and_counted_until_the_session_ends() {
     fast.update(TableUpdate::Tunnel(carrier.clone()));
     fast.update(TableUpdate::Session(entry.clone()));
     assert_eq!(fast.sessions(), 1);
-    // Wait for the thread that renews the lease to start.
+    // Wait for the start of the thread that renews the XDP program's forwarding deadline.
     std::thread::sleep(Duration::from_millis(100));
 
     let packet = udp(false, 4000, 7, 50);

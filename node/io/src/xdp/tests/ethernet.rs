@@ -1,4 +1,4 @@
-//! Tests of Ethernet pseudowires and their trunks on the fast path.
+//! Tests of Ethernet pseudowires and their trunks (the local Ethernet interfaces) on the fast path.
 
 use std::time::Duration;
 

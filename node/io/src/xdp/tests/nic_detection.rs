@@ -386,7 +386,8 @@ fn shaping_in_a_child_qdisc_or_on_the_tun_disables_the_fast_path() {
     wait_until_off("core");
     shell("tc qdisc del dev core parent 1:1");
     wait_for(&fast, "on", is_fully_active);
-    // `access` is also the TUN of these tests, and only the TUN's shaping comes with this advice.
+    // These tests also use `access` in place of the TUN device. The status mentions `[tun] fast_path` only if
+    // the qdisc is on the TUN device.
     shell(&format!("tc qdisc add dev access root {TBF}"));
     assert!(wait_until_off("access").contains("[tun] fast_path"));
 }

@@ -92,7 +92,7 @@ fn program_stays_attached_across_firewall_rules_and_a_restart() {
     assert!(hooks.len() == 2 && hooks.iter().all(|hook| !hook.is_open));
     drop(fast);
 
-    // The next process does not even expect these NICs.
+    // The next process keeps the program attached, although its configuration does not point to these NICs.
     let next = start(&ConfiguredAddresses::default(), hooks);
     assert!(!next.may_reset_at_start() && next.needs_hooks_held());
     wait_for(&next, "off", |standing| standing.why.is_some());

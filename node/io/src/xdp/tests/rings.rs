@@ -11,7 +11,7 @@ use crate::clock;
 use crate::samples::entries::session;
 use crate::xdp::{RING_PACKETS, RingBufferReader};
 
-/// A session that has used up its rate for hours, and a ring.
+/// Builds a fixture whose session has exhausted its downstream rate limit, and opens one ring.
 fn at_limit(mtu: u16) -> (XdpFixture, RingBufferReader) {
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     (owner.limits, owner.ipv6, owner.mtu) = (Limits::new((0, 0), (40, 100)), true, mtu);

@@ -1,4 +1,5 @@
-//! Tests of when and where the fast path forwards: the lease, the route cache, and a missing TUN interface.
+//! Tests of when and where the fast path forwards: its forwarding deadline (the lease), the route cache, and
+//! a missing TUN interface.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

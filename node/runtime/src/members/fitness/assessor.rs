@@ -1,8 +1,8 @@
 //! Detects what this node is missing (filters, RADIUS servers or RADIUS replies), and decides whether another
 //! member should take over its work. This module does no I/O.
 //!
-//! A node is unfit only while a healthy member has a strict subset of its deficiencies. That is a partial
-//! order, so some member always stays fit, and a fault that all members share moves no groups.
+//! A node is unfit, and gives up its tunnel groups, only while a healthy member has a strict subset of its
+//! deficiencies. Some member therefore always stays fit, and a fault that all members share moves no groups.
 
 mod accounting_routes;
 #[cfg(test)]
@@ -24,8 +24,9 @@ use super::MissingCapability;
 
 /// How long a member's fitness report is valid.
 const REPORT_LIFETIME: Duration = Duration::from_secs(3);
-/// How long this node's checks must have failed while those of another member succeeded. It exceeds [`GAP_MAX`], so
-/// that an outage for all nodes cannot hide between two replies.
+/// How long this node's RADIUS checks (test requests) must have failed while those of another member
+/// succeeded, to prove that the fault is local. It exceeds [`GAP_MAX`], so that an outage for all nodes
+/// cannot hide between two replies.
 const OUTAGE_PROOF_TIME: Duration = Duration::from_secs(6);
 const _: () = assert!(OUTAGE_PROOF_TIME.as_millis() > GAP_MAX.as_millis());
 /// A deficiency ends when checks have succeeded for this long, or when no session has used the missing filter
@@ -84,7 +85,8 @@ pub struct FitnessInputs {
     pub peers: BTreeMap<NodeId, OtherMemberState>,
 }
 
-/// A service that answers other members but not this node.
+/// A RADIUS service (authentication or accounting of one server group) that answers other members but not
+/// this node.
 #[derive(Clone, Copy, Debug)]
 struct LocalServiceOutage {
     since: Duration,
@@ -166,7 +168,8 @@ impl FitnessAssessor {
             .collect()
     }
 
-    /// Whether a healthy member forwards sessions whose packets this node drops.
+    /// Whether traffic should reach this node only as a last resort, because it lacks a filter and drops
+    /// packets that a healthy member would forward.
     pub fn is_last_resort(&self) -> bool {
         self.is_outranked(MissingCapability::affects_forwarding)
     }
@@ -211,7 +214,8 @@ impl FitnessAssessor {
             .extract_if(.., is_over)
             .map(|(service, _)| service.group)
             .collect();
-        // A node without groups has no records for a trial, so accounting is assumed to return with authentication.
+        // A node without tunnel groups has no accounting records to test the server with, so accounting is
+        // assumed to recover together with authentication.
         self.outages
             .retain(|service, outage| outage.next_trial.is_none() || !over.contains(&service.group));
         let proven = reach

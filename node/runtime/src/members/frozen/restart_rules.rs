@@ -1,4 +1,5 @@
-//! Decides when a frozen member exits, and when it gets its turn to be restarted. Neither needs a leader.
+//! Decides when a frozen member (its session table has failed, and it only forwards) exits, and when it may
+//! be restarted. Neither decision needs a leader.
 //!
 //! A restarted member forwards nothing until there is a quorum again, although it sends heartbeats. So one
 //! frozen member must stay until a member with a running table reports that it forwards.
@@ -10,8 +11,8 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::ways::Extent;
 use serde::{Deserialize, Serialize};
 
-/// A frozen member exits once a running member has forwarded for this long. That member may be about to hit
-/// the same fault.
+/// A frozen member exits once a running member has forwarded for this long. It waits because the running
+/// member may be about to hit the same fault.
 const EXIT_AFTER: Duration = Duration::from_secs(10);
 /// A frozen member may be restarted once a running member has forwarded for this long. By then the routers
 /// have the running member's routes.
@@ -63,7 +64,7 @@ pub enum OtherMemberStatus {
 pub struct FrozenRestartInputs {
     pub me: NodeId,
     pub rank: ForwardingAbility,
-    /// Whether this member's isolation limit has expired.
+    /// Whether this member has been out of sync with a leader for longer than `[cluster] isolation_limit`.
     pub is_isolated: bool,
     /// All other members together are not a quorum, as in a pair.
     pub is_in_every_quorum: bool,
@@ -111,7 +112,7 @@ impl FreezeState {
         if self.view.insert(view).is_isolated {
             return Some(ExitReason::Isolated);
         }
-        // A requested stop must not turn into a failure.
+        // Do not exit while a restart is requested, because the planned stop would then look like a failure.
         (self.turn == RestartRequestState::NotWanted && self.is_replaced_for(EXIT_AFTER, now))
             .then_some(ExitReason::Replaced)
     }

@@ -1,4 +1,5 @@
-//! Decides when a node that lost its tunnel groups while it was sick may take them back.
+//! Decides when a node that lost its tunnel groups while it was sick (its threads stalled or hung) may take
+//! them back. This is called a failback.
 
 use std::time::Duration;
 

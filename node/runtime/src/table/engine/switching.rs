@@ -1,5 +1,5 @@
-//! Notifies the owner of each leg of a switched session about changes of the other leg, which another node
-//! may own.
+//! A switched session has two legs: the call from the LAC and the call to the next LNS. This module notifies
+//! the owner of each leg about changes of the other, which another node may own.
 //!
 //! The rows record which outbound call belongs to which session, so an actor that starts later reads the same
 //! state from the table.

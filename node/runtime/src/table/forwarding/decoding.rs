@@ -16,9 +16,10 @@ use crate::table::indexes::undecodable::RowId;
 const LOG_TARGET: &str = "holdfast::table::forwarding::decoding";
 
 impl ForwardingUpdater {
-    /// Checks the row of an effect, and then applies the effect.
+    /// Checks that the changed row in `effect` can be decoded, and then applies the change.
     ///
-    /// Effects carry no extension lists, so those are read from `table`, as they are at the end of the log entry.
+    /// An effect does not include the row's extension list (its additional tagged fields), so that is read
+    /// from `table`, as it is at the end of the log entry.
     pub fn check_and_apply(&mut self, now: Duration, effect: &Effect, table: &Table) {
         (self.now, self.applied) = (now, table.applied());
         match effect {
@@ -62,7 +63,7 @@ impl ForwardingUpdater {
         self.record((ids.0, Some(ids.1)), row.check_encoding(), list)
     }
 
-    /// Takes a session out of the packet path and off its trunk.
+    /// Stops forwarding a session's packets. An Ethernet pseudowire is also detached from its interface.
     pub(super) fn stop_forwarding(&mut self, ids: SessionIds) {
         self.change_holders(|holders, applied| holders.remove(applied, ids));
         self.packets.update(TableUpdate::RemoveSession(ids.0, ids.1));
@@ -80,7 +81,8 @@ impl ForwardingUpdater {
     }
 
     fn record(&mut self, row: RowId, fields: Result<(), Undecodable>, list: Option<&Extensions>) -> bool {
-        // A row that the same log entry removes has no list any more, and must not be served in between.
+        // If the same log entry also removes the row, its extension list is gone and cannot be checked. Keep
+        // the earlier result, so that an undecodable row is not served just before its removal.
         if list.is_none() && fields.is_ok() {
             return false;
         }

@@ -17,7 +17,8 @@ use crate::table::forwarding::trunk_ownership::{AppliedLogPosition, TrunkOwnersh
 use crate::table::indexes::directory::TunnelIndexEntry;
 
 impl ForwardingUpdater {
-    /// Attaches the pseudowires whose former owners have left the trunk. See [`TrunkOwnership::take_attached`].
+    /// Attaches pseudowires to their Ethernet interface (trunk), once the nodes that owned them before have
+    /// detached. See [`TrunkOwnership::take_attached`].
     pub fn attach_circuits(
         &mut self,
         now: Duration,

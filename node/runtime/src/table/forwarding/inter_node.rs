@@ -1,5 +1,5 @@
-//! Inter-node forwarding of anchored sessions: gives the packet threads each tunnel's owner and the
-//! connection to that owner.
+//! Gives the packet threads each tunnel's owner and the connection to that node. They need it for packets
+//! that only the owner can process, such as those with MPPE or sequence numbers.
 
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! Decides which node serves the clients that use IPsec in transport mode. This module is pure.
+//! Decides which node serves the clients that use IPsec in transport mode. This module does no I/O.
 //!
-//! Only one node can hold a client's SA, and that node must own the client's tunnel. The owner of one fixed group
-//! therefore announces the IPsec addresses, and opens these tunnels in groups that move together with that group.
+//! Only one node can hold a client's SA, and that node must own the client's tunnel. Tunnels move between
+//! nodes in 256 groups. The owner of one fixed group therefore announces the IPsec addresses, and opens these
+//! tunnels in groups that move together with that group.
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::table::preferred_owner;
@@ -10,9 +11,9 @@ use holdfast_protocol::Group;
 /// The group whose owner announces `[ipsec] addresses`.
 pub const HOLDER_GROUP: Group = Group::new(0);
 
-/// Sorts groups into tiers by how long they keep the same owner as [`HOLDER_GROUP`] when its owners fail one
-/// after another. The groups of the first tier always have the same owner. This applies before table version
-/// 11, when `Assign` uses rendezvous hashing.
+/// Sorts groups into tiers by how many successive failovers leave them on the same node as [`HOLDER_GROUP`].
+/// The groups of the first tier are always on that node. This applies before table version 11, where a
+/// failover picks new owners by rendezvous hashing.
 pub fn tiers(groups: &[Group], members: &[NodeId]) -> Vec<Vec<Group>> {
     let mut tiers = vec![Vec::new(); members.len() + 1];
     for group in groups {

@@ -33,7 +33,8 @@ impl ForwardingUpdater {
             self.check_tunnel(id, tunnel.row(), table);
             self.put_tunnel(id, tunnel.row());
         }
-        // First, so that a network that is known to be shared is not routed even for a moment.
+        // Do this before loading the sessions, so that a network known to hold several users is not routed to
+        // one of them even for a moment.
         while self.update_netmask_routes(table) {}
         self.packets.begin_load();
         self.put_sessions(table);
@@ -45,7 +46,8 @@ impl ForwardingUpdater {
     /// Rebuilds all state after a snapshot has replaced the table.
     pub fn replace(&mut self, now: Duration, table: &Table) {
         (self.now, self.applied) = (now, table.applied());
-        // The new rows may hold blocks that another node has reserved meanwhile.
+        // Stop using data sequence numbers and MPPE keys: the new rows may hold blocks of them that another
+        // node has reserved meanwhile.
         Group::all().for_each(|group| self.set_anchor(group, false));
         let (tunnels, sessions) = self.entries_missing_from(table);
         let is_there = |ids: SessionIds| table.session(ids.0, ids.1).is_some() && !sessions.contains(&ids);

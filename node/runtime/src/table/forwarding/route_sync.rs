@@ -94,7 +94,7 @@ impl RouteSync {
         })
     }
 
-    /// Replaces the pools and blocks.
+    /// Replaces the configured pools and `[login] fixed_blocks`.
     pub(crate) fn set_pools(&mut self, pools: PoolNetworks) {
         self.changes.pools = Some(pools);
     }

@@ -1,13 +1,15 @@
-//! Decides for which Ethernet pseudowires this node may use the trunk. This module does no I/O.
+//! Decides for which Ethernet pseudowires this node may use the trunk, the Ethernet interface on which they
+//! end. This module does no I/O.
 //!
 //! Two nodes on one VLAN would duplicate every broadcast and send each other's frames back to the peer. The
 //! rules are:
 //!
 //! 1. The newest open session for a VLAN is its *holder*. All nodes derive the same holder from the table.
-//! 2. A node detaches from the VLAN as soon as it applies the entry after which it no longer owns the holder.
+//! 2. A node detaches from the VLAN as soon as it applies the Raft log entry after which it no longer owns
+//!    the holder.
 //! 3. The holder's owner attaches only once every former owner has detached: the former owner has reported
-//!    that entry as applied, or the leader has waited for its lease to end, or so much time has passed that
-//!    one of the two must be true.
+//!    that entry as applied, or the leader has waited for its lease (its time-limited permission to act as
+//!    owner) to end, or so much time has passed that one of the two must be true.
 //! 4. An attached node uses the trunk only while it has a lease. The packet threads check that.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,10 +33,11 @@ pub struct AppliedLogPosition {
 pub struct TrunkOwnership {
     me: NodeId,
     owners: [NodeId; Group::COUNT],
-    /// The groups that this process has taken.
+    /// The tunnel groups for which this process, and not just an earlier process of this node, is the active
+    /// owner.
     anchored: [bool; Group::COUNT],
     sessions: BTreeMap<SessionIds, (TrunkAttachment, u64)>,
-    /// The open sessions of each VLAN or port, sorted by generation.
+    /// The open sessions of each VLAN or port, sorted by generation, which is higher for a newer session.
     candidates: BTreeMap<TrunkAttachment, BTreeSet<(u64, SessionIds)>>,
     holders: BTreeMap<TrunkAttachment, (SessionIds, NodeId)>,
     /// The nodes that may still be attached, each with the entry that detaches it and the time. `NONE` stands
@@ -108,7 +111,8 @@ impl TrunkOwnership {
         }
     }
 
-    /// Sets whether this process has taken a group that its node owns.
+    /// Sets whether this process is the active owner of a tunnel group. Only then are the group's pseudowires
+    /// attached.
     pub fn set_anchored(&mut self, group: Group, is_anchored: bool) {
         self.anchored[group.index()] = is_anchored;
     }

@@ -1,4 +1,5 @@
-//! Assigns sessions to aggregate rate limits, and holds the aggregates' state that a node's threads share.
+//! Assigns sessions to aggregates, which are rate limits on the sum of many sessions, and holds the
+//! aggregates' state that a node's threads share.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -29,8 +30,8 @@ impl AggregateState {
         }
     }
 
-    /// The number of an aggregate of `config`. A reload never changes it, because sessions get new numbers
-    /// only one by one.
+    /// Returns the number by which the packet threads know an aggregate. It must survive a reload, because
+    /// sessions are updated one by one and keep using the old numbers meanwhile.
     pub fn number(&self, config: &Config, name: &str) -> u8 {
         let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         let at = names.iter().position(|known| known == name).unwrap_or_else(|| {
@@ -79,8 +80,8 @@ impl AggregateState {
     }
 }
 
-/// Whether the fast path drops what exceeds the session's own rate limit. Like the aggregates, this follows
-/// the configuration.
+/// Whether the fast path drops what exceeds the session's own rate limit. This depends on the current
+/// configuration, so a reload can change it.
 pub fn is_policed(config: &Config, row: &SessionRow) -> bool {
     matches!(
         SessionKind::of(row),

@@ -66,13 +66,15 @@ pub struct TunnelIndexEntry {
     pub is_v3: bool,
     /// The IDs and nonces of L2TPv3; `None` for L2TPv2 and for a static pseudowire.
     pub control: Option<Arc<Control>>,
-    /// The row's sequence numbers, for ride-through.
+    /// The control channel's stored sequence numbers, with which a node without a quorum can still
+    /// acknowledge the LAC's messages.
     pub progress: Progress,
     /// Name of the LAC profile.
     pub profile: Arc<str>,
     /// The Host Name that the LAC sent.
     pub host_name: Arc<[u8]>,
-    /// The table time of the tunnel's creation, which distinguishes it from earlier tunnels with the same ID.
+    /// When the tunnel was created, on the table's replicated clock. This distinguishes it from earlier
+    /// tunnels with the same ID.
     pub created_ms: u64,
     /// The state in the last applied row.
     pub state: TunnelState,
@@ -127,7 +129,8 @@ pub struct SessionIndexEntry {
     pub terms: CallBloomFilters,
     /// Caches [`holdfast_lns::rows::session_kind::is_connecting`], so that a search need not read the row.
     pub is_connecting: bool,
-    /// The session's aggregates, according to the configuration when the row was last applied.
+    /// The shared rate limits (aggregates) that cover the session, according to the configuration when the
+    /// row was last applied.
     pub membership: holdfast_dataplane::rate::AggregateMembership,
     /// Whether its policy has `rate_mode = "police"`.
     pub is_policed: bool,
@@ -200,7 +203,7 @@ struct LacProfileUsage {
 }
 
 impl TunnelSessionIndex {
-    /// Creates an empty directory.
+    /// Creates empty indexes.
     pub fn new(shards: usize) -> Self {
         Self {
             peers: DashMap::new(),
@@ -233,7 +236,7 @@ impl TunnelSessionIndex {
         }
     }
 
-    /// Returns how many networks of open sessions are outside all pools and blocks.
+    /// Returns how many networks of open sessions are outside all pools and `[login] fixed_blocks`.
     pub fn outside(&self) -> usize {
         self.outside.load(Relaxed)
     }
@@ -252,7 +255,7 @@ impl TunnelSessionIndex {
         self.sessions.len()
     }
 
-    /// Returns the number of tunnels, excluding tombstones.
+    /// Returns the number of tunnels, excluding closed ones whose row is still in the table.
     pub fn tunnels(&self) -> usize {
         self.tunnel_count.load(Relaxed)
     }
@@ -361,7 +364,7 @@ impl TunnelSessionIndex {
         &self.lines
     }
 
-    /// The levels, counters and status of the aggregates.
+    /// The limits, counters and status of the aggregate rate limits.
     pub fn aggregates(&self) -> &AggregateState {
         &self.aggregates
     }
@@ -371,7 +374,8 @@ impl TunnelSessionIndex {
         &self.circuits
     }
 
-    /// The wide netmasks and the shared networks. The table's thread needs this lock for every session.
+    /// The networks that Framed-IP-Netmasks would route, and which of them several users share. The table's
+    /// thread needs this lock for every session.
     pub fn netmasks(&self) -> MutexGuard<'_, NetmaskIndex> {
         self.netmasks.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,5 +1,6 @@
 //! Detects that a wide Framed-IP-Netmask describes a network that subscribers share, and not the subnet of
-//! one of them.
+//! one of them. A network counts as shared once two different users are online in it. Its route is then
+//! withheld, so that it does not lead to one subscriber.
 //!
 //! Every node sees every session, so each node detects this independently and withdraws the route without a
 //! commit. The session table only keeps the result for nodes that start later.
@@ -76,7 +77,7 @@ impl NetmaskIndex {
             .collect()
     }
 
-    /// The row without a withheld route.
+    /// Returns the row, with its netmask's route removed if that route is withheld.
     pub fn effective(&self, row: &Arc<SessionRow>) -> Arc<SessionRow> {
         let mut row = row.clone();
         let claim = row.ppp.as_ref().and_then(netmask::wide_route);
@@ -102,7 +103,8 @@ impl NetmaskIndex {
             && users.next().is_some_and(|first| users.any(|user| user != first))
     }
 
-    /// Forgets that a network is shared, unless it is contested or stored.
+    /// Forgets that a network is shared, unless the sessions online still prove it or the session table lists
+    /// it.
     pub fn clear(&mut self, network: Ipv4Net) {
         if !self.is_contested(network) && !self.stored.contains(&key(network)) && self.shared.remove(&network)
         {
@@ -190,7 +192,7 @@ impl NetmaskIndex {
         }
     }
 
-    /// Returns whether the network is new.
+    /// Marks a network as shared. Returns `false` if it already was.
     fn mark_shared(&mut self, network: Ipv4Net) -> bool {
         let is_new = self.shared.insert(network);
         if is_new {

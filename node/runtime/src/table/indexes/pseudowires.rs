@@ -1,5 +1,5 @@
 //! An index of the Ethernet pseudowires: their sessions, the tunnels that can carry them, the hosts behind
-//! them, and the state of the trunks.
+//! them, and the state of the trunks, the Ethernet interfaces on which they end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -37,7 +37,8 @@ struct PseudowireIndexState {
 /// The state of one pseudowire.
 #[derive(Clone, Debug, Default)]
 pub struct PseudowireState {
-    /// The pseudowire's sessions, by generation. There are several only until the older ones are cleared.
+    /// The pseudowire's sessions, by generation, which is higher for a newer session. There are several only
+    /// until the older ones are cleared.
     pub sessions: BTreeSet<(u64, SessionIds)>,
     /// Why the last session ended, or why a later request of the peer was refused.
     pub last_end: Option<Arc<Reason>>,
@@ -59,7 +60,7 @@ pub struct ClusterTrunkFaults {
 }
 
 impl ClusterTrunkFaults {
-    /// Whether no node can use this attachment.
+    /// Whether no node can use this VLAN or port.
     pub fn is_down(&self, attachment: &TrunkAttachment) -> bool {
         self.others
             .values()

@@ -13,7 +13,7 @@ const IDS_PER_GROUP: u16 = 256;
 /// Marks an ID that is in use or reserved.
 const TAKEN: u64 = u64::MAX;
 
-/// The tunnel ID allocator. Times are table time in milliseconds.
+/// The tunnel ID allocator. Times are milliseconds on the session table's replicated clock.
 #[derive(Debug)]
 pub struct TunnelIdAllocator {
     /// For each ID, the time from which it is free, or [`TAKEN`].

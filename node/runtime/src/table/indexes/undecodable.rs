@@ -12,7 +12,7 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 /// Identifies the row of a session, or that of the tunnel itself.
 pub type RowId = (TunnelId, Option<SessionId>);
 
-/// The table thread writes this index, and any thread reads it. It is normally empty.
+/// The undecodable rows, normally none. The table thread writes this index, and any thread reads it.
 #[derive(Debug, Default)]
 pub struct UndecodableRows(RwLock<BTreeMap<RowId, Undecodable>>);
 
@@ -41,7 +41,7 @@ impl UndecodableRows {
             .count()
     }
 
-    /// Returns whether this has changed the entry.
+    /// Records why a row cannot be decoded, or with `None` that it can. Returns whether that is a change.
     pub(crate) fn set(&self, row: RowId, what: Option<Undecodable>) -> bool {
         if self.read().get(&row) == what.as_ref() {
             return false;

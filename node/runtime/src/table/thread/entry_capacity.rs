@@ -1,9 +1,9 @@
 //! Limits the changes per Raft log entry by the speed at which this node applies them. This module does no
 //! I/O.
 //!
-//! The answer to a HELLO waits for up to two entries of each member. On a slow or overloaded host, full
-//! entries would make that seconds. Time spent waiting for the disk or for other members is excluded, because
-//! larger entries make up for it.
+//! The acknowledgement of a LAC's HELLO can queue behind up to two log entries from each member. On a slow or
+//! overloaded host, full entries would delay it by seconds. Time spent waiting for the disk or for other
+//! members is not measured, because larger entries make up for it.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use holdfast_cluster::limits::BATCH_COMMANDS_MAX;
 
 /// Lower limit for an entry's capacity. With fewer changes, syncing the log would cost more than applying it.
 const CAPACITY_MIN: usize = 64;
-/// Applying an entry should take this fraction of the failure timeout: 20 ms by default, and more between
-/// distant members.
+/// Applying one entry should take the failure timeout divided by this number: 20 ms by default, and more
+/// between distant members.
 const ENTRIES_PER_TIMEOUT: u32 = 15;
 /// Changes in one measurement.
 const SAMPLE_CHANGES: usize = 256;

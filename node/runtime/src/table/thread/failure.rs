@@ -1,5 +1,6 @@
-//! Freezes or stops the table thread after a panic or an error. The table may be half changed, so nothing
-//! reads or changes it again.
+//! Handles a panic or an error of the table thread. The table may be half changed, so nothing reads or
+//! changes it again. The node either stops or freezes, which means that it keeps forwarding for known
+//! sessions without its table.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ const FROZEN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl TableThread {
     /// Runs the table, and freezes if it fails on a node that has other members. A standalone node restarts
-    /// instead, because it needs no quorum to resume, and the keeper forwards meanwhile.
+    /// instead, because it needs no quorum to resume, and the keeper process keeps the fast path forwarding
+    /// meanwhile.
     pub(super) fn run_or_freeze(&mut self) -> Result<(), ReplicaError> {
         let outcome = panics::catch(|| self.run());
         let published = self.queues.published.clone();
@@ -56,7 +58,8 @@ impl TableThread {
             .fetch_min(clock::since_boot().as_millis() as u64, Relaxed);
         loop {
             self.pulse.beat(clock::since_boot());
-            // Relaying and the status reports depend on this, and the failure detector has stopped.
+            // Update the set of live members here, because the failure detector has stopped, and relaying and
+            // the status reports still need it.
             let mut alive = members.running();
             alive.insert(self.queues.published.me());
             members.alive.store(Arc::new(alive));

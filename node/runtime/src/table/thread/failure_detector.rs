@@ -1,5 +1,5 @@
-//! The failure detector, which runs on the table thread. If this node is the leader, the detector reassigns the groups
-//! of dead nodes.
+//! The failure detector, which runs on the table thread. If this node is the leader, the detector reassigns
+//! the tunnel groups of dead nodes to other members.
 
 pub mod rules;
 
@@ -27,10 +27,11 @@ const LOG_TARGET: &str = "holdfast::table::detector";
 /// The state of this process that it reports to the other members.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalStatus {
-    /// The incarnation under which this process has taken its groups.
+    /// The number that this process got when it claimed its node's groups at start-up. Each restart gets a
+    /// higher one.
     pub incarnation: u64,
-    /// The last log entry whose effects have reached the whole node. The leader grants a lease only to a node
-    /// that has processed the loss of any groups.
+    /// The last log entry whose effects have reached the whole node. The leader renews a node's lease (its
+    /// permission to act as owner) only once it has applied any entry that took groups from it.
     pub applied: u64,
     /// The health of this node's threads.
     pub health: Health,
@@ -43,7 +44,8 @@ pub struct FailureDetectorOutput {
     pub assigns: Vec<Assign>,
     /// The next adjustment of the cluster's timers to propose.
     pub timers: Option<Timers>,
-    /// The member to which this degraded node should transfer the leadership.
+    /// The member to which this node should transfer the leadership, because it is stalling or its disk is
+    /// full.
     pub next_leader: Option<NodeId>,
     /// Until when this node may forward user data, whether it leads or not.
     pub forward_until: Duration,
@@ -186,7 +188,8 @@ impl FailureDetector {
         self.liveness.set_unfit_members(self.members.fitness().unfit());
     }
 
-    /// Publishes the timers and the round-trip times. Returns the step that this node has to propose as the leader.
+    /// Publishes the timers and the round-trip times. On the leader, returns new timers to propose, if they
+    /// need adjusting.
     fn tune_timers(&mut self, now: Duration, replica: &mut Replica) -> Option<Timers> {
         let timing = ClusterTiming {
             timers: replica.table().timers(),

@@ -35,7 +35,7 @@ pub enum ProposalReplyTarget {
     /// To a tunnel's actor: the answer to a change of this revision.
     Change {
         tunnel: TunnelId,
-        /// The generation under which the change was proposed.
+        /// The generation of the actor that proposed the change. Each restart of the actor begins a new one.
         life: Life,
         /// The revision that was proposed.
         revision: u64,
@@ -43,10 +43,10 @@ pub enum ProposalReplyTarget {
     /// To the shard, which starts the tunnel that was created or reclaimed.
     Birth {
         tunnel: TunnelId,
-        /// The peer's key that was claimed for the tunnel, if the tunnel is new.
+        /// For a new tunnel, the peer's address and tunnel ID, which were reserved to detect repeated SCCRQs.
         key: Option<PeerAddressAndTunnelId>,
     },
-    /// To a tunnel's actor: the answer to the removal of its tombstone.
+    /// To a tunnel's actor: the answer to the removal of the closed tunnel's row.
     Removal { tunnel: TunnelId },
     /// To the failure detector: the answer to the reassignment of this member's groups.
     Assign(NodeId),
@@ -204,8 +204,8 @@ impl TableHandle {
         self.request(TableRequest::Filters(filters))
     }
 
-    /// Puts these sessions into the aggregates of the current configuration. Returns `false` if the request
-    /// cannot be queued.
+    /// Reapplies the current configuration, such as the aggregate rate limits, to these sessions. Returns
+    /// `false` if the request cannot be queued.
     pub fn regroup(&self, sessions: Vec<holdfast_protocol::SessionIds>) -> bool {
         self.request(TableRequest::Regroup(sessions))
     }

@@ -150,7 +150,8 @@ impl PeerDispatcher {
         }
     }
 
-    /// Passes an anchored session's packet directly to the packet thread of its tunnel.
+    /// Handles a subscriber packet that another node has passed on because only the session's owner can
+    /// process it. It goes directly to the packet thread of its tunnel.
     fn on_anchored_packet(&self, TcpForwardedPacket { tunnel, packet }: TcpForwardedPacket) {
         let tunnel = u16::try_from(tunnel).ok().and_then(TunnelId::new);
         let entrance = self.heard.entrance.get();

@@ -1,5 +1,5 @@
-//! The values that the table thread publishes in atomics, so that any thread can read them without a query: the owner
-//! of each group, the leader, and the table time.
+//! The values that the table thread publishes in atomics, so that any thread can read them without a query:
+//! the owner of each tunnel group, the leader, and the table time (the table's replicated clock).
 
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
@@ -49,7 +49,7 @@ pub struct PublishedTableState {
     is_frozen: AtomicBool,
     /// The schedule of interim updates, and notifications of pending accounting records.
     pub accounting: AccountingSchedule,
-    /// Whether this node rides through, and the cluster's last outage.
+    /// Whether this node keeps tunnels alive without a quorum, and the cluster's last outage.
     pub ride_through: SharedRideThroughState,
     /// The queue of events for the call history.
     pub calls_over: HistoryQueue,
@@ -120,7 +120,8 @@ impl PublishedTableState {
         }
     }
 
-    /// Sets the incarnation under which this process has taken its groups.
+    /// Sets this process's incarnation: the number that it got when it claimed its node's groups at start-up.
+    /// Each restart gets a higher one.
     pub fn set_incarnation(&self, incarnation: u64) {
         self.incarnation.store(incarnation, Relaxed);
     }
@@ -130,7 +131,8 @@ impl PublishedTableState {
         self.incarnation.load(Relaxed)
     }
 
-    /// Sets the generation of the table in which this process has taken its groups.
+    /// Sets the cluster generation in which this process got its incarnation. Each recovery from a lost
+    /// quorum begins a new generation.
     pub fn set_generation(&self, generation: u64) {
         self.generation.store(generation, Relaxed);
     }
@@ -181,7 +183,7 @@ impl PublishedTableState {
         self.is_leader.load(Relaxed)
     }
 
-    /// Whether the disk is full and only the reserve keeps acknowledgements going.
+    /// Whether the disk is full, so that the Raft log uses reserved space to keep established sessions going.
     pub fn reserve_in_use(&self) -> bool {
         self.reserve_in_use.load(Relaxed)
     }
@@ -236,13 +238,13 @@ impl PublishedTableState {
         }
     }
 
-    /// The epoch of a group's owner.
+    /// Returns a group's epoch, its count of ownership changes.
     pub fn epoch(&self, group: Group) -> Epoch {
         Epoch::new(self.epochs[group.index()].load(Relaxed))
     }
 
-    /// Returns the epoch under which this node owns a group, or `None` if it is not the owner. A generation
-    /// of any other epoch belongs to another node, and changes proposed under it would be accepted as that
+    /// Returns the epoch under which this node owns a group, or `None` if it is not the owner. Propose
+    /// changes only under this epoch: the table would accept a change under another owner's epoch as that
     /// node's.
     pub fn own_epoch(&self, group: Group) -> Option<Epoch> {
         // The owner is written first and read last, so a thread that reads a new epoch also reads its owner.

@@ -1,4 +1,5 @@
-//! Decides which groups a member hands over because it cannot use the trunk of their Ethernet pseudowires.
+//! Decides which tunnel groups a member hands over because it cannot use the Ethernet interface (trunk) on
+//! which their pseudowires end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,8 +51,8 @@ fn own_attachments(
     groups
 }
 
-/// Finds a member that can use a strict superset of the attachments that this node can use. A group therefore
-/// never moves back automatically.
+/// Finds a member that can use a strict superset of the needed VLANs and ports that this node can use. A
+/// group therefore never moves back automatically.
 fn better_owner(
     group: Group,
     needs: &[TrunkAttachment],

@@ -1,6 +1,6 @@
-//! Mandatory MPPE.
+//! Configuration that makes MPPE encryption mandatory.
 
-/// The keys of the `[[lac]]`.
+/// The settings of the nodes' `[[lac]]` section.
 pub const LAC: &str = "host_name = \"*\"\nmppe = \"required\"";
-/// The real client's options.
+/// The pppd options of the client that runs in a virtual machine.
 pub const OPTIONS: &[&str] = &["require-mppe-128"];

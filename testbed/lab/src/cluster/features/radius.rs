@@ -57,7 +57,7 @@ pub fn leases() -> Vec<Ipv4Addr> {
         .collect()
 }
 
-/// Returns the entry for the server's `users` file.
+/// Returns the `users` file entry for names that begin with `q`, which get their addresses from the SQL pool.
 fn database_users() -> String {
     format!(
         "DEFAULT User-Name =~ \"^q\", Cleartext-Password := \"{PASSWORD}\", Simultaneous-Use := 1, Pool-Name := \"sql\"\n    Class = 0x73716c\n"

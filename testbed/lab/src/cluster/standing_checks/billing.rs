@@ -10,7 +10,7 @@ use crate::load_generator::CallAccountingKey;
 
 /// How late a counter report or a fault sample may be on a busy machine.
 const SLACK: Duration = Duration::from_secs(2);
-/// The reporting interval of a small cluster.
+/// How often the nodes of a small cluster report their traffic counters to each other, plus [`SLACK`].
 const INTERVAL: Duration = Duration::from_secs(5).saturating_add(SLACK);
 /// Time from the end of a fault until the node has started, connected and caught up.
 const REJOIN: Duration = Duration::from_secs(10);
@@ -21,7 +21,7 @@ const SWITCHED_OVERHEAD_BYTES: u64 = 20;
 #[derive(Debug, Default)]
 pub struct SessionAccountingRecords<'a>(Vec<&'a AccountingRecord>);
 
-/// The bills by Acct-Session-Id.
+/// Groups the accounting records by Acct-Session-Id.
 pub fn by_session(records: &[AccountingRecord]) -> BTreeMap<&str, SessionAccountingRecords<'_>> {
     let mut bills = BTreeMap::<_, SessionAccountingRecords<'_>>::new();
     for record in records.iter().filter(|record| record.contains_key("User-Name")) {
@@ -120,7 +120,8 @@ pub fn balances(
 ) -> [BillingComparison; 2] {
     let last = |flow: &OneWayTraffic| flow.forwarded.last().map(|it| it.at);
     let ended = last(&traffic.up).max(last(&traffic.down)).unwrap_or_default();
-    // A switched session is billed for whole PPP frames, including the control frames that the meter does not see.
+    // A session that is relayed to another LNS is billed for whole PPP frames, including control frames, but
+    // the packet capture counts only pings.
     let overhead = |packets| match stop.contains_key("Tunnel-Server-Endpoint:1") {
         true => counter(stop, packets) * SWITCHED_OVERHEAD_BYTES,
         false => 0,
@@ -158,7 +159,8 @@ fn unbilled_periods(timeline: &Timeline, node: u8, ended: Duration) -> Vec<TimeS
         timeline.spans(REJOIN, |state| state.sick.contains(&node)),
     );
     let is_sick = |at: &Duration| sick.iter().any(|span| with_interval(span).contains(at));
-    // A node that can neither report nor write has its counters only in memory.
+    // A node that can neither reach the cluster nor write to disk has its counters only in memory, so a crash
+    // loses them.
     let is_forgotten = |span: &TimeSpan| failures.iter().any(|at| span.contains(at) && is_sick(at));
     let absences = timeline.spans(REJOIN, |state| state.cannot_report(node));
     let absences = absences

@@ -1,5 +1,5 @@
-//! Canary subscribers, which no scenario touches. Each canary LAC has one subscriber that stays online and
-//! answers every probe, and one that keeps logging in and out.
+//! Canary subscribers, which run in the background and which no scenario touches. Each canary LAC has one
+//! subscriber that stays online and answers every LCP echo, and one that keeps logging in and out.
 
 use std::net::Ipv4Addr;
 use std::sync::mpsc::{self, Receiver, TryRecvError};
@@ -49,7 +49,8 @@ enum CanaryState {
 }
 
 impl CanarySubscribers {
-    /// Each `round` has its own users, and therefore its own graphs.
+    /// Starts the canaries and waits for their logins. `round` is part of the user names, so that each run
+    /// has its own line quality graphs.
     pub fn start(bed: &ChaosLab, origin: Instant, round: u64) -> Result<Self> {
         let prefix = format!("{CANARY}{round}-");
         let plan = LoadGeneratorConfig {

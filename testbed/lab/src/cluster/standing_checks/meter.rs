@@ -74,7 +74,8 @@ impl TrafficMeter {
                 (false, true) if words.clone().any(|word| word == lac_ids) => {
                     down.add(ForwardedBytes { at, node, bytes })
                 }
-                // A node whose table lags sends into the previous call of this address, and may bill that call.
+                // A node whose session table lags sends the reply to the call that had this IP address
+                // before, and may bill that call.
                 (false, true) => {
                     if let Some(previous) = words.find_map(|word| self.by_lac_ids.get(&word)) {
                         self.calls.entry(*previous).or_default().down.offered += bytes;

@@ -16,7 +16,8 @@ pub fn login_delay(wait: &TimeSpan, timeline: &Timeline) -> Duration {
     spans.iter().map(overlap).max().unwrap_or_default()
 }
 
-/// Lists the bins that wrongly report loss or echo anomalies for a line that has answered every probe.
+/// Lists the time intervals of a graph that report loss or echo anomalies, although the line has answered
+/// every LCP echo.
 pub fn false_loss(bins: &[Measurement]) -> Vec<String> {
     let untrue = bins.iter().filter(|bin| bin.lost > 0 || bin.echoes.is_some());
     let describe = |bin: &Measurement| {
@@ -39,7 +40,7 @@ pub struct NodeSnapshot {
 }
 
 /// Lists the resources that a node should have released. `has_left` returns whether a tunnel's LAC has closed
-/// it; the sites and the real client stay connected.
+/// it; the site-to-site tunnels and the xl2tpd client stay connected.
 pub fn leftovers(held: &NodeSnapshot, has_left: impl Fn(&TunnelInfo) -> bool) -> Vec<String> {
     let (staying, left): (Vec<_>, Vec<_>) = held
         .tunnels
@@ -50,7 +51,7 @@ pub fn leftovers(held: &NodeSnapshot, has_left: impl Fn(&TunnelInfo) -> bool) ->
         .sessions
         .iter()
         .partition(|session| staying.contains(&session.tunnel_id));
-    // A site gets its address from the remote LNS.
+    // A site-to-site session gets its address from the remote LNS, not from a local pool.
     let is_site = |id| {
         held.tunnels
             .iter()

@@ -35,7 +35,8 @@ impl LabSnapshot {
         matches!(self.members.get(&node), Some(ProcessStatus::Running(_)))
     }
 
-    /// Whether the node is down, or is partitioned from a majority that can send Stops without it.
+    /// Whether the node cannot report its traffic counters: it is down, or is partitioned from a majority
+    /// that can send accounting Stops without it.
     pub fn cannot_report(&self, node: u8) -> bool {
         let has_majority = |node| self.has_majority(node, |node| self.is_running(node));
         !self.is_running(node) || (!has_majority(node) && self.members.keys().copied().any(has_majority))

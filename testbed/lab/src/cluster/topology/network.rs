@@ -38,8 +38,8 @@ impl ChaosLab {
         Ok(())
     }
 
-    /// Connects the nodes with direct veth pairs. The [`Mesh`] copies each packet in user space, which would
-    /// distort a benchmark.
+    /// Connects the nodes with direct veth pairs. The [`mesh::EmulatedClusterNetwork`] copies each packet in
+    /// user space, which would distort a benchmark.
     pub fn bypass_mesh(&self) -> Result<()> {
         for (a, left) in &self.nodes {
             for (b, right) in self.nodes.range(a + 1..) {

@@ -144,7 +144,7 @@ impl LacFleet {
     }
 
     /// Starts a liveness check: a HELLO on every tunnel, and an LCP echo and a ping in every open session.
-    /// The `LivenessResult` event follows after `within` at the latest.
+    /// `Event::Checked` follows after `within` at the latest.
     pub fn start_check(&mut self, now: Duration, within: Duration) {
         let tunnels: Vec<u32> = (0..self.tunnels.len() as u32)
             .filter(|&index| self.is_tunnel_up(index))

@@ -134,7 +134,7 @@ pub struct Client {
     method: Option<authentication::NegotiatedAuthMethod>,
     pap_id: u8,
     expected_proof: Option<Box<str>>,
-    /// Identifier and data of the last response, until it is answered.
+    /// Identifier and data of the last CHAP Response, kept for retransmission until the server answers.
     chap_response: Option<(u8, Box<[u8]>)>,
     /// Set by MS-CHAPv2 authentication. The client accepts MPPE whenever the server requests it.
     mppe: Option<Box<Mppe>>,
@@ -217,7 +217,7 @@ impl Client {
         self.mppe.as_deref_mut().filter(|mppe| mppe.is_open())
     }
 
-    /// Whether an acknowledgement is held back now.
+    /// Whether the client is withholding its IPCP Configure-Ack.
     pub fn holds(&self) -> bool {
         self.held.is_some()
     }

@@ -13,7 +13,7 @@ use super::{BenchSessionKind, Result};
 
 pub const SESSIONS: u16 = 100;
 
-/// Configuration: the keys of the first `[[lac]]` section, followed by a second section.
+/// The settings of the nodes' first `[[lac]]` section, followed by a second section.
 pub const PROFILES: &str =
     "host_name = \"Mppe\"\nmppe = \"required\"\n\n[[lac]]\nname = \"others\"\nhost_name = \"*\"";
 

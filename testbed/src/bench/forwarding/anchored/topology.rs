@@ -87,7 +87,8 @@ impl ClusterTopology {
             if has_mesh {
                 namespace.bring_up("mesh", format!("{}/24", address(id)))?;
             } else {
-                // A veth hands only single frames to an XDP program, and takes frames from one only with GRO.
+                // On a veth, XDP receives only frames without segmentation offload, and frames from XDP are
+                // accepted only with GRO on.
                 outside.offload(&format!("m{id}"), "tx off tso off gso off gro on")?;
             }
             let settings = Settings {

@@ -129,8 +129,9 @@ impl PseudowireTopology {
         Ok(bed)
     }
 
-    /// Repeats a failed measurement once. In a cluster the loop sometimes runs empty; a lapsed lease is
-    /// suspected, not proven.
+    /// Measures a case, and repeats a failed measurement once. In a cluster, all looping frames are sometimes
+    /// lost. The suspected but unproven cause is that the owner's lease (its time-limited right to use the
+    /// trunk) expires.
     pub fn measure(&self, case: EthernetBenchCase) -> Result<FrameRateMeasurement> {
         self.measure_once(case).or_else(|error| {
             eprintln!("repeating {case:?}: {error}");

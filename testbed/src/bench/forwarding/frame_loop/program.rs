@@ -107,7 +107,8 @@ fn bpf_error(error: impl std::error::Error) -> Error {
     Error::unmet(text)
 }
 
-/// Whether an object of `testbed/bpf` has the digest of this source.
+/// Whether a BPF object in `testbed/bpf` was compiled from this source, according to the MD5 digest embedded
+/// in it.
 #[cfg(test)]
 pub fn is_compiled_from(object: &[u8], source: &str) -> bool {
     use md5::{Digest, Md5};

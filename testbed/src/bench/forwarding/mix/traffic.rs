@@ -21,7 +21,7 @@ const MIXED: [(Direction, u16); 8] = [
 pub const DOWNLOAD_BYTES: u16 = 1_400;
 /// Mixed packets for each packet of a download, so that the downloads have a third of the bytes.
 pub const MIXED_PER_DOWNLOAD: f64 = 4.0;
-/// As in `mix.bpf.c`.
+/// Maximum number of downloads. Must match `mix.bpf.c`.
 pub const DOWNLOADS_MAX: u32 = 256;
 const ETHERNET_HEADER: u16 = 14;
 /// The IPv6 header is this much longer than that of IPv4.

@@ -20,7 +20,7 @@ const FAR_TALKER: u8 = 1;
 const LAN_CALLER: u8 = 2;
 const FAR_SILENT: u8 = 3;
 
-/// The UDP header of L2TPv3 with the Session ID 1.
+/// The header of an L2TPv3 data message over UDP, with Session ID 1.
 const HEADER: [u8; 8] = [0, 3, 0, 0, 0, 0, 0, 1];
 const HAS_NUMBER: u32 = 0x4000_0000;
 const NUMBERS: u32 = 1 << 24;
@@ -183,7 +183,7 @@ impl TrafficState {
     }
 }
 
-/// 0 at the switch, and 1 at the far end.
+/// Returns the end of the pseudowire at which a host sits: 0 at the switch, and 1 at the far end.
 fn side(host: u8) -> usize {
     usize::from(matches!(host, FAR_TALKER | FAR_SILENT))
 }

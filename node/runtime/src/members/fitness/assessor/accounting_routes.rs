@@ -17,7 +17,8 @@ use super::{
 /// Without proof of an outage, a record goes to another member after this long. With the default timers, the RADIUS
 /// client would send a new copy at about that time anyway.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(14);
-/// How long this node tries a record itself once another member has succeeded, and the interval between such trials.
+/// How long this node tries to deliver a record directly, once another member has had to relay one. Such
+/// trials are `TRIAL_INTERVAL` apart.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(3);
 const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
 /// Running members report their server groups within this time after this node has started.
@@ -46,7 +47,7 @@ pub(super) struct AccountingRoutingState {
     accounted: BTreeSet<String>,
     /// When another member first delivered a record while this node's own requests were failing.
     relayed: BTreeMap<String, Duration>,
-    /// The member that last failed to deliver a record. The members after it are asked first.
+    /// The member that last failed to deliver a record. Members with higher IDs are asked first.
     failed: NodeId,
 }
 

@@ -95,7 +95,8 @@ impl RouteSyncWorker {
 
     fn configure(&mut self, pools: PoolNetworks) {
         self.outside.configure(&pools.all, &pools.blocks);
-        // A block has no slices, because its addresses are not allocated by tunnel group.
+        // A pool is also announced in slices, such as a /24, by the node that owns their subscribers.
+        // `fixed_blocks` have no slices, because their addresses are not allocated by tunnel group.
         let former = self.outside.wholes() - &pools.blocks.iter().chain(&pools.all).copied().collect();
         self.slices = PoolSliceUsage::new(pools.all.into_iter().chain(former).collect(), pools.units);
         (self.ipsec, self.are_slices_changed) = (pools.ipsec, true);

@@ -1,4 +1,5 @@
-//! Finds tunnels by the peer's address and tunnel ID, to detect retransmitted SCCRQs and superseded tunnels.
+//! Finds tunnels by their peer key (the peer's address and tunnel ID), to detect retransmitted SCCRQs and
+//! superseded tunnels.
 
 use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId, RepeatedSccrq};
 use holdfast_protocol::TunnelId;
@@ -29,8 +30,8 @@ impl TunnelSessionIndex {
         claimed
     }
 
-    /// Completes a claim. If the table rejected the tunnel, its ID and shard slot are released, and the key
-    /// returns to its previous holder.
+    /// Completes a claim. If the table rejected the tunnel, its ID is freed, it no longer counts towards its
+    /// shard's load, and the key returns to its previous holder.
     pub fn claim_judged(&self, key: &PeerAddressAndTunnelId, tunnel: TunnelId, accepted: bool) {
         if accepted {
             return;

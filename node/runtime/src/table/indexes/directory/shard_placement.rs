@@ -1,4 +1,5 @@
-//! Spreads new tunnels over the shards.
+//! Spreads new tunnels over the shards. A shard is a packet thread and a control thread that serve a subset
+//! of the tunnels.
 
 use std::sync::{MutexGuard, PoisonError};
 
@@ -6,7 +7,8 @@ use holdfast_protocol::TunnelId;
 
 use super::TunnelSessionIndex;
 
-/// A slot for a new tunnel on a shard, and the tunnel's ID. Dropping the reservation releases both.
+/// A new tunnel's ID, and its slot: its place in a shard's count of tunnels. Dropping the reservation
+/// releases both.
 #[derive(Debug)]
 pub struct TunnelReservation<'a> {
     directory: &'a TunnelSessionIndex,
@@ -29,8 +31,8 @@ impl TunnelReservation<'_> {
         free
     }
 
-    /// Commits the reservation once the tunnel has claimed its peer key. The slot is then released when the
-    /// tunnel is closed or rejected.
+    /// Keeps the reservation, once the tunnel is registered under its peer's address and tunnel ID. The slot
+    /// is then released when the tunnel is closed or rejected.
     pub fn keep(mut self) {
         self.kept = true;
     }

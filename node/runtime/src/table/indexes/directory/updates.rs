@@ -83,7 +83,7 @@ impl TunnelSessionIndex {
             None if row.state() == TunnelState::Closed => self.ids.mark_taken(tunnel),
             None => {
                 self.ids.mark_taken(tunnel);
-                // A tunnel that was claimed on this node already has its shard slot.
+                // A tunnel whose SCCRQ this node admitted is already counted in its shard's load.
                 if self.peers.get(&key).is_none_or(|known| known.tunnel != tunnel) {
                     let mut load = self.loads();
                     let shard = tunnel.shard(load.len());
@@ -135,7 +135,8 @@ impl TunnelSessionIndex {
     }
 
     fn update_peer_key(&self, key: PeerAddressAndTunnelId, tunnel: TunnelId, row: &TunnelRow) {
-        // The key detects repeated SCCRQs, so outbound tunnels do not need it.
+        // The peer's address and tunnel ID are indexed only to detect repeated SCCRQs, so outbound tunnels
+        // are left out.
         if row.initiator() == Initiator::Local {
             return;
         }
@@ -148,7 +149,8 @@ impl TunnelSessionIndex {
         }
     }
 
-    /// Removes a tunnel's tombstone. Its ID may be reused from the table time `free_from_ms`.
+    /// Removes a tunnel whose row has left the table. Its ID may be reused from `free_from_ms` on the table's
+    /// replicated clock.
     pub(in crate::table) fn remove_tunnel(&self, tunnel: TunnelId, free_from_ms: u64) {
         self.undecodable.set((tunnel, None), None);
         self.ids.start_hold_down(tunnel, free_from_ms);

@@ -186,7 +186,7 @@ impl Client {
                     self.magic = ctx.rng.random_range(1..=u32::MAX)
                 }
                 MAGIC => self.refused_magic = true,
-                // A Nak means another size, which the default of 1500 always satisfies.
+                // After a Nak or a Reject, omit the option, so that the default MRU of 1500 applies.
                 MRU => self.refused_mru = true,
                 _ => {}
             }
