@@ -5,8 +5,11 @@
 //!     -> Arbiters -> control socket
 //! ```
 //!
-//! The forwarding tables are filled from the session table before anything else runs. After a restart, data therefore
-//! flows again before the first actor starts.
+//! `Take` is the Raft command with which this process claims the node's tunnels. The Arbiters are the threads
+//! that run the tunnel and session actors.
+//!
+//! The forwarding tables are filled from the session table before anything else runs. After a restart, data
+//! therefore flows again before the first actor starts.
 
 mod bootstrap;
 mod data_dir_check;

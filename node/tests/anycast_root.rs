@@ -136,7 +136,7 @@ impl Node {
         self.parent.pid()
     }
 
-    /// The server's process.
+    /// The PID of the daemon, which the parent process has started.
     fn child(&self) -> Pid {
         let path = format!("/proc/{0}/task/{0}/children", self.parent());
         let children = fs::read_to_string(path).expect("the parent lives");
@@ -390,7 +390,7 @@ fn router_has_the_nodes_routes_only_while_it_is_ready() {
     });
     assert!(!heard("10.1.1.0/24"), "what is not ours stays here");
 
-    // Add a slice route and a last-resort route, as the announcer would.
+    // Add a route for one /24 of the pool, then a last-resort route (metric 200), as the daemon would.
     namespace.ip(&format!(
         "route add 100.64.3.0/24 dev {TUN} table 1701 proto 171 metric 100"
     ));

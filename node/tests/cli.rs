@@ -175,7 +175,7 @@ fn cluster_init_writes_valid_files_and_never_overwrites() {
     };
     for node in 1..=3 {
         let outcome = config(node, node);
-        // The witness serves no subscribers.
+        // Node 3 is a witness: it only votes and serves no subscribers, so it needs no DNS servers.
         let expected = if node == 3 { vec![] } else { vec![NO_DNS] };
         assert_eq!((outcome.code, warnings(&outcome)), (Some(0), expected));
         assert!(outcome.out.contains("3 members"), "{}", outcome.out);

@@ -27,7 +27,7 @@ const SHARDS: usize = 4;
 /// The P bit in the first octet of a data message. It is set on PPP control frames and echo replies.
 const PRIORITY: u8 = 0x01;
 
-/// Tunnels of several groups, some on each shard.
+/// Tunnel IDs with several different high bytes, chosen so that every shard (packet thread) gets some.
 const TUNNELS: [u16; 8] = [0x0101, 0x0102, 0x0103, 0x0104, 0x2000, 0x2100, 0x7f03, 0xff02];
 
 fn subscriber(tunnel: u16) -> [u8; 4] {
@@ -429,8 +429,8 @@ fn shutdown_flushes_queued_messages_and_frees_the_address() {
     );
 }
 
-/// A mock owner of sequenced sessions that, like an older release, receives packets only over TCP. It records
-/// or refuses them.
+/// A mock of the other node that owns the sessions with data sequence numbers, and must therefore send their
+/// packets. Like an older release, it receives those packets only over TCP. It records or refuses them.
 struct MockSessionOwner {
     passed: Mutex<Vec<(TunnelId, Vec<u8>)>>,
     refuses: Mutex<Option<InterNodeError>>,
@@ -506,7 +506,7 @@ fn sequenced_ping(ns: u8) -> Vec<u8> {
 fn packets_of_a_sequenced_session_are_forwarded_unchanged_to_its_owner() {
     let owner = Arc::new(MockSessionOwner::default());
     let (lns, lac, shared) = with_sequenced(Some(owner.clone()));
-    // A block that is reserved for the owner must not be used by this node.
+    // This node must not use a block of sequence numbers that is reserved for the owner.
     shared.sequence.grant(2 * BLOCK);
     lac.send(&sequenced_ping(0), lns.address());
     lns.wait("it is passed", |totals| sum(totals, |shard| shard.passed_on) == 1);
@@ -600,7 +600,7 @@ fn lcp_echo_is_answered_by_the_packet_thread() {
     let totals = lns.wait_for(|shard| shard.lcp_echoes, 1);
     assert_eq!(sum(&totals, |shard| shard.ppp), 0);
     // An unknown magic number, as after a failover that this node has not seen yet. The packet thread does
-    // not reply, and passes the frame to the actor.
+    // not reply, and passes the frame to the control plane.
     let stranger = [&[0xff, 3, 0xc0, 0x21, 9, 78, 0, 12][..], &[0, 0, 0, 8], b"data"].concat();
     lac.send(&data(0x0101, 1, &stranger), lns.address());
     let InboundMessage::Ppp { frame, .. } = lns.next(tunnel_id(0x0101).shard(SHARDS)) else {

@@ -85,7 +85,7 @@ fn core_host() -> UdpSocket {
     socket
 }
 
-/// Returns the IP packet in the next datagram. The kernel also sends unsolicited packets over a new device.
+/// Returns the IPv4 packet in the LAC's next datagram, and asserts that it belongs to the test's session.
 fn next_packet(lac: &Lac) -> Vec<u8> {
     let (datagram, _) = lac.receive();
     assert_eq!(datagram[..10], [0, 2, 0x01, 0x03, 0, 1, 0xff, 3, 0, 0x21]);

@@ -1,5 +1,5 @@
-//! Tests that a node with a full disk hands over its groups, with real processes and a small tmpfs. Needs
-//! root.
+//! Tests that a node with a full disk hands its tunnel groups (the sets of tunnels that it owns) to other
+//! nodes, with real processes and a small tmpfs. Needs root.
 
 #[allow(dead_code, reason = "the tests of the cluster use all of it")]
 #[path = "cluster/fixture.rs"]

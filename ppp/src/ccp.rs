@@ -38,7 +38,8 @@ impl OptionHandling for MppeOptions {
         })
     }
 
-    /// A peer that prefers another mode may still accept this one when it is requested again.
+    /// Ignores the suggested options and repeats the request until there have been too many Naks. A peer that
+    /// prefers another MPPE mode may still accept ours when it is requested again.
     fn apply_nak(&mut self, _: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
         if exhausted {
             Err(MPPE_FAILURE_CAUSE)

@@ -141,7 +141,7 @@ pub struct Client {
     supplicant: Option<Supplicant>,
     ipcp: Option<ControlProtocolState<ClientIpcpOptions>>,
     ipv6cp: Option<ControlProtocolState<Ipv6cpOptions>>,
-    /// Starts with the server's first CCP packet.
+    /// `None` until the server sends its first CCP packet.
     ccp: Option<ControlProtocolState<MppeOptions>>,
     accepts_mppe: bool,
     /// Whether any LCP packet has been received from the server.

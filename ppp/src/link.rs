@@ -116,7 +116,8 @@ impl Link {
         }
     }
 
-    /// Restores an open link from its row. [`Output::Up`] is not reported again.
+    /// Restores an open link from its stored state, for example after a restart or failover. [`Output::Up`]
+    /// is not reported again.
     pub fn resume(now: Duration, config: Arc<LinkConfig>, row: &OpenLink, seed: impl Into<Seed>) -> Self {
         let mut shared = BaseLinkState::new(config, Some(Box::new(row.clone())), seed.into());
         shared.keepalive.start(now, &shared.config, &mut shared.random);
@@ -126,7 +127,7 @@ impl Link {
         }
     }
 
-    /// Lets the first network protocol that is agreed wait up to `patience` for the other one, so that one
+    /// Lets whichever of IPCP and IPV6CP is agreed first wait up to `patience` for the other, so that one
     /// commit opens both. It waits only if the peer is negotiating the other one too. Call this right after
     /// [`Self::start`].
     pub fn open_together(&mut self, patience: Duration) {

@@ -394,7 +394,7 @@ impl Negotiator {
                     let timed_out = event == Event::Expired && configuring;
                     run.effects.push(NegotiatorOutput::Finished { timed_out });
                 }
-                // The lower layer is always up, and the link answers echoes.
+                // Nothing to do: the lower layer is always up, and `Link` answers echoes itself.
                 Action::ThisLayerStarted | Action::SendEchoReply => {}
             }
         }

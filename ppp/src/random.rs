@@ -65,7 +65,7 @@ impl Random {
         generator.fill_bytes(&mut block);
         self.drawn = self.drawn.wrapping_add(1);
         if self.drawn == 0 {
-            // All streams of this seed are used, and the sequence must not repeat.
+            // The counter has wrapped around. Switch to a new seed, so that the sequence does not repeat.
             generator.fill_bytes(&mut self.seed.0);
         }
         block

@@ -2,8 +2,8 @@
 //! [`crate::Connection`].
 //!
 //! This deviates from RFC 2661 §5.8, where an acknowledged message has been delivered. It lets a host that
-//! cannot process messages keep the tunnel alive. The connection must later pass the gap with
-//! [`crate::Connection::skip_to`].
+//! cannot process messages keep the tunnel alive. The connection never sees those messages, so it must later
+//! skip their sequence numbers with [`crate::Connection::skip_to`].
 
 use crate::header::{self, ControlHeader};
 use crate::iana::MessageType;

@@ -167,7 +167,8 @@ impl Call {
             }
             (CallRole::Lns, state @ (CallState::WaitTunnel | CallState::WaitReply))
             | (CallRole::Lac, state @ CallState::WaitConnect) => (Direction::Outgoing, state),
-            // Once a call is established, both directions behave alike.
+            // Treat all other calls as incoming. That is also safe for an established outgoing call, because
+            // both kinds then behave alike.
             (_, state) => (Direction::Incoming, state),
         };
         Self {
@@ -184,11 +185,11 @@ impl Call {
     }
 }
 
-/// The persistent state of a call, as stored in the session's row.
+/// The persistent state of a call, which the application stores to restore the call after a restart.
 ///
-/// The direction is not stored, but inferred from role and state. For that reason, an LNS that waits for an
-/// OCCN appears in [`CallState::WaitReply`], with `peer` set. An OCRQ that waits for its tunnel is not
-/// stored: after a restore, that call is closed when the tunnel opens.
+/// Whether the call is incoming or outgoing is not stored, but inferred from role and state. For that reason,
+/// an LNS that waits for an OCCN appears in [`CallState::WaitReply`], with `peer` set. An OCRQ that waits for
+/// its tunnel is not stored: after a restore, that call is closed when the tunnel opens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallSnapshot {
     /// The local session ID.
@@ -199,7 +200,7 @@ pub struct CallSnapshot {
     pub role: CallRole,
     /// The state of the call.
     pub state: CallState,
-    /// When the call's setup times out, on the clock of `now`.
+    /// When the call's setup times out, on the same clock as the `now` arguments of [`crate::Connection`].
     pub deadline: Option<Duration>,
     /// On a LAC: the setup messages that are still to be sent.
     pub dial: Option<Box<Dial>>,

@@ -64,7 +64,8 @@ pub enum DropReason {
         /// The next expected Ns.
         expected: u16,
     },
-    /// The tunnel is closed, and its retention time has passed.
+    /// The tunnel is closed, and the time for which it still acknowledges messages ([`crate::RETENTION`]) has
+    /// passed.
     #[error("the tunnel is closed")]
     Gone,
 }
@@ -80,7 +81,8 @@ pub(crate) enum ArrivalOrder {
     Duplicate,
 }
 
-/// The sequence numbers of a control channel, as stored in the tunnel's row.
+/// The sequence numbers of a control channel, which the application stores to restore the tunnel after a
+/// restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The Ns expected next from the peer (RFC 2661's Sr).

@@ -259,8 +259,8 @@ impl Connection {
         tie
     }
 
-    /// Returns the channel's sequence numbers. Compare them with the last proposed ones to detect new state
-    /// to commit.
+    /// Returns the channel's sequence numbers. If they differ from those that the application last submitted
+    /// for storage, there is new state to commit.
     pub fn progress(&self) -> Progress {
         self.channel.progress()
     }

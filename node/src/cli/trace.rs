@@ -145,7 +145,7 @@ impl PcapWriter {
         const SNAP_LENGTH: u32 = 65_535;
         /// Packets begin with their IP header.
         const LINK_RAW: u32 = 101;
-        // The capture contains subscribers' data.
+        // Only the owner may read the capture, because it contains subscribers' data.
         let file = File::options()
             .write(true)
             .create(true)

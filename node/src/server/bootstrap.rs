@@ -122,7 +122,7 @@ fn decide(
     }
     let mut belongs = false;
     for past in running.filter(|past| past.group.contains(&me)) {
-        // This node was only a learner, so the cluster does not depend on its data.
+        // This node was only a learner (a non-voting member), so the cluster does not depend on its data.
         if past.learners.contains(&me) {
             return BootstrapDecision::Joins;
         }

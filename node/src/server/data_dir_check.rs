@@ -88,8 +88,9 @@ pub async fn check_against_members(
     loop {
         let theirs = members.agreements().pasts();
         let is_over = started.elapsed() >= HELLO_TIMEOUT || theirs.len() >= others;
-        // After a promotion, the first report may come from a node with obsolete data. A joining node
-        // therefore waits for the promoted node's report, which overrules it.
+        // After a promotion (one node was made a cluster of its own), the first report may come from a former
+        // member with obsolete data. A joining node therefore waits for the promoted node's report, which
+        // overrules it.
         let is_certain = is_over || memory != LocalRaftLogState::Joins;
         if let Some(why) = find_mismatch(me, memory, &theirs).filter(|_| is_certain) {
             return Err(format!("{}: {why}", config.node.data_dir.display()));

@@ -177,8 +177,8 @@ fn fast_interfaces(config: &Config) -> Option<&[String]> {
     }
 }
 
-/// Starts the fast path if it is enabled. Otherwise the inherited hooks are closed, which detaches the
-/// previous XDP program.
+/// Starts the XDP fast path if it is enabled. Otherwise the XDP links inherited from the previous process are
+/// closed, which detaches its program.
 pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, succession: XdpRestartState) {
     let Some(interfaces) = fast_interfaces(config).filter(|_| has_tun) else {
         return;

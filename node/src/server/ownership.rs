@@ -1,5 +1,5 @@
-//! Takes over the node's groups in the session table before a starting process acts for them, so that the process
-//! cannot race its predecessor.
+//! Claims the node's tunnel groups (the sets of tunnels that it owns) in the session table before a starting
+//! process serves them, so that the process cannot race its predecessor.
 
 use std::time::Duration;
 
@@ -37,8 +37,8 @@ pub enum GroupOwnershipError {
     Disagrees(String),
 }
 
-/// Takes the groups that this node owned before, or all groups on a standalone node. Returns the incarnation
-/// number of this process.
+/// Claims the tunnel groups that this node owned before, or all groups on a standalone node. Returns the
+/// incarnation number, which distinguishes this process from the node's earlier ones.
 pub async fn take(
     table: &TableHandle,
     config: &Config,
@@ -81,7 +81,8 @@ fn log_wait_reason(node: NodeId, waited: Duration, members: Option<&Members>) {
     tracing::warn!(target: LOG_TARGET, waited_seconds = waited.as_secs(), "{}", describe_wait_reason(node, members));
 }
 
-/// Proposes `Take` once, and returns the incarnation number. Returns `None` if the caller must retry.
+/// Proposes `Take`, the command that claims the groups, once. Returns the incarnation number, or `None` if
+/// the caller must retry.
 async fn take_once(table: &TableHandle, node: NodeId, in_cluster: bool) -> Result<Option<u64>, String> {
     let Some((take, generation)) = table
         .ask(move |table| (take_command(table, node, in_cluster), table.generation()))

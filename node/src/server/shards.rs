@@ -1,5 +1,6 @@
-//! Runs and supervises one Arbiter for each shard. If an Arbiter dies, a new one replaces it, and the shard's tunnels
-//! are restored from their rows.
+//! Runs and supervises one control thread (an actix Arbiter) for each shard, which is a subset of the node's
+//! tunnels. If an Arbiter dies, a new one replaces it, and the shard's tunnels are restored from the session
+//! table.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

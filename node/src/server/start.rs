@@ -93,7 +93,8 @@ pub enum StartError {
     /// A thread could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
-    /// There are not enough file descriptors or memory for the state that the keeper holds.
+    /// There are not enough file descriptors or memory for the state that the keeper holds. The keeper is the
+    /// process that keeps the XDP fast path running while the daemon restarts.
     #[error("cannot set up the keeper: {0}; set [tun] linger = 0 to run without the keeper")]
     Keeper(std::io::Error),
     /// This node's configuration conflicts with the cluster's. The text names the differences.
@@ -102,7 +103,8 @@ pub enum StartError {
     /// The data directory belongs to another cluster, or its contents were lost.
     #[error("{0}")]
     WrongFolder(String),
-    /// A promotion could not be completed, or obsolete data could not be moved aside.
+    /// The promotion of this node to a one-member cluster could not be completed, or data that another node's
+    /// promotion made obsolete could not be moved aside.
     #[error("{0}")]
     Recovery(String),
     /// The Raft log does not accept entries.
@@ -124,8 +126,8 @@ pub struct RunningNode {
     pub(super) coa: Vec<CoaSocket>,
     /// The control socket and the HTTP endpoints.
     pub(super) front: Arc<ManagementEndpoints>,
-    /// The task that updates the protected addresses. It starts before the node is ready, and is held here
-    /// until the other watchers start.
+    /// The task that updates the list of addresses that subscribers must not reach. It starts before the node
+    /// is ready, and is held here until the other background tasks start.
     pub(super) protecting: Option<tokio::task::JoinHandle<()>>,
     /// Attaches the XDP program to NICs that come into use later.
     pub(super) attaching: tokio::task::JoinHandle<()>,
@@ -237,7 +239,8 @@ impl RunningNode {
         promoted.unwrap_or_default().restore(&common.directory);
         let deposit = own.map(|own| KeeperDescriptorSync::start(own, claim, dataplane.clone()));
         let deposit = deposit.transpose().map_err(StartError::Keeper)?;
-        // Before the table's thread runs: until then this node does not vote, own groups or announce routes.
+        // Attaching can reset a NIC's link, so do it before the table's thread runs: until then this node
+        // does not vote, own tunnels or announce routes.
         attach_at_start(&dataplane, &front).await;
         if members.is_none() {
             dataplane.set_knows_until(Duration::MAX);
@@ -245,7 +248,8 @@ impl RunningNode {
         let membership = members
             .as_ref()
             .map(|members| join::membership(&config, boot, members, &replica, &metrics));
-        // Otherwise the table's thread would plan all interim updates again, and answer no member meanwhile.
+        // Set the interval of RADIUS Interim-Updates first. Otherwise the table's thread would reschedule
+        // them all, and answer no other member meanwhile.
         common
             .table
             .published()
@@ -261,7 +265,8 @@ impl RunningNode {
             .await?;
         let outlook = Arc::default();
         let protecting = protected_addresses::start(common.clone(), Arc::clone(&outlook)).await;
-        // Before any actor can change the table, and before the counters are read.
+        // Take over from the previous process's XDP program before any actor can change the table, and before
+        // the traffic counters are read.
         front.serve_during(take_over_fast_path(deposit.clone())).await?;
         tokio::task::spawn_blocking(move || dataplane.fast().map(FastPath::catch_up));
         let checkpoint = Arc::new(CounterCheckpoint::load(common.clone()));
@@ -370,7 +375,8 @@ async fn take_over_fast_path(deposit: Option<Arc<KeeperDescriptorSync>>) -> Resu
         .map_err(StartError::Keeper)
 }
 
-/// Makes this process the owner of the groups that the node owned before the restart.
+/// Makes this process the owner of the tunnel groups (sets of tunnels) that the node owned before the
+/// restart.
 async fn take_groups(
     config: &Config,
     table: &TableHandle,
@@ -442,7 +448,8 @@ async fn enter_cluster(
         }
         cluster => cluster.as_ref().is_some_and(|cluster| cluster.join),
     };
-    // The lineage is the first thing that this node sends to the other members.
+    // Read the log's cluster generation now, because it is the first thing that this node sends to the other
+    // members.
     let lineage = Lineage::of(&log, joins)?;
     let transport = PeerRaftTransport::default();
     let replica = report_panic(front, || open_table(config, boot, joins, log, transport.clone())).await??;

@@ -96,13 +96,15 @@ impl StartupStatus {
         self.failure.get()
     }
 
-    /// Whether the node has loaded its table, and can get no further until a frozen member is restarted.
+    /// Whether the node has loaded its table, and can get no further until a frozen member (one whose session
+    /// table has panicked) is restarted.
     pub fn is_waiting_for_frozen_member(&self) -> bool {
         let members = self.members.get().filter(|_| self.failure().is_none());
         members.is_some_and(|members| members.waits_for_frozen(self.node))
     }
 
-    /// Allows a promotion while the node waits for a quorum. Call it once the session table is loaded.
+    /// Allows the operator to promote this node to a one-member cluster while it waits for a quorum. Call it
+    /// once the session table is loaded.
     pub fn allow_promotion(&self, config: Config, table: TableHandle) {
         let _ = self.loaded.set((config, table));
     }

@@ -103,7 +103,8 @@ fn escaped_byte(text: &[u8]) -> Option<u8> {
     u8::try_from(digit(high)? * 16 + digit(low)?).ok()
 }
 
-/// A user name without `@REALM`, if that is its only realm.
+/// Strips `@realm` from a user name if everything after the first `@` matches `realm`. Returns other names
+/// unchanged.
 pub fn without_realm<'n>(name: &'n [u8], realm: Option<&str>) -> &'n [u8] {
     let user = realm.and_then(|realm| {
         let at = name.iter().position(|byte| *byte == b'@').filter(|at| *at > 0)?;

@@ -100,7 +100,8 @@ impl TwoLacFixture {
         (1..=3).map(|node| self.site.counter(node, name)).sum()
     }
 
-    /// Asserts that the table has rejected no address, so that no login was repeated.
+    /// Asserts that the session table has rejected no address, which would have made a subscriber log in
+    /// again.
     fn assert_no_login_was_repeated(&self) {
         assert_eq!(
             self.counter_sum("auth_address_refused_total"),
@@ -143,7 +144,8 @@ fn user_names_differing_only_in_case_are_the_same_user() {
         let new = bed.dial(0, other);
         assert!(bed.is_up(new), "{other}");
         bed.until_cleared(stale);
-        // The address now goes into hold-down under the other spelling.
+        // After the hang-up, the address is reserved for a while for the user name `other`. The spelling
+        // `one` must still get it.
         bed.lacs[0].hang_up(new.1.get());
         let again = bed.dial(0, one);
         assert!(bed.is_up(again), "{one}");

@@ -1,4 +1,5 @@
-//! Tests an aggregate rate limit in a cluster. `bench --aggregate` measures its accuracy.
+//! Tests an aggregate: a rate limit on the sum of many sessions in the whole cluster. `bench --aggregate`
+//! measures its accuracy.
 
 use holdfast::call::echo_request;
 use holdfast_lab::caller::ConnectedLac;

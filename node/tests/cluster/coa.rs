@@ -108,8 +108,8 @@ fn start(site: &TestCluster) -> (MockRadius, Vec<Process>) {
         site.configure(node, &[1, 2, 3], POOL, &format!("{radius}{coa}"));
     }
     let daemons = site.start_three().into();
-    // A new cluster raises its table version a second after it starts. Only then do rows store requests and
-    // expiry dates.
+    // A new cluster enables the newest session table format a second after it starts. Only then can a
+    // session's record store applied CoA requests and an expiry date.
     site.until("the table remembers orders", || {
         let version = |node| site.status(node)["table_version"].as_u64();
         (1..=3).all(|node| version(node) >= Some(EXPIRY_FROM.into()))
@@ -136,7 +136,7 @@ fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
         !server.records(START).is_empty()
     });
 
-    // Node 1 owns the session, but the other nodes have all rows.
+    // Node 1 owns the session, but every node has a copy of its record and can accept the request.
     let done = client.ask(&site, &mut line, 2, Code::COA_REQUEST, change("silver"));
     assert_eq!(done, (Code::COA_ACK, None), "{}", site.logs());
 
@@ -165,8 +165,8 @@ fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
     client.next = gold[1];
     client.send(&site, 2, &gold);
     assert_eq!(client.answer(&site, &mut line, 2), answer);
-    // Nodes that have not seen the request detect the replay from the session's row, whether or not they own
-    // it.
+    // Nodes that have not seen the request detect the replay from the session's replicated record, whether or
+    // not they own the session.
     for node in [1, 3] {
         client.send(&site, node, &gold);
         assert_eq!(client.answer(&site, &mut line, node)[0], Code::COA_ACK.0);

@@ -153,8 +153,8 @@ impl TestCluster {
         self.status_value(node, "limits", limit, "hits")
     }
 
-    /// How often a node has shown a sign of a stall of 200 ms or more. A node may drop PPP frames then, for example
-    /// because its lease has expired.
+    /// Counts the signs, in a node's counters and log, of a stall of 200 ms or more. A node may drop PPP
+    /// frames then, for example because its lease (the leader's permission to serve its tunnels) has expired.
     pub fn stalls(&self, node: u8) -> u64 {
         let status = self.counters(node);
         let rows = status["counters"].as_array().into_iter().flatten();
@@ -204,7 +204,8 @@ impl TestCluster {
         daemons
     }
 
-    /// Waits until `node` sees that the shares of `members`, other than witnesses, differ by at most one group.
+    /// Waits until `node` sees the 256 tunnel groups spread evenly over `members`, to within one group.
+    /// Witnesses, which only vote, are left out.
     pub fn until_balanced(&self, node: u8, members: &[u8]) {
         self.until("the shares are even", || {
             let status = self.status(node);
@@ -223,7 +224,7 @@ impl TestCluster {
         fs::read_to_string(self.path(&format!("{node}.log"))).unwrap_or_default()
     }
 
-    /// Waits until `node` sees a leader, and all groups belong to `owners`, which are all alive.
+    /// Waits until `node` sees a leader, and all tunnel groups belong to `owners`, which are all alive.
     pub fn until_all_groups_owned(&self, node: u8, owners: &[u8]) {
         self.until("all groups have a living owner", || {
             let status = self.status(node);

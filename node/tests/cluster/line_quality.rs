@@ -1,5 +1,5 @@
-//! Tests of line loss and latency measurements: which node sends the probes, what the commands show, and what
-//! survives a failure.
+//! Tests of line loss and latency measurements: which node sends the probes (the LCP Echo-Requests that
+//! measure a line), what the commands show, and what survives a failure.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,7 +21,7 @@ const DELAY: Duration = Duration::from_millis(150);
 type ProbeSendersByCall = Arc<Mutex<BTreeMap<u16, Vec<u8>>>>;
 
 /// Connects calls 1 to `calls`, which are the users 257 and so on. `cpe` gets the call and the number of each
-/// probe. The CPEs answer no keepalives.
+/// probe, and returns the delay of the reply, or `None` to lose the probe. The CPEs answer no keepalives.
 fn dial(
     mut caller: ConnectedLac,
     calls: u16,
@@ -79,7 +79,8 @@ fn run_command(site: &TestCluster, caller: &mut ConnectedLac, node: u8, command:
     text(&[output.stdout, output.stderr].concat())
 }
 
-/// A user's session, and the probes, losses and replies of its line.
+/// Returns a user's session, the counts of probes, losses and replies on its line, and the lowest latency in
+/// microseconds.
 fn session(
     site: &TestCluster,
     caller: &mut ConnectedLac,

@@ -73,7 +73,7 @@ fn rate_limit_follows_the_lacs_speed_updates_across_a_failover() {
     let other = owner % 3 + 1;
     daemons[usize::from(owner) - 1].signal(Signal::SIGKILL).unwrap();
     caller.send_to(&site.address(other));
-    // An unknown speed changes nothing.
+    // The downstream speed of 1 kbit/s counts as unknown, so only the upstream limit changes.
     report(&mut caller, 1_000, 64_000);
     until_rates(
         &mut caller,

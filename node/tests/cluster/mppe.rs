@@ -1,5 +1,5 @@
-//! An encrypted session in a cluster. Its subscriber hangs up if it gets clear text, a used key or an
-//! undecryptable packet.
+//! Tests of an MPPE-encrypted session in a cluster. The test subscriber hangs up if it gets clear text, a
+//! packet that reuses a key, or a packet that it cannot decrypt.
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
@@ -17,7 +17,8 @@ use crate::test_lac::connect_lac;
 /// The first address of the pool. A node without a TUN interface answers pings to it.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
 
-/// Only the user requires MPPE, so the first login uses PAP and LCP starts again.
+/// Requires MPPE for user 257 only. The node learns that from the first login, which uses PAP, and then
+/// restarts LCP to get MS-CHAPv2.
 fn require_mppe(site: &TestCluster) {
     for node in 1..=3 {
         site.edit(node, |file| {
@@ -77,7 +78,8 @@ fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
         ping(&mut caller);
         caller.step();
     }
-    // One commit may have been in flight.
+    // The owner may use only keys that it has reserved through Raft, a block at a time. One more reservation
+    // may have been in flight when the quorum was lost.
     assert!(
         ping(&mut caller) - before <= 2 * BLOCK + 16,
         "more keys were used than can be reserved"

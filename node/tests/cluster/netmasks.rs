@@ -1,5 +1,6 @@
-//! Tests of a Framed-IP-Netmask that covers other subscribers. The mock RADIUS server assigns the addresses
-//! that the user name lists.
+//! Tests of a Framed-IP-Netmask that covers other subscribers. The cluster marks such a network as "shared",
+//! and no longer routes it to one session. The mock RADIUS server assigns the addresses that the user name
+//! lists.
 
 use holdfast::call::echo_request;
 use holdfast_lab::caller::ConnectedLac;
@@ -187,7 +188,8 @@ fn subnet_stays_marked_shared_across_restarts_and_finalization() {
     bed.clear();
     bed.make_shared();
 
-    // This replaces the Raft log, from which a node could detect the network again, with a snapshot.
+    // `forget` replaces the Raft log with a snapshot. Otherwise a restarted node could detect the shared
+    // network again from the log.
     bed.run(&["forget", BOB, "--yes"]);
     bed.caller.until("the snapshots are written", |_| {
         (1..=3).all(|node| site.counter(node, "table_snapshots_total") > 0)

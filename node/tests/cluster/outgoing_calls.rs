@@ -1,4 +1,5 @@
-//! Tests of outgoing calls (OCRQ) to a site, through a tunnel that a LAC has opened.
+//! Tests of outgoing calls (OCRQ) to a `[[site]]`, a remote network that Holdfast dials as a PPP client,
+//! through a tunnel that a LAC has opened.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;

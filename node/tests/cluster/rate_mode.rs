@@ -1,4 +1,5 @@
-//! `rate_mode` in a running cluster. Without a fast path, its only effect is the default burst.
+//! Tests of `rate_mode` (shaping or policing) in a running cluster. Without the XDP fast path, it affects
+//! only the default burst size.
 
 use std::time::Duration;
 

@@ -85,8 +85,8 @@ fn s_212_s_213_site_survives_a_failover_and_redials_a_reset_peer() {
         .find(own)
         .and_then(|row| row["owner"].as_u64())
         .expect("it has one") as usize;
-    // Without an anycast address, no other node receives the packets for its address, so it is restarted
-    // below.
+    // Without an anycast address, the remote site keeps sending to the address of the node that dialled it.
+    // The killed node is therefore restarted below.
     stop_all(cluster[owner - 1].take(), Signal::SIGKILL);
     let witness = if owner == 1 { 2 } else { 1 };
     site.until("another node owns it", || {

@@ -316,8 +316,8 @@ fn isolated_non_owner_answers_lcp_echoes() {
     });
 }
 
-/// The first frames directly follow the ICCN, whose acceptance takes a commit, and may reach a node that does
-/// not have the call yet.
+/// The first PPP frames directly follow the ICCN. They may reach a node that does not know the call yet,
+/// because the ICCN must first be committed through Raft.
 #[test]
 fn s_91_ppp_completes_without_retransmissions_through_any_node() {
     let site = TestCluster::new();
@@ -329,7 +329,8 @@ fn s_91_ppp_completes_without_retransmissions_through_any_node() {
         (line.says_once, line.ppp_node) = (true, Some(l2tp_address(&site, node)));
         site.until("the subscriber is online", || {
             line.poll();
-            // Only a stall of the machine excuses a lost frame.
+            // Allow retransmissions only if a node has stalled, which is the only acceptable cause of a lost
+            // frame.
             if line.says_once && line.is_overdue() {
                 line.says_once = stalls() == before;
             }

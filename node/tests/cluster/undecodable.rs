@@ -1,4 +1,5 @@
-//! A session whose row has a mandatory extension from a later release.
+//! Tests a session that the node cannot decode, because its stored record has a mandatory extension from a
+//! later release.
 
 use holdfast_cluster::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange};
 use holdfast_cluster::log::DiskLog;

@@ -149,7 +149,8 @@ fn every_node_explains_why_a_subscriber_is_offline() {
     refused("nobody", "pw");
     refused("suspended@isp.example", "pw");
     refused("ada@dead.example", "pw");
-    // This call leaves the pool's only address in hold-down.
+    // This call takes the pool's only address, which stays reserved for its user for a while after the
+    // hang-up.
     let _ = desk.call("early", "pw", SECRET, "bng-1");
     refused("late", "pw");
     assert!(!desk.call("ada", "pw", SECRET, "stranger-9").status.success());
@@ -186,7 +187,7 @@ fn every_node_explains_why_a_subscriber_is_offline() {
         text(&output.stdout)
     };
     let oldest = ask(&["sessions", "--find", "LAC-1", "--sort", "age", "--top", "3"]);
-    // The unresponsive call is among them if a second has passed during the other logins.
+    // The unresponsive call is among the three oldest if a second has passed during the other logins.
     assert_eq!(oldest.matches(" 030").count(), 3, "{oldest}");
     let unpaid = ask(&["sessions", "--find", "100.64.0.77"]);
     let id = unpaid.lines().nth(1).and_then(|line| line.split(' ').next());

@@ -16,7 +16,7 @@ use super::*;
 /// coalesced packets for it.
 const CORE_HOST: [u8; 4] = [10, 200, 0, 1];
 const CORE_HOST_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x200, 0, 0, 0, 0, 1);
-/// A tunnel of another shard than [`TUNNEL`].
+/// A tunnel that is handled by a different shard (packet thread) than [`TUNNEL`].
 const OTHER_TUNNEL: u16 = 0x0104;
 /// The length of each IP packet in a burst.
 const LENGTH: usize = 940;

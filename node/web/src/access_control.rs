@@ -57,7 +57,9 @@ const TOTAL_FAILED_LOGIN_RATE: Rate = Rate {
 /// The rate limiters and concurrency limits for HTTP requests.
 #[derive(Debug)]
 pub struct RequestLimits {
-    /// The limiters are separate, so that unauthenticated clients cannot use up an account's quota.
+    /// The rate limiter for authenticated accounts. Signed links (`links`), unauthenticated clients
+    /// (`strangers`) and failed logins (`failures`) have their own, so that they cannot use up an account's
+    /// quota.
     accounts: Throttle,
     links: Throttle,
     strangers: Throttle,
@@ -82,11 +84,12 @@ pub struct AccessRule {
 /// The kind of client that a route serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientKind {
-    /// A page of the console.
+    /// A browser that requests a page of the console.
     Browser,
-    /// A route of the API.
+    /// A program that calls the API.
     Program,
-    /// A signed link. Its handler checks the signature, limits the rate and writes the audit log.
+    /// An ISP's customer who follows a signed link, which shows one graph without a login. The route's
+    /// handler checks the signature, limits the rate and writes the audit log.
     Customer,
 }
 
@@ -138,7 +141,8 @@ impl WebState {
         let caller = self.authenticate(&parts.headers);
         match &caller {
             Ok(caller) => self.limit_rate(&self.limits.accounts, &caller.account.name)?,
-            // Customers share the address of their portal, so only invalid links are charged to that address.
+            // Many customers' requests come from the one IP address of the ISP's portal, so only invalid
+            // links count against that address's rate limit.
             Err(_) if access.client == ClientKind::Customer => {}
             Err(_) => self.limit_unauthenticated(connection.client)?,
         }
@@ -266,7 +270,8 @@ impl WebState {
             ((None, Some(name)), TOTAL_FAILED_LOGIN_RATE),
         ];
         let refund = |keys: &[_]| keys.iter().for_each(|(key, rate)| failures.refund(key, *rate));
-        // An attempt counts as a failure until it has succeeded, so that parallel attempts gain nothing.
+        // An attempt counts as a failure until it has succeeded, so that parallel attempts cannot exceed the
+        // limit.
         for (taken, (key, rate)) in keys.iter().enumerate() {
             if let Err(wait) = failures.take(clock::since_boot(), key, *rate) {
                 refund(&keys[..taken]);
@@ -335,7 +340,7 @@ impl WebState {
         body: &[u8],
     ) -> Result<()> {
         let is_query = parts.method.is_safe();
-        // Another site may link to a page.
+        // Viewing a console page needs no check, because another website may link to it.
         if caller.login.is_none() || (is_query && access.client == ClientKind::Browser) {
             return Ok(());
         }

@@ -157,7 +157,7 @@ fn complete_description(description: &mut Value) -> HashMap<(Method, String), (A
                 ClientKind::Customer
             };
             let mut parameters = operation["parameters"].as_array().into_iter().flatten();
-            // A portal may add a query to a link, to get around a cache.
+            // Signed links accept any query string, because a customer portal may add one to bypass a cache.
             let takes_query = role.is_none() || parameters.any(|parameter| parameter["in"] == "query");
             rules.insert(
                 (method, path.clone()),

@@ -128,8 +128,9 @@ fn user_url(names: [&str; 2], ids: [&str; 3]) -> String {
     )
 }
 
-/// Returns the URL of the page for one line of a user. `names` are the user name and the site name. `ids` are
-/// the circuit ID, the remote ID and the calling number.
+/// Returns the URL of the page for one access line of a user. `names` are the user name and, for a
+/// site-to-site tunnel, the name of its `[[site]]`. `ids` are the circuit ID, the remote ID and the calling
+/// number.
 fn line_url(names: [&str; 2], ids: [&str; 3]) -> String {
     match names {
         [user, ""] if !user.is_empty() => url("/line", &[("who", user), ("line", first_non_empty(&ids))]),

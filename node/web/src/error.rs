@@ -123,7 +123,8 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T>
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     type Rejection = RequestFailure;
 
-    /// The content type is not checked: `curl -d` sends another one, and a request with a token cannot be forged.
+    /// The content type is not checked, because `curl -d` does not label its body as JSON. CSRF protection
+    /// needs no such check: another website cannot forge a request with a bearer token.
     async fn from_request(request: Request, state: &S) -> Result<Self> {
         let bytes = axum::body::Bytes::from_request(request, state)
             .await

@@ -25,7 +25,8 @@ const IMAGE_MARGIN: u32 = 12;
 /// The width in pixels of the y-axis labels to the left of a graph. The console's style sheet leaves the same
 /// margin.
 const SCALES: u32 = 68;
-/// A single slow reply must not flatten the mean, so the scale ends at this multiple of the highest mean.
+/// The latency scale is capped at about this multiple of the highest mean, so that a single slow reply does
+/// not flatten the line of the means.
 const LATENCY_HEADROOM: f64 = 4.0;
 
 const RED: Colour = Colour("loss", "#d1342f");

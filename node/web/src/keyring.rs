@@ -53,7 +53,7 @@ struct KeyringContents {
     logouts: BTreeMap<String, u64>,
 }
 
-/// The signer, the account, the expiry in seconds since 1970, and the claim.
+/// The ID of the signing node, the account name, the expiry in seconds since 1970, and the claim.
 type SignedPayload<T> = (u64, String, u64, T);
 
 impl Keyring {
@@ -98,7 +98,8 @@ impl Keyring {
         self.keys().logouts.get(account).copied().unwrap_or(0)
     }
 
-    /// Ends all logins of an account, on all members.
+    /// Ends all logins of an account, on all members. `login` is the logout count in the caller's login
+    /// cookie.
     pub fn log_out(&self, account: &str, login: u64) {
         self.keys().note_logouts(account, login + 1);
         self.changed.notify_one();

@@ -1,5 +1,5 @@
-//! The thread that serves the HTTP API and the console. No task of the node runs on it, so a flood of requests or TLS
-//! handshakes delays nothing else.
+//! The thread that serves the HTTP API and the console. No other work of the node runs on it, so a flood of
+//! requests or TLS handshakes delays nothing else.
 
 use std::convert::Infallible;
 use std::io;

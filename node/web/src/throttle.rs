@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use holdfast_lns::token_bucket::TokenBucket;
 
-/// Keys with the same hash share a bucket. The hash is keyed, so a client cannot choose whose bucket it shares.
+/// The number of token buckets. Clients whose hashes collide share one. The hash has a random seed, so a
+/// client cannot choose whose bucket it shares.
 const BUCKETS: usize = 16_384;
 
 /// One event per `interval` on average, and `burst` at once.

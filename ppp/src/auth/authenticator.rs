@@ -105,8 +105,9 @@ impl Authenticator {
         }
     }
 
-    /// Creates the state for an open link, which only answers retransmissions. A restore loses the stored
-    /// reply. The PAP reply can be rebuilt, but the CHAP reply cannot, because its identifier is unknown.
+    /// Creates the state for an open link, which only answers retransmissions. `answered` is `None` if the
+    /// link was restored after a restart or failover. The PAP reply can then be rebuilt, but the CHAP reply
+    /// cannot, because its identifier is unknown.
     pub(crate) fn for_open_link(method: AuthMethod, answered: Option<SentAuthReply>) -> Option<Self> {
         let answered = match (method, answered) {
             (_, Some(answered)) => answered,

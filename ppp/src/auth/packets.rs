@@ -6,7 +6,7 @@ use crate::secret::Secret;
 /// Maximum length of a message to the user, in octets.
 const MAX_MESSAGE: usize = 255;
 
-/// Maximum length of a user name, in octets. The name is stored in the row of an open link.
+/// Maximum length of a user name, in octets. The name is part of the state that is stored for an open link.
 pub(crate) const MAX_NAME: usize = 255;
 
 /// Parses a PAP Authenticate-Request: `peer-id length, peer-id, password length, password`.

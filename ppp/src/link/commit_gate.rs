@@ -1,5 +1,6 @@
 //! Holds back packets that open or close a protocol until the session table has committed the change.
 //!
+//! A link's row is its stored state ([`OpenLink`]), from which it is restored after a restart or failover.
 //! The desired row is derived from the state machine. If it differs from the committed row, a commit is
 //! requested. Only one commit is in flight at a time, even if several protocols open or close. A held event
 //! is released when the committed row allows it:
@@ -17,7 +18,7 @@ use super::phases::{Phase, PhaseStateMachine};
 use super::{BaseLinkState, OpenLink, Output, Transition};
 use crate::automaton::State;
 
-/// A commit that is not yet accepted.
+/// A commit that the link has requested, and that the application has not confirmed yet.
 #[derive(Debug)]
 pub(super) struct PendingCommit {
     serial: u32,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::auth::{AuthMethod, Login};
 
-/// The settings of a link; shared by all links of a profile.
+/// The settings of a link. Many links can share one instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkConfig {
     /// The MRU that we ask for, in octets.
@@ -41,7 +41,7 @@ pub struct Calling {
     pub login: Login,
     /// The required local address. With `None`, the address that the peer assigns is used.
     pub address: Option<Ipv4Addr>,
-    /// The name under which the peer is recorded in the link's row.
+    /// The user name under which the peer is recorded in the link's stored state.
     pub peer: Vec<u8>,
 }
 

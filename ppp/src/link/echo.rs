@@ -1,5 +1,5 @@
 //! Handles LCP Echo-Request, Echo-Reply and Discard-Request (RFC 1661 §5.8, §5.9). They need only the link's
-//! row, not the negotiation state machine.
+//! stored state (its row, an [`OpenLink`]), not the negotiation state machine.
 
 use std::time::Duration;
 
@@ -89,8 +89,8 @@ impl Link {
         self.shared.send_lcp(code::ECHO_REQUEST, &magic.to_be_bytes());
     }
 
-    /// Runs the keepalive timer. If the peer is dead, the link ends without sending anything, so only the end
-    /// of the session needs a commit.
+    /// Runs the keepalive timer. If the peer is dead, the link ends at once. It sends no Terminate-Request,
+    /// so it need not first wait for a commit to the session table.
     pub(super) fn handle_echo_timeout(&mut self, now: Duration) {
         match self.shared.keepalive.handle_timeout(now, &self.shared.config) {
             KeepaliveAction::Nothing => {}

@@ -1,9 +1,9 @@
 //! Negotiates MPPE with CCP, after authentication and before the network protocols.
 //!
-//! The network protocols start only when CCP has succeeded or failed. The first row of an open link therefore
-//! already records whether the link is encrypted, no IP packet can pass before that, and CCP needs no commit
-//! of its own. The result holds until LCP is renegotiated. A second CCP negotiation would reuse the key
-//! stream, so it ends the link.
+//! The network protocols start only when CCP has succeeded or failed. When the link is first committed to the
+//! session table, it is therefore already known whether it is encrypted. No IP packet can pass before that,
+//! and CCP needs no commit of its own. The result holds until LCP is renegotiated. A second CCP negotiation
+//! would reuse the key stream, so it ends the link.
 
 use std::time::Duration;
 
@@ -187,7 +187,8 @@ impl PhaseStateMachine {
             return;
         };
         ccp.silent_periods = ccp.silent_periods.saturating_add(1);
-        // Some CPEs drop CCP instead of rejecting it. They must not wait for all retransmissions.
+        // Some CPEs ignore CCP instead of rejecting it. If MPPE is optional, give up early, so that they need
+        // not wait for all retransmissions.
         let is_ignored = !ccp.has_peer_spoken && !ccp.early.is_empty();
         if (is_ignored || ccp.silent_periods >= SILENT_PERIODS_MAX) && !shared.requires_mppe() {
             return self.give_up_mppe(now, Status::Refused, shared);
@@ -258,7 +259,8 @@ impl PhaseStateMachine {
         act: impl FnOnce(&mut Negotiator, &mut NegotiationContext<'_>) -> Result<(), NegotiationError>,
     ) {
         let Some(ccp) = &mut self.ccp else { return };
-        // pppd hangs up if a retransmitted request reaches its open CCP, so a slow line must not cause one.
+        // Use the longest restart timer, so that a slow line causes no retransmission: pppd hangs up if a
+        // retransmitted request arrives after its CCP has opened.
         let config = LinkConfig {
             restart: MAX_RESTART_PERIOD,
             ..LinkConfig::clone(&shared.config)

@@ -1,12 +1,14 @@
-//! The network phase: runs IPCP and IPV6CP, and opens each only after a commit (RFC 1661 §3.6).
+//! The network phase: runs IPCP and IPV6CP (RFC 1661 §3.6). Each opens only after the link's row (its stored
+//! state) has been committed to the session table.
 //!
 //! An acceptable Configure-Request from the peer is withheld from the automaton. The automaton therefore goes
 //! from Req-Sent to Ack-Rcvd first, and sending the Configure-Ack is the last step into Opened.
 //! [`commit_gate`](super::commit_gate) releases the request after the commit. Requests that need a Nak or a
 //! Reject are answered immediately.
 //!
-//! In the client role nothing is withheld, because the peer may be waiting in the same manner. The row is
-//! then committed after the protocol has opened. If that commit is lost, the link is renegotiated.
+//! In the client role nothing is withheld: the peer may also be withholding its Ack, and the two would
+//! deadlock. The row is then committed after the protocol has opened. If that commit is lost, the link is
+//! renegotiated.
 
 use std::time::Duration;
 

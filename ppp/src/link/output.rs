@@ -1,4 +1,4 @@
-//! The outputs and counters of a link, and the row from which an open link can be restored.
+//! The outputs and counters of a link, and its row: the stored state from which an open link can be restored.
 
 use std::collections::VecDeque;
 
@@ -125,7 +125,8 @@ pub enum Counter {
     /// An authentication request was retransmitted. It got the same reply again, or was dropped because
     /// verification is still pending.
     AuthRepeated,
-    /// A Configure-Request was withheld for too long and dropped.
+    /// A Configure-Request was dropped because its Ack had waited too long, either for the peer's own Ack or
+    /// for the commit.
     WithheldDropped,
     /// A duplicate Configure-Request arrived. The request that opened a protocol is acknowledged again, and a
     /// previously refused request is dropped.

@@ -32,7 +32,8 @@ pub(super) enum Phase {
     Terminate,
 }
 
-/// An event that takes LCP out of Opened. It is held until the removal of the row is committed.
+/// An event that takes LCP out of Opened. It is held until the session table has committed the removal of the
+/// link's row (its stored state).
 #[derive(Debug)]
 pub(super) enum DeferredLcpEvent {
     /// The peer's latest packet that takes LCP out of Opened.

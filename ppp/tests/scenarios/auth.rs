@@ -211,7 +211,8 @@ fn s_128_a_response_repeated_on_an_open_link_gets_the_same_answer() {
         assert_eq!(bench.input(CHAP, 2, id, &[16; 21]), [packet(CHAP, 3, id, b"")]);
         assert_eq!(bench.input(CHAP, 2, id.wrapping_sub(1), &[16; 21]), []);
     }
-    // A restored link no longer has the identifier.
+    // A link that is restored from its stored state no longer has the CHAP identifier, so it cannot repeat
+    // the reply.
     let row = bench.link.row().unwrap().clone();
     let mut reborn = LinkFixture::resume(config(AuthMethod::ChapMd5), &row, seconds(1), 5);
     assert_eq!(reborn.input(CHAP, 2, id, &[16; 21]), []);

@@ -1,4 +1,5 @@
-//! Tests complete PPP setups in virtual time, with frame loss, slow commits and restores.
+//! Tests complete PPP setups in virtual time, with frame loss, slow commits to the session table, and
+//! restarts that restore the link from its stored state.
 
 use std::time::Duration;
 

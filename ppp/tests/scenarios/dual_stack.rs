@@ -16,7 +16,8 @@ fn authorized_link() -> (LinkFixture, [(u8, Vec<u8>); 2]) {
     (bench, requests)
 }
 
-/// Negotiates one protocol in both directions, and returns the commit that the link then requests.
+/// Negotiates one protocol in both directions. Returns the serial number and the state that the link then
+/// asks to commit to the session table.
 fn negotiate_ncp(bench: &mut LinkFixture, which: usize, (id, options): &(u8, Vec<u8>)) -> (u32, OpenLink) {
     let (_, protocol, good) = BOTH_NCPS[which];
     assert_eq!(bench.input(protocol, ACK, *id, options), []);
@@ -41,7 +42,7 @@ fn open_and_granted_ncps(row: &OpenLink) -> (Vec<Ncp>, Vec<Ncp>) {
     (open, row.granted.iter().map(NcpConfig::ncp).collect())
 }
 
-/// Returns a link with both protocols open, and its row.
+/// Returns a link with both protocols open, and its stored state.
 fn open() -> (LinkFixture, OpenLink) {
     let (mut bench, requests) = authorized_link();
     let (serial, _) = negotiate_ncp(&mut bench, 0, &requests[0]);

@@ -8,7 +8,8 @@ fn our_magic(bench: &LinkFixture) -> [u8; 4] {
     bench.link.row().expect("open").local_magic.to_be_bytes()
 }
 
-/// Advances time until the link sends an echo. A recently received frame postpones the echo by one timer.
+/// Advances time until the link sends an echo. If a frame was received recently, the first timer only
+/// postpones the echo, so a second one is run.
 fn next_echo(bench: &mut LinkFixture) -> Vec<LinkOutput> {
     let said = bench.next_timer();
     if said.is_empty() { bench.next_timer() } else { said }

@@ -257,7 +257,7 @@ impl LinkFixture {
         (bench, said)
     }
 
-    /// An open link, and its row.
+    /// Returns an open link and its row: the state that the session table stores for it.
     pub fn open(config: LinkConfig) -> (Self, OpenLink) {
         Self::open_with(config, accept())
     }

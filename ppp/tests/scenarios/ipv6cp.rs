@@ -177,7 +177,8 @@ fn identifier_from_a_nak_is_adopted_unless_zero_or_colliding() {
 fn negotiated_local_interface_id_is_stored() {
     let wanted = [0x40, 0, 0, 0, 0, 0, 0, 4];
     let (mut bench, id, _) = ipv6_only_link(ipv6cp_config());
-    // The peer's request is accepted first, and withheld.
+    // The peer's request arrives first. It is acceptable, but its Ack is held until the link's state is
+    // committed.
     assert_eq!(bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP), []);
     let said = bench.input(IPV6CP, NAK, id, &option(wanted));
     let (id, options) = last_request(&said, IPV6CP);

@@ -1,5 +1,5 @@
-//! Property tests: for any input from the peer, a link never panics and never opens or closes a protocol
-//! before the commit.
+//! Property tests: for any input from the peer, a link never panics, and never opens or closes a protocol
+//! before the session table has committed that change.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,7 +60,7 @@ fn step() -> impl Strategy<Value = RandomAction> {
 /// A link with a model of the session table, against which every output is checked.
 struct ModelCheckedLink {
     bench: LinkFixture,
-    /// The committed row.
+    /// The link's row: its stored state, as last committed.
     row: Option<OpenLink>,
     /// The pending commit.
     pending: Option<(u32, Option<OpenLink>)>,

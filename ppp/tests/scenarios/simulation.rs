@@ -1,7 +1,8 @@
 //! Simulates a link, a client, the line between them and a session table in virtual time.
 //!
-//! Every step checks the guarantees of the commit gate: an NCP Configure-Ack is sent only while the table
-//! holds exactly that request, and the client comes up only while the table has its row.
+//! Every step checks that the link's output waits for commits: an NCP Configure-Ack is sent only while the
+//! table holds exactly that request, and the client comes up only while the table has the link's row (its
+//! stored state).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -142,7 +143,7 @@ impl Simulation {
         self.exchange();
     }
 
-    /// Handles the outputs of both sides, and checks the commit gate.
+    /// Handles the outputs of both sides, and checks that no protocol has opened before its commit.
     fn exchange(&mut self) {
         while let Some(output) = self.link.poll_output() {
             self.handle_output(output);

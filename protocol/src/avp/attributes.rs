@@ -208,7 +208,7 @@ impl<'a> Attributes<'a> {
         })
     }
 
-    /// Sets an attribute, to translate a version 3 message.
+    /// Sets or replaces an attribute. Used to translate an L2TPv3 message into its L2TPv2 form.
     pub(crate) fn put(&mut self, attribute: u16, value: impl Into<Vec<u8>>) {
         self.remove(attribute);
         self.known.push((attribute, Cow::Owned(value.into())));

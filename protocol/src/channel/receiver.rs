@@ -2,8 +2,8 @@
 //! acknowledgements.
 //!
 //! There are two receive sequence numbers: `received` for processed messages, and `accepted` for those that
-//! may be acknowledged. The commit gate advances `accepted` up to `received`. Only `accepted` is ever sent as
-//! Nr.
+//! may be acknowledged. `accepted` catches up with `received` when the application has stored the effects of
+//! those messages. Only `accepted` is ever sent as Nr.
 
 use super::{ArrivalOrder, DropReason};
 use crate::ids::SessionId;
@@ -19,8 +19,8 @@ pub(crate) struct OutOfOrderMessage {
 pub(super) struct Receiver {
     received: u16,
     accepted: u16,
-    /// The highest Nr that the peer can have seen: `accepted`, or the target of a skip that is not accepted
-    /// yet.
+    /// The highest Nr that the peer can have seen: `accepted`, or the Ns passed to [`Self::skip_to`] if
+    /// `accepted` has not reached it yet.
     window_start: u16,
     /// The last Nr that was sent.
     acknowledged: u16,
@@ -106,7 +106,8 @@ impl Receiver {
     pub(super) fn skip_to(&mut self, ns: u16) {
         if is_before(self.received, ns) && !is_before(ns, self.accepted) {
             (self.received, self.window_start) = (ns, ns);
-            // A skipped message that stayed here would be delivered after the sequence numbers have wrapped.
+            // Discard buffered messages up to `ns`. They would otherwise be delivered after the sequence
+            // numbers have wrapped.
             self.early.retain(|early| is_before(ns, early.ns));
         }
     }

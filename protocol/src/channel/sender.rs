@@ -7,8 +7,9 @@
 //!        |     sent at least once      |           never sent           |
 //! ```
 //!
-//! A message gets its Ns when it is queued. It is sent once the commit gate has *released* it and the window
-//! allows. When the oldest message times out, sending restarts from that message (go-back-N).
+//! A message gets its Ns when it is queued. It is *released* once the application has stored it, and is then
+//! sent when the window allows. When the oldest message times out, sending restarts from that message
+//! (go-back-N).
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -339,8 +339,8 @@ impl Connection {
         let (session, result) = match end {
             CallEnd::Local(result) => (peer, result),
             CallEnd::Peer(_) => (peer, ResultCode::new(call_result::ADMINISTRATIVE)),
-            // The peer's session ID in the header would clear the new call. The Assigned Session ID
-            // identifies the old one.
+            // The peer has reused its session ID, so putting that ID in the header would clear the new call.
+            // Send 0 instead: the Assigned Session ID AVP identifies the old call.
             CallEnd::Replaced => (
                 None,
                 general_call_error(error_code::INVALID_SESSION, "session ID reused for a new call"),

@@ -23,9 +23,9 @@ impl Connection {
     /// Advances Ns to the peer's Nr after a restore from a possibly outdated state. Call it before handling
     /// each datagram.
     ///
-    /// If the peer acknowledges messages that this connection never sent, it would treat the next ones as
-    /// duplicates. This uses up their sequence numbers with HELLOs, and returns how many. The peer's first
-    /// acknowledgement after [`Self::accept`] covers them all.
+    /// If the peer acknowledges messages that the restored state lacks, it would treat new messages with the
+    /// same Ns as duplicates. This method queues a HELLO for each missing sequence number, and returns how
+    /// many. The peer's first acknowledgement after [`Self::accept`] covers them all.
     pub fn catch_up(&mut self, datagram: &[u8]) -> u16 {
         let Some(header) = self
             .acknowledger()

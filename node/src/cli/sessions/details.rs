@@ -21,10 +21,11 @@ struct SessionWithTimeSeries {
     series: Option<SeriesReport>,
 }
 
-/// Shows the session that has these IDs, or the only one that matches.
+/// Shows the one session that `who` selects, either as `TUNNEL/SESSION` IDs or as a search term.
 pub fn show(node: &NodeArgs, who: &str, period: GraphPeriod, json: bool) -> Result<(), CliError> {
     let info = find(node, who)?;
-    // The session may have ended meanwhile, or the node may run an older release.
+    // Omit the graph if the request fails: the session may have ended meanwhile, or the node may run an older
+    // release.
     let id = TunnelOrSessionId::session(info.tunnel_id, info.session_id);
     let series = id.and_then(|id| graph::fetch(node, QualityQueryTarget::Session(id), period).ok());
     if json {

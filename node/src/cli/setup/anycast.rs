@@ -1,4 +1,5 @@
-//! `holdfast anycast`: generates BIRD's configuration, and runs the watch process.
+//! `holdfast anycast`: generates BIRD's configuration, and runs the watch process, which withdraws the node's
+//! routes if the daemon and its parent process both stop responding.
 
 use std::path::Path;
 

@@ -77,8 +77,8 @@ fn print_warning(warning: &String) {
     output::print_stderr(format_args!("holdfast: {warning}"));
 }
 
-/// Returns the key and an error message for each configured file, group or directory that is unusable on this
-/// host.
+/// Returns the setting's name and an error message for each configured file, Unix group or directory that is
+/// unusable on this host.
 fn host_errors(config: &Config) -> Vec<(String, String)> {
     let group = config
         .api
@@ -95,7 +95,7 @@ fn host_errors(config: &Config) -> Vec<(String, String)> {
     missing
 }
 
-/// Returns the key and an error message for each RADIUS server whose TLS files cannot be loaded.
+/// Returns the setting's name and an error message for each RADIUS server whose TLS files cannot be loaded.
 fn radius_tls_errors(config: &Config) -> impl Iterator<Item = (String, String)> {
     config.radius.iter().enumerate().filter_map(|(index, server)| {
         let Transport::Tls(files) = &server.transport else {

@@ -15,9 +15,9 @@ use crate::cli::{CliError, output};
 const FIRST_KEY: u32 = 1_701_000_000;
 const ESP_GCM: &str = "aes256gcm16-aes128gcm16";
 const ESP_CBC: &str = "aes256-aes128-sha256-sha1";
-/// The groups for perfect forward secrecy (PFS). RFC 8247 §2.4 advises against the MODP groups below 2048
-/// bits. A rekey starts with the first group. That is Libreswan's default, because Libreswan 4 ends the IKE
-/// SA instead of asking for another group.
+/// The Diffie-Hellman groups for perfect forward secrecy (PFS). RFC 8247 §2.4 advises against the MODP groups
+/// below 2048 bits. Libreswan's default group comes first: a rekey starts with the first group, and on a
+/// mismatch Libreswan 4 ends the IKE SA instead of asking for another group.
 const PFS_GROUPS: &str = "modp2048-ecp256-ecp384-ecp521-x25519-modp3072-modp4096";
 /// The anti-replay window, in packets. With strongSwan's default of 32, a priority queue on the path causes
 /// replay drops (RFC 4301 §4.1).

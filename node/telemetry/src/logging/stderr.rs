@@ -130,8 +130,8 @@ impl LogLineQueue {
         );
     }
 
-    /// Writes line by line, because the parent process shares the descriptor and only short writes to a pipe
-    /// are atomic.
+    /// Writes the queued lines to `output` forever. Each line gets its own write, because the parent process
+    /// shares the descriptor and only short writes to a pipe are atomic.
     fn serve(&self, mut output: impl Write) -> ! {
         let mut reported = 0;
         loop {

@@ -17,7 +17,7 @@ const MOVED: [(&str, &str); 7] = [
     ("holdfast::server", "holdfast::watchers"),
 ];
 
-/// The audit log of the console and the HTTP API, which no level turns off.
+/// The target of the audit log of the console and the HTTP API. `[log] level` cannot turn it off.
 const WEB_AUDIT: &str = "holdfast::web::audit";
 
 /// Builds the filter for `[log] level`.
@@ -40,8 +40,8 @@ fn with_moved_targets(directives: &str) -> String {
         .split(',')
         .filter_map(|directive| directive.split_once('='));
     let moved = levels.flat_map(|(target, level)| {
-        // A directive that selects the new name already needs no addition, which would override more specific
-        // directives.
+        // Add nothing if the directive already covers the new name: the added directive could override others
+        // that are more specific than this one.
         let selects = move |name: &str| below(name, target.trim()).is_some();
         MOVED
             .iter()
@@ -99,7 +99,8 @@ mod tests {
         std::fs::read_to_string(file.path()).expect("text")
     }
 
-    /// One test, because the cache of enabled statements is shared by all threads.
+    /// These checks share one test, because `tracing` has one cache of enabled log statements for all
+    /// threads.
     #[test]
     fn log_lines_show_the_documented_target_and_obey_a_reloaded_level() {
         let hostile = format!(r#"{ONLINE} "target":"{ONLINE}""#);

@@ -17,7 +17,7 @@ fn configure(site: &TestCluster, nodes: &[u8], members: &[u8]) {
     }
 }
 
-/// Waits until exactly these nodes are members, and each owns groups.
+/// Waits until exactly these nodes are members, and each owns some tunnel groups.
 fn until_members(site: &TestCluster, asked: u8, members: &[u8]) {
     site.until(&format!("{members:?} are the members"), || {
         let status = site.status(asked);

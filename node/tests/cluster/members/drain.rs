@@ -1,4 +1,5 @@
-//! Nodes that are drained or stopped while calls arrive.
+//! Tests of nodes that are stopped or drained while calls arrive. A drain hands all of a node's tunnels over
+//! to the other nodes, in sets called groups.
 
 use std::process::{Child, Stdio};
 
@@ -204,8 +205,8 @@ fn drain_succeeds_if_the_leader_is_killed() {
     assert_eq!(caller.lac.first().client.downs, 0);
 }
 
-/// The tunnel is restored within the second after the handover in which the new owner waits for frames from
-/// the former owner.
+/// The address conflict occurs in the first second after the handover, while the new owner still waits for
+/// frames from the former owner.
 #[test]
 fn call_gets_another_address_after_a_conflict_right_after_a_handover() {
     let site = TestCluster::new();
@@ -218,8 +219,8 @@ fn call_gets_another_address_after_a_conflict_right_after_a_handover() {
     let first = begin_call(&mut caller, 2);
     let drain = drain(&site, 2, 1);
     until_idle_groups_have_moved(&site, &mut caller, 1);
-    // This call is held, and the next owner answers it. The first call, which delays the handover, may now
-    // finish.
+    // The draining node does not answer this new call, and leaves it to the next owner. The first call, which
+    // delays the handover, may now finish.
     let second = caller.place_call(1);
     caller.silent = Some(second);
     caller.until("the node has begun PPP", |caller| {

@@ -1,5 +1,6 @@
-//! Tests of the finalization of an upgrade. The library simulates the previous release; `chaos upgrade` runs
-//! its real binary.
+//! Tests of finalization: the last step of an upgrade, which enables the new storage formats and rules out a
+//! rollback. These tests simulate the previous release with the `cluster` crate; `chaos upgrade` runs its
+//! real binary.
 
 use std::fs;
 use std::process::Command;
@@ -44,7 +45,8 @@ fn standalone() -> TestCluster {
     site
 }
 
-/// Waits until the pending finalization in `holdfast status` is as wanted. It is null if there is none.
+/// Waits until `is_wanted` accepts the `finalization` field of `holdfast status`, and returns it. The field
+/// is null if no finalization is pending.
 fn until_pending(site: &TestCluster, node: u8, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
     let mut status = Value::Null;
     site.until(what, || {
@@ -88,7 +90,8 @@ fn the_countdown_survives_a_restart_but_not_a_rollback() {
     );
     daemon.stop(Signal::SIGKILL);
 
-    // Without the edit, a slow machine could not tell a kept count from a new one.
+    // Set the stored timer to half a week. Otherwise, on a slow machine, a timer that was kept would look
+    // like one that restarted from zero.
     let file = site.path("1/finalization");
     let mut stored: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     assert!(

@@ -1,5 +1,5 @@
-//! A panic of the session table: the report, the freeze, and restarts without a leader. `chaos table-panic`
-//! adds traffic.
+//! Tests of a panic of the session table: how it is reported, how the member freezes (it keeps forwarding,
+//! but no longer uses its table), and restarts without a leader. `chaos table-panic` adds traffic.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -15,7 +15,8 @@ use crate::fixture::{POOL, TestCluster, member, text};
 use crate::single_call_lac::SingleCallLac;
 use crate::test_lac::connect_lac;
 
-/// Starts a node whose table panics in `place`, `apply` or `derive`, at the call of [`trigger`].
+/// Starts a node whose session table panics on the call that [`trigger`] places. `place` says where: in
+/// `apply` (applying the log entry) or in `derive` (updating the state derived from the table).
 pub fn start_faulty(site: &TestCluster, node: u8, place: &str) -> Process {
     let log = File::create(site.path(&format!("{node}.log"))).expect("a log");
     let mut command = site.command(&["run", "--config", &format!("{node}.toml")]);
@@ -23,7 +24,7 @@ pub fn start_faulty(site: &TestCluster, node: u8, place: &str) -> Process {
     Process::start(command.stdout(Stdio::null()).stderr(log))
 }
 
-/// Places the fatal call at node 1, and waits until these nodes have panicked.
+/// Places the call that causes the panic at node 1, and waits until `nodes` have panicked.
 pub fn trigger(site: &TestCluster, nodes: &[u8]) -> ConnectedLac {
     let mut caller = connect_lac(&site.address(1), 2);
     caller.until("the tunnel is up", |caller| caller.lac.established);
@@ -77,7 +78,8 @@ fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is missing from:\n{text}");
 }
 
-/// Checks every report of a frozen node, and returns where it has failed.
+/// Checks every report of a frozen node. Returns the text that names the failed log entry, its command and
+/// its tunnel.
 fn check_reports(site: &TestCluster, node: u8) -> String {
     let answer = |command: &[&str]| run(site, node, command).expect("a frozen node answers");
     let json = |command| serde_json::from_str::<Value>(&answer(&[command, "--json"])).expect("JSON");

@@ -76,7 +76,7 @@ fn different_pools_prevent_a_start_and_different_secrets_cause_a_warning() {
         .replace("hunter2", "hunter3");
     fs::write(file, other).expect("written");
     let _third = site.start(3);
-    // This holds whether or not node 3 returned before the others took its groups.
+    // The wait succeeds whether or not node 3 returned before the others took over its tunnel groups.
     site.until_all_groups_owned(3, &[1, 2, 3]);
     let named = |node: u8, of: u8| {
         let texts = member(&site.status(node), of, "disagreements").to_string();
@@ -179,7 +179,7 @@ fn members_can_be_added_and_removed() {
         (1..=3).all(|node| site.status(node)["warnings"] == serde_json::json!([]))
     });
 
-    // Remove the leader through itself. It transfers the leadership first.
+    // Ask the leader to remove itself. It transfers the leadership first.
     let leader = site.leader(1);
     let rest = others(leader);
     let removed = site.cluster(leader, &["remove", &leader.to_string()]);

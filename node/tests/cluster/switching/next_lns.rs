@@ -86,7 +86,7 @@ impl TunnelSwitchWithRadius {
     }
 }
 
-/// Sends a request about [`USER`], and returns the code of the answer and its Error-Cause.
+/// Sends a CoA or Disconnect request for [`USER`], and returns the code of the answer and its Error-Cause.
 pub fn request(
     site: &TestCluster,
     code: Code,
@@ -204,7 +204,7 @@ fn lns_endpoints_share_the_load_and_the_backup_gets_none() {
 #[test]
 fn lns_hostname_resolving_to_the_lac_clears_the_call() {
     let site = TestCluster::new();
-    // It resolves without a DNS server, to the address of the LAC.
+    // `localhost` resolves without a DNS server, to the address of the LAC.
     let node = TunnelSwitchWithRadius::start(&site, "localhost".to_owned(), |_| {});
     let mut caller = lac(&site);
     let call = caller.place_call(1);

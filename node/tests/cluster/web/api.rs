@@ -53,8 +53,8 @@ impl ApiRouteChecker<'_> {
         )
     }
 
-    /// Sends a request, checks the response against the description, and returns its body. `rest` is appended
-    /// to the route's path up to its first parameter.
+    /// Sends a request, checks the response against the description, and returns its body. The request's path
+    /// is the part of `route` before its first `{parameter}`, followed by `rest`.
     fn ask(&mut self, role: &str, route: &str, rest: &str, body: Value) -> Value {
         let (method, path) = request(route, rest);
         let (client, responses) = self.check_access(role, route, &path, &body);

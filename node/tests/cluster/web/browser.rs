@@ -44,7 +44,7 @@ impl<'a> Browser<'a> {
             "--disable-background-networking",
             "--disable-component-update",
             "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
-            // Chromium ends with its driver.
+            // With this flag, Chromium exits when chromedriver does.
             "--remote-debugging-pipe",
         ];
         arguments.extend(nix::unistd::geteuid().is_root().then_some("--no-sandbox"));

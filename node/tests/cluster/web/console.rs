@@ -30,7 +30,7 @@ fn support_workflow_in_the_console_survives_a_failover() {
     );
     let mut nodes = site.start_three().map(Some);
     let lac = LacThread::new(&site, 1, 1);
-    // Call 1 loses every fourth probe, and gets the others late.
+    // Call 1 loses every fourth probe (the LCP echoes that measure the line), and gets the others late.
     lac.with(|caller| {
         let mut probes = 0_u32;
         caller.impair = Box::new(move |call, frame| match (call.get(), frame) {

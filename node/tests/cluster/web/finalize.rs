@@ -1,4 +1,5 @@
-//! A pending finalization in the console and the metrics, and the route that ends it.
+//! Tests that the console and the metrics show an upgrade that is not finalized yet (it can still be rolled
+//! back), and the API route that finalizes it.
 
 use super::{HttpClient, configure};
 use crate::fixture::TestCluster;

@@ -255,7 +255,7 @@ fn subscriber_page_shows_one_access_line_and_is_always_audit_logged() {
     configure(&site, &[1], "[log]\nlevel = 'error'\n");
     let (_node, reader) = (site.start(1), HttpClient::with_token(&site, 1, "read"));
     let lac = LacThread::new(&site, 1, 1);
-    // Their calling numbers are 0301 and 0302.
+    // Two lines log in as the same user. Their calling numbers are 0301 and 0302.
     [1, 2].into_iter().for_each(|call| lac.dial(call, "257"));
     let bins = |line| {
         reader

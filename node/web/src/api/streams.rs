@@ -1,4 +1,5 @@
-//! API routes that stream server-sent events: cluster events, traces and paced disconnects.
+//! API routes that stream server-sent events: cluster events, traces, and the progress of disconnecting a
+//! LAC's sessions at a limited rate.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The console page of one subscriber line: the summary of `why`, the graph, the sessions and the past calls.
+//! The console page of one subscriber line: the diagnosis that `holdfast why` gives, the graph, the sessions
+//! and the past calls.
 
 use axum::response::Redirect;
 use holdfast_config::Role;

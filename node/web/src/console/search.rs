@@ -28,7 +28,8 @@ pub async fn page(
     frame: PageLayout,
     Query(SearchQuery { q }): Query<SearchQuery>,
 ) -> Result<Response> {
-    // Surrounding spaces usually come from pasting. `why` still finds a name that really has them.
+    // Trim surrounding spaces, which usually come from pasting. The search still finds a name that really has
+    // them.
     let searched = q.trim();
     let go = |url: String| Ok(Redirect::to(&url).into_response());
     if searched.is_empty() {

@@ -23,8 +23,8 @@ pub struct TimeAxis {
 }
 
 impl TimeAxis {
-    /// Creates an axis that starts at the earliest of `times` within the last `seconds`. A column is a whole
-    /// number of bins.
+    /// Creates an axis that starts at the earliest of `times` within the last `seconds`. Each column spans a
+    /// whole number of measurement intervals of `bin_s` seconds.
     pub fn new(
         clock: LocalTimeFormatter,
         seconds: u64,

@@ -1,5 +1,5 @@
-//! Two nodes without a witness, and the promotion of a survivor. The `pair-*` chaos scenarios add routers and
-//! partitions.
+//! Tests of a cluster of only two nodes, and of promotion: turning the survivor into a one-member cluster.
+//! The `pair-*` chaos scenarios add routers and partitions.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
