@@ -51,7 +51,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         config.type_attribute(name, "#[non_exhaustive]");
     }
     config
-        // Boxed to save memory: the table has many rows, and few of them have a site.
+        // Boxed to save memory: the table has many rows, and few of them belong to a site-to-site tunnel.
         .boxed(".holdfast.records.SessionRow.site")
         // These types can hold keys, which `Debug` must not print.
         .skip_debug([".holdfast.records.NcpRow", ".holdfast.records.ExtensionEntry"])

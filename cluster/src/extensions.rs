@@ -72,7 +72,9 @@ known! {
 }
 
 impl AuditDue {
-    /// Creates the entry from the start times of the outage and the audit, in the table's elapsed time.
+    /// Creates the entry that marks a tunnel for an audit: a check for calls that ended unnoticed during a
+    /// loss of the quorum. The arguments are the start times of that outage and of the audit, on the clock of
+    /// [`crate::Table::elapsed_ms`].
     pub fn new(since_ms: u64, begun_ms: u64) -> Self {
         Self { since_ms, begun_ms }
     }

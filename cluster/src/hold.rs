@@ -1,8 +1,9 @@
-//! Queue for relayed control messages that cannot be delivered yet during a failover.
+//! Queue for control messages that are relayed between nodes but cannot be delivered yet during a failover.
 //!
-//! A message waits if its group's owner is dead, or if it carries an epoch that this node has not applied
-//! yet. The queue keeps the arrival order within each tunnel. Items that overflow or expire are returned to
-//! the caller, which counts them. The queue is independent of the item type and of group ownership.
+//! Nodes own tunnels in groups, and a group's epoch counts its changes of owner. A message waits if its
+//! group's owner is dead, or if it carries an epoch that this node has not applied yet. The queue keeps the
+//! arrival order within each tunnel. Items that overflow or expire are returned to the caller, which counts
+//! them. The queue is independent of the item type and of group ownership.
 
 #[cfg(test)]
 mod tests;

@@ -10,7 +10,8 @@ use crate::liveness::Liveness;
 use crate::table::Table;
 use crate::ways::{Way, Ways};
 
-/// The first generation of a tunnel in an epoch. Replaced by [`Life::first_of`].
+/// Returns the generation (fencing token) with which tunnels start when their group's count of ownership
+/// changes is `epoch`. Replaced by [`Life::first_of`].
 pub fn first_life(epoch: u32) -> u64 {
     Life::first_of(Epoch::new(epoch)).get()
 }
@@ -84,7 +85,8 @@ pub mod way {
     use crate::ways::{self, Lookout};
     pub use crate::ways::{Found, Sample};
 
-    /// A [`Lookout`] that assumes that all routers are up.
+    /// Decides from route lookups whether the LACs are reachable. It wraps a [`Lookout`] and assumes that all
+    /// routers are up.
     #[derive(Debug, Default)]
     pub struct Way {
         lookout: Lookout,

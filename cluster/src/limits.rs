@@ -46,8 +46,8 @@ pub const ORDERS_FROM: u32 = 5;
 /// First table version that tracks the time spent without a leader; see [`crate::Table::elapsed_ms`].
 pub const ELAPSED_FROM: u32 = 6;
 
-/// First table version in which a full outbox drops the oldest record of the subscriber line with the most
-/// pending records, instead of the oldest record overall.
+/// First table version in which a full outbox (the queue of pending accounting records) drops the oldest
+/// record of the subscriber line with the most pending records, instead of the oldest record overall.
 pub const MOST_OWED_FROM: u32 = 7;
 
 /// First table version with tunnel switching to other LNSs.
@@ -60,7 +60,7 @@ pub const SITES_FROM: u32 = 9;
 /// sequencing.
 pub const NUMBERED_ONWARD_FROM: u32 = 9;
 
-/// First table version in which a site's session may be an outgoing call, and may share a LAC's tunnel.
+/// First table version in which a site-to-site session may be an outgoing call, and may share a LAC's tunnel.
 pub const OUTGOING_CALLS_FROM: u32 = 10;
 
 /// First table version in which a tunnel's row stores its IPsec mode.
@@ -72,13 +72,15 @@ pub const L2TPV3_FROM: u32 = 10;
 /// First table version in which a session's row may hold MPPE keys.
 pub const MPPE_FROM: u32 = 10;
 
-/// A member that supports this version accepts the packets of anchored sessions as UDP datagrams.
+/// A member that supports this version accepts UDP datagrams from other members with the packets of anchored
+/// sessions (those whose packets only the owner node can send).
 pub const PASSED_DATAGRAMS_FROM: u32 = 10;
 
 /// First table version that stores the failure timeout and the lease ([`crate::Timers`]).
 pub const TIMERS_FROM: u32 = 10;
 
-/// First table version in which `Assign` uses [`crate::table::Shares`] instead of rendezvous hashing.
+/// First table version in which `Assign` spreads the tunnel groups evenly over the nodes
+/// ([`crate::table::Shares`]) instead of using rendezvous hashing.
 pub const EVEN_SHARES_FROM: u32 = 11;
 
 /// First table version in which [`outbox_max`] is higher, and [`RELEASES_MAX`] never blocks the reuse of a
@@ -95,7 +97,8 @@ pub const EXTENSIONS_FROM: u32 = 12;
 /// First table version in which a session may have an [`Expiry`](crate::records::Expiry).
 pub const EXPIRY_FROM: u32 = 13;
 
-/// First table version that stores [shared networks](crate::Table::shared_networks).
+/// First table version that stores [shared networks](crate::Table::shared_networks): IPv4 networks that
+/// contain the addresses of several subscribers.
 pub const SHARED_NETWORKS_FROM: u32 = 13;
 
 /// Maximum number of shared networks. A change that would exceed it is refused.
@@ -116,8 +119,9 @@ pub const SNAPSHOT_VERSION: u32 = 2;
 /// The number of tunnel groups; the same as [`holdfast_protocol::Group::COUNT`].
 pub const GROUPS: usize = holdfast_protocol::Group::COUNT;
 
-/// Interval at which the leader proposes a tick to advance table time, in milliseconds. Events get the time
-/// of the preceding tick, so every minimum duration is extended by one step.
+/// Interval at which the leader proposes a tick to advance table time (the replicated clock), in
+/// milliseconds. Events get the time of the preceding tick, so every minimum duration is extended by one
+/// step.
 pub const TABLE_TIME_STEP_MS: u64 = 1_000;
 
 /// Maximum advance of table time in one tick, in milliseconds. This keeps a stalled leader from ending the
@@ -231,8 +235,8 @@ pub const MEMBERS_MAX: usize = 9;
 /// leadership from a witness. This allows for entries that arrive during the check.
 pub const MEMBER_LAG_MAX: u64 = 256;
 
-/// Interval between a witness's attempts to transfer the leadership, in Raft ticks. The first attempt waits
-/// as long, because a new leader has failovers to decide.
+/// Interval between attempts of a witness (a member that only votes) to give away the leadership, in Raft
+/// ticks. The first attempt waits as long, because a new leader has failovers to decide.
 pub const WITNESS_LEAD_TICKS: u32 = 100;
 
 /// How long the replica keeps waiting for the result of a batch after proposing later ones, in Raft ticks.
@@ -258,7 +262,8 @@ pub const SILENCE_MS: u64 = 300;
 /// The longest failure timeout, in milliseconds.
 pub const SILENCE_MAX_MS: u64 = 2_000;
 
-/// The timers are shortened only after no member has needed them for this long, in milliseconds.
+/// The failure timeout and the lease are shortened only after no member has needed the longer values for this
+/// long, in milliseconds.
 pub const TIMERS_HOLD_MS: u64 = 30_000;
 
 /// A thread that makes no progress for this long, in milliseconds, has stalled. A little more would let the
@@ -307,8 +312,8 @@ pub const REASSIGN_PATIENCE_MS: u64 = 1_000;
 /// milliseconds.
 pub const ASIDE_PATIENCE_MS: u64 = 2_000;
 
-/// Interval between leadership transfer attempts of a leader that is sick or has a full disk, in
-/// milliseconds.
+/// Interval between leadership transfer attempts of a leader whose threads stall or hang, or whose disk is
+/// full, in milliseconds.
 pub const ASIDE_RETRY_MS: u64 = 1_000;
 
 /// Grace period for a restarted process that has registered in the table, in milliseconds. If it has not
@@ -337,7 +342,8 @@ pub const WAY_GRACE_LOOKS: u32 = 75;
 /// reachability state is then cleared, because it cannot be resolved.
 pub const WAY_FAILED_LOOKS: u32 = 25;
 
-/// Maximum number of held control messages per tunnel. Further ones are dropped.
+/// Maximum number of control messages per tunnel that are held for the tunnel's next owner during a failover.
+/// Further ones are dropped.
 pub const HELD_PER_TUNNEL_MAX: usize = 8;
 
 /// Maximum total number of held control messages. Further ones are dropped.

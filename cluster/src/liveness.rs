@@ -119,7 +119,8 @@ pub struct View {
     /// The last index in the log, applied or not. On a new leader, this must be at least the index of its
     /// term's first entry.
     pub last: u64,
-    /// The incarnation (process start count) in this process's accepted `Take`, or 0 before that.
+    /// The incarnation (process start count) with which this process has registered in the session table
+    /// (command `Take`), or 0 before that.
     pub incarnation: u64,
 }
 
@@ -269,7 +270,8 @@ impl Liveness {
         self.isolation.record_applied(view.applied);
     }
 
-    /// Sets this node's reachability, which it reports in its probes and acknowledgements.
+    /// Sets whether this node has routes to the LACs and to the ISP's core. It reports this in its probes and
+    /// acknowledgements.
     pub fn set_ways(&mut self, ways: Ways) {
         self.ways = ways;
         if is_planted(Bug::LostWayUnsaid) {
@@ -379,7 +381,7 @@ impl Liveness {
         alive
     }
 
-    /// Returns the reachability reported by each live member, including this node.
+    /// Returns what each live member, including this node, reports about its routes to the LACs and the core.
     pub fn ways(&self) -> BTreeMap<NodeId, Ways> {
         let alive = self.peers.iter().filter(|(_, peer)| peer.state == State::Alive);
         let others = alive.map(|(node, peer)| (*node, peer.ways));

@@ -158,8 +158,8 @@ pub trait LogStore: fmt::Debug + Send {
         false
     }
 
-    /// Starts a new file for later entries. Returns the index that a snapshot must reach for all earlier
-    /// files to be deleted.
+    /// Starts a new file for later entries. Returns the log index that a snapshot must cover before all
+    /// earlier files can be deleted.
     fn seal(&mut self) -> Result<u64, LogError> {
         Ok(self.last_index())
     }

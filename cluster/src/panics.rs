@@ -163,7 +163,7 @@ impl fmt::Display for Position {
 #[derive(Default)]
 struct PanicContext {
     position: Position,
-    /// The commands of the last entry, each with the number of its first effect.
+    /// The commands of the last log entry, each with the position of its first effect in the list of effects.
     commands: Vec<(usize, Position)>,
     next_effect: usize,
 }

@@ -97,7 +97,8 @@ impl ReplicaConfig {
     }
 }
 
-/// An event from the replica. Events are ordered, and a batch's effects precede its results.
+/// An event from the replica. Events are ordered: the table changes (effects) of a batch come before the
+/// results of its proposals.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
     /// The result of a proposal.
@@ -206,13 +207,15 @@ pub struct Replica {
     /// Committed, and not applied yet.
     unapplied: VecDeque<Committed>,
     outputs: VecDeque<Output>,
-    /// See [`Self::take_fenced`].
+    /// The nodes that lost their tunnel groups through a failover; see [`Self::take_fenced`].
     fenced: Vec<NodeId>,
-    /// See [`Self::set_needed_timeout`].
+    /// The failure timeout that the members need, which slows elections down; see
+    /// [`Self::set_needed_timeout`].
     needed_timeout: Duration,
-    /// Progress towards Raft's next tick, which is due when this reaches the failure timeout.
+    /// An accumulator that slows Raft's timers down. Each local tick adds the shortest failure timeout, and
+    /// Raft ticks when the sum reaches the current one.
     pace: Duration,
-    /// When the leader last proposed table time.
+    /// When this node, as leader, last proposed a `Tick` to advance the replicated clock.
     ticked: Option<Duration>,
     ticks: u32,
     compaction: Compaction,
@@ -297,8 +300,8 @@ impl Replica {
 
     /// Like [`Self::propose`], for a command of any table version.
     pub fn propose_extended(&mut self, token: u64, command: ExtendedCommand) -> Result<(), ProposeError> {
-        // A member of an earlier release would skip the extensions and accept the rest, so they must not
-        // enter the log.
+        // Refuse row extensions that the table version does not allow before they enter the log. A member of
+        // an earlier release would skip them and accept the rest of the command.
         if let Err(refusal) = self.table.check_extensions(&command) {
             let verdict = Verdict::Refused(refusal);
             self.outputs.push_back(Output::Verdict { token, verdict });
@@ -328,8 +331,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Slows elections down as if the table had this failure timeout already. Members that are far apart
-    /// could otherwise not elect the leader that changes the timers. Safety does not depend on Raft's timers.
+    /// Slows elections down as if the cluster already used this failure timeout. Only a leader can change the
+    /// stored timeout, and members that are far apart could otherwise never elect one. Safety does not depend
+    /// on Raft's timers.
     pub fn set_needed_timeout(&mut self, timeout: Duration) {
         self.needed_timeout = timeout.min(Timers::TIMEOUT_MAX);
     }
@@ -438,7 +442,8 @@ impl Replica {
         self.consensus.members()
     }
 
-    /// Returns the cluster generation that this node belongs to.
+    /// Returns the cluster generation that this node belongs to. Each recovery without a quorum starts a new
+    /// one.
     pub fn lineage(&self) -> Lineage {
         self.consensus.lineage()
     }
@@ -549,15 +554,16 @@ impl Replica {
         Ok(())
     }
 
-    /// On the leader, advances table time by the local time since the last tick. A new leader's first tick
-    /// carries the time that the cluster had no leader.
+    /// On the leader, advances the replicated clock by the local time since the last `Tick`. A new leader's
+    /// first `Tick` carries the time that the cluster had no leader.
     fn advance_time(&mut self, now: Duration, unix: Duration) {
         if !self.leadership().is_self {
             self.ticked = None;
             return;
         }
         let Some(last) = self.ticked else {
-            // Unapplied entries may contain later ticks.
+            // Catch up first: unapplied entries may contain later ticks, so the time without a leader would
+            // be overestimated.
             if self.is_caught_up() {
                 self.propose_tick(now, unix, 0, self.leaderless_ms(unix));
                 self.raise_version();

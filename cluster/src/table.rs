@@ -65,7 +65,8 @@ pub struct Tunnel {
     pub(crate) row: Arc<TunnelRow>,
     pub(crate) extensions: Extensions,
     pub(crate) sessions: BTreeMap<SessionId, Session>,
-    /// Session IDs in hold-down, each with the table time of its release.
+    /// Session IDs in hold-down (not yet reusable), each with the time of its release in table time: the
+    /// replicated clock of [`Table::now_ms`].
     pub(crate) resting: BTreeMap<SessionId, u64>,
 }
 
@@ -187,7 +188,8 @@ impl Table {
         self.groups[group.index()]
     }
 
-    /// Returns the incarnation (process start count) that the next process of `node` must use in `Take`.
+    /// Returns the incarnation (process start count) with which the next process of `node` must register, in
+    /// its `Take` command.
     pub fn next_incarnation(&self, node: NodeId) -> u64 {
         self.incarnations
             .get(&node)
@@ -266,8 +268,8 @@ impl Table {
         self.session_count
     }
 
-    /// Returns the generation that may change a tunnel: the row's, or the first of the group's current epoch
-    /// if that is higher.
+    /// Returns the generation (fencing token) that a command needs to change the tunnel. It is the one in the
+    /// row, or the first of the current owner if the tunnel's group has changed owner since.
     pub fn current_life(&self, row: &TunnelRow) -> Life {
         let epoch = row
             .id()

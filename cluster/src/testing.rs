@@ -24,7 +24,8 @@ pub(crate) struct TableFixture {
     pub(crate) index: u64,
 }
 
-/// Returns the first generation of an epoch, as the raw number that commands and rows use.
+/// Returns the generation (fencing token) with which tunnels start after `epoch` ownership changes of their
+/// group, as the raw number that commands and rows use.
 pub fn first_life(epoch: u32) -> u64 {
     Life::first_of(Epoch::new(epoch)).get()
 }
@@ -134,7 +135,7 @@ impl TableFixture {
         self.run(change)
     }
 
-    /// Advances table time in steps of one second.
+    /// Advances the table's replicated clock in steps of one second.
     pub(crate) fn advance_seconds(&mut self, seconds: u64) {
         for _ in 0..seconds {
             let now_ms = self.table.now_ms() + 1_000;
@@ -161,7 +162,8 @@ pub(crate) fn take(groups: impl IntoIterator<Item = u32>, node: u64, incarnation
     }
 }
 
-/// Returns a command that creates a half-open tunnel in epoch 1, with the same ID on both sides.
+/// Returns a command by which the group's first owner (epoch 1) creates a half-open tunnel, with the same ID
+/// on both sides.
 pub(crate) fn create(id: u16) -> CreateTunnel {
     CreateTunnel {
         life: first_life(1),

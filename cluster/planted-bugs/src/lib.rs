@@ -9,7 +9,7 @@ pub mod table_panic;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-/// A planted bug.
+/// A deliberate bug that the simulation can switch on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "enabled", derive(clap::ValueEnum))]
 pub enum Bug {

@@ -7,7 +7,7 @@
 /// The environment variable. The package build checks that its binary does not contain this name.
 pub const VARIABLE: &str = "HOLDFAST_TEST_TABLE_PANIC";
 
-/// Panics if the variable names this `place` and one of the `users`.
+/// Panics if [`VARIABLE`] names this `place` (`apply` or `derive`) and one of the `users`.
 #[cfg(feature = "enabled")]
 pub fn strike<'a>(place: &str, users: impl IntoIterator<Item = &'a [u8]>) {
     static FAULT: std::sync::LazyLock<Option<String>> =

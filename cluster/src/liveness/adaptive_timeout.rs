@@ -15,8 +15,8 @@ use crate::timers::Timers;
 /// Minimum duration of a round-trip measurement period. A period also needs `PERIOD_SAMPLES` samples.
 const PERIOD: Duration = Duration::from_secs(1);
 const PERIOD_SAMPLES: u32 = 10;
-/// How long a member's report stays valid. A stalling member is often briefly down, but its report must still
-/// apply.
+/// How long a member's last reported health and needed timeout stay valid. A stalling member is often briefly
+/// considered down, but its report must still count.
 const REPORT_MAX_AGE: Duration = Duration::from_secs(5);
 
 /// The round-trip time to one member: the minimum over the last two periods, which filters out stalls. A
@@ -53,7 +53,7 @@ pub(super) struct TimerTuning {
     applied: Duration,
     /// When a member last needed the current timers.
     needed: Duration,
-    /// When this node proposed a step that has not been applied yet.
+    /// When this node proposed a change of the timers that has not been applied yet.
     proposed: Option<Duration>,
 }
 
@@ -110,8 +110,9 @@ impl Liveness {
             () if next.lease() < timers.lease() => {
                 since(self.tuning.needed) >= Duration::from_millis(TIMERS_HOLD_MS)
             }
-            // All longer leases must have expired. `Liveness::judgement` guarantees that for earlier leaders,
-            // and one lease wait does for this leader.
+            // Before the timeout shrinks, all leases granted under the longer timers must have expired.
+            // `Liveness::judgement` guarantees that for leases from earlier leaders, and waiting for
+            // `lease_wait` does so for this leader's.
             () if next.timeout() < timers.timeout() => {
                 self.judgement(now).is_some() && since(self.tuning.applied) >= timers.lease_wait()
             }

@@ -1,11 +1,11 @@
 //! Ranks degraded members (no route to the LACs or the core, full disk, stalled threads), and transfers the
-//! leadership away from a leader that is sick or has a full disk.
+//! leadership away from a leader that is sick (its threads stall or hang) or has a full disk.
 //!
-//! A node with a full disk keeps writing the log into spare segments, and accepts no new calls. Its groups
-//! move like those of a node without routes (see `failover`). It also gives up the leadership, because a
-//! leader that runs out of spare segments would stop the whole cluster's control plane. Nothing moves back
-//! automatically when space is freed. A sick node ([`Health`]) likewise gives up its groups and the
-//! leadership.
+//! A node with a full disk keeps writing the log into spare segments, and accepts no new calls. Its tunnel
+//! groups move to other nodes, like those of a node without routes (see `failover`). It also gives up the
+//! leadership, because a leader that runs out of spare segments would stop the whole cluster's control plane.
+//! Nothing moves back automatically when space is freed. A sick node ([`Health`]) likewise gives up its
+//! groups and the leadership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

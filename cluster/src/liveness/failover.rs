@@ -25,7 +25,8 @@ use crate::ways::Extent;
 /// The member states on which the leader may base a failover; see [`super::Liveness::judgement`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
-    /// The live members with their reported incarnations (0 if not registered yet).
+    /// The live members with their reported incarnations (process start counts). It is 0 until the process
+    /// has registered in the session table.
     pub alive: BTreeMap<NodeId, u64>,
     /// The service levels of the live members. A member that is not listed is fully capable.
     pub services: BTreeMap<NodeId, Service>,
@@ -53,7 +54,7 @@ impl Judgement {
 /// The inputs of a failover decision besides the [`Judgement`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FailoverContext<'a> {
-    /// The members that own no groups.
+    /// The members that only vote, and never get tunnel groups.
     pub(super) witnesses: &'a BTreeSet<NodeId>,
     /// A member that is not listed is healthy.
     pub(super) health: &'a BTreeMap<NodeId, Health>,
@@ -70,7 +71,7 @@ pub struct Reassign {
     pub incarnation: u64,
     /// The candidates for the groups, sorted by ID. Never empty.
     pub alive: Vec<NodeId>,
-    /// The owner is alive, but degraded or sick.
+    /// The owner is alive, but has a fault such as missing routes, a full disk or stalled threads.
     pub steps_aside: bool,
 }
 

@@ -1,4 +1,5 @@
-//! A follower's lease, and the times at which it last supported (acknowledged probes of) a leader.
+//! A follower's lease (the leader's short permission to send control messages), and the times at which the
+//! follower last supported a leader by acknowledging its probes.
 
 use std::time::Duration;
 

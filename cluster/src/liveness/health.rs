@@ -16,8 +16,8 @@ use crate::ids::NodeId;
 use crate::limits::{RECOVERY_MS, THREAD_STALL_MS};
 use crate::ways::{Extent, Ways};
 
-/// A single long pause, such as the migration of a virtual machine, adds only this much to the score. A
-/// second one within [`REPEATED_STALL_WINDOW`] is added in full.
+/// A single long pause, such as the migration of a virtual machine, adds only this much to the stall score
+/// (the decaying sum of recent stalls). A second one within [`REPEATED_STALL_WINDOW`] is added in full.
 const LONG_STALL: Duration = Duration::from_millis(500);
 const REPEATED_STALL_WINDOW: Duration = Duration::from_secs(60);
 /// Checks are at most 50 ms apart, so any gap beyond this threshold means that the process did not run. This

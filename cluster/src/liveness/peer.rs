@@ -83,11 +83,11 @@ pub(super) struct Peer {
     /// When the member was last seen to apply an entry or to be up to date.
     progressed: Duration,
     applied: u64,
-    /// Duplicate detection for the member's probes. `acks` does the same for its acknowledgements.
+    /// Duplicate detection for the member's probes. The field `acks` does the same for its acknowledgements.
     pub(super) probes: DuplicateFilter,
     pub(super) acks: DuplicateFilter,
     pub(super) incarnation: u64,
-    /// The member's reported reachability.
+    /// Whether the member has routes to the LACs and the core, as it last reported.
     pub(super) ways: Ways,
     /// The member reports a full disk.
     pub(super) full: bool,
@@ -108,8 +108,8 @@ pub(super) struct Peer {
     granted: Option<Duration>,
     /// The send time of the newest probe that the member acknowledged as this node's follower in this term.
     pub(super) supported: Option<Duration>,
-    /// The latest time at which the member can have supported a leader other than this node in its current
-    /// term.
+    /// The latest time at which the member can have acknowledged a probe as the follower of another leader,
+    /// or of this node in an earlier term.
     pub(super) other_support: Option<Duration>,
 }
 

@@ -24,8 +24,10 @@ impl Liveness {
         self.peers
             .values_mut()
             .for_each(|peer| peer.extend_deadlines(lateness));
-        // A node that is already cut off must become the last resort on time, however slow it is. Otherwise it
-        // would begin ride-through as a preferred route, and discard calls that the majority can take.
+        // Extend this deadline only while connected. A node that is already cut off must demote its routes to
+        // last resort on time, however slow it is. Otherwise it would still attract traffic when it begins to
+        // acknowledge and discard control messages (ride-through), and would lose calls that the majority can
+        // take.
         if self.has_leader_and_quorum() {
             self.connected += lateness;
         }

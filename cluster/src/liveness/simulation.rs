@@ -59,10 +59,12 @@ struct SimulatedCluster {
     downs: Vec<(Duration, u64, u64)>,
     applied: u64,
     judged: u64,
-    /// How often a leader reassigned the groups of a degraded node. Only counted with `ways_are_lost`.
+    /// How often a leader reassigned the tunnel groups of a node that had lost its routes. Only counted if
+    /// `ways_are_lost` is set, in runs that simulate such losses.
     given_away: u64,
     ways_are_lost: bool,
-    /// The committed timers. A node learns them when it applies an entry or follows a new leader.
+    /// The committed failure timeout and lease duration. A node learns them when it applies an entry or
+    /// follows a new leader.
     timers: Timers,
 }
 

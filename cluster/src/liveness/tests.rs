@@ -65,7 +65,7 @@ fn one_of_three(leader: u64) -> Liveness {
     liveness
 }
 
-/// Returns one group for each of nodes 1 to 3. Node 1 is the node under test.
+/// Returns three tunnel groups, one owned by each of nodes 1 to 3. Node 1 is the node under test.
 fn groups() -> [Ownership; 3] {
     [(1, 1), (2, 5), (3, 5)].map(|(owner, incarnation)| Ownership {
         owner: NodeId::new(owner),

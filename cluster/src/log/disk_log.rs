@@ -35,7 +35,7 @@ const CLOSE_PAUSE: Duration = Duration::from_millis(100);
 pub struct DiskLogOptions {
     /// The size of a segment in bytes.
     pub segment_octets: u64,
-    /// Spare segments held in reserve.
+    /// The number of preallocated segment files that keep the log writable on a full disk.
     pub spares: usize,
     /// Minimum size of the log before a snapshot is taken, in bytes.
     pub snapshot_octets_min: u64,
@@ -443,7 +443,8 @@ impl LogStore for DiskLog {
         let (disk, folder, about) = (Arc::clone(&self.options.disk), self.folder.clone(), meta.clone());
         let write = move || {
             let written = snapshot_file::write_image(&*disk, &folder, &about, &image);
-            // Freeing a large image takes long, and the log joins this thread once it has the result.
+            // Free the table image before sending the result. That takes long for a large table, and the log
+            // waits for this thread to exit once it has the result.
             drop(image);
             // The log may have been dropped, in which case the result is not needed.
             let _ = sender.send(written);
@@ -494,7 +495,8 @@ impl LogStore for DiskLog {
     fn seal(&mut self) -> Result<u64, LogError> {
         self.rotate_segment()?;
         self.sync()?;
-        // A segment may hold entries beyond the last index, which a later leader has overwritten.
+        // This can exceed the log's last index: a segment may still hold entries that a later leader has
+        // overwritten.
         Ok(self
             .sealed
             .iter()

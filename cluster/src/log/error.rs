@@ -83,7 +83,7 @@ pub enum LogError {
         /// A description of the damage.
         what: String,
     },
-    /// The disk is full and the reserve is used up.
+    /// The disk is full and the preallocated spare segments are used up.
     #[error(
         "no space for the log in {path}, and the reserved space is used up; free some space on that file \
          system and restart the node"

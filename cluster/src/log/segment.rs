@@ -116,7 +116,8 @@ impl Segment {
         self.capacity.saturating_sub(self.end)
     }
 
-    /// Appends frames, syncs the file and writes the next marker.
+    /// Appends frames, syncs the file, and records the new end of the synced data in the header's next
+    /// marker.
     pub(super) fn append(&mut self, frames: &[u8]) -> Result<(), LogError> {
         if !frames.is_empty() {
             self.file

@@ -108,7 +108,8 @@ impl<'a> Writer<'a> {
         self.end.octets += record.len() as u64;
         if self.buffer.len() >= WRITE_BUFFER_BYTES {
             self.flush()?;
-            // A single sync at the end would keep the log's syncs waiting for the whole snapshot.
+            // Sync after each chunk. One large sync at the end would make the Raft log's own syncs wait until
+            // the whole snapshot is on disk.
             self.file.sync().map_err(LogError::io("sync", &self.temporary))?;
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! Accessors for the overloaded fields of a session's PPP state. Entries of `ncps` other than IPCP and IPV6CP
-//! are markers for other state.
+//! Accessors for the fields of a session's PPP state that also store unrelated values. In the list `ncps`,
+//! entries other than IPCP and IPV6CP are not network protocols, but markers for other state.
 
 use std::fmt;
 use std::time::Duration;
@@ -34,9 +34,11 @@ pub struct MppeKeys {
 /// When a session first opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Opened {
-    /// The time according to [`crate::Table::now_ms`].
+    /// The time on the replicated clock, which stops while the cluster has no leader
+    /// ([`crate::Table::now_ms`]).
     pub table_ms: u64,
-    /// The time according to [`crate::Table::elapsed_ms`]; 0 before table version 6.
+    /// The time on the replicated clock plus the time without a leader ([`crate::Table::elapsed_ms`]); 0
+    /// before table version 6.
     pub elapsed_ms: u64,
 }
 
@@ -135,7 +137,8 @@ impl PppRow {
         })
     }
 
-    /// The table time of [`Self::opened`], or 0.
+    /// Returns when the session first opened ([`Self::opened`]) on the replicated clock, or 0 if it never
+    /// has.
     pub fn opened_table_ms(&self) -> u64 {
         self.opened_ms
     }
@@ -145,7 +148,7 @@ impl PppRow {
         (self.opened_ms, self.opened_elapsed_ms) = (at.table_ms.max(1), at.elapsed_ms);
     }
 
-    /// Returns how long the session has been open, given the table's current elapsed time.
+    /// Returns how long the session has been open. Pass the current [`crate::Table::elapsed_ms`].
     pub fn lasted(&self, elapsed_ms: u64) -> Duration {
         let opened_ms = match self.opened_elapsed_ms {
             0 if self.opened_ms == 1 => 0,

@@ -1,4 +1,5 @@
-//! Checks the accessors of overloaded fields against the stored encoding of table version 11.
+//! Tests of the row fields that also store unrelated values. Their accessors must keep the encoding of table
+//! version 11.
 
 use super::*;
 use crate::commands::TunnelUpdate;

@@ -1,4 +1,5 @@
-//! The overloaded fields of a tunnel's row and of its updates.
+//! Accessors for the fields of a tunnel's row and of its updates that are overloaded: they also store
+//! unrelated values, because the types cannot gain fields.
 
 use std::net::SocketAddr;
 
@@ -11,11 +12,12 @@ use crate::extensions::Undecodable;
 use crate::ids::Initiator;
 use crate::records::{ControlRow, TunnelRow};
 
-/// The bits of `protocol_version` and `peer_window` that are not overloaded.
+/// The bits of `protocol_version` and `peer_window` that hold the field's original value.
 const LOWER_HALF: u32 = 0xffff;
 const IPSEC_ROUTED: u32 = 1 << 17;
 
-/// How IPsec protects a tunnel. The stored field is frozen, so there will be no further variant.
+/// How IPsec protects a tunnel. The encoding of the stored field must not change, so there will be no further
+/// variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IpsecMode {
     /// A transport-mode SA on one node.

@@ -14,8 +14,7 @@ use crate::snapshot::TableSnapshot;
 pub struct Lineage {
     /// See [`crate::Table::generation`]. A higher generation supersedes a lower one.
     pub generation: u64,
-    /// The node's log is empty and waits for a cluster to add the node, so it is compatible with any
-    /// generation.
+    /// The node has an empty log and waits for a cluster to add it, so it is compatible with any generation.
     pub fresh: bool,
 }
 

@@ -35,7 +35,8 @@ fn propose_until_accepted(
     panic!("not accepted within 10 s: {command:?}");
 }
 
-/// Makes `owner` take all groups and create tunnels. Enough tunnels trigger a snapshot.
+/// Makes node `owner` the owner of all tunnel groups, and creates tunnels there. Enough tunnels trigger a
+/// snapshot.
 fn create_tunnels(net: &mut TestCluster, owner: u64, tunnels: std::ops::Range<u16>) {
     propose_until_accepted(net, owner, u64::from(tunnels.start), take(0..256, owner, 1));
     for id in tunnels {

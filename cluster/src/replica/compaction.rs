@@ -79,7 +79,8 @@ impl Replica {
 
     pub(super) fn advance_compaction(&mut self) -> Result<(), ReplicaError> {
         let log = self.consensus.log_mut();
-        // Sealing uses up a spare segment, and a full disk needs those for established sessions.
+        // Wait while the disk is full: starting a new segment uses up a spare one, which is then needed to
+        // keep established sessions running.
         if self.compaction == Compaction::Idle || log.is_writing_snapshot() || log.reserve_in_use() {
             return Ok(());
         }

@@ -77,7 +77,8 @@ pub trait Consensus: Debug + Send {
     /// Returns the members as of the last entry that `advance` returned.
     fn members(&self) -> Members;
 
-    /// Returns the cluster generation that this node belongs to.
+    /// Returns the cluster generation that this node belongs to. Each recovery without a quorum starts a new
+    /// one.
     fn lineage(&self) -> Lineage;
 
     /// Proposes a membership change.

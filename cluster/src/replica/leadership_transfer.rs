@@ -33,8 +33,8 @@ impl Replica {
         self.transfer_leadership(best.id).ok().map(|()| best.id)
     }
 
-    /// Like [`Self::pass_leadership_on`], but considers only voters that have caught up. A witness may stay
-    /// the leader until there is one.
+    /// Like [`Self::pass_leadership_on`], but considers only voters that have caught up. This suits a witness
+    /// (a member that only votes), which may stay the leader until there is such a voter.
     pub fn pass_leadership_at_once(&mut self, avoid: &BTreeSet<NodeId>) -> Option<NodeId> {
         let voters = self.members().voters;
         let progress = self.progress();

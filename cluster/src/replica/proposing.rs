@@ -19,7 +19,8 @@ pub(super) struct InFlightBatch {
     commands: Vec<ExtendedCommand>,
     term: u64,
     ticks: u32,
-    /// See [`Replica::may_propose_extra`].
+    /// Whether this is a batch of urgent commands that did not wait for the previous batch; see
+    /// [`Replica::may_propose_extra`].
     is_extra: bool,
 }
 
@@ -114,7 +115,8 @@ impl Replica {
         }
     }
 
-    /// Drops each `Assign` that was decided in a term in which this node is no longer the leader.
+    /// Drops each failover command (`Assign`) that this node decided as the leader of a term that it no
+    /// longer leads.
     fn drop_stale_assigns(
         &mut self,
         tokens: Vec<Option<u64>>,

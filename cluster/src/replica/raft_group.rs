@@ -33,7 +33,7 @@ use crate::table::{RestoreError, Table, TableImage};
 /// `ELECTION_STAGGER_TICKS` longer, which avoids split votes.
 const ELECTION_TICKS: usize = 25;
 const ELECTION_STAGGER_TICKS: usize = 5;
-/// In a joint configuration, both the old and the new voters have election ranks.
+/// The number of distinct election timeouts: one for each old and each new voter of a joint configuration.
 const RANKS: usize = 2 * crate::limits::MEMBERS_MAX;
 /// Raft's leader lease. A voter ignores candidates for this long after a message from its leader, and a
 /// leader steps down after this long without a quorum. It is about one heartbeat shorter than
@@ -58,7 +58,7 @@ pub(super) struct RaftGroup {
     transport: Box<dyn Transport>,
     /// The membership as of the last committed entry that was passed to the replica.
     members: ConfState,
-    /// The table's cluster generation.
+    /// The cluster generation stored in the table. Each recovery without a quorum starts a new one.
     generation: u64,
     election_ticks: usize,
     dropped: u64,

@@ -11,8 +11,8 @@ use crate::log::{LogError, LogStore, SnapshotMeta};
 #[derive(Debug)]
 pub(super) struct RaftStorage {
     pub(super) log: Box<dyn LogStore>,
-    /// The metadata of the image that is ready for a member that needs a snapshot. The image is sent
-    /// separately.
+    /// The metadata of the table image (a point-in-time copy) that is ready for a member that needs a
+    /// snapshot. The image is sent separately.
     pub(super) offer: Option<SnapshotMeta>,
     /// `raft` requested a snapshot, and no image was ready.
     pub(super) wants_image: Cell<bool>,

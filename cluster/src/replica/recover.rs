@@ -167,8 +167,9 @@ impl<L: LogStore> Survivor<L> {
         (self.log.term(index).unwrap_or_default(), index)
     }
 
-    /// Makes the node a cluster of its own. Nodes that are recovered separately need different values of
-    /// `mark`, of which the highest supersedes the others. Returns the new generation.
+    /// Makes the node a cluster of its own, and returns the new cluster generation. `mark` becomes the
+    /// generation's lower 32 bits. Nodes that are recovered separately need different values, and the node
+    /// with the highest supersedes the others.
     pub fn begin_alone(mut self, mark: u32) -> Result<u64, RecoverError> {
         let generation = (((self.table.generation() >> 32) + 1) << 32) | u64::from(mark);
         let mut hard_state = self.log.hard_state();

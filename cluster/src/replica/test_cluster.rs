@@ -167,7 +167,7 @@ pub(super) struct TestCluster {
     random: Random,
     /// Percentage of messages that are lost. The same percentage is duplicated.
     pub(super) lost: u64,
-    /// The maximum delay of one message in ten. The others take 1 ms.
+    /// The maximum delay of a slow message. One message in ten is slow, and the others take 1 ms.
     pub(super) delay_ms: u64,
     /// Size of the largest message so far, in bytes.
     pub(super) largest: usize,

@@ -270,8 +270,8 @@ fn compaction_erases_data_that_is_not_in_the_table() {
     };
     let mut replica = single(1, log());
     replica.propose(0, take(0..256, 1, 1).into()).expect("room");
-    // The second command does not change the table, because its tunnel ID is in use. Only the log contains
-    // its name.
+    // The second command does not change the table, because its tunnel ID is in use. Its host name is
+    // therefore stored only in the log.
     for (token, name) in [(1, "in-the-table"), (2, "only-in-the-log")] {
         let mut tunnel = create(0x0301);
         tunnel.row.as_mut().expect("a row").host_name = name.into();

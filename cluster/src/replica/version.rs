@@ -18,9 +18,8 @@ pub enum VersionCeiling {
     Unlimited,
     /// Up to this version.
     At(u32),
-    /// For a new table: the first step is unlimited, and later steps go up to this version. If the cluster is
-    /// founded with a member of an older release, the upgrade of that member can thus be rolled back like any
-    /// other.
+    /// A new table is first raised as far as all members allow, and later only up to this version. If one of
+    /// the first members runs an older release, its later upgrade can thus be rolled back like any other.
     AfterFirstRaise(u32),
 }
 

@@ -24,9 +24,10 @@ pub struct Owed {
     pub sequence: u64,
     /// Start or Stop.
     pub kind: AccountingKind,
-    /// Table time of the event, in milliseconds.
+    /// Time of the event on the replicated clock, in milliseconds. That clock stops while the cluster has no
+    /// leader.
     pub event_ms: u64,
-    /// The table's elapsed time at the event, in milliseconds; 0 before table version 6.
+    /// Like `event_ms`, but including all time without a leader; 0 before table version 6.
     pub event_elapsed_ms: u64,
     /// Wall clock of the event in seconds since 1970, for Event-Timestamp.
     pub event_unix_s: u64,
@@ -139,8 +140,8 @@ impl Outbox {
         &self.records
     }
 
-    /// Moves a Stop back in time, at most to its session's start. A final Stop may have been sent, and stays
-    /// as it is.
+    /// Moves a Stop back in time, at most to its session's start. A Stop that already has its final traffic
+    /// counters may have been sent, and stays as it is.
     pub(crate) fn backdate(&mut self, time: StopTime) {
         let owed = self.records.get_mut(&time.sequence);
         if let Some(owed) = owed.filter(|owed| owed.kind == AccountingKind::Stop && owed.traffic.is_none()) {

@@ -1,7 +1,8 @@
-//! Index of assigned and released addresses, which detects conflicts and enforces the hold-down.
+//! Index of assigned and released addresses. It detects conflicts and enforces the hold-down, during which a
+//! released address is not given to another user.
 //!
-//! Addresses and prefixes of both families are ranges (spans) of 128-bit numbers, with IPv4-mapped
-//! IPv6. Assigned and released ranges never overlap, so one ordered map holds both.
+//! Addresses and prefixes of both families are ranges (spans) of 128-bit numbers, in which IPv4 has its
+//! IPv4-mapped IPv6 form. Assigned and released ranges never overlap, so one ordered map holds both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -75,7 +76,7 @@ pub(crate) struct OwningSession {
     pub(crate) session: SessionId,
 }
 
-/// The state of an address range. It is kept small, because a dual-stack session has three.
+/// The state of an address range. The type is kept small, because each dual-stack session has three ranges.
 #[derive(Clone, Debug)]
 enum RangeState {
     Held { holder: OwningSession, host_bits: u8 },
@@ -205,7 +206,8 @@ impl AddressIndex {
                 }
             }
         }
-        // A range that replaces a released one needs no additional slot.
+        // Reusing a released range frees its place in the bounded list of released ranges, so nothing has to
+        // be evicted.
         let needs_room = freed.is_empty() || version < MASS_REDIAL_FROM;
         for first in freed {
             self.set(first, None);
@@ -290,7 +292,7 @@ impl AddressIndex {
         }
     }
 
-    /// Ensures that there is a slot for one more released range, so that releasing never fails.
+    /// Makes room for one more entry in the list of released ranges, so that releasing never fails.
     fn evict_oldest_release_if_full(&mut self, now_ms: u64) -> Result<(), AddressRefusal> {
         if self.released.len() < RELEASES_MAX {
             return Ok(());

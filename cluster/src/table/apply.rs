@@ -1,5 +1,6 @@
-//! Validates and applies the commands of a log entry, including tunnel creation and removal, fencing and
-//! table time. Group ownership is in `ownership`, and `ChangeTunnel` is in `tunnel_change`.
+//! Validates and applies the commands of a log entry: it creates and removes tunnels, refuses commands of
+//! former owners, and advances the replicated clock. Ownership of tunnel groups is in `ownership`, and
+//! `ChangeTunnel` is in `tunnel_change`.
 
 use std::sync::Arc;
 
@@ -127,8 +128,8 @@ impl Table {
         {
             return Err(Refusal::IdResting(id.get()));
         }
-        // An outbound tunnel has no key: the peer's tunnel ID is not known yet, and there is no duplicate
-        // SCCRQ to detect.
+        // The key detects retransmitted SCCRQs. An outbound tunnel has none: the peer's tunnel ID is not
+        // known yet, and the peer sends no SCCRQ.
         let key = peer_key(&row);
         if key.is_none() && !(row.initiator() == Initiator::Local && self.version >= ONWARD_FROM) {
             return Err(Refusal::Malformed("no peer"));
@@ -203,7 +204,8 @@ impl Table {
         Ok(())
     }
 
-    /// Returns how much time passed before a tick without being included in its `step`.
+    /// Returns the time before this tick that the replicated clock has missed, such as time without a leader.
+    /// `step` is how far the tick advances that clock.
     fn missed_before(&self, tick: &Tick, step: u64) -> u64 {
         match self.version {
             ..ELAPSED_FROM => 0,
@@ -310,9 +312,9 @@ impl Table {
         Arc::make_mut(self.tunnels.get_mut(&id).expect("looked up by the caller"))
     }
 
-    /// Refuses tunnel commands from any node but the owner. Each epoch has one owner, so a correct proposer
-    /// is never affected. The check stops another node from using a generation that it has merely read from
-    /// the table.
+    /// Refuses tunnel commands from any node but the owner. A tunnel's generation (fencing token) belongs to
+    /// one owner, so a correct proposer is never affected. The check stops another node from using a
+    /// generation that it has merely read from the table.
     fn check_proposer(&self, origin: u64, command: &ExtendedCommand) -> Result<(), Refusal> {
         let tunnel = match &command.kind {
             Some(Kind::CreateTunnel(create)) => create.row.as_ref().map_or(0, |row| row.tunnel_id),
@@ -332,7 +334,8 @@ impl Table {
         }
     }
 
-    /// Checks that the generation belongs to the current epoch of the tunnel's group.
+    /// Checks that the generation began under the current owner of the tunnel's group, that is, in the
+    /// group's current epoch.
     fn check_epoch(&self, id: TunnelId, life: Life) -> Result<(), Refusal> {
         let group = self.ownership(id.group());
         let current = Life::first_of(group.epoch);

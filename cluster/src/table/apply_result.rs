@@ -33,7 +33,7 @@ pub enum Refusal {
     /// The command is invalid or contradicts the row, which indicates a bug in the proposer.
     #[error("malformed: {0}")]
     Malformed(&'static str),
-    /// A newer process (higher incarnation) of the node has registered.
+    /// A newer process of the node has registered: one with a higher incarnation (process start count).
     #[error("incarnation {incarnation} of node {node} was superseded by incarnation {current}")]
     StaleIncarnation {
         /// The node that the command refers to.
@@ -43,7 +43,7 @@ pub enum Refusal {
         /// The node's newest registered incarnation.
         current: u64,
     },
-    /// The target node has never registered with `Take`, so it cannot own groups.
+    /// The target node has never registered a process (command `Take`), so it cannot own tunnel groups.
     #[error("node {0} has not registered")]
     NotRegistered(NodeId),
     /// None of the listed nodes can own the groups.
@@ -57,7 +57,8 @@ pub enum Refusal {
         /// The owner, or 0 if there is none.
         owner: NodeId,
     },
-    /// The command's generation is not the current one: another actor or owner controls the tunnel.
+    /// The command's generation (fencing token) is not the current one: another actor or owner controls the
+    /// tunnel.
     #[error("generation {life} of the tunnel was superseded by generation {current}")]
     Deposed {
         /// The generation in the command.
@@ -65,7 +66,7 @@ pub enum Refusal {
         /// The generation that may change the row.
         current: Life,
     },
-    /// The change skips a revision.
+    /// The change is out of order: it skips a revision (the tunnel's count of changes).
     #[error("revision {revision} cannot follow {current}")]
     RevisionGap {
         /// The revision in the command.
@@ -118,7 +119,7 @@ pub enum Refusal {
     /// The closed tunnel cannot be removed before its deadline.
     #[error("{remaining_ms} ms too early")]
     TooEarly {
-        /// The remaining table time.
+        /// The remaining time on the replicated clock, in milliseconds.
         remaining_ms: u64,
     },
     /// A named limit is reached.
@@ -178,7 +179,7 @@ pub enum Effect {
         group: Group,
         /// The new owner.
         owner: NodeId,
-        /// The group's new epoch.
+        /// The group's new epoch (count of ownership changes).
         epoch: Epoch,
     },
     /// A tunnel was created or changed.
@@ -192,7 +193,7 @@ pub enum Effect {
     TunnelRemoved {
         /// The local tunnel ID.
         tunnel: TunnelId,
-        /// The table time from which the ID may be reused, in milliseconds.
+        /// The time on the replicated clock from which the ID may be reused, in milliseconds.
         free_from_ms: u64,
     },
     /// A session was created or changed.

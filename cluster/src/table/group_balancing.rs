@@ -1,9 +1,10 @@
-//! Balances tunnel groups over the nodes, for failover, drain and rebalance. The nodes' shares differ by at
-//! most one group, and as few groups as possible move.
+//! Balances tunnel groups (the 256 sets in which nodes own tunnels) for failover, drain and rebalance. A
+//! node's share is the groups that it owns. Shares differ by at most one group, and as few groups as possible
+//! move.
 //!
-//! Groups are ranked: group 0, then the groups that must share its owner (tied groups), then all others by
-//! number. A node keeps its first groups and gives up its last, and each receiving node gets a run of
-//! consecutive ranks. The tied groups therefore stay with group 0.
+//! Groups are ranked: group 0, then the groups that must have the same owner because of IPsec (tied groups),
+//! then all others by number. A node keeps its first groups and gives up its last, and each receiving node
+//! gets a run of consecutive ranks. The tied groups therefore stay with group 0.
 //!
 //! Applying `Assign` uses [`Shares::drain`], so its result must never change without a new table version.
 

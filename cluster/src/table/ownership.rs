@@ -18,7 +18,7 @@ use crate::ids::NodeId;
 use crate::limits::EVEN_SHARES_FROM;
 use crate::overloaded::IpsecMode;
 
-/// A node and the incarnation of its process.
+/// A node and the incarnation (start count) of its process.
 type Owner = (NodeId, u64);
 
 impl Table {

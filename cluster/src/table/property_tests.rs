@@ -222,7 +222,8 @@ fn session_change(step: &SessionChangeTemplate) -> SessionChange {
     }
 }
 
-/// Runs the steps and hands every table and verdict to `check`. Returns the batches too.
+/// Applies the steps, and passes the table, the command, its result and its effects to `check` after each.
+/// Returns the final table and the applied batches.
 fn run(
     steps: &[CommandTemplate],
     mut check: impl FnMut(&Table, &Command, &Verdict, &[Effect]),

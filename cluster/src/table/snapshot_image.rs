@@ -107,7 +107,8 @@ impl TableImage {
         last
     }
 
-    /// Encodes one part of [`EncodePosition::Rest`]. Returns the next position, unless all is encoded.
+    /// Encodes one chunk of released addresses and accounting records ([`EncodePosition::Rest`]). Returns the
+    /// next position, or `None` at the end.
     fn encode_releases_and_outbox(&self, from: usize, parts: &mut VecDeque<Vec<u8>>) -> Option<usize> {
         let mut part = SnapshotChunkBuilder::new(parts);
         for at in from..self.releases.len() + self.outbox.len() {

@@ -2,8 +2,8 @@
 //! This module decides which names belong to the same user, and whether the other session is replaced.
 //!
 //! The session table only keeps addresses unique and compares names byte by byte, so it needs these decisions
-//! as input. [`DisplacedSession::key`] names the session to replace, and `holdfast_lns::address_reuse`
-//! transfers addresses that are still in hold-down under another spelling of the name.
+//! as input. [`DisplacedSession::key`] names the session to replace. `holdfast_lns::address_reuse` handles a
+//! recently released address that is still reserved for another spelling of the user's name.
 
 use std::collections::HashSet;
 
@@ -94,7 +94,8 @@ pub struct FixedAddressClaim<'a> {
     pub session: SessionIds,
     /// `[ppp] address_conflict`.
     pub conflict: AddressConflict,
-    /// See [`super::AllocationRequest::horizon`].
+    /// The last Raft log index applied by every node that still forwards; see
+    /// [`super::AllocationRequest::horizon`].
     pub horizon: u64,
 }
 

@@ -24,7 +24,8 @@ enum AttributeDisposition {
 #[derive(Debug, Default)]
 struct CountWithReasons {
     times: u64,
-    /// Every reason that has occurred, the latest one last. The code has a fixed number of them.
+    /// Every distinct reason that has occurred, the latest one last. The list is bounded, because reasons are
+    /// string constants.
     reasons: Vec<&'static str>,
 }
 

@@ -1,5 +1,6 @@
-//! The free list of a pool. Addresses and prefixes are both stored as numbers, grouped by the part of the pool that
-//! contains them.
+//! The free list of a pool. Addresses and prefixes are both stored as numbers, grouped by the part of the
+//! pool that contains them. Each tunnel group (a set of tunnels with one owner node) prefers certain blocks
+//! of the pool, called its slices.
 //!
 //! Every query is a lookup in sorted maps. None scans the numbers, however large or full the pool is.
 

@@ -67,7 +67,7 @@ impl<N: Copy + Ord> HoldDownTracker<N> {
         rests_ms: u64,
         index: u64,
     ) -> HoldDown {
-        // Add a margin, because table time advances in steps.
+        // Add a margin, because the session table's replicated clock advances in steps.
         let left = Duration::from_millis(if rests_ms > 0 {
             rests_ms + TABLE_TIME_STEP_MS
         } else {
@@ -75,8 +75,8 @@ impl<N: Copy + Ord> HoldDownTracker<N> {
         });
         let free_at = (now + left).max(self.not_before);
         let rest = HoldDown { free_at, index };
-        // The table erases the names of users who left long ago. Skip such entries, so that the user is not
-        // refused a fixed address.
+        // The table erases the names of users who left long ago. Skip such entries: without the name, the
+        // hold-down would block even the previous user from its own fixed address.
         if rests_ms > 0 || (free_at > now && !user.is_empty()) {
             self.begin(now, network, user, rest);
         }

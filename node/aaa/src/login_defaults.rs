@@ -96,7 +96,8 @@ impl PrefixPoolSelector<'_> {
                 let first = || config.pools.iter().find(|pool| pool.default && has(pool));
                 named.or_else(|| first().map(|pool| pool.name.clone()))
             }
-            // A [[user]] has one `pool` key for both families, and that pool may be IPv4 only.
+            // A [[user]] has one `pool` setting for both families, and that pool may be IPv4 only. Use the
+            // default prefix pool then.
             Some(PrefixAssignment::Pool(Some(own)))
                 if !by_radius && named.is_some() && !config.pool(own).is_some_and(has) =>
             {

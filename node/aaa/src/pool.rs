@@ -41,8 +41,8 @@ use super::hold_down::{HoldDownEntry, HoldDownTracker};
 mod free_addresses;
 mod restore;
 
-/// Time before a released address may be assigned to another user. It is slightly longer than the table's 30
-/// s, because table time advances in steps.
+/// Time before a released address may be assigned to another user. It is slightly longer than the 30 s that
+/// the session table enforces, because the table's replicated clock advances in steps.
 pub const HOLD_DOWN_TIME: Duration = Duration::from_millis(ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS);
 /// A reservation that is neither confirmed nor cancelled expires after this time, which exceeds the longest
 /// session setup.
@@ -91,7 +91,8 @@ struct Pool {
 pub struct AllocationRequest<'a> {
     /// The session's tunnel group.
     pub group: Group,
-    /// Returns whether this node owns a group. Other nodes rarely allocate from the slices of such a group.
+    /// Returns whether this node owns a tunnel group. Other nodes rarely allocate from the slices (address
+    /// blocks) that belong to such a group.
     pub is_own: &'a dyn Fn(Group) -> bool,
     /// The last Raft log index that every node that may still forward has applied. No node still forwards to
     /// the previous user of an address released up to this index. `u64::MAX` on a standalone node.
@@ -276,7 +277,7 @@ impl Pools {
         self.expire_reservations(now);
         let position = self.position(pool)?;
         let successor = |at: &usize| self.position(Some(self.pools[*at].config.next.as_deref()?)).ok();
-        // The chain of `next` keys may form a cycle.
+        // Limit the length, because the pools' `next` settings may form a cycle.
         let chain: Vec<usize> = std::iter::successors(Some(position), successor)
             .take(self.pools.len())
             .collect();
@@ -373,8 +374,8 @@ impl Pools {
         (last.is_active(now) && last.user != user).then_some(last)
     }
 
-    /// Returns the name under which the table still holds down an address that is reserved for `user`, if it
-    /// is a different name.
+    /// Returns the previous user of an address that is reserved for `user`, if the session table still holds
+    /// the address down under that other name.
     pub fn inherited_from(&self, now: Duration, address: Ipv4Addr, user: &str) -> Option<&str> {
         self.last_user(now, address, user).map(|last| last.user.as_str())
     }

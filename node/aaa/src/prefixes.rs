@@ -1,9 +1,10 @@
 //! Allocates IPv6 prefixes to subscribers: a /64 for the PPP link, and a prefix to delegate (RFC 8415 §6.3).
 //!
-//! Allocation works as for IPv4 addresses ([`super::pool`]). It is tentative until the session table accepts it, it
-//! prefers the slices of the session's tunnel group, a released prefix is in hold-down before another user gets it, and
-//! a returning user gets the same prefix back. The state is keyed by session, so the code that ends a session need not
-//! know what was reserved for it.
+//! Allocation works as for IPv4 addresses ([`super::pool`]). It is tentative until the session table accepts
+//! it, and prefers the blocks of the pool (slices) that belong to the session's tunnel group. A released
+//! prefix waits for a hold-down time before another user gets it, and a returning user gets the same prefix
+//! back. The state is keyed by session, so the code that ends a session need not know what was reserved for
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;

@@ -19,7 +19,8 @@ fn owned_by(owner: u64, incarnation: u64) -> Ownership {
     }
 }
 
-/// Returns a state in which nodes 1 and 2 are alive and node 3 is down, all with incarnation 7.
+/// Returns a state in which nodes 1 and 2 are alive and node 3 is down, all with incarnation (process start
+/// count) 7.
 fn node_3_down() -> Judgement {
     Judgement {
         alive: by_node([(1, 7), (2, 7)]),
@@ -305,8 +306,8 @@ fn nodes_with_uncertain_routes_do_not_replace_a_degraded_node() {
         services: services(wayless, in_doubt),
         ..with_lost_routes(wayless)
     };
-    // The shared router has failed. Node 3 has detected it, node 2 is about to, and node 1 becomes uncertain
-    // just in time.
+    // The shared router has failed. Node 3 has detected it, and node 2 is about to. Node 1 reports its routes
+    // as uncertain just before it would get node 3's groups.
     assert_eq!(due(&mut takeover, T0, &doubts(&[3], &[2, 3]), &groups), []);
     let nobody = doubts(&[3], &[1, 2, 3]);
     assert_eq!(due(&mut takeover, T0 + ms(200), &nobody, &groups), []);

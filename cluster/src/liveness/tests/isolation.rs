@@ -36,8 +36,8 @@ fn view_with_applied(index: u64, leader: u64) -> View {
 
 #[test]
 fn isolated_follower_forwards_for_a_limited_time_after_last_sync() {
-    // Each case describes the acknowledgement of the probe sent at 0 ms, and the index that this node then
-    // applies.
+    // Each case has the sender, lease and applied index of the acknowledgement for the probe sent at 0 ms,
+    // the index that this node then applies, and whether it may forward.
     for (from, lease_ms, leader_has, applied_here, forwards) in [
         (2, 200, 10, 10, true),
         (2, 200, 12, 12, true),

@@ -1,4 +1,4 @@
-//! Tests of pending accounting records and table time.
+//! Tests of pending accounting records and of the replicated clock.
 
 use super::*;
 

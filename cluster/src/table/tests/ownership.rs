@@ -1,4 +1,9 @@
-//! Tests of group ownership and fencing: epochs, process incarnations and tunnel generations.
+//! Tests of which node owns each tunnel group, and of the counters that lock out former owners: a group's
+//! epoch (changes of owner), a node's incarnation (process starts) and a tunnel's generation (actor
+//! restarts).
+//!
+//! `Take` registers a starting process and claims groups for it. `Assign` is a failover, and `Move` is a
+//! planned handover.
 
 use holdfast_protocol::Group;
 
@@ -219,7 +224,7 @@ fn assign_skips_ineligible_nodes() {
     for alive in [&[][..], &[1], &[9], &[0]] {
         assert_eq!(refusal(bench.run(assign(1, 1, alive))), Refusal::NobodyLives);
     }
-    // A witness never registers.
+    // Node 9 has never registered, like a witness (a member that only votes).
     assert!(bench.run(assign(1, 1, &[2, 9])).is_accepted());
     assert_eq!(bench.table.groups_of(NodeId::new(2)).count(), 256);
 }

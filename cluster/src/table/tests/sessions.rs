@@ -195,7 +195,7 @@ fn s_153_redial_replaces_the_users_stale_session() {
     );
 }
 
-/// S-153 with the policy "replace".
+/// S-153 with `[ppp] address_conflict = "replace"`.
 #[test]
 fn s_153_another_users_session_is_replaced_on_request() {
     for version in [REPLACE_ANY_FROM - 1, REPLACE_ANY_FROM] {

@@ -46,7 +46,8 @@ pub struct FinalCounterTracker {
 }
 
 impl FinalCounterTracker {
-    /// Notes a record of the outbox. A Stop without final counters stays open until [`Self::close_records`] returns it.
+    /// Registers a pending accounting record of the session table. A Stop without final counters stays open
+    /// (its counters may still change) until [`Self::close_records`] returns it.
     pub fn note_record(&mut self, now: Duration, owed: &Arc<Owed>) {
         let is_open = owed.kind == AccountingKind::Stop && owed.traffic.is_none();
         if is_open && owed.sequence >= self.seen_before {

@@ -17,7 +17,8 @@ pub const INTERVAL_MIN_S: u32 = 60;
 pub struct ScheduleParams<'a> {
     /// Acct-Session-Id.
     pub name: &'a str,
-    /// Table time in milliseconds when the session first opened.
+    /// When the session first opened, in milliseconds of table time: the cluster's replicated clock, which
+    /// stops while there is no leader.
     pub opened_ms: u64,
     /// The session's own interim interval in seconds, or 0 to use the configured default.
     pub interval_s: u32,
@@ -32,7 +33,8 @@ struct SessionSchedule {
     first_ms: u64,
     next_ms: u64,
     interval_s: u32,
-    /// The table's elapsed time at the last Interim-Update, rounded up.
+    /// Time of the last Interim-Update in seconds, rounded up. It uses the table's elapsed time: the
+    /// replicated clock plus all time without a leader.
     reported_s: u32,
     families: u8,
 }
@@ -111,7 +113,8 @@ impl InterimScheduler {
         self.plans.insert(ids, plan);
     }
 
-    /// Records that an Interim-Update reported the session as online at this elapsed time of the table.
+    /// Records that an Interim-Update reported the session as online at `elapsed_ms`, a value of
+    /// `Table::elapsed_ms`.
     pub fn note_reported(&mut self, ids: SessionIds, elapsed_ms: u64) {
         if let Some(plan) = self.plans.get_mut(&ids) {
             plan.reported_s = u32::try_from(elapsed_ms.div_ceil(1_000)).unwrap_or(u32::MAX);

@@ -127,7 +127,8 @@ fn write_session(
     unix_s: u64,
 ) {
     packet.u32(attribute::ACCT_STATUS_TYPE, status);
-    // The table has no time before its first tick. Without a timestamp, the server uses the arrival time.
+    // The timestamp is 0 until the leader has first written its wall clock to the session table. Without the
+    // attribute, the server uses the arrival time.
     if unix_s > 0 {
         packet.u32(attribute::EVENT_TIMESTAMP, seconds(unix_s));
     }

@@ -45,7 +45,7 @@ pub const WINDOW: usize = 64;
 /// it.
 pub const INTERIMS_MAX: usize = 65_536;
 
-/// Maximum records per acknowledgement command to the session table.
+/// Maximum records per acknowledgement: the command that removes delivered records from the session table.
 const ACKNOWLEDGE_BATCH_MAX: usize = 1_024;
 
 /// No further records are acknowledged while this many await the table's result. The limit is needed because
@@ -64,7 +64,8 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 pub enum RequestKey {
     /// A server group's Accounting-On, with a number that the sender assigns.
     On(u64),
-    /// A Start or Stop, with its sequence number in the table's outbox.
+    /// A Start or Stop, with its sequence number in the outbox (the session table's queue of undelivered
+    /// records).
     Owed(u64),
     /// An Interim-Update, with a number that the sender assigns.
     Interim(u64),
@@ -264,7 +265,8 @@ impl Sender {
         self.advance_session_queue(&name);
     }
 
-    /// Like [`Self::finalize`], from the table's final record, whose time may have been corrected too.
+    /// Like [`Self::finalize`], but takes the counters from the Stop as the session table has stored it. Also
+    /// adopts its event time, which may have been backdated.
     pub fn finalize_from(&mut self, last: &Arc<Owed>) {
         if let Some(record) = self.records.get_mut(&last.sequence) {
             record.owed = last.clone();
@@ -276,7 +278,8 @@ impl Sender {
     pub fn interim(&mut self, group: &str, interim: InterimSnapshot) {
         let name = interim.session.acct_session_id.clone();
         let (group, state) = self.group(group);
-        // Without a pending record, only an update can find out that the servers are back.
+        // An unresponsive group still gets one Interim-Update if it has no other request. Nothing else would
+        // detect that its servers are back.
         let is_idle = state.under_way == 0 && state.ready.is_empty() && state.interims.is_empty();
         let has_room =
             state.interims.len() < INTERIMS_MAX && (state.silent.is_none() || is_idle) && state.on.is_none();

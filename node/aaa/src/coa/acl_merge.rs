@@ -27,7 +27,8 @@ pub struct ReplacedFilterScopes {
 }
 
 impl ReplacedFilterScopes {
-    /// Adds those `current` filters and rules that the request does not replace to a completed `change`.
+    /// Adds to `change` those `current` filters and rules that the request does not replace. Call this after
+    /// [`Policies::complete_change`] has expanded the policy names in `change`.
     pub fn keep_rest(
         &self,
         change: &mut SessionSettingsChange,

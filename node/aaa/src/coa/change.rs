@@ -34,7 +34,8 @@ pub struct ParsedRequest<'a> {
     pub replaced: ReplacedFilterScopes,
     /// The outcome of each attribute, except those that only identify the session.
     pub findings: Vec<AttributeResult<'a>>,
-    /// The attributes that [`super::immutable_attributes::check`] must still compare with the session.
+    /// The attributes that cannot change, and are accepted only if they repeat the session's current value.
+    /// [`super::immutable_attributes::check`] must still compare them.
     pub repeated: Vec<ClassifiedAttribute<'a>>,
 }
 

@@ -44,7 +44,8 @@ struct CurrentSession<'c> {
     request: &'c Packet<'c>,
 }
 
-/// Returns whether this attribute may be repeated, subject to [`check`].
+/// Returns whether this is an attribute that cannot change, but that a request may contain with the session's
+/// current value. [`check`] compares the value.
 pub fn is_repeatable(item: &ClassifiedAttribute<'_>) -> bool {
     match item.action {
         Action::Network(_)
@@ -202,7 +203,8 @@ impl CurrentSession<'_> {
         }
     }
 
-    /// Compares the session with a profile that one attribute has set.
+    /// Compares the session's network settings with `wanted`, a profile that was built from a single
+    /// attribute.
     fn compare_network(&self, wanted: &SubscriberProfile) -> AttributeComparison {
         let (ppp, servers) = (self.ppp, rows::dns_servers(self.row));
         let has_ipv6 = wanted.link_prefix.is_some()

@@ -34,7 +34,7 @@ use crate::radius::{Packet, verify_request};
 pub const DUPLICATE_CACHE_MAX: usize = 262_144;
 
 /// How much older than its target session a request may appear. This covers the one-second resolution of
-/// Event-Timestamp, one step of table time, and the lag of table time after a leader change.
+/// Event-Timestamp, one step of the cluster's replicated clock, and that clock's lag after a leader change.
 const AGE_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// Why a packet is dropped without an answer.
@@ -75,7 +75,7 @@ pub enum CoaAction {
     Again(Arc<[u8]>),
     /// The duplicate cache is full. Send this NAK, which is not cached.
     Full(Vec<u8>),
-    /// Execute the request, and pass its outcome to [`Server::handle_request`].
+    /// Execute the request, and pass its outcome to [`Server::answer`].
     Work(Request),
 }
 
@@ -124,8 +124,8 @@ impl Request {
         Some(CoaRequestId::new(made_at, self.key.authenticator))
     }
 
-    /// Returns whether the request predates a session, and so cannot refer to it. `session_age` is in table
-    /// time.
+    /// Returns whether the request predates a session, and so cannot refer to it. `session_age` is measured
+    /// on the cluster's replicated clock.
     pub fn is_older_than(&self, session_age: Duration, unix_s: u64) -> bool {
         let age = self.made_at.map(|made_at| unix_s.saturating_sub(made_at));
         age.is_some_and(|age| Duration::from_secs(age) > session_age + AGE_TOLERANCE)
@@ -232,8 +232,8 @@ impl Server {
     }
 }
 
-/// Authenticates a request. Also returns how long it must stay cached, because a replay would pass the
-/// timestamp check.
+/// Authenticates a request. Also returns how long it must stay in the duplicate cache: as long as a replay
+/// would pass the timestamp check.
 fn authenticate(
     policy: &Policy,
     unix_s: u64,

@@ -78,7 +78,7 @@ impl FreeAddresses {
         }
     }
 
-    /// See [`FreeList::pick`].
+    /// Selects a free address without removing it; see [`FreeList::pick`].
     pub(super) fn pick(
         &self,
         now: Duration,

@@ -1,4 +1,5 @@
-//! Restores the hold-downs of released IPv4 addresses from the session table.
+//! Restores from the session table the hold-downs of released IPv4 addresses: the periods in which only the
+//! previous user may get them.
 
 use std::net::IpAddr;
 use std::time::Duration;

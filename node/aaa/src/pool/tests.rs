@@ -351,7 +351,8 @@ fn full_pool_slice_overflows_to_slices_of_the_same_node_first() {
         .map(|address| u32::from(*address) % 1024 / 4)
         .collect();
     assert_eq!(slices, [7, 7, 7, 7, 90, 90, 90, 90, 8, 8, 8]);
-    // This slice belongs to another node, which allocates from its low end.
+    // Slice 8 (the address block of tunnel group 8) belongs to another node. That node allocates from the low
+    // end, so this one takes the high end.
     assert_eq!(picked[8], address("100.64.0.35"));
     let theirs = allocate_many(&mut pools, Group::new(8), &|group| group == Group::new(8), 1);
     assert_eq!(theirs, [address("100.64.0.32")]);
@@ -433,8 +434,8 @@ fn assignments_and_releases_by_other_members_are_tracked() {
 fn address_is_reassigned_only_after_members_stop_forwarding_to_it() {
     const INDEX: u64 = 10;
     const WAIT: u64 = 600;
-    // Each case has the seconds since the release, the horizon, the user, and whether that user gets the
-    // pool's only address.
+    // Each case has the seconds since the release, the last log index that all forwarding nodes have applied,
+    // the user, and whether that user gets the pool's only address.
     for (since, horizon, user, gets) in [
         (31, INDEX, "bob", false),
         (32, INDEX, "bob", true),

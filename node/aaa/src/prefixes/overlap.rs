@@ -14,8 +14,8 @@ use super::super::hold_down::HoldDownEntry;
 use super::{PrefixAllocator, PrefixError, PrefixOwner};
 
 /// After this many rejections by the table, a session continues without its fixed prefix. One retry is needed
-/// because the first rejection may concern another address in the row, or a login at another node that this
-/// node has since applied.
+/// because the first rejection may be caused by another address of the session, or by a login on another node
+/// that this node has learned of only since.
 const REFUSALS_MAX: usize = 2;
 
 impl PrefixAllocator {
@@ -62,8 +62,8 @@ impl PrefixAllocator {
         Some(PrefixError::Resting { prefix, user })
     }
 
-    /// Returns the name under which the table still holds down a prefix that is reserved for `user`, if it is
-    /// a different name.
+    /// Returns the previous user of a prefix that is reserved for `user`, if the session table still holds
+    /// the prefix down under that other name.
     pub fn inherited_from(&self, now: Duration, prefix: Ipv6Net, user: &str) -> Option<&str> {
         let last = self.resting.all().get(&prefix)?;
         (last.is_active(now) && last.user != user).then_some(last.user.as_str())
@@ -91,7 +91,8 @@ impl PrefixAllocator {
 /// Returns the entries that overlap `net`: its supernets, the network itself and its subnets.
 fn overlapping<V>(map: &BTreeMap<Ipv6Net, V>, net: Ipv6Net) -> impl Iterator<Item = (&Ipv6Net, &V)> {
     let (mut around, mut end) = (Vec::new(), Bound::Excluded(net.trunc()));
-    // The wider networks sort before `net`. A lookup for each length would cost more than the rest of a login.
+    // Supernets sort before `net`, so search backwards from it. One lookup per prefix length would cost more
+    // than the rest of a login.
     while let Some((before, value)) = map.range((Bound::Unbounded, end)).next_back() {
         end = if before.contains(&net) {
             around.push((before, value));

@@ -1,4 +1,5 @@
-//! Restores the hold-downs of released IPv6 prefixes from the session table.
+//! Restores from the session table the hold-downs of released IPv6 prefixes: the periods in which only the
+//! previous user may get them.
 
 use std::time::Duration;
 

@@ -171,7 +171,7 @@ impl Builder {
         self.too_long.map_or(Ok(()), Err)
     }
 
-    /// Whether both hold the same octets.
+    /// Returns whether both builders contain the same packet bytes.
     pub fn is_same(&self, other: &Self) -> bool {
         self.octets == other.octets
     }

@@ -151,7 +151,7 @@ fn parse_endpoint(words: &mut Words<'_>) -> ParseResult<AclEndpoint> {
     })
 }
 
-/// Parses `any`, `host ADDRESS`, `ADDRESS/LENGTH` or `ADDRESS WILDCARD_ERROR`. A standard list may omit the
+/// Parses `any`, `host ADDRESS`, `ADDRESS/LENGTH` or `ADDRESS WILDCARD`. A standard list may omit the
 /// wildcard.
 fn network(words: &mut Words<'_>, is_standard: bool) -> ParseResult<Option<IpNet>> {
     let net: IpNet = match words.next().ok_or(SYNTAX_ERROR)? {

@@ -1,7 +1,8 @@
-//! Splits a packet into items, which are the units that the attribute table decides on.
+//! Splits a RADIUS packet into items, and looks each one up in the attribute table, which lists how Holdfast
+//! handles every known attribute.
 //!
-//! A Vendor-Specific attribute may hold several attributes, and one Cisco-AVPair may hold several interface commands.
-//! Each becomes a separate item, so that no part of a packet is overlooked.
+//! A Vendor-Specific attribute may hold several attributes, and one Cisco-AVPair may hold several interface
+//! commands. Each becomes a separate item, so that no part of a packet is overlooked.
 
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_config::radius_attributes::dictionary::vendor::{CISCO, cisco};

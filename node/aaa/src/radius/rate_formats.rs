@@ -45,8 +45,8 @@ pub struct CiscoLimit {
 pub enum RateLimitScope {
     /// All of the subscriber's traffic.
     All,
-    /// Packets that match an access list. accel-ppp interprets the list number as a time range, so its users
-    /// mean all traffic.
+    /// Packets that match an access list. accel-ppp reads the list number as a time range instead, so a reply
+    /// written for accel-ppp means all traffic.
     AccessGroup,
     /// Packets of a QoS class, QoS group or DSCP value.
     Class,

@@ -1,4 +1,5 @@
-//! Removes delivered records from the session table's outbox, in batches.
+//! Acknowledges delivered accounting records in batches, which removes them from the session table's queue of
+//! pending records.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

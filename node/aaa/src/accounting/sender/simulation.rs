@@ -52,7 +52,7 @@ fn steps() -> impl Strategy<Value = Vec<SimulationStep>> {
     proptest::collection::vec(step, 1..300)
 }
 
-/// A simulated session: its generation, state and byte counter.
+/// A simulated session: how often it has opened (`life`), its state and its byte counter.
 #[derive(Clone, Debug, Default)]
 struct SimulatedSession {
     life: u32,

@@ -23,7 +23,8 @@ pub(super) enum OutstandingPacketKind {
     /// A request, identified by its token.
     Exchange(u64),
     Probe,
-    /// This and the next variant are the reachability checks of [`super::reachability`].
+    /// A Status-Server that tests whether this node reaches the server at all ([`super::reachability`]).
+    /// `LoginCheck` is an Access-Request with the same purpose.
     StatusCheck,
     LoginCheck,
 }
@@ -82,7 +83,7 @@ pub(super) struct Endpoint {
     /// The outstanding Status-Server probe of the TLS connection watchdog.
     pub(super) ping: Option<SocketAndIdentifier>,
     pub(super) watch_at: Option<Duration>,
-    /// The unanswered checks, oldest first.
+    /// The unanswered reachability checks ([`super::reachability`]), oldest first.
     pub(super) checks: VecDeque<SocketAndIdentifier>,
     pub(super) window: Window,
     /// Tokens of the requests that are queued until the server has capacity.

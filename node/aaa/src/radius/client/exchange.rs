@@ -25,7 +25,7 @@ pub(super) struct Attempt {
     tries_left: u32,
     /// Whether the attempt's TLS connection has closed.
     pub(super) is_lost: bool,
-    /// Whether the attempt occupies a place in the server's window.
+    /// Whether the attempt counts against the server's limit of requests in flight (its congestion window).
     pub(super) takes_room: bool,
 }
 

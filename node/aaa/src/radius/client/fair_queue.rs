@@ -28,7 +28,7 @@ impl FairQueue {
     /// Removes and returns the next token.
     pub(super) fn pop(&mut self) -> Option<u64> {
         let ((round, _), (lac, token)) = self.waiting.pop_first()?;
-        // The first request of another LAC now joins the end of this round.
+        // Remember the current round: a new request from a LAC with nothing queued joins its end.
         self.round = round;
         if self.last.get(&lac) == Some(&round) {
             self.last.remove(&lac);

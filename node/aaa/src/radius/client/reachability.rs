@@ -57,7 +57,7 @@ pub struct ServiceReachability {
 /// The timestamps from which a [`ServiceReachability`] is computed.
 #[derive(Debug, Default)]
 pub(super) struct ReachabilityTimestamps {
-    /// The first and the last request since the last reply.
+    /// When the first and the last request since the last reply were sent.
     unanswered: Option<(Duration, Duration)>,
     request_answered: Option<Duration>,
     series: Option<ConsecutiveChecks>,
@@ -166,7 +166,8 @@ impl Client {
             .collect()
     }
 
-    /// Sends the checks that are due for these services, and ends all others. Call it at least twice per second.
+    /// Sends the checks that are due for the `wanted` services, and stops checking all other services. Call
+    /// it at least twice per second.
     pub fn check(&mut self, now: Duration, random: Random<'_>, wanted: &BTreeSet<ServerGroupService>) {
         let mut due = BTreeMap::new();
         for (service, measurement) in &mut self.measurements {

@@ -27,7 +27,7 @@ const INCONSISTENT_IPV6_ADDRESS: &str =
     "must agree with Framed-IPv6-Prefix and Framed-Interface-Id, and its last 64 bits must not be zero";
 
 /// Collects the address attributes that depend on each other. Each `usize` is the attribute's index in the
-/// results.
+/// reply's list of [`AttributeResult`]s.
 #[derive(Debug, Default)]
 pub struct AddressCollector {
     address: Option<(Ipv4Addr, usize)>,

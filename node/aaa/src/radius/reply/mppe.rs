@@ -23,7 +23,8 @@ pub(super) struct MppeCollector {
     mode: Option<Mode>,
     send: Option<Zeroizing<[u8; 16]>>,
     receive: Option<Zeroizing<[u8; 16]>>,
-    /// Index of an attribute that rules out the only supported mode.
+    /// The index of an attribute in the reply that rules out 128-bit keys, the only length that Holdfast
+    /// supports.
     excluding: Option<usize>,
 }
 
@@ -69,7 +70,8 @@ impl MppeCollector {
         match (self.excluding, self.mode) {
             (Some(place), Some(Mode::Required)) => findings[place].outcome = Outcome::Rejected(OTHER_MODE),
             (Some(place), _) => findings[place].outcome = Outcome::Ignored(OTHER_MODE),
-            // Only MS-CHAPv2 gives the peer the same keys.
+            // Ignore the keys unless the login used MS-CHAPv2, because the peer could not derive the same
+            // ones.
             (None, _) if profile.ms_chap_success.is_none() => {}
             (None, _) => {
                 profile.mppe_keys = self
