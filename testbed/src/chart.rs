@@ -1,4 +1,4 @@
-//! The Helm chart: the schema of its values.
+//! The `chart-schema` command: generates the Helm chart's schema and the reference pages of the manual.
 
 pub mod reference;
 pub mod schema;

@@ -137,7 +137,7 @@ fn run_all(
 }
 
 fn run_one(target: Target, extent: FuzzBudget, mut command: Command) -> Result<(), String> {
-    // The target `log` needs a real lock file, which should cost no disk access.
+    // The target `log` needs a real lock file. Put it on a tmpfs, to avoid disk access.
     let temporary = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
     let temporary = temporary.map_err(|error| format!("a temporary directory: {error}"))?;
     let limit = match extent {

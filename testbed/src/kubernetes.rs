@@ -2,13 +2,13 @@
 //! subscribers.
 //!
 //! ```text
-//!   IspNetwork ──── a router that peers with the members over BGP, with LACs and a core behind it
-//!   HelmRelease ─── the chart, installed, upgraded and rolled back only through Helm
-//!   ChartFixture ── both, plus measurements of what subscribers see during an operation
+//!   IspNetwork ──────── a router that peers with the members over BGP, with LACs and a core behind it
+//!   HelmRelease ─────── the chart, installed, upgraded and rolled back only through Helm
+//!   HelmChartFixture ── both, plus measurements of what subscribers see during an operation
 //! ```
 //!
-//! The command destroys nodes. It therefore requires an explicit context, and uses only nodes with a special
-//! label.
+//! The command destroys Kubernetes nodes. It therefore requires an explicit context, and uses only nodes with
+//! a special label.
 
 mod fixture;
 mod isp_network;
@@ -28,7 +28,7 @@ use release::HelmRelease;
 /// Only nodes with this label are used.
 pub const LABEL: &str = "holdfast.test/destroy=yes";
 
-/// Options that select the Kubernetes cluster and supply its site-specific commands.
+/// Options that select the Kubernetes cluster and supply the commands that depend on its environment.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct KubernetesAccessOptions {
     /// Context in the kubeconfig; nodes labelled holdfast.test/destroy=yes are drained and destroyed

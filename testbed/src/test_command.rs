@@ -129,7 +129,8 @@ fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
         .iter()
         .filter(|suite| arguments.wants(suite))
         .collect();
-    // With --long, suites replace the built program, and load the machine to its limit.
+    // Run serially with --long, because those suites replace the built binary and load the machine to its
+    // limit.
     let is_serial = arguments.long || suites.len() == 1;
     let jobs = if is_serial {
         1

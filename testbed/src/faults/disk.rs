@@ -17,7 +17,7 @@ use super::private_mount::{SmallDisk, in_mount_namespace};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
-/// Calls that are repeatedly set up and cleared to fill the log.
+/// Calls that are repeatedly set up and cleared to fill the Raft log.
 const CHURN: u32 = 600;
 /// Enough for the log's first segment, its four spare segments and a little more.
 const DISK_MIB: u32 = 90;
@@ -62,7 +62,8 @@ pub fn full(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     })
 }
 
-/// Whether the log is using its reserve. Low disk space is a different warning.
+/// Whether the status reports a full disk, so that the Raft log is using its reserved space. Low disk space
+/// is a different warning.
 fn reports_disk_full(status: &StatusReport) -> bool {
     let on_reserve = "is full: new calls are refused";
     status.warnings.iter().any(|warning| warning.contains(on_reserve))

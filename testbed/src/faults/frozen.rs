@@ -1,5 +1,5 @@
-//! Fault scenario: the daemon is frozen together with its parent process, as in a paused container. Only the
-//! watch process can withdraw its routes.
+//! Fault scenario: the daemon is frozen together with its supervising parent process, as in a paused
+//! container. Only the separate watch process (`holdfast anycast watch`) can withdraw its routes.
 
 use std::net::Ipv4Addr;
 use std::process::Command;

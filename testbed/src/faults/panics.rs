@@ -1,5 +1,5 @@
-//! Fault scenarios with actor panics. The node must restore a panicked actor from its row, and close a
-//! session or tunnel that keeps panicking.
+//! Fault scenarios with actor panics. The node must restore a panicked actor from its record in the session
+//! table, and close a session or tunnel that keeps panicking.
 
 use std::time::Duration;
 

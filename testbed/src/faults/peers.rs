@@ -192,7 +192,8 @@ pub fn address_in_use(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     simulator.wait_until("the newcomers", REACTION_TIMEOUT, |report| {
         report.sessions_open == u64::from(size)
     })?;
-    // For the last call, the pool has only the addresses that are really in use.
+    // For the last call, the pool can offer only the addresses that it wrongly considers free, so the call
+    // must be refused.
     simulator.dial(1, None)?;
     simulator.wait_until("the last one's refusal", REACTION_TIMEOUT, |report| {
         report.sessions_failed == 1

@@ -1,5 +1,5 @@
-//! Fault scenarios with redialling: waves of tunnels that leave more and more IDs in hold-down, and a
-//! subscriber that redials endlessly.
+//! Fault scenarios with redialling: waves of tunnels that leave more and more IDs in hold-down (released, but
+//! not yet reusable), and a subscriber that redials endlessly.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -15,9 +15,9 @@ use super::{Error, FaultParams};
 /// Tunnels per wave. Three waves leave less than 10 % of the IDs free.
 const TUNNELS: u32 = 20_000;
 const WAVES: usize = 3;
-/// This test is about IDs. If all tunnels start in the same instant, their retransmissions come in bursts
-/// too, and a node that is short of CPU time drops some SCCRQs in each of them (`setup_full`).
-/// `bench --outage` measures that case.
+/// Limits concurrent set-ups, because this test is about IDs, not overload. If all tunnels started at once,
+/// their retransmissions would come in bursts too, and a node that is short of CPU time would drop some
+/// SCCRQs of each burst (`setup_full`). `bench --outage` measures that case.
 const CONCURRENCY: u32 = 1_000;
 const LACS: u16 = 1_000;
 const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(127, 10, 0, 1);

@@ -1,4 +1,5 @@
-//! Fault scenario that checks how tunnels and their traffic are distributed over shards.
+//! Fault scenario that checks how tunnels and their traffic are distributed over shards (pairs of a packet
+//! thread and a control thread).
 
 use std::time::Duration;
 

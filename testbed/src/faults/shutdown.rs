@@ -74,7 +74,8 @@ fn expect_command(setting: &FaultParams, socket: &Path, order: &[&str], says: &s
     ensure_contains(&String::from_utf8_lossy(&output.stdout), &[says])
 }
 
-/// `holdfast disconnect TUNNEL` and `holdfast shutdown --disconnect`.
+/// Checks that `holdfast disconnect TUNNEL` and `holdfast shutdown --disconnect` notify every subscriber and
+/// leave no session behind.
 pub fn disconnect(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut site = NodeFixture::start(setting, &Settings::default())?;
     let plan = site.plan(TUNNELS, SESSIONS);

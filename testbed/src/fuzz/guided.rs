@@ -33,7 +33,7 @@ pub fn build() -> Result<PathBuf, String> {
     install_missing(&[("g++", "g++")]).map_err(|error| error.to_string())?;
     let triple = host_triple()?;
     let mut command = toolchain::cargo();
-    // Naming the target keeps the flags away from build scripts and procedural macros.
+    // An explicit `--target` keeps the instrumentation flags away from build scripts and procedural macros.
     command
         .args(["build", "--release", "--target", &triple, "--target-dir"])
         .arg(directory())

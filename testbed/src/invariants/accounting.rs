@@ -99,7 +99,8 @@ impl AccountingInvariant {
         let Some(process) = world.process(node) else {
             return Ok(());
         };
-        // Already removed within the same step, so some node has had this record before.
+        // The record was added and removed within one step, so this node is catching up and the record has
+        // been checked before.
         let Some(owed) = process.replica().table().owed(sequence) else {
             return Ok(());
         };

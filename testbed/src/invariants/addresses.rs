@@ -1,7 +1,9 @@
-//! Invariant: no two sessions in a table have the same address. A released address goes to another user only
-//! after every announcing member has applied the release, so that no packet reaches the wrong user.
+//! Invariant: no two sessions in a session table have the same address. A released address goes to another
+//! user only after every member that announces routes has applied the release, so that no packet reaches the
+//! wrong user.
 //!
-//! The rule ends at a member's isolation limit, but no simulated fault lasts that long.
+//! The cluster stops waiting for an unreachable member after `isolation_limit`, but no simulated fault lasts
+//! that long.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -18,7 +20,8 @@ use crate::sim::{ObservedEvent, World};
 #[derive(Debug)]
 struct AddressHolder {
     key: SessionIds,
-    /// The session's start in table time. It distinguishes sessions with reused IDs.
+    /// The session's start on the session table's replicated clock. It distinguishes sessions with reused
+    /// IDs.
     created_ms: u64,
     user: Vec<u8>,
 }

@@ -160,7 +160,8 @@ impl BillingInvariant {
                     .process(*node)
                     .is_some_and(|process| process.boot() == *boot)
         });
-        // Two majorities overlap, but their common member may have restarted and lost its in-memory counters.
+        // Each record has the counts of a majority, and two majorities overlap. But their common member may
+        // have restarted and lost its in-memory counters, which excuses a lower count.
         let is_remembered = |last: &LastAccountingRecord| {
             (&last.processes, last.members_since) == (&self.processes, self.members_since)
                 || last

@@ -9,7 +9,7 @@ use holdfast_dataplane::mppe::KeyChain;
 use super::Invariant;
 use crate::sim::{ObservedEvent, World};
 
-/// Linux treats a packet that is further ahead as a late one.
+/// Linux's MPPE treats a packet whose number jumps further than this as a late one.
 const JUMP_MAX: u64 = 2_048;
 
 /// The used ranges of packet numbers, by start key.

@@ -1,8 +1,8 @@
 //! Invariant: no session exists on only one side, LAC or LNS, for more than about 90 seconds.
 //!
 //! Each side detects the loss through its own HELLOs, after 31 s without a reply. Time therefore accumulates
-//! only while no fault is active. It restarts when the tunnel gets a new generation, because the new owner
-//! restarts its timers.
+//! only while no fault is active. It restarts when the tunnel gets a new generation (after a failover or
+//! restart), because the tunnel's timers restart too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

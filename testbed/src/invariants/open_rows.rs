@@ -1,5 +1,5 @@
-//! Invariant: a subscriber whose interface is up has an open row with the same address, and no row opens
-//! without a successful login.
+//! Invariant: a subscriber whose interface is up has an open session with the same address in the session
+//! table, and no session's row there is marked open without a successful login.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

@@ -1,9 +1,9 @@
-//! Invariant: while a session's row is open, a node sends no LCP frame that ends or restarts the link. It
-//! sends the IPCP Configure-Ack that brings up the subscriber only for an open row.
+//! Invariant: while a session's row in the session table is marked open, a node sends no LCP frame that ends
+//! or restarts the link. It sends the IPCP Configure-Ack that brings up the subscriber only for an open row.
 //!
 //! An actor that has not yet seen the open row may keep negotiating, because the subscriber cannot be up yet.
-//! The row on which it acts must have been in the table. If the row was accepted late, IPCP may continue even
-//! afterwards, because the subscriber is not up until the Configure-Ack.
+//! Its outdated copy must be an earlier version of that row. Other IPCP frames are always allowed: the table
+//! may accept the row late, and the subscriber is not up until the Configure-Ack.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ impl Invariant for PppNegotiationInvariant {
                 let right = match frame.protocol {
                     IPCP if code == CONFIGURE_ACK => match SessionKind::of(row).ppp_role() {
                         PppRole::Server | PppRole::Relay => row.is_open(),
-                        // Only the server waits for its commit.
+                        // Only the PPP server holds its Configure-Ack back until the open row is committed.
                         PppRole::Client => true,
                         PppRole::Absent => false,
                     },

@@ -1,8 +1,10 @@
-//! Invariant: a degraded node, which cannot reach the LACs or the core, owns no groups and gets no traffic
-//! while another node reliably reaches both. Groups never move to a node whose reachability is no better.
+//! Invariant: a degraded node, which cannot reach the LACs or the core network, owns no tunnel groups and
+//! gets no traffic while another node reliably reaches both. Groups never move to a node whose reachability
+//! is no better.
 //!
-//! The check uses the simulation's actual routes, not the nodes' view of them. Time accumulates only while a
-//! handover is possible, which needs a leader that is connected to a quorum and to both nodes.
+//! The check uses the simulation's actual routes, not the nodes' view of them. Time counts towards the
+//! handover timeout only while a handover is possible, which needs a leader that is connected to a quorum and
+//! to both nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

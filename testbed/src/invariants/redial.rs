@@ -8,8 +8,8 @@ use holdfast_telemetry::metrics::Counter;
 use super::Invariant;
 use crate::sim::{ObservedEvent, World};
 
-/// The stale session is probed once per call, and a panic can lose that probe. This many refusals without a
-/// fault are a violation.
+/// This many refusals without a fault are a violation. Fewer can occur, because each new call probes the
+/// stale session only once, and a panic can lose that probe.
 const REFUSALS_MAX: u64 = 3;
 /// How long after a fault a call may still be refused because of it.
 const FAULT_GRACE: Duration = Duration::from_secs(6);

@@ -1,6 +1,9 @@
-//! Invariant: a node in ride-through sends only acknowledgements, and none after its deadline. No request
-//! takes effect twice. An owner skips only messages that were discarded, or that were lost repeatedly soon
-//! after a fault or a restore.
+//! Invariant for ride-through, in which a node without a quorum acknowledges and discards control messages to
+//! keep tunnels alive.
+//!
+//! Such a node sends only acknowledgements, and none after its isolation limit. No request takes effect
+//! twice. A tunnel's owner skips a gap in Ns only if the messages were discarded, or were lost repeatedly
+//! soon after a fault or after the tunnel was restored from the table.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,8 +18,8 @@ use holdfast_protocol::{SessionIds, TunnelId};
 use super::Invariant;
 use crate::sim::{CallNumber, ObservedEvent, World};
 
-/// Time by which the echo audit has ended every unresponsive session: up to one interval, then five echoes 30
-/// seconds apart.
+/// How long the audit after an outage, which probes sessions with LCP echoes, takes to end all unresponsive
+/// ones: up to one interval, then five echoes 30 seconds apart.
 pub const AUDIT_DURATION: Duration = Duration::from_secs(200);
 
 /// A LAC retransmits a message for the first time after one second.
@@ -54,7 +57,8 @@ impl Invariant for RideThroughInvariant {
                     "node {node} replies with a sequenced message, or after its isolation limit"
                 )),
             },
-            // Its Nr would undo an acknowledgement at xl2tpd.
+            // The tunnel's own Nr lags behind what ride-through has acknowledged, so at xl2tpd this message
+            // would undo an acknowledgement.
             ObservedEvent::Control { node, tunnel, .. }
                 if world.process(*node).is_some_and(|process| process.is_riding()) =>
             {

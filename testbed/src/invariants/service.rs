@@ -118,7 +118,8 @@ pub fn no_pending_coa(world: &World) -> Result<(), Violation> {
     }
 }
 
-/// Every open session that is terminated here has a state machine at its owner.
+/// Checks that every open session whose PPP the cluster terminates has a state machine on the node that owns
+/// it.
 ///
 /// # Errors
 /// A session that has none.

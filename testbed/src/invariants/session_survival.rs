@@ -1,6 +1,6 @@
 //! Invariant: an established session is lost only if its LAC timed out or a disconnect was requested, and a
-//! LAC times out only during a fault. Quorum loss does not justify a timeout while a node that can ride
-//! through is reachable.
+//! LAC times out only during a fault. Quorum loss does not justify a timeout while the LAC reaches a node
+//! that can keep acknowledging without a quorum (ride-through).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -30,14 +30,14 @@ pub(super) struct SessionSurvivalInvariant {
     given_up: BTreeMap<usize, Duration>,
     /// Calls for which a Disconnect request was sent.
     disconnected: BTreeSet<CallNumber>,
-    /// When a node last discarded a message.
+    /// When a node without a quorum last acknowledged and discarded a control message.
     discarded_at: Option<Duration>,
 }
 
 impl SessionSurvivalInvariant {
     fn may_give_up(&self, world: &World) -> bool {
-        // A skip over discarded messages needs three copies of a message, and a fault may have left the peer
-        // fewer retransmissions.
+        // A node skips the Ns gap of discarded messages only after three copies of the next message, and a
+        // fault may have left the peer fewer retransmissions.
         let needs_skip = self
             .discarded_at
             .is_some_and(|at| world.now() < at + LONGEST_HELLO + 2 * RETRANSMIT_CYCLE);

@@ -1,5 +1,6 @@
-//! Invariant: at most one node uses the trunk for an Ethernet pseudowire. Without other faults, a pseudowire
-//! lacks a working trunk for less than a second. It never loses its session.
+//! Invariant: at most one node uses its trunk (the local VLAN interface) for a given Ethernet pseudowire.
+//! Without other faults, a pseudowire lacks a working trunk for less than a second. It never loses its
+//! session.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +29,8 @@ impl Invariant for TrunkOwnershipInvariant {
             ObservedEvent::Turn { .. } => (1..=world.trunk_schedule().pseudowires)
                 .filter_map(Vlan::new)
                 .try_for_each(|vlan| self.check_vlan(world, vlan)),
-            // Two nodes can each create a session before either sees the other's.
+            // A replaced session is no loss: two nodes can each create one for a pseudowire before either
+            // sees the other's.
             ObservedEvent::Effect {
                 effect: Effect::SessionRemoved { row, reason, .. },
                 ..

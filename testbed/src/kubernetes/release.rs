@@ -54,7 +54,8 @@ pub struct HelmRelease {
 
 impl HelmRelease {
     /// Loads the binary onto the nodes as the images `holdfast:test-1` and `holdfast:test-2`, and creates the
-    /// namespace. With `previous`, the binary of the previous release, that release is installed first.
+    /// namespace. If `previous` gives the previous release's binary, it is loaded too, and [`Self::install`]
+    /// installs that release.
     pub fn prepare(
         context: &str,
         place: &KubernetesAccessOptions,
@@ -262,7 +263,8 @@ impl HelmRelease {
         }
     }
 
-    /// Waits until the cluster has exactly `members` live voters, and all except the `witness` own groups.
+    /// Waits until the cluster has exactly `members` live voters, and all own tunnel groups except the
+    /// `witness`, which only votes.
     pub fn settle_with(&self, members: u8, witness: Option<u8>) -> Result<()> {
         self.wait_for(1, &["cluster", "status"], |status| {
             let nodes = status["nodes"].as_array().map_or(&[][..], Vec::as_slice);

@@ -26,7 +26,8 @@ pub enum KillPoint {
     Hello,
     /// During a burst of 200 calls in 0.1 s.
     Burst,
-    /// Clients hold their Configure-Ack, or the node holds its own until the session is durable.
+    /// An IPCP Configure-Ack is being held back: either by the clients, or by the node until it has stored
+    /// the session.
     Held,
     /// A client has just seen IPCP open: from now on the session must never be lost.
     Opened,

@@ -83,9 +83,9 @@ pub fn for_setup(setup: &SimulationParams) -> Config {
     Config::parse(Path::new("simulation.toml"), &text, []).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Returns the keys of a `[[user]]` section. The first subscriber of each LAC has a static address, and the
-/// third may have only one session, so both must displace their stale sessions. The third also needs MPPE, so
-/// its link renegotiates to MS-CHAPv2.
+/// Returns the settings of a `[[user]]` section. The first subscriber of each LAC has a static address, and
+/// the third may have only one session, so on redialling both must displace their stale sessions. The third
+/// also needs MPPE, so its link renegotiates to MS-CHAPv2.
 fn local_user(number: u32) -> String {
     let own = match number & 0xff {
         0 => format!("address = '{}'", Ipv4Addr::from(0x0a00_0001 + number)),

@@ -20,9 +20,10 @@ pub type CallNumber = u32;
 pub enum DatagramOrigin {
     /// A control message of the tunnel with this LNS-side ID.
     Tunnel(TunnelId),
-    /// The acknowledgement of a discarded message of this tunnel.
+    /// An acknowledgement for this tunnel from a node without a quorum, which has discarded the message
+    /// (ride-through).
     RideThrough(TunnelId),
-    /// A PPP frame made for the row of this call.
+    /// A PPP frame that the LNS built for this call.
     Call(CallNumber),
 }
 
@@ -77,7 +78,8 @@ pub enum BillingEvent {
         octets: u64,
         heard: Vec<u64>,
     },
-    /// The counters are proposed to the table. `closed` are the nodes that had seen the session end.
+    /// A Stop's final counters are proposed to the session table. `closed` lists the nodes that had seen the
+    /// session end.
     Stop {
         id: String,
         octets: u64,
@@ -96,14 +98,16 @@ pub enum ObservedEvent {
         to: SocketAddr,
         octets: Vec<u8>,
     },
-    /// A node acknowledges a message that it discards.
+    /// A node without a quorum acknowledges a control message and discards it, to keep the tunnel alive.
     RideThroughReply {
         node: u64,
         octets: Vec<u8>,
-        /// Whether the node is still within its isolation limit.
+        /// Whether the node is still within `isolation_limit`, the time for which it may serve without a
+        /// quorum.
         is_in_time: bool,
     },
-    /// An owner has skipped messages of a tunnel's peer.
+    /// A tunnel's owner has skipped a gap in the peer's Ns, assuming that a node without a quorum discarded
+    /// those messages.
     Skipped { tunnel: TunnelId },
     /// A node sends a PPP frame.
     Frame {
@@ -192,9 +196,10 @@ pub enum ObservedEvent {
     Counted { node: u64, id: String, octets: u64 },
     /// Recorded only in runs that check billing.
     Billing { node: u64, what: BillingEvent },
-    /// The leader moves the groups of a degraded node to healthier nodes.
+    /// The leader moves the tunnel groups of node `from`, which cannot reach the LACs or the core, to the
+    /// nodes in `heirs`.
     StepsAside { node: u64, from: u64, heirs: Vec<u64> },
-    /// A node has encrypted MPPE packets, from this position up to this number.
+    /// A node has used the MPPE keys from the key chain position `from` up to packet number `until`.
     KeysUsed {
         from: holdfast_dataplane::mppe::KeyChain,
         until: u64,

@@ -63,7 +63,8 @@ pub enum Fault {
         ways: Vec<(NetworkHost, NetworkHost)>,
         lasts: Duration,
     },
-    /// Links to the router of one side fail. A router restart affects all nodes.
+    /// The links of these nodes to the LACs' router or to the core router fail. A router restart affects all
+    /// nodes.
     Links {
         nodes: Vec<u64>,
         side: UplinkNetwork,
@@ -85,7 +86,7 @@ pub enum Fault {
         node: u64,
         epoch: Duration,
     },
-    /// An operator command moves groups or the leadership.
+    /// An operator command moves tunnel groups or the Raft leadership.
     Ordered {
         node: u64,
         request: OperatorCommand,

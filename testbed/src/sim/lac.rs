@@ -32,8 +32,8 @@ pub(super) const COOKIE: usize = 8;
 /// How long a closed tunnel keeps acknowledging retransmissions (RFC 2661 §5.7).
 const CLOSED_TUNNEL_LINGER: Duration = Duration::from_secs(31);
 
-/// Probability, per mille, that subscribers never redial after a LAC restart, or after hanging up during
-/// ride-through.
+/// Probability, per mille, that subscribers never redial after a LAC restart, or after hanging up while the
+/// LNS has no quorum.
 const NO_REDIAL_PER_MILLE: u64 = 200;
 
 /// Dialling state of a subscriber.
@@ -54,7 +54,8 @@ pub struct Lac {
     pub address: SocketAddr,
     /// Whether the LAC treats sequence numbers as xl2tpd does.
     pub is_like_xl2tpd: bool,
-    /// Whether the last control message came from a node that rides through.
+    /// Whether the last control message came from a node in ride-through: it has no quorum, and only
+    /// acknowledges and discards messages.
     is_ridden_through: bool,
     first_copies: sequence::FirstTransmissions,
     line: caller::Lac,
@@ -521,7 +522,8 @@ impl Lac {
             });
         }
         if let Some(subscriber) = self.of_call.remove(&session) {
-            // A redial would replace the stale session, and hide a missing audit.
+            // The node has discarded this hang-up. A redial would replace the stale session, and so hide
+            // whether the LNS finds it with LCP echoes.
             self.subscribers[subscriber] =
                 match is_up && self.is_ridden_through && self.dice.happens(NO_REDIAL_PER_MILLE) {
                     true => SubscriberDialState::Away,

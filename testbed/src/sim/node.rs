@@ -1,5 +1,5 @@
-//! A simulated node: the daemon's engines ([`super::runtime`]), and simulated versions of the threads around
-//! them.
+//! A simulated node: the daemon's own I/O-free logic ([`super::runtime`]), and simulated versions of the
+//! threads around it.
 
 mod accounting;
 mod cluster;

@@ -1,5 +1,5 @@
-//! Distinguishes injected panics from real ones. The engines catch both, so only the panic hook can detect a
-//! real one.
+//! Distinguishes injected panics from real ones. The daemon's code catches both, so only the panic hook can
+//! detect a real one.
 
 use std::cell::Cell;
 use std::sync::Once;

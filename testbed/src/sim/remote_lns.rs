@@ -26,7 +26,8 @@ const HELLO_INTERVAL: Duration = Duration::from_secs(15);
 pub const ECHO_INTERVAL: Duration = Duration::from_secs(20);
 pub const ECHO_FAILURES: u32 = 3;
 
-/// Returns the address of the remote LNS of site `line`. The next LNS has the index after the last site.
+/// Returns the address of the remote LNS of site-to-site tunnel number `line`. The next LNS of tunnel
+/// switching has the number after the last of those.
 pub fn address(line: usize) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::new(203, 0, 113, FIRST_HOST_OCTET + line as u8), 1701))
 }

@@ -33,7 +33,7 @@ pub struct RunResult {
     pub orders: u64,
     /// Hash of all packets sent.
     pub digest: u64,
-    /// The sum over all nodes.
+    /// Metrics summed over all nodes.
     pub metrics: Arc<Metrics>,
     pub failure: Option<InvariantFailure>,
 }
@@ -78,7 +78,7 @@ pub fn run(setup: &SimulationParams) -> RunResult {
     }
 }
 
-/// Prints all facts except the very frequent `ObservedEvent::Turn`.
+/// Prints all events except the very frequent `ObservedEvent::Turn`.
 fn print_facts(now: Duration, facts: &[ObservedEvent]) {
     for fact in facts
         .iter()
@@ -115,7 +115,8 @@ fn run_phases(world: &mut World, setup: &SimulationParams) -> Result<(), Violati
     until(world, setup.troubled + QUIET_PERIOD)?;
     crate::invariants::service::all_online(world)?;
     crate::invariants::service::sites_up(world)?;
-    // Calls that were cleared during ride-through stay in the table until their audit is over.
+    // If a node without a quorum has discarded a CDN, that session stays in the table until it has failed to
+    // answer the LCP echoes of the audit.
     if !world.discarded().is_empty() && crate::invariants::service::rows_match_subscribers(world).is_err() {
         until(
             world,

@@ -47,7 +47,8 @@ use tokio::sync::oneshot;
 use self::actors::Shard;
 use self::packets::SimulatedPacketPath;
 
-/// How long a process waits for the result of its `Take` before it proposes another.
+/// How long a process waits for the result of its `Take`, the command that claims its node's tunnel groups at
+/// startup, before it proposes another.
 const TAKE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A packet that the node sends, or an internal event that tests check.
@@ -58,13 +59,13 @@ pub enum Event {
         to: SocketAddr,
         octets: Vec<u8>,
     },
-    /// The acknowledgement of a message that was discarded.
+    /// The acknowledgement of a control message that was discarded because the node has no quorum.
     RideThroughReply {
         tunnel: TunnelId,
         to: SocketAddr,
         octets: Vec<u8>,
     },
-    /// A tunnel has skipped messages of its peer.
+    /// A tunnel has skipped a gap in its peer's Ns, assuming that those messages were discarded.
     Skipped(TunnelId),
     /// A PPP frame, and the data message that carries it.
     Frame {
@@ -86,7 +87,7 @@ pub enum Event {
     },
     /// An address is reserved for a session.
     Granted(SessionIds, Ipv4Addr),
-    /// MPPE packets were encrypted, from this position up to this number.
+    /// The MPPE keys from the key chain position `from` up to packet number `until` have been used.
     KeysUsed {
         from: KeyChain,
         until: u64,
@@ -138,7 +139,7 @@ struct PendingOwnershipProposal {
 #[derive(Debug)]
 pub struct Runtime {
     pub shared: Arc<ControlPlaneState>,
-    /// The caller passes it the requests, and drives its replica.
+    /// The session table. The caller feeds it from [`Self::poll_request`], and drives its Raft replica.
     pub table: TableEngine,
     requests: TableReceiver,
     clock: Arc<VirtualClock>,
@@ -261,7 +262,8 @@ impl Runtime {
         }
     }
 
-    /// Processes an anchored session's packet that another node has forwarded.
+    /// Processes a packet that another node has passed on because only the session's owner can handle it, as
+    /// with MPPE.
     pub fn handle_passed(&mut self, passed: TcpForwardedPacket) {
         if let Some(packet) = self
             .packets

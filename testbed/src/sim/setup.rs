@@ -27,7 +27,7 @@ pub struct SimulationParams {
     pub seed: u64,
     /// Number of initial members, with IDs from 1. Nodes added later get higher IDs.
     pub nodes: u64,
-    /// ID of the witness, which owns no groups and gets no LAC traffic.
+    /// ID of the witness, a member that votes but owns no tunnels and gets no LAC traffic.
     pub witness: Option<u64>,
     /// Whether members are added and removed.
     pub reconfigured: bool,
@@ -38,7 +38,7 @@ pub struct SimulationParams {
     pub wayward: bool,
     /// Whether nodes become slow and timers change; see [`super::TimingFault`].
     pub sick: bool,
-    /// Whether nodes take their share of the groups back after a restart or sickness.
+    /// Whether nodes take their tunnel groups back after a restart or a period of stalls.
     pub reclaims: bool,
     /// Whether the faults are long losses of the quorum, instead of all other kinds.
     pub outages: bool,
@@ -72,17 +72,19 @@ pub struct SimulationParams {
     pub pool: Vec<Ipv4Net>,
     /// Whether the pool has hardly more addresses than there are subscribers.
     pub tight: bool,
-    /// How long an isolated node keeps forwarding. With a small pool the limit is shorter, so that addresses
-    /// in hold-down for a removed node become free before the run ends.
+    /// How long a node without a quorum keeps forwarding. Released addresses are not reused while a removed
+    /// node might still forward for them, so with a small pool the limit is shorter, to free them before the
+    /// run ends.
     pub isolation_limit: Duration,
-    /// Whether all nodes pick addresses from the same slice, so that the table has to refuse many.
+    /// Whether all nodes pick addresses from the same block of the pool, so that the session table has to
+    /// refuse many as duplicates.
     pub crowded: bool,
     /// Whether RADIUS authenticates half of the subscribers. Otherwise all are local users.
     pub radius: bool,
     /// Whether the members exchange their counters, the bills are checked, and all LACs leave in the end.
     pub billing: bool,
     pub bug: Option<Bug>,
-    /// Range of virtual time whose facts are printed.
+    /// Range of virtual time whose events are printed.
     pub trace: Option<Range<Duration>>,
 }
 
@@ -143,7 +145,8 @@ impl SimulationParams {
             wayward,
             // The invariant for lost routes has deadlines that assume the default timers.
             sick: !wayward && bug.is_none(),
-            // No recorded regression seed has these remainders, so each keeps its sequence of events.
+            // Enabled only for remainders that no recorded regression seed has, so that those seeds keep
+            // their sequence of events.
             reclaims: bug.is_none() && matches!(seed % 16, 11 | 13),
             outages: false,
             default_route: dice_of_ways.happens(500),

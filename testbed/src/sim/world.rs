@@ -121,10 +121,11 @@ pub struct World {
     network: Network,
     links: RouterLinks,
     outages: outages::OutageState,
-    /// When the last message of each connection between nodes arrives, and the last one that is not skipped. The key is
-    /// the sender, its process and the receiver.
+    /// For each stream between nodes: the arrival time of its last message, and that of the last one actually
+    /// delivered (most heartbeat copies are skipped). Keyed by sender, sender's boot number and receiver.
     streams: BTreeMap<(u64, u64, u64), (Duration, Duration)>,
-    /// Arrival time of the heartbeat datagram whose stream copy is sent next.
+    /// Each heartbeat is sent as a datagram and then on the stream. This is the datagram's arrival time, kept
+    /// until the stream copy is sent.
     sooner: Option<Duration>,
     dice: SimRng,
     troubled: bool,
@@ -202,7 +203,8 @@ impl World {
             ),
             false => world.agenda.schedule(first, ScheduledEvent::Trouble),
         }
-        // The injection ends with panics after the fault phase, which a run without faults must not get.
+        // Skip this in a run without faults, which would otherwise still get the final panics that follow the
+        // fault phase.
         if world.setup.meddled && !world.setup.troubled.is_zero() {
             world.agenda.schedule(
                 2 * LAC_START_DELAY,

@@ -30,7 +30,7 @@ const WITH_L2TPV3: &[&str] = &[
     "udp",
     "--sequencing",
 ];
-/// Ride-through with two survivors of five, and with the digests of L2TPv3.
+/// Quorum loss with two survivors of five nodes, and with L2TPv3 message digests.
 const NO_QUORUM_OF_FIVE: &[&str] = &["chaos", "no-quorum-long", "--nodes", "5"];
 const NO_QUORUM_L2TPV3: &[&str] = &["chaos", "no-quorum", "--l2tpv3", "udp"];
 const FAULTS_TIMEOUT: Duration = Duration::from_secs(400);

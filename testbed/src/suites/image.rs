@@ -36,8 +36,8 @@ const MINIMAL_CAPABILITIES: CapabilityCase = CapabilityCase {
 };
 const CHART_CAPABILITIES: CapabilityCase = CapabilityCase {
     capabilities: &["CAP_NET_ADMIN", "CAP_BPF", "CAP_PERFMON"],
-    // The second applies if the host has loaded the iptables module. Both show that the kernel has accepted
-    // the program.
+    // The second reason applies if the host has loaded the iptables module. Both show that the kernel has
+    // accepted the XDP program.
     fast_path: &[
         "no subscriber is online",
         "iptables-legacy rules are assumed to exist",

@@ -1,7 +1,8 @@
-//! L2TP/IPsec with strongSwan on the node, and strongSwan or Libreswan as the peer.
-//! Holdfast runs in a guest too, because the host's kernel may lack ESP.
+//! L2TP/IPsec with strongSwan on the node, and strongSwan or Libreswan as the peer. Holdfast runs in a VM (a
+//! guest) like its peers, because the host's kernel may lack ESP.
 //!
-//! The lab's namespace `lns` is only a router here, and the NAT of some clients.
+//! Despite its name, the lab's network namespace `lns` only acts as the router here, and as the NAT of some
+//! clients.
 
 mod cluster;
 mod fixture;

@@ -1,5 +1,5 @@
-//! Tests that the fast path keeps forwarding while the daemon is down, using numbered packets and per-session
-//! counters.
+//! Tests the keeper, the process that keeps the XDP fast path forwarding while the daemon is down. The tests
+//! use numbered packets and per-session counters.
 
 mod billing;
 mod fixture;

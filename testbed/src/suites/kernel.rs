@@ -24,8 +24,8 @@ const COMPILER: &[(&str, &str)] = &[
 /// The crate whose unit tests run here.
 const CRATE: &str = "node/io";
 const ALL_TESTS: &[&str] = &["xdp::"];
-/// Without `--long`: the verifier accepts the program, it forwards correctly, and the tests pass that the
-/// host's kernel may be unable to run.
+/// The tests that run without `--long`: those showing that the verifier accepts the program and that it
+/// forwards correctly, and those that the host's kernel may be unable to run.
 const QUICK_TESTS: &[&str] = &[
     "both_paths_produce_the_same_bytes",
     "reaches_the_ring",

@@ -48,7 +48,7 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
     outcome
 }
 
-/// Fails with the facts of a release that no longer hold.
+/// Fails with a list of the properties of a release's public API that no longer hold.
 fn compare(
     released: &BTreeSet<api::PublicApiProperty>,
     current: &BTreeSet<api::PublicApiProperty>,
@@ -162,7 +162,8 @@ impl ScratchWorkspace<'_> {
             let path = output.join(format!("holdfast_{library}.json"));
             let json = fs::read(&path).map_err(failed_at(&path))?;
             let facts = api::facts(&serde_json::from_slice(&json).map_err(failed_at(&path))?);
-            // Otherwise a new format would make every comparison pass.
+            // Check that the parser found something. Otherwise a change of rustdoc's format would make every
+            // comparison pass.
             let has = |claim| facts.iter().any(|fact| fact.claim.starts_with(claim));
             if ![
                 "has exactly the fields",

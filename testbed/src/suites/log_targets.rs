@@ -44,7 +44,8 @@ pub fn find(workspace: &Path) -> Vec<String> {
     findings
 }
 
-/// The expansions inside `throttled!`, which contain `$`, are not statements.
+/// Whether the code has a log statement without `LOG_TARGET`. Calls that contain `$` are ignored, because
+/// they are part of the definition of `throttled!`.
 fn lacks_target(code: &str) -> bool {
     code.match_indices("!(").any(|(at, _)| {
         let statement = code[at + 2..].split([';', '!']).next().unwrap_or_default();

@@ -42,7 +42,8 @@ fn graph(directory: &Path) -> ModuleDependencyGraph {
     graph
 }
 
-/// What remains of the graph without the modules that use no other module, or that no other module uses.
+/// Returns the cyclic part of the graph, by repeatedly removing the modules that use no other module or that
+/// no other module uses.
 fn cycles(mut graph: ModuleDependencyGraph) -> ModuleDependencyGraph {
     loop {
         let before = graph.clone();

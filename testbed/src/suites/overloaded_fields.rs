@@ -1,16 +1,18 @@
-//! Checks that only `cluster/src/overloaded` accesses the stored fields that have a second meaning.
+//! Checks that only `cluster/src/overloaded` accesses the fields of session table records that are reused to
+//! store something other than their name says.
 //!
-//! The fields are public, so the compiler cannot enforce this. The scan knows no types. It looks for the fields' names,
-//! and [`OTHER_TYPES`] lists the code in which such a name belongs to another type.
+//! The fields are public, so the compiler cannot enforce this. The scan is textual: it looks for the fields'
+//! names, and [`OTHER_TYPES`] lists the code in which such a name belongs to another type.
 
 use std::path::Path;
 
 use super::purity::{code_of, crate_sources, relative, without_tests};
 
-/// The accessors, and the rows for the library's own tests.
+/// Paths that may use the fields directly: the accessors, and the sample records for the library's own tests.
 const EXEMPT: [&str; 2] = ["cluster/src/overloaded", "cluster/src/testing.rs"];
 
-/// `ncps` stands for the overloaded fields of `NcpRow`, because the accessors return only entries of IPCP and IPV6CP.
+/// The forbidden field names. Forbidding the list `ncps` also covers the overloaded fields of its `NcpRow`
+/// entries, because the accessors return only the ordinary entries of IPCP and IPV6CP.
 const FIELDS: [&str; 6] = [
     "expected_response",
     "protocol_version",
@@ -20,14 +22,14 @@ const FIELDS: [&str; 6] = [
     "opened_ms",
 ];
 
-/// Names that are too common to forbid. Each is found in a literal or pattern of its type, and behind a variable or
-/// field whose name ends like one of these.
+/// Field names that are too common to forbid everywhere, as (field, type, suffixes). A use is reported only
+/// in a literal or pattern of that type, or as `x.field` where `x` ends with one of the suffixes.
 const COMMON: [(&str, &str, &[&str]); 2] = [
     ("line", "SessionRow", &["row", "session", "before", "after"]),
     ("host_name", "TunnelUpdate", &["update"]),
 ];
 
-/// The variables whose field of the same name is not a stored one, by file.
+/// Known false positives, as (file, expression): the field has a forbidden name, but belongs to another type.
 const OTHER_TYPES: [(&str, &str); 6] = [
     ("node/aaa/src/accounting/interim.rs", "session.opened_ms"),
     ("node/dataplane/src/table/updates.rs", "route.opened_ms"),
@@ -37,7 +39,7 @@ const OTHER_TYPES: [(&str, &str); 6] = [
     ("node/src/cli/query.rs", "info.peer_window"),
 ];
 
-/// Each raw use outside tests.
+/// Reports each direct use of an overloaded field outside tests.
 pub fn find(workspace: &Path) -> Vec<String> {
     let mut findings = Vec::new();
     for path in ["cluster", "node"]

@@ -54,7 +54,7 @@ fn roll_back(node: &Path) -> Result<()> {
     ])
 }
 
-/// Runs the two upgrade tests in parallel, because their guests mostly wait.
+/// Runs the two upgrade tests in parallel, because their VMs mostly wait.
 fn run_upgrade_tests(node: &Path, next: &Path) -> Result<SuiteOutcome> {
     let folder = cleanup::temporary_dir("holdfast-packages-");
     let folder = folder.map_err(|source| Error::io("a directory for packages", source))?;

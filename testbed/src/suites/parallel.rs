@@ -1,4 +1,4 @@
-//! Runs lab tests in parallel, with a limit on the number of guests.
+//! Runs lab tests in parallel, with a limit on the number of VMs (guests).
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};

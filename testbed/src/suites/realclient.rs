@@ -228,7 +228,8 @@ const LONG_TESTS: &[LabTest] = &[
 
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
     let tests = [TESTS, if context.long { LONG_TESTS } else { &[] }].concat();
-    // The lab starts the program that is built beside this one.
+    // The lab finds the `holdfast` binary next to the testbed's, so `with_node` only ensures that it is
+    // built.
     context.with_node(|_| match Image::prepare() {
         Ok(image) => run_all(&image, &tests, &context.filter),
         Err(error) => SuiteOutcome::single("image", Err(error.to_string())),

@@ -8,7 +8,7 @@ use md5::{Digest, Md5};
 
 use crate::suites::SuiteOutcome;
 
-/// The steps that have passed. Each is a file with the number of its tests.
+/// Records the steps that have passed: one file per step, containing its number of passed tests.
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
     /// `None` if progress is not stored.
@@ -24,7 +24,7 @@ impl Progress {
         let all = target_dir().join("long-progress");
         let directory = all.join(name);
         if !directory.is_dir() {
-            let _ = fs::remove_dir_all(all); // It does not exist before the first run.
+            let _ = fs::remove_dir_all(all); // Fails harmlessly on the first run.
             fs::create_dir_all(&directory)?;
         }
         Ok(Self {

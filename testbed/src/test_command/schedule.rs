@@ -1,7 +1,8 @@
 //! Decides which suite starts next, without I/O.
 //!
 //! CPU-bound suites run one at a time, because each can use all cores and because cargo locks its target
-//! directory. They get the CPU time that the waiting suites leave unused.
+//! directory. They run beside the suites that mostly wait for timers, and get the CPU time that those leave
+//! unused.
 
 use crate::suites::{MachineUsage, Suite};
 
@@ -10,7 +11,7 @@ use crate::suites::{MachineUsage, Suite};
 pub struct Schedule {
     queued: Vec<&'static Suite>,
     running: Vec<&'static Suite>,
-    /// Maximum number of concurrent waiting suites. With 1, all suites run serially.
+    /// How many of the suites that mostly wait for timers may run at once. With 1, all suites run serially.
     jobs: usize,
 }
 

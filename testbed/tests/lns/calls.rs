@@ -200,8 +200,8 @@ fn sequence_numbers_are_reserved_at_iccn_and_once_after_a_restart() {
         row.sequence_reserved
     };
     assert_eq!(reserved(&world), 4096, "a block with the ICCN");
-    // The new process starts after the reserved block, and both packet threads request the next block at
-    // once.
+    // After a restart, the process numbers its data messages from the end of the reserved block. Two packet
+    // threads request the next block at once, and only one must be reserved.
     world.restart(InFlightProposalFate::Lost);
     let (tunnel, id) = *world.sessions().first().expect("restored from its row");
     world.at_session(tunnel, id, |core, now| core.reserve_sequence(now));

@@ -52,7 +52,8 @@ fn removal_of_a_closed_tunnel_is_retried_if_proposed_too_early() {
     let tunnel = world.tunnel();
     world.at_lac(0, |lac, now| lac.line.connection.close(now, ResultCode::new(6)));
     world.run_for(seconds(2));
-    // Stop the table's clock, as a stalled leader would.
+    // Stop the session table's replicated clock, as a stalled leader would. The table then refuses the
+    // removal as too early.
     world.stop_table_time();
     world.run_for(seconds(60));
     assert!(world.table().tunnel(tunnel).is_some());

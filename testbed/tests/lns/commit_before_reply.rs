@@ -123,7 +123,7 @@ fn lost_proposal_is_resent_after_100_ms_and_applied_once() {
 fn tunnel_is_reloaded_from_the_table_after_a_rejected_change() {
     let mut world = online();
     let tunnel = world.tunnel();
-    // Another actor has reclaimed the tunnel, so the table rejects the next change.
+    // Simulate another actor taking over the tunnel, so that the table rejects this actor's next change.
     world.reclaim_by_other_actor(tunnel);
     world.inject_message(0, None, holdfast_protocol::message::Message::Hello);
     world.run_for(seconds(2));

@@ -1,5 +1,5 @@
-//! Crashes the LNS after each of its inputs. Call setup must still complete, and open sessions must stay open
-//! without renegotiation.
+//! Crashes the LNS at every possible point: one run for each input that it handles. Call setup must still
+//! complete, and open sessions must stay open without renegotiation.
 
 use std::time::Duration;
 

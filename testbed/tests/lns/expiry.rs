@@ -6,7 +6,8 @@ use crate::commit_before_reply::online;
 use crate::seconds;
 use crate::world::{InFlightProposalFate, World};
 
-/// A session that has been online for 100 s when a CoA-Request sets its timeout, and another one a date 50 s ahead.
+/// Returns a world whose session has been online for 100 s. One CoA change then sets its timeout to
+/// `timeout_s`, and a second sets an expiry date 50 s ahead.
 fn expiring(timeout_s: u32) -> World {
     let mut world = online();
     world.run_for(seconds(100));

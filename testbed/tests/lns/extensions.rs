@@ -1,4 +1,5 @@
-//! Extension lists of rows, and rows that a node cannot decode.
+//! Tests the extension lists (tagged extra fields) of stored tunnels and sessions, including extensions that
+//! a node cannot decode.
 
 use holdfast_cluster::commands::ExtensionChange;
 use holdfast_cluster::extensions::{Extension, Undecodable};
@@ -21,7 +22,8 @@ fn propose(world: &mut World, change: ExtensionChange) {
     world.run_for(seconds(1));
 }
 
-/// An online subscriber whose row a later release has extended, after this release has taken over.
+/// Adds an unknown extension to an online session, as a later release would, and restarts the LNS so that it
+/// has to load that session.
 fn taken_over(mandatory: bool) -> (World, SessionIds) {
     let mut world = online();
     let ids = world.sessions()[0];

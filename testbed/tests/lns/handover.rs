@@ -1,5 +1,5 @@
-//! Tests a tunnel whose group is about to be handed over: new calls are held, and negotiations in progress
-//! are tracked.
+//! Tests a tunnel that is about to be handed over to another node: answers to new calls are deferred, and
+//! negotiations in progress are tracked.
 
 use std::time::Duration;
 

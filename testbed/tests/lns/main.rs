@@ -1,5 +1,5 @@
-//! The daemon's engines from end to end, in virtual time, with LACs and subscribers behind a network that may
-//! lose, duplicate and reorder.
+//! End-to-end tests of the daemon's tunnel and session logic, in virtual time, with LACs and subscribers
+//! behind a network that may lose, duplicate and reorder.
 
 mod calls;
 mod closing;

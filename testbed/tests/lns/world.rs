@@ -64,7 +64,7 @@ pub struct Impairment {
     pub reordering: u64,
 }
 
-/// How the fixture delivers proposals to the table.
+/// How the fixture delivers proposals (the changes that tunnels and sessions request) to the session table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProposalDelivery {
     /// Proposals are applied, and their results are returned.
@@ -119,7 +119,7 @@ enum Timer {
 pub struct World {
     pub now: Duration,
     pub lns: Runtime,
-    /// The sum over all processes.
+    /// Metrics summed across all restarts of the LNS.
     pub metrics: Arc<Metrics>,
     pub lacs: Vec<Lac>,
     pub way: ProposalDelivery,
@@ -220,7 +220,8 @@ impl World {
         self.lns.sessions().collect()
     }
 
-    /// How often a tunnel was restored because the table had rejected its change, or because it had panicked.
+    /// How often a tunnel was restored because the table had rejected its change, plus how often a tunnel or
+    /// session actor was restarted after a panic.
     pub fn actor_restarts(&self) -> u64 {
         let counters = [
             Counter::TunnelRebirths,
@@ -343,7 +344,8 @@ impl World {
         self.said.iter().filter(control).count()
     }
 
-    /// Gives the tunnel's row a new generation, as if another actor had reclaimed it.
+    /// Raises the tunnel's generation (its fencing token) in the table, as if another actor had taken the
+    /// tunnel over.
     pub fn reclaim_by_other_actor(&mut self, tunnel: TunnelId) {
         let life = self
             .lns

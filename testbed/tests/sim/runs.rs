@@ -55,8 +55,8 @@ fn runs_without_planted_bugs_violate_no_invariant() {
     assert!(missed.is_empty(), "{missed:?}");
 }
 
-/// Regression seeds: an isolated node got a new lease before its session actors were notified that their
-/// group had moved.
+/// Regression seeds: a node that had been isolated regained the leader's permission to send (its lease)
+/// before its session actors learned that their tunnels had moved to another node.
 #[test]
 fn rejoining_node_does_not_revive_sessions_moved_to_another_node() {
     for seed in [25_132, 41_422] {
@@ -77,7 +77,8 @@ fn node_started_without_routes_does_not_get_all_tunnel_groups() {
     }
 }
 
-/// Regression seed: a node that started without a core route may get groups as soon as it has one.
+/// Regression seed: a node that started without a route to the core may be given tunnel groups as soon as it
+/// has that route.
 #[test]
 fn node_that_never_had_a_core_route_is_not_degraded() {
     let run = run_seed(446_352_972_896, None);
@@ -91,7 +92,8 @@ fn remote_site_is_redialled_after_its_lcp_echoes_time_out() {
     assert!(run.failure.is_none(), "{:?}", run.failure);
 }
 
-/// With so short a log, a node that falls behind gets a snapshot before it loses its groups.
+/// With a Raft log of two entries, a node that falls behind gets a snapshot while it still owns tunnels. Each
+/// restored tunnel actor must get a new generation (fencing token).
 #[test]
 fn tunnels_restored_from_a_snapshot_never_reuse_a_generation_number() {
     let failure = |bug, seed| {
@@ -201,8 +203,8 @@ fn all_nodes_keep_announcing_routes_while_their_disks_stall() {
     assert_eq!((world.announcing(), has_calls), (vec![1, 2, 3], false));
 }
 
-/// All nodes allocate from the same slice and all subscribers dial at once, so the table rejects many
-/// addresses. Only the rejected sessions may restart LCP.
+/// All nodes allocate from the same block of the pool and all subscribers dial at once, so the session table
+/// rejects many addresses. Only the rejected sessions may restart LCP.
 #[test]
 fn rejected_address_affects_only_its_own_session() {
     let mut refusals = 0;

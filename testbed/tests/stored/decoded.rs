@@ -1,5 +1,5 @@
-//! Writes out a table as the daemon decodes it. The decoders of commit 05707f7 have produced the expected texts of
-//! table version 11.
+//! Renders a session table as text, with the values that the daemon decodes from it. The expected texts for
+//! table version 11 were generated with the decoders of commit 05707f7.
 
 use std::path::Path;
 use std::time::Duration;

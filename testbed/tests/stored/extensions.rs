@@ -1,4 +1,5 @@
-//! Tests the stored encoding of extension lists, and that `cluster recover` preserves them.
+//! Tests the stored encoding of extension lists (tagged extra fields of tunnels and sessions), and that
+//! `cluster recover` preserves them.
 
 use holdfast_cluster::commands::{
     ChangeTunnel, CreateTunnel, ExtendedBatch, ExtendedCommand, ExtensionChange, Raise, Take,
@@ -13,7 +14,7 @@ use holdfast_protocol::SessionId;
 use prost::Message;
 use raft::eraftpb::{ConfState, Entry, HardState};
 
-/// An optional entry with tag 1 and the times 7 and 8.
+/// The encoding of `AuditDue::new(7, 8)`: an optional extension with tag 1.
 const AUDIT_DUE: &[u8] = b"\x08\x01\x1a\x04\x08\x07\x10\x08";
 
 #[test]

@@ -1,5 +1,5 @@
-//! Scenario: a real client's DHCPv6 prefix delegation survives failovers, with a different node answering its
-//! Renew and its Rebind.
+//! Scenario: the DHCPv6 prefix delegation of a real client (pppd and dhcp6c in a VM) survives failovers, with
+//! a different node answering its Renew and its Rebind.
 //!
 //! The client's timers last hours, so the test advances its clock. The client itself decides what to send and
 //! when.

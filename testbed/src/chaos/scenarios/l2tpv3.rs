@@ -1,5 +1,5 @@
-//! Scenario and lab settings for L2TPv3, which the simulated LACs and the sites use. The real client supports
-//! only L2TPv2.
+//! Scenario that kills a node while the simulated LACs and the site-to-site tunnels use L2TPv3. The real
+//! client (xl2tpd in a VM) supports only L2TPv2.
 
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::fixture::ChaosFixture;

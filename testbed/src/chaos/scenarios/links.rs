@@ -102,7 +102,7 @@ fn run_round(stage: &mut ChaosFixture, round: LinkFailureRound) -> Result<()> {
             Some(KilledProcess::Bird(node)) => bed.node(node)?.start_speaker(),
         }
     })?;
-    // The node must own groups again, or its next failure would test nothing.
+    // The node must own tunnel groups again, or its next failure would test nothing.
     undrain_when_reachable(stage, node)
 }
 

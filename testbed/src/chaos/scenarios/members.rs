@@ -27,7 +27,7 @@ fn next_id(stage: &ChaosFixture) -> u8 {
     stage.bed.nodes.keys().last().map_or(1, |last| last + 1)
 }
 
-/// Starts a new node, adds it as a voter and gives it its share of the groups.
+/// Starts a new node, adds it as a Raft voter and moves some of the tunnel groups to it.
 fn join(stage: &mut ChaosFixture, id: u8) -> Result<()> {
     let mut members: Vec<u8> = stage.bed.nodes.keys().copied().collect();
     members.push(id);

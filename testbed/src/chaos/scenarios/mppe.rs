@@ -25,7 +25,8 @@ pub fn hand_over_and_kill(stage: &mut ChaosFixture) -> Result<()> {
     kill::owner(stage)
 }
 
-/// Hands the real client's idle session over five times.
+/// Moves the idle session of the real client (pppd in a VM) to another node five times, by draining its
+/// owner.
 fn hand_over_idle_client(stage: &mut ChaosFixture) -> Result<()> {
     let Ok(address) = stage.real_client().map(|client| client.address().to_string()) else {
         stage.note("no real client, so no idle session".to_owned());
@@ -42,7 +43,8 @@ fn hand_over_idle_client(stage: &mut ChaosFixture) -> Result<()> {
     }
     let client = stage.real_client()?;
     client.expect_undisturbed()?;
-    // If such a packet arrives at a non-owner, inter-node forwarding needs two datagrams for it.
+    // If a full-size packet arrives at a node that does not own the session, passing it to the owner takes
+    // two datagrams.
     let full_size = format!(
         "ping -c 3 -i 0.2 -W 2 -M do -s 1368 -I {} {CORE}",
         client.interface()
@@ -51,7 +53,8 @@ fn hand_over_idle_client(stage: &mut ChaosFixture) -> Result<()> {
     Ok(())
 }
 
-/// All LACs reach one node, whose UDP to the other members is then blocked.
+/// Routes all LAC traffic to one node, then blocks that node's UDP to the other members. Packets must pass
+/// between them over TLS instead.
 pub fn without_udp(stage: &mut ChaosFixture) -> Result<()> {
     let victim = stage.least_loaded_follower()?;
     stage.measure_event(|bed| bed.route_lacs_to("add", victim))?;

@@ -18,7 +18,7 @@ const PARTITION: Duration = Duration::from_secs(30);
 const NO_ROUTE_DURATION: Duration = Duration::from_secs(90);
 /// Shorter than a LAC's timeout, because no node can answer during this time.
 const ALL_NO_ROUTE_DURATION: Duration = Duration::from_secs(8);
-/// How long a node may take to report that its reachability is restored.
+/// How long a node may take to report that it can reach the LACs again.
 const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Duration of each fault in a scenario with two phases.
@@ -122,8 +122,8 @@ pub fn routers_differ(stage: &mut ChaosFixture) -> Result<()> {
     stage.restore()
 }
 
-/// A node that cannot reach the LACs must give up its tunnels. Tests the owner of the most groups, then the
-/// leader, then all nodes at once.
+/// A node that cannot reach the LACs must give up its tunnels. Tests the owner of the most tunnel groups,
+/// then the leader, then all nodes at once.
 pub fn no_route_to_lacs(stage: &mut ChaosFixture) -> Result<()> {
     let victim = stage.owner()?;
     without_lac_route(stage, victim, NO_ROUTE_DURATION)?;

@@ -15,7 +15,7 @@ use super::super::intruder::UnauthorizedTlsClient;
 
 /// A node ID that no member has.
 const FOREIGN_NODE_ID: u8 = 99;
-/// How long the foreign node keeps trying to connect.
+/// How long the node of another cluster keeps trying to connect.
 const FOREIGN_NODE_RUNTIME: Duration = Duration::from_secs(5);
 /// Number of datagrams, and of connections, with random data per node.
 const GARBAGE: u32 = 200;

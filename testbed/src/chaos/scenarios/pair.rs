@@ -1,4 +1,5 @@
-//! Two nodes without a witness, and `cluster promote`.
+//! Scenarios for two nodes without a third voter (witness), and for `cluster promote`, which turns a
+//! surviving node into a one-member cluster.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,10 +16,11 @@ use super::upgrade;
 
 /// Longer than the 31 s after which a LAC gives up a tunnel.
 const OUTAGE: Duration = Duration::from_secs(45);
-/// Long enough for ride-through to discard messages.
+/// Long enough for a node without a quorum to start acknowledging and discarding control messages
+/// (ride-through).
 const BRIEF: Duration = Duration::from_secs(8);
 
-/// The leader dies, and after its return the other node, so each is promoted once.
+/// Kills the leader and promotes the follower. Once the former leader has rejoined, does the reverse.
 pub fn promote_each(stage: &mut ChaosFixture) -> Result<()> {
     let (leader, follower) = (stage.leader()?, stage.least_loaded_follower()?);
     promote_survivor(stage, follower, OUTAGE)?;
@@ -38,7 +40,8 @@ pub fn promote_one_of_three(stage: &mut ChaosFixture) -> Result<()> {
     }
 }
 
-/// Node 2 is promoted although node 1 runs. It must win despite its higher ID.
+/// Node 2 is promoted while node 1 still runs behind a partition. When the partition heals, node 1 must exit
+/// as obsolete despite its lower ID.
 pub fn promote_one_in_partition(stage: &mut ChaosFixture) -> Result<()> {
     inject_and_clear_calls(stage, BRIEF, |bed| partition(bed, 2))?;
     inject_and_clear_calls(stage, OUTAGE, |bed| promote(bed, 2))?;
@@ -48,7 +51,8 @@ pub fn promote_one_in_partition(stage: &mut ChaosFixture) -> Result<()> {
     stage.restore()
 }
 
-/// Both nodes are promoted and answer calls. Node 1 must win, although node 2 was promoted later.
+/// Both nodes are promoted and answer calls. When the partition heals, node 2 must exit as obsolete, although
+/// it was promoted later.
 pub fn promote_both_in_partition(stage: &mut ChaosFixture) -> Result<()> {
     inject_and_clear_calls(stage, BRIEF, |bed| {
         partition(bed, 2)?;
@@ -57,7 +61,8 @@ pub fn promote_both_in_partition(stage: &mut ChaosFixture) -> Result<()> {
         bed.wait_routes()
     })?;
     inject_and_clear_calls(stage, BRIEF, |bed| heal(bed, 2))?;
-    // Node 2 needs no quorum, and must still not serve when it restarts out of node 1's reach.
+    // As a one-member cluster, node 2 could run alone. It must still refuse to serve when it restarts out of
+    // node 1's reach.
     partition(&mut stage.bed, 2)?;
     start_obsolete(&mut stage.bed, 2)?;
     let announcing = stage
@@ -91,7 +96,8 @@ pub fn upgrade(stage: &mut ChaosFixture) -> Result<()> {
     upgrade::wait_table_version(&stage.bed, |found| found > version).map(drop)
 }
 
-/// The manual's procedure for a reboot.
+/// Restarts both nodes in turn, then follows the manual's procedure for a reboot: remove the node, stop it,
+/// start it and add it again.
 pub fn maintenance(stage: &mut ChaosFixture) -> Result<()> {
     inject_and_clear_calls(stage, BRIEF, |bed| restart::restart_all_in_turn(bed).map(drop))?;
     stage.restore()?;

@@ -109,7 +109,8 @@ fn table_differences(stage: &ChaosFixture, living: &OnlineUsers) -> Result<Vec<S
     let mut wrong = Vec::new();
     for node in stage.bed.nodes.values() {
         let mut sessions = node.sessions()?;
-        // A canary that is logging in has no user name yet.
+        // Exclude the canaries (the testbed's background test calls) by tunnel, because one that is logging
+        // in has no user name yet.
         let mut canaries = node_api::tunnels(&node.socket())?;
         canaries.retain(is_canary_tunnel);
         sessions.retain(|session| {

@@ -1,5 +1,5 @@
 //! Scenarios in which thousands of tunnels close and redial through all nodes, while the previous tunnel IDs
-//! are in hold-down.
+//! may not be reused yet (hold-down).
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -33,7 +33,8 @@ pub fn waves(stage: &mut ChaosFixture) -> Result<()> {
     recover(stage)
 }
 
-/// The nodes stay announced, and keep answering the HELLOs of the established tunnels.
+/// Dials one larger wave. The nodes must keep announcing their routes, and keep answering the HELLOs of the
+/// established tunnels.
 pub fn storm(stage: &mut ChaosFixture) -> Result<()> {
     let log_ends = stage.bed.log_ends();
     wave(stage, 1, STORM_TUNNELS)?;
@@ -43,7 +44,8 @@ pub fn storm(stage: &mut ChaosFixture) -> Result<()> {
     recover(stage)
 }
 
-/// Returns how many tunnels were dialled again because their LAC had given up.
+/// Opens `tunnels` tunnels and closes them again. Returns how many were redialled because their LAC had given
+/// up.
 fn wave(stage: &mut ChaosFixture, number: usize, tunnels: u32) -> Result<u64> {
     // Stop the fast pings: 20,000 per second would use the CPU time that the waves need.
     stage.simulator.request(&Command::Ping {

@@ -39,7 +39,7 @@ pub fn rolling(stage: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Requests a restart of all nodes at once, as an unattended upgrade would. They must restart one at a time
-/// and get their groups back automatically.
+/// and get their tunnel groups back automatically.
 pub fn together(stage: &mut ChaosFixture) -> Result<()> {
     let mut away: Vec<(Instant, Instant)> = Vec::new();
     stage.measure_event_under_load(CALL_RATE, |bed| {

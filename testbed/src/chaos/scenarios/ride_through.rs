@@ -1,3 +1,6 @@
+//! Scenarios for ride-through, in which a node without a quorum keeps tunnels alive by acknowledging and
+//! discarding their control messages.
+//!
 //! The quorum is lost for longer than a LAC waits for an acknowledgement, while the LACs keep placing and
 //! clearing calls.
 
@@ -18,7 +21,8 @@ use super::radius;
 const SHORT: Duration = Duration::from_secs(40);
 /// Interval between two rounds of calls.
 const ROUND: Duration = Duration::from_secs(2);
-/// An audit with the default keepalives takes three minutes.
+/// Allows for the audit after an outage, which uses LCP echoes to find the calls that were cleared meanwhile.
+/// With the default keepalives it takes three minutes.
 const TIMEOUT: Duration = Duration::from_secs(260);
 const POLL: Duration = Duration::from_millis(200);
 const FAST_AUDIT: &str = "\n[ppp]\necho_interval = \"2s\"\n";
@@ -52,7 +56,8 @@ pub fn without_accounting(stage: &mut ChaosFixture) -> Result<()> {
     end(stage)
 }
 
-/// The LACs' router alternates between a partitioned node and the working majority, which the core prefers.
+/// The LACs' router alternates between a partitioned node and the working majority. The core router keeps
+/// sending to the majority.
 pub fn flapping(stage: &mut ChaosFixture) -> Result<()> {
     let victim = stage.owner()?;
     stage.simulator.request(&Command::Mark)?;
@@ -69,7 +74,8 @@ pub fn flapping(stage: &mut ChaosFixture) -> Result<()> {
     wait_for_stops(stage)
 }
 
-/// The survivor stops acknowledging and withdraws. The quorum returns before the LACs have given up.
+/// When `isolation_limit` expires, the surviving node stops acknowledging and withdraws its routes. The
+/// quorum returns before the LACs have given up.
 pub fn isolation_limit(stage: &mut ChaosFixture) -> Result<()> {
     restart_with(stage, "[cluster]\n", SHORT_ISOLATION)?;
     let survivor = begin(stage, kill_majority)?;
@@ -86,7 +92,8 @@ pub fn isolation_limit(stage: &mut ChaosFixture) -> Result<()> {
         format!("the isolated node still serves: {checked:?}")
     })?;
     stage.hang_up_spare_calls()?;
-    // These LACs retransmit at a steady pace, so the owners get three copies in the time that is left.
+    // These LACs retransmit at a steady pace, so before they give up, each tunnel's owner gets the three
+    // copies of a message that it needs to resynchronize.
     stage.measure_event(restart)?;
     stage.restore()?;
     restart_with(stage, SHORT_ISOLATION, "[cluster]\n")

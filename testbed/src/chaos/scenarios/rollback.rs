@@ -1,8 +1,8 @@
 //! Scenario: an upgrade from the previous release, a rollback of all members, a second upgrade and its
-//! finalization.
+//! finalization (which enables the new storage formats).
 //!
-//! The fixture has L2TPv3 over IP with RADIUS, the sites and the real client. [`session_kinds`] and the pseudowires
-//! add the other kinds of sessions.
+//! The fixture has L2TPv3 over IP with RADIUS, site-to-site tunnels and an xl2tpd client. [`session_kinds`]
+//! and the pseudowires add the other kinds of sessions.
 
 mod session_kinds;
 
@@ -21,8 +21,8 @@ use self::session_kinds::LacsAndNextLns;
 use super::upgrade::{expect_downgrade_refused, finalize, replace_binary, wait_table_version};
 use super::{ethernet, radius};
 
-/// Each HELLO is a log entry, which every later start replays. The usual rate would make ten restarts too
-/// slow on a busy machine.
+/// Each HELLO adds a Raft log entry, which every later start replays. The usual rate would make ten restarts
+/// too slow on a busy machine.
 const HELLO_INTERVAL_MS: u64 = 200;
 
 pub fn upgrade_and_roll_back(stage: &mut ChaosFixture) -> Result<()> {
@@ -81,7 +81,7 @@ fn expect_refusal(bed: &ChaosLab) -> Result<()> {
     Ok(expect_that(is_refused, || text)?)
 }
 
-/// `forget` makes every member write a snapshot.
+/// Makes every member write a snapshot, as a side effect of the `forget` command.
 fn take_snapshots(bed: &ChaosLab) -> Result<()> {
     let sizes = || -> Result<Vec<_>> {
         let nodes = bed.nodes.values();

@@ -1,5 +1,5 @@
-//! Scenarios with sick nodes (CPU throttling, hung threads, stalled disks, blocked logs, a wrong clock), and
-//! with high latency between members.
+//! Scenarios with nodes that run but are impaired (CPU throttling, hung threads, stalled disks, blocked logs,
+//! a wrong clock), and with high latency between members.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -33,8 +33,8 @@ const ROUND_TRIP: Duration = Duration::from_millis(150);
 const REACTION_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Throttles a follower, then the leader. Each must lose its groups and its traffic, and get them back after
-/// recovering.
+/// Throttles a follower, then the leader. Each must lose its tunnel groups and its traffic, and get them back
+/// after recovering.
 pub fn throttled(stage: &mut ChaosFixture) -> Result<()> {
     for choose in [ChaosFixture::least_loaded_follower, ChaosFixture::leader] {
         rebalance(stage)?;
@@ -116,7 +116,7 @@ pub fn blocked_log(stage: &mut ChaosFixture) -> Result<()> {
     stage.restore()
 }
 
-/// Nothing can be committed, and every node keeps forwarding.
+/// Stalls the disks of all nodes. Nothing can be committed, but every node must keep forwarding.
 pub fn stalled_disks(stage: &mut ChaosFixture) -> Result<()> {
     stage.outage("all disks stalled", DISK_STALL, |bed| {
         inject_on_all(bed, ProcessFault::StalledDisk)
@@ -157,8 +157,8 @@ pub fn high_latency(stage: &mut ChaosFixture) -> Result<()> {
     recover(stage)
 }
 
-/// Checks that a node warns when its watch process is missing. The scenario `frozen` tests that process's
-/// function.
+/// Checks that a node warns when `holdfast anycast watch` is not running. The scenario `frozen` tests that
+/// this process withdraws the routes of a frozen daemon.
 pub fn without_watch_process(stage: &mut ChaosFixture) -> Result<()> {
     let first = *stage.bed.nodes.keys().next().expect("a cluster has nodes");
     for runs in [false, true] {

@@ -1,4 +1,4 @@
-//! Scenario: a subscriber with a fixed address and a routed network, both outside all pools.
+//! Scenario: a subscriber (the "site") with a fixed address and a routed network, both outside all pools.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -64,7 +64,8 @@ pub fn routed_network(stage: &mut ChaosFixture) -> Result<()> {
     Ok(())
 }
 
-/// A reload replaces the site's routes by blocks that all nodes announce, and another one brings the routes back.
+/// Configures `fixed_blocks`, so that all nodes announce the covering /24s instead of the site's own routes.
+/// Then removes the setting, and checks that those routes return.
 fn check_fixed_blocks(stage: &ChaosFixture) -> Result<()> {
     let section = format!("\n[login]\nfixed_blocks = {BLOCKS:?}\n");
     let nodes = || stage.bed.nodes.values();

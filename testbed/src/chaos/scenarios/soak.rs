@@ -1,5 +1,5 @@
-//! Overlapping faults for an hour, while sessions come and go. The standing checks are reviewed after each
-//! episode, and the soak continues after a violation.
+//! Soak test: episodes of overlapping faults for an hour, while sessions come and go. The background checks
+//! of billing and logins are evaluated after each episode, and the test continues after a violation.
 
 mod schedule;
 
@@ -51,7 +51,7 @@ pub fn run(stage: &mut ChaosFixture) -> Result<()> {
         stage.simulator.request(&Command::Mark)?;
         let outcome = episode(stage, &steps);
         if report_error(stage, outcome)? {
-            // Uneven routes are no reason to stop, but a cluster that stays incomplete is.
+            // Continue even if not all routes are back, but stop if the cluster stays incomplete.
             restore(stage).or_else(|_| stage.wait_settled())?;
         }
         redial_pending(stage)?;
@@ -166,7 +166,8 @@ fn churn(stage: &mut ChaosFixture, time: Duration) -> Result<()> {
     Ok(())
 }
 
-/// The simulated LACs have no call timeout, so a call that ride-through has discarded would wait for ever.
+/// Hangs up the pending calls, so that they are redialled. The simulated LACs have no call timeout, so a call
+/// that a node without a quorum has discarded would wait for ever.
 fn redial_pending(stage: &mut ChaosFixture) -> Result<()> {
     let sessions = stage.simulator.sessions()?;
     let mut pending = sessions
@@ -199,7 +200,7 @@ fn review(stage: &mut ChaosFixture) -> Result<()> {
     log(stage, &summary)
 }
 
-/// Returns whether there was an error.
+/// Reports an error as a violation. Returns whether there was one.
 fn report_error(stage: &mut ChaosFixture, outcome: Result<()>) -> Result<bool> {
     outcome.err().map_or(Ok(false), |error| {
         report(stage, &error.to_string()).map(|()| true)

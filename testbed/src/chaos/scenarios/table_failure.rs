@@ -1,4 +1,5 @@
-//! The session table fails on every member, and the operator restarts the members one by one.
+//! Scenarios in which the session table fails on every member. The members freeze: they keep forwarding, but
+//! accept no changes. The operator then restarts them one by one.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -15,15 +16,16 @@ use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 
 use super::sick::{expect_announced, recover};
 
-/// Longer than a LAC's timeout, and longer than the parent process tolerates a dead thread.
+/// How long the members stay frozen: longer than a LAC's timeout, and longer than the supervising parent
+/// process tolerates a dead thread.
 const FROZEN: Duration = Duration::from_secs(75);
-/// Longer than a frozen member keeps running once another member forwards.
+/// A frozen member exits once a working member forwards. This is longer than the delay before that exit.
 const BETWEEN_RESTARTS: Duration = Duration::from_secs(15);
 const FREEZE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The user whose login triggers the panic. It is not used otherwise, and its password equals its name.
 const FATAL_USER: &str = "site";
 
-/// One login makes `apply` panic on all members.
+/// One login makes the session table's `apply` panic on all members.
 pub fn panic(stage: &mut ChaosFixture) -> Result<()> {
     for id in Vec::from_iter(stage.bed.nodes.keys().copied()) {
         let node = stage.bed.node(id)?;
@@ -64,7 +66,7 @@ pub fn panic(stage: &mut ChaosFixture) -> Result<()> {
     Ok(())
 }
 
-/// Every sync fails, as when the members share a storage system.
+/// Every disk sync fails on all members, as when they share a storage system.
 pub fn disks(stage: &mut ChaosFixture) -> Result<()> {
     stay_frozen(stage, |bed| {
         bed.nodes
@@ -113,7 +115,7 @@ fn expect_new_calls(stage: &mut ChaosFixture) -> Result<()> {
     Ok(())
 }
 
-/// Fails if the LACs' router has no route to any node at some moment.
+/// Restarts all nodes but the first. Fails if the LACs' router has no route to any node at some moment.
 fn restart_others(bed: &mut ChaosLab) -> Result<()> {
     let mut nodes = std::mem::take(&mut bed.nodes);
     let outcome = std::thread::scope(|scope| {

@@ -1,8 +1,8 @@
-//! Scenario: a rolling upgrade to a simulated later release whose rows have one more field.
+//! Scenario: a rolling upgrade to a simulated later release whose session table rows have one more field.
 //!
-//! While any old binary runs, the table keeps the old version and no row has the field, because an old binary
-//! would drop it. Finalizing the upgrade raises the version. A node that is downgraded after that must refuse
-//! to start and log the reason.
+//! While any old binary runs, the table keeps the old format version and no row has the field, because an old
+//! binary would drop it. Finalizing the upgrade raises the version. A node that is downgraded after that must
+//! refuse to start and log the reason.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

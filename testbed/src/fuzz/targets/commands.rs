@@ -1,8 +1,9 @@
-//! Applies a sequence of commands to the session table and to the state that the daemon derives from it.
+//! Fuzz target that applies a sequence of commands to the session table and to the state that the daemon
+//! derives from it.
 //!
-//! Nothing may panic, whatever the rows contain. As long as the rows are ones that an owner could write, three nodes
-//! must also derive the same state: one that applies every entry, one that only installs snapshots, and one that
-//! starts at the end.
+//! Nothing may panic, whatever the rows contain. As long as the rows are ones that a correct node could
+//! write, three nodes must also derive the same state: one that applies every log entry, one that only
+//! installs snapshots, and one that starts from the final table.
 
 mod node;
 mod rows;
@@ -21,7 +22,8 @@ use super::table::snapshot_round_trip;
 
 const ME: NodeId = NodeId::new(1);
 
-/// Flags in the first byte of a step: the log entry continues, or the second node installs a snapshot after it.
+/// Flags in the first byte of a step. `SAME_ENTRY`: the next step goes into the same log entry. `SNAPSHOT`:
+/// the node that only installs snapshots gets one after this step.
 const SAME_ENTRY: u8 = 0x80;
 const SNAPSHOT: u8 = 0x40;
 

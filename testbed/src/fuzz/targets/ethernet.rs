@@ -1,4 +1,5 @@
-//! Fuzz target for Ethernet frames from a pseudowire's peer, and from a trunk with a virtio offload header.
+//! Fuzz target for Ethernet frames from a pseudowire's peer, and for frames with a virtio offload header from
+//! the local trunk interface.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -244,7 +244,8 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
             Encapsulation::V3,
         )
     };
-    // Protect half of the IPv4 and IPv6 address space, so that many packets reach the check for exceptions.
+    // Mark half of the IPv4 and IPv6 address space as protected from subscribers, so that many packets reach
+    // the code that checks for permitted exceptions.
     let ours = ["128.0.0.0/1", "8000::/1"].map(|net| net.parse().expect("a prefix"));
     table.apply(TableUpdate::Protected(Arc::new(ProtectedAddresses::new(
         ours,

@@ -1,5 +1,6 @@
 //! Fuzz target that feeds a sequence of PPP frames (LCP, PAP, CHAP, IPCP, IPV6CP and others) to a link.
-//! Nothing may panic, every frame sent must parse, and the link must not come up without an accepted row.
+//! Nothing may panic, every frame sent must parse, and the link must not come up before its negotiated state
+//! (its row) has been stored.
 //!
 //! The fuzzer does not have to guess identifiers and random values: an empty frame acknowledges the link's
 //! last Configure-Request, and a one-byte frame answers its last CHAP Challenge.

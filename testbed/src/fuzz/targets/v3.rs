@@ -1,5 +1,5 @@
-//! L2TPv3 control messages in sequence, against a connection that answers and one that has dialled. Nothing panics, and
-//! every call keeps its pseudowire.
+//! Fuzz target that feeds a sequence of L2TPv3 control messages to a responding and to an initiating
+//! connection. Nothing may panic, and every L2TPv3 call must keep its pseudowire parameters.
 
 use super::chunks;
 
@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_protocol::v3::{First, Format, Local, Offer, Opening, Secrets};
 use holdfast_protocol::{Connection, Event, Secret, SessionId, Settings, TunnelId};
 
-/// Long enough for retransmissions and timeouts to occur.
+/// Time between two messages. Long enough for retransmissions and timeouts to occur.
 const STEP: Duration = Duration::from_millis(700);
 const TUNNEL: TunnelId = TunnelId::new(0x2222).expect("not zero");
 const LOCAL: Local = Local {

@@ -1,4 +1,5 @@
-//! The sequence numbers of a LAC, as far as ride-through depends on them.
+//! Tracks a simulated LAC's Ns and Nr, and imitates xl2tpd's handling of them. This tests ride-through, in
+//! which a node without a quorum acknowledges and discards control messages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use holdfast_protocol::{Connection, TunnelId};
 
 use super::Lac;
 
-/// When each unacknowledged message was first sent, and with which Nr; by Ns.
+/// For each unacknowledged message, keyed by Ns: the time and the Nr of its first transmission.
 pub(super) type FirstTransmissions = BTreeMap<u16, (Duration, u16)>;
 
 impl Lac {
@@ -23,7 +24,8 @@ impl Lac {
         self.first_copies.values().map(|(at, _)| *at).min()
     }
 
-    /// Advances Ns towards its wrap, as thousands of acknowledged HELLOs would. Returns the tunnel if it has done so.
+    /// Advances Ns towards its wraparound, as thousands of acknowledged HELLOs would. Returns the LNS's
+    /// tunnel ID, or `None` if the tunnel is not established and idle.
     pub fn approach_wrap(&mut self, now: Duration) -> Option<TunnelId> {
         let mut snapshot = self.line.connection.snapshot();
         if !self.established || !snapshot.unacknowledged.is_empty() {
@@ -41,7 +43,8 @@ impl Lac {
         self.is_like_xl2tpd && packet.is_zlb() && packet.header.ns != self.line.connection.progress().received
     }
 
-    /// Records the messages in the output from this position on. xl2tpd retransmits a message with its first Nr.
+    /// Records the first transmission of each message in `out[from..]`. A LAC that imitates xl2tpd
+    /// retransmits a message with its original Nr.
     pub(super) fn note_sent(&mut self, now: Duration, from: usize) {
         let connection = &self.line.connection;
         let progress = connection.progress();

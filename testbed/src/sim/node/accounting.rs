@@ -1,6 +1,6 @@
-//! Simulates the daemon's delivery of accounting records. Each owner sends the pending records of its groups,
-//! and removes them from the table when the server confirms them. A Stop includes the traffic that all nodes
-//! report for the session.
+//! Simulates the daemon's delivery of accounting records. Each node sends the pending records of the tunnels
+//! that it owns, and removes them from the session table when the server confirms them. A Stop includes the
+//! traffic that all nodes report for the session.
 
 use std::time::Duration;
 
@@ -44,8 +44,8 @@ pub(super) struct AccountingState {
     cursor: u64,
     groups: Vec<Ownership>,
     flights: Vec<InFlightRequest>,
-    /// Pending `Acknowledge` proposals, each with the tick at which it times out. `told` holds the `Finalize`
-    /// proposals.
+    /// Pending `Acknowledge` proposals, which remove delivered records, each with the tick at which it times
+    /// out. `told` holds the `Finalize` proposals, which set a Stop's counters.
     asked: Vec<(u64, Vec<u64>)>,
     told: Vec<(u64, u64)>,
     /// No request is lost after this time, so a record that is undelivered at the end of the run is a real
@@ -165,7 +165,8 @@ impl Process {
         }
     }
 
-    /// Begins the queries for these Stops, and returns the Stops whose queries have succeeded.
+    /// Asks the other members for the counters of these Stops, and returns the Stops whose earlier query a
+    /// majority has answered.
     fn gather(&mut self, closed: Vec<u64>) -> Vec<u64> {
         let mut gathered = Vec::new();
         for (sequence, has_majority) in self.finish_queries() {

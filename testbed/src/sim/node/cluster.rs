@@ -24,7 +24,7 @@ use super::wire::NodeMessage;
 use crate::sim::facts::ObservedEvent;
 use crate::sim::setup::SimulationParams;
 
-/// The cluster as the engines see it.
+/// The other members, as seen by the engines (the daemon's I/O-free control logic).
 #[derive(Debug)]
 pub(super) struct SimulatedClusterView {
     pub(super) isolation_limit: Duration,
@@ -164,12 +164,12 @@ impl Process {
                 .inbox
                 .push_back(super::table::TableThreadInput::Message(octets)),
             NodeMessage::Probe(probe) | NodeMessage::StreamProbe(probe) => {
-                // Decoding every probe twice would slow the simulation down, and only a node without a lease
-                // needs this.
+                // Track which nodes could take over. Only a node whose lease from the leader has expired
+                // needs this, and decoding every heartbeat twice would slow the simulation down.
                 if self.cluster.fresh_until() <= self.now {
                     self.pulse.stand_ins.note(self.now, NodeId::new(from), &probe);
                 }
-                // A malformed probe is dropped.
+                // A malformed heartbeat is dropped.
                 let _ = self.liveness.handle_message(self.now, NodeId::new(from), &probe);
                 return self.send_probes();
             }
@@ -280,7 +280,8 @@ impl Process {
         }
     }
 
-    /// On the leader, reassigns unowned groups and the groups of nodes that are down or degraded.
+    /// On the leader, reassigns the tunnel groups that have no owner, or whose owner is down, unhealthy or
+    /// without routes.
     fn reassign_groups(&mut self) {
         let due = self.liveness.reassign(self.now, &self.groups, &self.witnesses);
         let term = self.replica().leadership().term;

@@ -1,8 +1,8 @@
-//! The exchange of counters between members, with queries for Stops and Interim-Updates, and one unreliable
-//! disk.
+//! Simulates the exchange of traffic counters between members, with queries for Stops and Interim-Updates,
+//! and one unreliable disk.
 //!
-//! Only runs with [`Setup::billing`](crate::sim::SimulationParams::billing) have it. The others use the previous
-//! release's reports.
+//! It is used only if [`SimulationParams::billing`](crate::sim::SimulationParams::billing) is set. Other runs
+//! send counter reports in the previous release's format.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,13 +18,15 @@ use super::process::Process;
 use super::wire::NodeMessage;
 use crate::sim::facts::{BillingEvent, ObservedEvent};
 
-/// This node's counter files are often cut short, and its disk is often too full for them.
+/// The ID of the node whose counter files are often truncated, and whose disk is often too full to write
+/// them.
 pub const UNRELIABLE_DISK: u64 = 1;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(20);
-/// Far more often than a server could ask for, so that most failovers fall between two close records.
+/// Ticks between Interim-Updates. Far shorter than a RADIUS server could ask for, so that most failovers fall
+/// between two closely spaced records.
 const INTERIM_TICKS: u64 = 100;
 
 #[derive(Debug, Default)]
@@ -39,13 +41,14 @@ pub(super) struct CounterExchangeState {
 
 #[derive(Debug)]
 enum CounterQueryPurpose {
-    /// The Stop's number and session, and the nodes that have closed it.
+    /// The Stop's sequence number and Acct-Session-Id, and the nodes that have seen the session end.
     Stop(u64, String, Vec<u64>),
     Interims(Vec<(String, TrafficTotals)>),
 }
 
 impl Process {
-    /// Reads the files once the process has its incarnation.
+    /// Loads the counter files once the process has its incarnation number, which distinguishes it from the
+    /// node's earlier processes.
     pub(super) fn begin_counting(&mut self) {
         let number = self.runtime.shared.table.published().incarnation();
         if self.counters.state.has_begun || number == 0 {
@@ -68,7 +71,8 @@ impl Process {
         self.billing(BillingEvent::Began);
     }
 
-    /// A stream that was silent for long has been connected again, and may have lost messages.
+    /// Records a stream message from a node. After a long silence, tells that node that the stream has
+    /// reconnected and may have lost messages.
     pub(super) fn note_stream(&mut self, from: u64) {
         let before = self.counters.state.heard_at.insert(from, self.now);
         if self.counters.is_billing && before.is_none_or(|at| at + READ_TIMEOUT < self.now) {
@@ -83,7 +87,8 @@ impl Process {
         }
     }
 
-    /// One round of the daemon's checkpoint.
+    /// Reports the counters to the other members and writes the counter files, as the daemon does
+    /// periodically.
     pub(super) fn report_and_write(&mut self, ids: &[String]) {
         let (exchange, peers) = (self.counters.exchange.clone(), self.peers());
         exchange

@@ -42,7 +42,8 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    /// Without billing, the process needs no incarnation, and reads its files at once.
+    /// Creates the counters. In a run without billing checks, loads the files at once instead of waiting for
+    /// the process's incarnation number.
     pub(super) fn read(files: SimulatedCounterFiles, node: NodeId, is_billing: bool) -> Self {
         let counters = Self {
             files,
@@ -113,8 +114,8 @@ impl Process {
             let ids: Vec<_> = self.session_ids();
             let at = self.dice.index(ids.len());
             if let Some(id) = ids.into_iter().nth(at) {
-                // This traffic is invented even for a cleared call. A received packet would tell an audit
-                // that it is alive.
+                // Leave `rx_packets` at zero. This traffic is invented even for a call that the LAC has
+                // cleared, and a received packet would make that session look alive.
                 let packet = TrafficTotals {
                     tx_packets: 1,
                     rx_octets: 40 + self.dice.below(1400),
@@ -136,8 +137,8 @@ impl Process {
         }
     }
 
-    /// Copies the counts of switched frames into the counters, an owner's only evidence of frames that other
-    /// nodes have switched.
+    /// Copies the frame counts of tunnel-switched sessions into the counters. Only through these does a
+    /// session's owner learn of frames that other nodes have relayed.
     fn count_switched_frames(&mut self) {
         let tunnels = self.replica().table().tunnels();
         let ids =

@@ -15,7 +15,8 @@ use holdfast_runtime::table::thread::failure_detector::rules::adapt_timers;
 
 use super::process::Process;
 
-/// The health monitor decides about ride-through every so many ticks.
+/// Ticks between two decisions on ride-through, in which a node without a quorum acknowledges and discards
+/// control messages.
 const DECISION_TICKS: u64 = 5;
 
 /// Health monitoring state of one process.
@@ -44,7 +45,8 @@ impl Process {
         !is_hung
     }
 
-    /// The simulation carries no subscriber packets, so one-way traffic never ends a ride-through here.
+    /// Decides whether this node is in ride-through. The daemon also ends that mode when traffic flows in
+    /// only one direction, but the simulation carries no subscriber packets.
     pub(super) fn decide_ride_through(&mut self) {
         if !self.ticks.is_multiple_of(DECISION_TICKS) {
             return;
@@ -83,14 +85,15 @@ impl Process {
         self.liveness.set_shortest_timeout(timeout);
     }
 
-    /// The leader moves the timers towards what the members need.
+    /// On the leader, adjusts the cluster's failure timeout by one step towards what the members need.
     pub(super) fn tune(&mut self) {
         if let Some(step) = adapt_timers(&mut self.liveness, self.now, self.runtime.table.replica_mut()) {
             self.propose(step);
         }
     }
 
-    /// Returns the best confirmed reachability among the other serving nodes that are not sick.
+    /// Returns the best confirmed reachability of the LACs and the core among the other serving nodes whose
+    /// threads neither stall nor hang.
     pub(super) fn best_of_healthy(&self) -> Option<Extent> {
         let (health, mut ways) = (self.liveness.health(), self.liveness.ways());
         ways.retain(|node, _| *node != self.node() && !health[node].is_sick());

@@ -155,7 +155,8 @@ impl Machine {
         self.shown + Duration::from_nanos(shown as u64)
     }
 
-    /// Whether its process would use this VLAN of the trunk now, if it ran.
+    /// Whether its process holds this pseudowire VLAN now. A paused process counts if it would use the VLAN
+    /// on resuming.
     pub fn uses_vlan(&self, vlan: Vlan, now: Duration) -> bool {
         self.process
             .as_ref()

@@ -54,7 +54,8 @@ impl Process {
         false
     }
 
-    /// Drains node `from`, or returns node `to` its share of the groups. With neither, rebalances all nodes.
+    /// Moves all tunnel groups away from node `from`, or gives node `to` its fair share of them. With
+    /// neither, rebalances all nodes.
     pub fn move_groups(&mut self, from: Option<u64>, to: Option<u64>) {
         let (from, to) = (from.map(NodeId::new), to.map(NodeId::new));
         let shares = self.replica().table().shares();
@@ -84,7 +85,8 @@ impl Process {
         self.drain();
     }
 
-    /// Makes a witness give up the leadership, which it should hold only while no other node can.
+    /// Makes a witness (a member that only votes) give up the leadership, which it should hold only while no
+    /// other node can.
     pub(super) fn step_down_if_witness(&mut self) {
         let leads_as_witness = self.witnesses.contains(&self.node()) && self.replica().leadership().is_self;
         if self.witness_leadership.tick(leads_as_witness) {

@@ -19,7 +19,7 @@ use crate::sim::rng::SimRng;
 const REPEAT_TICKS: u64 = 25;
 
 impl Process {
-    /// Returns a description, or `None` if this process has no session.
+    /// Makes a random session's actor panic. Returns a description, or `None` if this process has no session.
     pub fn panic_a_session(&mut self, dice: &mut SimRng) -> Option<String> {
         let ids = dice.pick(&self.runtime.sessions().collect::<Vec<_>>())?;
         self.runtime
@@ -56,13 +56,13 @@ impl Process {
         self.orders.len()
     }
 
-    /// An open session of this node whose engine has no state machine.
+    /// Returns an open session that this node owns but runs no PPP state machine for, which is a bug.
     pub fn unattended_session(&self) -> Option<SessionIds> {
         let mut online = self.online().into_iter().map(|(ids, _)| ids);
         online.find(|ids| self.owns(ids.0.group()) && !self.runtime.has_core(*ids))
     }
 
-    /// The open sessions that the cluster terminates, in order.
+    /// The open sessions whose PPP the cluster runs itself, sorted by ID.
     fn online(&self) -> Vec<(SessionIds, Arc<SessionRow>)> {
         let is_online =
             |row: &SessionRow| row.is_open() && matches!(SessionKind::of(row), SessionKind::Terminated);

@@ -1,5 +1,5 @@
-//! A simulated daemon process. It drives the daemon's engines, and converts their outputs to packets for the
-//! network and facts for the invariant checkers.
+//! A simulated daemon process. It drives the daemon's I/O-free logic (the engines), and converts the outputs
+//! to packets for the network and events for the invariant checkers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -53,7 +53,7 @@ pub enum ProcessOutput {
     },
     /// Resumes the table's thread after the delay `after`.
     Resume { after: Duration },
-    /// The process takes over groups, which disturbs calls like a move that an operator orders.
+    /// The process takes over tunnel groups, which disturbs calls as a drain or rebalance does.
     GroupsMove,
     /// An event for the invariant checkers.
     Fact(ObservedEvent),
@@ -76,12 +76,13 @@ pub struct Process {
     pub(super) runtime: Runtime,
     pub(super) cluster: Arc<SimulatedClusterView>,
     pub(super) liveness: Liveness,
-    /// Members that own no groups.
+    /// Members that vote but own no tunnels.
     pub(super) witnesses: BTreeSet<NodeId>,
     pub(super) witness_leadership: WitnessAsLeaderTicks,
     /// There has been no leader or no quorum for a while.
     pub(super) lonely: bool,
-    /// `None` without [`SimulationParams::reclaims`].
+    /// Tasks that ask for this node's tunnel groups back. `None` unless [`SimulationParams::reclaims`] is
+    /// set.
     pub(super) reclaims: Option<Vec<GroupReclaimTask>>,
     pub(super) watch: ReachabilityWatcher,
     pub(super) cables: TrunkFailureSchedule,

@@ -51,7 +51,7 @@ pub(super) struct ReachabilityWatcher {
     blind: Option<Duration>,
     looks: u32,
     next: Duration,
-    /// `None` before the first poll.
+    /// Whether this node reaches the LACs and the core. `None` before the first poll.
     pub(super) ways: Option<Ways>,
 }
 
@@ -63,13 +63,13 @@ impl Process {
         }
         self.watch.next = self.now + POLL_INTERVAL;
         if self.witnesses.contains(&self.node()) {
-            // A witness serves no LACs.
+            // A witness only votes and serves no LACs, so it reports no reachability.
             self.watch.ways = Some(Ways::UNSAID);
             self.liveness.set_ways(Ways::UNSAID);
             return;
         }
-        // Resample at every poll while there are no LACs, because a starting process may get its table at any
-        // moment.
+        // Choose the sample of LAC addresses whose routes are checked. While it is empty, do so at every
+        // poll, because a starting process may get its session table at any moment.
         if is_sample_due(&self.watch.sample, self.watch.looks) {
             let keep = !self.watch.lacs.way().is_sure();
             let rows = self

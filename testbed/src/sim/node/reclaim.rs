@@ -1,4 +1,5 @@
-//! Drives the daemon's state machine for reclaiming tunnel groups. Every restart counts as an orderly one.
+//! Drives the daemon's state machine that takes a node's tunnel groups back after a restart or a period of
+//! poor health. Every restart counts as an orderly one.
 
 use std::time::Duration;
 
@@ -79,7 +80,8 @@ impl Process {
         }
     }
 
-    /// Returns `None` if this node cannot own groups now.
+    /// Plans the moves that give this node its fair share of the groups. Returns `None` if it cannot own
+    /// groups now.
     fn plan_share(&self, among: RebalanceScope) -> Option<GroupsByNewOwner> {
         let mut owners = without_sick(self.eligible_owners(None), &self.liveness.health());
         let is_fit = owners.contains(&self.node());

@@ -1,5 +1,5 @@
-//! The rounds of the table's thread, in virtual time: write the log, wait for the disk, and then apply what
-//! is committed.
+//! Simulates the session table's thread in virtual time. Each round writes the Raft log, waits for the disk,
+//! and then applies what is committed.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -16,8 +16,8 @@ use super::process::{Process, ProcessOutput};
 use super::wire::NodeMessage;
 use crate::sim::facts::ObservedEvent;
 
-/// Probability, per mille, that a round runs out of time after an effect. The next round starts after
-/// `PAUSE`.
+/// Probability, per mille, that a round uses up its time slice after reporting a change of the table. The
+/// thread continues after `PAUSE`.
 const YIELD_PER_MILLE: u64 = 20;
 const PAUSE: Duration = Duration::from_micros(300);
 
@@ -88,8 +88,8 @@ impl Process {
         self.drain();
     }
 
-    /// Reads the group owners and reports every session as an effect. Used at startup and after a snapshot
-    /// has replaced the table.
+    /// Reads the owners of the tunnel groups, and reports every session to the invariant checkers as changed.
+    /// Used at startup and after a snapshot has replaced the table.
     pub(super) fn read_table(&mut self) {
         self.read_groups();
         for (tunnel, found) in self.runtime.table.replica().table().tunnels() {

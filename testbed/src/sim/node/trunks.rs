@@ -1,5 +1,5 @@
-//! Simulates failures of the Ethernet pseudowires' trunk, and the daemon's reaction (`watchers/trunks.rs` and
-//! `operator/cluster/trunks.rs`).
+//! Simulates failures of the trunk (the local VLAN interface on which Ethernet pseudowires end), and the
+//! daemon's reaction (`watchers/trunks.rs` and `operator/cluster/trunks.rs`).
 
 use std::time::Duration;
 
@@ -63,7 +63,8 @@ impl Process {
         now < self.cluster.fresh_until() && self.runtime.is_attached(TRUNK, vlan)
     }
 
-    /// Checks the trunks, and moves groups away from a failed one. Called at each tick.
+    /// Checks the trunks, and moves the affected tunnel groups to a node whose trunk works. Called at each
+    /// tick.
     pub(super) fn check_trunk(&mut self) {
         if self.cables.pseudowires == 0 || !self.ticks.is_multiple_of(POLL_TICKS) {
             return;

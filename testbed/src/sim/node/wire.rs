@@ -13,9 +13,9 @@ pub enum NodeMessage {
     StreamProbe(Vec<u8>),
     /// A keepalive on an otherwise idle stream.
     Beat,
-    /// Counters of the traffic that the sender has forwarded.
+    /// Counters of the traffic that the sender has forwarded, as a simple report without queries.
     Counters(Vec<u8>),
-    /// A message of the exchange of counters.
+    /// A report, query or reply about traffic counters, in runs that check billing.
     Tallies(Vec<u8>),
     /// Notifies the receiver that its stream to the sender has reconnected.
     Connected,

@@ -48,8 +48,8 @@ pub(super) struct Shard {
     /// Set once the table has restored the shard's tunnels.
     runs: Arc<AtomicBool>,
     has_started: bool,
-    /// The actor of each tunnel generation. The creation time in the key distinguishes tunnels that reuse an
-    /// ID.
+    /// The actor of each tunnel generation (a number that rises whenever the tunnel's actor is restarted).
+    /// The creation time in the key distinguishes tunnels that reuse an ID.
     lives: BTreeMap<(TunnelId, u64, Life), Weak<RefCell<TunnelEngine>>>,
     inputs: UnboundedReceiver<ShardInput>,
     pub(super) packets: VecDeque<InboundMessage>,
@@ -87,7 +87,8 @@ impl Shard {
         }
     }
 
-    /// Starts a new engine without actors. The inbox stays.
+    /// Restarts the shard: drops all its actors, and asks the session table to restore its tunnels. Queued
+    /// inputs are kept.
     pub(super) fn restore(&mut self, why: RestoreReason) {
         let (shared, index) = (self.context.shared.clone(), self.context.index);
         self.context = Rc::new(ShardContext::new(shared.clone(), index, self.entropy.seed()));

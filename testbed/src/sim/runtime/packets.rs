@@ -29,7 +29,7 @@ const POLICY: ShardSettings = ShardSettings {
     has_tun: true,
 };
 
-/// Every node has one interface, which encrypts.
+/// Every node has one network interface, which is treated as an IPsec interface.
 const INTERFACE: InterfaceIndex = InterfaceIndex::MIN;
 
 #[derive(Clone, Debug)]
@@ -189,8 +189,9 @@ fn forward_to_owner(shared: &ControlPlaneState, table: &ForwardingTable, session
     }
 }
 
-/// Answers a ping by encrypting a burst of packets and sending only the last. Only subscribers with MPPE send
-/// IP packets. Unlike a packet thread, this does not queue packets that have no key.
+/// Answers a ping by encrypting a burst of packets, to use up MPPE keys, and sending only the last. Only
+/// subscribers with MPPE send IP packets. Unlike a packet thread, this does not queue packets when the
+/// reserved keys have run out.
 fn answer_ping(
     shared: &ControlPlaneState,
     table: &mut ForwardingTable,

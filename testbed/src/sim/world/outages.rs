@@ -1,4 +1,6 @@
-//! Long losses of the quorum, one at a time, so that the invariants know which tunnels must survive each.
+//! Injects long losses of the quorum, one at a time, so that the invariants know which tunnels must survive
+//! each. The surviving nodes "ride through": they keep tunnels alive by acknowledging and discarding control
+//! messages.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,7 +29,8 @@ pub(super) enum OutageStep {
     },
     /// The tunnels that these nodes know must survive.
     Protect(Vec<u64>),
-    /// The LACs behave as if thousands of their messages had been acknowledged.
+    /// Each LAC advances its Ns towards the wraparound, as if thousands of its messages had been
+    /// acknowledged.
     Wrap,
     /// The router sends everything to this node, or follows the announcements again.
     Route(Option<u64>),
@@ -38,7 +41,7 @@ pub(super) enum OutageStep {
 pub(super) struct OutageState {
     pub(super) forced_route: Option<u64>,
     protected: BTreeSet<TunnelId>,
-    /// While the disks stall: how many shards had restarted before.
+    /// The count of shard restarts when the disks began to stall. `None` in other kinds of outage.
     shard_restarts: Option<u64>,
     /// The tunnels of which a node has ever discarded a message.
     pub(super) discarded: BTreeSet<TunnelId>,
@@ -47,7 +50,8 @@ pub(super) struct OutageState {
 impl World {
     /// Whether ride-through must keep this tunnel alive in the present outage.
     pub fn protects(&self, tunnel: TunnelId) -> bool {
-        // A shard that has panicked needs the table's thread to start again.
+        // A shard that panics cannot restart while a stalled disk blocks the session table's thread, so no
+        // tunnel is guaranteed then.
         let restarts = self.metrics.get(Counter::ArbiterRestarts);
         self.outages.protected.contains(&tunnel)
             && self
@@ -108,7 +112,8 @@ impl World {
         self.record_disturbance(lasts);
         self.after(lasts + PAUSE, OutageStep::Draw);
         let mut majority: Vec<u64> = (1..=self.setup.nodes).collect();
-        // A witness comes last and has no LACs, so it is never the survivor.
+        // The witness (a member that only votes) has the last ID and serves no LACs, so keep it out of the
+        // survivors.
         let serving = majority.len() - self.setup.witness.iter().len();
         majority[..serving].rotate_left(self.dice.index(serving));
         let mut survivors: Vec<u64> = majority.drain(..majority.len() / 2).collect();

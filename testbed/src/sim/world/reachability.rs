@@ -45,7 +45,7 @@ impl World {
     }
 
     /// Records a disturbance while link failures may cause LACs to time out. If some node has a stable route
-    /// to the LACs, the others hand their groups over to it, and the LACs must be served normally.
+    /// to the LACs, the others hand their tunnels over to it, and the LACs must be served normally.
     pub(super) fn check_links(&mut self) {
         if self.links.restored_at() + ROUTE_STABLE_TIME < self.now {
             return;
@@ -66,7 +66,7 @@ impl World {
             .schedule(self.now + POLL_INTERVAL, ScheduledEvent::Links);
     }
 
-    /// Returns whether a node can own groups: it is running, not retired and not a witness.
+    /// Returns whether a node can own tunnel groups: it is running, not retired and not a vote-only witness.
     pub fn may_own(&self, machine: &Machine) -> bool {
         machine.running().is_some() && !machine.is_retired() && self.setup.witness != Some(machine.id())
     }

@@ -40,7 +40,7 @@ pub fn ipsec_address_fails_over(image: &Image) -> Result<()> {
     successor.route_here(&lab, LNS)?;
     other.route_here(&lab, POOL)?;
     other.expect("why ada", "has no IPsec SA")?;
-    // As after the client's dead peer detection.
+    // Make the client set up a new SA, as its dead peer detection would.
     guest.check("swanctl --terminate --force --ike l2tp")?;
     initiate(&guest)?;
     successor.with_logs(retry(|| ping(&lab, address)))?;

@@ -1,4 +1,5 @@
-//! Test fixture for IPsec: guests with strongSwan, Holdfast in a guest, and checks of the captured traffic.
+//! Test fixture for IPsec: VMs (guests) with strongSwan, Holdfast in a guest, and checks of the captured
+//! traffic.
 
 use std::net::Ipv4Addr;
 use std::process::Stdio;
@@ -86,7 +87,7 @@ pub fn crash_charon(guest: &Guest) -> Result<()> {
         .map(drop)
 }
 
-/// Replaces the value of a key in a generated configuration.
+/// Replaces the value of the setting `key` in a generated swanctl configuration.
 pub fn with_setting(connections: &str, key: &str, value: &str) -> String {
     let start = format!(" {key} = ");
     let (before, rest) = connections.split_once(&start).expect("the key is generated");
@@ -201,7 +202,7 @@ pub fn expect_only_esp(lab: &Lab, capture: &Capture, node: &Guest, esp_source: I
 /// Fails if the node has sent an L2TP datagram in clear text, a fragment, or ESP with a DSCP. Returns the number of its
 /// ESP packets.
 pub fn expect_no_clear_text(lab: &Lab, capture: &Capture, node: &Guest, esp_source: Ipv4Addr) -> Result<u32> {
-    // The capture is complete once it has this datagram.
+    // Send an end marker. The capture is complete once it contains this datagram.
     let last = lab
         .lns
         .enter(|| std::net::UdpSocket::bind("0.0.0.0:0")?.send_to(b"end", (node.address, 9)))?;

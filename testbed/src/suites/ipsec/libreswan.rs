@@ -1,4 +1,4 @@
-//! Libreswan in a guest, with its default algorithms.
+//! Runs Libreswan in a VM, with its default algorithms.
 
 use holdfast_host::Result;
 use holdfast_lab::guest::Guest;

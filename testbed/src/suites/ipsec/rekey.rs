@@ -18,7 +18,7 @@ const MACOS: IkeAndEspProposals = IkeAndEspProposals(
     "aes256-sha256-modp2048, aes256-sha1-modp2048",
     "aes256-sha256, aes256-sha1, aes128-sha1",
 );
-/// RouterOS's default, and the same with the group that the manual recommends.
+/// RouterOS's default proposals, and the same with the Diffie-Hellman group that the manual recommends.
 const MIKROTIK: IkeAndEspProposals = IkeAndEspProposals(1, "aes128-sha1-modp2048", "aes256-sha1-modp1024");
 const MIKROTIK_ADJUSTED: IkeAndEspProposals = IkeAndEspProposals(1, MIKROTIK.1, "aes256-sha1-modp2048");
 
@@ -44,7 +44,8 @@ pub fn with_pfs(image: &Image) -> Result<()> {
     })
 }
 
-/// Libreswan has no command that rekeys IKEv1, so its timers do.
+/// Tests rekeys by Libreswan clients. Libreswan has no command to rekey IKEv1, so short lifetimes trigger the
+/// rekeys.
 pub fn libreswan_clients(image: &Image) -> Result<()> {
     with_node(image, |lab, node| {
         fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
@@ -85,7 +86,8 @@ pub fn twice(node: &Node, initiator: &Guest, traffic: impl Fn() -> Result<()>) -
     through_rekeys(node, rekey, traffic)
 }
 
-/// Waits for two new SAs of each kind, and checks the traffic after each. `start` gets the state of the next kind.
+/// Waits for two new IKE SAs and two new ESP SAs, and checks the traffic after each. `start` triggers each
+/// rekey, and is called with `IKE` or `ESP`.
 pub fn through_rekeys(
     node: &Node,
     start: impl Fn(&str) -> Result<()>,

@@ -21,7 +21,8 @@ pub fn one_node(image: &Image) -> Result<()> {
     with_carrier(image, run_scenario)
 }
 
-/// First the node rekeys, and then the gateway. The gateway has policies instead of an interface.
+/// Tests rekeys with a Libreswan gateway: first the node initiates them, then the gateway. The gateway uses
+/// IPsec policies instead of a VTI.
 pub fn libreswan_gateway(image: &Image) -> Result<()> {
     with_carrier(image, |lab, node, carrier| {
         node.start()?;
@@ -45,7 +46,7 @@ pub fn libreswan_gateway(image: &Image) -> Result<()> {
             |state| libreswan::rekey(carrier, state == rekey::IKE),
             traffic,
         )?;
-        // Without PFS, Libreswan needs proposals without groups, as the manual says.
+        // Without PFS, Libreswan needs ESP proposals without Diffie-Hellman groups, as the manual says.
         libreswan::load(carrier, &format!("{ends} pfs=no"))?;
         fixture::load(
             &node.guest,
@@ -59,7 +60,8 @@ pub fn libreswan_gateway(image: &Image) -> Result<()> {
 
 fn with_carrier(image: &Image, play: fn(&Lab, &Node, &mut Guest) -> Result<()>) -> Result<()> {
     let lab = Lab::build(image)?;
-    // Nothing answers the site, whose SCCRQs must not leak either.
+    // The node also dials a site-to-site peer that never answers. Those SCCRQs must not leave in clear text
+    // either.
     let sections = format!(
         "[[lac]]\nname = 'carrier'\naddresses = ['{LAC}/32']\nipsec = 'routed'\n\
          [[site]]\nname = 'branch'\nendpoints = ['10.99.0.2']\nsource = '{LNS}'\nipsec = 'routed'\n\

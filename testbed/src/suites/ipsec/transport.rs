@@ -86,15 +86,16 @@ fn run_scenario(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
     lose_charon(node, &guests)?;
     ping_all()?;
     crash_charon(node, &guests, ping_all)?;
-    // Cilium has this rule.
+    // Add the routing rule that Cilium installs. Its fwmark collides with the marks of IPsec connections, so
+    // the node must warn.
     node.guest.check("ip rule add fwmark 0x200/0xf00 table 2004")?;
     node.expect("status", "IPsec connection number 512")?;
     clients.iter().try_for_each(Xl2tpdClient::expect_undisturbed)
 }
 
-/// Crashes and restarts charon, which leaves the old SAs in the kernel. The second client then gets the mark
-/// of the first, behind the same NAT, and the third gets a new mark in addition to its old SA. No client
-/// sends unsolicited traffic.
+/// Crashes and restarts charon, which leaves the old SAs in the kernel. On reconnecting, the second client
+/// gets the XFRM mark that the first had behind the same NAT, and the third gets a new mark while its old SA
+/// remains. No client sends unsolicited traffic.
 fn crash_charon(node: &Node, clients: &[Guest; 3], ping_all: impl Fn() -> Result<()>) -> Result<()> {
     node.guest.check(&format!(
         "ip xfrm state add src {LNS} dst {ROUTER} proto esp spi {FOREIGN_SPI} mode transport enc aes 0x{:032x} \

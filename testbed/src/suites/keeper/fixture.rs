@@ -1,5 +1,5 @@
-//! Test fixture for the keeper: a node between LACs and a core, with its fast path attached and its keeper
-//! running.
+//! Test fixture for the keeper (the process that keeps the XDP fast path running while the daemon is down): a
+//! node between LACs and a core network, with its fast path attached and its keeper running.
 
 use std::collections::HashMap;
 use std::fs;
@@ -23,7 +23,8 @@ use crate::bench::forwarding::topology::{BenchTopology, CORE, LACS, SERVER};
 pub const SLOW_PATH_TARGET: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 50), PORT);
 /// Queues per interface. Real NICs have several too.
 const QUEUES: u8 = 4;
-/// Shorter than the fast path's lease, so that an expiry cannot pass a test that expects an explicit release.
+/// Shorter than the time for which the fast path outlives the daemon, so that a test that expects an explicit
+/// release cannot pass because that time ran out.
 const TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Controls and inspects a daemon in the server namespace.

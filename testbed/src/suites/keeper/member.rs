@@ -1,5 +1,5 @@
-//! Keeper tests on a two-node cluster. The LACs send only to the first node, so their packets keep arriving
-//! there when it is down.
+//! Tests that the keeper process keeps the XDP fast path of a dead cluster member running. The LACs send only
+//! to the first of the two nodes, so their packets keep arriving there when it is down.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -47,7 +47,8 @@ pub fn forwards_after_kill(program: &Path) -> Result<()> {
     )
 }
 
-/// Checks that a removed member, which has no lease, leaves no fast path behind when it is killed.
+/// Checks that a removed member, which may no longer forward on the fast path, leaves none behind when it is
+/// killed.
 pub fn removed(program: &Path) -> Result<()> {
     let (_folder, keys) = keys(program)?;
     let bed = build_topology()?;

@@ -1,5 +1,5 @@
-//! Tests that no packet is lost while sessions change their XDP map slots or move between the fast and the
-//! slow path.
+//! Tests that no packet is lost while sessions move to other XDP map entries, or between XDP (the fast path)
+//! and the daemon (the slow path).
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;

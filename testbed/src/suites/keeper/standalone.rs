@@ -1,4 +1,5 @@
-//! Keeper tests on a standalone node: restarts, upgrades, linger expiry and shutdown.
+//! Tests the keeper process on a standalone node. It keeps the XDP fast path running for `[tun] linger` after
+//! the daemon exits. Covers restarts, upgrades, the expiry of that time, and shutdown.
 
 use std::fs;
 use std::net::{SocketAddrV4, UdpSocket};
@@ -17,7 +18,7 @@ use super::fixture::{KeeperFixture, Node, SLOW_PATH_TARGET, build_topology, sett
 use super::packet_stream::PORT;
 use crate::bench::forwarding::topology::{CORE, POOL, SERVER};
 
-/// Longer than the fast path's lease would be without linger.
+/// Longer than the fast path would keep forwarding without the daemon if linger were off.
 const DOWNTIME: Duration = Duration::from_secs(2);
 /// Number of points during startup at which the process is killed.
 const STARTUP_KILLS: u32 = 6;
@@ -28,7 +29,8 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
     let bed = build_topology()?;
     KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, sessions, |stage| {
         let refusals = stage.node.unreachables_sent()?;
-        // The packet threads count these packets, and no checkpoint includes them yet.
+        // Send some packets through the daemon. Their counts are not on disk yet, and must survive the kill
+        // too.
         wait_for("packets to take the slow path", || {
             Ok(stage.stream.round_to(SLOW_PATH_TARGET))
         })?;

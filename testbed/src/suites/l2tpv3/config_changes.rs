@@ -28,7 +28,8 @@ pub fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
     cable(&bed.near, &lan, "trunk", "lan0")?;
     cable(&bed.far, &lan, "trunk", "lan1")?;
     if is_ipv6 {
-        // The far node's route does not know that larger packets are lost. In IPv4, a router would fragment them.
+        // Shrink the MTU at the near end only, so that the far node does not know that its larger packets are
+        // lost. In IPv4, a router would fragment them.
         bed.near.ip("link set eth0 mtu 1400")?;
     }
     let site = format!(
@@ -61,7 +62,8 @@ impl Lab {
                 "the site is down".to_owned()
             })
         })?;
-        // The site's tunnel refuses the pseudowire, so the far node must dial its own.
+        // The existing site-to-site tunnel does not accept pseudowires, so the far node must open another
+        // tunnel.
         let dial = format!("{WIRE}signalling = 'dial'\npeer = '{}'\n", self.bed.ends[0]);
         self.reload(1, |text| {
             text.replace(LAC, &format!("{LAC}\npath_mtu = 1400")) + &dial

@@ -17,7 +17,7 @@ use super::topology::{LAC, NamespacePair, SECRET, restart};
 
 const HOSTS: [Mac; 2] = [[2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2]];
 
-/// The name, the VLAN at both ends, and the other keys at both ends.
+/// For each pseudowire: its name, its VLAN at each end, and its further settings at each end.
 const WIRES: [(&str, [u16; 2], [&str; 2]); 5] = [
     (
         "port",
@@ -113,7 +113,8 @@ impl Lab {
                 "the site is down".to_owned()
             })
         })?;
-        // V-28 and V-29
+        // V-28 and V-29: a mismatched pseudowire type and an unknown Remote End ID are refused, and both ends
+        // show why.
         retry(|| expect_state(&self.wires(0)?, "other-mode", Some("has the type 4, and not 5")))?;
         retry(|| {
             expect_state(
@@ -166,7 +167,8 @@ impl Lab {
         self.expect_all_carry()
     }
 
-    /// The burst is about one large frame, and the rate allows the next one after 1.5 s.
+    /// Checks that a rate limit drops frames in both directions. Its burst size is about one large frame, and
+    /// the rate allows the next one after 1.5 s.
     fn limit_the_rate(&self) -> Result<()> {
         self.reload(1, "vlan = 130\n", "vlan = 130\npolicy = 'slow'\n")?;
         for (from, reason) in [(0, "rate_up"), (1, "rate_down")] {
@@ -219,8 +221,8 @@ impl Lab {
         })
     }
 
-    /// Each pseudowire carries a full frame with a tag of the customer's in both directions, into its own
-    /// VLAN (V-44, V-45).
+    /// Checks that each pseudowire carries a full-size frame with a customer VLAN tag in both directions,
+    /// into the pseudowire's own VLAN (V-44, V-45).
     fn expect_all_carry(&self) -> Result<()> {
         for (wire, from) in (0..WORKING).flat_map(|wire| [(wire, 0), (wire, 1)]) {
             let (sender, receiver) = (self.port(from, wire)?, self.port(1 - from, wire)?);

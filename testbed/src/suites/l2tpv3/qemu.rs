@@ -1,4 +1,5 @@
-//! Static Ethernet pseudowires with QEMU, which joins each of them to a TAP interface in `near`.
+//! Static Ethernet pseudowires with QEMU as the peer. It bridges each to a TAP interface in the namespace
+//! `near`.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -15,7 +16,7 @@ use holdfast_lab::node_config::Settings;
 
 use super::topology::NamespacePair;
 
-/// Holdfast's keys, and QEMU's options for the same pseudowire.
+/// Holdfast's settings, and QEMU's options for the same pseudowire.
 type PseudowireConfigPair = (&'static str, &'static str);
 
 const UDP: PseudowireConfigPair = (
@@ -27,7 +28,8 @@ const IP: PseudowireConfigPair = (
      send_cookie = '11223344'\nreceive_cookie = '0xaabbccdd'",
     "txsession=70000,rxsession=8,txcookie=0xaabbccdd,rxcookie=0x11223344,counter=on",
 );
-/// QEMU sends the previous cookie, and any Session ID (V-47).
+/// A keyed IPv6 tunnel. QEMU sends the cookie that is configured as the previous one, and an arbitrary
+/// Session ID. Holdfast must accept both (V-47).
 const KEYED: PseudowireConfigPair = (
     "signalling = 'keyed'\nsource = '2001:db8::2'\nsend_cookie = '1112131415161718'\nreceive_cookie = 'ffffffffffffffff'\n\
      previous_receive_cookie = '0102030405060708'",
@@ -37,7 +39,8 @@ const KEYED: PseudowireConfigPair = (
 const TRANSFER: usize = 3_000_000;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Each pseudowire ends on a whole port, behind which `lan` has a host.
+/// Tests ping and TCP through each pseudowire. Each ends on a whole port instead of a VLAN, with a host in
+/// the namespace `lan` behind it.
 pub fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
     let (bed, lan) = (NamespacePair::build(program, is_ipv6)?, Namespace::create("lan")?);
     let (mut sections, mut peers) = (String::new(), Vec::new());

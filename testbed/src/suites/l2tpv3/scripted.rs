@@ -18,7 +18,7 @@ use holdfast_protocol::v3::iana::circuit_status;
 
 use super::topology::{LAC, NamespacePair, SECRET, restart};
 
-/// The name that [`ScriptedLac`] gives the first subscriber of tunnel 1.
+/// Configures the user "257", which is what [`ScriptedLac`] calls the first subscriber of tunnel 1.
 const USER: &str = "[ppp]\nauth = [\"pap\"]\n\n[[user]]\nname = \"257\"\npassword = \"pw\"\n";
 const READ_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -179,7 +179,7 @@ pub fn across_a_restart(program: &Path) -> Result<()> {
     peer.wait_for_circuit(&node, true)?;
 
     peer.report_circuit(&node, 0)?;
-    // The tunnel must find its secret under another name.
+    // Rename the `[[lac]]` profile. The restored tunnel must still find its secret.
     let file = node.config_file();
     let renamed = std::fs::read_to_string(&file)
         .map_err(Error::unmet)?

@@ -12,7 +12,7 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 
 use super::topology::{LAC, NamespacePair, SECRET, printed};
 
-/// The keys of each site, and what `holdfast tunnels` shows for it.
+/// The settings of each `[[site]]`, and the transport and digest that `holdfast tunnels` shows for it.
 const SITES: [(&str, &str); 6] = [
     ("versions = [3]", "udp md5"),
     (
@@ -31,7 +31,7 @@ const SITES: [(&str, &str); 6] = [
     ),
 ];
 
-/// The pings go to addresses of the nodes' own hosts.
+/// Permits the pings. They go to addresses of the nodes' own hosts, which are protected by default.
 const OPEN: &str = "[protect]\nopen = [\"permit in ip from any to 10.96.0.0/14\"]\n\n";
 
 pub fn between_two_nodes(program: &Path, is_ipv6: bool) -> Result<()> {
@@ -52,7 +52,8 @@ pub fn between_two_nodes(program: &Path, is_ipv6: bool) -> Result<()> {
         );
         bed.near.ip(&format!("addr add 10.97.{number}.1/32 dev lo"))?;
     }
-    // Frequent HELLOs would close a tunnel whose digests do not fit. Replies to probes would make them unnecessary.
+    // Send frequent HELLOs, so that wrong digests would close a tunnel. Send line quality probes (LCP echoes)
+    // less often, because their replies would suppress the HELLOs.
     let common = Settings {
         l2tp_lines: "hello_interval = \"1s\"\n[quality]\nprobe_interval = \"3s\"",
         ..Settings::default()
@@ -117,7 +118,7 @@ fn run_scenario(bed: &NamespacePair, nodes: &mut [NodeUnderTest; 2]) -> Result<(
     })
 }
 
-/// The second size needs IP fragments inside the session.
+/// Pings through every tunnel, with a small packet and with one that must be fragmented inside the session.
 fn ping_all(bed: &NamespacePair) -> Result<()> {
     for (number, size) in (0..SITES.len()).flat_map(|number| [(number, 56), (number, 3000)]) {
         ping(bed, 0, number, &format!("-W 2 -M dont -s {size}"))?;

@@ -10,7 +10,7 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use holdfast_lab::topology::Veth;
 
 pub const SECRET: &str = "the first secret";
-/// The keys of the answering node's `[[lac]]`.
+/// The settings of the answering node's `[[lac]]`.
 pub const LAC: &str = "host_name = \"*\"\nversions = [2, 3]\nsecret = \"the first secret\"";
 
 #[derive(Debug)]
@@ -40,7 +40,8 @@ impl NamespacePair {
         })
     }
 
-    /// Starts a node in `near` (0) or `far` (1). It has three shards, to exercise packet steering.
+    /// Starts a node in `near` (0) or `far` (1). It has three shards, to exercise the steering of packets to
+    /// their threads.
     pub fn start(&self, end: usize, settings: Settings) -> Result<NodeUnderTest> {
         let namespace = [&self.near, &self.far][end];
         let settings = Settings {

@@ -67,7 +67,8 @@ impl Member {
             .arg(config))
     }
 
-    /// Makes the keeper detach the program.
+    /// Ends the keeper process, which holds the XDP program while the daemon is down, and so detaches the
+    /// program.
     pub fn end_keeper(&self) -> Result<()> {
         run(self
             .namespace

@@ -50,7 +50,8 @@ pub fn cluster(program: &Path, wiring: NicKind) -> Result<()> {
     })
 }
 
-/// With a subscriber online, only a reload attaches the program to another NIC. Only `keeper --end` detaches it.
+/// Checks a standalone node: with a subscriber online, only a reload attaches the XDP program to another NIC.
+/// Only `keeper --end` detaches it.
 pub fn standalone(program: &Path) -> Result<()> {
     NicFixture::run_scenario(NicTopology::build(program, NicKind::Veth, 1)?, |stage| {
         stage.call()?;

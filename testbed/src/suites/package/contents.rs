@@ -1,4 +1,5 @@
-//! The quick check of the package, which needs no guest: it builds, and what it contains can run.
+//! The quick check of the Debian package, which needs no VM: the package builds, and what it contains can
+//! run.
 
 use std::fs;
 use std::path::Path;

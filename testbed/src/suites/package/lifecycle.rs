@@ -1,5 +1,5 @@
-//! Tests the package's lifecycle: installation, setup as in the manual, upgrade and reboot with a real client
-//! online, rollback, removal and purge.
+//! Tests the package's lifecycle: installation, setup as in the manual, upgrade and reboot with an xl2tpd
+//! client online, rollback, removal and purge.
 
 use std::path::PathBuf;
 
@@ -38,7 +38,8 @@ pub fn install_to_purge(packages: &[PathBuf]) -> Result<()> {
     remove(&host)
 }
 
-/// Follows docs/upgrade.md under a real client, but first forgets to remove a new key.
+/// Upgrades and rolls back as in docs/upgrade.md, with a client online. The first rollback attempt
+/// deliberately leaves in a setting that the previous release rejects.
 pub fn rollback(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
     let lab = Lab::build(&image)?;
@@ -85,7 +86,8 @@ fn set_up(host: &Guest) -> Result<String> {
     let script = "holdfast init /etc/holdfast/holdfast.toml && holdfast check && systemctl enable --now holdfast && systemctl reload holdfast && holdfast status";
     host.check(script).map_err(|error| with_log(host, &error))?;
     host.check("systemctl is-active holdfast-keeper && holdfast keeper --end")?;
-    // The service starts the watch process, which has nothing to do without [anycast].
+    // The service also starts `holdfast-watch`, which withdraws the routes of a frozen daemon. Without
+    // [anycast] it has nothing to do and must exit.
     let watch = "systemctl show holdfast-watch -p ActiveState -p ExecMainStatus | sort | xargs";
     let has_ended = format!("{watch} | grep -x 'ActiveState=inactive ExecMainStatus=[02]'");
     wait_for(host, "the watch process to end", &has_ended)?;

@@ -61,8 +61,8 @@ fn form_cluster(host: &Guest) -> Result<()> {
     let all_ready =
         "holdfast status && holdfast status --socket /root/2.sock && holdfast status --socket /root/3.sock";
     wait_for(host, "the cluster", all_ready)?;
-    // The members that were ready first may own all groups, and a node that stops without groups is
-    // considered drained.
+    // Give node 1 some tunnel groups. The members that were ready first may own them all, and a node that
+    // stops without any is considered drained and gets none back.
     let shared_out = format!("holdfast cluster rebalance && {HAS_SHARE}");
     wait_for(host, "its first share of the tunnels", &shared_out)
 }

@@ -1,5 +1,5 @@
-//! Vendors' attributes as Debian's FreeRADIUS encodes them: each is applied, rejected or reported, at a login
-//! and in the dry run.
+//! Tests vendor attributes as Debian's FreeRADIUS encodes them. Each must be applied, cause a rejection or be
+//! reported as ignored, both at a login and by `holdfast radius test`.
 
 use std::path::Path;
 use std::process::Command;

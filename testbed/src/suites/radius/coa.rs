@@ -56,7 +56,7 @@ fn radclient_requests(program: &Path) -> Result<()> {
             SECRET,
             "Received CoA-ACK",
         ),
-        // S-158
+        // S-158: a CoA with one supported and one unsupported attribute is refused as a whole.
         (
             "coa",
             "User-Name=ada,Class=0x62726f6e7a65,Framed-Pool=x",
@@ -103,7 +103,7 @@ fn freeradius_originate_coa(program: &Path) -> Result<()> {
         );
         let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + &coa;
         let stage = RadiusFixture::open(program, &sections)?;
-        // The request may already have arrived, so the session need not be up any more.
+        // The Disconnect-Request may already have arrived, so the session need not be up any more.
         let (_ada, session) = stage.dial("ada", "secret", AllowedAuthMethods::Pap)?;
         stage.expect(session.setup_ms.is_some(), || format!("ada logs in: {session:?}"))?;
         let counter = if lines.is_empty() {

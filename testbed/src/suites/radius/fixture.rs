@@ -31,7 +31,7 @@ pub(super) fn server(auth_port: u16, acct_port: u16, secret: &str, more: &str) -
 }
 
 impl RadiusFixture {
-    /// Starts a node with these further sections.
+    /// Starts a node with `sections` appended to its configuration.
     pub(super) fn open(program: &Path, sections: &str) -> Result<Self> {
         Self::start(program, "100.64.0.0/24", sections, |_| {})
     }

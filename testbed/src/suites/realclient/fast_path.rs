@@ -70,7 +70,8 @@ pub fn forwards_traffic(image: &Image) -> Result<()> {
     client.expect_undisturbed()
 }
 
-/// A policy for marked packets, as for `ipsec = "required"`, leaves the fast path on. Any other policy stops it.
+/// Checks that an XFRM policy for marked packets, as `ipsec = "required"` uses, leaves the fast path on, and
+/// that any other XFRM policy turns it off.
 fn follow_ipsec_policies(lab: &Lab, server: &Server) -> Result<()> {
     let policy = "src 198.18.0.0/24 dst 198.19.0.0/24";
     lab.lns

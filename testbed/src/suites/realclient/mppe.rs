@@ -18,7 +18,8 @@ use super::{connect, ping_host_behind, with_daemon_log};
 /// pppd logs this once CCP is open.
 const ENABLED: &str = "MPPE 128-bit stateless compression enabled";
 
-/// Data messages, with the short header that the server uses, whose PPP protocol is not MPPE.
+/// Capture filter for data messages whose PPP protocol is not MPPE. The offset assumes the short L2TP header
+/// that Holdfast sends.
 const NOT_ENCRYPTED: &str = "udp[8] & 0x80 = 0 and udp[16:2] != 0x00fd";
 
 fn dialup(user: &str, options: &[&str]) -> DialupSettings {
@@ -69,7 +70,8 @@ pub fn required(image: &Image) -> Result<()> {
     retry(|| expect_only_control_frames(&capture))
 }
 
-/// The capture ends with the Terminate-Ack for `holdfast call`.
+/// Checks that no IP packet was sent unencrypted. The capture is complete once it has the Terminate-Ack for
+/// `holdfast call`.
 fn expect_only_control_frames(capture: &Capture) -> Result<()> {
     let frames = capture.fields(&["ppp.protocol", "ppp.code"])?;
     let has_ip = frames.contains("0x0021") || frames.contains("0x0057");
@@ -140,9 +142,9 @@ fn expect_refusal(server: &Server, guest: &Guest, dialup: &DialupSettings, why: 
     stop_client(guest)
 }
 
-/// Lets the next client start with an empty log.
+/// Kills xl2tpd and pppd, and empties pppd's log for the next client.
 fn stop_client(guest: &Guest) -> Result<()> {
-    // The guest's init does not reap a process while it waits for this script.
+    // Treat a zombie as gone, because the VM's init does not reap processes while it waits for this script.
     let script = "for pid in $(pidof xl2tpd pppd); do
         kill -9 $pid; while grep -qs 'State:.[RSD]' /proc/$pid/status; do sleep 0.05; done
     done; : >/share/pppd.log";

@@ -52,7 +52,7 @@ pub fn from_xl2tpd(image: &Image) -> Result<()> {
     retry(|| expect_two_calls(&capture))
 }
 
-/// Both calls have their OCRQ, OCRP and OCCN, and tshark has no remark on any message.
+/// Checks that both calls have their OCRQ, OCRP and OCCN, and that tshark has no expert info on any message.
 fn expect_two_calls(capture: &Capture) -> Result<()> {
     let decoded = capture.fields(&["l2tp.avp.message_type", "_ws.expert.message"])?;
     let messages: Vec<_> = decoded.lines().filter_map(|line| line.split_once('\t')).collect();

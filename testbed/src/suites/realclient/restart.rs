@@ -17,7 +17,8 @@ use super::{connect, ping_host_behind, subscriber, with_daemon_log};
 const DOWNTIME: Duration = Duration::from_secs(4);
 /// Long enough after the restart for a renegotiation to show.
 const OBSERVATION_TIME: Duration = Duration::from_secs(5);
-/// Long enough for one checkpoint of the counters. Traffic after the last checkpoint may be lost in a kill.
+/// Long enough for the daemon to write its traffic counters to disk once. A kill may lose the counts since
+/// the last write.
 const CHECKPOINT: Duration = Duration::from_secs(11);
 
 pub fn kill(image: &Image) -> Result<()> {

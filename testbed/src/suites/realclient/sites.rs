@@ -244,7 +244,7 @@ pub fn between_two_nodes(image: &Image) -> Result<()> {
     node.daemon.kill().map_err(failed)?;
     thread::sleep(Duration::from_secs(2));
     node.daemon.start().map_err(failed)?;
-    // The port is bound before the node forwards.
+    // Retry, because `start` returns once the port is bound, which is before the node forwards.
     retry(|| reach(&server, &node))?;
     let after = wait_up(&server)?;
     let ids = |site: &SiteInfo| (site.tunnel_id, site.session_id, site.address.clone());

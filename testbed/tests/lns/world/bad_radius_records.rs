@@ -1,5 +1,5 @@
 //! Simulates bad RADIUS records: addresses and prefixes that conflict, invalid session replacements, and
-//! attributes too large for a row.
+//! attributes too large for a row of the session table.
 
 use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::Prefix;

@@ -12,7 +12,8 @@ use holdfast_testbed::sim::runtime::{Event, RuntimeParams};
 
 use super::*;
 
-/// Raft ticks within which a new process leads, has the newest table version and has taken its groups.
+/// Enough Raft ticks for a new process to become leader, upgrade the table to the newest version and claim
+/// ownership of its tunnels.
 const START_TICKS: u32 = 300;
 
 /// A standalone node sends no Raft messages.

@@ -82,7 +82,7 @@ fn check_requests_at(stage: &mut ChaosFixture, node: u8) -> Result<()> {
         "Unsupported-Attribute",
     )?;
     expect(&order("disconnect", "")?, "Received Disconnect-ACK")?;
-    // The row remains until the LAC has been notified.
+    // Check the state too, because the session stays in the table until the LAC has been notified.
     let is_online = |found: &SessionInfo| found.user == *user && found.state == "open";
     if stage.bed.nodes[&node].sessions()?.iter().any(is_online) {
         stage.violation(format!(
@@ -135,8 +135,8 @@ fn owner_dies_after_disconnect(stage: &mut ChaosFixture) -> Result<()> {
     expect_attribute(&stop, "Acct-Terminate-Cause", "Admin-Reset")
 }
 
-/// Kills `victim` at a random point of a CoA request to `told`. The request must be applied atomically, and
-/// the reply must match the outcome.
+/// Kills node `victim` at a random point of a CoA request sent to node `told`. The request must be applied
+/// atomically, and the reply must match the outcome.
 fn kill_during_coa(
     stage: &mut ChaosFixture,
     session: &SessionInfo,
@@ -178,7 +178,8 @@ fn kill_during_coa(
     let word = if said.contains("Received CoA-ACK") {
         "ACK"
     } else if change == CoaEffect::Ending && told == victim && said.contains("Session-Context-Not-Found") {
-        // The new process cannot know that the first copy has ended the session.
+        // The restarted node sees only the retransmission, and cannot know that the original request has
+        // ended the session.
         "NAK, the session is gone"
     } else {
         return Err(Error::Unmet(format!("{when}: the answer was\n{said}")));

@@ -1,6 +1,6 @@
-//! Scenarios for traffic counters with lost disks, damaged files and absent members. The standing checks
-//! compare each Stop with the forwarded traffic, so a scenario only has to put more traffic at risk than
-//! those checks tolerate losing.
+//! Scenarios for traffic counters with lost disks, damaged files and absent members. The standing checks,
+//! which run alongside every scenario, compare each accounting Stop with the forwarded traffic. A scenario
+//! therefore only has to put more traffic at risk than those checks tolerate losing.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -21,9 +21,11 @@ use holdfast_lab::radclient;
 use super::{record_checks, subscriber_records, wait_until};
 use crate::chaos::scenarios::restart::move_groups;
 
-/// More than three reporting intervals. The checks tolerate the loss of one interval per failure.
+/// More than three of the intervals at which nodes report their counters to each other. The checks tolerate
+/// the loss of one interval per failure.
 const TRAFFIC_DURATION: Duration = Duration::from_secs(18);
-/// This long after a node's return, the standing checks require its counters again.
+/// This long after a node's return, the standing checks again expect Stops to include the traffic that it
+/// counted.
 const REJOIN_TIME: Duration = Duration::from_secs(12);
 const IDLE_TIMEOUT_S: u32 = 8;
 
@@ -111,7 +113,8 @@ pub fn idle(stage: &mut ChaosFixture) -> Result<()> {
     restore_and_undrain(stage, victim)
 }
 
-/// Two nodes are upgraded, one of them with damaged files, and are rolled back. Sessions end in both states.
+/// Two nodes are upgraded, one of them with damaged counter files, and are rolled back. Half of the sessions
+/// end before the rollback, the rest after it.
 pub fn mixed(stage: &mut ChaosFixture) -> Result<()> {
     let ([previous, new], [first, second, _]) = (stage.bed.programs()?, begin(stage)?);
     let switch = |stage: &mut ChaosFixture, id, program: &Path, is_damaged| {
@@ -138,7 +141,8 @@ pub fn mixed(stage: &mut ChaosFixture) -> Result<()> {
 
 /// Stops the HELLOs and returns the first three nodes.
 fn begin(stage: &mut ChaosFixture) -> Result<[u8; 3]> {
-    // Each HELLO is a log entry. They would slow down the restarts, and use up the log's reserve on a full disk.
+    // Each HELLO adds a Raft log entry. These would slow down the restarts, and use up the log's reserved
+    // space on a full disk.
     stage.simulator.request(&Command::Probe {
         interval_ms: 0,
         repeat_ms: 0,
@@ -173,7 +177,8 @@ fn killed_with(stage: &mut ChaosFixture, ailment: ProcessFault) -> Result<()> {
     let [victim, ..] = begin(stage)?;
     forward_only_through(stage, victim, |bed| bed.node(victim)?.inject_fault(ailment))?;
     stage.bed.node(victim)?.kill()?;
-    // Without this, the keeper would make up for the missing reports.
+    // Otherwise the keeper process, which holds the counters across a restart, would hide that the node never
+    // reported them to the other members.
     stage.bed.truncate_counters(victim)?;
     restore_and_undrain(stage, victim)?;
     end(stage)

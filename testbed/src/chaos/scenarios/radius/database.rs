@@ -58,8 +58,8 @@ pub fn failovers(stage: &mut ChaosFixture) -> Result<()> {
             }
             std::thread::sleep(POLL_INTERVAL * 10);
         }
-        // While a member is unreachable, released addresses stay in hold-down, because it might still forward
-        // for them.
+        // Restart the killed node first. While it is unreachable it might still forward for the released
+        // addresses, so no other user may get them.
         stage.restore()?;
         std::thread::sleep(LEASE_RELEASE_DELAY);
         expect_all_log_in(stage, &mut lines, &format!("after node {node} was killed"))?;

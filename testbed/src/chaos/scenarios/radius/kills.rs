@@ -11,7 +11,8 @@ use rand::RngExt;
 use super::{check_accounting, subscriber_records, wait_until};
 
 const CALLS_PER_ROUND: u32 = 60;
-/// Wait for the remaining in-flight requests to reach the relay.
+/// How long to wait for the remaining in-flight requests to reach the test's RADIUS relay, which holds the
+/// replies back.
 const COLLECT_TIME: Duration = Duration::from_millis(500);
 /// Maximum delay between releasing all replies and the kill. The node needs about this long to process them.
 const MAX_KILL_DELAY: Duration = Duration::from_millis(10);
@@ -93,7 +94,7 @@ fn hold_replies(stage: &mut ChaosFixture, held: ReplyKind, when: &str) -> Result
     });
     if asked.is_err() {
         stage.bed.relay()?.release();
-        // Otherwise all later logins would fail, and the cluster would be blamed.
+        // Replies that stay held would fail all later logins, and the cluster would be blamed.
     }
     asked?;
     std::thread::sleep(COLLECT_TIME);

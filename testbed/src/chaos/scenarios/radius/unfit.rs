@@ -13,7 +13,8 @@ use holdfast_lab::load_generator::Command;
 
 use super::{check_accounting, wait_until};
 
-/// Longer than a node needs to prove that only its own requests fail.
+/// Longer than a node needs to find out whether its RADIUS requests fail while those of other members
+/// succeed.
 const OUTAGE: Duration = Duration::from_secs(15);
 
 /// Lowers the HELLO rate. The default rate would only waste CPU time here.
@@ -214,8 +215,8 @@ fn reload(stage: &ChaosFixture, nodes: &[u8], [from, to]: ConfigEdit<'_>) -> Res
         .try_for_each(|node| stage.bed.nodes[node].reconfigure(|text| text.replace(from, to)))
 }
 
-/// Restarts a node with an edited configuration. As in any rolling restart, the node then requests its share
-/// of the groups.
+/// Restarts a node with an edited configuration. As in any rolling restart, the node then asks to own tunnel
+/// groups again.
 fn restart_with(stage: &mut ChaosFixture, node: u8, [from, to]: ConfigEdit<'_>) -> Result<()> {
     let node = stage.bed.node(node)?;
     node.wait_for_turn()?;
@@ -248,8 +249,8 @@ fn wait_without_groups(stage: &mut ChaosFixture, node: u8) -> Result<()> {
     })
 }
 
-/// Undrains a node. On a busy machine it may have lost its groups to a stall before its restart, and then
-/// does not request them.
+/// Gives a node tunnel groups again with `cluster undrain`. On a busy machine it may have lost them to a
+/// stall before its restart, and then does not ask for them back.
 fn undrain(stage: &mut ChaosFixture, node: u8) -> Result<()> {
     wait_until(stage, "the node accepts its share", |stage| {
         Ok(stage.bed.nodes[&node]
@@ -272,7 +273,7 @@ fn until_all_report(stage: &mut ChaosFixture, code: &str, nodes: &[u8]) -> Resul
     )
 }
 
-/// Whether `cluster status` on every member has this condition for exactly these nodes.
+/// Whether `cluster status` on every member shows the warning `code` for exactly these nodes.
 fn all_report(stage: &ChaosFixture, code: &str, nodes: &[u8]) -> Result<bool> {
     for node in stage.bed.nodes.values() {
         let status = node.run_cli(&["cluster", "status"])?;

@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 struct TestedSessionKind {
     /// The name of the LAC and of its profile.
     name: &'static str,
-    /// Further keys of the profile.
+    /// Further settings of the `[[lac]]` profile, as TOML.
     keys: &'static str,
     adjust: fn(&mut LoadGeneratorConfig),
 }
@@ -116,7 +116,7 @@ impl LacsAndNextLns {
         })
     }
 
-    /// Closes all tunnels, so that the standing checks see the Stops of these calls too.
+    /// Closes all tunnels, so that the background billing checks see the accounting Stops of these calls too.
     pub fn close(mut self, bed: &ChaosLab) -> Result<()> {
         for lac in &mut self.lacs {
             lac.request(&Command::Close)?;

@@ -39,7 +39,8 @@ pub(super) struct Node {
     packets: MockPacketPath,
 }
 
-/// The fast path's plan, which contains a forwarding table.
+/// Replaces the packet threads. It applies updates to the translator for the XDP maps, which contains a
+/// forwarding table.
 #[derive(Clone, Debug)]
 struct MockPacketPath(Arc<Mutex<XdpUpdateTranslator>>);
 

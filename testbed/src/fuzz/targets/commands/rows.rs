@@ -1,4 +1,5 @@
-//! Makes rows of every kind from a few bits. They share few addresses and names, so that they often conflict.
+//! Builds tunnel and session records (rows) of every kind from a few bits of fuzz input. They draw on only a
+//! few addresses and names, so that they often conflict.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -24,7 +25,8 @@ pub(super) fn address(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(100, 64, 0, number % ADDRESSES)
 }
 
-/// One of four tunnels in two groups, and one of eight sessions.
+/// Maps a fuzz byte to the IDs of one of four tunnels and one of eight sessions. The tunnels are in two
+/// tunnel groups (the ID's high byte).
 pub(super) fn ids(target: u8) -> (u16, u16) {
     (
         [0x101, 0x102, 0x201, 0x202][usize::from(target >> 4 & 3)],

@@ -1,5 +1,6 @@
-//! Turns fuzz steps into table commands. The table would reject nearly all random commands for their
-//! generation or revision, so the script takes both from its own copy of the table.
+//! Turns fuzz steps into session table commands. A command must carry its tunnel's current generation (a
+//! fencing token) and next revision (a change count). Random values would nearly always be rejected, so the
+//! builder takes both from its own copy of the table.
 
 use holdfast_cluster::Table;
 use holdfast_cluster::commands::{
@@ -40,7 +41,7 @@ impl CommandSequenceBuilder {
         script
     }
 
-    /// Whether an owner could have written all rows.
+    /// Whether a correct node could have written all rows.
     pub(super) fn is_plausible(&self) -> bool {
         !self.has_damage
     }
@@ -49,7 +50,8 @@ impl CommandSequenceBuilder {
         std::mem::take(&mut self.commands)
     }
 
-    /// `target` selects a tunnel and a session. Operations from 16 on produce what no owner would propose.
+    /// Adds the commands of one step. `target` selects a tunnel and a session. Operations from 16 on produce
+    /// commands that no correct node would send.
     pub(super) fn step(&mut self, operation: u8, target: u8, arguments: [u8; 2]) {
         let (operation, [a, b]) = (operation % 24, arguments);
         self.has_damage |= operation >= 16;
@@ -240,7 +242,8 @@ fn update(row: &TunnelRow, [state, port]: [u8; 2]) -> TunnelUpdate {
     update
 }
 
-/// The flags select the tunnel's list (1), removal (2), the mandatory flag (4) and a known tag (8).
+/// Builds a change to a row's extension list. The bits of `flags` select the tunnel's list instead of the
+/// session's (1), removal (2), the mandatory flag (4) and a known tag (8).
 fn extension(session: SessionId, [flags, value]: [u8; 2]) -> ExtensionChange {
     let tag = if flags & 8 != 0 { 1 } else { 9_000 };
     let change = match flags & 2 {
