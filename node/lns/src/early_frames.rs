@@ -77,8 +77,8 @@ impl EarlyFrames {
         unexpired_frames(now, frames).collect()
     }
 
-    /// Removes the frames of a group that has moved to another node, and returns the unexpired ones for that
-    /// node.
+    /// Removes the frames of a group of tunnels that has moved to another node, and returns the unexpired
+    /// ones for that node.
     pub fn take_group(&mut self, now: Duration, group: Group) -> Vec<(SessionIds, Vec<u8>)> {
         let of_group = self.frames.extract_if(|(tunnel, _), _| tunnel.group() == group);
         of_group

@@ -1,7 +1,7 @@
 //! Rate limits that follow the speed of the subscriber's line.
 //!
-//! The row stores the policy's settings and the LAC's speeds separately, and every node derives the limits
-//! from both. A new speed and a new policy are therefore independent changes.
+//! The session's row stores the policy's settings and the line speeds that the LAC reports separately, and
+//! every node derives the limits from both. A new speed and a new policy are therefore independent changes.
 
 use holdfast_cluster::records::{LineRateRow, LineRatesRow, SessionRow};
 use holdfast_dataplane::rate::{AccessLine, Limit, Limits, Medium};
@@ -21,7 +21,7 @@ const DATA_LINK_ATM: u8 = 0;
 const UNTAGGED: u8 = 1;
 const TAGGED: u8 = 2;
 
-/// How the line carries packets. The numbers are those of `LineRateRow`.
+/// The framing of the access line. The discriminants are stored in `LineRateRow`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LineType {

@@ -1,11 +1,12 @@
-//! Tracks and resubmits a tunnel's proposed changes until the session table accepts them.
+//! Tracks and resubmits a tunnel's proposed changes until the Raft-replicated session table accepts them.
 //!
-//! Each change carries the next revision, and results arrive in order. The output that depends on a change is
-//! held until then. A proposal can be lost when a leader dies or a queue overflows, so all proposals in
-//! flight are resubmitted in order. `apply` recognizes a resubmission by its revision.
+//! Each change carries the next revision (the tunnel's count of changes), and results arrive in order. The
+//! output that depends on a change is held until the change is accepted. A proposal can be lost when a leader
+//! dies or a queue overflows, so all proposals in flight are resubmitted in order. The table recognizes a
+//! resubmission by its revision.
 //!
-//! The timeout is [`RESUBMIT_AFTER`], or twice the last commit latency if that is longer. Resubmitting to a
-//! busy table would only waste the time of both sides.
+//! The timeout is [`RESUBMIT_AFTER`], or twice the last commit latency if that is longer, because
+//! resubmitting to a busy table would only add load.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -66,7 +66,8 @@ pub fn with_user(reason: Reason, user: &[u8]) -> Reason {
     }
 }
 
-/// Starts the detail of a reason that concerns the setup of a LAC's tunnel. [`Why`] cannot gain a variant for that.
+/// The prefix of the detail text that marks a failed setup of a LAC's tunnel. It is needed because [`Why`]
+/// cannot gain a variant.
 pub const TUNNEL_SETUP_FAILED: &[u8] = b"tunnel setup failed: ";
 
 /// Builds the reason for a LAC's tunnel that either side refused.
@@ -219,7 +220,8 @@ pub fn of_unanswered_call(end: &CallEnd) -> Reason {
 /// tunnel on purpose.
 pub fn of_tunnel(end: &CloseReason, own: Reason) -> Reason {
     match end {
-        // The close was not requested, so the L2TP layer caused it.
+        // This node closed the tunnel without giving a reason, so the L2TP state machine did it after a
+        // protocol error.
         CloseReason::Local(result) if own.why() == Why::Unknown => of(Why::Protocol, &result.text),
         CloseReason::Local(_) => own,
         CloseReason::Peer(Some(result)) => of(Why::LacClosedTunnel, describe_result(result, &result.text)),

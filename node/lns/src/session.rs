@@ -43,7 +43,8 @@ pub use authorization::{AuthorizedLogin, LoginDenial};
 pub use encryption::preferring_ms_chap;
 pub use progress::{CallSetupPhase, CallSetupProgress};
 
-/// Data sequence numbers are reserved in blocks of this many, so that a successor can start after the block's end.
+/// Data sequence numbers are reserved in the session table in blocks of this many. After a restart or
+/// failover, sending continues beyond the reserved block.
 pub const SEQUENCE_BLOCK: u64 = 4096;
 
 /// The burst size and interval that limit a subscriber's PPP renegotiations. Each renegotiation costs two
@@ -115,7 +116,7 @@ pub struct Session {
     /// The DHCPv6 client of a site-to-site link that requests a prefix, while IPV6CP is open.
     delegation: Option<Box<PrefixDelegationClient>>,
     duid: Duid,
-    /// See [`Session::set_carried`].
+    /// The largest packet in bytes that this node can send to the subscriber. See [`Session::set_carried`].
     carried: u16,
     entropy: SeededRng,
     /// Whether a liveness check is in progress.
@@ -228,7 +229,8 @@ impl Session {
         self.id
     }
 
-    /// See [`Link::handed`].
+    /// Returns the LCP and authentication state that tunnel switching passes to the next LNS. See
+    /// [`Link::handed`].
     pub fn handed(&self) -> Option<Handed> {
         self.link.handed()
     }
@@ -477,8 +479,8 @@ impl Session {
                     LineRatePolicy::store(&mut row, [service.line_up, service.line_down]);
                     replaces = grant.replaces;
                     expiry = ExpiryChange::from_login(grant.profile.expires_unix_s);
-                    // Needed only for the first NCP that opens. After that, the networks are already in the
-                    // row.
+                    // The networks reused from another user are named only when the first NCP opens. After
+                    // that, they are already in this row.
                     inherits = std::mem::take(&mut grant.inherits);
                 }
             }

@@ -104,8 +104,8 @@ impl SessionSettingsChange {
         Some(row)
     }
 
-    /// Drops the removal of line rates from the change if none of these sessions has a line rate. A member
-    /// that runs an earlier release rejects a change that mentions line rates.
+    /// Omits a reset of `line_up` or `line_down` if none of these sessions has such a limit, because a member
+    /// that runs an earlier release rejects a change with those fields.
     pub fn omit_needless<'a>(&mut self, mut rows: impl Iterator<Item = &'a SessionRow>) {
         if !rows.any(|row| LineRatePolicy::of(row).iter().any(LineRatePolicy::is_set)) {
             self.line_up = self.line_up.filter(LineRatePolicy::is_set);

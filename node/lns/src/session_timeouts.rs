@@ -1,9 +1,9 @@
 //! Enforces Session-Timeout and Idle-Timeout (RFC 2865 §5.27, §5.28).
 //!
-//! Both limits are stored in the row. The session timeout runs in table time from when the session opened,
-//! across failovers. The idle timeout restarts with each new owner. Traffic is polled, so an idle session may
-//! last an eighth longer than its limit. In a cluster, it also lasts until the other nodes have reported
-//! their traffic for the whole idle period.
+//! Both limits are stored in the session's row. The session timeout runs on the cluster's replicated clock
+//! from when the session opened, across failovers. The idle timeout restarts when another node takes over.
+//! Traffic is polled, so an idle session may last an eighth longer than its limit. In a cluster, it also
+//! lasts until the other nodes have reported their traffic for the whole idle period.
 
 use std::time::Duration;
 
@@ -116,7 +116,7 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    /// Table time runs 1,000 s behind here.
+    /// Returns a time whose replicated clock is 1,000 s behind its monotonic clock.
     fn now(seconds: u64) -> Now {
         Now {
             monotonic: at(seconds),

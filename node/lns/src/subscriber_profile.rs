@@ -55,7 +55,7 @@ pub struct SubscriberProfile {
     pub mppe: Option<Mode>,
     /// The MPPE keys derived from MS-CHAPv2.
     pub mppe_keys: Option<Keys>,
-    /// The LNSs to switch the session to, in order of preference. If empty, the session is terminated here.
+    /// The LNSs to switch the session to, in order of preference. If empty, this node runs PPP itself.
     pub next: Vec<NextLns>,
 }
 
@@ -87,7 +87,8 @@ impl NextLns {
 pub struct LnsPriority {
     /// Tunnel-Preference, or the position in a `[[forward]]`. The highest value if the server sent none.
     pub preference: u32,
-    /// The group within a list of endpoints that `/` separates.
+    /// Breaks ties in `preference`: the index of this LNS's part in a list of endpoints that is divided by
+    /// `/`.
     pub group: u8,
 }
 

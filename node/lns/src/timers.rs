@@ -1,4 +1,4 @@
-//! The timer table of one shard, which holds the next deadline of each tunnel and session.
+//! The timer table of one control thread, which holds the next deadline of each tunnel and session.
 //!
 //! A periodic timer in each of 100,000 actors would use a tenth of a core, whereas one ordered table costs a
 //! lookup per deadline change. Each actor registers only its earliest deadline. Most deadlines are postponed

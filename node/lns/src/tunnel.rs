@@ -62,17 +62,17 @@ use refused_change::RefusedChange;
 pub use restore::RestoreParams;
 pub use speeds::SessionRowReader;
 
-/// The hold-down of a freed session ID. It is slightly longer than the table requires, because table time
-/// advances in steps.
+/// How long a freed session ID is not reused. It is slightly longer than the session table requires, because
+/// the table's replicated clock advances in steps.
 const SESSION_ID_HOLD_DOWN: Duration = Duration::from_millis(ID_REST_MS + 2 * TABLE_TIME_STEP_MS);
 
 /// Which calls a tunnel carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TunnelPurpose {
-    /// The calls of a LAC's subscribers, and our calls to sites behind that LAC.
+    /// The calls of a LAC's subscribers, and our site-to-site calls to networks behind that LAC.
     Access,
-    /// Outbound legs of switched sessions. A site's tunnel also starts with this purpose, because its row
-    /// looks the same.
+    /// Calls that relay switched sessions to the next LNS. A site-to-site tunnel also starts with this
+    /// purpose, because its row looks the same.
     Switching,
     /// The single call of a site-to-site link.
     Site,
@@ -87,7 +87,7 @@ enum TunnelPurpose {
 struct OutputAwaitingCommit {
     progress: Progress,
     effects: Vec<Command>,
-    /// The extension changes that were proposed with the change.
+    /// The changes to row extensions (optional stored fields) that belong to the same proposal.
     extensions: Vec<ExtensionChange>,
 }
 
@@ -98,14 +98,16 @@ pub struct Tunnel {
     life: Life,
     connection: Connection,
     gap: SequenceGapDetector,
-    /// See [`Self::catch_up`].
+    /// Until when the peer's Nr may advance our Ns after a table recovery. See [`Self::catch_up`].
     catch_up_until: Option<Duration>,
     state: TunnelState,
-    /// The row's deadline in table time. For a closed tunnel, this is when its tombstone expires.
+    /// The row's deadline on the replicated clock. For a closed tunnel, this is when its remaining row (the
+    /// tombstone) may be removed.
     deadline_ms: u64,
     proposed: Progress,
     proposals: PendingProposals<Arc<ChangeTunnel>, OutputAwaitingCommit>,
-    /// Set after the table has refused a change. Nothing is proposed until the tunnel has a new generation.
+    /// Set after the table has refused a change. Nothing is proposed until the tunnel has a new generation
+    /// (see [`Self::life`]).
     interruption: Option<RefusedChange>,
     /// Sessions that must restart from their rows. Until then their proposed rows are ignored, because they
     /// build on a refused row.
@@ -146,7 +148,7 @@ pub struct Tunnel {
     numbers: Option<Box<dyn CalledNumberFilter>>,
     circuits: Option<Box<dyn PseudowireLookup>>,
     stored_rows: Option<Box<dyn SessionRowReader>>,
-    /// The speeds that the LAC has updated since the sessions' cores were started.
+    /// The line speeds that the LAC has updated since the sessions' state machines were started.
     speeds: BTreeMap<SessionId, Speeds>,
     /// The latest session of each `[[pseudowire]]`.
     circuit_names: BTreeMap<String, SessionId>,
@@ -169,7 +171,7 @@ impl Tunnel {
     fn start_service(&mut self, session: SessionId, row: Arc<SessionRow>) -> Option<Command> {
         match SessionKind::of(&row) {
             SessionKind::Terminated | SessionKind::Switched(SwitchedCallLeg::Inbound(_)) => {}
-            // The session of the inbound leg acts for both.
+            // The call to the next LNS needs no session: the session of the LAC's call handles both.
             SessionKind::Switched(SwitchedCallLeg::Outbound(_)) => return None,
             SessionKind::Site(_) => self.mark_as_site_tunnel(),
             SessionKind::Ethernet => return None,
@@ -183,7 +185,7 @@ impl Tunnel {
         self.id
     }
 
-    /// Returns the generation under which the table accepts this tunnel's changes.
+    /// Returns the tunnel's generation, a fencing token: the table refuses changes that carry any other.
     pub fn life(&self) -> Life {
         self.life
     }
@@ -203,7 +205,8 @@ impl Tunnel {
         self.max_sessions = max_sessions;
     }
 
-    /// Adds the session IDs that the table still has in hold-down, each with the table time of its release.
+    /// Adds the recently freed session IDs that must not be reused yet, each with the time at which it was
+    /// freed, on the replicated clock.
     pub fn rest_ids(&mut self, now: Now, resting: &[(SessionId, u64)]) {
         let until = |since_ms: u64| {
             let gone = Duration::from_millis(now.table_ms.saturating_sub(since_ms));

@@ -152,7 +152,7 @@ impl<P: MonitoringSource> Server<P> {
         let service = service_fn(move |request: Request<Incoming>| async move {
             let mut response = self.handle_request(request.method(), request.uri(), slot).await;
             match slot.may_keep_alive() {
-                // Pipelined requests take turns with those of other connections.
+                // Yield, so that one client's pipelined requests cannot starve other connections.
                 true => yield_now().await,
                 false => drop(
                     response

@@ -50,7 +50,8 @@ use holdfast_telemetry::metrics::Counter;
 
 use self::store::MeasurementStore;
 
-/// The capacity of the writer's event queue. Each member has at most one chunk of a copy in flight.
+/// The capacity of the writer's event queue. Each member that replicates a file to this node has at most one
+/// chunk in flight.
 const EVENTS_MAX: usize = 256;
 
 /// The handle through which the rest of the node reaches the measurements.
@@ -103,7 +104,7 @@ impl LineQualityHandle {
         Ok(quality)
     }
 
-    /// Stops probing, and writes the bin in progress. Blocks.
+    /// Stops probing, and writes the measurements of the unfinished 100-second period. Blocks.
     pub fn stop(&self) {
         let Some((stop, threads)) = lock(&self.threads).take() else {
             return;

@@ -45,7 +45,7 @@ use super::{ConfigSource, StopReason};
 
 const LOG_TARGET: &str = "holdfast::operator::backend";
 
-/// See [`ProcessState::is_supervised`].
+/// The warning for a process that no supervisor would restart. See [`ProcessState::is_supervised`].
 pub const UNSUPERVISED: &str = "no supervisor was detected that would restart this process: run it as a \
      service (for systemd, with Restart=always), or set HOLDFAST_SUPERVISED=1 in its environment if it does \
      have a supervisor";
@@ -65,13 +65,15 @@ pub struct ProcessState {
     pub filters: ArcSwap<Filters>,
     /// Traffic counters as last written.
     pub checkpoint: Arc<CounterCheckpoint>,
-    /// The descriptors deposited with the keeper, or `None` if the keeper is not used.
+    /// Passes file descriptors to the keeper, the process that keeps the fast path running while the daemon
+    /// restarts. `None` if no keeper is used.
     pub deposit: Option<Arc<KeeperDescriptorSync>>,
     /// The history of ended calls.
     pub history: CallHistory,
     /// The countdown to the finalization of an upgrade.
     pub finalization: super::cluster::finalization::UpgradeFinalizer,
-    /// Exchanges shared networks with the other members until the upgrade is finalized.
+    /// Tells the other members which Framed-IP-Netmask networks hold the addresses of several users. Needed
+    /// only until the upgrade is finalized.
     pub netmasks: super::commands::netmasks::SharedNetworkSync,
     /// The loss, latency and throughput of lines.
     pub quality: Arc<LineQualityHandle>,
@@ -214,8 +216,8 @@ impl NodeBackend {
         })
     }
 
-    /// Returns the table's time and its elapsed time, in milliseconds. Falls back to the last published times
-    /// if the table does not respond.
+    /// Returns the session table's two clocks in milliseconds: without and with the time in which the cluster
+    /// had no leader. Falls back to the last published times if the table does not respond.
     async fn table_time(&self) -> (u64, u64) {
         let published = self.shared.table.published();
         let asked = self
@@ -235,7 +237,7 @@ impl NodeBackend {
         frozen::unless_hung(&self.process, update).await;
     }
 
-    /// Builds one page of the session list. `now` is the table's time and its elapsed time, in milliseconds.
+    /// Builds one page of the session list. `now` is the result of [`Self::table_time`].
     pub(super) fn page(&self, rows: &[FoundSession], limit: usize, now: (u64, u64)) -> Page<SessionInfo> {
         let tell = |(ids, row): &FoundSession| {
             session_info::build(&self.shared, &self.process.checkpoint, *ids, row, now)
@@ -451,7 +453,8 @@ impl ApiBackend for NodeBackend {
         if disconnect {
             frozen::refuse_if_frozen(&self.shared)?;
         }
-        // A cluster member that keeps its sessions hands over its groups, and accepts new calls until then.
+        // Refuse new calls at once, except on a cluster member that keeps its sessions: it accepts calls
+        // until it has handed over its tunnels.
         if disconnect || self.shared.members.is_none() {
             self.shared.engine.gate.closing.store(true, Relaxed);
         }

@@ -3,8 +3,10 @@
 //! | Situation | The program is attached |
 //! |---|---|
 //! | The node starts | Before the node votes, serves or announces routes. |
-//! | Another member can take over | Under the restart lock, after the groups are handed over and the routes withdrawn. |
+//! | Another member can take over | Under the restart lock, after the tunnels are handed over and the routes withdrawn. |
 //! | No other node can take over | When no subscriber is online, or after `holdfast reload`. |
+//!
+//! The leader grants the restart lock, so that only one member at a time goes out of service.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -209,7 +211,8 @@ async fn drain_and_attach(
 ) -> Result<(), ApiError> {
     let had_groups = owns_groups(shared);
     if had_groups {
-        // Record this on disk, in case the process exits before it has taken its share back.
+        // Write a marker file, so that the next start takes the tunnel groups back if this process exits
+        // first.
         rolling_restart::expect_share(&shared.config.load().node.data_dir);
     }
     members.set_resetting_links(true);
@@ -231,7 +234,8 @@ async fn drain_and_withdraw(
     withdraw: &impl Fn(bool),
 ) -> Result<(), ApiError> {
     let node = shared.config.load().node.id;
-    // Draining a node that is empty because it was sick would keep it empty after it has recovered.
+    // Do not drain a node without groups. It may have lost them because it stalled, and a drain would stop it
+    // from taking them back when it recovers.
     let groups = match owns_groups(shared) {
         true => move_groups(shared, members, ClusterOperation::Drain { node }).await?,
         false => 0,

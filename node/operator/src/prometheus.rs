@@ -334,8 +334,8 @@ struct LacLoad {
 }
 
 impl LacLoad {
-    /// Counts from the directory when the table does not respond. Otherwise a frozen cluster would seem to
-    /// have lost all its sessions.
+    /// Counts from the in-memory index of tunnels when the session table does not respond. Otherwise a
+    /// cluster whose table has failed would seem to have lost all its sessions.
     fn from_directory(shared: &NodeHandles) -> BTreeMap<String, Self> {
         let mut all: BTreeMap<String, Self> = BTreeMap::new();
         for (id, facts, sessions) in frozen::tunnels(shared) {

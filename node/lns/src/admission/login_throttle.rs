@@ -28,8 +28,8 @@ pub const LOGIN_BURST: u32 = 5;
 /// more.
 pub const LOGIN_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Maximum lines tracked in each of two generations. Beyond that, the least recently seen lines are evicted
-/// and get a new burst.
+/// Maximum lines in each of the two maps, `recent` and `earlier`. Beyond that, the least recently seen lines
+/// are evicted and get a new burst.
 pub const LINES_MAX: usize = 65_536;
 
 /// The login rate limits of all access lines. Lines are keyed by a hash that an attacker cannot predict.

@@ -38,7 +38,7 @@ pub struct ExistingPeerTunnel {
     pub tunnel: TunnelId,
     /// Hash of the tunnel's SCCRQ.
     sccrq_hash: u64,
-    /// When the tunnel was created, in table time.
+    /// When the tunnel was created, on the session table's replicated clock.
     created_ms: u64,
     /// Whether the SCCCN has arrived.
     established: bool,
@@ -58,7 +58,7 @@ struct SupersededTunnel {
 }
 
 impl ExistingPeerTunnel {
-    /// Creates the entry for a tunnel that is about to be proposed.
+    /// Creates the entry for a new tunnel that is not yet in the session table.
     pub fn claimed(tunnel: TunnelId, sccrq_hash: u64, now_ms: u64) -> Self {
         Self {
             tunnel,
@@ -120,7 +120,8 @@ impl ExistingPeerTunnel {
         true
     }
 
-    /// Withdraws a failed claim, and returns the previous holder of the key.
+    /// Undoes [`Self::give_way`] after the new tunnel has failed. Returns the previous holder of the key, if
+    /// there was one.
     pub fn withdrawn(self) -> Option<Self> {
         self.supersedes.map(|earlier| Self {
             tunnel: earlier.tunnel,
@@ -132,13 +133,14 @@ impl ExistingPeerTunnel {
         })
     }
 
-    /// Updates the entry from a live row with this key. The row is the holder's or, just after a process
-    /// start, that of its predecessor or successor.
+    /// Updates the entry from a stored tunnel that has this key. That is the key's current holder or, just
+    /// after a process start, an older or newer tunnel with the same key.
     pub fn note(&mut self, row: Self) {
         if self.tunnel == row.tunnel {
             self.established = row.established;
         } else if self.supersedes.is_none_or(|earlier| earlier.tunnel != row.tunnel) {
-            // Table time advances in steps. On a tie, the current holder is treated as the newer tunnel.
+            // The replicated clock advances in steps, so creation times can be equal. The current holder then
+            // counts as the newer tunnel.
             let (mut older, newer) = if row.created_ms > self.created_ms {
                 (*self, row)
             } else {

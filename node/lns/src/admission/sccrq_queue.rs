@@ -37,7 +37,7 @@ const LAC_GIVE_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A copy that arrives after this time is a retransmission. An earlier copy was duplicated by the network.
 const RETRANSMISSION_GAP_MIN: Duration = Duration::from_millis(500);
 
-/// Maximum first-arrival times stored in each of two generations, for both queued and dropped messages. At
+/// Maximum first-arrival times in each of the two `seen` maps, for both queued and dropped messages. At
 /// 10,000 messages per second, this covers three seconds.
 const SEEN_MAX: usize = 32_768;
 
@@ -60,7 +60,8 @@ pub struct SccrqQueue {
     waiters: HashMap<u64, QueuedSccrq>,
     repeated: FairQueue,
     single: FairQueue,
-    /// The first arrival time of each message, in a current and a previous generation.
+    /// The first arrival time of each message. When the first map is full, it replaces the second and starts
+    /// empty.
     seen: [HashMap<u64, Duration>; 2],
 }
 

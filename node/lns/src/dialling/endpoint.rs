@@ -88,7 +88,8 @@ impl Display for LnsAddressOrHostname {
     }
 }
 
-/// The same as [`Display`]: members compare digests of this text, and earlier releases print a plain address this way.
+/// Must match [`Display`]: cluster members compare their settings by hashing this text, and earlier releases
+/// print a plain address this way.
 impl Debug for LnsAddressOrHostname {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         Display::fmt(self, f)

@@ -14,7 +14,7 @@ use crate::subscriber_profile::LnsPriority;
 
 /// How long an LNS that did not answer is tried last.
 const UNRESPONSIVE_PENALTY: Duration = Duration::from_secs(30);
-/// A proposed tunnel that is not in the session table after this time never will be.
+/// How long to wait for a new tunnel to appear in the session table before assuming that it was not stored.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an LNS is not dialled after it has refused a tunnel.
 const FIRST_HOLD_DOWN: Duration = Duration::from_secs(5);
@@ -59,10 +59,10 @@ pub struct EndpointHealth {
     pub names: DnsCache,
     /// When each LNS last failed to respond.
     silent: BTreeMap<SocketAddr, Duration>,
-    /// The value of `choices` when each LNS was last the first choice.
+    /// For the round robin: the value of the counter `choices` when each LNS was last tried first.
     chosen: BTreeMap<SocketAddr, u64>,
     choices: u64,
-    /// The end and the reason of each destination's hold-down.
+    /// Destinations that refused a tunnel: when each may be dialled again, and why it refused.
     refused: BTreeMap<TunnelDestination, (Duration, Reason)>,
     /// The tunnel that was most recently proposed for each destination, and when.
     opening: BTreeMap<TunnelDestination, (Duration, TunnelId)>,
@@ -151,7 +151,8 @@ impl EndpointHealth {
         opened.is_some_and(|opened| opened.destination == *destination)
     }
 
-    /// See [`crate::tunnel::Tunnel::stalls_at`].
+    /// Sets when the tunnel stops getting new calls unless its peer answers first. See
+    /// [`crate::tunnel::Tunnel::stalls_at`].
     pub fn set_stalls_at(&mut self, tunnel: TunnelId, at: Option<Duration>) {
         match at {
             Some(at) => self.stalls_at.insert(tunnel, at),

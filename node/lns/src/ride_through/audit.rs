@@ -1,4 +1,5 @@
-//! Finds the sessions of a tunnel that the peer has cleared while its control messages were being discarded.
+//! The audit after a quorum outage: finds the sessions that the peer cleared while this side was discarding
+//! the tunnel's control messages.
 //!
 //! Each silent session gets LCP echoes, even if keepalives are off, and ends if it answers none of them.
 
@@ -17,13 +18,15 @@ const MARGIN: Duration = Duration::from_secs(2);
 /// The echo interval if keepalives are off or slower.
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
 
-/// In this many rounds, the other nodes may still report packets from the time of the outage.
+/// Number of initial checks of a session during which other nodes may still report packets from the time of
+/// the outage.
 const SETTLING_ROUNDS: u32 = 2;
 
 /// A session gets at least this many echoes before it is cleared.
 const ECHOES_MIN: u32 = 2;
 
-/// How long an audit waits for a lease before it tries again.
+/// The delay before a retry while this node lacks its lease, the leader's permission to send control
+/// messages.
 const LEASE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Merges two pending audits into one that covers both periods.
@@ -31,14 +34,14 @@ pub fn merge(one: AuditDue, other: AuditDue) -> AuditDue {
     AuditDue::new(one.since_ms.min(other.since_ms), one.begun_ms.max(other.begun_ms))
 }
 
-/// Returns whether a packet received at `heard_ms`, in the table's elapsed time, proves that the session has
-/// outlived the outage.
+/// Returns whether a packet received at `heard_ms` proves that the session has outlived the outage. The time
+/// is on the session table's replicated `elapsed_ms` clock.
 pub fn has_outlived(audit: AuditDue, heard_ms: u64) -> bool {
     Duration::from_millis(heard_ms.saturating_sub(audit.begun_ms)) >= MARGIN
 }
 
-/// Whether the audit checks this session. An outbound leg ends with its inbound leg, and a session that is not open has
-/// its own timeout.
+/// Whether the audit checks this session. It skips a switched session's call to the next LNS, which ends with
+/// the call from the LAC, and a session that is not open, which has its own timeout.
 pub fn gets_echoes(row: &SessionRow) -> bool {
     match SessionKind::of(row) {
         SessionKind::Terminated
@@ -72,7 +75,7 @@ pub enum Action {
     Finish,
 }
 
-/// The audit of one tunnel.
+/// Checks with LCP echoes which sessions of one tunnel still exist after an outage.
 #[derive(Debug)]
 pub struct SessionLivenessAudit {
     /// A packet received from this time on proves that its session is alive.
@@ -91,7 +94,8 @@ struct UnverifiedSession {
     due: Duration,
     session: SessionId,
     rounds: u32,
-    /// The other nodes' count, once it includes all packets from the time of the outage.
+    /// The subscriber's packets that other nodes have reported, once that count includes all packets from the
+    /// time of the outage. A later increase proves that the session is alive.
     baseline: Option<u64>,
     /// When the first echo was sent whose reply would raise the count above `baseline`.
     probed_at: Option<Duration>,
@@ -164,9 +168,9 @@ impl SessionLivenessAudit {
             {
                 continue;
             }
-            // A node that switches a reply does not relay it, so the owner must wait for that node's
-            // counters. The echoes also lack the next LNS's magic number, so the endpoints' own keepalives
-            // get the first chance.
+            // Switched sessions get more time. Another node passes an Echo-Reply on to the next LNS, so this
+            // node sees it only in that node's counters. Our echoes also lack the next LNS's magic number, so
+            // first wait for the PPP endpoints' own keepalives.
             let (interval, rounds_without_echo) = match seen.is_switched {
                 true => (INTERVAL_MAX, SETTLING_ROUNDS),
                 false => (self.interval, 0),
@@ -201,7 +205,7 @@ mod tests {
 
     const SESSION: SessionId = SessionId::new(1).expect("not zero");
 
-    /// All actions with their times, for keepalives that are off and three failures.
+    /// Runs an audit with keepalives off and `echo_failures` of 3. Returns all actions with their times.
     fn run(
         sessions: &[SessionId],
         activity: impl Fn(Duration) -> SubscriberActivity,
@@ -269,7 +273,8 @@ mod tests {
         let cleared_at = |packets_per_second: u64| {
             let actions = run(&[SESSION], |now| match now < back {
                 true => SubscriberActivity::default(),
-                // Its first report has packets from the time of the outage, which prove nothing.
+                // The returning member's first report includes packets from the time of the outage, which
+                // prove nothing.
                 false => SubscriberActivity {
                     packets_elsewhere: 7 + packets_per_second * now.as_secs(),
                     reported_until: now,

@@ -1,4 +1,8 @@
-//! Decides whether this node rides through, and whether any member may be doing so.
+//! Decides whether this node rides through, and whether any other member may be doing so.
+//!
+//! In ride-through, a node without a quorum keeps tunnels alive by acknowledging and discarding their control
+//! messages. It starts only after the node has lost its lease, the leader's short-lived permission to send
+//! control messages.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -16,10 +20,12 @@ const CONVERGENCE: Duration = Duration::from_secs(3);
 /// A process that was suspended needs this long to receive the other members' heartbeats again.
 const HEARTBEAT_WAIT: Duration = Duration::from_secs(1);
 
-/// Ride-through sends neither Router Advertisements nor DHCPv6 replies, and their lifetimes last at least this long.
+/// The maximum duration of ride-through. No Router Advertisements or DHCPv6 replies are sent meanwhile, but
+/// earlier ones stay valid at least this long.
 pub const DURATION_MAX: Duration = Duration::from_secs(2 * 3_600);
 
-/// Upstream traffic without any downstream traffic for this long suggests that the core prefers a working majority.
+/// Ride-through ends after this long with only upstream traffic, which suggests that the core routers send
+/// downstream traffic to other nodes that still have a quorum.
 pub const UPSTREAM_ONLY_MAX: Duration = Duration::from_secs(30);
 
 /// The inputs of the decision. Times are since boot.
@@ -33,13 +39,15 @@ pub struct RideThroughInputs {
     pub lease_until: Duration,
     /// The cluster's current failure timeout.
     pub failure_timeout: Duration,
-    /// When this node reaches its isolation limit; zero if this process has never been in sync with a leader.
+    /// When this node must stop forwarding (`[cluster] isolation_limit`); zero if this process has never been
+    /// in sync with a leader.
     pub forward_until: Duration,
-    /// This node's routes.
+    /// Whether this node has routes to the LACs and to the core network.
     pub routes: Ways,
     /// This node's health.
     pub health: Health,
-    /// The reachability of the best other node that is healthy and has a leader.
+    /// The best connectivity to the LACs and the core among the other nodes that are healthy and have a
+    /// leader.
     pub best_other: Option<Extent>,
     /// Whether some member does not answer this node.
     pub is_member_missing: bool,
@@ -76,7 +84,8 @@ pub enum RideThroughMode {
 pub enum NoRideThroughReason {
     /// `[cluster] ride_through` is `false`.
     SwitchedOff,
-    /// An owner of the previous release could not skip the gap.
+    /// The upgrade is not finalized, and a node of the previous release could not skip the discarded messages
+    /// afterwards.
     NotFinalized,
     /// The isolation limit or [`DURATION_MAX`] has passed.
     Expired,
@@ -113,7 +122,7 @@ pub struct RideThroughDecision {
 pub struct RideThroughDecider {
     /// The last time at which this node was seen to have a lease.
     leased_at: Duration,
-    /// Since when this node has had neither a lease nor a better member.
+    /// Since when this node has had neither a lease nor contact with a member that can serve in its place.
     alone_since: Option<Duration>,
     forwarded: ForwardedPacketCounts,
     /// From the first to the last upstream packet since the last downstream packet.
@@ -124,7 +133,7 @@ pub struct RideThroughDecider {
 
 impl RideThroughDecider {
     /// Decides the current mode. Call this several times per second. `forwarded` is called only while the
-    /// node has neither a lease nor a better member.
+    /// node has neither a lease nor contact with a member that can serve in its place.
     pub fn decide(
         &mut self,
         now: Duration,
@@ -133,7 +142,8 @@ impl RideThroughDecider {
     ) -> RideThroughDecision {
         let has_lease = now < seen.lease_until;
         self.leased_at = self.leased_at.max(seen.lease_until.min(now));
-        // A member that can reach a fully healthy node with a leader does not ride through.
+        // No other member rides through as long as all are in contact with this node, and this node is fully
+        // healthy and has a leader.
         let is_faultless = has_lease && !seen.health.is_sick() && seen.routes.surely() == Extent::Whole;
         self.update_doubt_period(now, seen.is_member_missing || !is_faultless);
         if has_lease || seen.forward_until.is_zero() || seen.best_other >= Some(seen.routes.now()) {

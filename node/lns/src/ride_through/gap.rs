@@ -1,10 +1,10 @@
 //! Decides when a tunnel's owner skips the messages that a node without a quorum has acknowledged and
-//! discarded.
+//! discarded ("ride-through").
 //!
-//! A peer retransmits its oldest unacknowledged message. If it keeps retransmitting one that is ahead, and
-//! none before it, the earlier ones were almost certainly acknowledged. Heavy loss can look the same, so the
-//! owner skips only while the tunnel is *in doubt*: after a restore, and after a time in which some member
-//! may have been riding through.
+//! A peer retransmits its oldest unacknowledged message. If it keeps retransmitting one with a higher Ns than
+//! expected, and none before it, the earlier ones were almost certainly acknowledged. Heavy loss can look the
+//! same, so the owner skips only while the tunnel is *in doubt*: after it was restored from the session
+//! table, and after a time in which some member may have been riding through.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use holdfast_protocol::Progress;
 
 use super::responder::{DISCARDED_MAX, is_plausible};
 
-/// A message that arrives in order this long after the last cause for doubt ends the doubt.
+/// Gaps are no longer skipped once a message arrives in order this long after the tunnel's restore and the
+/// last possible ride-through.
 pub const DOUBT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A skip needs this many copies of a message, over at least this time.
@@ -47,7 +48,8 @@ pub struct SequenceGapDetector {
 #[derive(Debug)]
 struct MessageAfterGap {
     ahead: u16,
-    /// xl2tpd retransmits the first copy's Nr, however many messages it has received since.
+    /// The Nr of the first copy. xl2tpd repeats it in retransmissions, however many messages it has received
+    /// since.
     nr: u16,
     copies: u8,
     first_at: Duration,
@@ -86,7 +88,8 @@ impl SequenceGapDetector {
     pub fn handle_input(&mut self, now: Duration, own: Progress, ns: u16, nr: u16) -> bool {
         let ahead = ns.wrapping_sub(own.received);
         if ahead >= 0x8000 {
-            // The peer still retransmits a message that the owner has.
+            // The peer is retransmitting a message from before the gap, so it has had no acknowledgement for
+            // later ones.
             self.candidates.clear();
         }
         let is_authentic = is_plausible(own, nr)

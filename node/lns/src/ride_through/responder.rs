@@ -1,7 +1,8 @@
-//! Acknowledges a control message during ride-through, using only the tunnel's row.
+//! Acknowledges control messages while this node has no quorum ("ride-through"), using only the tunnel's row
+//! in the session table.
 //!
 //! The responder writes nothing to the table and never uses up a sequence number, so any number of nodes can
-//! answer in addition to the owner.
+//! answer in addition to the tunnel's owner.
 
 use holdfast_cluster::records::TunnelRow;
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -15,7 +16,8 @@ const NR_TOLERANCE: u16 = 64;
 /// How many messages of one tunnel may be discarded. An owner cannot skip 32,768, which is half of the number space.
 pub const DISCARDED_MAX: u16 = 30_000;
 
-/// How many of the owner's last messages a row may lack before xl2tpd accepts none of the acknowledgements.
+/// How many Ns values beyond the stored one are tried, in case the row lacks the owner's last messages.
+/// xl2tpd accepts only a ZLB with the exact Ns.
 const MISSED_MAX: u16 = 8;
 
 /// Why a datagram is not acknowledged.

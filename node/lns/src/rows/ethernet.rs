@@ -16,11 +16,11 @@ use holdfast_protocol::v3::Pseudowire;
 
 use crate::Now;
 
-/// The prefix of a pseudowire's name in session lists. It also prefixes the profile of an outbound tunnel for
-/// pseudowires, followed by the name of the peer's `[[lac]]`.
+/// The prefix of a pseudowire's name in session lists. An outbound tunnel for pseudowires also uses it in its
+/// `profile` field, followed by the name of the peer's `[[lac]]`.
 pub const PREFIX: &str = "pseudowire:";
 
-/// The profile of a static pseudowire's tunnel is its name with this prefix.
+/// A static pseudowire's tunnel stores this prefix and the pseudowire's name in its `profile` field.
 pub const STATIC_PREFIX: &str = "static:";
 
 /// The configuration of an Ethernet pseudowire.

@@ -1,7 +1,8 @@
-//! The date at which a session ends.
+//! The wall-clock date at which a session ends.
 //!
-//! It is stored apart from the session timeout, so that a CoA-Request for one of them cannot lift the other, and so
-//! that an outage, in which table time stands still, does not postpone it.
+//! It is stored apart from the session timeout, so that a CoA-Request for one of them cannot lift the other.
+//! Also, the timeout runs on the replicated clock, which stops while the cluster has no leader, and such an
+//! outage must not postpone the date.
 
 use std::time::Duration;
 

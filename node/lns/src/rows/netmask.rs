@@ -1,8 +1,8 @@
-//! Finds the route that a wide Framed-IP-Netmask has put into a session's row.
+//! Finds the route that a wide Framed-IP-Netmask (shorter than /28) has put into a session's row.
 //!
 //! Every release stores that route last, with metric 0. A Framed-Route that would look the same is stored
-//! twice, which changes nothing in forwarding. An extension cannot mark the route, because the rows must be
-//! understood before an upgrade is finalized.
+//! twice to tell them apart, which changes nothing in forwarding. A new stored field cannot mark the route,
+//! because the previous release must understand the rows until an upgrade is finalized.
 
 use std::net::IpAddr;
 

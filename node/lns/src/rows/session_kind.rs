@@ -70,7 +70,7 @@ pub enum PppRole {
 }
 
 impl<'a> SessionKind<'a> {
-    /// Decodes a row. A row has at most one of the three fields.
+    /// Determines the kind from a row. A row has at most one of `site`, `caller` and `onward`.
     pub fn of(row: &'a SessionRow) -> Self {
         match (&row.site, &row.caller, &row.onward) {
             (None, None, None) if row.is_ethernet() => Self::Ethernet,

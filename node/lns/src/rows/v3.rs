@@ -53,7 +53,8 @@ impl DialSettings {
             sublayer: self.sequencing,
             sequencing: self.sequencing,
         };
-        // This side could not serve the peer's request for the same circuit, so it must win.
+        // The lowest tie breaker wins. Our request must win, because this side could not serve the peer's
+        // request for the same circuit.
         wire.tie_breaker = Some(0);
         wire
     }

@@ -32,7 +32,8 @@ pub struct AuthorizedLogin {
     pub dns: [Option<Ipv4Addr>; 2],
     /// A stale session of the same user that this session replaces.
     pub replaces: Option<SessionKey>,
-    /// Granted networks that are still in hold-down for another user.
+    /// Granted networks that another user released so recently that they are still reserved for that user
+    /// (hold-down).
     pub inherits: Vec<ReusedPrefix>,
 }
 

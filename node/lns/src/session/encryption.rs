@@ -1,4 +1,5 @@
-//! MPPE in a session: starts the negotiation, and stores the key positions that the packet thread reports.
+//! MPPE in a session: starts the negotiation, and stores checkpoints of the per-packet keys in the session
+//! table when the packet thread asks for it.
 
 use std::sync::Arc;
 
@@ -11,8 +12,9 @@ use super::{AuthorizedLogin, LoginDenial, ProposalOrigin, Session};
 use crate::rows::mppe::{self, KeyDesyncDetector};
 use crate::{Now, reason};
 
-/// A request from the packet thread can arrive just before the acceptance of the one before it. Without a
-/// quorum, further requests are dropped; the packet thread repeats them.
+/// Maximum key checkpoints awaiting their commit. It is two, because the packet thread's next request can
+/// arrive just before the previous one is accepted. Without a quorum, further requests are dropped; the
+/// packet thread repeats them.
 const CHECKPOINTS_IN_FLIGHT_MAX: usize = 2;
 
 /// Reasons have no code for MPPE, so `support::disconnect_reasons` recognises them by the first word of the
@@ -39,7 +41,7 @@ pub fn preferring_ms_chap(config: &LinkConfig) -> Option<LinkConfig> {
 }
 
 impl Session {
-    /// Commits what the packet thread has requested.
+    /// Proposes a row with the MPPE key checkpoint that the packet thread has requested.
     pub fn store_checkpoint(&mut self, now: Now, request: &KeyCheckpointRequest) {
         let in_flight = self
             .asked

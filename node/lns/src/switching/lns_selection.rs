@@ -85,8 +85,8 @@ pub struct LnsSelection<T> {
 }
 
 impl<T> LnsSelection<T> {
-    /// Starts with the first target. `first` is the first attempt number. It comes from the table's time, so
-    /// that later attempts have higher numbers on any node.
+    /// Starts with the first target. `first` is the first attempt number. It comes from the replicated clock,
+    /// so that attempt numbers keep rising after a failover.
     pub fn begin(targets: VecDeque<T>, first: u32) -> Self {
         let mut passed = Self::new(targets, first);
         passed.find_tunnel();
@@ -128,8 +128,8 @@ impl<T> LnsSelection<T> {
 
     /// Returns the next command.
     pub fn poll_output(&mut self) -> Option<Command<T>> {
-        // Check this only now, because the caller may add a target while it handles the last target's
-        // failure.
+        // Check for an empty target list only now, because the caller may add a target while it handles the
+        // last target's failure.
         Some(match self.commands.pop_front()? {
             Command::FindTunnel if self.targets.is_empty() => Command::Over(self.last.clone()),
             command => command,
@@ -244,7 +244,8 @@ impl<T> LnsSelection<T> {
     /// Sends or buffers a subscriber's frame that the packet path could not switch, because the outbound call
     /// did not exist yet.
     pub fn handle_frame(&mut self, frame: Vec<u8>) {
-        // A retransmission that another node has relayed can arrive after the link has opened, and would restart it.
+        // Drop one duplicate of each buffered frame. A retransmission that another node has relayed can
+        // arrive after the PPP link has opened, and would restart the negotiation.
         let hash = crate::admission::acceptor::hash(&frame);
         if let Some(at) = self.released.iter().position(|released| *released == hash) {
             self.released.swap_remove(at);

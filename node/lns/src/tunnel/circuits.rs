@@ -1,4 +1,5 @@
-//! The Ethernet pseudowires of a tunnel. They have no session actor, so the tunnel changes their rows.
+//! The Ethernet pseudowires ("circuits") of a tunnel. They have no session actor, so the tunnel changes their
+//! rows.
 
 use std::fmt::Debug;
 
@@ -20,8 +21,10 @@ use crate::{Now, rows};
 
 /// Finds the `[[pseudowire]]` that a tunnel's peer requests.
 pub trait PseudowireLookup: Debug {
+    /// Returns the settings of the requested pseudowire.
+    ///
     /// # Errors
-    /// The result code for the CDN.
+    /// The result code for the CDN that refuses the call.
     fn find(&self, requested: &Pseudowire) -> Result<PseudowireSettings, ResultCode>;
 
     /// Returns the name of the requested pseudowire, even if the request is refused.
@@ -31,7 +34,8 @@ pub trait PseudowireLookup: Debug {
 }
 
 impl Tunnel {
-    /// Without a policy, the tunnel refuses all Ethernet pseudowires.
+    /// Sets the lookup for pseudowires that the peer requests. Without one, the tunnel refuses all Ethernet
+    /// pseudowires.
     pub fn set_circuit_policy(&mut self, policy: Box<dyn PseudowireLookup>) {
         self.circuits = Some(policy);
     }
@@ -128,7 +132,8 @@ impl Tunnel {
         ethernet::open(now, &mut row);
         self.complete_row(session, &mut row);
         self.under_way.put(session, &row);
-        // A node starts its sequence numbers at the end of the first reserved block that it sees.
+        // A node starts numbering at the first `sequence_reserved` that it sees. So store the starting point
+        // first, and reserve a block in a second row.
         row.sequence_reserved = first_number;
         self.put_circuit(session, row.clone());
         if row.sequencing_required {
@@ -141,7 +146,8 @@ impl Tunnel {
         self.circuit_of(session).is_some()
     }
 
-    /// Must be called while the session's row is still known.
+    /// Removes the session from the index of pseudowire names. Must be called while the session's row is
+    /// still known.
     pub(super) fn forget_circuit(&mut self, session: SessionId) {
         if let Some(name) = self
             .circuit_of(session)

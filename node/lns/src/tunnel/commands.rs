@@ -23,9 +23,10 @@ pub enum Command {
     Transmit(Vec<u8>),
     /// Propose this change, and pass the result to [`Tunnel::handle_verdict`].
     Propose(Arc<ChangeTunnel>),
-    /// Propose this change together with these changes of extension lists.
+    /// Propose this change together with changes to row extensions (optional stored fields).
     ProposeExtended(Arc<ChangeTunnel>, Vec<ExtensionChange>),
-    /// Propose the removal of the tombstone, and pass the result to [`Tunnel::handle_removal`].
+    /// Propose the removal of the closed tunnel's row (its tombstone), and pass the result to
+    /// [`Tunnel::handle_removal`].
     ProposeRemoval,
     /// Start the actor of a connected call whose row has been accepted.
     StartSession {
@@ -40,9 +41,10 @@ pub enum Command {
     StopSession(SessionId),
     /// The peer has sent a CDN for this session. The removal is not committed yet.
     ClearedByPeer(SessionId),
-    /// This many of the peer's messages were skipped after ride-through.
+    /// This many of the peer's messages were skipped, because a node without a quorum had acknowledged and
+    /// discarded them.
     Skipped(u16),
-    /// Start the audit of the sessions, or start it again.
+    /// Start or restart the check, by LCP echoes, for sessions that the peer cleared during an outage.
     Audit,
     /// The row that a session proposed has been accepted.
     SessionAccepted {
@@ -53,7 +55,7 @@ pub enum Command {
     },
     /// The outbound call of a switched session has failed before it had a row.
     NotBrought {
-        /// The inbound leg to notify.
+        /// The LAC's call that is being switched, whose session must be notified.
         caller: Caller,
         /// Why the call failed.
         reason: Reason,
@@ -72,8 +74,8 @@ pub enum Command {
     Closed(CloseReason),
     /// The peer has acknowledged our StopCCN.
     Heard,
-    /// Request a new generation from the table, which invalidates all pending proposals. Pass the result to
-    /// [`Tunnel::take_life`].
+    /// Request a new generation (fencing token) from the table, which invalidates all pending proposals. Pass
+    /// the result to [`Tunnel::take_life`].
     TakeLife,
     /// The table refused a change of this session. Other sessions are unaffected.
     Refused(Box<RefusedSessionChange>),
@@ -107,7 +109,7 @@ pub enum TunnelCounter {
     ControlReceived,
     /// A duplicate control message arrived.
     ControlDuplicate,
-    /// The peer had received messages that the recovered table lacks.
+    /// Our Ns was advanced, because the peer had received messages that the recovered session table lacks.
     CaughtUp,
     /// A control message was dropped: malformed header, out of window, not for this tunnel.
     ControlDropped,
@@ -121,7 +123,7 @@ pub enum TunnelCounter {
     OutgoingCallReceived,
     /// A call is refused.
     CallRefused(CallRefusal),
-    /// An ICRP was held back, because the tunnel's group is being handed over.
+    /// An ICRP was held back, because the tunnel is being handed over to another node.
     CallHeld,
     /// A call ended before its ICCN.
     CallAbandoned,
@@ -213,7 +215,8 @@ pub enum SessionRequest {
         row: Box<SessionRow>,
         /// A stale session of the same user that this session replaces.
         replaces: Option<SessionKey>,
-        /// The row's networks that are still in hold-down for another user.
+        /// The row's networks that another user released so recently that they are still reserved for that
+        /// user (hold-down).
         inherits: Vec<ReusedPrefix>,
         /// Committed together with the row.
         expiry: ExpiryChange,

@@ -48,7 +48,8 @@ impl Tunnel {
     pub fn handle_removal(&mut self, now: Now, refusal: Option<String>) {
         match refusal {
             None => self.commands.push_back(Command::Finished),
-            // Table time lags one step behind the local clock, so retry.
+            // The table's replicated clock lags up to one tick behind the local clock, so the row may not
+            // have expired yet. Retry.
             Some(_) => self.removal_at = Some(now.monotonic + Duration::from_secs(1)),
         }
     }
@@ -139,8 +140,8 @@ impl Tunnel {
             return None;
         }
         let was_half_open = std::mem::replace(&mut self.state, state) == TunnelState::HalfOpen;
-        // A tombstone keeps acknowledging retransmissions. That is unnecessary if the peer is gone or has
-        // forgotten the tunnel.
+        // A closed tunnel's row is kept for a while to acknowledge retransmissions. That is unnecessary if
+        // the peer is gone or has forgotten the tunnel.
         let mourned = !self.abandoned && !self.connection.is_finished();
         self.deadline_ms = match state {
             TunnelState::HalfOpen | TunnelState::Established => 0,

@@ -1,4 +1,5 @@
-//! Reads and changes the extension lists of the tunnel's row and of its sessions' rows.
+//! Reads and changes the extensions of a tunnel and its sessions: tagged, optional values that the session
+//! table stores in a list beside each row.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,7 +61,8 @@ impl Tunnel {
     pub(super) fn change_expiry(&mut self, session: SessionId, change: ExpiryChange) {
         let change = match change {
             ExpiryChange::Set(unix_s) => ExtensionChange::set(&Expiry::new(unix_s)),
-            // Most sessions have no list, and an older table would reject the change.
+            // Clear the date only if the session has extensions. Most have none, and an older table version
+            // would reject the change.
             ExpiryChange::Clear if self.extensions.contains_key(&Some(session)) => {
                 ExtensionChange::clear(Expiry::TAG)
             }

@@ -46,7 +46,7 @@ pub(super) const NOMINAL_SPEED: u32 = 1_000_000_000;
 /// A request to place the outbound call of a switched session.
 #[derive(Clone, Debug)]
 pub struct OutboundCall {
-    /// The inbound leg that is being switched.
+    /// The LAC's call that is being switched (the inbound leg).
     pub caller: Caller,
     /// The ICRQ and ICCN for the next LNS.
     pub dial: Dial,
@@ -55,7 +55,7 @@ pub struct OutboundCall {
 /// A call that this side requests.
 #[derive(Debug)]
 pub(super) enum LocalCallRequest {
-    /// The pseudowire is used only in L2TPv3.
+    /// An incoming call (ICRQ), with this side as the LAC. The pseudowire is used only in L2TPv3.
     Incoming(Box<Dial>, Box<Pseudowire>),
     Outgoing(Ocrq),
 }

@@ -24,7 +24,7 @@ pub trait CalledNumberFilter: Debug {
 }
 
 impl Tunnel {
-    /// Without a policy, the tunnel refuses all outgoing calls.
+    /// Sets the filter for called numbers. Without one, the tunnel refuses all outgoing calls.
     pub fn set_number_policy(&mut self, policy: Box<dyn CalledNumberFilter>) {
         self.numbers = Some(policy);
     }
@@ -64,7 +64,7 @@ impl Tunnel {
         );
         self.sessions.insert(session);
         self.waiting.insert(session, row);
-        // The Maximum BPS of the request is not the speed of a line.
+        // Store no speed, because the OCRQ's Maximum BPS is not the speed of a line.
         let start = self.connect(now, session, &as_iccn(&Occn { tx_speed: 0, ..occn }))?;
         let ns = self.connection.progress().queued.wrapping_sub(1);
         self.after_occn.insert(ns, start);

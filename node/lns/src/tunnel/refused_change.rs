@@ -2,11 +2,12 @@
 //! affected.
 //!
 //! A resubmitted copy of the refused change may still be in flight, and could be accepted. The tunnel
-//! therefore requests a new generation, which invalidates all its earlier proposals:
+//! therefore requests a new generation (`Life`), the fencing token that each change carries. That invalidates
+//! all its earlier proposals:
 //!
 //! 1. The tunnel emits `TakeLife`. Until the table grants the generation, all changes are queued and none is
 //!    proposed.
-//! 2. `take_life` releases the output of the changes that the row's revision covers.
+//! 2. `take_life` releases the output of the changes that the table has already accepted.
 //! 3. The other changes are proposed again without the refused session's part. Their output stays held.
 //! 4. The refused session restarts from its row, or its call is cleared.
 //!

@@ -27,7 +27,7 @@ pub struct RestoreParams<'a> {
     pub row: &'a TunnelRow,
     /// The rows of the tunnel's sessions.
     pub sessions: &'a [Arc<SessionRow>],
-    /// The tunnel's current generation.
+    /// The tunnel's current generation: the fencing token that its changes must carry.
     pub life: Life,
     /// Seed for the random session IDs.
     pub seed: Seed,
@@ -82,8 +82,8 @@ impl Tunnel {
             under_way: PendingCallSetups::default(),
             pseudowires: V3SessionStates::default(),
             resting: BTreeMap::new(),
-            // An expired tombstone must send nothing, because its LAC may have restarted and forgotten the
-            // tunnel.
+            // A closed tunnel past its deadline must send nothing, because its LAC may have restarted and
+            // forgotten the tunnel.
             abandoned: birth.row.state() == TunnelState::Closed && birth.row.deadline_ms <= now.table_ms,
             heard: false,
             max_sessions: birth.max_sessions,

@@ -1,4 +1,8 @@
-//! Resynchronizes a tunnel with its peer after [ride-through](crate::ride_through).
+//! Resynchronizes a tunnel with its peer after [ride-through](crate::ride_through), in which a node without a
+//! quorum acknowledged and discarded the peer's messages.
+//!
+//! The tunnel skips the gap in Ns. An *audit* then uses LCP echoes to find the sessions whose CDN was
+//! discarded.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -19,7 +23,8 @@ use crate::ride_through::gap::DOUBT_TIMEOUT;
 use crate::{Now, terminate_cause};
 
 impl Tunnel {
-    /// See [`crate::ride_through::gap::SequenceGapDetector::set_doubt`].
+    /// Sets the latest period in which a member may have discarded messages. See
+    /// [`crate::ride_through::gap::SequenceGapDetector::set_doubt`].
     pub fn set_doubt(&mut self, doubt: Option<Range<Duration>>) {
         self.gap.set_doubt(doubt);
     }
@@ -76,7 +81,8 @@ impl Tunnel {
             self.connection.skip_to(message.ns);
             self.commands
                 .push_back(Command::Skipped(message.ns.wrapping_sub(own.received)));
-            // The period of doubt can begin long before the outage. A running audit has the real start time.
+            // `since` is only a lower bound, and can be long before the outage. A running audit has the real
+            // start time.
             let running: Option<AuditDue> = self.extension(None);
             let since_ms = running.map_or(now.elapsed_ms_at(since), |audit| audit.since_ms);
             self.mark_audit(AuditDue::new(since_ms, now.elapsed_ms));

@@ -1,5 +1,5 @@
-//! Reports refused calls, refused tunnels and failed logins whose reason no row removal would otherwise
-//! record.
+//! Reports refused calls, refused tunnels and failed logins. Normally a reason is recorded when the session
+//! is removed from the table, but these reasons would be lost.
 
 use holdfast_cluster::commands::{RemoveSession, SessionChange};
 use holdfast_cluster::limits::SESSION_CHANGES_MAX;

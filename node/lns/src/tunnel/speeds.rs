@@ -21,7 +21,7 @@ pub trait SessionRowReader: Debug {
 }
 
 impl Tunnel {
-    /// Without these rows, the tunnel ignores speed updates.
+    /// Sets the reader for the sessions' rows. Without one, the tunnel ignores speed updates.
     pub fn set_stored_rows(&mut self, rows: Box<dyn SessionRowReader>) {
         self.stored_rows = Some(rows);
     }

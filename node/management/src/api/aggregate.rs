@@ -31,7 +31,7 @@ pub struct AggregateUse {
     pub node_bytes: u64,
 }
 
-/// An aggregate of one session.
+/// A shared rate limit (`[[aggregate]]`) that applies to one session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct SessionAggregate {

@@ -1,4 +1,5 @@
-//! Reports about the finalization of an upgrade.
+//! Reports about the finalization of an upgrade: the last step, which enables new storage formats and rules
+//! out a rollback.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

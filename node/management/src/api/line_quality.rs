@@ -13,9 +13,9 @@ pub enum QualityQueryTarget {
     Session(TunnelOrSessionId),
     /// A `[[lac]]` by its name, or a connected LAC by its host name or address.
     Lac(String),
-    /// A user's line, online or not. `line` is the first non-empty value among the site name, circuit ID,
-    /// remote ID and calling number. `None` selects the most recently measured line, under any ID that it has
-    /// had.
+    /// A user's line, online or not. `line` is the first non-empty value among the `[[site]]` name, circuit
+    /// ID, remote ID and calling number. `None` selects the most recently measured line, under any ID that it
+    /// has had.
     Line { user: String, line: Option<String> },
 }
 
@@ -179,7 +179,7 @@ impl Measurement {
         }
     }
 
-    /// Returns the packet loss in percent, or `None` if there were no probes.
+    /// Returns the packet loss in percent, or `None` if no probes (LCP echoes) were counted.
     pub fn loss_percent(&self) -> Option<f64> {
         (self.probes > 0).then(|| 100.0 * self.lost as f64 / self.probes as f64)
     }

@@ -124,7 +124,8 @@ pub trait ApiBackend: Send + Sync + 'static {
         order: ClusterOperation,
     ) -> impl Future<Output = Result<ClusterStatus, ApiError>> + Send;
 
-    /// Removes a network from the list of shared networks on all members.
+    /// Makes all members forget that several subscribers had addresses in this network, so that a
+    /// Framed-IP-Netmask routes it again.
     fn clear_shared_network(
         &self,
         network: ipnet::Ipv4Net,

@@ -122,10 +122,11 @@ pub enum Request {
         /// The command to run before the cluster status is reported.
         order: ClusterOperation,
     },
-    /// Finalizes an upgrade, also on a standalone node. Answered by [`Reply::Finalized`].
+    /// Finalizes an upgrade, which rules out a rollback. Also works on a standalone node. Answered by
+    /// [`Reply::Finalized`].
     Finalize,
-    /// Removes a network from the list of shared networks on all members. Answered by
-    /// [`Reply::SharedNetworkCleared`].
+    /// Makes all members forget that several subscribers had addresses in this network, so that a
+    /// Framed-IP-Netmask routes it again. Answered by [`Reply::SharedNetworkCleared`].
     ClearSharedNetwork {
         /// The network, as listed by `holdfast status`.
         network: ipnet::Ipv4Net,

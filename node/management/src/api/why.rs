@@ -117,7 +117,7 @@ pub struct Diagnosis {
     pub quality: Option<Box<super::LineQuality>>,
 }
 
-/// A node that does not serve a session.
+/// A node that does not serve a session, because it cannot decode the session's stored state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Unserved {

@@ -31,7 +31,7 @@ pub enum FaultLocation {
     Provider,
     /// The LNS to which the session was switched.
     NextLns,
-    /// The other end of a `[[site]]`.
+    /// The other end of a site-to-site tunnel (`[[site]]`).
     FarEnd,
 }
 

@@ -1,9 +1,9 @@
 //! Bloom filters that speed up subscriber searches by skipping calls that cannot match, without decoding
 //! them.
 //!
-//! An index stores the [`SearchTermHash`]s of a session, or of a block of past calls, in a
-//! [`SearchBloomFilters`]. For substring searches, the set also has all four-byte fragments of the calls'
-//! texts. A [`RecordPrefilter`] then scans the encoded records for the text. Both steps can have false
+//! Each session, and each block of past calls, has [`SearchBloomFilters`] for its *terms*
+//! ([`SearchTermHash`]) and, for substring searches, for all four-byte *fragments* of its texts. A
+//! [`RecordPrefilter`] then scans the remaining encoded records for the text. Both steps can have false
 //! positives, which [`SubscriberQuery::matches`] removes, but no false negatives.
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -108,9 +108,9 @@ pub struct SearchBloomFilters<Terms, Fragments> {
     fragments: Fragments,
 }
 
-/// The terms of one call.
+/// The Bloom filters of one call.
 pub type CallBloomFilters = SearchBloomFilters<[u64; 2], [u64; 4]>;
-/// The terms of a few hundred calls.
+/// The Bloom filters of a block of a few hundred calls.
 pub type BlockBloomFilters = SearchBloomFilters<Box<[u64]>, Box<[u64]>>;
 
 const TERMS_PER_WORD: usize = 5;
@@ -187,7 +187,7 @@ impl BlockBloomFiltersBuilder {
         add_fragments(&mut self.fragments, call);
     }
 
-    /// Builds a set whose size fits the number of distinct terms.
+    /// Builds the filters, sized for the number of distinct terms.
     pub fn build(mut self) -> BlockBloomFilters {
         self.terms.sort_unstable();
         self.terms.dedup();
@@ -233,7 +233,7 @@ impl IndexQuery {
         matches!(self, Self::AnyOf(terms) if terms.is_empty())
     }
 
-    /// Whether calls with these terms must be compared.
+    /// Whether the calls covered by these filters may match, and so must be compared with the search text.
     pub fn includes(&self, set: &SearchBloomFilters<impl AsRef<[u64]>, impl AsRef<[u64]>>) -> bool {
         match self {
             Self::AnyOf(terms) => set.may_contain(terms),

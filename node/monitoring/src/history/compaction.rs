@@ -1,13 +1,13 @@
-//! Erases ended sessions from the session table's files, after `forget` and once a day.
+//! Erases ended sessions from the session table's files, after `holdfast forget` and once a day.
 //!
 //! The Raft log contains a user name until it is compacted. The table itself also keeps the name for a while
-//! after the session has ended: as the last user of an address in hold-down, and in pending accounting
-//! records. One *round* therefore compacts up to three times: immediately, when the hold-down has ended, and
-//! when those records have been delivered.
+//! after the session has ended: while the freed address stays reserved for that user (the hold-down), and in
+//! pending accounting records. One *round* therefore compacts up to three times: immediately, when the
+//! hold-down has ended, and when those records have been delivered.
 //!
 //! A file holds the time of the next round, so that a restart does not lose it. The file contains no user
-//! names, so a node that restarts during the round for a `forget` erases the last users of all free addresses
-//! instead.
+//! names. A node that restarts during a `forget` therefore no longer knows which name to erase, and erases
+//! the last users of all free addresses.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -60,7 +60,8 @@ struct CompactionRound {
     stage: CompactionPhase,
     /// The user names to erase, in lower case.
     names: Arc<BTreeSet<Vec<u8>>>,
-    /// Added to the age of each free address, because table time does not advance while a node is stopped.
+    /// How late this round started. It is added to the age of each free address, because the session table's
+    /// clock does not advance while a node is stopped.
     overdue: Duration,
 }
 
@@ -69,9 +70,9 @@ struct CompactionRound {
 enum CompactionPhase {
     #[default]
     Start,
-    /// Waits for the table time `until_ms`, when the hold-down has ended for all addresses that were free at
-    /// the start of the round. The accounting records pending at the start have sequence numbers below
-    /// `owed`.
+    /// Waits until the session table's clock reaches `until_ms`, when the hold-down has ended for all
+    /// addresses that were free at the start of the round. The accounting records pending at the start have
+    /// sequence numbers below `owed`.
     Hold {
         until_ms: u64,
         owed: u64,
@@ -122,7 +123,7 @@ impl CompactionScheduler {
     /// Runs the rounds until the session table's thread has ended.
     pub(super) async fn run(self: Arc<Self>, common: RuntimeHandles) {
         while !common.table.published().stopped() {
-            // Locking may wait for the disk.
+            // Use a blocking task, because the state's lock is held during disk writes.
             let this = self.clone();
             let Ok(Some((number, round))) = spawn_blocking(move || this.current(clock::unix())).await else {
                 let _ = timeout(POLL_INTERVAL, self.requested.notified()).await;
@@ -192,8 +193,8 @@ impl CompactionRound {
         let is_delivered = |owed| table.outbox().next().is_none_or(|oldest| oldest.sequence >= owed);
         let next = match self.stage {
             CompactionPhase::Start => CompactionPhase::Hold {
-                // One step longer than the hold-down, to cover a session whose end this node has not applied
-                // yet.
+                // One clock tick longer than the hold-down, to cover a session whose end this node has not
+                // applied yet.
                 until_ms: table.now_ms() + ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS,
                 owed: table.next_owed(),
             },

@@ -52,7 +52,7 @@ const EVENT_STREAM_CAPACITY: usize = 16_384;
 pub enum CallEvent {
     Online(SessionIds, Arc<SessionRow>),
     Ended(Arc<CallRecord>),
-    /// This many logins were not reported.
+    /// This many `Online` events were dropped.
     Missed(u64),
 }
 
@@ -283,8 +283,8 @@ impl HistoryWriter {
         }
     }
 
-    /// Deletes a user's calls (see [`of_user`]) and series, and starts to erase the name from the session
-    /// table's files. Returns the number of calls.
+    /// Deletes a user's calls (see [`of_user`]) and line measurements, and starts to erase the name from the
+    /// session table's files. Returns the number of calls.
     fn forget(&mut self, user: &[u8]) -> Result<u64, String> {
         let data_dir = self.common.config.load().node.data_dir.clone();
         let scheduled = self.compaction.forget(user).and(self.sync_log());

@@ -1,4 +1,5 @@
-//! The measurements of one line or LAC in one period, and their stored form.
+//! A *bin*, the measurements of one line or LAC in one period, and its stored form. A *probe* is an LCP echo
+//! that measures a line.
 
 use holdfast_dataplane::probe::{EchoBehaviour, LineQualitySample};
 use prost::encoding::{decode_varint, encode_varint};
@@ -33,8 +34,8 @@ impl BinWidth {
 pub struct MeasurementBin {
     /// For how long the line was online and observed.
     pub seconds: u64,
-    /// The part of `seconds` that only nodes other than the owner observed. The times of successive owners
-    /// add up, whereas those of other nodes overlap.
+    /// The part of `seconds` that was observed only by nodes that did not own the session. It is kept apart
+    /// because the times of successive owners add up, whereas those of other nodes overlap.
     pub foreign_seconds: u64,
     pub probes: u64,
     pub lost: u64,
@@ -132,7 +133,7 @@ impl MeasurementBin {
             time(self.round_trip_max_us),
             self.bytes[0],
             self.bytes[1],
-            // Usually zero, so that the mask fits into one byte.
+            // XOR with `probes` is usually zero, so the field is omitted and the mask fits into one byte.
             self.replies ^ self.probes,
             self.lost,
             self.drops[0],

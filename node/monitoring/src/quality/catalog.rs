@@ -136,7 +136,8 @@ impl MeasurementFileCatalog {
             .collect()
     }
 
-    /// The next merge of an hour that has ended before `ended_before`.
+    /// Returns the next node, hour and bin width whose parts need merging. Only hours that ended before
+    /// `ended_before` are considered.
     pub fn next_merge(
         &self,
         retention: Retention,

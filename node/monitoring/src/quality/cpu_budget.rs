@@ -1,4 +1,5 @@
-//! Slows probing down when it exceeds its CPU budget. This module does no I/O.
+//! Slows down probing (the LCP echoes that measure lines) when it exceeds its CPU budget. This module does no
+//! I/O.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Finds the periods in which a line had loss or high latency, and whether its LAC had them too. This module
-//! does no I/O.
+//! Finds the periods ("episodes") in which a line had loss or high latency, and whether the other lines of
+//! its LAC had them too. The input is a series of 100-second bins. This module does no I/O.
 
 use std::ops::RangeInclusive;
 
@@ -102,8 +102,8 @@ fn periods(
     bad.chunk_by(is_near).map(episode).collect()
 }
 
-/// Stores in `episode` how many other lines of the LAC were measured and lossy in its median bin. Returns
-/// those lines' probes and replies over the whole episode.
+/// Stores in `episode` how many other lines of the LAC were measured and lossy, taken from the bin with the
+/// median number of lossy lines. Returns those lines' probes and replies over the whole episode.
 fn compare_with_other_lines(
     episode: &mut PoorQualityPeriod,
     line: &TimeSeries,

@@ -20,8 +20,8 @@ use super::{LineQualityHandle, lock};
 /// longer than the gap from one lost probe on a tunnel's only line, and shorter than the probe timeout of 4
 /// seconds.
 const TUNNEL_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the permission to count loss is valid. It expires because this thread may stall while the packet
-/// threads keep probing.
+/// How long the packet threads may count unanswered probes (LCP echoes) as loss after an update. The
+/// permission expires because this thread may stall while they keep probing.
 const LOSS_COUNTING_VALIDITY: Duration = Duration::from_secs(3);
 
 /// Holds the cluster's state from the previous second, in order to detect changes.
@@ -109,8 +109,8 @@ impl FaultMonitor {
     }
 }
 
-/// Returns the faults of the other serving members. Without a lease, all of them are unreliable: they may
-/// consider this node dead and forward nothing to it.
+/// Returns the faults of the other serving members. If this node has no lease from the leader, all of them
+/// are unreliable: they may consider this node dead and forward nothing to it.
 fn faults(
     quality: &LineQualityHandle,
     members: &Members,

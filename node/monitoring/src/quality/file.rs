@@ -24,7 +24,7 @@ use super::SeriesKey;
 const FILE_MAGIC: &[u8; 8] = b"HFLINE 1";
 const PAGE_BYTES: usize = 16 * 1024;
 /// A page may grow to this size to keep the lines of one user together. Splitting them would put the user's
-/// hash into the index.
+/// hash into the index, where erasing the user's records would not remove it.
 const PAGE_BYTES_LARGE: usize = 16 * PAGE_BYTES;
 const PAGE_HEADER: usize = 8;
 const INDEX_ENTRY: usize = 24;

@@ -1,17 +1,17 @@
-//! Decides whether an unanswered probe was lost on the subscriber's line, or may have been lost inside the
-//! cluster. This module does no I/O.
+//! Decides whether an unanswered probe (an LCP echo) was lost on the subscriber's line, or may have been lost
+//! inside the cluster. This module does no I/O.
 //!
-//! The routers send a reply to any member, which forwards it to the prober. Loss is therefore certain only if
-//! the members that receive the tunnel's packets are working and reachable. If no member receives them, that
-//! must hold for all members.
+//! With anycast, a reply can arrive at any member, which forwards it to the node that sent the probe. Loss is
+//! therefore certain only if the members that receive the tunnel's packets are working and reachable. If no
+//! member receives them, that must hold for all members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
-/// How long loss counting stays suspended after a fault has ended. Each line is visited once per second, and
-/// must see the suspension.
+/// How long loss counting stays suspended after a fault has ended. The packet threads check each line only
+/// once per second, and must not miss the suspension.
 const SUSPENSION_HOLD_TIME: Duration = Duration::from_millis(1_500);
 /// How long loss counting is suspended after a route change in a partition. Partitioned members change their
 /// announcements one after the other, and in between one of them receives all tunnels. A longer detour is
@@ -31,7 +31,8 @@ pub enum MemberFault {
 #[derive(Debug, Default)]
 pub struct ClusterFaults {
     pub faults: BTreeMap<NodeId, MemberFault>,
-    /// This node has no route to the LACs, or the announcement of this node or of an unreachable member is changing.
+    /// This node has no route to the LACs, or the BGP announcement of this node or of an unreachable member
+    /// is changing.
     pub is_unsettled: bool,
     /// The kernel has refused to send datagrams, perhaps because this node's own link is down.
     pub has_send_errors: bool,

@@ -10,7 +10,7 @@ use super::{MeasurementBin, SeriesKey};
 /// The maximum number of finished blocks that wait for a slow disk. Above it, the oldest is dropped.
 const UNWRITTEN_MAX: usize = 2;
 
-/// The fine bins of all lines and LACs for one period.
+/// A *block*: the measurements of all lines and LACs for one 100-second period.
 #[derive(Clone, Debug, Default)]
 pub struct BinsOfPeriod {
     /// The start of the period, in seconds since 1970.
@@ -38,7 +38,8 @@ impl BinsOfPeriod {
         let packed = self.bins.entry(key).or_default();
         let before = packed.bin();
         let mut bin = before.then(more);
-        // Several sessions can have the same key.
+        // Cap the observed time at the period's length so far, because several sessions can add to the same
+        // key.
         bin.seconds = bin.seconds.min(self.seconds.max(more.seconds));
         bin.foreign_seconds = bin.foreign_seconds.min(bin.seconds);
         *packed = PackedBin::of(bin);

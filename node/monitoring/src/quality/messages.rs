@@ -1,4 +1,5 @@
-//! The messages that members exchange for line quality: prober election, queries and file replication.
+//! The messages that members exchange about line quality: to choose which member probes a tunnel, to query
+//! measurements, and to replicate files.
 
 use prost::Message as _;
 
@@ -10,7 +11,8 @@ struct QualityMessageEnvelope {
 
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Message {
-    /// See [`super::prober_election`]. Sent every second, which also shows that the sender's release supports probing.
+    /// The tunnels that the sender receives packets from and probes; see [`super::prober_election`]. Sent
+    /// every second, which also shows that the sender's release supports probing.
     #[prost(bytes, tag = "1")]
     Claims(Vec<u8>),
     #[prost(message, tag = "2")]

@@ -1,5 +1,5 @@
-//! The compact in-memory form of a bin. A node has one for every line, so its fields are varints. Unlike the
-//! file format, it does not round.
+//! The compact in-memory form of a [`MeasurementBin`]. A node has one for every line, so its fields are
+//! varints. Unlike the file format, it does not round.
 
 use prost::encoding::{decode_varint, encode_varint};
 use smallvec::SmallVec;

@@ -1,4 +1,6 @@
-//! Decides once per second which tunnels the packet threads probe, and how often.
+//! Decides once per second which tunnels the packet threads probe with LCP echoes, and how often.
+//!
+//! Members coordinate by exchanging *claims*: which tunnels each receives packets from, and which it probes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,8 +33,8 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 const REDIAL_SESSIONS: usize = 100;
 const REDIAL_PAUSE: Duration = Duration::from_secs(5);
 
-/// Why probing is paused. A member of an older release would relay every probe reply that it receives to the
-/// session's actor.
+/// Why probing is paused. It waits until all live members support it, because an older release would relay
+/// every probe reply that it receives to the session's actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbingPauseReason {
     Starting,

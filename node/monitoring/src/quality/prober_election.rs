@@ -1,9 +1,10 @@
-//! Elects the member that probes the lines of a tunnel. This module does no I/O.
+//! Elects the member that probes the lines of a tunnel, that is, measures their loss and latency with LCP
+//! echoes. This module does no I/O.
 //!
 //! The best prober is the member that receives the tunnel's packets, because it can time the replies with its
-//! own clock. Every second, each member sends its claims: which tunnels it receives and which it probes. It
-//! then probes the tunnels for which it ranks highest. While members disagree, a tunnel has two probers or
-//! none for a second, and neither case distorts the measurements.
+//! own clock. Every second, each member sends its claims: which tunnels it receives packets from, and which
+//! it probes. It then probes the tunnels for which it ranks highest. While members disagree, a tunnel has two
+//! probers or none for a second, and neither case distorts the measurements.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -32,7 +33,8 @@ pub struct ProberClaim {
 #[derive(Debug)]
 pub struct ProberCandidate {
     pub node: NodeId,
-    /// The probes of a member without a route to the LACs would look like loss.
+    /// Whether the member has a route to the LACs. Without one it is not elected, because its probes would
+    /// look like loss.
     pub has_route: bool,
     pub claims: BTreeMap<TunnelId, ProberClaim>,
 }

@@ -1,4 +1,4 @@
-//! Reads series from all members and adds them up.
+//! Reads the time series of line measurements from all cluster members and adds them up.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;

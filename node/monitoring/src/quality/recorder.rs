@@ -1,4 +1,5 @@
-//! The thread that plans the probes, and moves the sessions' results into the bins of their lines and LACs.
+//! The thread that plans the probes (LCP echoes), and collects each session's measurements into 100-second
+//! bins for its line and its LAC.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ use super::{BinWidth, LineQualityHandle, MeasurementBin, SeriesKey, lock};
 /// every [`SAMPLE_PERIOD_MAX_S`].
 const SAMPLES_PER_SECOND: usize = 10_000;
 const SAMPLE_PERIOD_MAX_S: u64 = 50;
-/// A LAC or profile with fewer sessions gets no series. For a single remote user, that series would be
-/// personal data stored under another key.
+/// A LAC or `[[lac]]` profile with fewer sessions gets no time series. With only one user, that series would
+/// be personal data that is not stored under the user's key.
 const LAC_SESSIONS_MIN: usize = 2;
 
 /// The summed measurements of a set of lines.
@@ -35,7 +36,7 @@ pub struct LineQualityTotals {
     /// Downstream and upstream.
     pub packets: [u64; 2],
     sessions: usize,
-    /// See [`BinBuffer::add_line`].
+    /// The change in the numbers of measured lines and of lossy lines. See [`BinBuffer::add_line`].
     lines: [i64; 2],
 }
 
@@ -184,8 +185,8 @@ fn add_groups(
     }
 }
 
-/// Collects the measurements of a session, and adds them to the open block unless `seconds` is `None`. The
-/// owner records that a line was online even if it was idle.
+/// Collects the measurements of a session, and adds them to the current 100-second period unless `seconds` is
+/// `None`. The session's owner records that the line was online even if it was idle.
 fn read(
     row: &SessionRow,
     shared: &SharedSessionState,

@@ -22,8 +22,8 @@ use super::{SeriesKey, file};
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the sender skips a member after a failed transfer.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
-/// How long after `forget` the user is also erased from incoming files, because the sender may receive that
-/// request later.
+/// How long after `holdfast forget` the user is also erased from incoming files, because the sender may
+/// receive that request later.
 const ERASE_INCOMING_FOR: Duration = Duration::from_secs(600);
 /// An incoming file is synced after this many chunks, so that a sync of the Raft log never waits for much
 /// data.
@@ -36,7 +36,8 @@ pub struct FileSender {
     /// Until when each member is skipped.
     skipped_until: BTreeMap<NodeId, Duration>,
     failures: u64,
-    /// For each hour, the members that have received parts of it. Kept until the hour is merged.
+    /// For each hour, the members that have received any of its 100-second files ("parts"). Kept until the
+    /// hour is merged.
     holders: BTreeSet<(u64, NodeId)>,
 }
 

@@ -1,4 +1,4 @@
-//! The bins of one line or LAC over time.
+//! The time series of one line or LAC. Each *bin* holds the measurements of one period.
 
 use std::collections::BTreeMap;
 

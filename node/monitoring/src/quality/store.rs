@@ -138,8 +138,8 @@ impl MeasurementStore {
         held
     }
 
-    /// Writes a block as a part. Its serial number is at least `now_ms`, so it exceeds those that this node
-    /// used before losing a disk.
+    /// Writes the measurements of one 100-second period to a new file (a "part"). Its serial number is at
+    /// least `now_ms`, so it exceeds those that this node used before losing a disk.
     pub fn write(&self, block: &Arc<BinsOfPeriod>, now_ms: u64) -> io::Result<()> {
         let slice = NodeAndHour {
             hour: BinWidth::Hour.start(block.start),
@@ -182,8 +182,8 @@ impl MeasurementStore {
         self.memory().unwritten.retain(|other| !Arc::ptr_eq(other, block));
     }
 
-    /// Merges the source files of `slice` into one file, with one page of each source in memory. With
-    /// `wants_copy`, the new file is replicated even if its sources already were.
+    /// Merges the files of one node and hour (`slice`) into one file, with one page of each source in memory.
+    /// With `wants_copy`, the new file is replicated even if its sources already were.
     pub fn merge(&self, slice: NodeAndHour, width: BinWidth, wants_copy: bool) -> io::Result<()> {
         let catalog = self.catalog();
         let sources: Vec<_> = catalog

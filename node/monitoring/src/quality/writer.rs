@@ -1,4 +1,7 @@
-//! The thread that writes, merges, copies and deletes the files of series.
+//! The thread that writes, merges, replicates and deletes the files of line measurements.
+//!
+//! The measurements of each 100-second period (a *block*) are written to their own file (a *part*). An hour's
+//! parts are merged later.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -152,8 +155,8 @@ impl MeasurementWriter<'_> {
         };
         let me = quality.common.table.published().me();
         let mut others: Vec<NodeId> = lock(&quality.claims).senders(now).collect();
-        // Prefer the next member by ID, wrapping around. Witnesses come last, because they often have small
-        // disks.
+        // Prefer the next member by ID, wrapping around. Witnesses (members that only vote) come last,
+        // because they often have small disks.
         others.sort_by_key(|node| (members.is_witness(*node), *node < me, *node));
         if let Some((to, chunk)) = self.sender.poll(&quality.store, &others, now)? {
             quality.send(to, &Message::Chunk(chunk));

@@ -1,8 +1,8 @@
-//! Checks the free space on the data directory's volume, and warns before the Raft log needs its reserve.
+//! Checks the free space on the data directory's volume, and warns before the Raft log runs out of space.
 //!
-//! Low space causes only a warning. The node serves normally as long as it can allocate log segments, and nodes that
-//! share a volume would otherwise all give up their groups at once. A member gives up its groups only when an
-//! allocation fails (`cluster/src/liveness/degraded.rs`).
+//! Low space causes only a warning, and the node serves normally as long as it can allocate log segments. If
+//! low space moved tunnels away, nodes that share a volume would all give up their tunnels at once. A member
+//! gives them up only when an allocation fails (`cluster/src/liveness/degraded.rs`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 const LOG_TARGET: &str = "holdfast::watchers::fitness";
 
 const INTERVAL: Duration = Duration::from_millis(250);
-/// Unchanged digests are repeated for members that have connected since.
+/// How often unchanged configuration digests are resent, for members that have connected in the meantime.
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Assesses this member's fitness periodically, until the task is aborted.

@@ -26,10 +26,12 @@ const INTERVAL: Duration = Duration::from_millis(50);
 /// A thread is considered hung only if its heartbeat is overdue in this many consecutive checks. After the
 /// whole process was suspended, all heartbeats are briefly overdue.
 const HUNG_CHECKS: u32 = 4;
-/// The watch process may start, or restart, this much later than the daemon.
+/// How long the watch process may be absent before a warning, because it may start later than the daemon, or
+/// restart.
 const WATCH_GRACE: Duration = Duration::from_secs(10);
 
-/// Returns a warning if a node with `[anycast]` has no watch process.
+/// Returns a warning if a node with `[anycast]` has no watch process, which would withdraw the routes if the
+/// daemon and its parent both froze.
 pub fn missing_watch_warning(pulses: &ThreadProgressRegistry) -> Option<String> {
     let text = "no watch process is running, so if the daemon and its parent process freeze together, the \
                 routers keep sending traffic to this node and its sessions are lost; run \"systemctl start \

@@ -61,7 +61,8 @@ fn confirm_associations(
         if is_confirmed && (successor.is_none() || successor == tried) {
             continue;
         }
-        // Clear the mark, because another client's SA may get the same mark later.
+        // Clear the tunnel's channel, which holds the SA's packet mark, because another client's SA may get
+        // the same mark later.
         tunnel.shared.set_channel(0);
         if channels.newest(tunnel.peer).is_some() && shared.table.published().owns(id) {
             shared.engine.order_tunnel(id, TunnelCommand::Probe);

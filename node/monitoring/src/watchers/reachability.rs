@@ -30,7 +30,8 @@ use self::route_query::RouteQuerier;
 
 const LOG_TARGET: &str = "holdfast::watchers::ways";
 
-/// The sample of LACs is refreshed every Nth poll, which is every two seconds.
+/// Routes are checked for only a sample of the LACs. That sample is refreshed every Nth poll, which is every
+/// two seconds.
 const POLLS_PER_SAMPLE: u32 = 10;
 
 /// The result of the last reachability check, from which the node's readiness is derived.
@@ -82,7 +83,8 @@ pub async fn run(common: RuntimeHandles, outlook: Arc<ArcSwap<RoutingStatus>>, d
         if let Some(members) = members.filter(|members| members.is_witness(me))
             && common.table.published().own_groups().next().is_none()
         {
-            // A witness without groups serves no LACs, so there is nothing to check.
+            // A witness (a member that only votes) without tunnels serves no LACs, so there is nothing to
+            // check.
             members.set_ways(Ways::UNSAID);
             outlook.store(Arc::new(RoutingStatus {
                 ways: Some(Ways::UNSAID),
@@ -98,8 +100,8 @@ pub async fn run(common: RuntimeHandles, outlook: Arc<ArcSwap<RoutingStatus>>, d
             let is_common = |(_, dialled): &(IpAddr, IpAddr)| elsewhere.iter().all(|(_, own)| own != dialled);
             let lacs = common.directory.established_lacs().filter(is_common);
             sample.renew(lacs, !watch.lacs.way().is_sure());
-            // If the up-to-date table has no LACs, this node must not rank below a member that still has a
-            // former LAC in its sample.
+            // If the up-to-date session table has no LACs, no route to them is needed. Report that instead of
+            // "unknown", which would rank this node below a member that still checks a former LAC.
             needs_none = sample.is_empty() && common.table.published().caught_up();
         }
         let (asked, look, silent) = query_routes(kernel, sample.clone()).await;

@@ -1,5 +1,5 @@
-//! Decides whether this node can serve subscribers, and if not, why. The announcer, the operator's commands and the
-//! health probes all use this result.
+//! Decides whether this node can serve subscribers, and if not, why. The BGP route announcer, the operator's
+//! commands and the health probes all use this result.
 //!
 //! [`ReadinessSources::facts`] gathers the inputs; the decision itself does no I/O.
 
@@ -53,7 +53,7 @@ pub struct ReadinessInputs {
     pub is_loading: bool,
     /// The node cannot reach a quorum.
     pub is_lonely: bool,
-    /// The node is a witness, and no longer owns any group.
+    /// The node is a witness (a member that only votes), and no longer owns any tunnels.
     pub is_witness: bool,
     /// The reachability of the LACs and the core. `None` before the first check.
     pub ways: Option<Ways>,
@@ -200,7 +200,7 @@ impl ReadinessInputs {
             // The slow path could not carry the node's share of the traffic.
             () if self.awaits_fast_path() => AnnouncementLevel::Withdrawn,
             () if self.frozen.is_some() => AnnouncementLevel::LastResort,
-            // A witness does not check its reachability.
+            // A witness does not check its routes, so it may be unable to forward.
             () if self.is_lonely || self.is_witness => AnnouncementLevel::LastResort,
             () if is_planted(Bug::AnnouncedRegardless) => AnnouncementLevel::Ready,
             () if self.others.is_some_and(|others| ways.now() < others) => AnnouncementLevel::LastResort,

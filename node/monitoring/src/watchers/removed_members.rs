@@ -1,8 +1,8 @@
-//! Notifies a removed node, once per second, that it is no longer a member. The removed node then warns its operator
-//! and ends the lease of its fast path.
+//! Notifies a removed node, once per second, that it is no longer a member. The removed node then warns its
+//! operator and suspends its XDP fast path.
 //!
-//! The notification is needed because the leader stops replicating to a removed node, often before that node has learnt
-//! of its removal.
+//! The notification is needed because the leader stops replicating to a removed node, often before that node
+//! has learnt of its removal.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! Gathers the inputs of the [ride-through decision](holdfast_lns::ride_through::decision), and describes its result to
-//! operators. It runs on the health monitor's thread, because the session table's thread may hang.
+//! Gathers the inputs of the [ride-through decision](holdfast_lns::ride_through::decision), which is whether
+//! a node without a quorum keeps its tunnels alive, and describes the result to operators. It runs on the
+//! health monitor's thread, because the session table's thread may hang.
 
 use std::time::Duration;
 

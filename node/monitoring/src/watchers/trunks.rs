@@ -1,5 +1,5 @@
-//! Checks ten times per second which trunks this node can use for Ethernet pseudowires, and gives the packet
-//! threads their sockets.
+//! Checks ten times per second which trunks (the local interfaces of Ethernet pseudowires) this node can use,
+//! and gives the packet threads their sockets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,8 +1,9 @@
-//! Warns about configuration sections that need a newer table version. A member that runs an older release does not
-//! support them, and would drop their settings whenever it writes a session's row.
+//! Warns about configuration sections that some cluster member may not support. A member that runs an older
+//! release would drop their settings whenever it writes a session's row.
 //!
-//! The table version shows this, because it rises only when every member supports the next version. The sections cause
-//! a warning and not an error, because a session keeps its settings while a newer release owns it.
+//! The check uses the session table's format version, which rises only when every member supports the next
+//! one. The sections cause a warning and not an error, because a session keeps its settings while a node with
+//! a newer release owns it.
 
 use std::time::Duration;
 
@@ -38,7 +39,8 @@ pub fn warn(common: &RuntimeHandles, config: &Config) {
     }
 }
 
-/// The first table version whose releases can have aggregates, and rate limits derived from the line speed.
+/// The first table version whose releases support `[[aggregate]]` rate limits, and rate limits derived from
+/// the line speed.
 const LINE_RATES_FROM: u32 = 10;
 
 /// Returns the configured sections that table version `version` does not support, and the version that

@@ -28,8 +28,8 @@ pub(super) fn rows_after(table: &Table, after: Option<TunnelOrSessionId>, limit:
         .collect()
 }
 
-/// Returns the sessions of one user, or of all users. Searches the directory, so that the table's thread does
-/// not have to scan every session.
+/// Returns the sessions of one user, or of all users. Searches the in-memory session index, so that the
+/// table's thread does not have to scan every session.
 pub(crate) fn list_sessions(shared: &NodeHandles, user: Option<&[u8]>) -> Vec<FoundSession> {
     let users = shared.engine.subscribers.users.load_full();
     shared.directory.select(usize::MAX, |_, facts| {

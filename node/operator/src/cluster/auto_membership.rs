@@ -30,8 +30,8 @@ pub async fn reconcile_membership(shared: Arc<NodeHandles>) {
         sleep(POLL_INTERVAL).await;
         members.forget_removed(&shared.config.load());
         if members.is_removed(shared.config.load().node.id) {
-            // This node was removed, but may be listed in the configuration files again or still. Ask to
-            // rejoin.
+            // This node was removed, but the other members' configuration may still list it, or list it
+            // again. Ask to rejoin.
             members.knock();
             continue;
         }

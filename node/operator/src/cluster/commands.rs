@@ -1,5 +1,6 @@
-//! Executes cluster commands. For `holdfast cluster drain`, `undrain` and `rebalance`, it plans which tunnel groups go
-//! to which node, and moves them.
+//! Executes cluster commands. For `holdfast cluster drain`, `undrain` and `rebalance`, it plans which tunnel
+//! groups go to which node, and moves them. A group is one of the 256 sets of tunnels that change owner as a
+//! unit.
 
 use std::collections::BTreeMap;
 

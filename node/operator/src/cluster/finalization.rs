@@ -1,5 +1,5 @@
-//! Finalizes an upgrade: raises the table version beyond the one that the previous release can read, on an
-//! operator's command or when `[node] auto_finalize` has passed.
+//! Finalizes an upgrade: raises the session table's format version beyond the one that the previous release
+//! can read, on an operator's command or when `[node] auto_finalize` has passed.
 //!
 //! Every member is queried first (a survey). The member's version as recorded in Raft is not enough, because
 //! the member may since have been stopped for a rollback.
@@ -61,11 +61,13 @@ struct FinalizerState {
 }
 
 impl UpgradeFinalizer {
-    /// Reads the stored countdown, and keeps `replica` from raising the table version too far.
+    /// Reads the stored countdown, and caps the table version that `replica` may reach without a
+    /// finalization, so that a rollback stays possible.
     pub fn open(config: &Config, replica: &mut Replica) -> Self {
         let (node, table) = (&config.node, replica.table());
         let mut stored = StoredCountdown::read(&node.data_dir, table.incarnation(node.id).unwrap_or(0));
-        // A node that joins a cluster also starts with an empty table, but not as a voter.
+        // An empty table with this node as a voter means a new cluster. A node that joins an existing cluster
+        // also starts empty, but not as a voter.
         if table.known_nodes().next().is_none() && replica.members().voters.contains(&node.id) {
             stored.is_founder = true;
         }

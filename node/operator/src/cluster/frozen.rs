@@ -1,5 +1,6 @@
-//! Answers operator queries while the session table has failed or its thread hangs. The answers come from the
-//! node's directory, because a failed table may be partly updated.
+//! Answers operator queries while the session table has failed (the node is then "frozen") or its thread
+//! hangs. The answers come from the in-memory index of tunnels and sessions, because a failed table may be
+//! partly updated.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -55,7 +56,7 @@ pub(crate) fn tunnels(common: &RuntimeHandles) -> Vec<(TunnelId, TunnelIndexEntr
     all.into_values().collect()
 }
 
-/// One page of `holdfast tunnels`. The directory lacks the peer's vendor name and receive window.
+/// One page of `holdfast tunnels`, without the peer's vendor name and receive window, which the index lacks.
 pub(crate) fn tunnel_infos(
     shared: &NodeHandles,
     after: Option<TunnelOrSessionId>,
@@ -96,7 +97,7 @@ pub(crate) fn tunnel_infos(
     rest.take(limit).map(info).collect()
 }
 
-/// Groups, tunnels and sessions by their owner.
+/// Returns the numbers of tunnel groups, tunnels and sessions that each node owns.
 pub(crate) fn counts_by_owner(common: &RuntimeHandles) -> BTreeMap<NodeId, (u32, u64, u64)> {
     let published = common.table.published();
     let mut owned: BTreeMap<NodeId, (u32, u64, u64)> = BTreeMap::new();
@@ -109,7 +110,7 @@ pub(crate) fn counts_by_owner(common: &RuntimeHandles) -> BTreeMap<NodeId, (u32,
     owned
 }
 
-/// Marks the frozen members, and returns the conditions of those other than this node.
+/// Marks the frozen members in `nodes`, and returns a warning for each except this node.
 pub(crate) fn mark_frozen_members(common: &RuntimeHandles, nodes: &mut [NodeStatus]) -> Vec<Condition> {
     let published = common.table.published();
     let others = common

@@ -48,7 +48,8 @@ const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// receive any groups.
 const STOP_NOTICE_DELAY: Duration = Duration::from_millis(50);
 
-/// How long to wait for the shards to relay their held messages to the new owners.
+/// How long to wait for the control threads to relay the messages that they held during the handover to the
+/// new owners.
 const RELAY_FLUSH_DELAY: Duration = Duration::from_millis(50);
 
 /// The planned new owner of each group. `NodeId::NONE` means any node.
@@ -289,7 +290,7 @@ fn propose_moves(
 ) -> bool {
     let mut moves: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
     let able = successors(shared, members);
-    // For groups whose planned owner has become unfit meanwhile.
+    // Fallback owners for groups whose planned owner can no longer take them.
     let instead = LazyCell::new(|| shares(shared).drain(shared.table.published().me(), &able));
     if able.is_empty() {
         return groups.is_empty();

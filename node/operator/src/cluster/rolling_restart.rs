@@ -73,8 +73,8 @@ pub async fn acquire_lock(shared: &NodeHandles, members: &Members) -> Result<(),
     Ok(())
 }
 
-/// Acquires or renews the restart lock for a link reset. Unlike a restart, a link reset can always wait, so
-/// only the leader may grant it.
+/// Acquires or renews the restart lock before attaching the XDP program, which can reset a NIC's link. Unlike
+/// a restart, that can always wait, so only the leader may grant it.
 pub(crate) async fn acquire_lock_from_leader(
     shared: &NodeHandles,
     members: &Members,
@@ -102,7 +102,7 @@ fn write_marker_file(shared: &NodeHandles, members: &Members) {
         shared.table.published().own_groups().next().is_none() && !members.fitness().has_given_up_groups();
     // A witness is not marked as drained, because it may be a serving node after the restart.
     if is_empty && !members.is_witness(config.node.id) && !folder.join(WAITING_MARKER).exists() {
-        // If this fails, an automatic member takes its share despite the drain.
+        // If the write fails, a member with `[cluster] automatic` takes its share despite the drain.
         let _ = fs::write(folder.join(DRAINED_MARKER), "");
         return;
     }
@@ -128,8 +128,8 @@ pub fn grant_lock(shared: &NodeHandles, members: &Members, node: NodeId) -> Resu
     judged.map_err(|text| ApiError::new(ErrorCode::NotYet, text))
 }
 
-/// Takes this node's share of the groups after a planned restart. An automatic member also does so after an
-/// unplanned one. Spawn it as a task.
+/// Takes this node's share of the tunnel groups after a planned restart, and with `[cluster] automatic` also
+/// after an unplanned one. Spawn it as a task.
 pub async fn take_share_after_restart(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     let config = shared.config.load_full();

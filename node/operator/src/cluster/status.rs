@@ -421,7 +421,7 @@ fn disk_full_warning(node: &NodeStatus) -> String {
     )
 }
 
-/// Groups, tunnels and sessions by owner.
+/// Returns the numbers of tunnel groups, tunnels and sessions that each node owns.
 fn counts_by_owner(table: &Table) -> BTreeMap<NodeId, (u32, u64, u64)> {
     let mut owned: BTreeMap<NodeId, (u32, u64, u64)> = BTreeMap::new();
     for group in Group::all() {

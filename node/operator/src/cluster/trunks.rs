@@ -1,5 +1,5 @@
 //! Failover of Ethernet pseudowires. A member reports the MAC addresses behind its pseudowires to the others,
-//! and hands the pseudowires over if its trunk fails.
+//! and hands the pseudowires over if its trunk (their local Ethernet interface) fails.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +55,8 @@ pub async fn report(shared: Arc<NodeHandles>) {
                 continue;
             };
             match heard.remove(&name) {
-                // The former owner's last report can arrive after the handover.
+                // Merge instead of replacing: this node owns the pseudowire now, and the former owner's last
+                // report can arrive after the handover.
                 Some(macs) if is_here(&status) => {
                     macs.into_iter().for_each(|mac| _ = stations.learn(mac, now))
                 }

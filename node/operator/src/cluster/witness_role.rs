@@ -1,5 +1,5 @@
-//! Follows changes of this node's configured role. A node that becomes a witness hands over its tunnels, and a node
-//! that stops being a witness takes its share.
+//! Follows changes of this node's configured role. A node that becomes a witness (a member that only votes)
+//! hands over its tunnels, and a node that stops being a witness takes its share of the tunnels.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use super::rolling_restart;
 
 const LOG_TARGET: &str = "holdfast::operator::role";
 
-/// How often the role and the owned groups are checked. A node that has not seen the new role yet may hand
-/// groups back.
+/// How often the role and the owned tunnel groups are checked. The check repeats because a member that has
+/// not seen the new role yet may hand groups back to this node.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for the members' configuration files to agree. A platform can take two minutes to update
 /// them all.

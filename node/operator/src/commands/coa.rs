@@ -377,8 +377,8 @@ async fn drop_later_sessions(
     if !found.iter().any(is_later) {
         return Ok(());
     }
-    // The table's elapsed time includes an outage only after its next tick. Until then, all sessions seem
-    // younger than they are.
+    // Wait for the next tick of the replicated clock, which adds the duration of any outage. Until then, all
+    // sessions seem younger than they are.
     let published = shared.table.published();
     let before = published.table_ms();
     wait_until(deadline, || {
@@ -394,8 +394,8 @@ async fn drop_later_sessions(
     Ok(())
 }
 
-/// Returns the age of a session. Table time does not advance during an outage. Elapsed time does, but a row
-/// records it only once PPP has opened.
+/// Returns the age of a session by the two replicated clocks. `table_ms` stops while the cluster has no
+/// leader. `elapsed_ms` includes that time, but a row records it only once PPP has opened.
 fn age(shared: &NodeHandles, row: &SessionRow) -> Duration {
     let now = shared.engine.now();
     let since_call = Duration::from_millis(now.table_ms.saturating_sub(row.created_ms));
@@ -467,7 +467,7 @@ fn plan(
     Ok((found, change))
 }
 
-/// Converts an expiry date to a session timeout while the table cannot store dates.
+/// Converts an expiry date to a session timeout if the session table's version is too old to store dates.
 fn make_expiry_storable(shared: &NodeHandles, change: &mut SessionSettingsChange, row: &SessionRow) {
     if shared.table.published().version() < EXPIRY_FROM
         && let Some(date) = change.expires_unix_s.take()

@@ -1,8 +1,9 @@
-//! Remembers, reports and clears the shared networks that [`holdfast_runtime::table::indexes::netmasks`]
-//! detects.
+//! Remembers, reports and clears the *shared networks* that [`holdfast_runtime::table::indexes::netmasks`]
+//! detects. Such a network comes from a Framed-IP-Netmask but holds the addresses of several users, so it is
+//! routed to none of them.
 //!
-//! The session table stores them. Until an upgrade is finalized it cannot, so the members copy them from each
-//! other's memory.
+//! The session table stores these networks. Until an upgrade is finalized it cannot, so the members copy them
+//! from each other's memory.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -40,7 +41,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub struct SharedNetworkSync {
     members: OnceLock<Weak<MemberRpc>>,
-    /// In seconds since boot.
+    /// Until when nothing is copied from other members, in seconds since boot. See [`COPY_PAUSE`].
     paused_until_s: AtomicU64,
 }
 

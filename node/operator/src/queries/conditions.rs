@@ -1,5 +1,5 @@
-//! Collects the warnings (conditions) about this node and its LACs, sites, pools and RADIUS servers, and
-//! tracks when each began.
+//! Collects the warnings (conditions) about this node and its LACs, site-to-site tunnels, pools and RADIUS
+//! servers, and tracks when each began.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -23,7 +23,7 @@ const POOL_FULL_PERCENT: u64 = 95;
 const LAC_LOSS_PERCENT: f64 = 1.0;
 const LAC_LOSSY_LINES_MIN: u64 = 3;
 
-/// A set of problems that is always determined as a whole.
+/// A category of problems that is always checked together, so that a problem missing from a check has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProblemScope {
     Node,

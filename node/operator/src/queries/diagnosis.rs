@@ -117,7 +117,7 @@ pub(crate) async fn add_to_sessions(
     }
 }
 
-/// The loss and latency of the sessions' lines, by packed IDs.
+/// Returns the loss and latency of the sessions' lines, keyed by [`local_diagnosis::pack_session_ids`].
 async fn measure(
     shared: &NodeHandles,
     process: &ProcessState,
@@ -212,7 +212,8 @@ fn examine_filters(process: &ProcessState, info: &SessionInfo, diagnosis: &mut D
             .ok()
             .or_else(|| Some(text.parse::<IpNet>().ok()?.addr()))
     };
-    // One address is enough, IPv4 if there is one: a filter that was written for IPv4 only is not a walled garden.
+    // Test only one address, IPv4 if there is one. Testing IPv6 too would make a filter that was written only
+    // for IPv4 look like a walled garden.
     let own: Option<IpAddr> = own.filter_map(address).next();
     for filter in filters {
         if filter.has_portal() {

@@ -170,7 +170,7 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDi
     };
     let observe = |ids: &SessionIds| {
         let (next, progress) = (directory.onward(*ids), progress.remove(ids));
-        // What the next LNS sends is counted on the outgoing leg.
+        // Include a switched session's call to the next LNS, because packets from that LNS are counted there.
         let legs = [Some(*ids), next].into_iter().flatten();
         let undecodable = legs
             .clone()

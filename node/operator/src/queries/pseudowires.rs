@@ -23,7 +23,8 @@ pub fn all(shared: &NodeHandles, checkpoint: &CounterCheckpoint, elapsed_ms: u64
         .collect()
 }
 
-/// The trunks that this node cannot use, for `holdfast status`.
+/// Returns a warning for `holdfast status` about each trunk (a pseudowire's local interface) that this node
+/// cannot use.
 pub fn warnings(shared: &NodeHandles) -> Vec<String> {
     let view = shared.directory.circuits().trunks().unwrap_or_default();
     let faults = view

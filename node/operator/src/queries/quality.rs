@@ -1,4 +1,5 @@
-//! Answers the requests for the loss, latency and throughput of subscriber lines and LACs.
+//! Answers the requests for the loss, latency and throughput of subscriber lines and LACs. Each has a time
+//! *series* of *bins*, and a bin holds the measurements of 100 seconds or one hour.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,8 +29,8 @@ use super::local_diagnosis::{pack_session_ids, unpack_ids};
 const RECENT_S: u64 = 300;
 /// The time window that `why` examines.
 const WHY_WINDOW_S: u64 = 25 * 3_600;
-/// The maximum number of a user's series that are joined into one. More series mean that many lines share the
-/// login, and such lines are never joined.
+/// A line whose ID changes gets a new series, so up to this many series of one user are joined into one. More
+/// series mean that many lines share the login, and such lines are never joined.
 const JOINED_MAX: usize = 8;
 /// The maximum number of lines of one user in an export.
 const EXPORTED_MAX: usize = 100;
@@ -37,7 +38,7 @@ const EXPORTED_MAX: usize = 100;
 /// The length of the list of a LAC's worst lines.
 const WORST_MAX: usize = 10;
 
-/// The loss and latency by which a session is ranked, and its packed IDs.
+/// The loss and latency by which a session is ranked, and its tunnel and session IDs packed into 32 bits.
 pub type SessionQualityRank = ((u32, u32), u32);
 
 /// A connected LAC.
@@ -244,7 +245,8 @@ pub async fn lacs(shared: &NodeHandles, quality: &Arc<LineQualityHandle>) -> Vec
             tunnels: lac.tunnels.len() as u64,
             sessions,
             loss_percent: recent.loss_percent(),
-            // If the probing node changes during a bin, both nodes count the line.
+            // Cap at the number of sessions: if another node takes over the measuring during a bin, both
+            // nodes count the line.
             lossy_lines: recent.lossy_lines.map(|lines| lines.min(sessions)),
             latency_mean_us: recent.latency_mean_us,
             down_bits_per_second: rates.map(|[down, _]| down),
@@ -338,7 +340,7 @@ async fn query_joined_series(
         most: JOINED_MAX + 1,
     };
     let found = quality.query(range, width, seconds).await;
-    // Sessions without a user name have nothing in common.
+    // Do not join the series of sessions without a user name: they share the empty name, but are unrelated.
     match found.series.len() > JOINED_MAX || SeriesKey::of_user(b"").contains(&key) {
         true => query_one_series(quality, key, width, seconds).await,
         false => (of_line(key, &found.series, width), found),

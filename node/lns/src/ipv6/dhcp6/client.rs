@@ -63,7 +63,8 @@ struct Lease {
 }
 
 impl Client {
-    /// Starts the client for a site. `held` is the prefix already stored in the row.
+    /// Starts the client for the site-to-site link named `site`. `held` is the prefix already stored in the
+    /// session's row.
     pub fn begin(now: Duration, site: &str, held: Option<Ipv6Net>, seed: impl Into<Seed>) -> Self {
         let lease = held.map(|prefix| Lease {
             prefix,

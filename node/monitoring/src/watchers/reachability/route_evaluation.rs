@@ -63,7 +63,8 @@ impl RouteSnapshot {
             .collect()
     }
 
-    /// Classifies the routes to the core. Any route is sufficient, including the default route.
+    /// Classifies the routes to the core, by looking up sample internet addresses. Any route is sufficient,
+    /// including the default route.
     ///
     /// A network without internet access never has such a route. Until one has been `seen`, the state of the
     /// core-side routers decides.

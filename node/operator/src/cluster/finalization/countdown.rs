@@ -1,8 +1,9 @@
-//! The countdown to the automatic finalization, without I/O or clocks.
+//! The countdown to the automatic finalization of an upgrade, after which no rollback is possible. It uses no
+//! I/O or clocks.
 //!
-//! Each member counts the time during which all members run the new release. The finalization is due when
-//! every member's count has reached its own `auto_finalize`. Any uncertainty therefore delays the
-//! finalization.
+//! Each member regularly queries all members (a *survey*), and counts the time during which they all run the
+//! new release. The finalization is due when every member's count has reached its own `auto_finalize`. Any
+//! uncertainty therefore delays the finalization.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,8 +12,8 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::COMMAND_VERSION;
 use serde::{Deserialize, Serialize};
 
-/// The maximum time that one survey adds. A longer gap means that this process was frozen and could not
-/// observe the other members.
+/// The maximum time that one survey adds to the count. A longer gap means that this process was suspended and
+/// could not observe the other members.
 const STEP_MAX: Duration = Duration::from_secs(5);
 
 /// A member's reply to the query whether the upgrade can be finalized.
@@ -20,7 +21,7 @@ const STEP_MAX: Duration = Duration::from_secs(5);
 pub struct FinalizationReadiness {
     /// The newest table version that the member supports.
     pub version: u32,
-    /// `None` if the member's `auto_finalize` is "never".
+    /// The time left on the member's countdown, or `None` if its `auto_finalize` is "never".
     pub remaining: Option<Duration>,
     pub obstacle: Option<FinalizationBlocker>,
 }
@@ -31,7 +32,7 @@ pub struct FinalizationReadiness {
 pub enum FinalizationBlocker {
     OlderRelease(NodeId),
     NoAnswer(NodeId),
-    /// The next start of the member may run an older release.
+    /// The member's executable was replaced on disk, so its next start may run an older release.
     BinaryReplaced(NodeId),
     NotInSync(NodeId),
     /// The member may be stopping for a rollback.
@@ -104,8 +105,8 @@ impl FinalizationCountdown {
         self.running_since = runs.then_some(now);
     }
 
-    /// Returns the remaining time. A changed `delay` restarts the countdown. Otherwise removing the key,
-    /// which a rollback requires, could finalize immediately.
+    /// Returns the remaining time. A changed `delay` restarts the countdown. Otherwise removing the
+    /// `auto_finalize` setting, which a rollback requires, could shorten the delay and finalize immediately.
     pub fn remaining(&self, delay: Option<Duration>) -> Option<Duration> {
         let counted = if delay == self.delay {
             self.counted

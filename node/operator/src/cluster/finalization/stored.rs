@@ -22,7 +22,7 @@ const FILE: &str = "finalization";
 pub struct StoredCountdown {
     /// The table version that the finalization leads to.
     target_version: u32,
-    /// The incarnation of the process that wrote the file.
+    /// The incarnation of the process that wrote the file: a number that rises with each start of this node.
     pub incarnation: u64,
     /// Whether this release created the session table.
     pub is_founder: bool,

@@ -1,5 +1,6 @@
-//! Automatic failback: a node takes its share of the tunnel groups when a new cluster starts, and when it is
-//! healthy again after losing its groups by stalling, hanging or being unfit.
+//! Automatic failback: a node takes its even share of the tunnel groups (the units in which tunnels change
+//! owner) when a new cluster starts. It also does so when it is healthy again after losing its groups by
+//! stalling, hanging or being unfit, such as without RADIUS.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ const LOG_TARGET: &str = "holdfast::operator::handover::comeback";
 /// Takes this node's initial share of the groups, and takes it back after each recovery. Spawn it as a task.
 pub async fn run(shared: Arc<NodeHandles>, pulses: Arc<ThreadProgressRegistry>) {
     let Some(members) = &shared.members else { return };
-    // An automatic member asks for its share in any case, and a joining one waits for the operator.
+    // Only a founding member takes its first share here. With `[cluster] automatic`, `rolling_restart` does
+    // that, and with `join`, the node waits for the operator.
     let is_founder = shared.table.published().incarnation() == 1
         && matches!(&shared.config.load().cluster, Some(cluster) if !cluster.join && !cluster.automatic);
     let mut reclaim = TunnelGroupReclaimer::monitor(clock::since_boot(), is_founder);
