@@ -5,7 +5,7 @@
 //!   ChaosFixture ── Simulator   LACs and subscribers in their own namespace; their view decides the result
 //!     └──────────── ChaosLab    routers, nodes, core
 //!                    ├── Node   the `holdfast` process, its BIRD, its namespace
-//!                    └── Mesh   the network between the nodes, with loss, delay and partitions
+//!                    └── mesh   the network between the nodes, with loss, delay and partitions
 //! ```
 //!
 //! A scenario injects one fault at a time, and the simulator measures from a mark that is set before each

@@ -67,7 +67,7 @@ impl Replica {
         }
         self.sequence += 1;
         #[cfg(holdfast_next)]
-        let commands = super::next_release::written_in(self.table.version(), commands);
+        let commands = super::next_release::set_next_release_field(self.table.version(), commands);
         let batch = ExtendedBatch {
             version: self.table.version(),
             origin: self.config.node_id.get(),

@@ -91,7 +91,7 @@ fn only_urgent_commands_are_proposed_while_entries_wait_to_be_applied() {
 }
 
 #[test]
-fn table_time_follows_the_leaders_clock() {
+fn replicated_clock_follows_the_leaders_clock() {
     let mut replica = single(1, MemoryLog::new());
     let origin = Duration::from_secs(1_000);
     for step in 0..=250 {

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn frozen_sample_drops_departed_lacs_but_adds_none() {
+    fn sample_with_keep_set_drops_departed_lacs_but_adds_none() {
         let mut sample = Sample::default();
         sample.renew(lacs(0, 2), true);
         assert_eq!(chosen(&sample), lacs(0, 2), "nobody was chosen yet");

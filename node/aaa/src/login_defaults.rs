@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reserved_pool_serves_only_subscribers_who_are_assigned_to_it() {
+    fn non_default_pool_serves_only_subscribers_assigned_to_it() {
         let ipv4 = |login, lac, wish| completed(login, lac, by_radius(wish)).map(|profile| profile.ipv4);
         let any = || Some(AddressAssignment::Pool(None));
         assert_eq!(ipv4("", "any", any()), Err(NoAddressReason::NoDefaultPool));

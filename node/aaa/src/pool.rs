@@ -101,7 +101,7 @@ pub struct AllocationRequest<'a> {
 
 impl fmt::Debug for AllocationRequest<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Seat")
+        f.debug_struct("AllocationRequest")
             .field("group", &self.group)
             .field("horizon", &self.horizon)
             .finish_non_exhaustive()

@@ -1,7 +1,7 @@
 //! Compares the import of realistic configuration files with the expected output, and tests malformed input.
 //!
 //! After a change to the output, review the difference and update the expected files with
-//! `HOLDFAST_TEST_WRITE=1 cargo test -p holdfast import`.
+//! `HOLDFAST_TEST_WRITE=1 cargo test -p holdfast-import`.
 
 mod accel_ppp;
 mod l2tpns;

@@ -112,7 +112,7 @@ pub struct TlsPacketSink {
 
 impl std::fmt::Debug for TlsPacketSink {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Entrance").finish_non_exhaustive()
+        f.debug_struct("TlsPacketSink").finish_non_exhaustive()
     }
 }
 

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_type_and_the_lac_decide_the_overhead() {
+    fn overhead_follows_the_line_type_and_the_reported_encapsulation() {
         for (line_type, overhead, reported, expected) in [
             (LineType::Auto, None, &[][..], (Medium::Ptm, 34)),
             (LineType::Auto, None, &[1, 1, 0], (Medium::Ptm, 30)),

@@ -281,7 +281,7 @@ fn probe_replies_keep_a_session_up_if_the_cpe_drops_keepalives() {
 }
 
 #[test]
-fn disk_quota_evicts_oldest_series_and_past_address_user_is_found() {
+fn disk_quota_evicts_oldest_measurements_and_why_finds_who_had_an_address() {
     let site = TestCluster::new();
     let now = || SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
     site.configure(1, &[1], POOL, "");

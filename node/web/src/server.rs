@@ -153,6 +153,6 @@ impl RequestHandler {
 
 impl std::fmt::Debug for RequestHandler {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Site").finish_non_exhaustive()
+        f.debug_struct("RequestHandler").finish_non_exhaustive()
     }
 }

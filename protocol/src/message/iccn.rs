@@ -1,4 +1,4 @@
-//! Incoming-Call-Connected (RFC 2661 §6.10): establishes the call, and carries the line speeds and proxy
+//! Incoming-Call-Connected (RFC 2661 §6.8): establishes the call, and carries the line speeds and proxy
 //! data.
 //!
 //! ```text

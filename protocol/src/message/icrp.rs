@@ -1,4 +1,4 @@
-//! Incoming-Call-Reply (RFC 2661 §6.9): the LNS accepts the call.
+//! Incoming-Call-Reply (RFC 2661 §6.7): the LNS accepts the call.
 //!
 //! ```text
 //! Message Type 11 | Assigned Session ID

@@ -1,4 +1,4 @@
-//! Incoming-Call-Request (RFC 2661 §6.8): the LAC has a call for the LNS.
+//! Incoming-Call-Request (RFC 2661 §6.6): the LAC has a call for the LNS.
 //!
 //! ```text
 //! Message Type 10 | Assigned Session ID | Call Serial Number | [Bearer Type] | [Physical Channel ID]

@@ -1,4 +1,4 @@
-//! The outgoing call (RFC 2661 §6.5 to §6.7): the LNS asks the LAC to dial.
+//! The outgoing call (RFC 2661 §6.9 to §6.11): the LNS asks the LAC to dial.
 //!
 //! ```text
 //! OCRQ  Message Type 7 | Assigned Session ID | Call Serial Number | Minimum BPS | Maximum BPS | Bearer Type

@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bound_port_is_seen() {
+    fn is_bound_detects_a_bound_udp_port() {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
         let seen = poll(START_TIMEOUT, || is_bound(address, None).then_some(()));

@@ -51,7 +51,7 @@ mod tests {
     use super::parse_hex;
 
     #[test]
-    fn seeds_are_hexadecimal() {
+    fn seed_parser_accepts_only_complete_hex_bytes() {
         assert_eq!(parse_hex("c8 02 0a"), Some(vec![0xc8, 0x02, 0x0a]));
         assert_eq!(parse_hex("c8 0"), None);
         assert_eq!(parse_hex("no"), None);

@@ -238,7 +238,7 @@ mod tests {
     use super::{built_once, parse_result_line, program_of};
 
     #[test]
-    fn dependency_built_only_for_tests_is_reported() {
+    fn compiling_a_dependency_only_for_tests_is_an_error() {
         let own = "   Compiling holdfast v0.1.0 (/x/node)\ntest a ... ok\n";
         assert_eq!(built_once(own), Ok(()));
         let again = built_once(&format!("{own}   Compiling nix v0.31.3\n")).unwrap_err();

@@ -71,7 +71,7 @@ fn an_unknown_optional_extension_is_ignored_and_preserved() {
 }
 
 #[test]
-fn unknown_mandatory_extension_blocks_a_session_until_cleared() {
+fn session_with_an_unknown_mandatory_extension_is_not_served_but_can_be_ended() {
     for order in [SessionCommand::administrative_end(), SessionCommand::Probe] {
         let (mut world, ids) = taken_over(true);
         let directory = world.lns.shared.directory.clone();

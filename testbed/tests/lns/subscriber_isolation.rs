@@ -104,7 +104,7 @@ fn reassign_address(record: fn(&mut AuthorizedLogin)) -> World {
 }
 
 #[test]
-fn explicitly_reassigned_address_skips_the_hold_down() {
+fn explicitly_reassigned_address_skips_the_reuse_delay() {
     let world = reassign_address(|grant| {
         grant.address = Some(FIRST.into());
         grant.inherits = vec![ReusedPrefix {
@@ -136,7 +136,7 @@ fn explicitly_reassigned_address_skips_the_hold_down() {
 }
 
 #[test]
-fn address_in_hold_down_is_refused_and_the_user_is_reported() {
+fn recently_released_address_is_refused_and_the_refusal_names_the_new_user() {
     let world = reassign_address(|grant| grant.address = Some(FIRST.into()));
     let (name, refusal) = world.refused.first().expect("for 30 s");
     assert_eq!(name, user(2).to_string().as_bytes());

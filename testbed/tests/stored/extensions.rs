@@ -18,7 +18,7 @@ use raft::eraftpb::{ConfState, Entry, HardState};
 const AUDIT_DUE: &[u8] = b"\x08\x01\x1a\x04\x08\x07\x10\x08";
 
 #[test]
-fn the_encoding_of_version_12_is_unchanged() {
+fn extension_encoding_of_table_version_12_is_unchanged() {
     let session = SessionId::new(5).expect("not zero");
     let changes = vec![
         ExtensionChange::set(&AuditDue::new(7, 8)),

@@ -75,7 +75,7 @@ fn only_one_reassignment_per_failed_node_is_pending() {
 }
 
 #[test]
-fn ineffective_reassignment_is_retried_after_100_ms() {
+fn reassignment_that_moved_no_groups_is_retried_after_100_ms() {
     let mut takeover = FailoverPlanner::default();
     let groups = [owned_by(3, 7)];
     assert_eq!(due(&mut takeover, T0, &node_3_down(), &groups).len(), 1);

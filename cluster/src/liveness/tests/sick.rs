@@ -63,7 +63,7 @@ fn unhealthy_leader_transfers_leadership_only_to_a_healthy_node() {
 }
 
 #[test]
-fn a_stalling_node_asks_for_long_timers_only_if_the_quorum_needs_it() {
+fn stalling_node_asks_for_a_longer_timeout_only_if_no_healthy_quorum_exists() {
     let needed = |health| run_leader_with_health(health).0.needed_timeout(at(1_000));
     assert_eq!(needed([Stalling, Well, Well]), Timers::TIMEOUT_MIN);
     assert_eq!(needed([Stalling, Unsteady, Well]), Timers::TIMEOUT_MAX);

@@ -68,7 +68,7 @@ fn session_that_never_opened_has_no_accounting_records() {
 }
 
 #[test]
-fn table_time_neither_jumps_nor_goes_back() {
+fn replicated_clock_advances_in_bounded_steps_and_never_goes_back() {
     let mut bench = TableFixture::new();
     bench.run(Tick {
         now_ms: 1_000_000,

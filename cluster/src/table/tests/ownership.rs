@@ -97,7 +97,7 @@ fn change_by_a_former_owner_is_refused() {
 }
 
 #[test]
-fn tunnel_change_proposed_before_a_reclaim_is_refused() {
+fn tunnel_change_from_before_an_actor_restart_is_refused() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let late = bench.next_change(0x0301);
     let reclaim = Reclaim {
@@ -170,7 +170,7 @@ fn dead_nodes_groups_are_spread_over_live_nodes() {
 }
 
 #[test]
-fn duplicate_assign_changes_nothing() {
+fn duplicate_failover_command_changes_nothing() {
     let mut bench = three_nodes();
     assert!(bench.run(assign(1, 1, &[2, 3])).is_accepted());
     let digest = bench.table.clone();
@@ -206,7 +206,7 @@ fn assign_command_without_a_source_node_moves_only_unowned_groups() {
 }
 
 #[test]
-fn stale_assign_is_refused_after_the_node_has_restarted() {
+fn stale_failover_is_refused_after_the_node_has_restarted() {
     let mut bench = three_nodes();
     assert!(bench.run(take([3], 1, 2)).is_accepted());
     let expected = Refusal::StaleIncarnation {
@@ -219,7 +219,7 @@ fn stale_assign_is_refused_after_the_node_has_restarted() {
 }
 
 #[test]
-fn assign_skips_ineligible_nodes() {
+fn failover_skips_the_failed_node_and_unregistered_nodes() {
     let mut bench = three_nodes();
     for alive in [&[][..], &[1], &[9], &[0]] {
         assert_eq!(refusal(bench.run(assign(1, 1, alive))), Refusal::NobodyLives);

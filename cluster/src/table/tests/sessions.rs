@@ -9,7 +9,7 @@ use crate::table::{Effect, Refusal};
 use crate::testing::{TableFixture, address, connected, create, open};
 
 #[test]
-fn removed_session_id_is_in_hold_down() {
+fn removed_session_id_cannot_be_reused_for_a_minute() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, connected(7)).is_accepted());
     assert!(bench.remove(0x0301, 7).is_accepted());

@@ -66,7 +66,7 @@ fn second_half_open_tunnel_from_the_same_peer_is_refused() {
 }
 
 #[test]
-fn removed_tunnel_id_is_in_hold_down() {
+fn removed_tunnel_id_cannot_be_reused_for_a_minute() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let change = ChangeTunnel {
         update: close(TunnelState::Closed, 32_000),

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn stop_counters_are_frozen_after_the_packet_drain_time() {
+    fn stop_counters_are_final_after_the_packet_drain_time() {
         let mut closing = FinalCounterTracker::default();
         assert_eq!(closing.closed_before(), 0);
         closing.note(ms(0), 3, false);

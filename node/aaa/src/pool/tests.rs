@@ -166,7 +166,7 @@ fn a_cancelled_reservation_is_free_at_once() {
 }
 
 #[test]
-fn a_forgotten_reservation_expires() {
+fn unconfirmed_reservation_expires() {
     let mut pools = Pools::new(&[pool("p", &["10.0.0.2/32"], "10.9.9.9")], &[]);
     reserve(&mut pools, 0, "ada").unwrap();
     assert!(reserve(&mut pools, 659, "bob").is_err());

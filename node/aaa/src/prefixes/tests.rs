@@ -114,7 +114,7 @@ fn link(prefixes: &mut PrefixAllocator, now: u64, session: u16, user: &str) -> I
 }
 
 #[test]
-fn sessions_get_distinct_prefixes_from_their_groups_slice() {
+fn sessions_get_distinct_prefixes_from_their_tunnel_groups_part_of_the_pool() {
     let mut prefixes =
         PrefixAllocator::new(&[pool("p", &["2001:db8:100::/48"], &["2001:db8:200::/40"])], &[]);
     let assigned = [

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn session_joins_the_first_matching_aggregate_at_each_level() {
+    fn session_joins_the_first_matching_aggregate_of_each_kind() {
         let config = test_config::with(&file(&[
             "realms = ['Shop.example']\nlacs = ['any']",
             "classes = ['r7*']",

@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn no_secret_in_debug() {
+    fn debug_output_hides_the_radius_secret() {
         let config = parse(&format!("{BASE}{}", SERVERS.replace("\"s\"", "\"hush\""))).expect("no mistake");
         assert!(!format!("{config:?}").contains("hush"));
     }

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn routes_and_policies_are_read() {
+    fn user_routes_and_address_conflict_setting_are_parsed() {
         let text = with("[ppp]\naddress_conflict = \"replace\"\n")
             + "[[user]]\nname = \"ada\"\npassword = \"x\"\naddress = \"203.0.113.7\"\n\
                routes = [\"192.0.2.0/28 5\", \"2001:db8::/48\"]\n";

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn netmask_of_a_shared_network_creates_no_route() {
+    fn netmask_that_covers_a_pool_fixed_block_or_own_address_creates_no_route() {
         let text = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/16\"]\n[[lac]]\nname = \"a\"\nhost_name = \"a*\"\n";
         let mut config = Config::parse(std::path::Path::new("h.toml"), text, []).expect("no mistake");
         config.login.fixed_blocks = vec!["198.51.100.0/24".parse().expect("a network")];

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn startup_drops_queued_ppp_setup_but_drops_sccrqs_only_if_slow() {
+    fn startup_always_drops_queued_ppp_setup_and_a_slow_startup_also_drops_sccrqs() {
         let address = ([192, 0, 2, 1], 1701).into();
         let sccrq = InboundMessage::Control {
             from: address,

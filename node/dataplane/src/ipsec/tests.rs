@@ -176,7 +176,7 @@ fn tunnel_is_blocked_if_its_ipsec_mode_differs_from_the_configured_one() {
 }
 
 #[test]
-fn a_refusal_is_never_sent_in_clear_text() {
+fn reply_to_an_ipsec_peer_without_a_tunnel_is_never_sent_in_clear_text() {
     let table = table();
     let via = |peer| Some(table.ipsec().stray_egress(None, peer, PayloadKind::Control)?.1);
     assert_eq!(via(at(NAT, 4500)), Some(IpsecPath::Sa(number(1))));

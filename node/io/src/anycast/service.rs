@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn hold_overrides_the_announcement_level_until_released() {
+    fn hold_withdrawn_overrides_the_announcement_level_until_released() {
         let bench = AnycastFixture::new();
         bench.presence.set_standing(AnnouncementLevel::Ready);
         bench.wait_for(AnnouncementLevel::Ready, 0);

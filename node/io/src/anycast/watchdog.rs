@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn indispensable_node_has_a_longer_timeout() {
+    fn node_that_no_other_can_replace_has_a_longer_timeout() {
         let beat = HeartbeatMessage {
             interface: 7,
             is_indispensable: true,

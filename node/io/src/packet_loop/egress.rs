@@ -370,7 +370,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn packets_for_another_node_are_relayed_as_datagrams_only_once() {
+    fn packet_relayed_from_another_node_is_not_relayed_again() {
         let (mut worker, [sequenced, _]) = worker_with_sessions();
         let mut packet = Vec::new();
         PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, 1], 64)

@@ -97,7 +97,7 @@ fn closed_tunnel_past_its_deadline_is_removed_without_retransmitting() {
 }
 
 #[test]
-fn session_id_in_hold_down_is_not_allocated() {
+fn recently_freed_session_id_is_not_allocated() {
     let mut tunnel = restore_tunnel(&row(TunnelState::Established));
     let all_but_one = (2..=u16::MAX).map(|id| (session(id), NOW.table_ms));
     tunnel.rest_ids(NOW, &all_but_one.collect::<Vec<_>>());

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn compaction_runs_immediately_and_again_after_the_hold_down() {
+    fn compaction_runs_immediately_and_again_after_address_reservations_end() {
         let config = ReplicaConfig::single(NodeId::new(1), 1);
         let (mut replica, _) = Replica::open(config, MemoryLog::new()).unwrap();
         let (mut round, mut snapshots_ms) = (CompactionRound::default(), Vec::new());

@@ -26,7 +26,7 @@ pub struct ReloadingCertificate {
 
 impl std::fmt::Debug for ReloadingCertificate {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Certificate").field(&self.files).finish()
+        f.debug_tuple("ReloadingCertificate").field(&self.files).finish()
     }
 }
 

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frozen_member_has_higher_forwarding_rank_than_unusable_members() {
+    fn member_with_a_failed_session_table_outranks_members_that_cannot_forward() {
         let well = || ReadinessInputs {
             ways: Some(Ways {
                 lacs: Way::There,

@@ -69,7 +69,7 @@ impl SettingDigests {
 
 impl fmt::Debug for SettingDigests {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Settings").finish_non_exhaustive()
+        f.debug_struct("SettingDigests").finish_non_exhaustive()
     }
 }
 

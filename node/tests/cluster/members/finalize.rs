@@ -77,7 +77,7 @@ fn set_auto_finalize(site: &TestCluster, node: u8, value: &str) {
 }
 
 #[test]
-fn the_countdown_survives_a_restart_but_not_a_rollback() {
+fn auto_finalize_timer_survives_a_restart_but_not_a_rollback() {
     let site = standalone();
     run_previous_release(&site);
     let daemon = site.start(1);

@@ -138,7 +138,7 @@ fn stop_in_turn(site: &TestCluster, node: u8) -> Process {
 }
 
 #[test]
-fn all_members_freeze_and_are_replaced_one_by_one() {
+fn all_members_freeze_and_are_restarted_one_by_one_without_the_bug() {
     let site = cluster_with_http("");
     // Node 3 panics with the pools locked.
     let [first, second, third] = start_cluster(&site, ["apply", "apply", "derive"]);

@@ -387,7 +387,7 @@ fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
 }
 
 #[test]
-fn signed_links_and_logins_work_on_every_node_until_they_end() {
+fn signed_links_and_logins_work_on_every_node_until_expired_or_revoked() {
     let site = TestCluster::new();
     configure(&site, &[1, 2, 3], "");
     let [first, second, _third] = site.start_three();

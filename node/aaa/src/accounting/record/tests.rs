@@ -134,7 +134,7 @@ fn text(said: &AttributeMap, kind: u8) -> String {
 }
 
 #[test]
-fn event_before_the_first_table_tick_has_no_timestamp() {
+fn event_before_the_replicated_clock_is_set_has_no_timestamp() {
     let mut early = Owed::clone(&pending_record(AccountingKind::Start));
     early.event_unix_s = 0;
     let said_early = encoded_attributes(&Request::Owed(Arc::new(early), None));

@@ -535,7 +535,7 @@ fn default_policy_applies_if_the_reply_names_none() {
 }
 
 #[test]
-fn a_request_for_tunnelling_is_never_served_locally() {
+fn login_with_tunnel_attributes_is_never_served_locally() {
     for (known, _) in table::all().filter(|(_, row)| matches!(row.action, Action::Tunnel { .. })) {
         let value: &[u8] = if known.key.is_empty() {
             &[0, 0, 0, 3]

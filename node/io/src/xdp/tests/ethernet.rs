@@ -232,7 +232,7 @@ fn partial_checksum_from_the_trunk_is_completed() {
 }
 
 #[test]
-fn trunk_needs_a_standalone_node_and_vlan_offload_disabled() {
+fn ethernet_fast_path_needs_a_standalone_node_and_vlan_offload_disabled() {
     let _far = nic_detection::build(&["lac", "isp"]);
     let (interfaces, listen) = (add_trunk(), [tunnel(4).local.expect("an address")]);
     let expected = ConfiguredAddresses {

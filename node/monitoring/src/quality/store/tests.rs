@@ -163,7 +163,7 @@ fn replication_survives_lost_chunks_and_omits_erased_users() {
 
 /// Verifies the sizes stated in `docs/line-quality.md`.
 #[test]
-fn busy_subscriber_hour_takes_631_bytes_in_fine_bins_and_38_merged() {
+fn an_hour_of_a_busy_line_takes_631_bytes_in_100_second_bins_and_38_in_hourly_bins() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(&folder, 1);
     for number in 0..36 {

@@ -234,7 +234,7 @@ fn user_text(user: &UserConfig) -> String {
 
 impl Debug for ConfigDigests {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Agreement").finish_non_exhaustive()
+        f.debug_struct("ConfigDigests").finish_non_exhaustive()
     }
 }
 

@@ -247,7 +247,7 @@ mod long {
     }
 
     #[test]
-    fn address_hold_down_after_a_promotion_survives_a_restart() {
+    fn freed_address_stays_withheld_after_a_promotion_and_a_restart() {
         let site = TestCluster::new();
         let [first, second] = start_pair(&site, "100.64.0.0/30", "isolation_limit = 60");
         let mut line = subscriber_traffic::PingingLac::dial(&site, 1, false);

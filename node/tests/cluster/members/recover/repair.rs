@@ -73,7 +73,7 @@ fn trigger_panic(site: &TestCluster, nodes: &[u8]) {
 }
 
 #[test]
-fn raft_entry_can_be_discarded_only_while_the_other_members_are_frozen() {
+fn raft_entry_can_be_discarded_only_after_the_other_members_have_panicked() {
     let site = TestCluster::new();
     let [first, second, third] = [1, 2, 3].map(|node| start(&site, node, IN_APPLY));
     site.until_balanced(1, &[1, 2, 3]);

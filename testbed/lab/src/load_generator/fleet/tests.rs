@@ -220,7 +220,7 @@ fn intentional_hang_ups_are_not_counted_as_lost_sessions() {
 }
 
 #[test]
-fn held_acknowledgements_keep_sessions_from_opening_until_released() {
+fn sessions_open_only_after_the_withheld_ipcp_acks_are_sent() {
     let mut world = Fixture::new(plan());
     world.fleet.set_hold(world.now, true);
     world.fleet.dial(world.now, 100, None, None);

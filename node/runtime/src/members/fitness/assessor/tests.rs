@@ -382,7 +382,7 @@ fn node_missing_a_filter_keeps_serving_if_no_other_node_is_healthy() {
 }
 
 #[test]
-fn node_that_lacked_a_filter_stays_unfit_until_a_reload() {
+fn reload_makes_a_node_that_lacked_a_filter_fit_without_delay() {
     let mut world = TestCluster::new(true);
     world.set_missing_filters(["a", "", ""]);
     world.set_missing_filters([""; 3]);
