@@ -97,8 +97,8 @@ pub mod config {
         };
     }
     pub mod networks {
-        pub use holdfast_config::values::networks::*;
-        pub use holdfast_config::values::networks::{
+        pub use holdfast_config::values::reserved_networks::*;
+        pub use holdfast_config::values::reserved_networks::{
             AssignmentError as Misfit, InfrastructureAddresses as Own, NON_POOL_NETWORKS_MAX as OUTSIDE_MAX,
             overlapping_reserved_range as nobodys, reserved_ranges as nobodys_all,
         };
@@ -299,8 +299,8 @@ pub mod traffic {
         };
     }
     pub mod reports {
-        pub use holdfast_runtime::traffic::reports::*;
-        pub use holdfast_runtime::traffic::reports::{
+        pub use holdfast_runtime::traffic::counter_store::*;
+        pub use holdfast_runtime::traffic::counter_store::{
             CounterStore as Reports, ReportOutcome as Taken, encode_path_mtus as encode_ways,
         };
     }

@@ -13,10 +13,10 @@
 
 mod bootstrap;
 mod data_dir_check;
-mod join;
 mod kernel_setup;
 mod management_endpoints;
 mod ownership;
+mod peer_setup;
 mod shards;
 mod start;
 mod startup_status;

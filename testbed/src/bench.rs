@@ -4,7 +4,7 @@
 mod cluster;
 mod console;
 pub(crate) mod forwarding;
-mod outage;
+mod mass_reconnect;
 mod probes;
 pub(crate) mod radius;
 mod scale;
@@ -27,7 +27,7 @@ use crate::restart::Error;
 pub use cluster::{ClusterBenchResult, cluster};
 pub(crate) use forwarding::cpu::CpuTime;
 pub use forwarding::{FAST_PATH_SHARE, ForwardingOptions, ServerKind, quick_case_names, results};
-pub use outage::{OutageResult, outage};
+pub use mass_reconnect::{OutageResult, outage};
 pub use session_memory::{SessionMemoryResult, hold};
 pub use setup::{SessionSetupResult, setup};
 

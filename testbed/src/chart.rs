@@ -1,6 +1,6 @@
 //! The `chart-schema` command: generates the Helm chart's schema and the reference pages of the manual.
 
-pub mod reference;
+pub mod monitoring_docs;
 pub mod schema;
 
 use std::fs;
@@ -17,7 +17,7 @@ pub fn write_schema() -> Result<ExitCode, Box<dyn std::error::Error>> {
         .map_err(|error| format!("{}: {error}", page.display()))?;
     fs::write(page, text)?;
     fs::write(workspace().join("helm/values.schema.json"), schema::text())?;
-    for (path, text) in reference::pages()? {
+    for (path, text) in monitoring_docs::pages()? {
         fs::write(workspace().join(path), text)?;
     }
     Ok(ExitCode::SUCCESS)

@@ -2,7 +2,7 @@
 //! This module decides which names belong to the same user, and whether the other session is replaced.
 //!
 //! The session table only keeps addresses unique and compares names byte by byte, so it needs these decisions
-//! as input. [`DisplacedSession::key`] names the session to replace. `holdfast_lns::address_reuse` handles a
+//! as input. [`DisplacedSession::key`] names the session to replace. `holdfast_lns::hold_down_transfer` handles a
 //! recently released address that is still reserved for another spelling of the user's name.
 
 use std::collections::HashSet;

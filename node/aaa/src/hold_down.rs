@@ -109,7 +109,7 @@ impl HoldDownEntry {
 
     /// Returns whether another user may get the network immediately as a fixed assignment. Every member that
     /// still forwards must have applied the release. The previous user's exact name must also be known,
-    /// because the network is claimed under that name (`holdfast_lns::address_reuse`).
+    /// because the network is claimed under that name (`holdfast_lns::hold_down_transfer`).
     pub(super) fn can_be_reassigned(&self, horizon: u64) -> bool {
         !self.user.is_empty() && self.rest.index <= horizon
     }

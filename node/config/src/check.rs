@@ -14,7 +14,7 @@ use super::load::read::Reader;
 use super::sections::{cluster, coa, filter, forward, ipsec, ipv6_prefixes, policy, radius, site};
 use super::values::{addresses, pem};
 use super::{ClusterConfig, Config, PoolConfig, TunMode};
-use crate::values::networks::{InfrastructureAddresses, NetIndex};
+use crate::values::reserved_networks::{InfrastructureAddresses, NetIndex};
 
 mod shadowed_lacs;
 

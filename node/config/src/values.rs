@@ -5,9 +5,9 @@
 pub(super) mod addresses;
 pub mod duration;
 pub(super) mod member_address;
-pub mod networks;
 pub mod pattern;
 pub mod pem;
+pub mod reserved_networks;
 pub mod secret;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

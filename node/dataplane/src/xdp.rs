@@ -26,16 +26,16 @@ use super::entry::TableUpdate;
 use super::protect::ProtectedAddresses;
 use super::split_map::PartitionedHashMap;
 use super::table::{ForwardingTable, Session};
-use circuits::XdpPseudowireIndex;
-pub use circuits::XdpPseudowireKey;
 use filter_lists::RuleListAllocator;
 pub use filter_lists::{RuleList, XdpRule};
 use flow_entry::key;
 pub use flow_entry::{FlowEntry, FlowEntryPair, Ipv6Endpoints, OUTER6, V3HeaderFields, VERSION_3};
+use pseudowires::XdpPseudowireIndex;
+pub use pseudowires::XdpPseudowireKey;
 
-mod circuits;
 mod filter_lists;
 mod flow_entry;
+mod pseudowires;
 #[cfg(test)]
 mod tests;
 

@@ -9,13 +9,13 @@
 use std::time::Duration;
 
 pub mod access_line;
-pub mod address_reuse;
 pub mod admission;
 pub mod coa_replay;
 pub mod dialling;
 pub mod early_frames;
 pub mod entropy;
 pub mod handover;
+pub mod hold_down_transfer;
 pub mod ipv6;
 pub mod line_rate;
 pub mod proposals;

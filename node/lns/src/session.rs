@@ -19,8 +19,8 @@ use holdfast_ppp::{
 use holdfast_protocol::SessionId;
 use holdfast_protocol::message::Proxy;
 
-use super::address_reuse::ReusedPrefix;
 use super::entropy::SeededRng;
+use super::hold_down_transfer::ReusedPrefix;
 use super::ipv6::dhcp6::Duid;
 use super::ipv6::{self, Ipv6Services, PrefixDelegationClient};
 use super::line_rate::LineRatePolicy;

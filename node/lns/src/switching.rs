@@ -1,4 +1,4 @@
 //! Tunnel switching: selecting the next LNS, and the AVPs that are relayed to it.
 
-pub mod lns_selection;
+pub mod lns_attempts;
 pub mod relayed_avps;

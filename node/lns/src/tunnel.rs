@@ -33,14 +33,14 @@ use super::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use super::{Now, terminate_cause};
 
 mod calls;
-mod circuits;
 mod commands;
 mod commit;
+mod ethernet_pseudowires;
 mod extensions;
+mod l2tpv3;
 mod outbound;
 mod outgoing;
 mod pending_setups;
-mod pseudowires;
 mod refused_change;
 mod restore;
 mod resync;
@@ -49,15 +49,15 @@ mod speeds;
 #[cfg(test)]
 mod tests;
 
-pub use circuits::PseudowireLookup;
 pub use commands::{CallRefusal, Command, RefusedSessionChange, SessionRequest, TunnelCounter};
+pub use ethernet_pseudowires::PseudowireLookup;
 pub use extensions::ExtensionLists;
+use l2tpv3::V3SessionStates;
+pub use l2tpv3::V3Settings;
 use outbound::OutboundTunnelState;
 pub use outbound::{OutboundCall, dialled_endpoint, first_row, store_dialled_endpoint, tie_breaker};
 pub use outgoing::CalledNumberFilter;
 use pending_setups::PendingCallSetups;
-use pseudowires::V3SessionStates;
-pub use pseudowires::V3Settings;
 use refused_change::RefusedChange;
 pub use restore::RestoreParams;
 pub use speeds::SessionRowReader;

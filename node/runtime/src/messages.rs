@@ -5,7 +5,7 @@
 //!   operator, RADIUS client --commands, replies--^
 //! ```
 //!
-//! Requests to the table thread are in [`crate::table::thread::handle`], and messages from the packet threads are in
+//! Requests to the table thread are in [`crate::table::handle`], and messages from the packet threads are in
 //! [`holdfast_io::inbound`].
 
 mod commands;

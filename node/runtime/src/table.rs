@@ -15,9 +15,11 @@ pub mod echo_checks;
 pub mod ended_calls;
 pub mod engine;
 pub mod forwarding;
+pub mod handle;
 pub mod indexes;
 pub mod line_quality_queue;
 pub mod online_log;
+pub mod published;
 pub mod ride_through;
 mod runtime_handles;
 pub mod site_status;
@@ -25,8 +27,8 @@ pub mod stop_times;
 pub mod switching_loops;
 pub mod thread;
 
+pub use handle::{ProposalReplyTarget, TableHandle};
 pub use runtime_handles::RuntimeHandles;
-pub use thread::handle::{ProposalReplyTarget, TableHandle};
 
 /// Formats node IDs for a log line, such as `1, 2, 3`.
 fn format_node_ids(nodes: &[holdfast_cluster::NodeId]) -> String {

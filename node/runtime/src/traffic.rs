@@ -2,20 +2,20 @@
 //! uses the same code.
 //!
 //! Each node counts the packets that it forwards. A `tally` holds all nodes' counters of one session, and
-//! `reports` holds the tallies of all sessions. `exchange` synchronizes them between the members, and
+//! `counter_store` holds the tallies of all sessions. `exchange` synchronizes them between the members, and
 //! `counter_files` turns them into files.
 
 pub mod counter_files;
+pub mod counter_store;
 pub mod exchange;
 mod file_format;
 pub mod freshness;
-pub mod reports;
 mod sums;
 pub mod tally;
 #[cfg(test)]
 mod tests;
 mod totals;
 
-pub use reports::CounterStore;
+pub use counter_store::CounterStore;
 pub use sums::{OwnAndShownTotals, TotalsBySession};
 pub use totals::TrafficTotals;

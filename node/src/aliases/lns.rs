@@ -65,8 +65,8 @@ pub mod handover {
     };
 }
 pub mod inherited {
-    pub use holdfast_lns::address_reuse::ReusedPrefix as Inherited;
-    pub use holdfast_lns::address_reuse::*;
+    pub use holdfast_lns::hold_down_transfer::ReusedPrefix as Inherited;
+    pub use holdfast_lns::hold_down_transfer::*;
 }
 pub mod ipsec {
     pub use holdfast_lns::rows::ipsec::store_mode as note_mode;
@@ -113,8 +113,8 @@ pub mod names {
     };
 }
 pub mod onward {
-    pub use holdfast_lns::switching::lns_selection::*;
-    pub use holdfast_lns::switching::lns_selection::{
+    pub use holdfast_lns::switching::lns_attempts::*;
+    pub use holdfast_lns::switching::lns_attempts::{
         LnsSelection as PassedOn, SwitchingAttempt as Attempt, superseded_call as outdated,
     };
 }

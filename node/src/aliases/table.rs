@@ -55,8 +55,8 @@ pub mod forwarding {
     pub use holdfast_runtime::table::forwarding::{AddressPools as Stocks, ForwardingUpdater as Forwarding};
 }
 pub mod handle {
-    pub use holdfast_runtime::table::thread::handle::*;
-    pub use holdfast_runtime::table::thread::handle::{
+    pub use holdfast_runtime::table::handle::*;
+    pub use holdfast_runtime::table::handle::{
         ProposalReplyTarget as ReplyTo, ReplicaOperation as Steer, TableQuery as Query,
         TableReceiver as TableEnd, TableRequest as Request,
     };
@@ -97,8 +97,8 @@ pub mod path_mtu {
     pub use holdfast_runtime::table::forwarding::path_mtu::{PathKey as Way, PathMtuLookup as Paths};
 }
 pub mod published {
-    pub use holdfast_runtime::table::thread::published::PublishedTableState as Published;
-    pub use holdfast_runtime::table::thread::published::*;
+    pub use holdfast_runtime::table::published::PublishedTableState as Published;
+    pub use holdfast_runtime::table::published::*;
 }
 pub mod reach {
     pub use holdfast_runtime::table::forwarding::route_sync::*;

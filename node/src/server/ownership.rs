@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_cluster::{NodeId, Refusal, Verdict};
 use holdfast_config::Config;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::table::thread::handle::take_command;
+use holdfast_runtime::table::handle::take_command;
 use holdfast_runtime::table::{ProposalReplyTarget, TableHandle};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};

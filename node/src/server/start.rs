@@ -46,10 +46,10 @@ use holdfast_runtime::table::forwarding::inter_node::TransportToGroupOwner;
 use holdfast_runtime::table::forwarding::packet_path::ThreadedDataplane;
 use holdfast_runtime::table::forwarding::path_mtu::PathMtuLookup;
 use holdfast_runtime::table::forwarding::route_sync::{PoolNetworks, RouteSync};
+use holdfast_runtime::table::handle::{self, TableHandle};
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_runtime::table::thread::TableThread;
 use holdfast_runtime::table::thread::failure_detector::stored_membership;
-use holdfast_runtime::table::thread::handle::{self, TableHandle};
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::mpsc;
 
@@ -59,7 +59,7 @@ use super::kernel_setup::{
 };
 use super::management_endpoints::ManagementEndpoints;
 use super::ownership::{self, GroupOwnershipError};
-use super::{bootstrap, data_dir_check, join, shards};
+use super::{bootstrap, data_dir_check, peer_setup, shards};
 
 const LOG_TARGET: &str = "holdfast::server::start";
 
@@ -247,7 +247,7 @@ impl RunningNode {
         }
         let membership = members
             .as_ref()
-            .map(|members| join::membership(&config, boot, members, &replica, &metrics));
+            .map(|members| peer_setup::membership(&config, boot, members, &replica, &metrics));
         // Set the interval of RADIUS Interim-Updates first. Otherwise the table's thread would reschedule
         // them all, and answer no other member meanwhile.
         common
@@ -456,7 +456,7 @@ async fn enter_cluster(
     let remembered = stored_membership(&replica);
     data_dir_check::check_against_config(config, &remembered).map_err(StartError::WrongFolder)?;
     let members =
-        join::connect_to_members(config, boot, remembered.clone(), table, shards, lineage, metrics)?;
+        peer_setup::connect_to_members(config, boot, remembered.clone(), table, shards, lineage, metrics)?;
     if let Some(members) = &members {
         front.waits.set_members(members.clone());
         transport.connect(members.peers().clone());

@@ -1,7 +1,7 @@
 //! Tests of `[login]` in a cluster: one session per user, default pools, and the user name in
 //! Access-Requests.
 
-mod billing;
+mod billing_systems;
 
 use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::SessionId;

@@ -10,10 +10,10 @@ mod garbage;
 mod handle;
 mod hex;
 mod impairment;
+mod json_messages;
 mod label;
 mod plan;
 mod ppp;
-mod protocol;
 mod sequence_numbers;
 mod subscriber;
 mod timers;
@@ -25,11 +25,11 @@ pub use driver::CommandStreams;
 pub use fleet::{DatagramToSend, LacFleet};
 pub use handle::{Error, Simulator, serve};
 pub use impairment::{ImpairedLink, Impairment};
-pub use label::CallAccountingKey;
-pub use plan::LoadGeneratorConfig;
-pub use ppp::AllowedAuthMethods;
-pub use protocol::{
+pub use json_messages::{
     CallIds, Command, CommandReply, Event, HangUpMethod, LivenessResult, OutageReport, OutputLine,
     ProtocolMilestone, SessionReport, SessionState, SimulatorReport,
 };
+pub use label::CallAccountingKey;
+pub use plan::LoadGeneratorConfig;
+pub use ppp::AllowedAuthMethods;
 pub use tunnel::UNANSWERED;

@@ -17,8 +17,8 @@ mod redial;
 mod restart;
 mod ride_through;
 mod rollback;
+pub mod routed_subscriber;
 mod sick;
-pub mod site;
 pub mod soak;
 mod table_failure;
 mod timed_kills;
@@ -154,7 +154,7 @@ pub const ALL: &[Scenario] = &[
         about: "reach a host in a subscriber's routed network outside all pools while the owner hangs and is \
                 killed",
         needs: LabRequirement::Cluster,
-        play: site::routed_network,
+        play: routed_subscriber::routed_network,
     },
     Scenario {
         name: "partition-owner",

@@ -39,8 +39,8 @@ use holdfast_runtime::radius_sockets::OutcomeCallback;
 use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_runtime::table::engine::TableEngine;
 use holdfast_runtime::table::forwarding::route_sync::RouteSync;
+use holdfast_runtime::table::handle::{self, TableReceiver, TableRequest, take_command};
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
-use holdfast_runtime::table::thread::handle::{self, TableReceiver, TableRequest, take_command};
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::oneshot;
 

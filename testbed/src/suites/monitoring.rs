@@ -118,7 +118,7 @@ fn check_exported_metrics(program: &Path, promtool: &Path, folder: &Path) -> Res
     }
     let (_, metrics) = get(address, "/metrics").map_err(|error| text(&error))?;
     lint_metrics(promtool, &metrics)?;
-    crate::chart::reference::check_scrape(&metrics)?;
+    crate::chart::monitoring_docs::check_scrape(&metrics)?;
     let expected = format!("holdfast_sessions{{lac=\"any\"}} {SESSIONS}\n");
     if !metrics.contains(&expected) {
         return Err(format!("no line {expected:?} in\n{metrics}"));

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use holdfast_cluster::Refusal;
 use holdfast_cluster::records::{AccountingKind, Prefix};
-use holdfast_lns::address_reuse::ReusedPrefix;
 use holdfast_lns::entropy::SeededRng;
+use holdfast_lns::hold_down_transfer::ReusedPrefix;
 use holdfast_lns::session::AuthorizedLogin;
 use holdfast_protocol::SessionId;
 

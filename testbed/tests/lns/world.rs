@@ -32,7 +32,7 @@ use holdfast_lns::tunnel::Tunnel;
 use holdfast_protocol::header::{self, ControlHeader, Packet};
 use holdfast_protocol::message::Message;
 use holdfast_protocol::{Connection, SessionId, SessionIds, Settings, TunnelId};
-use holdfast_runtime::table::thread::handle::TableRequest;
+use holdfast_runtime::table::handle::TableRequest;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use holdfast_testbed::sim::runtime::Runtime;
 

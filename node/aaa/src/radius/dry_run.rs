@@ -5,7 +5,7 @@ use holdfast_config::Config;
 use holdfast_config::radius_attributes::dictionary::vendor::{ERX, MICROSOFT, microsoft};
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_config::radius_attributes::{Action, AddressingAttribute, RateOrFilterAttribute};
-use holdfast_config::values::networks::{self, InfrastructureAddresses};
+use holdfast_config::values::reserved_networks::{self, InfrastructureAddresses};
 use holdfast_lns::rows::mppe;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
 use holdfast_ppp::mppe::Mode;
@@ -179,7 +179,7 @@ fn granted(
             .complete_login(&mut profile)
             .map_err(|unknown| unknown.to_string())?;
         login_defaults::apply_defaults(config, lac, &mut profile).map_err(|error| error.to_string())?;
-        networks::check(&profile, &InfrastructureAddresses::of(config))
+        reserved_networks::check(&profile, &InfrastructureAddresses::of(config))
             .map_err(|misfit| misfit.to_string())?;
     }
     let pool = |name: &Option<String>| {

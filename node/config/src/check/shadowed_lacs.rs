@@ -6,7 +6,7 @@ use ipnet::IpNet;
 
 use crate::LacConfig;
 use crate::load::read::Reader;
-use crate::values::networks::NetIndex;
+use crate::values::reserved_networks::NetIndex;
 
 /// The indexes of the preceding profiles that have the same `host_name`.
 #[derive(Default)]

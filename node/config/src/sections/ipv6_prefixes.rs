@@ -8,7 +8,7 @@ use ipnet::{IpNet, Ipv6Net};
 use crate::keys::{KeyValueType, converted, default_from_keys, list, number, section, value};
 use crate::load::read::{RawValue, Reader, Scalar, Section};
 use crate::model::Config;
-use crate::values::networks::NetIndex;
+use crate::values::reserved_networks::NetIndex;
 
 /// The length of a link prefix. SLAAC supports only a /64 (RFC 4862 §5.5.3, RFC 4291 §2.5.1).
 pub const LINK_LENGTH: u8 = 64;

@@ -13,7 +13,7 @@ use crate::keys::{duration, list, name, secret, section, value};
 use crate::load::read::{Reader, Section};
 use crate::model::Config;
 use crate::values::duration::{MINUTE, SECOND};
-use crate::values::networks::{InfrastructureAddresses, ROUTES_MAX};
+use crate::values::reserved_networks::{InfrastructureAddresses, ROUTES_MAX};
 use crate::{Digest, Mppe, PeerIpsec, Secret, SiteTransport, Version};
 
 /// The maximum number of sites. Each site is polled several times per second.

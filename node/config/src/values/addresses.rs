@@ -4,7 +4,7 @@ use holdfast_lns::subscriber_profile::Route;
 use ipnet::IpNet;
 
 use crate::load::read::{RawValue, Reader, Scalar};
-use crate::values::networks::{InfrastructureAddresses, ROUTES_MAX, overlapping_reserved_range};
+use crate::values::reserved_networks::{InfrastructureAddresses, ROUTES_MAX, overlapping_reserved_range};
 use crate::{Config, UserConfig};
 
 /// The metric of a route that does not specify one (RFC 2865 §5.22).

@@ -17,7 +17,7 @@ use holdfast_cluster::limits::{SESSIONS_MAX, outbox_max};
 use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{Life, Table};
 use holdfast_config::Config;
-use holdfast_config::values::networks::NON_POOL_NETWORKS_MAX;
+use holdfast_config::values::reserved_networks::NON_POOL_NETWORKS_MAX;
 use holdfast_lns::Now;
 use holdfast_lns::admission::login_throttle::LoginThrottle;
 use holdfast_lns::admission::sccrq_queue::WAITING_MAX;

@@ -4,7 +4,7 @@
 //! and restores a new one from the tunnel's row in that table. Each core has a new generation: a fencing
 //! token with which the table rejects changes from earlier cores.
 
-mod audit;
+mod liveness_audit;
 mod report;
 mod restore;
 
@@ -19,7 +19,7 @@ use holdfast_cluster::records::{Caller, Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Life, Refusal};
 use holdfast_dataplane::SharedTunnelState;
 use holdfast_lns::reason::{self, SessionEndCause};
-use holdfast_lns::ride_through::audit::SessionLivenessAudit;
+use holdfast_lns::ride_through::liveness_audit::SessionLivenessAudit;
 use holdfast_lns::tunnel::{Command, SessionRequest, Tunnel};
 use holdfast_lns::{Now, terminate_cause};
 use holdfast_planted_bugs::{Bug, is_planted};

@@ -109,7 +109,7 @@ pub struct FlowEntryPair {
 
 impl FlowEntryPair {
     /// Builds the flow entries of a session, or returns `None` if it must use the slow path. `port` is the
-    /// listen port. [`super::circuits::XdpPseudowireIndex::complete`] adds the fields of an Ethernet pseudowire.
+    /// listen port. [`super::pseudowires::XdpPseudowireIndex::complete`] adds the fields of an Ethernet pseudowire.
     pub(super) fn for_session(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
         let onward = session.shared.onward();
         let is_subscriber = !session.shared.is_line() || table.is_ethernet(session);

@@ -14,7 +14,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_config::values::networks::NetIndex;
+use holdfast_config::values::reserved_networks::NetIndex;
 use holdfast_protocol::{Group, SessionIds};
 use ipnet::IpNet;
 

@@ -9,8 +9,8 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use super::nic_attachment::NicAttachments;
 use super::nic_health::ProbeResult;
-use super::ports::NicAttachments;
 use crate::clock;
 
 /// Number of requests to each next hop.

@@ -13,7 +13,7 @@ use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray};
 use aya::programs::Xdp;
 use aya::{Ebpf, EbpfLoader, Pod, include_bytes_aligned};
 use holdfast_cluster::limits::{ADDRESSES_PER_SESSION_MAX, SESSIONS_MAX};
-use holdfast_config::values::networks::ROUTES_MAX;
+use holdfast_config::values::reserved_networks::ROUTES_MAX;
 use holdfast_dataplane::counters::{SessionXdpSlots, XdpFlowSlot};
 use holdfast_dataplane::ledger::CacheLine;
 use holdfast_dataplane::protect::ProtectedAddresses;
@@ -25,7 +25,7 @@ use holdfast_dataplane::xdp::{
 use ipnet::IpNet;
 
 use super::FastPathConfig;
-use super::ports::index_of;
+use super::nic_attachment::index_of;
 use super::rings::RingBufferMaps;
 use crate::shared_memory::SharedMapping;
 
@@ -158,7 +158,7 @@ pub struct SharedBpfMaps {
 /// The loaded XDP program and its session maps.
 pub struct XdpProgram {
     pub(super) maps: SharedBpfMaps,
-    /// `None` after [`super::ports::NicAttachments`] has taken the program.
+    /// `None` after [`super::nic_attachment::NicAttachments`] has taken the program.
     pub(super) program: Option<Ebpf>,
     slots: &'static [XdpFlowSlot],
     /// One word for each slot: see [`SessionXdpSlots::policed`].
@@ -395,7 +395,7 @@ pub(super) fn run_on_packet(program: &mut Ebpf, interface: u32, packet: &[u8]) -
         ctx_in: Some(&context),
         ..TestRunOptions::default()
     };
-    let result = super::ports::xdp_program(program, PROGRAM).test_run(options);
+    let result = super::nic_attachment::xdp_program(program, PROGRAM).test_run(options);
     let result = result.expect("the kernel runs it");
     out.truncate(result.data_size_out as usize);
     (result.return_value, out)

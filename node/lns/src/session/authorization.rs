@@ -9,7 +9,7 @@ use holdfast_ppp::{IpcpConfig, Ipv6cpConfig, Verdict};
 use ipnet::Ipv6Net;
 
 use super::{Command, INTERFACE_ID, Session, random_interface_id};
-use crate::address_reuse::ReusedPrefix;
+use crate::hold_down_transfer::ReusedPrefix;
 use crate::subscriber_profile::SubscriberProfile;
 use crate::tunnel::SessionRequest;
 use crate::{Now, ipv6, reason};

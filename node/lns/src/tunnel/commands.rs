@@ -12,7 +12,7 @@ use holdfast_protocol::{CloseReason, SessionId};
 
 #[cfg(doc)]
 use super::Tunnel;
-use crate::address_reuse::ReusedPrefix;
+use crate::hold_down_transfer::ReusedPrefix;
 use crate::reason::SessionEndCause;
 use crate::rows::expiry::ExpiryChange;
 

@@ -8,10 +8,10 @@ use holdfast_cluster::{Initiator, Life};
 use holdfast_ppp::Seed;
 use holdfast_protocol::Settings;
 
+use super::l2tpv3::V3SessionStates;
 use super::outbound::OutboundTunnelState;
 use super::pending_setups::PendingCallSetups;
-use super::pseudowires::V3SessionStates;
-use super::{ExtensionLists, Tunnel, TunnelPurpose, V3Settings, pseudowires};
+use super::{ExtensionLists, Tunnel, TunnelPurpose, V3Settings, l2tpv3};
 use crate::entropy::SeededRng;
 use crate::proposals::PendingProposals;
 use crate::reason::SessionEndCause;
@@ -45,7 +45,7 @@ impl Tunnel {
     pub fn born(now: Now, settings: Settings, birth: &RestoreParams<'_>) -> Self {
         let id = birth.row.id().expect("a row in the table has a tunnel id");
         rows::prefetch(birth.sessions.iter());
-        let mut connection = pseudowires::restore(now, settings, birth);
+        let mut connection = l2tpv3::restore(now, settings, birth);
         connection.report_outgoing_calls();
         let (purpose, dialling) = match birth.row.initiator() {
             Initiator::Peer => (TunnelPurpose::Access, None),

@@ -18,8 +18,8 @@ use holdfast_protocol::message::Cdn;
 
 use super::{Command, Tunnel, TunnelCounter, TunnelPurpose, control_ns};
 use crate::reason::{self, SessionEndCause};
-use crate::ride_through::audit;
 use crate::ride_through::gap::DOUBT_TIMEOUT;
+use crate::ride_through::liveness_audit;
 use crate::{Now, terminate_cause};
 
 impl Tunnel {
@@ -104,7 +104,7 @@ impl Tunnel {
             return;
         }
         let before = self.extension(None);
-        let mark = before.into_iter().fold(audit, audit::merge);
+        let mark = before.into_iter().fold(audit, liveness_audit::merge);
         if before != Some(mark) {
             self.change_extension(ExtensionChange::set(&mark));
         }

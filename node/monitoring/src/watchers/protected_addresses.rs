@@ -18,7 +18,7 @@ use arc_swap::ArcSwap;
 use holdfast_cluster::records::TunnelState;
 use holdfast_cluster::table::Table;
 use holdfast_config::Config;
-use holdfast_config::values::networks;
+use holdfast_config::values::reserved_networks;
 use holdfast_dataplane::filter::Rule;
 use holdfast_dataplane::{ProtectedAddresses, TableUpdate};
 use holdfast_io::netlink::{INTERNET, INTERNET6, Netlink};
@@ -196,7 +196,7 @@ fn host_and_router_networks(
     }
     let mut beside = host.own.clone();
     beside.extend(routers.into_iter().map(IpNet::from));
-    beside.retain(|net| networks::overlapping_reserved_range(net).is_none());
+    beside.retain(|net| reserved_networks::overlapping_reserved_range(net).is_none());
     beside
 }
 
@@ -204,7 +204,7 @@ fn host_and_router_networks(
 /// routers.
 fn all_networks(config: &Config, members: Option<&Members>, beside: BTreeSet<IpNet>) -> BTreeSet<IpNet> {
     let mut networks = beside;
-    networks.extend(networks::reserved_ranges());
+    networks.extend(reserved_networks::reserved_ranges());
     networks.extend(&config.protect.networks);
     for member in &config.members {
         networks.extend(member.address.ip().map(IpNet::from));
@@ -223,7 +223,7 @@ fn all_networks(config: &Config, members: Option<&Members>, beside: BTreeSet<IpN
 }
 
 fn log_change(before: &BTreeSet<IpNet>, now: &BTreeSet<IpNet>) {
-    let is_somebodys = |net: &&IpNet| networks::overlapping_reserved_range(net).is_none();
+    let is_somebodys = |net: &&IpNet| reserved_networks::overlapping_reserved_range(net).is_none();
     let (added, removed) = (now.difference(before), before.difference(now));
     let (added, removed) = (
         format_networks(added.filter(is_somebodys)),

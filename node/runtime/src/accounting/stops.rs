@@ -11,7 +11,7 @@ use holdfast_protocol::SessionIds;
 
 use super::{AccountingDeliveryTask, DeliveryJobResult, FINALIZING_MAX, StopRecordStatus};
 use crate::peers::Frame;
-use crate::traffic::{TrafficTotals, reports};
+use crate::traffic::{TrafficTotals, counter_store};
 
 impl AccountingDeliveryTask {
     /// Reports this node's final counters for ended sessions to the other members.
@@ -41,7 +41,7 @@ impl AccountingDeliveryTask {
             members.peers().order_all(&report);
         }
         let totals = said.iter().map(|(name, totals)| (name.as_str(), *totals));
-        let frames = reports::encode_closing(clock::unix(), totals, closed_before);
+        let frames = counter_store::encode_closing(clock::unix(), totals, closed_before);
         for node in members.peers().connected() {
             for frame in &frames {
                 // If the send queue is full, the counters go with the next report.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use holdfast_cluster::limits::TABLE_TIME_STEP_MS;
 use holdfast_cluster::records::{SessionRow, TunnelRow};
 use holdfast_cluster::table::Owed;
-use holdfast_lns::ride_through::audit::{gets_echoes, has_outlived};
+use holdfast_lns::ride_through::liveness_audit::{gets_echoes, has_outlived};
 use holdfast_protocol::SessionIds;
 
 use crate::table::{RuntimeHandles, TableHandle, stop_times};

@@ -15,7 +15,7 @@ use crate::peers::{Frame, PeerStatus, PeersHandle};
 use crate::traffic::exchange::{
     CounterExchange, CounterExchangePeer, ReportRecipients, ReportScope, SUPPORTED_FROM,
 };
-use crate::traffic::{TotalsBySession, reports};
+use crate::traffic::{TotalsBySession, counter_store};
 
 const LOG_TARGET: &str = "holdfast::table::incoming";
 
@@ -117,12 +117,12 @@ impl Members {
                 } else {
                     before
                 });
-                let messages = reports::encode(clock::unix(), changed);
+                let messages = counter_store::encode(clock::unix(), changed);
                 reached.extend(self.send_paced(legacy, messages.into_iter().map(Frame::Counters)));
             }
         }
-        let mut last = reports::encode_closing(clock::unix(), std::iter::empty(), closed_before);
-        last.push(reports::encode_path_mtus(clock::unix(), mtus));
+        let mut last = counter_store::encode_closing(clock::unix(), std::iter::empty(), closed_before);
+        last.push(counter_store::encode_path_mtus(clock::unix(), mtus));
         self.send_paced(reached, last.into_iter().map(Frame::Counters));
     }
 

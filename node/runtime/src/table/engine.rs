@@ -28,8 +28,8 @@ use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 
 use super::ended_calls::{EndedCall, HistoryEvent};
 use super::forwarding::ForwardingUpdater;
-use super::thread::handle::{ProposalReplyTarget, TableQuery, TableReceiver, TableRequest};
-use super::thread::published::PublishedTableState;
+use super::handle::{ProposalReplyTarget, TableQuery, TableReceiver, TableRequest};
+use super::published::PublishedTableState;
 use crate::members::ClusterView;
 use crate::messages::{ShardInput, ShardSender, TunnelCommand, TunnelSnapshot};
 

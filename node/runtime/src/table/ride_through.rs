@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use holdfast_cluster::Table;
 use holdfast_cluster::records::AuditDue;
-use holdfast_lns::ride_through::audit;
 use holdfast_lns::ride_through::decision::{DELAY, RideThroughDecision, RideThroughMode};
+use holdfast_lns::ride_through::liveness_audit;
 use holdfast_protocol::TunnelId;
 
 /// For this long after an outage, every tunnel is treated as under audit. By then each tunnel's own row
@@ -55,7 +55,7 @@ impl SharedRideThroughState {
         let mark = table.tunnel(tunnel).and_then(|tunnel| tunnel.extensions().get());
         mark.into_iter()
             .chain(self.recent_outage(table.elapsed_ms()))
-            .reduce(audit::merge)
+            .reduce(liveness_audit::merge)
     }
 
     /// Detects an outage from the table's clocks, so that nodes which were down learn of it too.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::AuditDue;
 use holdfast_lns::Now;
-use holdfast_lns::ride_through::audit::has_outlived;
+use holdfast_lns::ride_through::liveness_audit::has_outlived;
 
 use crate::members::topics::{Topic, TopicListener};
 

@@ -7,9 +7,7 @@
 pub(super) mod entry_capacity;
 mod failure;
 pub mod failure_detector;
-pub mod handle;
 pub mod incoming;
-pub mod published;
 pub mod trunk_moves;
 
 use std::sync::Arc;
@@ -24,10 +22,10 @@ use holdfast_io::{Dataplane, ProgressReporter, ThreadProgressRegistry, clock};
 use holdfast_telemetry::metrics::Counter;
 
 use super::engine::{EngineStepResult, TableEngine};
+use super::handle::{ProposalReplyTarget, TableReceiver, TableRequest};
 use crate::members::PeerNotification;
 use entry_capacity::{ApplyRoundStats, ChangesPerEntryLimit};
 use failure_detector::{FailureDetector, LocalStatus};
-use handle::{ProposalReplyTarget, TableReceiver, TableRequest};
 
 const LOG_TARGET: &str = "holdfast::table::thread";
 

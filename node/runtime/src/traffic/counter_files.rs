@@ -9,7 +9,7 @@ use compact_str::CompactString;
 use holdfast_cluster::NodeId;
 
 use super::tally::{ProcessTraffic, total};
-use super::{CounterStore, OwnAndShownTotals, TotalsBySession, TrafficTotals, file_format, reports};
+use super::{CounterStore, OwnAndShownTotals, TotalsBySession, TrafficTotals, counter_store, file_format};
 
 /// The name of the file with this node's own counters, in the data directory.
 pub const FILE: &str = "counters";
@@ -55,7 +55,7 @@ impl CounterFileContents {
         counted.dedup_by(|(id, own), (kept_id, kept)| {
             (id == kept_id).then(|| *kept = kept.highest(*own)).is_some()
         });
-        let (mut text, mut of_others) = (format!("{HEADER}\n"), format!("{}\n", reports::HEADER));
+        let (mut text, mut of_others) = (format!("{HEADER}\n"), format!("{}\n", counter_store::HEADER));
         let sums = TotalsBySession::of_sorted(counted.iter().map(|(id, own)| {
             let tally = reports.count(id, *own);
             file_format::write(&mut text, id, tally.of(node));

@@ -14,8 +14,8 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use prost::Message;
 
+use super::counter_store::ReportOutcome;
 use super::freshness::ReportFreshness;
-use super::reports::ReportOutcome;
 use super::{CounterStore, TotalsBySession};
 use crate::peers::proto::{Counters, RelayedReport, ReportEnd, SessionTally, Tallies};
 

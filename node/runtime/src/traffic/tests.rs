@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 use super::counter_files::{self, CounterFileContents};
 use super::exchange::{CounterExchange, CounterExchangePeer, ReportScope};
 use super::tally::{NODE_PARTS_MAX, ProcessIncarnation, ProcessTraffic, SessionTrafficByProcess, total};
-use super::{CounterStore, TotalsBySession, TrafficTotals, reports};
+use super::{CounterStore, TotalsBySession, TrafficTotals, counter_store};
 
 const ID: &str = "session";
 const SEEDS: u64 = 200;
@@ -301,7 +301,7 @@ fn missing_report_is_awaited_until_the_member_exits_or_times_out() {
         one.exchange
             .handle_totals(Duration::from_secs(second), NodeId::new(node), report)
     };
-    let periodic = reports::encode_path_mtus(Duration::ZERO, []);
+    let periodic = counter_store::encode_path_mtus(Duration::ZERO, []);
     one.report(1, 0, &[]);
     hear(&one, 5, 2, &periodic);
     assert_eq!(one.reported_until(), 0);
@@ -310,7 +310,7 @@ fn missing_report_is_awaited_until_the_member_exits_or_times_out() {
         &one,
         9,
         2,
-        &reports::encode_closing(Duration::ZERO, std::iter::empty(), 4)[0],
+        &counter_store::encode_closing(Duration::ZERO, std::iter::empty(), 4)[0],
     );
     assert_eq!(one.reported_until(), 5, "a closed Stop is no report");
     one.exchange

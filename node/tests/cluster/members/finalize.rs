@@ -11,7 +11,7 @@ use holdfast_cluster::limits::{COMMAND_VERSION, ROLLBACK_VERSION};
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::replica::{Replica, ReplicaConfig, VersionCeiling};
 use holdfast_host::process::Process;
-use holdfast_runtime::table::thread::handle::take_command;
+use holdfast_runtime::table::handle::take_command;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 

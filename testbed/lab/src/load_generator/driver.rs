@@ -19,8 +19,8 @@ use nix::unistd::Pid;
 
 use super::fleet::{DatagramToSend, FastPingSettings, LacFleet};
 use super::impairment::ImpairedLink;
+use super::json_messages::{Command, CommandReply, Event, OutputLine, ProtocolMilestone, SimulatorReport};
 use super::plan::LoadGeneratorConfig;
-use super::protocol::{Command, CommandReply, Event, OutputLine, ProtocolMilestone, SimulatorReport};
 use super::{garbage, hex};
 
 /// Requested socket buffer size. Without privileges, the kernel's limit applies.

@@ -29,8 +29,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::channel::MessageTag;
 use super::impairment::Impairment;
+use super::json_messages::{Event, ProtocolMilestone};
 use super::plan::LoadGeneratorConfig;
-use super::protocol::{Event, ProtocolMilestone};
 use super::subscriber::Subscriber;
 use super::timers::{TimerOwner, Timers};
 use super::tunnel::{LacSettings, Tunnel, TunnelEvent};

@@ -13,11 +13,11 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use super::driver::{CommandStreams, FleetIoDriver};
-use super::plan::LoadGeneratorConfig;
-use super::protocol::{
+use super::json_messages::{
     Command, CommandReply, Event, LivenessResult, OutputLine, ProtocolMilestone, SessionReport,
     SimulatorReport,
 };
+use super::plan::LoadGeneratorConfig;
 
 /// Timeout for the reply to a command. Even a busy simulator replies within one iteration of its event loop.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use holdfast_protocol::SessionId;
 
+use super::json_messages::SessionState;
 use super::ppp::{Client, LoginSettings, Phase};
-use super::protocol::SessionState;
 use super::sequence_numbers::SeenSequenceNumbers;
 use super::timers::ArmedTimer;
 

@@ -10,7 +10,7 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::{Acknowledge, FinalTraffic, Finalize};
 use holdfast_cluster::limits::TRAFFIC_FINAL_FROM;
 use holdfast_cluster::table::Ownership;
-use holdfast_runtime::traffic::reports;
+use holdfast_runtime::traffic::counter_store;
 
 use super::process::Process;
 use crate::sim::facts::ObservedEvent;
@@ -125,7 +125,7 @@ impl Process {
         }
         let names = closed.iter().map(|owed| owed.session.acct_session_id.as_str());
         let said = names.map(|name| (name, self.counters.own(name)));
-        let frames = reports::encode_closing(Duration::ZERO, said, closed_before);
+        let frames = counter_store::encode_closing(Duration::ZERO, said, closed_before);
         self.send_reports(&frames);
     }
 

@@ -10,7 +10,7 @@ use holdfast_cluster::records::AccountingKind;
 use holdfast_runtime::traffic::counter_files::CounterFileContents;
 use holdfast_runtime::traffic::exchange::CounterExchange;
 use holdfast_runtime::traffic::tally::ProcessIncarnation;
-use holdfast_runtime::traffic::{TotalsBySession, TrafficTotals, reports};
+use holdfast_runtime::traffic::{TotalsBySession, TrafficTotals, counter_store};
 
 use super::process::Process;
 use super::wire::NodeMessage;
@@ -188,7 +188,7 @@ impl Process {
             .reports
             .retain(|id| figures.sums.get(id).is_some());
         // The timestamp is unused here.
-        let frames = reports::encode(Duration::ZERO, figures.sums.changed_since(&Default::default()));
+        let frames = counter_store::encode(Duration::ZERO, figures.sums.changed_since(&Default::default()));
         self.show_counters(&figures.sums);
         self.send_reports(&frames);
     }

@@ -3,7 +3,7 @@
 
 use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::Prefix;
-use holdfast_lns::address_reuse::ReusedPrefix;
+use holdfast_lns::hold_down_transfer::ReusedPrefix;
 use holdfast_protocol::SessionIds;
 
 use super::*;

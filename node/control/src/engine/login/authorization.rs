@@ -10,7 +10,7 @@ use holdfast_aaa::address_conflict::DisplacedSession;
 use holdfast_aaa::prefixes::SessionPrefixes;
 use holdfast_aaa::{AllocationError, AllocationRequest, FixedAddressClaim};
 use holdfast_cluster::records::{Prefix, Why};
-use holdfast_lns::address_reuse::ReusedPrefix;
+use holdfast_lns::hold_down_transfer::ReusedPrefix;
 use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
 use holdfast_lns::subscriber_profile::{AddressAssignment, SubscriberProfile};
 use holdfast_planted_bugs::{Bug, is_planted};

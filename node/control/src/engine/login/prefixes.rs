@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 use holdfast_aaa::address_conflict::{DisplacedSession, FixedAddressClaim};
 use holdfast_aaa::prefixes::{PrefixError, PrefixKind, SessionPrefixes};
 use holdfast_config::unfit_prefix;
-use holdfast_lns::address_reuse::ReusedPrefix;
+use holdfast_lns::hold_down_transfer::ReusedPrefix;
 use holdfast_lns::ipv6;
 use holdfast_lns::rows::grant_row;
 use holdfast_lns::subscriber_profile::{PrefixAssignment, SubscriberProfile};

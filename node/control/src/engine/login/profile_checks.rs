@@ -7,7 +7,7 @@
 use holdfast_aaa::{Rejection, local_users};
 use holdfast_cluster::records::Why;
 use holdfast_config::Config;
-use holdfast_config::values::networks::{
+use holdfast_config::values::reserved_networks::{
     self, AssignmentError, InfrastructureAddresses, NON_POOL_NETWORKS_MAX,
 };
 use holdfast_lns::rows::netmask;
@@ -93,7 +93,7 @@ fn check_networks(
     profile: &mut SubscriberProfile,
 ) -> Result<(), AssignmentError> {
     let config = shared.config.load();
-    if networks::fixed(profile).next().is_none() {
+    if reserved_networks::fixed(profile).next().is_none() {
         return Ok(());
     }
     let mut own = InfrastructureAddresses::of(&config);
@@ -108,7 +108,7 @@ fn check_networks(
         }
     }
     route_netmask(shared, &config, &own, profile);
-    networks::check(profile, &own)?;
+    reserved_networks::check(profile, &own)?;
     if shared.directory.outside() >= NON_POOL_NETWORKS_MAX && has_outside_network(&config, profile) {
         return Err(AssignmentError::Outside);
     }
@@ -126,7 +126,7 @@ fn route_netmask(
     let Some(network) = profile.network.take() else {
         return;
     };
-    let Some(route) = networks::route_of_netmask(config, own, network) else {
+    let Some(route) = reserved_networks::route_of_netmask(config, own, network) else {
         return;
     };
     if config.login.netmask_routes.is_none() && netmask::is_wide(network) {
@@ -142,5 +142,5 @@ fn route_netmask(
 
 fn has_outside_network(config: &Config, profile: &SubscriberProfile) -> bool {
     let wholes = config.whole_networks();
-    networks::fixed(profile).any(|net| !wholes.iter().any(|whole| whole.contains(&net)))
+    reserved_networks::fixed(profile).any(|net| !wholes.iter().any(|whole| whole.contains(&net)))
 }

@@ -9,7 +9,7 @@ use super::slow_path_parity::swap_addresses;
 use super::*;
 use crate::samples::entries::session;
 use crate::samples::packets::udp;
-use crate::xdp::ports::index_of;
+use crate::xdp::nic_attachment::index_of;
 use crate::xdp::program::run_on_packet;
 
 /// Test duration. A race needs a packet to be delayed between two instructions, which happens only a few

@@ -16,8 +16,8 @@ use super::*;
 use crate::netlink::{Netlink, NotrackTable};
 use crate::samples::entries::session;
 use crate::samples::packets::udp;
+use crate::xdp::nic_attachment::NicAttachments;
 use crate::xdp::nic_health::ProbeResult;
-use crate::xdp::ports::NicAttachments;
 use crate::xdp::{FastPath, FastPathStatus, arp_probe};
 
 /// A generous timeout, for busy machines.

@@ -7,7 +7,7 @@ use super::nic_detection::{add_session, build, build_and_start, is_fully_active,
 use super::*;
 use crate::netlink::{Link, Netlink, NotrackTable};
 use crate::xdp::program::PROGRAM;
-use crate::xdp::{FastPath, link_resets, ports};
+use crate::xdp::{FastPath, link_resets, nic_attachment};
 
 fn links() -> Vec<Link> {
     Netlink::open()
@@ -118,7 +118,7 @@ fn a_refused_attach_is_retried_on_request() {
     let _far = build(&["lac", "isp"]);
     shell("ip link add upper type bridge; ip link set core master upper");
     let mut other = XdpProgram::load(config(&[], &[])).expect("the kernel takes it");
-    let program = ports::xdp_program(other.program.as_mut().expect("it has its program"), PROGRAM);
+    let program = nic_attachment::xdp_program(other.program.as_mut().expect("it has its program"), PROGRAM);
     program
         .attach("upper", XdpMode::Skb)
         .expect("every interface supports generic XDP");

@@ -33,7 +33,7 @@ use holdfast_dataplane::{SessionTotals, SharedSessionState, SharedTunnelState};
 use holdfast_io::PppFrameAddressing;
 use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId};
 use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
-use holdfast_lns::switching::lns_selection;
+use holdfast_lns::switching::lns_attempts;
 use holdfast_management::support::CallBloomFilters;
 use holdfast_telemetry::names;
 
@@ -409,9 +409,9 @@ impl TunnelSessionIndex {
         &self.passes
     }
 
-    /// See [`lns_selection::superseded_call`].
+    /// See [`lns_attempts::superseded_call`].
     pub fn outdated(&self, session: SessionIds, attempt: u32, call: SessionIds) -> Option<SessionIds> {
-        lns_selection::superseded_call(*self.onward.get(&session)?, (attempt, call))
+        lns_attempts::superseded_call(*self.onward.get(&session)?, (attempt, call))
     }
 
     /// Counts a user's open sessions, excluding `but`. Names are compared case-insensitively, because routers

@@ -13,7 +13,7 @@ use holdfast_management::api::TableFailure;
 
 use super::{MESSAGES_PER_ROUND, TableThread};
 use crate::members::{Members, PeerNotification};
-use crate::table::thread::handle::TableRequest;
+use crate::table::handle::TableRequest;
 
 /// Time between two rounds of a frozen thread.
 const FROZEN_POLL_INTERVAL: Duration = Duration::from_millis(20);

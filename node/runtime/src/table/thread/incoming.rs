@@ -242,7 +242,7 @@ impl PeerEventHandler for PeerDispatcher {
 mod tests {
     use super::*;
     use crate::members::config_consistency::ConfigConsistencyChecker;
-    use crate::table::thread::handle;
+    use crate::table::handle;
 
     #[test]
     fn disconnect_command_is_never_confused_with_other_messages() {

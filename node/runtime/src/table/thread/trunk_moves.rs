@@ -9,9 +9,9 @@ use holdfast_dataplane::ethernet::TrunkAttachment;
 use holdfast_lns::rows::ethernet;
 use holdfast_protocol::Group;
 
-use super::published::PublishedTableState;
 use crate::table::indexes::directory::TunnelSessionIndex;
 use crate::table::indexes::pseudowires::{ClusterTrunkFaults, TrunkFaults};
+use crate::table::published::PublishedTableState;
 
 /// Returns the groups to hand over, keyed by the `fit` member that can serve them better.
 pub fn groups_to_move(

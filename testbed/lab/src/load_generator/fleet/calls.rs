@@ -9,8 +9,8 @@ use holdfast_protocol::iana::{call_result, framing};
 use holdfast_protocol::message::Iccn;
 
 use super::super::channel::MessageTag;
+use super::super::json_messages::{Event, ProtocolMilestone, SessionState};
 use super::super::ppp::{self, Client, Context, Phase};
-use super::super::protocol::{Event, ProtocolMilestone, SessionState};
 use super::super::tunnel::{State, TunnelEvent};
 use super::LacFleet;
 

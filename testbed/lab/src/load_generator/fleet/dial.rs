@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_protocol::iana::stop_result;
 use rand::RngExt;
 
-use super::super::protocol::{HangUpMethod, SessionState};
+use super::super::json_messages::{HangUpMethod, SessionState};
 use super::super::subscriber::Call;
 use super::super::tunnel::State;
 use super::LacFleet;

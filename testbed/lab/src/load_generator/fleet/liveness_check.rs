@@ -5,9 +5,9 @@ use std::time::Duration;
 use holdfast::call::{EchoReply, echo_request, parse_echo_reply};
 use holdfast_ppp_client::packet;
 
+use super::super::json_messages::{Event, LivenessResult, SessionState};
 use super::super::label::CallAccountingKey;
 use super::super::ppp;
-use super::super::protocol::{Event, LivenessResult, SessionState};
 use super::super::subscriber::{CHECK_SEQUENCE, PendingLivenessReplies};
 use super::LacFleet;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::super::protocol::OutageReport;
+use super::super::json_messages::OutageReport;
 use super::LacFleet;
 use super::calls::millis;
 

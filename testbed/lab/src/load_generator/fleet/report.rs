@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::stats::DurationSamples;
-
-use super::super::protocol::{CallIds, SessionReport, SimulatorReport};
+use super::super::json_messages::{CallIds, SessionReport, SimulatorReport};
 use super::super::subscriber::Subscriber;
 use super::LacFleet;
 use super::calls::millis;
+use crate::stats::DurationSamples;
 
 /// Maximum number of distinct failure reasons. Further reasons are counted as "other".
 const MAX_REASONS: usize = 32;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::super::protocol::{Event, HangUpMethod, SessionState};
+use super::super::json_messages::{Event, HangUpMethod, SessionState};
 use super::super::tiny_lns::{self, TinyLns};
 use super::*;
 

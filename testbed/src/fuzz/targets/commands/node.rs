@@ -18,8 +18,8 @@ use holdfast_runtime::table::engine::TableEngine;
 use holdfast_runtime::table::forwarding::ForwardingUpdater;
 use holdfast_runtime::table::forwarding::packet_path::DataplaneControl;
 use holdfast_runtime::table::forwarding::route_sync::RouteSync;
+use holdfast_runtime::table::handle::{self, TableReceiver};
 use holdfast_runtime::table::indexes::directory::{TunnelIndexEntry, TunnelSessionIndex};
-use holdfast_runtime::table::thread::handle::{self, TableReceiver};
 use holdfast_telemetry::metrics::Metrics;
 
 use super::{ME, now, rows};

@@ -1,4 +1,4 @@
-//! Runs a tunnel's [audit](holdfast_lns::ride_through::audit): finds and clears the sessions whose
+//! Runs a tunnel's [audit](holdfast_lns::ride_through::liveness_audit): finds and clears the sessions whose
 //! subscribers no longer answer LCP echoes. It is needed because a node without a quorum may have
 //! acknowledged and discarded their CDNs.
 
@@ -6,7 +6,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use holdfast_cluster::limits::RIDE_THROUGH_FROM;
-use holdfast_lns::ride_through::audit::{Action, SessionLivenessAudit, SubscriberActivity, gets_echoes};
+use holdfast_lns::ride_through::liveness_audit::{
+    Action, SessionLivenessAudit, SubscriberActivity, gets_echoes,
+};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::{code, protocol};
