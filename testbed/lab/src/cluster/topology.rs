@@ -50,8 +50,9 @@ pub const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 1);
 pub const LACS: u16 = 10;
 /// The highest node ID that has a certificate.
 pub const LAST_NODE: u8 = 9;
-/// Timeout for routes and group ownership to converge.
-const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Timeout for routes and group ownership to converge. On a busy machine a node can stall, and it is then the
+/// route of last resort until it has recovered.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Configuration of a chaos lab.
