@@ -14,10 +14,10 @@ mod backups;
 mod compaction;
 mod disk;
 mod index;
+mod offline_log;
 mod record;
 mod refusals;
 mod search;
-mod session_log;
 mod writer;
 
 pub use disk::HistoryFiles;

@@ -228,7 +228,7 @@ impl World {
         self.steps
     }
 
-    /// Members that were added or removed.
+    /// Returns the number of completed membership changes.
     pub fn membership_changes_done(&self) -> u64 {
         self.orders_done
     }

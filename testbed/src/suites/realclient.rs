@@ -69,12 +69,12 @@ const TESTS: &[LabTest] = &[
     LabTest {
         name: "MPPE: IPv6, 10 MB over TCP each way, five restarts, and no clear text",
         guests: 1,
-        run: mppe::required,
+        run: mppe::required_mppe_sends_no_plaintext,
     },
     LabTest {
         name: "MPPE: keys from FreeRADIUS, optional and refused",
         guests: 1,
-        run: mppe::negotiated,
+        run: mppe::optional_mppe_is_negotiated,
     },
     LabTest {
         name: "MPPE: a site dials xl2tpd",

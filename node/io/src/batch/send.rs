@@ -79,7 +79,7 @@ pub(crate) struct SendBatch {
     /// Offset for the next segment header.
     headers: usize,
     bursts: Bursts,
-    vectors: SendHeaders,
+    vectors: SendmmsgBuffers,
     sockets: Vec<GsoState>,
     lacking: usize,
     too_big: Vec<Vec<u8>>,
@@ -97,7 +97,7 @@ struct GsoState {
 
 /// The address, ancillary data, iovec and header arrays for sendmmsg(2). The pointers are set before each
 /// call.
-struct SendHeaders {
+struct SendmmsgBuffers {
     names: Vec<sockaddr_storage>,
     controls: Vec<ControlBuffer>,
     /// Length of each message's ancillary data without the final UDP_SEGMENT entry.
@@ -146,7 +146,7 @@ impl SendBatch {
             held: 0,
             headers: HEADER_AREA_START,
             bursts: Bursts::new(),
-            vectors: SendHeaders::new(),
+            vectors: SendmmsgBuffers::new(),
             sockets,
             lacking,
             too_big: Vec::new(),
@@ -407,7 +407,7 @@ fn record_failure(
     }
 }
 
-impl SendHeaders {
+impl SendmmsgBuffers {
     fn new() -> Self {
         // SAFETY: these are plain C structs, for which all-zero bytes are valid.
         let (name, iov, header) = unsafe { (std::mem::zeroed(), std::mem::zeroed(), std::mem::zeroed()) };

@@ -14,7 +14,7 @@ const NEVER_RESET: [&str; 3] = ["tun", "veth", "virtio_net"];
 /// Drivers that reset the link even when one program replaces another.
 const RESET_ON_REPLACE: [&str; 1] = ["bnxt_en"];
 
-/// Whether a poll may attach the program to a NIC whose driver resets the link.
+/// Whether the periodic NIC check may attach the XDP program to a NIC whose driver resets the link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkResetPolicy {
     Allowed,
@@ -106,8 +106,8 @@ fn attached_nics<'a>(hooks: &[XdpAttachment], links: &'a [Link]) -> impl Iterato
         .filter(|link| hooks.iter().any(|hook| hook.card == link.index))
 }
 
-/// Lists the interfaces. The list is empty if the kernel does not answer, and the first poll then reports the
-/// NICs as pending.
+/// Lists the interfaces. The list is empty if the kernel does not answer, and the first periodic NIC check
+/// then reports the NICs as pending.
 fn links() -> Vec<Link> {
     let links = Netlink::open().and_then(|mut netlink| netlink.links());
     links.unwrap_or_default()

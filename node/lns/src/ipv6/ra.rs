@@ -33,7 +33,7 @@ const MAX_DELAY: Duration = Duration::from_millis(500);
 const MIN_DELAY_BETWEEN: Duration = Duration::from_secs(3);
 
 /// The maximum router lifetime in seconds (RFC 4861 §6.2.1). It lets a subscriber keep its default route
-/// while no node may send advertisements for the session.
+/// during a cluster outage, when no advertisements are sent for the session.
 const ROUTER_LIFETIME_S: u16 = 9000;
 /// The valid lifetime of a prefix in seconds. It is longer than any outage that sessions survive. It is
 /// shorter than the RFC's default of a month, because the prefix may go to another subscriber after a

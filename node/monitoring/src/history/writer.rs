@@ -27,7 +27,7 @@ use super::compaction::CompactionScheduler;
 use super::disk::{HistoryFiles, Retention};
 use super::index::{HistoryBlockIndex, TERMS_BYTES_MAX};
 use super::search::{HistoryReader, of_user};
-use super::{CallRecord, backups, disk, refusals, session_log};
+use super::{CallRecord, backups, disk, offline_log, refusals};
 use crate::quality::LineQualityHandle;
 
 const LOG_TARGET: &str = "holdfast::history::keeper";
@@ -231,7 +231,7 @@ impl HistoryWriter {
             record = record.having_moved(self.checkpoint.all_totals(ids, &over.row.acct_session_id));
         }
         if self.common.table.published().owns(over.tunnel) {
-            session_log::log_call_end(ids, &record);
+            offline_log::log_call_end(ids, &record);
         }
         Some(record)
     }

@@ -100,7 +100,7 @@ fn ppp_negotiation_in_progress_finishes_on_the_draining_node() {
 }
 
 #[test]
-fn calls_that_arrive_while_a_node_is_stopped_are_completed() {
+fn calls_placed_during_a_graceful_shutdown_complete() {
     let site = TestCluster::new();
     let mut daemons: Vec<Process> = site.start_three().into();
     let mut caller = caller(&site, 1);

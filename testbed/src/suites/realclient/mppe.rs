@@ -28,7 +28,7 @@ fn dialup(user: &str, options: &[&str]) -> DialupSettings {
     dialup
 }
 
-pub fn required(image: &Image) -> Result<()> {
+pub fn required_mppe_sends_no_plaintext(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let settings = Settings {
         lac: "mppe = \"required\"",
@@ -81,7 +81,7 @@ fn expect_only_control_frames(capture: &Capture) -> Result<()> {
     )
 }
 
-pub fn negotiated(image: &Image) -> Result<()> {
+pub fn optional_mppe_is_negotiated(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let users = format!(
         "zoe Cleartext-Password := \"{PASSWORD}\"\n\n\

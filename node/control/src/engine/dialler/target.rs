@@ -95,7 +95,7 @@ impl TargetLns {
         site.endpoints.iter().map(target).collect()
     }
 
-    /// The peer of a `[[pseudowire]]` that dials.
+    /// The target of a `[[pseudowire]]` whose peer this node dials.
     pub fn for_pseudowire(config: &Config, wire: &PseudowireConfig) -> Option<Self> {
         let (lac, address) = (
             config.lac_named(wire.lac.as_ref()?)?,
