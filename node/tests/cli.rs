@@ -279,7 +279,7 @@ fn usage_errors_exit_with_code_2() {
 #[test]
 fn import_converts_an_l2tpns_configuration() {
     let folder = temp_dir();
-    let old = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/import/samples/l2tpns/startup-config");
+    let old = Path::new(env!("CARGO_MANIFEST_DIR")).join("import/src/samples/l2tpns/startup-config");
     let import = |output: &str| {
         let words = [OsStr::new("import"), OsStr::new("l2tpns"), old.as_os_str()];
         holdfast(

@@ -20,7 +20,7 @@ const L2TPNS: &str = "l2tpns/startup-config";
 const ACCEL_PPP: &str = "accel-ppp/accel-ppp.conf";
 
 fn samples() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("src/import/samples")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("src/samples")
 }
 
 fn sample(format: SourceFormat, file: &str) -> ImportResult {
