@@ -138,7 +138,7 @@ mod tests {
                 [format!("{section} (secret)")]
             );
         }
-        assert_eq!(format!("{:?}", settings("")), "Settings { .. }");
+        assert_eq!(format!("{:?}", settings("")), "SettingDigests { .. }");
     }
 
     #[test]
