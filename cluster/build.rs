@@ -41,11 +41,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "datagrams.proto",
         "peer.proto",
     ];
-    let mut folders = vec![PathBuf::from("proto")];
+    let mut dirs = vec![PathBuf::from("proto")];
     if env::var_os("CARGO_CFG_HOLDFAST_NEXT").is_some() {
-        folders.insert(0, next_records()?);
+        dirs.insert(0, next_records()?);
     }
-    let files = protox::compile(sources, folders)?;
+    let files = protox::compile(sources, dirs)?;
     let mut config = prost_build::Config::new();
     for name in EXTENSIBLE {
         config.type_attribute(name, "#[non_exhaustive]");
@@ -61,7 +61,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 /// Writes a copy of `records.proto` with `NEXT_FIELD` added, and returns its directory.
 fn next_records() -> Result<PathBuf, Box<dyn std::error::Error>> {
-    let folder = PathBuf::from(env::var("OUT_DIR")?).join("next");
+    let dir = PathBuf::from(env::var("OUT_DIR")?).join("next");
     let mut records = fs::read_to_string("proto/records.proto")?;
     for row in ["message TunnelRow {\n", "message SessionRow {\n"] {
         if !records.contains(row) {
@@ -69,7 +69,7 @@ fn next_records() -> Result<PathBuf, Box<dyn std::error::Error>> {
         }
         records = records.replace(row, &format!("{row}  {NEXT_FIELD}"));
     }
-    fs::create_dir_all(&folder)?;
-    fs::write(folder.join("records.proto"), records)?;
-    Ok(folder)
+    fs::create_dir_all(&dir)?;
+    fs::write(dir.join("records.proto"), records)?;
+    Ok(dir)
 }

@@ -36,7 +36,7 @@ fn apply(table: &mut Table, commands: Vec<Command>) {
 fn tunnel(id: u32) -> CreateTunnel {
     let address = |text: &str| {
         Some(SocketAddress::from(
-            text.parse::<std::net::SocketAddr>().expect("an address"),
+            text.parse::<std::net::SocketAddr>().expect("valid address"),
         ))
     };
     CreateTunnel {
@@ -81,8 +81,8 @@ fn change(tunnel: u32, revision: u64) -> ChangeTunnel {
 }
 
 fn next_revision(table: &Table, tunnel: u32) -> u64 {
-    let id = TunnelId::new(tunnel as u16).expect("not zero");
-    table.tunnel(id).expect("it was made").row().revision + 1
+    let id = TunnelId::new(tunnel as u16).expect("nonzero ID");
+    table.tunnel(id).expect("tunnel exists").row().revision + 1
 }
 
 /// Builds a table with `sessions` sessions, `each` per tunnel. Also returns the next revision, which is the

@@ -26,21 +26,21 @@ const MEASUREMENT_DURATION: Duration = Duration::from_secs(3);
 
 fn main() -> Result<(), Box<dyn Error>> {
     measure_table()?;
-    let folder = std::env::args()
+    let dir = std::env::args()
         .nth(1)
         .map_or_else(std::env::temp_dir, PathBuf::from);
     for outstanding in [1, 64, 1_024] {
-        let folder = folder.join(format!("holdfast-log-bench-{}-{outstanding}", std::process::id()));
-        let measured = measure_log(&folder, outstanding);
-        std::fs::remove_dir_all(&folder)?;
+        let dir = dir.join(format!("holdfast-log-bench-{}-{outstanding}", std::process::id()));
+        let measured = measure_log(&dir, outstanding);
+        std::fs::remove_dir_all(&dir)?;
         measured?;
     }
     Ok(())
 }
 
 /// Measures throughput for the most common change: a tunnel receives a HELLO and queues no reply.
-fn measure_log(folder: &Path, outstanding: usize) -> Result<(), Box<dyn Error>> {
-    let (mut replica, _) = Replica::open(ReplicaConfig::single(NodeId::new(1), 1), DiskLog::open(folder)?)?;
+fn measure_log(dir: &Path, outstanding: usize) -> Result<(), Box<dyn Error>> {
+    let (mut replica, _) = Replica::open(ReplicaConfig::single(NodeId::new(1), 1), DiskLog::open(dir)?)?;
     replica.propose(0, take_all_groups().into())?;
     for index in 0..TUNNELS {
         replica.propose(0, create(tunnel_id(index)).into())?;
@@ -49,7 +49,7 @@ fn measure_log(folder: &Path, outstanding: usize) -> Result<(), Box<dyn Error>> 
         replica.advance()?;
     }
     let mut revisions = vec![1u64; usize::from(TUNNELS)];
-    let (mut next, mut judged, mut slowest) = (0, 0u64, Duration::ZERO);
+    let (mut next, mut completed, mut slowest) = (0, 0u64, Duration::ZERO);
     let begin = Instant::now();
     while begin.elapsed() < MEASUREMENT_DURATION {
         let round = Instant::now();
@@ -69,12 +69,12 @@ fn measure_log(folder: &Path, outstanding: usize) -> Result<(), Box<dyn Error>> 
             replica.advance()?;
         }
         while let Some(output) = replica.poll_output() {
-            judged += u64::from(matches!(output, Output::Verdict { .. }));
+            completed += u64::from(matches!(output, Output::Verdict { .. }));
         }
         slowest = slowest.max(round.elapsed());
     }
     let seconds = begin.elapsed().as_secs_f64();
-    let rate = judged as f64 / seconds;
+    let rate = completed as f64 / seconds;
     println!("{outstanding:5} outstanding: {rate:9.0} commands/s, slowest round {slowest:?}");
     Ok(())
 }
@@ -141,7 +141,7 @@ impl TableFiller {
             .table
             .outbox()
             .last()
-            .map_or(self.accounting, |owed| owed.sequence);
+            .map_or(self.accounting, |record| record.sequence);
     }
 
     fn fill_tunnel(&mut self, tunnel: u16) {

@@ -30,6 +30,12 @@ macro_rules! shared_commands {
             }
         }
 
+        $(impl From<commands::$name> for Command {
+            fn from(command: commands::$name) -> Self {
+                Self { kind: Some(command::Kind::$name(command)) }
+            }
+        })*
+
         $(impl From<commands::$name> for ExtendedCommand {
             fn from(command: commands::$name) -> Self {
                 Self { kind: Some(extended_command::Kind::$name(command)), extensions: Vec::new() }

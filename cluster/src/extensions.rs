@@ -75,8 +75,11 @@ impl AuditDue {
     /// Creates the entry that marks a tunnel for an audit: a check for calls that ended unnoticed during a
     /// loss of the quorum. The arguments are the start times of that outage and of the audit, on the clock of
     /// [`crate::Table::elapsed_ms`].
-    pub fn new(since_ms: u64, begun_ms: u64) -> Self {
-        Self { since_ms, begun_ms }
+    pub fn new(since_ms: u64, started_ms: u64) -> Self {
+        Self {
+            since_ms,
+            begun_ms: started_ms,
+        }
     }
 }
 

@@ -75,11 +75,11 @@ impl<T> HoldQueue<T> {
         }
         let arrival = self.arrivals;
         self.arrivals += 1;
-        let place = HoldQueueKey {
+        let key = HoldQueueKey {
             tunnel: tunnel.get(),
             arrival,
         };
-        self.items.insert(place, HeldItem { tunnel, epoch, item });
+        self.items.insert(key, HeldItem { tunnel, epoch, item });
         let deadline = now + Duration::from_millis(HELD_MS);
         self.deadlines.insert(arrival, (deadline, tunnel));
         Ok(())
@@ -93,9 +93,9 @@ impl<T> HoldQueue<T> {
             .items
             .range(key_range(first, first | 0xff))
             .filter(|(_, held)| held.epoch <= epoch)
-            .map(|(place, _)| *place)
+            .map(|(key, _)| *key)
             .collect();
-        due.into_iter().filter_map(|place| self.take(place)).collect()
+        due.into_iter().filter_map(|key| self.take(key)).collect()
     }
 
     /// Removes and returns the expired items, oldest first.
@@ -109,7 +109,7 @@ impl<T> HoldQueue<T> {
                 arrival: *arrival,
             })
             .collect();
-        due.into_iter().filter_map(|place| self.take(place)).collect()
+        due.into_iter().filter_map(|key| self.take(key)).collect()
     }
 
     /// Returns the time at which to call [`Self::expire`] next.
@@ -127,9 +127,9 @@ impl<T> HoldQueue<T> {
         self.items.is_empty()
     }
 
-    fn take(&mut self, place: HoldQueueKey) -> Option<(TunnelId, T)> {
-        self.deadlines.remove(&place.arrival);
-        self.items.remove(&place).map(|held| (held.tunnel, held.item))
+    fn take(&mut self, key: HoldQueueKey) -> Option<(TunnelId, T)> {
+        self.deadlines.remove(&key.arrival);
+        self.items.remove(&key).map(|held| (held.tunnel, held.item))
     }
 }
 

@@ -8,11 +8,7 @@ use std::str::FromStr;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use serde::{Deserialize, Serialize};
 
-use crate::commands::{
-    Acknowledge, Assign, ChangeTunnel, CreateTunnel, Finalize, Move, PutSession, Raise, Reclaim,
-    RemoveSession, RemoveTunnel, SessionChange, SessionKey, Take, Tick, session_change,
-};
-use crate::commands::{Command, command::Kind};
+use crate::commands::{PutSession, RemoveSession, SessionChange, SessionKey, session_change};
 use crate::records::{Caller, PppRow, Prefix, SessionRow, SocketAddress, TunnelRow};
 
 /// Converts a stored tunnel ID. Returns `None` if it is 0 or exceeds 16 bits.
@@ -308,27 +304,3 @@ impl From<RemoveSession> for SessionChange {
         }
     }
 }
-
-macro_rules! command_from {
-    ($($name:ident),*) => {$(
-        impl From<$name> for Command {
-            fn from(command: $name) -> Self {
-                Self { kind: Some(Kind::$name(command)) }
-            }
-        }
-    )*};
-}
-
-command_from!(
-    Take,
-    CreateTunnel,
-    ChangeTunnel,
-    Reclaim,
-    RemoveTunnel,
-    Tick,
-    Acknowledge,
-    Assign,
-    Move,
-    Raise,
-    Finalize
-);

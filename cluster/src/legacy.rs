@@ -53,8 +53,8 @@ pub struct WayToLacs {
 
 impl Liveness {
     /// Sets whether this node reaches the LACs. Replaced by [`Self::set_ways`].
-    pub fn set_way(&mut self, way: WayToLacs) {
-        let lacs = match (way.lost, way.in_doubt) {
+    pub fn set_way(&mut self, route: WayToLacs) {
+        let lacs = match (route.lost, route.in_doubt) {
             (true, _) => Way::Lost,
             (false, true) => Way::InDoubt,
             (false, false) => Way::Unsaid,
@@ -64,16 +64,22 @@ impl Liveness {
 
     /// Returns the live members that have lost their routes to the LACs. Replaced by [`Self::ways`].
     pub fn wayless(&self) -> BTreeSet<u64> {
-        let lost = self.ways().into_iter().filter(|(_, ways)| ways.lacs == Way::Lost);
+        let lost = self
+            .ways()
+            .into_iter()
+            .filter(|(_, reachability)| reachability.lacs == Way::Lost);
         lost.map(|(node, _)| node.get()).collect()
     }
 
     /// Returns the live members that have a full disk or may not reach the LACs. Replaced by
     /// [`Self::services`].
     pub fn unfit(&self) -> BTreeSet<u64> {
-        let unsure = self.ways().into_iter().filter(|(_, ways)| !ways.lacs.is_sure());
-        let unfit = unsure.map(|(node, _)| node).chain(self.full());
-        unfit.map(|node| node.get()).collect()
+        let uncertain = self
+            .ways()
+            .into_iter()
+            .filter(|(_, reachability)| !reachability.lacs.is_sure());
+        let ineligible = uncertain.map(|(node, _)| node).chain(self.full());
+        ineligible.map(|node| node.get()).collect()
     }
 }
 
@@ -89,15 +95,15 @@ pub mod way {
     /// routers are up.
     #[derive(Debug, Default)]
     pub struct Way {
-        lookout: Lookout,
+        monitor: Lookout,
         is_lost: bool,
     }
 
     impl Way {
         /// Takes the routes to all sampled LACs. Returns `true` if the LACs have just become unreachable, and
         /// `false` if they have just become reachable again.
-        pub fn handle_look(&mut self, looked: &BTreeMap<IpAddr, Found>) -> Option<bool> {
-            let change = self.lookout.handle_look(looked, true);
+        pub fn handle_look(&mut self, lookups: &BTreeMap<IpAddr, Found>) -> Option<bool> {
+            let change = self.monitor.handle_look(lookups, true);
             self.is_lost = change.unwrap_or(self.is_lost);
             change
         }
@@ -105,12 +111,12 @@ pub mod way {
         /// Records a failed route lookup. Returns whether the consecutive failures have just reached their
         /// limit.
         pub fn handle_failure(&mut self) -> bool {
-            self.lookout.handle_failure()
+            self.monitor.handle_failure()
         }
 
         /// Returns whether reachability is unknown because too many route lookups failed.
         pub fn is_unknown(&self) -> bool {
-            self.lookout.is_unknown()
+            self.monitor.is_unknown()
         }
 
         /// Whether the LACs are unreachable.
@@ -120,7 +126,7 @@ pub mod way {
 
         /// Whether the LACs are or may be unreachable.
         pub fn is_doubtful(&self) -> bool {
-            self.is_lost || self.lookout.way() == ways::Way::InDoubt
+            self.is_lost || self.monitor.way() == ways::Way::InDoubt
         }
     }
 }
@@ -147,21 +153,24 @@ mod tests {
     fn legacy_queries_report_uncertain_and_lost_reachability() {
         let me = NodeId::new(1);
         let mut liveness = Liveness::new(me, 1, Members::voting([me]), Duration::ZERO);
-        for (lost, in_doubt) in [(false, false), (false, true), (true, true)] {
-            liveness.set_way(WayToLacs { lost, in_doubt });
+        for (lost, uncertain) in [(false, false), (false, true), (true, true)] {
+            liveness.set_way(WayToLacs {
+                lost,
+                in_doubt: uncertain,
+            });
             assert_eq!(liveness.wayless().contains(&1), lost);
-            assert_eq!(liveness.unfit().contains(&1), in_doubt);
+            assert_eq!(liveness.unfit().contains(&1), uncertain);
         }
     }
 
     #[test]
     fn reachability_goes_from_uncertain_to_lost_to_restored() {
-        let mut way = way::Way::default();
-        let mut after = |looks, found| {
-            for _ in 0..looks {
-                way.handle_look(&[(IpAddr::from([192, 0, 2, 1]), found)].into());
+        let mut route = way::Way::default();
+        let mut after = |polls, found| {
+            for _ in 0..polls {
+                route.handle_look(&[(IpAddr::from([192, 0, 2, 1]), found)].into());
             }
-            (way.is_doubtful(), way.is_lost())
+            (route.is_doubtful(), route.is_lost())
         };
         assert_eq!(after(1, way::Found::Default), (false, false));
         assert_eq!(after(WAY_LOST_LOOKS - 1, way::Found::Nothing), (true, false));

@@ -174,14 +174,14 @@ pub struct Liveness {
     inherited: u64,
     /// On the leader: the number of pending proposals to reassign its own groups.
     replacing_self: u32,
-    support: FollowerLease,
-    takeover: FailoverPlanner,
-    ways: Ways,
+    follower_lease: FollowerLease,
+    failover: FailoverPlanner,
+    reachability: Ways,
     /// This node's disk is full.
-    full: bool,
-    unfit_members: BTreeSet<NodeId>,
+    disk_full: bool,
+    ineligible: BTreeSet<NodeId>,
     health: Health,
-    aside: LeaderStepDown,
+    step_down: LeaderStepDown,
     isolation: IsolationDetector,
     timers: Timers,
     tuning: TimerTuning,
@@ -191,8 +191,8 @@ pub struct Liveness {
     next_sequence: u64,
     next_round: Duration,
     /// When this node last had both a leader and a quorum.
-    connected: Duration,
-    lonely: bool,
+    connected_at: Duration,
+    isolated: bool,
     outputs: VecDeque<Output>,
 }
 
@@ -209,21 +209,21 @@ impl Liveness {
             view: View::default(),
             inherited: 0,
             replacing_self: 0,
-            support: FollowerLease::new(now),
-            takeover: FailoverPlanner::default(),
-            ways: Ways::default(),
-            full: false,
-            unfit_members: BTreeSet::new(),
+            follower_lease: FollowerLease::new(now),
+            failover: FailoverPlanner::default(),
+            reachability: Ways::default(),
+            disk_full: false,
+            ineligible: BTreeSet::new(),
             health: Health::Well,
             timers: Timers::default(),
             tuning: TimerTuning::default(),
-            aside: LeaderStepDown::default(),
+            step_down: LeaderStepDown::default(),
             isolation: IsolationDetector::new(now),
             rounds: VecDeque::new(),
             next_sequence: 1,
             next_round: now,
-            connected: now,
-            lonely: false,
+            connected_at: now,
+            isolated: false,
             outputs: VecDeque::new(),
         };
         liveness.set_members(now, members);
@@ -256,9 +256,9 @@ impl Liveness {
             return;
         }
         if (view.term, view.leader) != (self.view.term, self.view.leader) {
-            self.support.change_view(now, self.view.leader == self.me);
-            self.takeover = FailoverPlanner::default();
-            self.aside = LeaderStepDown::default();
+            self.follower_lease.change_view(now, self.view.leader == self.me);
+            self.failover = FailoverPlanner::default();
+            self.step_down = LeaderStepDown::default();
             self.isolation.change_view(now);
             self.inherited = view.last;
             self.replacing_self = 0;
@@ -272,16 +272,16 @@ impl Liveness {
 
     /// Sets whether this node has routes to the LACs and to the ISP's core. It reports this in its probes and
     /// acknowledgements.
-    pub fn set_ways(&mut self, ways: Ways) {
-        self.ways = ways;
+    pub fn set_ways(&mut self, reachability: Ways) {
+        self.reachability = reachability;
         if is_planted(Bug::LostWayUnsaid) {
-            self.ways = Ways::default();
+            self.reachability = Ways::default();
         }
-        for way in [&mut self.ways.lacs, &mut self.ways.core] {
+        for route in [&mut self.reachability.lacs, &mut self.reachability.core] {
             if is_planted(Bug::DoubtUnsaid)
-                && matches!(way, crate::ways::Way::InDoubt | crate::ways::Way::Returning)
+                && matches!(route, crate::ways::Way::InDoubt | crate::ways::Way::Returning)
             {
-                *way = crate::ways::Way::There;
+                *route = crate::ways::Way::There;
             }
         }
     }
@@ -356,9 +356,9 @@ impl Liveness {
             return None;
         }
         if !self.is_leader() {
-            return Some(self.support.lease_until);
+            return Some(self.follower_lease.lease_until);
         }
-        match self.takeover.is_losing_groups(self.me) || self.replacing_self > 0 {
+        match self.failover.is_losing_groups(self.me) || self.replacing_self > 0 {
             true => Some(Duration::ZERO),
             false => Some(self.leader_lease_expiry()),
         }
@@ -384,16 +384,18 @@ impl Liveness {
     /// Returns what each live member, including this node, reports about its routes to the LACs and the core.
     pub fn ways(&self) -> BTreeMap<NodeId, Ways> {
         let alive = self.peers.iter().filter(|(_, peer)| peer.state == State::Alive);
-        let others = alive.map(|(node, peer)| (*node, peer.ways));
-        let mut all = others.chain(std::iter::once((self.me, self.ways))).collect();
+        let others = alive.map(|(node, peer)| (*node, peer.reachability));
+        let mut all = others
+            .chain(std::iter::once((self.me, self.reachability)))
+            .collect();
         ways::mark_unchecked_as_uncertain(&mut all);
         all
     }
 
     /// Returns the last reported applied index of each member that has ever answered, including this node.
     pub fn applied(&self) -> BTreeMap<NodeId, u64> {
-        let heard = self.peers.iter().filter(|(_, peer)| peer.state != State::Unheard);
-        let mut applied: BTreeMap<NodeId, u64> = heard.map(|(node, peer)| (*node, peer.applied())).collect();
+        let seen = self.peers.iter().filter(|(_, peer)| peer.state != State::Unknown);
+        let mut applied: BTreeMap<NodeId, u64> = seen.map(|(node, peer)| (*node, peer.applied())).collect();
         applied.insert(self.me, self.view.applied);
         applied
     }
@@ -403,21 +405,21 @@ impl Liveness {
     pub fn judgement(&self, now: Duration) -> Option<Judgement> {
         let fresh = self.members.is_sole_voter(self.me) || now < self.leader_lease_expiry();
         let past = |node| match node == self.me {
-            true => Some(self.support.of_others),
+            true => Some(self.follower_lease.of_others),
             false => self.peers.get(&node)?.other_support,
         };
         let settled = self.members.quorum_upper_bound(past)? + self.timers.lease_wait();
         if !self.is_leader() || !fresh || now < settled {
             return None;
         }
-        let unheard = self.peers.iter().filter(|(_, peer)| peer.state == State::Unheard);
+        let unseen = self.peers.iter().filter(|(_, peer)| peer.state == State::Unknown);
         let leaving = self.removed.iter().filter(|(_, over)| now < **over);
         let down = self.peers.iter().filter(|(_, peer)| peer.state == State::Down);
         Some(Judgement {
             alive: self.alive(),
             services: self.services(),
             down: down.map(|(node, peer)| (*node, peer.incarnation)).collect(),
-            undecided: unheard
+            undecided: unseen
                 .map(|(node, _)| *node)
                 .chain(leaving.map(|(node, _)| *node))
                 .collect(),
@@ -438,17 +440,15 @@ impl Liveness {
         groups: &[Ownership],
         witnesses: &BTreeSet<NodeId>,
     ) -> Vec<Reassign> {
-        let Some(judgement) = self.judgement(now) else {
+        let Some(assessment) = self.judgement(now) else {
             return Vec::new();
         };
-        let circumstances = FailoverContext {
+        let context = FailoverContext {
             witnesses,
             health: &self.health(),
             timers: self.timers,
         };
-        let due = self
-            .takeover
-            .due_reassignments(now, &judgement, groups, circumstances);
+        let due = self.failover.due_reassignments(now, &assessment, groups, context);
         for reassign in &due {
             self.replacing_self += u32::from(reassign.from == self.me);
             if let Some(peer) = self.peers.get_mut(&reassign.from) {
@@ -462,7 +462,7 @@ impl Liveness {
     /// that time. The next attempt is allowed [`REASSIGN_RETRY_MS`](crate::limits::REASSIGN_RETRY_MS) after
     /// the previous one.
     pub fn handle_verdict(&mut self, from: NodeId, applied: u64) {
-        self.takeover.handle_verdict(from);
+        self.failover.handle_verdict(from);
         self.replacing_self = self.replacing_self.saturating_sub(u32::from(from == self.me));
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.finish_reassignment(applied.max(self.view.last));

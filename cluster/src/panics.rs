@@ -88,10 +88,10 @@ pub fn note_effect(effect: &Effect) {
         Effect::GroupTaken { .. } | Effect::AccountingOwed { .. } | Effect::AccountingLost { .. } => None,
     };
     TRAIL.with_borrow_mut(|trail| {
-        let begun = trail
+        let started = trail
             .commands
             .partition_point(|(first, _)| *first <= trail.next_effect);
-        let cause = trail.commands[..begun]
+        let cause = trail.commands[..started]
             .last()
             .map(|(_, cause)| *cause)
             .unwrap_or_default();
@@ -197,8 +197,8 @@ mod tests {
     use crate::Table;
     use crate::commands::{CommandBatch, Move, Take, Tick};
 
-    /// Returns the report of a panic that occurs after the first `effects_noted` effects of an entry.
-    fn report(effects_noted: usize) -> String {
+    /// Returns the report of a panic that occurs after the first `effect_count` effects of an entry.
+    fn report(effect_count: usize) -> String {
         let take = |node, groups| {
             Take {
                 groups,
@@ -224,7 +224,7 @@ mod tests {
         let caught = catch::<()>(|| {
             let mut effects = Vec::new();
             Table::new().apply(7, batch, &mut effects);
-            effects[..effects_noted].iter().for_each(note_effect);
+            effects[..effect_count].iter().for_each(note_effect);
             panic!("broken\nrows");
         });
         caught.expect_err("it panics").to_string()

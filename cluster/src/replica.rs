@@ -202,7 +202,7 @@ pub struct Replica {
     /// Commands waiting to be proposed. Those without a token come from the replica itself.
     batcher: CommandQueue<Option<u64>>,
     /// Proposed batches that await their result, oldest first. Only the newest can delay the next batch.
-    unjudged: VecDeque<InFlightBatch>,
+    in_flight: VecDeque<InFlightBatch>,
     sequence: u64,
     /// Committed, and not applied yet.
     unapplied: VecDeque<Committed>,
@@ -272,7 +272,7 @@ impl Replica {
             table,
             consensus: Box::new(consensus),
             batcher: CommandQueue::default(),
-            unjudged: VecDeque::new(),
+            in_flight: VecDeque::new(),
             sequence: 0,
             unapplied: committed.into(),
             outputs: VecDeque::new(),
@@ -525,7 +525,7 @@ impl Replica {
         let ours = (batch.origin, batch.boot) == (self.config.node_id.get(), self.config.boot);
         let sequence = batch.sequence;
         let mut effects = Vec::new();
-        let judged_down = |(at, command): (usize, &ExtendedCommand)| match &command.kind {
+        let declared_down = |(at, command): (usize, &ExtendedCommand)| match &command.kind {
             Some(crate::commands::extended_command::Kind::Assign(assign)) if assign.term != 0 => {
                 Some((at, NodeId::new(assign.from)))
             }
@@ -535,17 +535,17 @@ impl Replica {
             .commands
             .iter()
             .enumerate()
-            .filter_map(judged_down)
+            .filter_map(declared_down)
             .collect();
         let verdicts = self.table.apply_extended(index, batch, &mut effects);
         let accepted = assigns.into_iter().filter(|(at, _)| verdicts[*at].is_accepted());
         self.fenced = accepted.map(|(_, node)| node).collect();
         self.outputs.extend(effects.into_iter().map(Output::Effect));
-        let judged = self
-            .unjudged
+        let completed = self
+            .in_flight
             .iter()
             .position(|batch| ours && batch.sequence == sequence);
-        if let Some(batch) = judged.and_then(|position| self.unjudged.remove(position)) {
+        if let Some(batch) = completed.and_then(|position| self.in_flight.remove(position)) {
             let answers = batch.tokens.into_iter().zip(verdicts);
             self.outputs.extend(
                 answers.filter_map(|(token, verdict)| token.map(|token| Output::Verdict { token, verdict })),

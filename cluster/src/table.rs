@@ -67,7 +67,7 @@ pub struct Tunnel {
     pub(crate) sessions: BTreeMap<SessionId, Session>,
     /// Session IDs in hold-down (not yet reusable), each with the time of its release in table time: the
     /// replicated clock of [`Table::now_ms`].
-    pub(crate) resting: BTreeMap<SessionId, u64>,
+    pub(crate) hold_down: BTreeMap<SessionId, u64>,
 }
 
 /// A session's row, together with the table's bookkeeping for it.
@@ -99,10 +99,10 @@ pub struct Table {
     incarnations: BTreeMap<NodeId, u64>,
     tunnels: BTreeMap<TunnelId, Arc<Tunnel>>,
     /// Tunnel IDs in hold-down, each with the table time of its release.
-    resting: BTreeMap<TunnelId, u64>,
+    hold_down: BTreeMap<TunnelId, u64>,
     outbox: accounting_outbox::Outbox,
     /// The address index. Except for released addresses, it is derived from the rows.
-    spans: address_index::AddressIndex,
+    addresses: address_index::AddressIndex,
     /// Index of the half-open tunnels, derived from the rows.
     half_open: BTreeMap<PeerTunnelKey, TunnelId>,
     /// Derived from the rows.
@@ -130,9 +130,9 @@ impl Table {
             groups: vec![Ownership::default(); Group::COUNT],
             incarnations: BTreeMap::new(),
             tunnels: BTreeMap::new(),
-            resting: BTreeMap::new(),
+            hold_down: BTreeMap::new(),
             outbox: accounting_outbox::Outbox::default(),
-            spans: address_index::AddressIndex::default(),
+            addresses: address_index::AddressIndex::default(),
             half_open: BTreeMap::new(),
             session_count: 0,
         }
@@ -222,11 +222,11 @@ impl Table {
 
     /// Disables the check for address conflicts. The simulation must detect this planted bug.
     pub(crate) fn leave_addresses_unchecked(&mut self, unchecked: bool) {
-        self.spans.unchecked = unchecked;
+        self.addresses.unchecked = unchecked;
     }
 
     pub(crate) fn leaves_addresses_unchecked(&self) -> bool {
-        self.spans.unchecked
+        self.addresses.unchecked
     }
 
     /// Returns all tunnels, sorted by ID.
@@ -253,7 +253,7 @@ impl Table {
     /// Returns the tunnel IDs in hold-down, each with the table time in milliseconds from which it may be
     /// reused.
     pub fn resting_tunnels(&self) -> impl Iterator<Item = (TunnelId, u64)> + '_ {
-        self.resting
+        self.hold_down
             .iter()
             .map(|(id, since_ms)| (*id, apply::id_hold_down_end(*since_ms)))
     }
@@ -284,7 +284,7 @@ impl Table {
 
     /// Returns the session that is assigned this address, or a prefix that contains it.
     pub fn holder(&self, address: IpAddr) -> Option<(TunnelId, SessionId)> {
-        self.spans
+        self.addresses
             .holder(address)
             .map(|holder| (holder.tunnel, holder.session))
     }
@@ -293,7 +293,7 @@ impl Table {
     /// address, its remaining hold-down in milliseconds of table time, and its last user, who is exempt from
     /// the hold-down.
     pub fn released(&self) -> impl Iterator<Item = (IpAddr, u64, Arc<[u8]>)> + '_ {
-        self.spans.releases().filter_map(|release| {
+        self.addresses.releases().filter_map(|release| {
             let single = release.span.first == release.span.last;
             let address = release.span.to_prefix().ip().filter(|_| single)?;
             Some((
@@ -307,7 +307,7 @@ impl Table {
     /// Like [`Self::released`], but for IPv6 prefixes.
     pub fn released_prefixes(&self) -> impl Iterator<Item = (Prefix, u64, Arc<[u8]>)> + '_ {
         let prefixes = self
-            .spans
+            .addresses
             .releases()
             .filter(|release| release.span.first != release.span.last);
         prefixes.map(|release| {
@@ -321,7 +321,7 @@ impl Table {
 
     /// Erases the names of the last users of released addresses; see [`crate::replica::Replica::compact`].
     pub(crate) fn erase_last_users(&mut self, erases: impl Fn(&[u8], Duration) -> bool) {
-        self.spans.erase_users(self.now_ms, |user, age_ms| {
+        self.addresses.erase_users(self.now_ms, |user, age_ms| {
             erases(user, Duration::from_millis(age_ms))
         });
     }
@@ -333,7 +333,7 @@ impl Table {
 
     /// Returns the pending accounting records from sequence number `first` on.
     pub fn outbox_from(&self, first: u64) -> impl Iterator<Item = &Arc<Owed>> {
-        self.outbox.records().range(first..).map(|(_, owed)| owed)
+        self.outbox.records().range(first..).map(|(_, record)| record)
     }
 
     /// Returns the number of pending accounting records.
@@ -397,7 +397,7 @@ impl Tunnel {
 
     /// Returns the session IDs in hold-down, each with the table time of its release.
     pub fn resting_sessions(&self) -> impl Iterator<Item = (SessionId, u64)> + '_ {
-        self.resting.iter().map(|(id, since_ms)| (*id, *since_ms))
+        self.hold_down.iter().map(|(id, since_ms)| (*id, *since_ms))
     }
 
     /// Returns the sessions that a newer session has replaced, and that still have to be removed.

@@ -79,12 +79,12 @@ impl TableFixture {
             ..ExtendedBatch::default()
         };
         let verdicts = self.table.apply_extended(self.index, batch, &mut self.effects);
-        verdicts.into_iter().next().expect("one verdict a command")
+        verdicts.into_iter().next().expect("one result per command")
     }
 
     /// Returns an empty change with the tunnel's current generation and next revision.
     pub(crate) fn next_change(&self, tunnel: u16) -> ChangeTunnel {
-        let id = TunnelId::new(tunnel).expect("not zero");
+        let id = TunnelId::new(tunnel).expect("nonzero ID");
         let row = self.table.tunnel(id).expect("a tunnel").row();
         ChangeTunnel {
             tunnel_id: u32::from(tunnel),
@@ -174,7 +174,7 @@ pub(crate) fn create(id: u16) -> CreateTunnel {
 pub(crate) fn tunnel_row(id: u16) -> TunnelRow {
     let address = |text: &str| {
         Some(SocketAddress::from(
-            text.parse::<std::net::SocketAddr>().expect("an address"),
+            text.parse::<std::net::SocketAddr>().expect("valid address"),
         ))
     };
     TunnelRow {

@@ -71,8 +71,8 @@ impl Way {
     }
 
     /// Converts the value in a probe. Returns `None` if the sender does not report it.
-    fn from_reported(said: WaySaid) -> Option<Self> {
-        Some(match said {
+    fn from_reported(reported: WaySaid) -> Option<Self> {
+        Some(match reported {
             WaySaid::Nothing => return None,
             WaySaid::Unknown => Self::Unknown,
             WaySaid::There => Self::There,
@@ -129,23 +129,23 @@ impl Ways {
 
     /// Writes the reachability into a probe's status, including the flags for older releases that track only
     /// the LACs.
-    pub(crate) fn write_to_status(self, standing: &mut Standing) {
-        standing.wayless = self.perhaps() < Extent::Whole;
-        standing.way_in_doubt = self.surely() < Extent::Whole;
-        standing.set_lacs(self.lacs.to_reported());
-        standing.set_core(self.core.to_reported());
+    pub(crate) fn write_to_status(self, status: &mut Standing) {
+        status.wayless = self.perhaps() < Extent::Whole;
+        status.way_in_doubt = self.surely() < Extent::Whole;
+        status.set_lacs(self.lacs.to_reported());
+        status.set_core(self.core.to_reported());
     }
 
     /// Reads another member's reachability from its probe's status.
-    pub(crate) fn from_status(standing: &Standing) -> Self {
-        let of_old = match (standing.wayless, standing.way_in_doubt) {
+    pub(crate) fn from_status(status: &Standing) -> Self {
+        let of_old = match (status.wayless, status.way_in_doubt) {
             (true, _) => Way::Lost,
             (false, true) => Way::InDoubt,
             (false, false) => Way::Unsaid,
         };
         Self {
-            lacs: Way::from_reported(standing.lacs()).unwrap_or(of_old),
-            core: Way::from_reported(standing.core()).unwrap_or(Way::Unsaid),
+            lacs: Way::from_reported(status.lacs()).unwrap_or(of_old),
+            core: Way::from_reported(status.core()).unwrap_or(Way::Unsaid),
         }
     }
 }
@@ -153,11 +153,14 @@ impl Ways {
 /// Marks a node's reachability as uncertain if it has no destinations to check while other nodes do. Such a
 /// node has not polled its routes yet, for example because it is new and has just received the table.
 pub(crate) fn mark_unchecked_as_uncertain(all: &mut BTreeMap<NodeId, Ways>) {
-    let sides: [fn(&mut Ways) -> &mut Way; 2] = [|ways| &mut ways.lacs, |ways| &mut ways.core];
+    let sides: [fn(&mut Ways) -> &mut Way; 2] = [
+        |reachability| &mut reachability.lacs,
+        |reachability| &mut reachability.core,
+    ];
     for side in sides {
-        if all.values_mut().any(|ways| side(ways).is_known()) {
-            let unaware = all.values_mut().map(side).filter(|way| **way == Way::Unknown);
-            unaware.for_each(|way| *way = Way::InDoubt);
+        if all.values_mut().any(|reachability| side(reachability).is_known()) {
+            let unknown = all.values_mut().map(side).filter(|route| **route == Way::Unknown);
+            unknown.for_each(|route| *route = Way::InDoubt);
         }
     }
 }
@@ -179,8 +182,9 @@ mod tests {
     #[test]
     fn unchecked_route_counts_as_uncertain_once_another_node_has_checked() {
         let of = |lacs, core| Ways { lacs, core };
-        let by_node =
-            |ways: [Ways; 3]| -> BTreeMap<NodeId, Ways> { (1..).map(NodeId::new).zip(ways).collect() };
+        let by_node = |reachability: [Ways; 3]| -> BTreeMap<NodeId, Ways> {
+            (1..).map(NodeId::new).zip(reachability).collect()
+        };
         let mut all = by_node([of(Way::Lost, Way::Unknown), Ways::default(), Ways::UNSAID]);
         mark_unchecked_as_uncertain(&mut all);
         let expected = [
@@ -195,21 +199,21 @@ mod tests {
     fn reachability_round_trips_and_sets_the_legacy_flags() {
         for lacs in ALL {
             for core in ALL {
-                let (ways, mut standing) = (Ways { lacs, core }, Standing::default());
-                ways.write_to_status(&mut standing);
-                assert_eq!(Ways::from_status(&standing), ways);
-                assert_eq!(standing.wayless, lacs == Way::Lost || core == Way::Lost);
-                assert_eq!(standing.way_in_doubt, !lacs.is_sure() || !core.is_sure());
+                let (reachability, mut status) = (Ways { lacs, core }, Standing::default());
+                reachability.write_to_status(&mut status);
+                assert_eq!(Ways::from_status(&status), reachability);
+                assert_eq!(status.wayless, lacs == Way::Lost || core == Way::Lost);
+                assert_eq!(status.way_in_doubt, !lacs.is_sure() || !core.is_sure());
             }
         }
     }
 
     #[test]
     fn older_release_reports_only_lac_reachability() {
-        let heard = |wayless, way_in_doubt| {
+        let decode = |no_route, uncertain| {
             let old = Standing {
-                wayless,
-                way_in_doubt,
+                wayless: no_route,
+                way_in_doubt: uncertain,
                 ..Standing::default()
             };
             Ways::from_status(&old)
@@ -218,9 +222,9 @@ mod tests {
             lacs,
             core: Way::Unsaid,
         };
-        assert_eq!(heard(true, true), lacs(Way::Lost));
-        assert_eq!(heard(false, true), lacs(Way::InDoubt));
-        assert_eq!(heard(false, false), Ways::UNSAID);
+        assert_eq!(decode(true, true), lacs(Way::Lost));
+        assert_eq!(decode(false, true), lacs(Way::InDoubt));
+        assert_eq!(decode(false, false), Ways::UNSAID);
     }
 
     #[test]

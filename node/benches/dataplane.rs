@@ -28,7 +28,7 @@ const POLICY: ShardSettings = ShardSettings {
 };
 
 fn lac() -> SocketAddr {
-    "192.0.2.1:1701".parse().expect("an address")
+    "192.0.2.1:1701".parse().expect("valid address")
 }
 
 fn address(session: u32) -> Ipv4Addr {
@@ -40,11 +40,11 @@ fn ids(session: u32) -> (TunnelId, SessionId) {
     let tunnel = 1 + session / SESSIONS_PER_TUNNEL;
     let id = 1 + (session % SESSIONS_PER_TUNNEL) * 599;
     let ids = (TunnelId::new(tunnel as u16), SessionId::new(id as u16));
-    (ids.0.expect("not zero"), ids.1.expect("not zero"))
+    (ids.0.expect("nonzero ID"), ids.1.expect("nonzero ID"))
 }
 
 fn table(sessions: u32) -> ForwardingTable {
-    let mut table = ForwardingTable::new(&["198.51.100.1:1701".parse().expect("an address")]);
+    let mut table = ForwardingTable::new(&["198.51.100.1:1701".parse().expect("valid address")]);
     for session in 0..sessions {
         let (tunnel, id) = ids(session);
         if session % SESSIONS_PER_TUNNEL == 0 {
@@ -87,7 +87,7 @@ fn packet(source: Ipv4Addr, destination: Ipv4Addr, length: usize) -> Vec<u8> {
     let builder = PacketBuilder::ipv4(source.octets(), destination.octets(), 64).udp(5000, 6000);
     let mut packet = Vec::new();
     let payload = vec![0; length - builder.size(0)];
-    builder.write(&mut packet, &payload).expect("a vector takes it");
+    builder.write(&mut packet, &payload).expect("write to a Vec");
     packet
 }
 
@@ -143,8 +143,7 @@ fn encap(criterion: &mut Criterion) {
         let mut buffer = [&[0; HEADROOM], &packet[..]].concat();
         group.bench_function(BenchmarkId::from_parameter(length), |b| {
             b.iter(|| {
-                let (session, view) =
-                    downlink::route(&table, black_box(&packet)).expect("it has the address");
+                let (session, view) = downlink::route(&table, black_box(&packet)).expect("route exists");
                 let session = table.session(session);
                 downlink::encapsulate(&table, session, &POLICY, &mut buffer, HEADROOM, view.length)
             });

@@ -489,7 +489,7 @@ pub fn main(commit: &str) -> ExitCode {
             ..
         }) => disconnect::user(&node, user, json),
         Some(Command::Disconnect { id, node, json, .. }) => {
-            query::disconnect(&node, id.expect("clap wants it without a LAC"), json)
+            query::disconnect(&node, id.expect("clap requires an ID or a LAC"), json)
         }
         Some(Command::Cluster(command)) => cluster::run(command),
         Some(Command::Reload { node, json }) => query::reload(&node, json),
@@ -500,11 +500,11 @@ pub fn main(commit: &str) -> ExitCode {
             node,
             json,
         }) => {
-            let turn = match in_turn {
+            let lock = match in_turn {
                 true => cluster::restart_lock::wait(&node, patience),
                 false => Ok(()),
             };
-            turn.and_then(|()| query::shutdown(&node, disconnect, json))
+            lock.and_then(|()| query::shutdown(&node, disconnect, json))
         }
     };
     match result {
@@ -530,9 +530,9 @@ fn load_config(file: &Path) -> Result<Config, LoadError> {
 fn report_error(error: &CliError) -> ExitCode {
     match error {
         CliError::OutputClosed => {}
-        CliError::Configuration(LoadError::Mistakes(mistakes)) => {
+        CliError::Configuration(LoadError::Mistakes(errors)) => {
             output::print_stderr(error);
-            let count = human::count(mistakes.len() as u64, "error");
+            let count = human::count(errors.len() as u64, "error");
             output::print_stderr(format_args!("holdfast: {count} in the configuration"));
         }
         error => output::print_stderr(format_args!("holdfast: {error}")),

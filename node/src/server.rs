@@ -60,7 +60,7 @@ use start::RunningNode;
 
 const LOG_TARGET: &str = "holdfast::server";
 
-/// Runs a node until a signal, a command or a failure stops it. `leash` is the connection to the parent
+/// Runs a node until a signal, a command or a failure stops it. `parent` is the connection to the parent
 /// process, if there is one.
 ///
 /// # Errors
@@ -69,7 +69,7 @@ pub fn run(
     config: Config,
     source: ConfigSource,
     log: LogLevelHandle,
-    leash: Option<ParentConnection>,
+    parent: Option<ParentConnection>,
 ) -> Result<ExitCode, StartError> {
     host::set_private_umask();
     let system = actix::System::new();
@@ -84,7 +84,7 @@ pub fn run(
         let mut seen = FileWatcher::now(files.clone());
         let changed = seen.until_changed(|| files.clone());
         let mut node = tokio::select! {
-            node = RunningNode::start(config, stop.clone(), leash) => node?,
+            node = RunningNode::start(config, stop.clone(), parent) => node?,
             () = signals.stop() => return Ok(ExitCode::SUCCESS),
             () = promotion::restart_due() => return Ok(ExitCode::SUCCESS),
             () = changed => {
@@ -108,13 +108,13 @@ pub fn run(
             let front = front.clone();
             tokio::spawn(async move { api::serve(&front.listener, backend, metrics).await })
         };
-        let hand_overs = tokio::spawn(handover::serve(shared.clone()));
+        let handovers = tokio::spawn(handover::serve(shared.clone()));
         let servers = DirectAccountingClient::new(shared.config.clone(), shared.radius.clone());
-        let courier = DirectOrRelayedClient::new(shared.common.clone(), servers);
+        let client = DirectOrRelayedClient::new(shared.common.clone(), servers);
         let accounting = tokio::spawn(accounting::deliver_records(
             shared.common.clone(),
             process.checkpoint.clone(),
-            Arc::new(courier),
+            Arc::new(client),
         ));
         shared.radius.sign_on(&process.pulses);
         let health = HealthMonitor::start(process.sources(&shared), node.presence.clone())?;
@@ -133,16 +133,16 @@ pub fn run(
         }
         let watched = Arc::new(NodeHealth::new(shared.clone(), process.clone()));
         front.hand_over(watched.clone());
-        let telling = tokio::spawn(service_manager::report_periodically(watched));
+        let reporter = tokio::spawn(service_manager::report_periodically(watched));
         holdfast_io::process::service_manager::notify_ready();
         let why = wait_for_stop(&backend, &mut signals, stops, &shared, (file, seen)).await;
         watchers.iter().for_each(JoinHandle::abort);
         drop(health);
         let code = node.stop(why).await;
         accounting.abort();
-        hand_overs.abort();
+        handovers.abort();
         serving.abort();
-        telling.abort();
+        reporter.abort();
         Ok(code)
     })
 }
@@ -154,7 +154,7 @@ fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
         tracing::warn!(target: LOG_TARGET, "{text}");
     }
     let common = || shared.common.clone();
-    let folder = shared.config.load().node.data_dir.clone();
+    let dir = shared.config.load().node.data_dir.clone();
     let device = match (process.has_tun, shared.engine.gate.carries) {
         (true, _) => TunState::Open,
         (false, false) => TunState::Missing,
@@ -187,7 +187,7 @@ fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
         tokio::spawn(ipsec::run(shared.clone())),
         tokio::spawn(disk_space::run(
             process.space.clone(),
-            folder,
+            dir,
             shared.metrics.clone(),
         )),
         tokio::spawn(version_check::check_after_startup(common())),

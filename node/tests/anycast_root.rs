@@ -92,7 +92,7 @@ fn text(output: &Output) -> String {
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < deadline, "waited in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out: {what}");
         sleep(POLL_INTERVAL);
     }
 }
@@ -100,19 +100,19 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 /// A running node, which is killed on drop.
 struct Node {
     parent: Process,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
-/// Writes the configuration of a node into `folder`.
-fn configure(folder: &Path, anycast: &str) -> PathBuf {
-    let shown = folder.display();
+/// Writes the configuration of a node into `dir`.
+fn configure(dir: &Path, anycast: &str) -> PathBuf {
+    let shown = dir.display();
     let text = format!(
         "[node]\ndata_dir = \"{shown}/data\"\nlisten = [\"192.0.2.1:1701\", \"[2001:db8::1]:1701\"]\nshards = 1\n\
          [tun]\nname = \"{TUN}\"\nenabled = \"always\"\n[api]\nsocket = \"{shown}/api.sock\"\n\
          [anycast]\naddresses = [\"192.0.2.1\", \"2001:db8::1\"]\n{anycast}\n\
          [[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/16\"]\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n"
     );
-    let file = folder.join("node.toml");
+    let file = dir.join("node.toml");
     fs::write(&file, text).expect("written");
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("private");
     file
@@ -121,13 +121,13 @@ fn configure(folder: &Path, anycast: &str) -> PathBuf {
 impl Node {
     /// Starts a node and waits until it announces itself.
     fn start(namespace: &Namespace, anycast: &str) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let file = configure(folder.path(), anycast);
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let file = configure(dir.path(), anycast);
         // `ip netns exec` execs the binary, so the spawned process is the node's parent process.
         let mut command = namespace.command(env!("CARGO_BIN_EXE_holdfast"));
         command.args(["run", "--config"]).arg(file).stdin(Stdio::null());
         let parent = Process::spawn(&mut command).expect("the built program");
-        let node = Self { parent, folder };
+        let node = Self { parent, dir };
         wait_until("announced", || announced(namespace));
         node
     }
@@ -139,7 +139,7 @@ impl Node {
     /// The PID of the daemon, which the parent process has started.
     fn child(&self) -> Pid {
         let path = format!("/proc/{0}/task/{0}/children", self.parent());
-        let children = fs::read_to_string(path).expect("the parent lives");
+        let children = fs::read_to_string(path).expect("the parent is running");
         Pid::from_raw(children.trim().parse().expect("it has one child"))
     }
 
@@ -167,10 +167,10 @@ fn tun_link_goes_down_on_sigstop_and_comes_back_on_sigcont() {
     let child = node.child();
     assert!(namespace.link_is_up());
     for _ in 0..2 {
-        kill(child, Signal::SIGSTOP).expect("it lives");
+        kill(child, Signal::SIGSTOP).expect("the child is running");
         wait_until("the link is down", || !namespace.link_is_up());
         assert!(namespace.has_device() && !announced(&namespace));
-        kill(child, Signal::SIGCONT).expect("it lives");
+        kill(child, Signal::SIGCONT).expect("the child is running");
         wait_until("the link is up and announced", || {
             namespace.link_is_up() && announced(&namespace)
         });
@@ -180,7 +180,7 @@ fn tun_link_goes_down_on_sigstop_and_comes_back_on_sigcont() {
         }
         assert!(namespace.shows("route show", "100.64.0.0/16 dev hfa0"));
     }
-    kill(node.parent(), Signal::SIGTERM).expect("it lives");
+    kill(node.parent(), Signal::SIGTERM).expect("the child is running");
     assert_eq!(node.wait().code(), Some(0));
     assert!(!namespace.has_device());
 }
@@ -191,7 +191,7 @@ struct StoppedThread(Pid);
 impl StoppedThread {
     /// Stops the thread of `process` whose name starts with `name`.
     fn new(process: Pid, name: &str) -> Self {
-        let tasks = fs::read_dir(format!("/proc/{process}/task")).expect("it lives");
+        let tasks = fs::read_dir(format!("/proc/{process}/task")).expect("the child is running");
         let of_name =
             |task: &PathBuf| fs::read_to_string(task.join("comm")).is_ok_and(|found| found.starts_with(name));
         let task = tasks.map(|task| task.expect("read").path()).find(of_name);
@@ -199,7 +199,7 @@ impl StoppedThread {
         let id = task.file_name().and_then(|id| id.to_str()?.parse().ok());
         let thread = Pid::from_raw(id.expect("a number"));
         ptrace::seize(thread, ptrace::Options::empty()).expect("we are root");
-        ptrace::interrupt(thread).expect("it lives");
+        ptrace::interrupt(thread).expect("the child is running");
         // ptrace can detach only from a stopped thread.
         waitpid(thread, Some(WaitPidFlag::__WALL)).expect("it stops");
         Self(thread)
@@ -254,11 +254,11 @@ fn hung_control_thread_demotes_the_nodes_routes_to_last_resort() {
 fn suspending_the_parent_process_does_not_withdraw_routes() {
     let namespace = Namespace::new();
     let node = Node::start(&namespace, "");
-    kill(node.parent(), Signal::SIGSTOP).expect("it lives");
+    kill(node.parent(), Signal::SIGSTOP).expect("the child is running");
     // This is longer than the parent's hang timeout for its child.
     sleep(Duration::from_secs(1));
     assert!(announced(&namespace));
-    kill(node.parent(), Signal::SIGCONT).expect("it lives");
+    kill(node.parent(), Signal::SIGCONT).expect("the child is running");
     sleep(Duration::from_secs(1));
     assert!(namespace.link_is_up() && announced(&namespace));
     assert!(is_running(node.child()));
@@ -270,7 +270,7 @@ fn a_server_dies_with_its_parent() {
     let namespace = Namespace::new();
     let mut node = Node::start(&namespace, "");
     let child = node.child();
-    kill(node.parent(), Signal::SIGKILL).expect("it lives");
+    kill(node.parent(), Signal::SIGKILL).expect("the child is running");
     node.wait();
     wait_until("the child is gone", || !is_running(child));
     wait_until("its device is gone", || !namespace.has_device());
@@ -281,17 +281,17 @@ fn a_server_dies_with_its_parent() {
 fn parent_process_exits_with_the_servers_exit_code() {
     let namespace = Namespace::new();
     let mut node = Node::start(&namespace, "");
-    kill(node.child(), Signal::SIGKILL).expect("it lives");
+    kill(node.child(), Signal::SIGKILL).expect("the child is running");
     assert_eq!(node.wait().code(), Some(128 + 9));
     wait_until("its device is gone", || !namespace.has_device());
     // A server that cannot start, because its data directory is a file.
-    let folder = &node.folder;
-    fs::remove_dir_all(folder.path().join("data")).expect("the data");
-    fs::write(folder.path().join("data"), "").expect("written");
+    let dir = &node.dir;
+    fs::remove_dir_all(dir.path().join("data")).expect("the data directory");
+    fs::write(dir.path().join("data"), "").expect("written");
     let output = namespace
         .command(env!("CARGO_BIN_EXE_holdfast"))
         .args(["run", "--config"])
-        .arg(folder.path().join("node.toml"))
+        .arg(dir.path().join("node.toml"))
         .output()
         .expect("the built program");
     assert_eq!(output.status.code(), Some(1), "{}", text(&output));
@@ -302,11 +302,11 @@ fn parent_process_exits_with_the_servers_exit_code() {
 fn sighup_reaches_the_server() {
     let namespace = Namespace::new();
     let mut node = Node::start(&namespace, "");
-    kill(node.parent(), Signal::SIGHUP).expect("it lives");
+    kill(node.parent(), Signal::SIGHUP).expect("the child is running");
     // An unhandled SIGHUP would have ended the process by now.
     sleep(Duration::from_millis(300));
     assert!(announced(&namespace));
-    kill(node.parent(), Signal::SIGINT).expect("it lives");
+    kill(node.parent(), Signal::SIGINT).expect("the child is running");
     assert_eq!(node.wait().code(), Some(0));
 }
 
@@ -317,9 +317,9 @@ struct Bird {
 }
 
 impl Bird {
-    fn start(namespace: &Namespace, folder: &Path, name: &str, configuration: &str) -> Self {
-        let file = folder.join(format!("{name}.conf"));
-        let socket = folder.join(format!("{name}.ctl"));
+    fn start(namespace: &Namespace, dir: &Path, name: &str, configuration: &str) -> Self {
+        let file = dir.join(format!("{name}.conf"));
+        let socket = dir.join(format!("{name}.ctl"));
         fs::write(&file, configuration).expect("written");
         let mut command = namespace.command("bird");
         command.args(["-f", "-c"]).arg(&file).arg("-s").arg(&socket);
@@ -364,10 +364,10 @@ const ROUTER_BIRD_CONFIG: &str = "log stderr all;\nrouter id 10.0.0.254;\nprotoc
     protocol bgp n6 { local as 65000; neighbor fd00:1::2 as 65001; connect delay time 1; error wait time 1, 2; bfd on; \
     ipv6 { import all; export none; }; }\n";
 
-fn bird_configuration(folder: &Path) -> String {
+fn bird_configuration(dir: &Path) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_holdfast"))
         .args(["anycast", "bird-config", "--config"])
-        .arg(folder.join("node.toml"))
+        .arg(dir.join("node.toml"))
         .output()
         .expect("the built program");
     assert!(output.status.success(), "{}", text(&output));
@@ -379,24 +379,24 @@ fn bird_configuration(folder: &Path) -> String {
 fn router_has_the_nodes_routes_only_while_it_is_ready() {
     let (namespace, router) = two_namespaces();
     let mut node = Node::start(&namespace, NODE_BGP_CONFIG);
-    let folder = node.folder.path();
-    let beside = Bird::start(&namespace, folder, "node", &bird_configuration(folder));
-    let far = Bird::start(&router, folder, "router", ROUTER_BIRD_CONFIG);
-    let heard = |net: &str| far.birdc(&format!("show route {net}")).contains(net);
-    wait_until("the router hears of all", || {
+    let dir = node.dir.path();
+    let local_bird = Bird::start(&namespace, dir, "node", &bird_configuration(dir));
+    let far = Bird::start(&router, dir, "router", ROUTER_BIRD_CONFIG);
+    let has_route = |net: &str| far.birdc(&format!("show route {net}")).contains(net);
+    wait_until("the router learns all routes", || {
         ["192.0.2.1/32", "100.64.0.0/16", "2001:db8::1/128"]
             .into_iter()
-            .all(heard)
+            .all(has_route)
     });
-    assert!(!heard("10.1.1.0/24"), "what is not ours stays here");
+    assert!(!has_route("10.1.1.0/24"), "foreign routes are not announced");
 
     // Add a route for one /24 of the pool, then a last-resort route (metric 200), as the daemon would.
     namespace.ip(&format!(
         "route add 100.64.3.0/24 dev {TUN} table 1701 proto 171 metric 100"
     ));
-    wait_until("the slice", || heard("100.64.3.0/24"));
+    wait_until("the slice", || has_route("100.64.3.0/24"));
     namespace.ip("route del 100.64.3.0/24 table 1701 metric 100");
-    wait_until("the slice is withdrawn", || !heard("100.64.3.0/24"));
+    wait_until("the slice is withdrawn", || !has_route("100.64.3.0/24"));
     let path = || far.birdc("show route all 100.64.4.0/24");
     namespace.ip(&format!(
         "route add 100.64.4.0/24 dev {TUN} table 1701 proto 171 metric 200"
@@ -415,23 +415,23 @@ fn router_has_the_nodes_routes_only_while_it_is_ready() {
 
     // Suspend, resume and kill the server.
     let child = node.child();
-    kill(child, Signal::SIGSTOP).expect("it lives");
-    let all_gone = || {
+    kill(child, Signal::SIGSTOP).expect("the child is running");
+    let all_withdrawn = || {
         ["192.0.2.1/32", "100.64.0.0/16", "2001:db8::1/128"]
             .into_iter()
-            .all(|net| !heard(net))
+            .all(|net| !has_route(net))
     };
-    wait_until("withdrawn by the parent", all_gone);
-    kill(child, Signal::SIGCONT).expect("it lives");
+    wait_until("withdrawn by the parent", all_withdrawn);
+    kill(child, Signal::SIGCONT).expect("the child is running");
     wait_until("heard again", || {
-        heard("192.0.2.1/32") && heard("2001:db8::1/128")
+        has_route("192.0.2.1/32") && has_route("2001:db8::1/128")
     });
-    kill(child, Signal::SIGKILL).expect("it lives");
+    kill(child, Signal::SIGKILL).expect("the child is running");
     node.wait();
-    wait_until("withdrawn by the kernel", all_gone);
+    wait_until("withdrawn by the kernel", all_withdrawn);
     assert!(
-        beside.birdc("show protocols").contains("holdfast_router1"),
-        "BIRD itself lives on"
+        local_bird.birdc("show protocols").contains("holdfast_router1"),
+        "BIRD keeps running"
     );
     wait_until("late packets go nowhere", || {
         namespace.shows("route show", "blackhole 192.0.2.1")

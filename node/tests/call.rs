@@ -17,17 +17,17 @@ const PASSWORD: &str = "demo";
 
 /// A daemon with its own directory and port.
 struct Lns {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     port: u16,
     _daemon: Process,
 }
 
-fn command(folder: &tempfile::TempDir, args: &[&str]) -> Command {
+fn command(dir: &tempfile::TempDir, args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
     command
-        .current_dir(folder.path())
+        .current_dir(dir.path())
         .env_clear()
-        .env("HOME", folder.path())
+        .env("HOME", dir.path())
         .env("HOLDFAST_TUN__ENABLED", "never")
         .stdin(Stdio::null())
         .args(args);
@@ -36,11 +36,11 @@ fn command(folder: &tempfile::TempDir, args: &[&str]) -> Command {
 
 impl Lns {
     /// Starts the daemon with `args`, which must put the control socket at `socket`.
-    fn start(folder: tempfile::TempDir, port: u16, args: &[&str]) -> Self {
-        let daemon = Process::start(command(&folder, args).stdout(Stdio::null()).stderr(Stdio::null()));
+    fn start(dir: tempfile::TempDir, port: u16, args: &[&str]) -> Self {
+        let daemon = Process::start(command(&dir, args).stdout(Stdio::null()).stderr(Stdio::null()));
         let lns = Self {
             _daemon: daemon,
-            folder,
+            dir,
             port,
         };
         lns.wait_until("it answers", |lns| lns.query_json("status").is_some());
@@ -50,31 +50,31 @@ impl Lns {
     fn dev() -> Self {
         let port = unused_port().expect("a free port");
         let args = ["run", "--dev", "--data", "data", "--socket", "socket", "--port"];
-        let folder = tempfile::tempdir().expect("a folder");
-        Self::start(folder, port, &[&args[..], &[&port.to_string()]].concat())
+        let dir = tempfile::tempdir().expect("a folder");
+        Self::start(dir, port, &[&args[..], &[&port.to_string()]].concat())
     }
 
     /// Starts a daemon that requires a tunnel secret.
     fn with_secret() -> Self {
-        let (folder, port) = (
+        let (dir, port) = (
             tempfile::tempdir().expect("a folder"),
             unused_port().expect("a free port"),
         );
-        let place = folder.path().display();
+        let path = dir.path().display();
         let text = format!(
-            "[node]\ndata_dir = \"{place}/data\"\nlisten = [\"127.0.0.1:{port}\"]\n[api]\nsocket = \"{place}/socket\"\n\
+            "[node]\ndata_dir = \"{path}/data\"\nlisten = [\"127.0.0.1:{port}\"]\n[api]\nsocket = \"{path}/socket\"\n\
              [[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n\
              secret = \"tunnel-secret\"\n[[user]]\nname = \"demo\"\npassword = \"{PASSWORD}\"\n"
         );
-        let file = folder.path().join("h.toml");
+        let file = dir.path().join("h.toml");
         fs::write(&file, text).expect("written");
         fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
-        Self::start(folder, port, &["run", "--config", "h.toml"])
+        Self::start(dir, port, &["run", "--config", "h.toml"])
     }
 
     /// Runs an operator command, and returns its JSON output if it succeeds.
-    fn query_json(&self, ask: &str) -> Option<Value> {
-        let output = command(&self.folder, &[ask, "--json", "--socket", "socket"]).output();
+    fn query_json(&self, subcommand: &str) -> Option<Value> {
+        let output = command(&self.dir, &[subcommand, "--json", "--socket", "socket"]).output();
         let output = output.expect("the program runs");
         output
             .status
@@ -86,10 +86,10 @@ impl Lns {
         self.query_json("sessions") == Some(Value::Array(Vec::new()))
     }
 
-    fn wait_until(&self, what: &str, happens: impl Fn(&Self) -> bool) {
+    fn wait_until(&self, what: &str, done: impl Fn(&Self) -> bool) {
         let started = Instant::now();
-        while !happens(self) {
-            assert!(started.elapsed() < WAIT_TIMEOUT, "in vain: {what}");
+        while !done(self) {
+            assert!(started.elapsed() < WAIT_TIMEOUT, "timed out: {what}");
             std::thread::sleep(std::time::Duration::from_millis(20));
         }
     }
@@ -98,7 +98,7 @@ impl Lns {
         let lns = format!("127.0.0.1:{}", self.port);
         // The timeout is long because the machine may be busy.
         let args = ["call", &lns, "--user", "demo", "--timeout", "2m"];
-        let mut command = command(&self.folder, &[&args[..], more].concat());
+        let mut command = command(&self.dir, &[&args[..], more].concat());
         command
             .env("HOLDFAST_CALL_PASSWORD", password)
             .env("HOLDFAST_CALL_SECRET", secret);
@@ -118,19 +118,19 @@ fn run(mut command: Command) -> (Option<i32>, String, String) {
 
 /// Asserts that the call fails with a one-line error that contains all of `expected`.
 fn assert_fails(command: Command, expected: &[&str]) {
-    let (code, _, said) = run(command);
-    assert_eq!(code, Some(1), "{said}");
+    let (code, _, output) = run(command);
+    assert_eq!(code, Some(1), "{output}");
     for part in expected {
-        assert!(said.contains(part), "{said}");
+        assert!(output.contains(part), "{output}");
     }
-    assert_eq!(said.lines().count(), 1, "one sentence: {said}");
+    assert_eq!(output.lines().count(), 1, "one sentence: {output}");
 }
 
 #[test]
 fn successful_call_reports_each_step_and_closes_its_tunnel() {
     let lns = Lns::dev();
-    let (code, said, complaints) = run(lns.call(PASSWORD, "", &[]));
-    assert_eq!((code, complaints.as_str()), (Some(0), ""), "{said}");
+    let (code, output, stderr) = run(lns.call(PASSWORD, "", &[]));
+    assert_eq!((code, stderr.as_str()), (Some(0), ""), "{output}");
     for part in [
         "tunnel          established with \"",
         "session         ",
@@ -140,7 +140,7 @@ fn successful_call_reports_each_step_and_closes_its_tunnel() {
         "100.64.0.1 answered 3 of 3",
         "The call works.",
     ] {
-        assert!(said.contains(part), "{said}");
+        assert!(output.contains(part), "{output}");
     }
     lns.wait_until("the session and the tunnel are over", |lns| {
         // A closed tunnel stays listed for a while, in case its LAC retransmits.
@@ -149,13 +149,13 @@ fn successful_call_reports_each_step_and_closes_its_tunnel() {
         lns.has_no_sessions() && tunnels.all(|tunnel| tunnel["state"] == "closed")
     });
 
-    let (code, said, _) = run(lns.call(PASSWORD, "", &["--json", "--ping", "100.64.0.1"]));
-    let value: Value = serde_json::from_str(&said).expect("one object");
-    assert_eq!((code, &value["ok"]), (Some(0), &Value::Bool(true)), "{said}");
+    let (code, output, _) = run(lns.call(PASSWORD, "", &["--json", "--ping", "100.64.0.1"]));
+    let value: Value = serde_json::from_str(&output).expect("one object");
+    assert_eq!((code, &value["ok"]), (Some(0), &Value::Bool(true)), "{output}");
     let mut steps = value["steps"].as_array().expect("steps").iter();
     assert!(
         steps.any(|step| step["step"] == "ping" && step["answered"] == 3),
-        "{said}"
+        "{output}"
     );
 }
 
@@ -167,20 +167,20 @@ fn wrong_password_is_diagnosed_and_never_printed() {
         "check the user name and password",
     ];
     assert_fails(lns.call("hunter2", "", &[]), &expected);
-    let (code, said, complaints) = run(lns.call("hunter2", "", &["--json"]));
-    let value: Value = serde_json::from_str(&said).expect("one object");
+    let (code, output, stderr) = run(lns.call("hunter2", "", &["--json"]));
+    let value: Value = serde_json::from_str(&output).expect("one object");
     assert_eq!(
         (code, &value["failure"]["step"]),
         (Some(1), &"authentication".into())
     );
-    assert!(!said.contains("hunter2") && !complaints.contains("hunter2"));
+    assert!(!output.contains("hunter2") && !stderr.contains("hunter2"));
 }
 
 #[test]
 fn wrong_or_missing_tunnel_secret_fails_the_call() {
     let lns = Lns::with_secret();
-    let (code, said, complaints) = run(lns.call(PASSWORD, "tunnel-secret", &[]));
-    assert_eq!(code, Some(0), "{said}{complaints}");
+    let (code, output, stderr) = run(lns.call(PASSWORD, "tunnel-secret", &[]));
+    assert_eq!(code, Some(0), "{output}{stderr}");
     let wrong = [
         "tunnel failed: the LNS did not prove that it knows the tunnel secret",
         "check that the tunnel secret matches",
@@ -197,20 +197,20 @@ fn sigterm_hangs_up_the_call() {
     let mut call = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
     let lines = BufReader::new(call.child.stdout.take().expect("piped")).lines();
     let mut lines = lines.map(|line| line.expect("text"));
-    assert!(lines.any(|line| line.starts_with("address")), "it comes in");
-    let mut complaints = call.child.stderr.take().expect("piped");
+    assert!(lines.any(|line| line.starts_with("address")), "the call connects");
+    let mut stderr = call.child.stderr.take().expect("piped");
     assert_eq!(call.stop(Signal::SIGTERM), Some(1));
-    let mut said = String::new();
-    complaints.read_to_string(&mut said).expect("text");
-    assert!(said.contains("ping failed: interrupted"), "{said}");
+    let mut output = String::new();
+    stderr.read_to_string(&mut output).expect("text");
+    assert!(output.contains("ping failed: interrupted"), "{output}");
     lns.wait_until("the session is gone", Lns::has_no_sessions);
 }
 
 #[test]
 fn call_to_a_closed_port_reports_that_nothing_is_listening() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let lns = format!("127.0.0.1:{}", unused_port().expect("a free port"));
-    let mut call = command(&folder, &["call", &lns, "--user", "demo"]);
+    let mut call = command(&dir, &["call", &lns, "--user", "demo"]);
     call.env("HOLDFAST_CALL_PASSWORD", PASSWORD);
     let expected = format!("tunnel failed: nothing is listening on UDP {lns}");
     assert_fails(call, &[&expected, "check that the LNS is running"]);
@@ -218,7 +218,7 @@ fn call_to_a_closed_port_reports_that_nothing_is_listening() {
 
 #[test]
 fn usage_errors_exit_with_code_2() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let many = ["--ping", "198.51.100.1"].repeat(17);
     for (more, expected) in [
         (&[][..], "no password given"),
@@ -228,8 +228,8 @@ fn usage_errors_exit_with_code_2() {
         (&many[..], "at most 16 times"),
     ] {
         let args = ["call", "127.0.0.1", "--user", "demo"];
-        let (code, _, said) = run(command(&folder, &[&args[..], more].concat()));
-        assert_eq!(code, Some(2), "{said}");
-        assert!(said.contains(expected), "{said}");
+        let (code, _, output) = run(command(&dir, &[&args[..], more].concat()));
+        assert_eq!(code, Some(2), "{output}");
+        assert!(output.contains(expected), "{output}");
     }
 }

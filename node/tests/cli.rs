@@ -19,9 +19,9 @@ struct CommandOutput {
     err: String,
 }
 
-/// Runs the binary in `folder` with a clean environment.
-fn holdfast<S: AsRef<OsStr>>(folder: &Path, args: impl IntoIterator<Item = S>) -> CommandOutput {
-    let output = command(folder).args(args).output().expect("the program runs");
+/// Runs the binary in `dir` with a clean environment.
+fn holdfast<S: AsRef<OsStr>>(dir: &Path, args: impl IntoIterator<Item = S>) -> CommandOutput {
+    let output = command(dir).args(args).output().expect("the program runs");
     let text = |octets: Vec<u8>| String::from_utf8(octets).expect("text");
     CommandOutput {
         code: output.status.code(),
@@ -36,14 +36,14 @@ fn warnings(check: &CommandOutput) -> Vec<&str> {
     check.err.lines().filter(|line| !of_network(line)).collect()
 }
 
-fn command(folder: &Path) -> Command {
+fn command(dir: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
-    command.current_dir(folder).env_clear().env("HOME", folder);
+    command.current_dir(dir).env_clear().env("HOME", dir);
     command
 }
 
 fn temp_dir() -> tempfile::TempDir {
-    tempfile::tempdir().expect("a temporary folder")
+    tempfile::tempdir().expect("a temporary directory")
 }
 
 /// Starts a mock control socket that answers one request with `lines`. The thread returns the request.
@@ -74,39 +74,39 @@ fn session(index: usize) -> String {
 
 #[test]
 fn no_arguments_prints_how_to_get_started() {
-    let folder = temp_dir();
-    let outcome = holdfast::<&str>(folder.path(), []);
+    let dir = temp_dir();
+    let outcome = holdfast::<&str>(dir.path(), []);
     assert_eq!(outcome.code, Some(0));
     assert!(
         outcome.out.contains("holdfast run --dev") && outcome.out.contains("holdfast init"),
         "{}",
         outcome.out
     );
-    let help = holdfast(folder.path(), ["--help"]);
+    let help = holdfast(dir.path(), ["--help"]);
     assert_eq!(help.code, Some(0));
     assert!(help.out.contains("holdfast run --dev"));
 }
 
 #[test]
 fn init_writes_a_valid_file_and_never_overwrites() {
-    let folder = temp_dir();
-    let file = folder.path().join("h.toml");
-    assert_eq!(holdfast(folder.path(), ["init", "h.toml"]).code, Some(0));
+    let dir = temp_dir();
+    let file = dir.path().join("h.toml");
+    assert_eq!(holdfast(dir.path(), ["init", "h.toml"]).code, Some(0));
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
     let text = fs::read_to_string(&file).unwrap();
     assert!(!text.contains('@'), "placeholders are filled in");
-    let check = holdfast(folder.path(), ["check", "--config", "h.toml"]);
+    let check = holdfast(dir.path(), ["check", "--config", "h.toml"]);
     assert_eq!((check.code, warnings(&check)), (Some(0), vec![NO_DNS]));
     assert!(check.out.contains("no errors"));
 
-    let again = holdfast(folder.path(), ["init", "h.toml"]);
+    let again = holdfast(dir.path(), ["init", "h.toml"]);
     assert_eq!(again.code, Some(1));
     assert!(again.err.contains("h.toml already exists"), "{}", again.err);
     assert_eq!(fs::read_to_string(&file).unwrap(), text);
 
-    holdfast(folder.path(), ["init", "other.toml"]);
+    holdfast(dir.path(), ["init", "other.toml"]);
     assert_ne!(
-        fs::read_to_string(folder.path().join("other.toml")).unwrap(),
+        fs::read_to_string(dir.path().join("other.toml")).unwrap(),
         text,
         "secrets differ"
     );
@@ -115,9 +115,9 @@ fn init_writes_a_valid_file_and_never_overwrites() {
 // This test is long because each step uses the files of the previous step.
 #[test]
 fn cluster_init_writes_valid_files_and_never_overwrites() {
-    let folder = temp_dir();
-    let dir = folder.path().join("c");
-    let install = folder.path().join("c").display().to_string();
+    let directory = temp_dir();
+    let dir = directory.path().join("c");
+    let install = directory.path().join("c").display().to_string();
     let args = |more: &[&'static str]| {
         let members = ["--member", "1=10.0.0.1:1710", "--member", "2=10.0.0.2:1710"];
         let mut args: Vec<String> = ["cluster", "init", "c", "--install", &install]
@@ -126,7 +126,7 @@ fn cluster_init_writes_valid_files_and_never_overwrites() {
         args.extend(members.iter().chain(more).map(|arg| (*arg).to_owned()));
         args
     };
-    for (more, complaint) in [
+    for (more, message) in [
         (&["--witness", "3"][..], "needs a matching --member 3="),
         (&["--member", "1=10.0.0.3:1710"], "--member 1 is given twice"),
         (
@@ -136,13 +136,13 @@ fn cluster_init_writes_valid_files_and_never_overwrites() {
         (&["--id", "a/b"], "--id must consist of"),
         (&["--member", "3"], "must be ID=ADDRESS:PORT"),
     ] {
-        let outcome = holdfast(folder.path(), args(more));
+        let outcome = holdfast(directory.path(), args(more));
         assert_eq!(outcome.code, Some(2), "{}", outcome.err);
-        assert!(outcome.err.contains(complaint), "{}", outcome.err);
+        assert!(outcome.err.contains(message), "{}", outcome.err);
         assert!(!dir.exists());
     }
     let third = ["--member", "3=[2001:db8::3]:1710", "--witness", "3"];
-    let outcome = holdfast(folder.path(), args(&third));
+    let outcome = holdfast(directory.path(), args(&third));
     assert_eq!(outcome.code, Some(0), "{}", outcome.err);
     assert!(
         outcome
@@ -155,7 +155,7 @@ fn cluster_init_writes_valid_files_and_never_overwrites() {
         let mode = fs::metadata(dir.join(key)).expect("written").permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "{key}");
     }
-    let again = holdfast(folder.path(), args(&third));
+    let again = holdfast(directory.path(), args(&third));
     assert_eq!(again.code, Some(1));
     assert!(
         again
@@ -168,10 +168,10 @@ fn cluster_init_writes_valid_files_and_never_overwrites() {
         let base = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n\
                     secret = \"s\"\n[[user]]\nname = \"u\"\npassword = \"p\"\n";
         let sections = fs::read_to_string(dir.join(format!("node-{sections}.toml"))).expect("written");
-        let file = folder.path().join("h.toml");
+        let file = directory.path().join("h.toml");
         fs::write(&file, format!("{base}[node]\nid = {node}\n{sections}")).expect("written");
         fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("set");
-        holdfast(folder.path(), ["check", "--config", "h.toml"])
+        holdfast(directory.path(), ["check", "--config", "h.toml"])
     };
     for node in 1..=3 {
         let outcome = config(node, node);
@@ -199,9 +199,9 @@ fn cluster_init_writes_valid_files_and_never_overwrites() {
 
 #[test]
 fn check_reports_every_configuration_error() {
-    let folder = temp_dir();
-    fs::write(folder.path().join("h.toml"), "[ppp]\nmru = \"x\"\nmtv = 1\n").unwrap();
-    let outcome = holdfast(folder.path(), ["check", "--config", "h.toml"]);
+    let dir = temp_dir();
+    fs::write(dir.path().join("h.toml"), "[ppp]\nmru = \"x\"\nmtv = 1\n").unwrap();
+    let outcome = holdfast(dir.path(), ["check", "--config", "h.toml"]);
     assert_eq!((outcome.code, outcome.out.as_str()), (Some(2), ""));
     for expected in [
         "h.toml: pool: at least one [[pool]] is required",
@@ -210,30 +210,30 @@ fn check_reports_every_configuration_error() {
     ] {
         assert!(outcome.err.contains(expected), "{}", outcome.err);
     }
-    let json = holdfast(folder.path(), ["check", "--json", "--config", "h.toml"]);
+    let json = holdfast(dir.path(), ["check", "--json", "--config", "h.toml"]);
     let value: serde_json::Value = serde_json::from_str(&json.out).expect("JSON");
-    let mistakes = value["mistakes"].as_array().expect("a list");
+    let errors = value["mistakes"].as_array().expect("a list");
     assert!(
-        mistakes
+        errors
             .iter()
             .any(|mistake| mistake["line"] == 2 && mistake["key"] == "ppp.mru")
     );
 
-    let run = holdfast(folder.path(), ["run", "--config", "h.toml"]);
+    let run = holdfast(dir.path(), ["run", "--config", "h.toml"]);
     assert_eq!(run.code, Some(2));
     assert!(run.err.contains("h.toml:2: ppp.mru"), "{}", run.err);
 
-    let missing = holdfast(folder.path(), ["run", "--config", "none.toml"]);
+    let missing = holdfast(dir.path(), ["run", "--config", "none.toml"]);
     assert_eq!(missing.code, Some(2));
     assert!(missing.err.contains("holdfast init none.toml"), "{}", missing.err);
 }
 
 #[test]
 fn error_in_an_environment_variable_names_the_variable() {
-    let folder = temp_dir();
-    holdfast(folder.path(), ["init", "h.toml"]);
+    let dir = temp_dir();
+    holdfast(dir.path(), ["init", "h.toml"]);
     let args = ["check", "--config", "h.toml"];
-    let output = command(folder.path())
+    let output = command(dir.path())
         .args(args)
         .env("HOLDFAST_PPP__MRU", "9")
         .output()
@@ -246,17 +246,17 @@ fn error_in_an_environment_variable_names_the_variable() {
 
 #[test]
 fn check_warns_about_a_world_readable_file() {
-    let folder = temp_dir();
-    holdfast(folder.path(), ["init", "h.toml"]);
-    fs::set_permissions(folder.path().join("h.toml"), fs::Permissions::from_mode(0o644)).unwrap();
-    let outcome = holdfast(folder.path(), ["check", "--config", "h.toml"]);
+    let dir = temp_dir();
+    holdfast(dir.path(), ["init", "h.toml"]);
+    fs::set_permissions(dir.path().join("h.toml"), fs::Permissions::from_mode(0o644)).unwrap();
+    let outcome = holdfast(dir.path(), ["check", "--config", "h.toml"]);
     assert_eq!(outcome.code, Some(0));
     assert!(outcome.err.contains("chmod 0600"), "{}", outcome.err);
 }
 
 #[test]
 fn usage_errors_exit_with_code_2() {
-    let folder = temp_dir();
+    let dir = temp_dir();
     let cases: [(&[&str], &str); 7] = [
         (&["run", "--data", "/tmp"], "--dev"),
         (&["run", "--dev", "--config", "h.toml"], "cannot be used with"),
@@ -270,7 +270,7 @@ fn usage_errors_exit_with_code_2() {
         (&["frobnicate"], "unrecognized subcommand"),
     ];
     for (args, expected) in cases {
-        let outcome = holdfast(folder.path(), args);
+        let outcome = holdfast(dir.path(), args);
         assert_eq!(outcome.code, Some(2), "{args:?}");
         assert!(outcome.err.contains(expected), "{args:?}: {}", outcome.err);
     }
@@ -278,12 +278,12 @@ fn usage_errors_exit_with_code_2() {
 
 #[test]
 fn import_converts_an_l2tpns_configuration() {
-    let folder = temp_dir();
+    let dir = temp_dir();
     let old = Path::new(env!("CARGO_MANIFEST_DIR")).join("import/src/samples/l2tpns/startup-config");
     let import = |output: &str| {
         let words = [OsStr::new("import"), OsStr::new("l2tpns"), old.as_os_str()];
         holdfast(
-            folder.path(),
+            dir.path(),
             words
                 .into_iter()
                 .chain([OsStr::new("--output"), OsStr::new(output)]),
@@ -296,10 +296,10 @@ fn import_converts_an_l2tpns_configuration() {
         "{}",
         outcome.err
     );
-    let new = folder.path().join("new/holdfast.toml");
+    let new = dir.path().join("new/holdfast.toml");
     let mode = fs::metadata(&new).expect("written").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
-    let check = holdfast(folder.path(), ["check", "--config", "new/holdfast.toml"]);
+    let check = holdfast(dir.path(), ["check", "--config", "new/holdfast.toml"]);
     assert_eq!(check.code, Some(0), "{}", check.err);
 
     let again = import("new/holdfast.toml");
@@ -309,20 +309,20 @@ fn import_converts_an_l2tpns_configuration() {
         "{}",
         again.err
     );
-    let other = holdfast(folder.path(), ["import", "accel-ppp", "new/holdfast.toml"]);
+    let other = holdfast(dir.path(), ["import", "accel-ppp", "new/holdfast.toml"]);
     assert_eq!(other.code, Some(2), "{}", other.err);
     assert!(other.out.is_empty());
 }
 
 #[test]
 fn commands_fail_with_a_hint_if_no_daemon_runs() {
-    let folder = temp_dir();
+    let dir = temp_dir();
     for args in [
         &["status", "--dev"][..],
         &["sessions", "--dev"],
         &["shutdown", "--socket", "none.sock"],
     ] {
-        let outcome = holdfast(folder.path(), args);
+        let outcome = holdfast(dir.path(), args);
         assert_eq!(outcome.code, Some(1), "{args:?}");
         assert!(
             outcome.err.contains(".sock") && outcome.err.contains("holdfast run"),
@@ -334,8 +334,8 @@ fn commands_fail_with_a_hint_if_no_daemon_runs() {
 
 #[test]
 fn control_socket_is_found_from_flags_or_the_environment() {
-    let folder = temp_dir();
-    let data = folder.path().join(".local/share/holdfast-dev");
+    let dir = temp_dir();
+    let data = dir.path().join(".local/share/holdfast-dev");
     fs::create_dir_all(&data).unwrap();
     let reply = || {
         vec![
@@ -343,8 +343,8 @@ fn control_socket_is_found_from_flags_or_the_environment() {
             "{\"end\":{\"count\":1}}".to_owned(),
         ]
     };
-    let ask = |args: &[&str], variable: Option<&str>| {
-        let mut command = command(folder.path());
+    let query = |args: &[&str], variable: Option<&str>| {
+        let mut command = command(dir.path());
         command.args(["disconnect", "256"]).args(args);
         if let Some(socket) = variable {
             command.env("HOLDFAST_API__SOCKET", socket);
@@ -366,25 +366,25 @@ fn control_socket_is_found_from_flags_or_the_environment() {
         ("holdfast.sock", &["--data", "."], None),
     ];
     for (socket, args, variable) in cases {
-        let path = folder.path().join(socket);
+        let path = dir.path().join(socket);
         let _ = fs::remove_file(&path);
         let server = mock_daemon(&path, reply());
         let expected = (
             Some(0),
             "closing tunnel 256 and disconnecting 2 sessions\n".to_owned(),
         );
-        assert_eq!(ask(args, variable), expected, "{socket}");
+        assert_eq!(query(args, variable), expected, "{socket}");
         server.join().unwrap();
     }
 }
 
 #[test]
 fn sessions_command_prints_a_table_or_json() {
-    let folder = temp_dir();
+    let dir = temp_dir();
     let lines = || vec![session(1), session(2), "{\"end\":{\"count\":2}}".to_owned()];
-    let path = folder.path().join("h.sock");
+    let path = dir.path().join("h.sock");
     let server = mock_daemon(&path, lines());
-    let table = holdfast(folder.path(), ["sessions", "--user", "ada", "--socket", "h.sock"]);
+    let table = holdfast(dir.path(), ["sessions", "--user", "ada", "--socket", "h.sock"]);
     assert_eq!(
         server.join().unwrap(),
         "{\"version\":1,\"request\":\"sessions\",\"user\":\"ada\"}\n"
@@ -400,7 +400,7 @@ fn sessions_command_prints_a_table_or_json() {
 
     fs::remove_file(&path).unwrap();
     let server = mock_daemon(&path, lines());
-    let json = holdfast(folder.path(), ["sessions", "--json", "--socket", "h.sock"]);
+    let json = holdfast(dir.path(), ["sessions", "--json", "--socket", "h.sock"]);
     server.join().unwrap();
     let value: serde_json::Value = serde_json::from_str(&json.out).expect("JSON");
     assert_eq!(
@@ -411,11 +411,11 @@ fn sessions_command_prints_a_table_or_json() {
 
 #[test]
 fn closed_stdout_pipe_is_not_an_error() {
-    let folder = temp_dir();
+    let dir = temp_dir();
     let mut lines: Vec<String> = (1..=20_000).map(session).collect();
     lines.push("{\"end\":{\"count\":20000}}".to_owned());
-    let server = mock_daemon(&folder.path().join("h.sock"), lines);
-    let mut child = command(folder.path())
+    let server = mock_daemon(&dir.path().join("h.sock"), lines);
+    let mut child = command(dir.path())
         .args(["sessions", "--socket", "h.sock"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -439,10 +439,10 @@ fn closed_stdout_pipe_is_not_an_error() {
 
 #[test]
 fn daemon_error_is_printed_and_exits_with_code_1() {
-    let folder = temp_dir();
+    let dir = temp_dir();
     let error = "{\"error\":{\"code\":\"not_found\",\"message\":\"there is no session 256/9\"}}";
-    let server = mock_daemon(&folder.path().join("h.sock"), vec![error.to_owned()]);
-    let outcome = holdfast(folder.path(), ["disconnect", "256/9", "--socket", "h.sock"]);
+    let server = mock_daemon(&dir.path().join("h.sock"), vec![error.to_owned()]);
+    let outcome = holdfast(dir.path(), ["disconnect", "256/9", "--socket", "h.sock"]);
     server.join().unwrap();
     assert_eq!(
         (outcome.code, outcome.err.as_str()),
@@ -452,13 +452,13 @@ fn daemon_error_is_printed_and_exits_with_code_1() {
 
 #[test]
 fn shutdown_waits_until_the_daemon_has_stopped() {
-    let folder = temp_dir();
+    let dir = temp_dir();
     let lines = vec![
         "{\"shutting_down\":{\"sessions\":3}}".to_owned(),
         "{\"end\":{\"count\":1}}".to_owned(),
     ];
-    let server = mock_daemon(&folder.path().join("h.sock"), lines);
-    let outcome = holdfast(folder.path(), ["shutdown", "--socket", "h.sock"]);
+    let server = mock_daemon(&dir.path().join("h.sock"), lines);
+    let outcome = holdfast(dir.path(), ["shutdown", "--socket", "h.sock"]);
     server.join().unwrap();
     assert_eq!(
         (outcome.code, outcome.out.as_str()),

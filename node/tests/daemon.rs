@@ -19,31 +19,31 @@ const STALL: Duration = Duration::from_secs(1);
 
 /// A directory with a configuration file, and an unused port.
 struct TestNode {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     port: u16,
 }
 
 impl TestNode {
     fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let site = Self {
-            folder,
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let node = Self {
+            dir,
             port: unused_port().expect("a free port"),
         };
-        site.configure("h", "");
-        site
+        node.configure("h", "");
+        node
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// Writes `NAME.toml` for the data in `NAME`, with `more` at its end.
     fn configure(&self, name: &str, more: &str) {
-        let (folder, port) = (self.folder.path().display(), self.port);
+        let (dir, port) = (self.dir.path().display(), self.port);
         let text = format!(
-            "[node]\ndata_dir = \"{folder}/{name}\"\nlisten = [\"127.0.0.1:{port}\"]\nshards = 1\n\
-             [tun]\nenabled = \"never\"\n[api]\nsocket = \"{folder}/{name}.sock\"\n\
+            "[node]\ndata_dir = \"{dir}/{name}\"\nlisten = [\"127.0.0.1:{port}\"]\nshards = 1\n\
+             [tun]\nenabled = \"never\"\n[api]\nsocket = \"{dir}/{name}.sock\"\n\
              [[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n{more}"
         );
         let file = self.path(&format!("{name}.toml"));
@@ -54,9 +54,9 @@ impl TestNode {
     fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
         command
-            .current_dir(self.folder.path())
+            .current_dir(self.dir.path())
             .env_clear()
-            .env("HOME", self.folder.path())
+            .env("HOME", self.dir.path())
             .args(args);
         command
     }
@@ -99,10 +99,10 @@ impl TestNode {
     }
 }
 
-fn until(what: &str, mut happens: impl FnMut() -> bool) {
+fn until(what: &str, mut done: impl FnMut() -> bool) {
     let started = Instant::now();
-    while !happens() {
-        assert!(started.elapsed() < WAIT_TIMEOUT, "in vain: {what}");
+    while !done() {
+        assert!(started.elapsed() < WAIT_TIMEOUT, "timed out: {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -113,10 +113,10 @@ fn text(octets: &[u8]) -> String {
 
 #[test]
 fn daemon_reports_its_status_and_shuts_down_on_command() {
-    let site = TestNode::new();
-    let daemon = site.start();
-    let status = site.status();
-    assert_eq!(status["listen"][0], format!("127.0.0.1:{}", site.port));
+    let node = TestNode::new();
+    let daemon = node.start();
+    let status = node.status();
+    assert_eq!(status["listen"][0], format!("127.0.0.1:{}", node.port));
     assert_eq!(status["table"]["role"], "leader");
     assert!(status["table"]["log_octets"].as_u64() > Some(0), "{status}");
     assert_eq!(status["pools"][0]["size"], 253);
@@ -126,38 +126,38 @@ fn daemon_reports_its_status_and_shuts_down_on_command() {
             .iter()
             .any(|limit| limit["name"] == "max_sessions" && limit["value"] == 200_000)
     );
-    assert_eq!(site.counter("tunnels_opened_total"), 0);
-    let stopped = site.holdfast(&["shutdown", "--config", "h.toml"]);
+    assert_eq!(node.counter("tunnels_opened_total"), 0);
+    let stopped = node.holdfast(&["shutdown", "--config", "h.toml"]);
     assert_eq!(
         (stopped.status.code(), text(&stopped.stderr).as_str()),
         (Some(0), "")
     );
     assert_eq!(daemon.end(), Some(0));
-    assert!(!site.path("h.sock").exists(), "the socket goes with the daemon");
+    assert!(!node.path("h.sock").exists(), "the socket is removed on exit");
 }
 
 #[test]
 fn reload_reports_changes_and_survives_an_invalid_file() {
-    let site = TestNode::new();
-    let daemon = site.start();
-    site.configure(
+    let node = TestNode::new();
+    let daemon = node.start();
+    node.configure(
         "h",
         "[[user]]\nname = \"ada\"\npassword = \"hunter2\"\n[log]\nlevel = \"debug\"\nformat = \"json\"\n",
     );
-    let reload = site.holdfast(&["reload", "--config", "h.toml"]);
-    let said = text(&reload.stdout);
+    let reload = node.holdfast(&["reload", "--config", "h.toml"]);
+    let output = text(&reload.stdout);
     for expected in [
         "log.level: info -> debug",
         "user ada: added",
         "needs a restart:",
         "log.format: text",
     ] {
-        assert!(said.contains(expected), "{said}");
+        assert!(output.contains(expected), "{output}");
     }
-    assert!(!said.contains("hunter2"), "{said}");
+    assert!(!output.contains("hunter2"), "{output}");
 
-    site.configure("h", "[[user]]\nname = \"ada\"\n");
-    let reload = site.holdfast(&["reload", "--socket", "h.sock"]);
+    node.configure("h", "[[user]]\nname = \"ada\"\n");
+    let reload = node.holdfast(&["reload", "--socket", "h.sock"]);
     assert_eq!(reload.status.code(), Some(1));
     assert!(
         text(&reload.stderr).contains("user[0].password: is missing"),
@@ -165,23 +165,23 @@ fn reload_reports_changes_and_survives_an_invalid_file() {
         text(&reload.stderr)
     );
 
-    site.configure("h", "");
-    let before = site.counter("reloads_total");
+    node.configure("h", "");
+    let before = node.counter("reloads_total");
     daemon.signal(Signal::SIGHUP).unwrap();
-    until("SIGHUP reloads", || site.counter("reloads_total") > before);
+    until("SIGHUP reloads", || node.counter("reloads_total") > before);
     assert_eq!(daemon.stop(Signal::SIGTERM), Some(0));
 }
 
 #[test]
 fn log_target_names_stay_compatible_with_earlier_releases() {
-    let site = TestNode::new();
-    site.configure(
+    let node = TestNode::new();
+    node.configure(
         "h",
         "[log]\nlevel = \"off,holdfast::api=info\"\nformat = \"json\"\n",
     );
-    let daemon = site.start();
-    site.holdfast(&["why", "ada", "--config", "h.toml"]);
-    let read = || fs::read_to_string(site.path("log")).expect("the log");
+    let daemon = node.start();
+    node.holdfast(&["why", "ada", "--config", "h.toml"]);
+    let read = || fs::read_to_string(node.path("log")).expect("the log");
     until("the request is logged", || read().contains("an operator asked"));
     assert_eq!(daemon.stop(Signal::SIGTERM), Some(0));
     let log = read();
@@ -195,36 +195,36 @@ fn log_target_names_stay_compatible_with_earlier_releases() {
 
 #[test]
 fn a_pool_is_drained_grown_and_shrunk_by_reload_and_overlaps_are_refused() {
-    let site = TestNode::new();
-    let _daemon = site.start();
+    let node = TestNode::new();
+    let _daemon = node.start();
     let reload = |from: &str, to: &str| {
-        let file = site.path("h.toml");
+        let file = node.path("h.toml");
         let text = fs::read_to_string(&file).expect("written");
         assert!(text.contains(from), "{text}");
         fs::write(&file, text.replace(from, to)).expect("written");
-        site.holdfast(&["reload", "--socket", "h.sock"])
+        node.holdfast(&["reload", "--socket", "h.sock"])
     };
-    let size = || site.status()["pools"][0]["size"].as_u64();
+    let size = || node.status()["pools"][0]["size"].as_u64();
     let grown = "prefixes = [\"100.64.0.0/24\", \"100.65.0.0/24\"]\ndrain = true";
-    let said = reload("prefixes = [\"100.64.0.0/24\"]", grown);
+    let output = reload("prefixes = [\"100.64.0.0/24\"]", grown);
     assert!(
-        text(&said.stdout).contains("pool p: prefixes, drain changed"),
-        "{said:?}"
+        text(&output.stdout).contains("pool p: prefixes, drain changed"),
+        "{output:?}"
     );
     assert_eq!(size(), Some(253 + 254));
-    assert_eq!(site.status()["pools"][0]["draining"], true);
-    let shown = text(&site.holdfast(&["status", "--config", "h.toml"]).stdout);
+    assert_eq!(node.status()["pools"][0]["draining"], true);
+    let shown = text(&node.holdfast(&["status", "--config", "h.toml"]).stdout);
     assert!(shown.contains("draining"), "{shown}");
 
     let overlapping = "[[lac]]\nname = \"l\"\nhost_name = \"l\"\n[[pool]]\nname = \"q\"\nprefixes = [\"100.65.0.128/25\"]\n[[lac]]";
-    let said = reload("[[lac]]", overlapping);
-    assert_eq!(said.status.code(), Some(1));
-    let said = text(&said.stderr);
+    let output = reload("[[lac]]", overlapping);
+    assert_eq!(output.status.code(), Some(1));
+    let output = text(&output.stderr);
     assert!(
-        said.contains("100.65.0.128/25 overlaps 100.65.0.0/24 of the pool \"p\""),
-        "{said}"
+        output.contains("100.65.0.128/25 overlaps 100.65.0.0/24 of the pool \"p\""),
+        "{output}"
     );
-    let file = site.path("h.toml");
+    let file = node.path("h.toml");
     let good = fs::read_to_string(&file)
         .expect("written")
         .replace(overlapping, "[[lac]]");
@@ -236,66 +236,66 @@ fn a_pool_is_drained_grown_and_shrunk_by_reload_and_overlaps_are_refused() {
 
 #[test]
 fn second_daemon_reports_that_the_data_dir_or_port_is_in_use() {
-    let site = TestNode::new();
-    let daemon = site.start();
-    let same_data = site.holdfast(&["run", "--config", "h.toml"]);
+    let node = TestNode::new();
+    let daemon = node.start();
+    let same_data = node.holdfast(&["run", "--config", "h.toml"]);
     assert_eq!(same_data.status.code(), Some(1));
-    let folder = site.path("h").display().to_string();
-    let said = text(&same_data.stderr);
+    let dir = node.path("h").display().to_string();
+    let output = text(&same_data.stderr);
     assert!(
-        said.contains(&folder) || said.contains(&format!(":{}", site.port)),
-        "{said}"
+        output.contains(&dir) || output.contains(&format!(":{}", node.port)),
+        "{output}"
     );
 
-    site.configure("other", "");
-    let same_port = site.holdfast(&["run", "--config", "other.toml"]);
+    node.configure("other", "");
+    let same_port = node.holdfast(&["run", "--config", "other.toml"]);
     assert_eq!(same_port.status.code(), Some(1));
     assert!(
-        text(&same_port.stderr).contains(&format!("127.0.0.1:{}", site.port)),
+        text(&same_port.stderr).contains(&format!("127.0.0.1:{}", node.port)),
         "{}",
         text(&same_port.stderr)
     );
 
     assert!(
-        site.holdfast(&["status", "--config", "h.toml"]).status.success(),
-        "the first one goes on"
+        node.holdfast(&["status", "--config", "h.toml"]).status.success(),
+        "the first daemon keeps running"
     );
     drop(daemon);
 }
 
 #[test]
 fn restart_after_sigkill_reuses_the_data_and_replaces_the_stale_socket() {
-    let site = TestNode::new();
-    let daemon = site.start();
+    let node = TestNode::new();
+    let daemon = node.start();
     assert_eq!(daemon.stop(Signal::SIGKILL), None);
-    assert!(site.path("h.sock").exists());
-    let daemon = site.start();
+    assert!(node.path("h.sock").exists());
+    let daemon = node.start();
     assert_eq!(daemon.stop(Signal::SIGTERM), Some(0));
 }
 
 #[test]
 fn packets_queued_during_a_stall_are_dropped_and_counted() {
     const DATAGRAMS: u64 = 100;
-    let site = TestNode::new();
-    let daemon = site.start();
+    let node = TestNode::new();
+    let daemon = node.start();
     let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
     // Data for a tunnel that does not exist. If it is processed, it is counted as `unknown_tunnel`.
     let send = || {
-        let sent = lac.send_to(&[0, 2, 0x12, 0x34, 0, 1, 0xff, 3], ("127.0.0.1", site.port));
+        let sent = lac.send_to(&[0, 2, 0x12, 0x34, 0, 1, 0xff, 3], ("127.0.0.1", node.port));
         assert!(sent.is_ok(), "{sent:?}");
     };
-    let before = site.drops("backlog");
-    daemon.freeze(WAIT_TIMEOUT).expect("it stands still");
+    let before = node.drops("backlog");
+    daemon.freeze(WAIT_TIMEOUT).expect("the daemon is paused");
     (0..DATAGRAMS).for_each(|_| send());
     std::thread::sleep(STALL);
     daemon.signal(Signal::SIGCONT).unwrap();
     until("the backlog is gone", || {
-        site.drops("backlog") == before + DATAGRAMS
+        node.drops("backlog") == before + DATAGRAMS
     });
-    assert_eq!(site.drops("unknown_tunnel"), 0, "none of it was looked at");
-    assert!(site.counter("shard_stalls_total") > 0);
-    until("what comes now is", || {
+    assert_eq!(node.drops("unknown_tunnel"), 0, "the backlog was not processed");
+    assert!(node.counter("shard_stalls_total") > 0);
+    until("new packets are processed", || {
         send();
-        site.drops("unknown_tunnel") > 0
+        node.drops("unknown_tunnel") > 0
     });
 }

@@ -82,7 +82,7 @@ fn pings_are_answered_on_their_own_shard(listen: &str) {
         assert_eq!(
             (totals.received, totals.handed_over),
             (totals.uplink, 0),
-            "the kernel steered all"
+            "the kernel steered every packet"
         );
     }
 }
@@ -139,11 +139,11 @@ fn control_messages_are_sharded_by_tunnel_and_sccrqs_by_source_port() {
         );
     }
     for _ in 0..4 {
-        let stranger = Lac::new("127.0.0.1:0");
-        stranger.send(&zlb(0), lns.address());
-        let message = lns.next(usize::from(stranger.address().port()) % SHARDS);
+        let foreign = Lac::new("127.0.0.1:0");
+        foreign.send(&zlb(0), lns.address());
+        let message = lns.next(usize::from(foreign.address().port()) % SHARDS);
         assert!(
-            matches!(message, InboundMessage::Control { tunnel: 0, from, .. } if from == stranger.address())
+            matches!(message, InboundMessage::Control { tunnel: 0, from, .. } if from == foreign.address())
         );
     }
 }
@@ -167,12 +167,12 @@ fn ppp_control_goes_to_the_tunnels_shard() {
 #[test]
 fn s_7_s_8_s_90_unknown_and_spoofed_packets_are_counted_and_not_answered() {
     let (lns, lac) = with_tunnels("127.0.0.1:0");
-    let stranger = Lac::new("127.0.0.1:0");
+    let foreign = Lac::new("127.0.0.1:0");
     lac.send(&zlb(0x0909), lns.address());
     lac.send(&data(0x0909, 1, &[0xff, 3, 0xc0, 0x21, 1]), lns.address());
     lac.send(&data(0x0101, 0, &[0xff, 3, 0xc0, 0x21, 1]), lns.address());
-    stranger.send(&zlb(0x0101), lns.address());
-    stranger.send(&data(0x0101, 1, &[0xff, 3, 0xc0, 0x21, 1]), lns.address());
+    foreign.send(&zlb(0x0101), lns.address());
+    foreign.send(&data(0x0101, 1, &[0xff, 3, 0xc0, 0x21, 1]), lns.address());
     lns.wait_for_drops(DropReason::UnknownTunnel, 2);
     lns.wait_for_drops(DropReason::UnknownSession, 1);
     lns.wait_for_drops(DropReason::Spoof, 2);
@@ -186,40 +186,40 @@ fn s_7_s_8_s_90_unknown_and_spoofed_packets_are_counted_and_not_answered() {
 fn replies_are_sent_from_the_requests_destination_address() {
     let mut lns = Lns::start("0.0.0.0:0", SHARDS, None);
     let lac = Lac::new("127.0.0.1:0");
-    let asked = format!("127.0.0.7:{}", lns.address().port())
+    let target = format!("127.0.0.7:{}", lns.address().port())
         .parse()
         .expect("an address");
-    lac.send(&zlb(0), asked);
+    lac.send(&zlb(0), target);
     let shard = usize::from(lac.address().port()) % SHARDS;
     let InboundMessage::Control { from, to, .. } = lns.next(shard) else {
-        panic!("not control")
+        panic!("expected a control message")
     };
-    assert_eq!((from, to), (lac.address(), asked));
+    assert_eq!((from, to), (lac.address(), target));
     lns.dataplane
         .send_control(shard, Some(to), from, zlb(9))
-        .expect("there is room");
-    assert_eq!(lac.receive(), (zlb(9), asked));
+        .expect("the queue has capacity");
+    assert_eq!(lac.receive(), (zlb(9), target));
     lns.add_tunnel(0x0101, from, to);
     lns.add_session(0x0101, 1, [10, 0, 0, 1]);
-    lac.send(&ip_data(0x0101, 1, &ping([10, 0, 0, 1], OWN, 1, 8, 0)), asked);
-    assert_eq!(lac.receive().1, asked, "user data too");
+    lac.send(&ip_data(0x0101, 1, &ping([10, 0, 0, 1], OWN, 1, 8, 0)), target);
+    assert_eq!(lac.receive().1, target, "user data too");
 }
 
 #[test]
 fn ipv6_wildcard_socket_reports_the_destination_address() {
     let mut lns = Lns::start("[::]:0", SHARDS, None);
     let lac = Lac::new("[::1]:0");
-    let asked = SocketAddr::new(Ipv6Addr::LOCALHOST.into(), lns.address().port());
-    lac.send(&zlb(0), asked);
+    let target = SocketAddr::new(Ipv6Addr::LOCALHOST.into(), lns.address().port());
+    lac.send(&zlb(0), target);
     let shard = usize::from(lac.address().port()) % SHARDS;
     let InboundMessage::Control { from, to, .. } = lns.next(shard) else {
-        panic!("not control")
+        panic!("expected a control message")
     };
-    assert_eq!((from, to), (lac.address(), asked));
+    assert_eq!((from, to), (lac.address(), target));
     lns.dataplane
         .send_control(shard, Some(to), from, zlb(9))
-        .expect("there is room");
-    assert_eq!(lac.receive(), (zlb(9), asked));
+        .expect("the queue has capacity");
+    assert_eq!(lac.receive(), (zlb(9), target));
 }
 
 #[test]
@@ -273,10 +273,10 @@ fn ppp_frame_is_sent_unless_its_deadline_has_passed() {
     let frame = vec![0xff, 3, 0xc0, 0x21, 1, 1, 0, 4];
     let now = clock::since_boot();
     let send = |fresh_until| lns.send_ppp(route.clone(), frame.clone(), fresh_until);
-    send(Some(now - Duration::from_millis(1))).expect("there is room");
+    send(Some(now - Duration::from_millis(1))).expect("the queue has capacity");
     lns.wait_for_drops(DropReason::Stale, 1);
-    send(Some(now + Duration::from_secs(60))).expect("there is room");
-    send(None).expect("there is room");
+    send(Some(now + Duration::from_secs(60))).expect("the queue has capacity");
+    send(None).expect("the queue has capacity");
     let expected = [&[PRIORITY, 2, 0x0a, 0x0b, 0x0c, 0x0d], &frame[..]].concat();
     assert_eq!([lac.receive().0, lac.receive().0], [expected.clone(), expected]);
 }
@@ -303,13 +303,13 @@ fn ppp_control_and_data_draw_from_one_block_of_sequence_numbers() {
         assert_eq!((datagram[0] & !PRIORITY, datagram[1]), (0x08, 2));
         u64::from(u16::from_be_bytes([datagram[6], datagram[7]]))
     };
-    ppp().expect("there is room");
+    ppp().expect("the queue has capacity");
     assert_eq!(ns(&lac), BLOCK);
     lac.send(&numbered_ping(0), lns.address());
     assert_eq!(ns(&lac), BLOCK + 1);
-    ppp().expect("there is room");
+    ppp().expect("the queue has capacity");
     assert_eq!(ns(&lac), BLOCK + 2);
-    ppp().expect("there is room");
+    ppp().expect("the queue has capacity");
     lac.send(&numbered_ping(1), lns.address());
     lns.wait_for_drops(DropReason::SequenceExhausted, 2);
     let (tunnel, session, reserved) = (tunnel_id(0x0101), session_id(2), BLOCK + 3);
@@ -322,10 +322,10 @@ fn ppp_control_and_data_draw_from_one_block_of_sequence_numbers() {
             reserved
         }
     );
-    assert!(lns.inbound[shard].try_recv().is_err(), "asked once");
+    assert!(lns.inbound[shard].try_recv().is_err(), "only one request");
     shared.sequence.grant(2 * BLOCK);
     lns.send_ppp(route, vec![0xff, 3, 0xc0, 0x21, 1, 1, 0, 4], None)
-        .expect("there is room");
+        .expect("the queue has capacity");
     assert_eq!(ns(&lac), BLOCK + 3);
 }
 
@@ -415,7 +415,7 @@ fn shutdown_flushes_queued_messages_and_frees_the_address() {
     for shard in 0..SHARDS {
         lns.dataplane
             .send_control(shard, None, lac.address(), zlb(9))
-            .expect("there is room");
+            .expect("the queue has capacity");
     }
     lns.dataplane.shutdown();
     for _ in 0..SHARDS {
@@ -484,8 +484,8 @@ impl InterNodeTransport for MockSessionOwner {
 
 /// Starts a node with the sequenced session 0x0101/2, whose sequence numbers `owner` assigns.
 fn with_sequenced(owner: Option<Arc<MockSessionOwner>>) -> (Lns, Lac, Arc<SharedSessionState>) {
-    let passage = owner.map(|owner| owner as Arc<dyn InterNodeTransport>);
-    let lns = Lns::start_in_cluster("127.0.0.1:0", SHARDS, None, passage);
+    let transport = owner.map(|owner| owner as Arc<dyn InterNodeTransport>);
+    let lns = Lns::start_in_cluster("127.0.0.1:0", SHARDS, None, transport);
     let lac = Lac::new("127.0.0.1:0");
     lns.add_tunnel(0x0101, lac.address(), lns.address());
     let mut entry = lns.session(0x0101, 2, [10, 0, 0, 2]);
@@ -548,17 +548,17 @@ fn standalone_node_drops_packets_that_another_node_must_process() {
 fn packets_from_other_nodes_are_sent_or_dropped_but_never_relayed_again() {
     let owner = Arc::new(MockSessionOwner::default());
     let (lns, lac, shared) = with_sequenced(Some(owner.clone()));
-    let entrance = lns.dataplane.entrance();
+    let sink = lns.dataplane.entrance();
     let packet = ping([10, 1, 1, 1], [10, 0, 0, 2].into(), 1, 8, 0);
     let (tunnel, other) = (
         tunnel_id(0x0101),
         ping([10, 1, 1, 1], [10, 0, 0, 9].into(), 1, 8, 0),
     );
-    assert!(entrance.take(tunnel, &packet));
+    assert!(sink.take(tunnel, &packet));
     lns.wait_for_drops(DropReason::PassAstray, 1);
     shared.sequence.begin_here();
     shared.sequence.grant(2 * BLOCK);
-    assert!(entrance.take(tunnel, &packet));
+    assert!(sink.take(tunnel, &packet));
     let expected = [
         &[0x08, 2, 1, 1, 0, 2, 0x10, 0, 0, 0, 0xff, 3, 0, 0x21],
         &packet[..],
@@ -570,7 +570,7 @@ fn packets_from_other_nodes_are_sent_or_dropped_but_never_relayed_again() {
         (Vec::new(), DropReason::MalformedIp),
         (vec![0x45; 10_000], DropReason::Oversize),
     ] {
-        assert!(entrance.take(tunnel, &packet));
+        assert!(sink.take(tunnel, &packet));
         lns.wait_for_drops(reason, 1);
     }
     let totals = lns.wait_for(|shard| shard.passed_in, 5);
@@ -601,10 +601,10 @@ fn lcp_echo_is_answered_by_the_packet_thread() {
     assert_eq!(sum(&totals, |shard| shard.ppp), 0);
     // An unknown magic number, as after a failover that this node has not seen yet. The packet thread does
     // not reply, and passes the frame to the control plane.
-    let stranger = [&[0xff, 3, 0xc0, 0x21, 9, 78, 0, 12][..], &[0, 0, 0, 8], b"data"].concat();
-    lac.send(&data(0x0101, 1, &stranger), lns.address());
+    let foreign = [&[0xff, 3, 0xc0, 0x21, 9, 78, 0, 12][..], &[0, 0, 0, 8], b"data"].concat();
+    lac.send(&data(0x0101, 1, &foreign), lns.address());
     let InboundMessage::Ppp { frame, .. } = lns.next(tunnel_id(0x0101).shard(SHARDS)) else {
         panic!("no PPP frame");
     };
-    assert_eq!(frame, stranger);
+    assert_eq!(frame, foreign);
 }

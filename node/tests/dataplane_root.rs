@@ -62,10 +62,10 @@ fn ip(arguments: &str) -> String {
 /// descriptor of this one, so another test's devices and sockets would stay open briefly after being closed.
 fn enter_new_namespace() -> MutexGuard<'static, ()> {
     static TEST_LOCK: Mutex<()> = Mutex::new(());
-    let alone = TEST_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    let guard = TEST_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     ip("link set lo up");
-    alone
+    guard
 }
 
 /// An LNS with a TUN and one session, whose LAC is on loopback.
@@ -95,7 +95,7 @@ fn next_packet(lac: &Lac) -> Vec<u8> {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn tun_device_is_configured_and_removed_on_shutdown() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (lns, _lac) = lns();
     let link = ip("-details link show dev hf0");
     for part in ["mtu 1500", ",UP", "tun type tun", "multi_queue", "persist off"] {
@@ -120,9 +120,9 @@ fn tun_device_is_configured_and_removed_on_shutdown() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn existing_tun_device_is_reported_as_busy() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     ip("tuntap add dev hf0 mode tun");
-    let busy = Tun::open(&config(), SHARDS).expect_err("somebody else made it");
+    let busy = Tun::open(&config(), SHARDS).expect_err("the device already exists");
     assert!(
         matches!(&busy, TunError::Busy { name } if name == "hf0"),
         "{busy}"
@@ -132,7 +132,7 @@ fn existing_tun_device_is_reported_as_busy() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn duplicate_route_is_named_in_the_error() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let mut config = config();
     config.routes.push(config.routes[0]);
     let error = Tun::open(&config, 1).expect_err("twice the same route");
@@ -147,10 +147,10 @@ fn duplicate_route_is_named_in_the_error() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn missing_cap_net_admin_gives_a_permission_error() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     // Capabilities are per thread. The thread stays root, because without udev only root may open the device.
     let opened = std::thread::spawn(|| {
-        caps::clear(None, caps::CapSet::Effective).expect("anybody may have fewer");
+        caps::clear(None, caps::CapSet::Effective).expect("dropping capabilities");
         Tun::open(&config(), 1)
     });
     let error = opened.join().expect("no panic").expect_err("not permitted");
@@ -160,7 +160,7 @@ fn missing_cap_net_admin_gives_a_permission_error() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn a_subscriber_pings_the_node_and_talks_to_the_core() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (lns, lac) = lns();
     lac.send(
         &ip_data(TUNNEL, 1, &ping(SUBSCRIBER, OWN, 3, 56, 0)),
@@ -178,7 +178,7 @@ fn a_subscriber_pings_the_node_and_talks_to_the_core() {
     PacketBuilder::ipv4(SUBSCRIBER, OWN.octets(), 64)
         .udp(4000, port)
         .write(&mut packet, b"up")
-        .expect("a vector takes it");
+        .expect("writing to a Vec");
     lac.send(&ip_data(TUNNEL, 1, &packet), lns.address());
     let mut buffer = [0; 16];
     let (length, from) = host.recv_from(&mut buffer).expect("it comes through the TUN");
@@ -197,7 +197,7 @@ fn a_subscriber_pings_the_node_and_talks_to_the_core() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn downstream_packets_of_one_session_may_use_every_shard() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (lns, lac) = lns();
     let hosts: Vec<UdpSocket> = (0..32).map(|_| core_host()).collect();
     for host in &hosts {
@@ -217,7 +217,7 @@ fn downstream_packets_of_one_session_may_use_every_shard() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn downstream_dscp_is_copied_to_the_outer_header() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (_lns, lac) = lns();
     setsockopt(&lac.socket, IpRecvTos, &true).expect("an option");
     let host = core_host();
@@ -231,13 +231,13 @@ fn downstream_dscp_is_copied_to_the_outer_header() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn s_101_oversized_downstream_packets_are_fragmented_or_rejected() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (lns, lac) = lns();
     let mut packet = Vec::new();
     PacketBuilder::ipv4([192, 0, 2, 9], SUBSCRIBER, 64)
         .udp(5, 9)
         .write(&mut packet, &[7; 1472])
-        .expect("a vector takes it");
+        .expect("writing to a Vec");
     packet[6] = 0; // clear DF, which the builder sets
     send_raw(&packet, SUBSCRIBER);
     let fragments = [next_packet(&lac), next_packet(&lac)];
@@ -250,19 +250,19 @@ fn s_101_oversized_downstream_packets_are_fragmented_or_rejected() {
     // A UDP socket sets DF until the kernel has learnt the path MTU.
     let host = core_host();
     host.send_to(&[7; 1472], SocketAddr::from((SUBSCRIBER, 9)))
-        .expect("nobody knows the path yet");
+        .expect("the path MTU is not known yet");
     lns.wait_for_drops(DropReason::TooBig, 1);
-    let told = (0..500).any(|_| {
+    let learned = (0..500).any(|_| {
         std::thread::sleep(Duration::from_millis(2));
         ip("route get 10.77.0.5").contains("mtu 1400")
     });
-    assert!(told, "the kernel believes the ICMP message");
+    assert!(learned, "the kernel accepts the ICMP message");
 }
 
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn the_mss_is_clamped_towards_the_subscriber() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (_lns, lac) = lns();
     let mut syn = Vec::new();
     PacketBuilder::ipv4([192, 0, 2, 9], SUBSCRIBER, 64)
@@ -271,7 +271,7 @@ fn the_mss_is_clamped_towards_the_subscriber() {
         .options(&[TcpOptionElement::MaximumSegmentSize(1460)])
         .expect("it fits")
         .write(&mut syn, &[])
-        .expect("a vector takes it");
+        .expect("writing to a Vec");
     send_raw(&syn, SUBSCRIBER);
     assert_eq!(next_packet(&lac)[40..44], [2, 4, 0x05, 0x50]);
 }
@@ -279,14 +279,14 @@ fn the_mss_is_clamped_towards_the_subscriber() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn s_99_s_100_spoofed_and_looping_packets_never_reach_the_kernel() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (lns, lac) = lns();
     let packet = |source: [u8; 4], to: [u8; 4], port: u16| {
         let mut packet = Vec::new();
         PacketBuilder::ipv4(source, to, 64)
             .udp(1, port)
             .write(&mut packet, &[1])
-            .expect("a vector takes it");
+            .expect("writing to a Vec");
         ip_data(TUNNEL, 1, &packet)
     };
     lac.send(&packet([10, 77, 0, 6], OWN.octets(), 9), lns.address());
@@ -306,7 +306,7 @@ fn s_99_s_100_spoofed_and_looping_packets_never_reach_the_kernel() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn packets_to_addresses_without_a_session_are_counted() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (lns, lac) = lns();
     let host = core_host();
     host.send_to(b"x", SocketAddr::from(([10, 77, 0, 6], 9)))
@@ -326,24 +326,25 @@ fn packets_to_addresses_without_a_session_are_counted() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn packet_to_an_unassigned_address_gets_icmp_host_unreachable() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (lns, _lac) = lns();
     lns.dataplane.set_knows_until(Duration::MAX);
-    let errors = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4)).expect("root may");
+    let errors = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4)).expect("running as root");
     errors.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
-    let nobody = SocketAddr::from(([10, 77, 0, 6], 80));
-    let refused = TcpStream::connect_timeout(&nobody, WAIT_TIMEOUT).expect_err("nobody is there");
+    let unassigned = SocketAddr::from(([10, 77, 0, 6], 80));
+    let refused =
+        TcpStream::connect_timeout(&unassigned, WAIT_TIMEOUT).expect_err("the address is unassigned");
     assert_eq!(refused.raw_os_error(), Some(libc::EHOSTUNREACH));
     let mut error = [0; 100];
-    let length = (&errors).read(&mut error).expect("it was told");
-    let said = error[..length].get(12..16).zip(error[..length].get(20..22));
-    assert_eq!(said, Some((&OWN.octets()[..], &[3, 1][..])));
+    let length = (&errors).read(&mut error).expect("an ICMP error arrives");
+    let fields = error[..length].get(12..16).zip(error[..length].get(20..22));
+    assert_eq!(fields, Some((&OWN.octets()[..], &[3, 1][..])));
 }
 
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn control_messages_still_arrive_after_the_tun_device_is_deleted() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (mut lns, lac) = lns();
     ip("link delete hf0");
     lac.send(
@@ -364,14 +365,14 @@ fn control_messages_still_arrive_after_the_tun_device_is_deleted() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn packet_over_the_outer_mtu_gets_an_icmp_error_and_is_not_fragmented() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (lns, lac) = lns();
     ip("link set lo mtu 1300");
     let host = core_host();
     host.send_to(&[7; 1372], SocketAddr::from((SUBSCRIBER, 9)))
         .expect("the TUN carries it");
     lns.wait_for_drops(DropReason::TooBig, 1);
-    let totals = lns.wait("the sender is told", |totals| {
+    let totals = lns.wait("the sender gets an ICMP error", |totals| {
         totals.iter().any(|shard| shard.icmp_errors == 1)
     });
     assert_eq!(dropped(&totals, DropReason::OuterTooBig), 0);
@@ -384,14 +385,14 @@ fn packet_over_the_outer_mtu_gets_an_icmp_error_and_is_not_fragmented() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn s_102_kernel_reassembles_outer_fragments() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (lns, lac) = lns();
     let datagram = ip_data(TUNNEL, 1, &ping(SUBSCRIBER, OWN, 3, 56, 0));
     let mut whole = Vec::new();
     PacketBuilder::ipv4([127, 0, 0, 1], [127, 0, 0, 1], 64)
         .udp(lac.address().port(), 1701)
         .write(&mut whole, &datagram)
-        .expect("a vector takes it");
+        .expect("writing to a Vec");
     let fragment = |identification: u8, range: std::ops::Range<usize>, more: bool| {
         let mut out = [&whole[..20], &whole[20..][range.clone()]].concat();
         let length = out.len() as u16;
@@ -410,7 +411,7 @@ fn s_102_kernel_reassembles_outer_fragments() {
     assert_eq!(
         next_packet(&lac)[20],
         0,
-        "the Echo-Reply to the one that is whole"
+        "the Echo-Reply to the fully reassembled request"
     );
     lns.wait_for(|shard| shard.received, 1);
 }

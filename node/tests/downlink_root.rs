@@ -28,8 +28,8 @@ const SUBSCRIBER6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 2, 0, 0, 0, 0, 5);
 fn ip(arguments: &str) -> String {
     let output = Command::new("ip").args(arguments.split(' ')).output();
     let output = output.expect("iproute2 is installed");
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "ip {arguments}: {complaint}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "ip {arguments}: {stderr}");
     String::from_utf8(output.stdout).expect("text")
 }
 
@@ -37,10 +37,10 @@ fn ip(arguments: &str) -> String {
 /// returned guard serializes the tests.
 fn enter_new_namespace() -> MutexGuard<'static, ()> {
     static TEST_LOCK: Mutex<()> = Mutex::new(());
-    let alone = TEST_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    let guard = TEST_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     ip("link set lo up");
-    alone
+    guard
 }
 
 /// An LNS with one shard, a TUN with or without offload and one session, whose LAC is on loopback.
@@ -139,7 +139,7 @@ fn parse_packet(datagram: &[u8], tunnel: u16, session: u16) -> Option<ReceivedPa
         other => panic!("{other:?}"),
     };
     assert_eq!(length, packet.len());
-    let net = sliced.net.as_ref().expect("it is there");
+    let net = sliced.net.as_ref().expect("an IP header");
     let mut found = ReceivedPacket {
         identification,
         sequence: 0,
@@ -201,7 +201,7 @@ fn next(lac: &Lac) -> ReceivedPacket {
 #[ignore = "needs root: run by the test command"]
 fn udp_gso_burst_arrives_as_separate_datagrams() {
     for (offload, ipv6) in [(true, false), (true, true), (false, false), (false, true)] {
-        let _alone = enter_new_namespace();
+        let _guard = enter_new_namespace();
         let (lns, lac) = lns(offload);
         let host = core_host(ipv6);
         let to: SocketAddr = if ipv6 {
@@ -268,9 +268,9 @@ impl SubscriberTcpEndpoint<'_> {
         if syn {
             let options = [TcpOptionElement::MaximumSegmentSize(1300)];
             let segment = segment.syn().options(&options).expect("it fits");
-            segment.write(&mut packet, &[]).expect("a vector takes it");
+            segment.write(&mut packet, &[]).expect("writing to a Vec");
         } else {
-            segment.write(&mut packet, &[]).expect("a vector takes it");
+            segment.write(&mut packet, &[]).expect("writing to a Vec");
         }
         let protocol = if self.ipv6 { 0x57 } else { 0x21 };
         let frame = [&[0xff, 3, 0, protocol], &packet[..]].concat();
@@ -310,7 +310,7 @@ impl SubscriberTcpEndpoint<'_> {
 #[ignore = "needs root: run by the test command"]
 fn tcp_stream_arrives_intact_with_and_without_offload() {
     for (offload, ipv6) in [(true, false), (true, true), (false, false), (false, true)] {
-        let _alone = enter_new_namespace();
+        let _guard = enter_new_namespace();
         let (lns, lac) = lns(offload);
         let before = tun_tx_packets();
         let payload = test_payload(1 << 20);
@@ -326,7 +326,7 @@ fn tcp_stream_arrives_intact_with_and_without_offload() {
         let host = std::thread::spawn(move || {
             socket.connect(&to.into()).expect("the peer answers");
             let mut stream = TcpStream::from(socket);
-            stream.write_all(&sent).expect("the peer takes it");
+            stream.write_all(&sent).expect("the peer reads the data");
             stream.shutdown(std::net::Shutdown::Write).expect("it is open");
             let _ = stream.set_read_timeout(Some(Duration::from_millis(100)));
             let _ = stream.read(&mut [0; 16]);
@@ -339,13 +339,13 @@ fn tcp_stream_arrives_intact_with_and_without_offload() {
             expected: 0,
         };
         let (received, segments) = peer.receive();
-        assert!(received == payload, "{offload} {ipv6}: other octets");
+        assert!(received == payload, "{offload} {ipv6}: the payload differs");
         let reads = tun_tx_packets() - before;
         assert!(
             (reads < segments / 2) == offload,
             "{reads} packets on the TUN for {segments} segments, offload {offload}"
         );
-        host.join().expect("the host has no complaint");
+        host.join().expect("the host thread succeeds");
     }
 }
 
@@ -369,7 +369,7 @@ const MIX: [(usize, usize, u16); 12] = [
 #[ignore = "needs root: run by the test command"]
 fn mixed_bursts_reach_several_lacs_in_order() {
     for offload in [true, false] {
-        let _alone = enter_new_namespace();
+        let _guard = enter_new_namespace();
         let (lns, first) = lns(offload);
         let lacs = [first, Lac::new("127.0.0.1:0"), Lac::new("127.0.0.1:0")];
         // The LAC index, tunnel ID and session ID of each session. The first LAC has two tunnels, and the
@@ -425,9 +425,9 @@ fn expected_packets(
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn bursts_are_sequenced_fragmented_or_dropped_per_packet() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (lns, lac) = lns(true);
-    std::fs::write("/proc/sys/net/ipv4/ip_no_pmtu_disc", "1").expect("root may");
+    std::fs::write("/proc/sys/net/ipv4/ip_no_pmtu_disc", "1").expect("running as root");
     let host = core_host(false);
     let mut sequenced = lns.session(TUNNEL, 2, [10, 77, 0, 6]);
     sequenced.sequencing = true;
@@ -480,8 +480,8 @@ fn bursts_are_sequenced_fragmented_or_dropped_per_packet() {
 #[ignore = "needs root: run by the test command"]
 fn inner_packets_are_fragmented_when_the_path_mtu_shrinks() {
     for offload in [true, false] {
-        let _alone = enter_new_namespace();
-        std::fs::write("/proc/sys/net/ipv4/ip_no_pmtu_disc", "1").expect("root may");
+        let _guard = enter_new_namespace();
+        std::fs::write("/proc/sys/net/ipv4/ip_no_pmtu_disc", "1").expect("running as root");
         let (lns, lac) = lns(offload);
         let other = Lac::new("127.0.0.1:0");
         lns.add_tunnel(0x0204, other.address(), lns.address());
@@ -512,7 +512,7 @@ fn reassembled(lac: &Lac, octets: usize) -> Vec<Vec<u8>> {
         let (datagram, _) = lac.receive();
         assert!(
             datagram.len() + 28 <= 1400,
-            "{} octets outside",
+            "the outer packet is too large: {} bytes",
             datagram.len() + 28
         );
         let (header, payload) = datagram[10..].split_at(20);
@@ -537,7 +537,7 @@ fn reassembled(lac: &Lac, octets: usize) -> Vec<Vec<u8>> {
 #[ignore = "needs root: run by the test command"]
 fn ipv6_sender_gets_packet_too_big_with_the_tunnels_mtu() {
     for (mtu, numbered, fits) in [(1400, false, 1362), (1400, true, 1358), (1420, false, 1382)] {
-        let _alone = enter_new_namespace();
+        let _guard = enter_new_namespace();
         let (lns, lac) = lns(true);
         let mut session = lns.session(TUNNEL, 1, SUBSCRIBER);
         session.routes = vec!["2001:db8:2::/64".parse().expect("a prefix")];
@@ -547,21 +547,21 @@ fn ipv6_sender_gets_packet_too_big_with_the_tunnels_mtu() {
         ip(&format!("link set lo mtu {mtu}"));
         let host = core_host(true);
         let to = SocketAddr::from((SUBSCRIBER6, 9));
-        host.send_to(&test_payload(1352), to).expect("the TUN takes it");
+        host.send_to(&test_payload(1352), to).expect("sending to the TUN");
         lns.wait_for_drops(DropReason::TooBig, 1);
-        let way = || ip(&format!("-6 route get {SUBSCRIBER6} from {OWN6}"));
+        let route = || ip(&format!("-6 route get {SUBSCRIBER6} from {OWN6}"));
         let learned = (0..200).any(|_| {
             std::thread::sleep(Duration::from_millis(5));
-            way().contains(&format!("mtu {fits}"))
+            route().contains(&format!("mtu {fits}"))
         });
         assert!(
             learned,
             "{mtu}, numbered {numbered}: {}{:?}",
-            way(),
+            route(),
             lns.dataplane.totals()
         );
         host.send_to(&test_payload(fits - 48), to)
-            .expect("the TUN takes it");
+            .expect("sending to the TUN");
         let head = if numbered { 14 } else { 10 };
         assert_eq!(next_of(&lac, 0x57).len(), head + fits);
     }
@@ -569,7 +569,7 @@ fn ipv6_sender_gets_packet_too_big_with_the_tunnels_mtu() {
 
 /// Returns the next large datagram with this PPP protocol, which skips the kernel's unsolicited packets.
 fn next_of(lac: &Lac, protocol: u8) -> Vec<u8> {
-    let is_it = |datagram: &Vec<u8>| datagram.len() > 500 && datagram[6..14].contains(&protocol);
+    let is_match = |datagram: &Vec<u8>| datagram.len() > 500 && datagram[6..14].contains(&protocol);
     let mut all = std::iter::repeat_with(|| lac.receive().0);
-    all.find(is_it).expect("it comes")
+    all.find(is_match).expect("the datagram arrives")
 }

@@ -29,18 +29,18 @@ impl PeerEventHandler for PeerDownEvents {
     fn on_superseded(&self, _node: NodeId) {}
 
     fn on_down(&self, _node: NodeId, refused: bool) {
-        let mut downs = self.0.lock().expect("no test panics in it");
+        let mut downs = self.0.lock().expect("the lock is not poisoned");
         downs.push(refused);
     }
 }
 
 fn start(
-    folder: &Path,
+    dir: &Path,
     authority: &CertificateAuthority,
     members: &[MemberConfig],
     node: u64,
 ) -> (PeersHandle, PeerDownEvents) {
-    let path = |name: &str| folder.join(format!("{node}-{name}"));
+    let path = |name: &str| dir.join(format!("{node}-{name}"));
     let validity = Validity::starting_at(time::OffsetDateTime::now_utc());
     let issued = authority
         .issue(NodeId::new(node), validity)
@@ -96,10 +96,7 @@ fn ip(args: &str) {
 fn wait(what: &str, mut done: impl FnMut() -> bool) {
     let began = Instant::now();
     while !done() {
-        assert!(
-            began.elapsed() < Duration::from_secs(30),
-            "waited in vain: {what}"
-        );
+        assert!(began.elapsed() < Duration::from_secs(30), "timed out: {what}");
         thread::sleep(Duration::from_millis(5));
     }
 }
@@ -111,7 +108,7 @@ fn connection_times_out_and_recovers_after_a_network_outage() {
     let test = thread::spawn(|| {
         unshare(CloneFlags::CLONE_NEWNET).expect("root");
         ip("link set lo up");
-        let folder = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a folder");
         let validity = Validity::starting_at(time::OffsetDateTime::now_utc());
         let authority = CertificateAuthority::new(CLUSTER, validity).expect("a CA");
         let member = |id: u8| MemberConfig {
@@ -120,11 +117,11 @@ fn connection_times_out_and_recovers_after_a_network_outage() {
             witness: false,
         };
         let members = [member(1), member(2)];
-        let (first, downs) = start(folder.path(), &authority, &members, 1);
-        let (second, _) = start(folder.path(), &authority, &members, 2);
+        let (first, downs) = start(dir.path(), &authority, &members, 1);
+        let (second, _) = start(dir.path(), &authority, &members, 2);
         let up = || first.connected() == [NodeId::new(2)] && second.connected() == [NodeId::new(1)];
         wait("up", up);
-        downs.0.lock().expect("no test panics in it").clear();
+        downs.0.lock().expect("the lock is not poisoned").clear();
         ip("link set lo down");
         wait("noticed", || {
             first.connected().is_empty() && second.connected().is_empty()
@@ -133,7 +130,7 @@ fn connection_times_out_and_recovers_after_a_network_outage() {
             downs
                 .0
                 .lock()
-                .expect("no test panics in it")
+                .expect("the lock is not poisoned")
                 .iter()
                 .all(|refused| !refused)
         );

@@ -63,7 +63,7 @@ fn source_address_of_requests_follows_the_current_route() {
     let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
     packet.u32(40, 1).text(44, "session");
     let (sender, answer) = channel();
-    let ask = RadiusRequest {
+    let radius_request = RadiusRequest {
         token: 1,
         groups: vec!["main".into()],
         purpose: AuthOrAccounting::Accounting,
@@ -73,8 +73,8 @@ fn source_address_of_requests_follows_the_current_route() {
         lac: None,
     };
     radius.ask(
-        ask,
-        Box::new(move |answer| sender.send(answer).expect("the test waits")),
+        radius_request,
+        Box::new(move |answer| sender.send(answer).expect("the receiver exists")),
     );
 
     let mut buffer = [0; 4096];

@@ -21,7 +21,7 @@ fn ip(arguments: &str) {
 }
 
 fn index(device: &str) -> u32 {
-    nix::net::if_::if_nametoindex(device).expect("it is there")
+    nix::net::if_::if_nametoindex(device).expect("the device exists")
 }
 
 struct RouteLookup(Netlink);
@@ -65,46 +65,54 @@ fn route_lookup_respects_prefixes_rules_route_types_and_carrier() {
     }
     ip("link set lo up");
     ip("addr add 192.0.2.1/32 dev lo");
-    let mut asker = RouteLookup(Netlink::open().expect("a socket"));
+    let mut lookup = RouteLookup(Netlink::open().expect("a socket"));
     let (r1, r2) = (Some(index("r1")), Some(index("r2")));
-    assert_eq!(asker.route_to_lac(OWN), None, "no route");
+    assert_eq!(lookup.route_to_lac(OWN), None, "no route");
 
     ip("route add default via 10.2.1.1");
-    assert_eq!(asker.route_to_lac(OWN), Some((0, r2)));
+    assert_eq!(lookup.route_to_lac(OWN), Some((0, r2)));
     ip("route add 10.10.0.0/16 nexthop via 10.1.1.1 nexthop via 10.2.1.1");
-    assert_eq!(asker.route_to_lac(OWN), Some((16, None)), "two next hops");
+    assert_eq!(lookup.route_to_lac(OWN), Some((16, None)), "two next hops");
     ip("route replace 10.10.0.0/16 via 10.1.1.1");
-    assert_eq!(asker.route_to_lac(OWN), Some((16, r1)));
+    assert_eq!(lookup.route_to_lac(OWN), Some((16, r1)));
 
     // The kernel reports a carrier change with a short delay.
     ip("link set far1 down");
-    asker.expect_soon(None, "no carrier");
+    lookup.expect_soon(None, "no carrier");
     ip("link set far1 up");
-    asker.expect_soon(Some((16, r1)), "the carrier is back");
+    lookup.expect_soon(Some((16, r1)), "the carrier is back");
 
     for kind in ["blackhole", "unreachable", "prohibit"] {
         ip(&format!("route replace {kind} 10.10.0.0/16"));
-        assert_eq!(asker.route_to_lac(OWN), None, "{kind}");
+        assert_eq!(lookup.route_to_lac(OWN), None, "{kind}");
     }
     ip("route del 10.10.0.0/16");
-    assert_eq!(asker.route_to_lac(OWN), Some((0, r2)), "the default one is left");
+    assert_eq!(
+        lookup.route_to_lac(OWN),
+        Some((0, r2)),
+        "the default route remains"
+    );
 
     // The relevant route is that of our replies, whose source is the address that LACs connect to.
     ip("rule add from 192.0.2.1 lookup 100");
     ip("route add unreachable default table 100");
-    assert_eq!(asker.route_to_lac(OWN), None, "by the rule");
-    assert_eq!(asker.route_to_lac(OTHER), Some((0, r2)));
+    assert_eq!(lookup.route_to_lac(OWN), None, "the policy rule applies");
+    assert_eq!(lookup.route_to_lac(OTHER), Some((0, r2)));
     ip("route replace 10.10.1.0/24 via 10.1.1.1 table 100");
-    assert_eq!(asker.route_to_lac(OWN), Some((24, r1)), "by the rule");
+    assert_eq!(
+        lookup.route_to_lac(OWN),
+        Some((24, r1)),
+        "the policy rule applies"
+    );
 
     ip("addr add 2001:db8::1/128 dev lo");
     let (own, lac) = ("2001:db8::1", "2001:db8:10::1");
-    assert_eq!(asker.route_to(own, lac), None, "IPv6: no route");
+    assert_eq!(lookup.route_to(own, lac), None, "IPv6: no route");
     ip("-6 route add default dev r2");
-    assert_eq!(asker.route_to(own, lac), Some((0, r2)), "IPv6");
+    assert_eq!(lookup.route_to(own, lac), Some((0, r2)), "IPv6");
     ip("-6 route add unreachable 2001:db8:10::/48");
-    assert_eq!(asker.route_to(own, lac), None, "IPv6: unreachable");
+    assert_eq!(lookup.route_to(own, lac), None, "IPv6: unreachable");
     ip("-6 route del unreachable 2001:db8:10::/48");
     ip("-6 route add 2001:db8:10::/48 dev r1");
-    assert_eq!(asker.route_to(own, lac), Some((48, r1)), "IPv6");
+    assert_eq!(lookup.route_to(own, lac), Some((48, r1)), "IPv6");
 }

@@ -145,7 +145,7 @@ pub struct Client {
     ccp: Option<ControlProtocolState<MppeOptions>>,
     accepts_mppe: bool,
     /// Whether any LCP packet has been received from the server.
-    heard: bool,
+    lcp_received: bool,
     failed: bool,
     closed: bool,
     events: VecDeque<ClientEvent>,
@@ -176,7 +176,7 @@ impl Client {
             ipv6cp: None,
             ccp: None,
             accepts_mppe: false,
-            heard: false,
+            lcp_received: false,
             failed: false,
             closed: false,
             events: VecDeque::new(),
@@ -326,7 +326,7 @@ impl Client {
     }
 
     fn handle_lcp(&mut self, now: Duration, packet: &Packet<'_>) {
-        self.heard = true;
+        self.lcp_received = true;
         match packet.code {
             code::ECHO_REQUEST => return self.answer_echo(packet),
             code::ECHO_REPLY | code::DISCARD_REQUEST | code::IDENTIFICATION | code::TIME_REMAINING => return,
@@ -381,7 +381,7 @@ impl Client {
                     (self.supplicant, self.ccp, self.ipcp, self.ipv6cp) = (None, None, None, None);
                 }
                 (protocol::LCP, NegotiatorOutput::Finished { .. }) => {
-                    let cause = if self.heard {
+                    let cause = if self.lcp_received {
                         Cause::LcpTimeout
                     } else {
                         Cause::NoLcp
@@ -416,7 +416,7 @@ impl Client {
     fn handle_auth_outcome(&mut self, now: Duration, progress: SupplicantOutcome) {
         match progress {
             SupplicantOutcome::Nothing => {}
-            SupplicantOutcome::Say => self.send_credentials(),
+            SupplicantOutcome::Send => self.send_credentials(),
             // Some servers send the success reply twice.
             SupplicantOutcome::Accepted if self.ipcp.is_some() => {}
             SupplicantOutcome::Accepted => self.enter_network(now),

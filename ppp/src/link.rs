@@ -127,12 +127,12 @@ impl Link {
         }
     }
 
-    /// Lets whichever of IPCP and IPV6CP is agreed first wait up to `patience` for the other, so that one
+    /// Lets whichever of IPCP and IPV6CP is agreed first wait up to `timeout` for the other, so that one
     /// commit opens both. It waits only if the peer is negotiating the other one too. Call this right after
     /// [`Self::start`].
-    pub fn open_together(&mut self, patience: Duration) {
+    pub fn open_together(&mut self, timeout: Duration) {
         if let Some(machine) = self.machine.as_mut().filter(|_| self.shared.row.is_none()) {
-            machine.together = FirstCommitDelay::Within(patience);
+            machine.commit_delay = FirstCommitDelay::Within(timeout);
         }
     }
 

@@ -327,8 +327,8 @@ impl Negotiator {
     ) -> Result<Event, NegotiationError> {
         let refused = parse_options(packet.data).map_err(|_| NegotiationError::Discard)?;
         let request = self.outstanding_request(packet)?;
-        let asked = parse_options(&request.options).expect("our own request is well formed");
-        let mut rest = asked.iter();
+        let requested = parse_options(&request.options).expect("our own request is well formed");
+        let mut rest = requested.iter();
         if refused.is_empty() || !refused.iter().all(|option| rest.any(|own| own == option)) {
             return Err(NegotiationError::Discard);
         }
@@ -378,7 +378,7 @@ impl Negotiator {
                 Action::SendCodeReject => self.send_code_reject(trigger, run),
                 Action::SendAck | Action::SendNakOrReject => self.send_answer(trigger, run),
                 Action::SendTerminateAck => {
-                    let (packet, _) = trigger.expect("only a packet asks for a Terminate-Ack");
+                    let (packet, _) = trigger.expect("only a packet triggers a Terminate-Ack");
                     run.send(Packet {
                         code: code::TERMINATE_ACK,
                         id: packet.id,
@@ -443,7 +443,7 @@ impl Negotiator {
         trigger: Option<(&Packet<'_>, &ConfigureReply)>,
         run: &mut NegotiationContext<'_>,
     ) {
-        let (packet, answer) = trigger.expect("only a Configure-Request asks for an answer");
+        let (packet, answer) = trigger.expect("only a Configure-Request triggers a reply");
         let id = packet.id;
         match answer {
             ConfigureReply::Ack => {
@@ -477,7 +477,7 @@ impl Negotiator {
         trigger: Option<(&Packet<'_>, &ConfigureReply)>,
         run: &mut NegotiationContext<'_>,
     ) {
-        let (packet, _) = trigger.expect("only a packet asks for a Code-Reject");
+        let (packet, _) = trigger.expect("only a packet triggers a Code-Reject");
         let mut rejected = packet.encode();
         rejected.truncate(usize::from(run.peer_mru).saturating_sub(HEADER));
         let id = self.take_id();

@@ -100,6 +100,6 @@ fn validate_sent_options(octets: &[u8], config: &LinkConfig) -> Option<(LcpParam
     if !(MIN_MRU..=config.mru).contains(&ours.mru) {
         return None;
     }
-    let as_policy_wants = auth.is_some() != config.auth.is_empty();
-    as_policy_wants.then_some((ours, auth))
+    let matches_policy = auth.is_some() != config.auth.is_empty();
+    matches_policy.then_some((ours, auth))
 }

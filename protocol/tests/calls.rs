@@ -21,7 +21,7 @@ fn local_close_result(events: &[Event], local: u16) -> ResultCode {
         } if id.get() == local => Some(result.clone()),
         _ => None,
     });
-    found.unwrap_or_else(|| panic!("no such end: {events:?}"))
+    found.unwrap_or_else(|| panic!("no matching close event: {events:?}"))
 }
 
 #[test]

@@ -83,7 +83,7 @@ impl ScenarioRunner {
 
     fn end_of_turn(&mut self) {
         self.drain();
-        assert_eq!(self.left, [] as [&str; 0], "left unexpectedly");
+        assert_eq!(self.left, [] as [&str; 0], "unexpected messages were sent");
     }
 
     fn lns(&mut self) -> &mut Connection {

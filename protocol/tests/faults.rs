@@ -122,7 +122,7 @@ fn s_55_an_unknown_mandatory_avp_of_a_tunnel_message_clears_the_tunnel() {
     assert_eq!(
         sent[0].header.tunnel,
         Some(tunnel(0x2002)),
-        "the faulty SCCRP said where to"
+        "the faulty SCCRP provided the tunnel ID"
     );
 }
 
@@ -177,7 +177,7 @@ fn s_58_message_type_comes_first_and_once() {
     let ns = lns.ns;
     let sent = lns.send_body(None, &[0x80, 8, 0, 0, 0, 9, 1, 1]);
     assert_eq!(expect_stopccn(&sent), (2, Some(3)));
-    assert_eq!(sent[0].header.nr, ns + 1, "it is acknowledged all the same");
+    assert_eq!(sent[0].header.nr, ns + 1, "it is still acknowledged");
     let twice = body(6, &[(true, 0, 0, &[0, 4])]);
     assert_eq!(decode(&twice), Ok(Message::Hello));
 }
@@ -421,14 +421,14 @@ const SPEED_UPDATE: [u8; 18] = [0, 18, 0, 0, 0, 97, 0, 0, 0x40, 0x04, 0, 0, 1, 0
 
 #[test]
 fn invalid_speed_update_affects_neither_other_updates_nor_calls() {
-    let mut stranger = SPEED_UPDATE;
-    stranger[9] = 5;
+    let mut foreign = SPEED_UPDATE;
+    foreign[9] = 5;
     let (short, unknown, cut) = (
         [0x80, 8, 0, 0, 0, 97, 0, 0],
         [0x80, 6, 0, 0, 3, 231],
         [0, 18, 0, 0, 0, 97],
     );
-    let avps = [&stranger[..], &short, &unknown, &SPEED_UPDATE, &cut].concat();
+    let avps = [&foreign[..], &short, &unknown, &SPEED_UPDATE, &cut].concat();
     let faults = vec![FaultKind::Length { attribute: 97 }, FaultKind::Truncated];
     assert_eq!(
         send_csun(&mut ScriptedPeer::with_call(true), &avps),

@@ -57,7 +57,7 @@ fn replies_and_acks_wait_for_the_commit_despite_retransmissions() {
     assert_eq!(
         pair.lac.call(session(1)),
         Some((CallState::WaitReply, None)),
-        "but not answered"
+        "the call is not answered yet"
     );
     assert_eq!(
         pair.lac.progress().acknowledged.wrapping_add(1),
@@ -127,9 +127,9 @@ fn run_with_restores(
         let (now, settings) = (pair.now, pair.lns_settings.clone());
         if let Some(lns) = &mut pair.lns {
             let snapshot = lns.snapshot();
-            let reborn = Connection::restore(settings, now, &snapshot);
-            assert_eq!(reborn.snapshot(), snapshot);
-            *lns = reborn;
+            let restored = Connection::restore(settings, now, &snapshot);
+            assert_eq!(restored.snapshot(), snapshot);
+            *lns = restored;
         }
     }
     pair
@@ -154,9 +154,9 @@ fn repeatedly_restored_connection_loses_no_calls() {
 #[test]
 fn half_open_tunnel_is_restored_from_its_stored_state() {
     let now = Duration::from_secs(1);
-    let unborn =
+    let fresh =
         Connection::respond(settings_with_challenge(), now, tunnel(0x2002), &sccrq()).expect("acceptable");
-    let snapshot = unborn.snapshot();
+    let snapshot = fresh.snapshot();
     assert_eq!(
         (snapshot.state, snapshot.ns, snapshot.nr),
         (State::WaitCtlConn, 1, 1)
@@ -177,7 +177,7 @@ fn half_open_tunnel_is_restored_from_its_stored_state() {
     assert_eq!(
         lns.events(),
         [Event::Established],
-        "the row's challenge counts, not the new process's"
+        "the stored challenge applies, not the new process's"
     );
 }
 

@@ -58,7 +58,7 @@ fn round_trip_through_rl2tp(message: &Message) -> (rl2tp::ControlMessage, Messag
     let body = &octets[12..];
     (
         theirs,
-        Message::decode(body, &Context::default()).expect("theirs is sound"),
+        Message::decode(body, &Context::default()).expect("their encoding is valid"),
     )
 }
 

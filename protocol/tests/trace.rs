@@ -56,7 +56,7 @@ fn assert_encodes_and_decodes(
     assert_eq!(message.encode(header, None), decode_hex(hex), "{message:?}");
     let datagram = decode_hex(hex);
     let Ok(Packet::Control(packet)) = header::decode(&datagram) else {
-        panic!("a control message")
+        panic!("expected a control message")
     };
     assert_eq!(packet.header, header);
     assert_eq!(Message::decode(packet.body, &Context::default()), Ok(message));
@@ -187,7 +187,7 @@ fn data_messages_match_the_reference_bytes() {
         datagram.extend_from_slice(&frame);
         assert_eq!(datagram, decode_hex(hex));
         let Ok(Packet::Data(packet)) = header::decode(&datagram) else {
-            panic!("a data message")
+            panic!("expected a data message")
         };
         assert_eq!(
             (packet.tunnel, packet.session),

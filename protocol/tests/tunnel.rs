@@ -194,13 +194,13 @@ fn s_22_the_higher_tie_breaker_loses() {
         (None, Some(1), Tie::Lost, true),
         (Some(1), None, Tie::Won, false),
     ];
-    for (ours, theirs, tie, gone) in cases {
+    for (ours, theirs, tie, closed) in cases {
         let mut lac = ScriptedPeer::lac(with(ours));
         assert_eq!(lac.connection.resolve_tie(lac.now, &peer(theirs)), tie);
-        assert_eq!(lac.connection.is_finished(), gone, "{ours:?} {theirs:?}");
+        assert_eq!(lac.connection.is_finished(), closed, "{ours:?} {theirs:?}");
         let events = lac.events();
-        assert_eq!(events.contains(&Event::Closed(CloseReason::TieLost)), gone);
-        assert_eq!(events.contains(&Event::Finished), gone);
+        assert_eq!(events.contains(&Event::Closed(CloseReason::TieLost)), closed);
+        assert_eq!(events.contains(&Event::Finished), closed);
     }
 }
 

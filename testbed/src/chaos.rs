@@ -146,16 +146,16 @@ impl Options {
             let bed = self.lab_settings(kind, seed, &first, next.as_deref());
             let routers = RouterSetup {
                 program: self.routers,
-                apart: kind == LabKind::Apart,
+                unlinked: kind == LabKind::SplitRouters,
             };
-            let mut stage = ChaosFixture::open(
+            let mut fixture = ChaosFixture::open(
                 ChaosLab::build_with_routers(&bed, routers)?,
                 setting,
                 image.clone(),
             )?;
-            stage.rounds = self.rounds;
-            stage.duration = Duration::from_secs(self.duration);
-            verdicts.extend(run_scenarios(&mut stage, &fit)?);
+            fixture.rounds = self.rounds;
+            fixture.duration = Duration::from_secs(self.duration);
+            verdicts.extend(run_scenarios(&mut fixture, &fit)?);
         }
         if verdicts.len() > 1 {
             print!("{}", scenario_result::table(&verdicts));
@@ -211,16 +211,16 @@ impl Options {
             witness,
             bfd_ms: self.bfd_ms,
             radius: matches!(kind, LabKind::WithRadius | LabKind::RolledBack),
-            onward: kind == LabKind::WithNextLns,
+            switched: kind == LabKind::WithNextLns,
             ipsec: kind == LabKind::WithIpsec,
-            mppe: kind == LabKind::WithMppe || (self.mppe && kind == LabKind::Standing),
+            mppe: kind == LabKind::WithMppe || (self.mppe && kind == LabKind::Standard),
             l2tpv3: match kind {
                 LabKind::WithL2tpv3 | LabKind::RolledBack => self.l2tpv3.or(Some(Transport::Ip)),
                 _ => self
                     .l2tpv3
-                    .filter(|_| matches!(kind, LabKind::Standing | LabKind::WithRadius)),
+                    .filter(|_| matches!(kind, LabKind::Standard | LabKind::WithRadius)),
             },
-            lines: true,
+            sites: true,
             seed,
             ..ChaosLabSettings::default()
         }
@@ -268,10 +268,10 @@ pub fn prepare() -> std::result::Result<(), Box<dyn std::error::Error>> {
 /// A lab configuration. Scenarios of the same kind share one lab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum LabKind {
-    Standing,
+    Standard,
     Upgraded,
     RolledBack,
-    Apart,
+    SplitRouters,
     WithWitness,
     Pair,
     PreviousPair,
@@ -286,16 +286,16 @@ enum LabKind {
 impl LabKind {
     fn of(needs: LabRequirement) -> Self {
         match needs {
-            LabRequirement::Anything | LabRequirement::Cluster => Self::Standing,
+            LabRequirement::Anything | LabRequirement::Cluster => Self::Standard,
             LabRequirement::Upgrade => Self::Upgraded,
             LabRequirement::PreviousRelease => Self::RolledBack,
-            LabRequirement::Apart => Self::Apart,
+            LabRequirement::SplitRouters => Self::SplitRouters,
             LabRequirement::Pair => Self::Pair,
             LabRequirement::PreviousPair => Self::PreviousPair,
             LabRequirement::Recovery => Self::Recovered,
             LabRequirement::Witness => Self::WithWitness,
             LabRequirement::Radius => Self::WithRadius,
-            LabRequirement::Onward => Self::WithNextLns,
+            LabRequirement::NextLns => Self::WithNextLns,
             LabRequirement::Ipsec => Self::WithIpsec,
             LabRequirement::Mppe => Self::WithMppe,
             LabRequirement::L2tpv3 => Self::WithL2tpv3,
@@ -304,23 +304,23 @@ impl LabKind {
 }
 
 /// Runs scenarios on one fixture and prints a result line for each.
-pub fn run_scenarios(stage: &mut ChaosFixture, chosen: &[Scenario]) -> Result<Vec<ScenarioResult>> {
+pub fn run_scenarios(fixture: &mut ChaosFixture, chosen: &[Scenario]) -> Result<Vec<ScenarioResult>> {
     let mut verdicts = Vec::new();
     for scenario in chosen {
-        stage.begin()?;
-        let outcome = (scenario.play)(stage);
+        fixture.begin()?;
+        let outcome = (scenario.play)(fixture);
         let broken = outcome.is_err();
-        let mut verdict = stage.finish(scenario.name, outcome)?;
+        let mut verdict = fixture.finish(scenario.name, outcome)?;
         // After an error, try to restore the lab for the next scenario.
-        let hopeless = broken.then(|| stage.restore().err()).flatten();
-        if let Some(error) = &hopeless {
+        let restore_error = broken.then(|| fixture.restore().err()).flatten();
+        if let Some(error) = &restore_error {
             verdict
                 .broken
                 .push(format!("cannot restore the lab, so the run stops: {error}"));
         }
         println!("{verdict}");
         verdicts.push(verdict);
-        if hopeless.is_some() {
+        if restore_error.is_some() {
             break;
         }
     }

@@ -219,10 +219,10 @@ impl Options {
 
 /// Runs one scenario and prints its result. Returns `false` if it failed.
 fn run_scenario((name, _, scenario): &Scenario, setting: &FaultParams) -> bool {
-    let begun = Instant::now();
+    let start = Instant::now();
     match scenario(setting) {
         Ok(ScenarioOutcome::Held(what)) => {
-            println!("ok   {name}: {what} ({:.1} s)", begun.elapsed().as_secs_f64())
+            println!("ok   {name}: {what} ({:.1} s)", start.elapsed().as_secs_f64())
         }
         Ok(ScenarioOutcome::Skipped(why)) => println!("skip {name}: {why}"),
         Err(error) => {

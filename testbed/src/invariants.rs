@@ -45,7 +45,7 @@ trait Invariant {
 
     /// # Errors
     /// Describes the violation.
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String>;
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String>;
 }
 
 /// The state of all invariant checks.
@@ -63,17 +63,17 @@ pub struct Invariants {
     redial: redial::NoRedialLockoutInvariant,
     relayed: relayed::RelayedAtMostOnceInvariant,
     ride_through: ride_through::RideThroughInvariant,
-    subscriber: frame_delivery::FrameDeliveryInvariant,
+    delivery: frame_delivery::FrameDeliveryInvariant,
     addresses: addresses::AddressReuseInvariant,
     accounting: accounting::AccountingInvariant,
-    bills: billing::BillingInvariant,
+    billing: billing::BillingInvariant,
     counters: counters::MonotonicCountersInvariant,
-    kept: session_survival::SessionSurvivalInvariant,
+    survival: session_survival::SessionSurvivalInvariant,
     keys: mppe_keys::MppeKeyUseInvariant,
-    judged: radius_authorization::RadiusAuthorizationInvariant,
-    half_dead: one_sided_sessions::NoOneSidedSessionInvariant,
+    authorization: radius_authorization::RadiusAuthorizationInvariant,
+    one_sided: one_sided_sessions::NoOneSidedSessionInvariant,
     trunk: trunk::TrunkOwnershipInvariant,
-    ways: reachability::DegradedNodeHandoverInvariant,
+    reachability: reachability::DegradedNodeHandoverInvariant,
 }
 
 impl Invariants {
@@ -82,30 +82,30 @@ impl Invariants {
     /// # Errors
     /// The first violation.
     pub fn check(&mut self, world: &World, facts: &[ObservedEvent]) -> Result<(), Violation> {
-        for fact in facts {
-            check_one(&mut self.alive, world, fact)?;
-            check_one(&mut self.raft, world, fact)?;
-            check_one(&mut self.durable, world, fact)?;
-            check_one(&mut self.opened, world, fact)?;
-            check_one(&mut self.negotiated, world, fact)?;
-            check_one(&mut self.acknowledged, world, fact)?;
-            check_one(&mut self.payload, world, fact)?;
-            check_one(&mut self.receive_state, world, fact)?;
-            check_one(&mut self.unique, world, fact)?;
-            check_one(&mut self.redial, world, fact)?;
-            check_one(&mut self.relayed, world, fact)?;
-            check_one(&mut self.ride_through, world, fact)?;
-            check_one(&mut self.subscriber, world, fact)?;
-            check_one(&mut self.addresses, world, fact)?;
-            check_one(&mut self.accounting, world, fact)?;
-            check_one(&mut self.bills, world, fact)?;
-            check_one(&mut self.counters, world, fact)?;
-            check_one(&mut self.kept, world, fact)?;
-            check_one(&mut self.keys, world, fact)?;
-            check_one(&mut self.judged, world, fact)?;
-            check_one(&mut self.half_dead, world, fact)?;
-            check_one(&mut self.trunk, world, fact)?;
-            check_one(&mut self.ways, world, fact)?;
+        for event in facts {
+            check_one(&mut self.alive, world, event)?;
+            check_one(&mut self.raft, world, event)?;
+            check_one(&mut self.durable, world, event)?;
+            check_one(&mut self.opened, world, event)?;
+            check_one(&mut self.negotiated, world, event)?;
+            check_one(&mut self.acknowledged, world, event)?;
+            check_one(&mut self.payload, world, event)?;
+            check_one(&mut self.receive_state, world, event)?;
+            check_one(&mut self.unique, world, event)?;
+            check_one(&mut self.redial, world, event)?;
+            check_one(&mut self.relayed, world, event)?;
+            check_one(&mut self.ride_through, world, event)?;
+            check_one(&mut self.delivery, world, event)?;
+            check_one(&mut self.addresses, world, event)?;
+            check_one(&mut self.accounting, world, event)?;
+            check_one(&mut self.billing, world, event)?;
+            check_one(&mut self.counters, world, event)?;
+            check_one(&mut self.survival, world, event)?;
+            check_one(&mut self.keys, world, event)?;
+            check_one(&mut self.authorization, world, event)?;
+            check_one(&mut self.one_sided, world, event)?;
+            check_one(&mut self.trunk, world, event)?;
+            check_one(&mut self.reachability, world, event)?;
         }
         Ok(())
     }
@@ -119,8 +119,8 @@ impl Invariants {
     }
 }
 
-fn check_one<I: Invariant>(invariant: &mut I, world: &World, fact: &ObservedEvent) -> Result<(), Violation> {
-    invariant.check(world, fact).map_err(|what| Violation {
+fn check_one<I: Invariant>(invariant: &mut I, world: &World, event: &ObservedEvent) -> Result<(), Violation> {
+    invariant.check(world, event).map_err(|what| Violation {
         invariant: I::NAME,
         what,
     })

@@ -105,29 +105,29 @@ impl Options {
 
 /// Installs the chart and runs the named scenarios, or all of them if `names` is empty.
 pub fn run_scenarios(
-    place: &KubernetesAccessOptions,
+    access: &KubernetesAccessOptions,
     program: &Path,
     previous: Option<&Path>,
     sessions: u32,
     names: &[String],
 ) -> Result<Vec<OperationResult>> {
     let chosen = scenarios::named(names).map_err(Error::unmet)?;
-    let context = place.context.as_deref().ok_or_else(|| {
+    let context = access.context.as_deref().ok_or_else(|| {
         Error::unmet(format!(
             "--context NAME is required, because this command destroys the nodes labelled {LABEL}"
         ))
     })?;
     install_missing(&[("bird", "bird2"), ("ip", "iproute2")])?;
-    let release = HelmRelease::prepare(context, place, program, previous)?;
-    let mut stage = HelmChartFixture::open(release, place, sessions)?;
+    let release = HelmRelease::prepare(context, access, program, previous)?;
+    let mut fixture = HelmChartFixture::open(release, access, sessions)?;
     if previous.is_some() {
-        scenarios::upgrade_from_previous_release(&mut stage)?;
+        scenarios::upgrade_from_previous_release(&mut fixture)?;
     }
     for scenario in chosen {
         println!("{}: {}", scenario.name, scenario.about);
-        (scenario.play)(&mut stage)?;
+        (scenario.play)(&mut fixture)?;
     }
-    Ok(stage.close())
+    Ok(fixture.close())
 }
 
 /// Formats the results as the Markdown table in the manual.

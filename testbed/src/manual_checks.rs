@@ -155,18 +155,18 @@ fn inline_commands_use_existing_subcommands_and_flags() {
                 _ => continue,
             };
             for word in words.iter().filter(|word| !word.is_empty()) {
-                let place = format!("{}: `{span}`: {word}", page.path.display());
+                let location = format!("{}: `{span}`: {word}", page.path.display());
                 if let Some(flag) = word.strip_prefix("--") {
                     let flag = flag.trim_end_matches([',', '.']);
                     // Building adds `--help` and `--version`.
                     command.build();
-                    let has_it = command
+                    let has_flag = command
                         .get_arguments()
                         .any(|argument| argument.get_long() == Some(flag));
-                    assert!(has_it, "{place} is not a flag");
+                    assert!(has_flag, "{location} is not a flag");
                 } else if command.has_subcommands() {
                     let found = command.find_subcommand(word).cloned();
-                    command = found.unwrap_or_else(|| panic!("{place} is not a command"));
+                    command = found.unwrap_or_else(|| panic!("{location} is not a command"));
                     seen += 1;
                 }
             }
@@ -205,7 +205,7 @@ fn configuration_examples_parse() {
 fn other_code_blocks_pass_basic_checks() {
     for page in pages() {
         for CodeBlock { language, text } in page.code_blocks() {
-            let place = page.path.display();
+            let location = page.path.display();
             match language {
                 "ini" => {
                     let calls = text
@@ -216,27 +216,27 @@ fn other_code_blocks_pass_basic_checks() {
                         let words: Vec<&str> = call.split_whitespace().collect();
                         if words[0].ends_with("/holdfast") {
                             let taken = holdfast::cli::command().try_get_matches_from(words);
-                            assert!(taken.is_ok(), "{place}: {call}: {taken:?}");
+                            assert!(taken.is_ok(), "{location}: {call}: {taken:?}");
                         }
                     }
                 }
                 "freeradius" => {
                     let [open, close] = ['{', '}'].map(|bracket| text.matches(bracket).count());
-                    assert_eq!(open, close, "{place}: brackets");
+                    assert_eq!(open, close, "{location}: brackets");
                 }
                 // The suite `chart` renders these.
                 "yaml" if page.path.ends_with("kubernetes.md") => {}
                 // The suite `monitoring` validates these with Prometheus.
                 "yaml" => assert!(
                     text.contains("scrape_configs:"),
-                    "{place}: no configuration of Prometheus"
+                    "{location}: no configuration of Prometheus"
                 ),
                 "mermaid" => assert!(
                     text.starts_with("sequenceDiagram") || text.starts_with("flowchart"),
-                    "{place}: unknown kind of diagram"
+                    "{location}: unknown kind of diagram"
                 ),
                 "sh" | "toml" | "text" | "" => {}
-                other => panic!("{place}: no test checks fragments of \"{other}\""),
+                other => panic!("{location}: no test checks fragments of \"{other}\""),
             }
         }
     }
@@ -282,7 +282,7 @@ fn links_and_anchors_resolve() {
             .filter_map(|rest| rest.split(')').next());
         for target in targets.filter(|target| !target.contains("://")) {
             let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
-            let place = format!("{}: {target}", page.path.display());
+            let location = format!("{}: {target}", page.path.display());
             let path = match file {
                 "" => page.path.clone(),
                 file => page
@@ -291,17 +291,17 @@ fn links_and_anchors_resolve() {
                     .expect("a file has a parent directory")
                     .join(file),
             };
-            assert!(workspace().join(&path).exists(), "{place} is not there");
+            assert!(workspace().join(&path).exists(), "{location} does not exist");
             if !anchor.is_empty() {
-                let plain = fs::canonicalize(workspace().join(&path)).expect("it exists");
-                let is_it = |page: &&Page| {
+                let plain = fs::canonicalize(workspace().join(&path)).expect("the path exists");
+                let matches = |page: &&Page| {
                     fs::canonicalize(workspace().join(&page.path)).is_ok_and(|path| path == plain)
                 };
                 let found = pages
                     .iter()
-                    .find(is_it)
+                    .find(matches)
                     .expect("links with anchors lead to pages");
-                assert!(found.anchors().contains(anchor), "{place} is not a heading");
+                assert!(found.anchors().contains(anchor), "{location} is not a heading");
             }
             seen += 1;
         }
@@ -316,13 +316,13 @@ fn path_exists(path: &str) -> bool {
     let crates = fs::read_dir(&node)
         .expect("the directory of the daemon")
         .flatten();
-    let mut places = vec![
+    let mut candidates = vec![
         workspace().join(path),
         node.join("src").join(path),
         node.join(first).join("src").join(rest),
     ];
-    places.extend(crates.map(|entry| entry.path().join("src").join(path)));
-    places.iter().any(|place| place.exists())
+    candidates.extend(crates.map(|entry| entry.path().join("src").join(path)));
+    candidates.iter().any(|location| location.exists())
 }
 
 #[test]
@@ -339,16 +339,16 @@ fn paths_and_counters_in_the_manual_exist() {
     let (mut paths, mut counters, mut missing) = (0, 0, Vec::new());
     for page in pages() {
         for span in page.spans() {
-            let place = format!("{}: `{span}`", page.path.display());
+            let location = format!("{}: `{span}`", page.path.display());
             if is_path(&span) && !span.starts_with("target/") {
-                missing.extend((!path_exists(&span)).then_some(place));
+                missing.extend((!path_exists(&span)).then_some(location));
                 paths += 1;
             } else if span.ends_with("_total") && !span.contains(' ') {
-                missing.extend((!node.contains(&format!("\"{span}\""))).then_some(place));
+                missing.extend((!node.contains(&format!("\"{span}\""))).then_some(location));
                 counters += 1;
             }
         }
     }
-    assert!(missing.is_empty(), "not there: {missing:#?}");
+    assert!(missing.is_empty(), "missing: {missing:#?}");
     assert!(paths > 60 && counters > 20, "{paths} paths, {counters} counters");
 }

@@ -34,5 +34,5 @@ fn a_simulator_process_dials_reports_and_quits() {
     );
     assert!(simulator.pid().is_some());
     simulator.request(&Command::Quit).unwrap();
-    assert!(simulator.report().is_err(), "it is gone");
+    assert!(simulator.report().is_err(), "the simulator has exited");
 }

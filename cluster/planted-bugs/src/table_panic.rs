@@ -7,18 +7,18 @@
 /// The environment variable. The package build checks that its binary does not contain this name.
 pub const VARIABLE: &str = "HOLDFAST_TEST_TABLE_PANIC";
 
-/// Panics if [`VARIABLE`] names this `place` (`apply` or `derive`) and one of the `users`.
+/// Panics if [`VARIABLE`] names this `location` (`apply` or `derive`) and one of the `users`.
 #[cfg(feature = "enabled")]
-pub fn strike<'a>(place: &str, users: impl IntoIterator<Item = &'a [u8]>) {
+pub fn strike<'a>(location: &str, users: impl IntoIterator<Item = &'a [u8]>) {
     static FAULT: std::sync::LazyLock<Option<String>> =
         std::sync::LazyLock::new(|| std::env::var(VARIABLE).ok());
     if let Some((at, name)) = FAULT.as_deref().and_then(|fault| fault.split_once(':')) {
-        let is_hit = at == place && users.into_iter().any(|user| user == name.as_bytes());
-        assert!(!is_hit, "test fault in {place}");
+        let is_hit = at == location && users.into_iter().any(|user| user == name.as_bytes());
+        assert!(!is_hit, "test fault in {location}");
     }
 }
 
 /// Does nothing in this build.
 #[cfg(not(feature = "enabled"))]
 #[inline]
-pub fn strike<'a>(_place: &str, _users: impl IntoIterator<Item = &'a [u8]>) {}
+pub fn strike<'a>(_location: &str, _users: impl IntoIterator<Item = &'a [u8]>) {}

@@ -12,7 +12,7 @@ use crate::limits::{HELD_MAX, HELD_MS, HELD_PER_TUNNEL_MAX};
 const T0: Duration = Duration::from_secs(5);
 
 fn tunnel(id: u16) -> TunnelId {
-    TunnelId::new(id).expect("not zero")
+    TunnelId::new(id).expect("nonzero ID")
 }
 
 #[test]
@@ -25,7 +25,7 @@ fn items_beyond_the_per_tunnel_limit_are_rejected() {
     assert_eq!(
         queue.hold(T0, tunnel(8), Epoch::new(1), 99),
         Ok(()),
-        "another tunnel has room"
+        "another tunnel has capacity"
     );
 }
 

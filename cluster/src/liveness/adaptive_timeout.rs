@@ -73,23 +73,21 @@ impl Liveness {
 
     /// Returns the round-trip times to the members that have sent a message recently.
     pub fn round_trips(&self, now: Duration) -> BTreeMap<NodeId, Duration> {
-        let heard = self
+        let seen = self
             .peers
             .iter()
-            .filter(|(_, peer)| now < peer.observed + REPORT_MAX_AGE);
-        heard
-            .filter_map(|(node, peer)| Some((*node, peer.round_trip.get()?)))
+            .filter(|(_, peer)| now < peer.reported_at + REPORT_MAX_AGE);
+        seen.filter_map(|(node, peer)| Some((*node, peer.round_trip.get()?)))
             .collect()
     }
 
     /// The longest failure timeout that any member needs. It can exceed [`Timers::TIMEOUT_MAX`].
     pub fn needed_timeout(&self, now: Duration) -> Duration {
-        let heard = self
+        let seen = self
             .peers
             .values()
-            .filter(|peer| now < peer.observed + REPORT_MAX_AGE);
-        heard
-            .map(|peer| peer.wanted_timeout)
+            .filter(|peer| now < peer.reported_at + REPORT_MAX_AGE);
+        seen.map(|peer| peer.wanted_timeout)
             .fold(self.wanted_timeout(now), Duration::max)
     }
 
@@ -101,8 +99,8 @@ impl Liveness {
             self.tuning.needed = now;
         }
         let since = |time: Duration| now.saturating_sub(time);
-        let is_under_way = |proposed| since(proposed) < Duration::from_millis(REASSIGN_PATIENCE_MS);
-        if !self.is_leader() || self.tuning.proposed.is_some_and(is_under_way) {
+        let is_pending = |proposed| since(proposed) < Duration::from_millis(REASSIGN_PATIENCE_MS);
+        if !self.is_leader() || self.tuning.proposed.is_some_and(is_pending) {
             return None;
         }
         let next = timers.step_towards(needed)?;
@@ -128,19 +126,19 @@ impl Liveness {
     pub(super) fn wanted_timeout(&self, now: Duration) -> Duration {
         let least = self.tuning.configured.max(Timers::TIMEOUT_MIN);
         if self.health != Health::Stalling || self.members.is_sole_voter(self.me) {
-            let heard = self
+            let seen = self
                 .peers
                 .values()
-                .filter(|peer| now < peer.observed + REPORT_MAX_AGE);
-            let round_trips = heard.filter_map(|peer| peer.round_trip.get());
+                .filter(|peer| now < peer.reported_at + REPORT_MAX_AGE);
+            let round_trips = seen.filter_map(|peer| peer.round_trip.get());
             return round_trips.map(Timers::timeout_for).fold(least, Duration::max);
         }
         // A stalling node often wrongly considers the others down, so use their last reports instead of their
         // state.
-        let is_well = |peer: &Peer| peer.health == Health::Well && now < peer.observed + REPORT_MAX_AGE;
+        let is_healthy = |peer: &Peer| peer.health == Health::Well && now < peer.reported_at + REPORT_MAX_AGE;
         match self
             .members
-            .is_quorum(|node| self.peers.get(&node).is_some_and(is_well))
+            .is_quorum(|node| self.peers.get(&node).is_some_and(is_healthy))
         {
             // This node's stalls distort its measurements, and the other members measure the same paths.
             true => least,

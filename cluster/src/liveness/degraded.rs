@@ -35,11 +35,11 @@ impl Service {
 
     /// Derives the service level from a member's reachability and disk state. A member with a full disk can
     /// maintain its tunnels, but accepts no new calls.
-    pub fn of(ways: Ways, full: bool) -> Self {
+    pub fn of(reachability: Ways, full: bool) -> Self {
         let most = if full { Extent::Part } else { Extent::Whole };
         Self {
-            surely: ways.surely().min(most),
-            perhaps: ways.perhaps().min(most),
+            surely: reachability.surely().min(most),
+            perhaps: reachability.perhaps().min(most),
         }
     }
 }
@@ -47,9 +47,9 @@ impl Service {
 /// Returns the `nodes` with the highest guaranteed service level, which are the ones that may get groups. A
 /// node that is missing from `services` is assumed to be fully capable.
 pub fn most_able(mut nodes: Vec<NodeId>, services: &BTreeMap<NodeId, Service>) -> Vec<NodeId> {
-    let surely = |node: &NodeId| services.get(node).map_or(Extent::Whole, |service| service.surely);
-    let most = nodes.iter().map(surely).max();
-    nodes.retain(|node| Some(surely(node)) == most);
+    let worst_case = |node: &NodeId| services.get(node).map_or(Extent::Whole, |service| service.surely);
+    let most = nodes.iter().map(worst_case).max();
+    nodes.retain(|node| Some(worst_case(node)) == most);
     nodes
 }
 
@@ -65,21 +65,21 @@ pub(super) struct LeaderStepDown {
 impl Liveness {
     /// Sets whether this node's disk is full, which it reports in its probes and acknowledgements.
     pub fn set_full(&mut self, full: bool) {
-        self.full = full;
+        self.disk_full = full;
     }
 
     /// Returns the live members whose disks are full.
     pub fn full(&self) -> BTreeSet<NodeId> {
-        let says =
-            |(node, peer): (&NodeId, &Peer)| (peer.state == State::Alive && peer.full).then_some(*node);
-        let own = Some(self.me).filter(|_| self.full);
-        self.peers.iter().filter_map(says).chain(own).collect()
+        let reports_full =
+            |(node, peer): (&NodeId, &Peer)| (peer.state == State::Alive && peer.disk_full).then_some(*node);
+        let own = Some(self.me).filter(|_| self.disk_full);
+        self.peers.iter().filter_map(reports_full).chain(own).collect()
     }
 
     /// Sets the members that cannot serve all calls for a reason that probes do not carry. They lose their
     /// groups as if their disks were full, but may still be the leader.
     pub fn set_unfit_members(&mut self, members: BTreeSet<NodeId>) {
-        self.unfit_members = members;
+        self.ineligible = members;
     }
 
     /// Sets this node's health, which it reports in its probes.
@@ -106,10 +106,10 @@ impl Liveness {
 
     /// Returns the service level of each live member, including this node.
     pub fn services(&self) -> BTreeMap<NodeId, Service> {
-        let limited = &self.full() | &self.unfit_members;
-        let service = |(node, ways)| match self.health_of(node) {
+        let limited = &self.full() | &self.ineligible;
+        let service = |(node, reachability)| match self.health_of(node) {
             Some(Health::Hung) => (node, Service::NONE),
-            _ => (node, Service::of(ways, limited.contains(&node))),
+            _ => (node, Service::of(reachability, limited.contains(&node))),
         };
         self.ways().into_iter().map(service).collect()
     }
@@ -117,25 +117,25 @@ impl Liveness {
     /// Picks a new leader from `voters` (sorted best first) if this leader is sick or has a full disk.
     /// Returns `None` until this node's groups have moved or [`ASIDE_PATIENCE_MS`] has passed.
     pub fn pass_lead_to(&mut self, now: Duration, groups: &[Ownership], voters: &[NodeId]) -> Option<NodeId> {
-        if !(self.full || self.health.is_sick()) || !self.is_leader() {
-            self.aside = LeaderStepDown::default();
+        if !(self.disk_full || self.health.is_sick()) || !self.is_leader() {
+            self.step_down = LeaderStepDown::default();
             return None;
         }
-        let since = *self.aside.since.get_or_insert(now);
+        let since = *self.step_down.since.get_or_insert(now);
         let owns = groups.iter().any(|group| group.owner == self.me);
         let is_early = owns && now < since + Duration::from_millis(ASIDE_PATIENCE_MS);
-        let is_under_way = |tried: Duration| now < tried + Duration::from_millis(ASIDE_RETRY_MS);
-        if is_early || self.aside.tried.is_some_and(is_under_way) {
+        let is_pending = |tried: Duration| now < tried + Duration::from_millis(ASIDE_RETRY_MS);
+        if is_early || self.step_down.tried.is_some_and(is_pending) {
             return None;
         }
         let full = self.full();
-        let is_better = |health| self.full || health == Health::Well;
+        let is_better = |health| self.disk_full || health == Health::Well;
         let can_lead = |node: &&NodeId| {
             **node != self.me && !full.contains(node) && self.health_of(**node).is_some_and(is_better)
         };
         let next = voters.iter().find(can_lead).copied();
         if next.is_some() {
-            self.aside.tried = Some(now);
+            self.step_down.tried = Some(now);
         }
         next
     }
@@ -156,9 +156,15 @@ mod tests {
             ([nothing; 3], &[1, 2, 3]),
         ];
         for (extents, expected) in cases {
-            let services = nodes().into_iter().zip(extents).map(|(node, surely)| {
-                let perhaps = Extent::Whole;
-                (node, Service { surely, perhaps })
+            let services = nodes().into_iter().zip(extents).map(|(node, worst_case)| {
+                let best_case = Extent::Whole;
+                (
+                    node,
+                    Service {
+                        surely: worst_case,
+                        perhaps: best_case,
+                    },
+                )
             });
             let found = most_able(nodes(), &services.collect());
             assert_eq!(found, NodeId::each::<Vec<_>>(expected.iter().copied()));
@@ -167,7 +173,7 @@ mod tests {
         assert_eq!(
             most_able(nodes(), &BTreeMap::new()),
             nodes(),
-            "nothing is said of anybody"
+            "no node has reported a status"
         );
     }
 }

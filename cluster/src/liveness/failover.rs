@@ -111,16 +111,16 @@ impl FailoverPlanner {
     pub(super) fn due_reassignments(
         &mut self,
         now: Duration,
-        judgement: &Judgement,
+        assessment: &Judgement,
         groups: &[Ownership],
-        circumstances: FailoverContext<'_>,
+        context: FailoverContext<'_>,
     ) -> Vec<Reassign> {
         let since = *self.since.get_or_insert(now);
         let starting = now < since + Duration::from_millis(START_GRACE_MS);
-        let (alive, complete) = failover_candidates(judgement, circumstances.witnesses);
-        let alive = without_sick(alive, circumstances.health);
-        let mut orphaned = owners_not_alive(judgement, groups);
-        orphaned.append(&mut self.fence_degraded_owners(now, judgement, groups, &alive, circumstances));
+        let (alive, complete) = failover_candidates(assessment, context.witnesses);
+        let alive = without_sick(alive, context.health);
+        let mut orphaned = owners_not_alive(assessment, groups);
+        orphaned.append(&mut self.fence_degraded_owners(now, assessment, groups, &alive, context));
         self.attempts.retain(|from, _| orphaned.contains_key(from));
         self.registered.retain(|from, _| orphaned.contains_key(from));
         if alive.is_empty() {
@@ -132,8 +132,12 @@ impl FailoverPlanner {
             if from == NodeId::NONE && starting && !complete {
                 continue;
             }
-            let heard = judgement.down.get(&from).or(judgement.alive.get(&from)).copied();
-            let Some(incarnation) = self.incarnation_to_replace(now, from, heard, in_table) else {
+            let reported = assessment
+                .down
+                .get(&from)
+                .or(assessment.alive.get(&from))
+                .copied();
+            let Some(incarnation) = self.incarnation_to_replace(now, from, reported, in_table) else {
                 continue;
             };
             if self
@@ -154,7 +158,7 @@ impl FailoverPlanner {
                 from,
                 incarnation,
                 alive: alive.clone(),
-                steps_aside: judgement.alive.contains_key(&from),
+                steps_aside: assessment.alive.contains_key(&from),
             });
         }
         due
@@ -170,18 +174,21 @@ impl FailoverPlanner {
     fn fence_degraded_owners(
         &mut self,
         now: Duration,
-        judgement: &Judgement,
+        assessment: &Judgement,
         groups: &[Ownership],
-        heirs: &[NodeId],
+        candidates: &[NodeId],
         FailoverContext { health, timers, .. }: FailoverContext<'_>,
     ) -> BTreeMap<NodeId, u64> {
-        let best = heirs.iter().map(|node| judgement.guaranteed_service(*node)).max();
+        let best = candidates
+            .iter()
+            .map(|node| assessment.guaranteed_service(*node))
+            .max();
         let health = |node: &NodeId| health.get(node).copied().unwrap_or_default();
-        let has_healthy_heir = heirs.iter().any(|node| health(node) == Health::Well);
+        let has_healthy_peer = candidates.iter().any(|node| health(node) == Health::Well);
         let leave = |owner: &NodeId| {
-            let own = Some(judgement.best_case_service(*owner));
-            let is_relieved = own == best && health(owner) == Health::Stalling && has_healthy_heir;
-            judgement.alive.contains_key(owner) && (own < best || is_relieved)
+            let own = Some(assessment.best_case_service(*owner));
+            let should_move = own == best && health(owner) == Health::Stalling && has_healthy_peer;
+            assessment.alive.contains_key(owner) && (own < best || should_move)
         };
         let owners = incarnations(groups.iter().filter(|group| leave(&group.owner)));
         self.leaving.retain(|owner, _| owners.contains_key(owner));
@@ -205,15 +212,15 @@ impl FailoverPlanner {
         &mut self,
         now: Duration,
         from: NodeId,
-        heard: Option<u64>,
+        reported: Option<u64>,
         in_table: u64,
     ) -> Option<u64> {
         let known = self.registered.entry(from).or_insert((in_table, now));
         if known.0 != in_table {
             *known = (in_table, now);
         }
-        match heard {
-            Some(heard) if heard >= in_table => Some(heard),
+        match reported {
+            Some(reported) if reported >= in_table => Some(reported),
             Some(0) | None => Some(in_table),
             Some(_) => (now >= known.1 + Duration::from_millis(REBORN_GRACE_MS)).then_some(in_table),
         }
@@ -222,21 +229,22 @@ impl FailoverPlanner {
 
 /// Returns the nodes that may get groups: those with the highest guaranteed service level. Also returns
 /// whether the list is final, meaning that no member is undecided or has yet to register.
-fn failover_candidates(judgement: &Judgement, witnesses: &BTreeSet<NodeId>) -> (Vec<NodeId>, bool) {
-    let heirs = judgement
+fn failover_candidates(assessment: &Judgement, witnesses: &BTreeSet<NodeId>) -> (Vec<NodeId>, bool) {
+    let candidates = assessment
         .alive
         .iter()
         .filter(|(node, _)| !witnesses.contains(node));
-    let (registered, unregistered): (Vec<_>, Vec<_>) = heirs.partition(|(_, incarnation)| **incarnation != 0);
-    let complete = judgement.undecided.is_empty() && unregistered.is_empty();
-    let heirs = registered.into_iter().map(|(node, _)| *node).collect();
-    (most_able(heirs, &judgement.services), complete)
+    let (registered, unregistered): (Vec<_>, Vec<_>) =
+        candidates.partition(|(_, incarnation)| **incarnation != 0);
+    let complete = assessment.undecided.is_empty() && unregistered.is_empty();
+    let candidates = registered.into_iter().map(|(node, _)| *node).collect();
+    (most_able(candidates, &assessment.services), complete)
 }
 
 /// Returns the failed owners, each with its newest incarnation in the table. Node 0 represents the unowned
 /// groups.
-fn owners_not_alive(judgement: &Judgement, groups: &[Ownership]) -> BTreeMap<NodeId, u64> {
-    let kept = |owner| judgement.alive.contains_key(owner) || judgement.undecided.contains(owner);
+fn owners_not_alive(assessment: &Judgement, groups: &[Ownership]) -> BTreeMap<NodeId, u64> {
+    let kept = |owner| assessment.alive.contains_key(owner) || assessment.undecided.contains(owner);
     let mut owners = incarnations(groups.iter().filter(|group| !kept(&group.owner)));
     // Unowned groups have no process, and so no incarnation.
     owners

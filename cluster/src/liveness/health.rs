@@ -91,21 +91,21 @@ pub fn without_sick(mut nodes: Vec<NodeId>, health: &BTreeMap<NodeId, Health>) -
 pub struct Monitor {
     /// The stall score: the sum of recent stalls, which decays over time.
     score: Duration,
-    checked: Duration,
+    checked_at: Duration,
     /// The end of the last stall.
-    stalled: Duration,
+    stalled_at: Duration,
     /// The end of the last long stall.
     stalled_long: Option<Duration>,
     is_stalling: bool,
     /// When the node was last sick.
-    sick: Option<Duration>,
+    sick_at: Option<Duration>,
 }
 
 impl Monitor {
     /// Records a period in which a thread made no progress. Overlap with an earlier stall is counted only
     /// once, because a stopped process stalls all its threads. Returns whether the pause is a new stall.
     pub fn handle_pause(&mut self, pause: Range<Duration>) -> bool {
-        let mut new = pause.end.saturating_sub(pause.start.max(self.stalled));
+        let mut new = pause.end.saturating_sub(pause.start.max(self.stalled_at));
         if new < Duration::from_millis(THREAD_STALL_MS) {
             return false;
         }
@@ -116,19 +116,19 @@ impl Monitor {
             }
         }
         self.score = (self.score + new).min(SCORE_MAX);
-        self.stalled = pause.end;
+        self.stalled_at = pause.end;
         true
     }
 
     /// Updates and returns the node's health. Call this at least every 50 ms. `is_hung` means that a thread
     /// has reported no progress for longer than its limit.
     pub fn check(&mut self, now: Duration, is_hung: bool) -> Health {
-        let elapsed = now.saturating_sub(self.checked).min(LONG_STALL);
+        let elapsed = now.saturating_sub(self.checked_at).min(LONG_STALL);
         self.score = self.score.saturating_sub(elapsed / SCORE_DECAY_DIVISOR);
         if elapsed < Duration::from_millis(THREAD_STALL_MS) {
             self.score = (self.score + elapsed.saturating_sub(LATE_CHECK_THRESHOLD)).min(SCORE_MAX);
         }
-        self.checked = now;
+        self.checked_at = now;
         // Hysteresis: a node near the limit must not change its routes with every stall.
         self.is_stalling = self.score
             >= if self.is_stalling {
@@ -136,7 +136,8 @@ impl Monitor {
             } else {
                 STALLING_SCORE
             };
-        let is_recovering = (self.sick).is_some_and(|sick| now < sick + Duration::from_millis(RECOVERY_MS));
+        let is_recovering =
+            (self.sick_at).is_some_and(|sick_at| now < sick_at + Duration::from_millis(RECOVERY_MS));
         let health = match () {
             () if is_hung => Health::Hung,
             () if self.is_stalling => Health::Stalling,
@@ -144,7 +145,7 @@ impl Monitor {
             () => Health::Well,
         };
         if health.is_sick() {
-            self.sick = Some(now);
+            self.sick_at = Some(now);
         }
         health
     }
@@ -168,12 +169,12 @@ impl Report {
         let Body::Probe(probe) = Datagram::decode(octets).ok()?.body? else {
             return None;
         };
-        let standing = probe
+        let status = probe
             .standing
-            .filter(|standing| standing.leader != 0 && standing.incarnation != 0)?;
+            .filter(|status| status.leader != 0 && status.incarnation != 0)?;
         Some(Self {
-            health: standing.health().into(),
-            extent: Ways::from_status(&standing).surely(),
+            health: status.health().into(),
+            extent: Ways::from_status(&status).surely(),
         })
     }
 }

@@ -159,7 +159,7 @@ impl Liveness {
             .retain(|_, (_, since)| now < *since + wait);
         let leads = self.is_leader() && now < self.leader_lease_expiry();
         let since = self.isolation.view_since;
-        let counts = |vouched: Duration| !leads || now < vouched.max(since) + wait;
+        let counts = |granted: Duration| !leads || now < granted.max(since) + wait;
         let peers = self
             .peers
             .values()

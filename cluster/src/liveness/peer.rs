@@ -23,7 +23,7 @@ use crate::ways::Ways;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// The member has not answered yet, and its grace period is running.
-    Unheard,
+    Unknown,
     /// The member answers probes and applies committed entries.
     Alive,
     /// The member has stopped answering probes or applying entries.
@@ -45,9 +45,9 @@ pub(super) enum Event {
 impl State {
     pub(super) fn next(self, event: Event) -> Self {
         match (self, event) {
-            (Self::Unheard | Self::Alive | Self::Down, Event::Answered) => Self::Alive,
-            (Self::Unheard | Self::Alive | Self::Down, Event::Overdue) => Self::Down,
-            (Self::Unheard, Event::Closed) => Self::Unheard,
+            (Self::Unknown | Self::Alive | Self::Down, Event::Answered) => Self::Alive,
+            (Self::Unknown | Self::Alive | Self::Down, Event::Overdue) => Self::Down,
+            (Self::Unknown, Event::Closed) => Self::Unknown,
             (Self::Alive | Self::Down, Event::Closed) => Self::Down,
         }
     }
@@ -64,11 +64,11 @@ impl DuplicateFilter {
     /// Records a message and returns whether it is newer than all earlier ones. A different `boot` resets the
     /// sequence.
     pub(super) fn accept_if_newer(&mut self, boot: u64, sequence: u64) -> bool {
-        let is_news = boot != self.boot || sequence > self.sequence;
-        if is_news {
+        let is_newer = boot != self.boot || sequence > self.sequence;
+        if is_newer {
             *self = Self { boot, sequence };
         }
-        is_news
+        is_newer
     }
 }
 
@@ -77,9 +77,9 @@ impl DuplicateFilter {
 pub(super) struct Peer {
     pub(super) state: State,
     /// When this node started to track the member.
-    known: Duration,
+    added_at: Duration,
     /// When the member last acknowledged a probe.
-    heard: Duration,
+    last_ack: Duration,
     /// When the member was last seen to apply an entry or to be up to date.
     progressed: Duration,
     applied: u64,
@@ -88,13 +88,13 @@ pub(super) struct Peer {
     pub(super) acks: DuplicateFilter,
     pub(super) incarnation: u64,
     /// Whether the member has routes to the LACs and the core, as it last reported.
-    pub(super) ways: Ways,
+    pub(super) reachability: Ways,
     /// The member reports a full disk.
-    pub(super) full: bool,
+    pub(super) disk_full: bool,
     /// The member's reported health.
     pub(super) health: Health,
     pub(super) wanted_timeout: Duration,
-    pub(super) observed: Duration,
+    pub(super) reported_at: Duration,
     pub(super) round_trip: MinRoundTripTime,
     /// The index that the member must apply to be considered alive again. `None` while it does not answer.
     catch_up: Option<u64>,
@@ -116,19 +116,19 @@ pub(super) struct Peer {
 impl Peer {
     pub(super) fn new(now: Duration) -> Self {
         Self {
-            state: State::Unheard,
-            known: now,
-            heard: now,
+            state: State::Unknown,
+            added_at: now,
+            last_ack: now,
             progressed: now,
             applied: 0,
             probes: DuplicateFilter::default(),
             acks: DuplicateFilter::default(),
             incarnation: 0,
-            ways: Ways::default(),
-            full: false,
+            reachability: Ways::default(),
+            disk_full: false,
             health: Health::Well,
             wanted_timeout: Duration::ZERO,
-            observed: now,
+            reported_at: now,
             round_trip: MinRoundTripTime::default(),
             catch_up: None,
             floor: 0,
@@ -146,18 +146,18 @@ impl Peer {
     }
 
     /// Records the status from a probe or an acknowledgement of the member.
-    pub(super) fn record_status(&mut self, now: Duration, standing: &Standing, our_applied: u64) {
+    pub(super) fn record_status(&mut self, now: Duration, status: &Standing, our_applied: u64) {
         // Any change is progress, because a restarted process begins at a lower index.
-        if standing.applied != self.applied || standing.applied >= our_applied {
+        if status.applied != self.applied || status.applied >= our_applied {
             self.progressed = now;
         }
-        self.applied = standing.applied;
-        self.incarnation = self.incarnation.max(standing.incarnation);
-        self.ways = Ways::from_status(standing);
-        self.full = standing.full;
-        self.health = standing.health().into();
-        self.wanted_timeout = ms(standing.wanted_timeout_ms.into());
-        self.observed = now;
+        self.applied = status.applied;
+        self.incarnation = self.incarnation.max(status.incarnation);
+        self.reachability = Ways::from_status(status);
+        self.disk_full = status.full;
+        self.health = status.health().into();
+        self.wanted_timeout = ms(status.wanted_timeout_ms.into());
+        self.reported_at = now;
     }
 
     /// Records that the member acknowledged a probe. Returns whether the member has just become alive.
@@ -165,7 +165,7 @@ impl Peer {
         if sequence < self.floor {
             return false;
         }
-        self.heard = now;
+        self.last_ack = now;
         let target = *self.catch_up.get_or_insert(our_applied);
         if self.state != State::Alive && self.applied < target {
             return false;
@@ -175,7 +175,7 @@ impl Peer {
 
     /// Checks the member's deadline. Returns whether the member has just gone down.
     pub(super) fn check_timeout(&mut self, now: Duration, timers: Timers) -> bool {
-        if self.state == State::Down && now >= self.heard + timers.timeout() {
+        if self.state == State::Down && now >= self.last_ack + timers.timeout() {
             self.catch_up = None;
         }
         now >= self.deadline(timers) && self.transition(Event::Overdue)
@@ -191,17 +191,17 @@ impl Peer {
     /// Extends the deadlines after a local stall, during which this node may have missed the member's
     /// messages.
     pub(super) fn extend_deadlines(&mut self, lateness: Duration) {
-        self.known += lateness;
-        self.heard += lateness;
+        self.added_at += lateness;
+        self.last_ack += lateness;
         self.progressed += lateness;
     }
 
     /// Grants a lease, unless the member is about to time out or may not have applied a reassignment of its
     /// groups. `applied` is the index in the member's probe.
     pub(super) fn try_grant_lease(&mut self, now: Duration, applied: u64, timers: Timers) -> bool {
-        let knows = self.replacing == 0 && applied >= self.must_apply;
+        let caught_up = self.replacing == 0 && applied >= self.must_apply;
         let may = self.state == State::Alive
-            && knows
+            && caught_up
             && now + timers.lease_renewal_cutoff() < self.timeout_at(timers);
         if may {
             self.granted = Some(now);
@@ -211,7 +211,7 @@ impl Peer {
 
     /// Returns when this node last granted the member a lease, or else when it started to track the member.
     pub(super) fn last_lease_granted(&self) -> Duration {
-        self.granted.unwrap_or_default().max(self.known)
+        self.granted.unwrap_or_default().max(self.added_at)
     }
 
     /// Returns when the last granted lease has certainly expired, allowing for clock drift.
@@ -255,7 +255,7 @@ impl Peer {
 
     fn deadline(&self, timers: Timers) -> Duration {
         match self.state {
-            State::Unheard => self.timeout_at(timers),
+            State::Unknown => self.timeout_at(timers),
             State::Alive => self.timeout_at(timers).max(self.lease_expiry(timers)),
             State::Down => Duration::MAX,
         }
@@ -264,9 +264,9 @@ impl Peer {
     /// Returns when the member times out, ignoring any lease that it holds.
     fn timeout_at(&self, timers: Timers) -> Duration {
         match self.state {
-            State::Unheard => self.known + ms(START_GRACE_MS),
+            State::Unknown => self.added_at + ms(START_GRACE_MS),
             State::Alive | State::Down => {
-                (self.heard + timers.timeout()).min(self.progressed + timers.apply_timeout())
+                (self.last_ack + timers.timeout()).min(self.progressed + timers.apply_timeout())
             }
         }
     }
@@ -285,11 +285,11 @@ mod tests {
     #[test]
     fn state_transitions_match_the_table() {
         use Event::{Answered, Closed, Overdue};
-        use State::{Alive, Down, Unheard};
+        use State::{Alive, Down, Unknown};
         let cells = [
-            (Unheard, Answered, Alive),
-            (Unheard, Overdue, Down),
-            (Unheard, Closed, Unheard),
+            (Unknown, Answered, Alive),
+            (Unknown, Overdue, Down),
+            (Unknown, Closed, Unknown),
             (Alive, Answered, Alive),
             (Alive, Overdue, Down),
             (Alive, Closed, Down),
@@ -320,9 +320,9 @@ mod tests {
     #[test]
     fn duplicate_and_older_messages_are_ignored() {
         let mut newest = DuplicateFilter::default();
-        let news = [(7, 1), (7, 1), (7, 3), (7, 2), (8, 1), (8, 1)];
-        let news = news.map(|(boot, sequence)| newest.accept_if_newer(boot, sequence));
-        assert_eq!(news, [true, false, true, false, true, false]);
+        let samples = [(7, 1), (7, 1), (7, 3), (7, 2), (8, 1), (8, 1)];
+        let samples = samples.map(|(boot, sequence)| newest.accept_if_newer(boot, sequence));
+        assert_eq!(samples, [true, false, true, false, true, false]);
     }
 
     #[test]
@@ -330,7 +330,10 @@ mod tests {
         let mut peer = live_peer();
         assert!(!peer.check_timeout(T0 + ms(299), Timers::default()));
         assert!(peer.check_timeout(T0 + ms(300), Timers::default()));
-        assert!(!peer.check_timeout(T0 + ms(400), Timers::default()), "said once");
+        assert!(
+            !peer.check_timeout(T0 + ms(400), Timers::default()),
+            "reported once"
+        );
     }
 
     #[test]
@@ -346,12 +349,12 @@ mod tests {
         assert!(peer.check_timeout(T0 + ms(500), Timers::default()));
         assert!(
             !peer.record_ack(T0 + ms(500), 1, 11),
-            "it still lacks what we have"
+            "the peer has not caught up"
         );
         peer.record_status(T0 + ms(501), &status_with_applied(11), 12);
         assert!(
             peer.record_ack(T0 + ms(501), 1, 12),
-            "what we had when it was first heard again"
+            "the target is our index at its first new ack"
         );
     }
 
@@ -387,14 +390,14 @@ mod tests {
         assert!(
             !peer.try_grant_lease(T0, 9, Timers::default())
                 && peer.try_grant_lease(T0, 10, Timers::default()),
-            "what earlier leaders proposed"
+            "entries from earlier leaders must be applied first"
         );
         peer.replacing = 2;
         assert!(!peer.try_grant_lease(T0, 99, Timers::default()));
         peer.finish_reassignment(12);
         assert!(
             !peer.try_grant_lease(T0, 99, Timers::default()),
-            "another is under way"
+            "another proposal is pending"
         );
         peer.finish_reassignment(14);
         assert!(

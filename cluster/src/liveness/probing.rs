@@ -29,7 +29,7 @@ impl Liveness {
         // acknowledge and discard control messages (ride-through), and would lose calls that the majority can
         // take.
         if self.has_leader_and_quorum() {
-            self.connected += lateness;
+            self.connected_at += lateness;
         }
         self.next_round = now;
     }
@@ -61,7 +61,7 @@ impl Liveness {
         from: NodeId,
         probe: &Probe,
     ) -> Result<(), ProbeError> {
-        let standing = probe.standing.as_ref().ok_or(ProbeError::UnknownKind)?;
+        let status = probe.standing.as_ref().ok_or(ProbeError::UnknownKind)?;
         let left = if self.is_leader() {
             self.leader_lease_expiry()
                 .saturating_sub(now)
@@ -69,28 +69,27 @@ impl Liveness {
         } else {
             Duration::ZERO
         };
-        self.isolation.raise_horizon(standing.horizon);
+        self.isolation.raise_horizon(status.horizon);
         let peer = self.peers.get_mut(&from).ok_or(ProbeError::Stranger(from))?;
         if !peer.probes.accept_if_newer(probe.boot, probe.sequence) {
             return Ok(());
         }
-        peer.record_status(now, standing, self.view.applied);
-        let leaves = self.takeover.is_losing_groups(from);
-        let lease = if !left.is_zero() && !leaves && peer.try_grant_lease(now, standing.applied, self.timers)
-        {
+        peer.record_status(now, status, self.view.applied);
+        let leaves = self.failover.is_losing_groups(from);
+        let lease = if !left.is_zero() && !leaves && peer.try_grant_lease(now, status.applied, self.timers) {
             left
         } else {
             Duration::ZERO
         };
         if self.view.leader == from {
-            self.support.record_ack_to_leader(now);
+            self.follower_lease.record_ack_to_leader(now);
         }
         let ack = Body::Ack(ProbeAck {
             sequence: probe.sequence,
             boot: probe.boot,
             standing: Some(self.own_status(now)),
             lease_ms: u32::try_from(lease.as_millis()).unwrap_or(u32::MAX),
-            other_support_ms: milliseconds(now.saturating_sub(self.support.of_others)),
+            other_support_ms: milliseconds(now.saturating_sub(self.follower_lease.of_others)),
         });
         self.outputs.push_back(send(from, ack));
         Ok(())
@@ -102,8 +101,8 @@ impl Liveness {
         from: NodeId,
         ack: &ProbeAck,
     ) -> Result<(), ProbeError> {
-        let standing = ack.standing.as_ref().ok_or(ProbeError::UnknownKind)?;
-        self.isolation.raise_horizon(standing.horizon);
+        let status = ack.standing.as_ref().ok_or(ProbeError::UnknownKind)?;
+        self.isolation.raise_horizon(status.horizon);
         let peer = self.peers.get_mut(&from).ok_or(ProbeError::Stranger(from))?;
         let round = self
             .rounds
@@ -119,20 +118,20 @@ impl Liveness {
         if (self.rounds.back()).is_some_and(|(_, newest)| sent + self.timers.timeout() <= *newest) {
             return Ok(());
         }
-        peer.record_status(now, standing, self.view.applied);
+        peer.record_status(now, status, self.view.applied);
         if peer.record_ack(now, sequence, self.view.applied) {
             self.outputs.push_back(Output::Back(from));
         }
-        if (standing.term, standing.leader) != (self.view.term, self.view.leader.get()) {
+        if (status.term, status.leader) != (self.view.term, self.view.leader.get()) {
             return Ok(());
         }
-        if standing.leader == self.me.get() {
+        if status.leader == self.me.get() {
             let ago = Duration::from_millis(ack.other_support_ms);
             peer.record_support(sent, now.saturating_sub(ago));
-        } else if standing.leader == from.get() && ack.lease_ms > 0 {
+        } else if status.leader == from.get() && ack.lease_ms > 0 {
             let lease = Duration::from_millis(u64::from(ack.lease_ms)).min(self.timers.lease());
-            self.support.lease_until = self.support.lease_until.max(sent + lease);
-            self.isolation.record_leader_ack(sent, standing.applied);
+            self.follower_lease.lease_until = self.follower_lease.lease_until.max(sent + lease);
+            self.isolation.record_leader_ack(sent, status.applied);
             self.isolation.record_applied(self.view.applied);
         }
         Ok(())
@@ -142,13 +141,14 @@ impl Liveness {
     /// back.
     pub(super) fn check_connected(&mut self, now: Duration) {
         if self.has_leader_and_quorum() {
-            self.connected = now;
+            self.connected_at = now;
         }
         // With long timers, an election alone takes about one timeout.
-        let lonely = now >= self.connected + Duration::from_millis(LONELY_MS).max(2 * self.timers.timeout());
-        if lonely != self.lonely {
-            self.lonely = lonely;
-            self.outputs.push_back(Output::Lonely(lonely));
+        let isolated =
+            now >= self.connected_at + Duration::from_millis(LONELY_MS).max(2 * self.timers.timeout());
+        if isolated != self.isolated {
+            self.isolated = isolated;
+            self.outputs.push_back(Output::Lonely(isolated));
         }
     }
 
@@ -171,19 +171,19 @@ impl Liveness {
     }
 
     fn own_status(&self, now: Duration) -> Standing {
-        let mut standing = Standing {
+        let mut status = Standing {
             term: self.view.term,
             leader: self.view.leader.get(),
             applied: self.view.applied,
             incarnation: self.view.incarnation,
-            full: self.full,
+            full: self.disk_full,
             horizon: self.isolation.horizon(),
             health: ReportedHealth::from(self.health).into(),
             wanted_timeout_ms: u32::try_from(self.wanted_timeout(now).as_millis()).unwrap_or(u32::MAX),
             ..Standing::default()
         };
-        self.ways.write_to_status(&mut standing);
-        standing
+        self.reachability.write_to_status(&mut status);
+        status
     }
 }
 

@@ -54,15 +54,15 @@ struct SimulatedCluster {
     loss_percent: u64,
     delay_max_ms: u64,
     /// The partitioned links, as (from, to).
-    cut: BTreeSet<(u64, u64)>,
+    partitions: BTreeSet<(u64, u64)>,
     /// The `Down` events, as (time, observer, failed node).
     downs: Vec<(Duration, u64, u64)>,
     applied: u64,
-    judged: u64,
+    declared_dead: u64,
     /// How often a leader reassigned the tunnel groups of a node that had lost its routes. Only counted if
-    /// `ways_are_lost` is set, in runs that simulate such losses.
-    given_away: u64,
-    ways_are_lost: bool,
+    /// `loses_routes` is set, in runs that simulate such losses.
+    reassigned: u64,
+    loses_routes: bool,
     /// The committed failure timeout and lease duration. A node learns them when it applies an entry or
     /// follows a new leader.
     timers: Timers,
@@ -82,12 +82,12 @@ impl SimulatedCluster {
             sent: 0,
             loss_percent: 5,
             delay_max_ms: 50,
-            cut: BTreeSet::new(),
+            partitions: BTreeSet::new(),
             downs: Vec::new(),
             applied: 0,
-            judged: 0,
-            given_away: 0,
-            ways_are_lost: false,
+            declared_dead: 0,
+            reassigned: 0,
+            loses_routes: false,
             timers: Timers::default(),
         };
         (1..=size).for_each(|id| world.announce_leader(id, 1, 1));
@@ -129,7 +129,7 @@ impl SimulatedCluster {
             self.fire_timers();
         }
         self.check_leases();
-        if self.ways_are_lost {
+        if self.loses_routes {
             self.check_degraded_failovers();
         }
     }
@@ -143,22 +143,22 @@ impl SimulatedCluster {
             incarnation: *id,
         };
         let groups: Vec<Ownership> = self.nodes.keys().map(owned).collect();
-        for judge in self.nodes.keys().copied().collect::<Vec<_>>() {
-            let node = self.nodes.get_mut(&judge).expect("a node");
+        for observer in self.nodes.keys().copied().collect::<Vec<_>>() {
+            let node = self.nodes.get_mut(&observer).expect("a node");
             if node.asleep_until > self.now {
                 continue;
             }
             let (clock, term) = (node.clock(self.now), node.view.term);
             let due = node.liveness.reassign(clock, &groups, &BTreeSet::new());
             for from in due.iter().filter(|due| due.steps_aside).map(|due| due.from) {
-                let judged = &self.nodes[&from.get()];
-                let fresh = judged.liveness.fresh_until().expect("not a group of one");
-                self.given_away += 1;
+                let failed = &self.nodes[&from.get()];
+                let fresh = failed.liveness.fresh_until().expect("multi-node cluster");
+                self.reassigned += 1;
                 assert!(
-                    judged.view.term > term || fresh <= judged.clock(self.now),
-                    "{:?}: node {judge} gives away what node {from} owns, which is fresh until {fresh:?} of its clock, now {:?}",
+                    failed.view.term > term || fresh <= failed.clock(self.now),
+                    "{:?}: node {observer} reassigns the groups of node {from}, whose lease lasts until {fresh:?}, now {:?}",
                     self.now,
-                    judged.clock(self.now),
+                    failed.clock(self.now),
                 );
             }
         }
@@ -212,7 +212,7 @@ impl SimulatedCluster {
     }
 
     fn send(&mut self, from: u64, to: u64, octets: Vec<u8>) {
-        if self.cut.contains(&(from, to)) || self.random.below(100) < self.loss_percent {
+        if self.partitions.contains(&(from, to)) || self.random.below(100) < self.loss_percent {
             return;
         }
         self.sent += 1;
@@ -225,20 +225,20 @@ impl SimulatedCluster {
     /// one. A lease from a newer leader is safe, because it is granted after everything that the old leader
     /// committed.
     fn check_leases(&mut self) {
-        for (judge, node) in &self.nodes {
-            let Some(judgement) = node.liveness.judgement(node.clock(self.now)) else {
+        for (observer, node) in &self.nodes {
+            let Some(assessment) = node.liveness.judgement(node.clock(self.now)) else {
                 continue;
             };
-            for down in judgement.down.keys().map(|down| down.get()) {
-                let judged = &self.nodes[&down];
-                let fresh = judged.liveness.fresh_until().expect("not a group of one");
-                let harmless = judged.asleep_until == Duration::MAX || judged.view.term > node.view.term;
-                self.judged += 1;
+            for down in assessment.down.keys().map(|down| down.get()) {
+                let failed = &self.nodes[&down];
+                let fresh = failed.liveness.fresh_until().expect("multi-node cluster");
+                let harmless = failed.asleep_until == Duration::MAX || failed.view.term > node.view.term;
+                self.declared_dead += 1;
                 assert!(
-                    harmless || fresh <= judged.clock(self.now),
-                    "{:?}: node {judge} replaces node {down}, which is fresh until {fresh:?} of its clock, now {:?}",
+                    harmless || fresh <= failed.clock(self.now),
+                    "{:?}: node {observer} replaces node {down}, whose lease lasts until {fresh:?}, now {:?}",
                     self.now,
-                    judged.clock(self.now),
+                    failed.clock(self.now),
                 );
             }
         }
@@ -306,7 +306,7 @@ fn all_nodes_detect_a_crash_within_450_ms() {
         world.nodes.get_mut(&victim).expect("a node").asleep_until = Duration::MAX;
         let death = world.now;
         world.run(Duration::from_millis(450));
-        let seen: BTreeSet<u64> = world.downs.iter().map(|(_, judge, _)| *judge).collect();
+        let seen: BTreeSet<u64> = world.downs.iter().map(|(_, observer, _)| *observer).collect();
         assert_eq!(
             seen.len() as u64,
             size - 1,
@@ -326,11 +326,14 @@ fn stalled_node_declares_no_other_node_down() {
     for seed in 0..50 {
         let mut world = SimulatedCluster::new(seed, 3);
         world.run(Duration::from_secs(3));
-        let judge = 1 + seed % 3;
-        world.nodes.get_mut(&judge).expect("a node").asleep_until = world.now + Duration::from_secs(30);
+        let observer = 1 + seed % 3;
+        world.nodes.get_mut(&observer).expect("a node").asleep_until = world.now + Duration::from_secs(30);
         world.run(Duration::from_secs(40));
         assert!(
-            world.downs.iter().all(|(_, by, of)| *by != judge && *of == judge),
+            world
+                .downs
+                .iter()
+                .all(|(_, by, of)| *by != observer && *of == observer),
             "seed {seed}: {:?}",
             world.downs
         );
@@ -365,17 +368,17 @@ fn node_that_receives_nothing_is_down_and_has_no_lease() {
     for seed in 0..50 {
         let mut world = SimulatedCluster::new(seed, 3);
         world.run(Duration::from_secs(3));
-        world.cut = [(1, 3), (2, 3)].into();
+        world.partitions = [(1, 3), (2, 3)].into();
         world.run(Duration::from_millis(1_000));
         assert!(!world.nodes[&1].liveness.is_alive(NodeId::new(3)), "seed {seed}");
-        let judgement = world.nodes[&1]
+        let assessment = world.nodes[&1]
             .liveness
             .judgement(world.nodes[&1].clock(world.now));
         assert!(
-            judgement.is_some_and(|judgement| judgement.down.contains_key(&NodeId::new(3))),
+            assessment.is_some_and(|assessment| assessment.down.contains_key(&NodeId::new(3))),
             "seed {seed}"
         );
-        world.cut.clear();
+        world.partitions.clear();
         world.run(Duration::from_millis(500));
         assert!(world.nodes[&1].liveness.is_alive(NodeId::new(3)), "seed {seed}");
     }
@@ -384,7 +387,7 @@ fn node_that_receives_nothing_is_down_and_has_no_lease() {
 /// Elections here ignore Raft's own timers, which makes the test stricter than reality.
 #[test]
 fn no_failover_while_the_owner_holds_a_lease() {
-    let mut judged = 0;
+    let mut failed = 0;
     for seed in 0..50 {
         let size = 3 + 2 * (seed % 2);
         let mut world = SimulatedCluster::new(seed, size);
@@ -395,14 +398,14 @@ fn no_failover_while_the_owner_holds_a_lease() {
             let time = 10 + world.random.below(600);
             world.run(Duration::from_millis(time));
         }
-        judged += world.judged;
+        failed += world.declared_dead;
     }
-    assert!(judged > 500, "too few nodes were declared dead: {judged}");
+    assert!(failed > 500, "too few nodes were declared dead: {failed}");
 }
 
-/// Changes the timers whenever a leader proposes it, between partitions and elections. With `is_careless`,
+/// Changes the timers whenever a leader proposes it, between partitions and elections. With `skip_wait`,
 /// the timeout is shortened as soon as the lease is. Returns how often the timeout was shortened.
-fn change_timers(seed: u64, is_careless: bool) -> u32 {
+fn change_timers(seed: u64, skip_wait: bool) -> u32 {
     let mut world = SimulatedCluster::new(seed, 3);
     world.delay_max_ms = 1 + seed % 30;
     let (mut term, mut shortened) = (1, 0);
@@ -423,21 +426,21 @@ fn change_timers(seed: u64, is_careless: bool) -> u32 {
             let Ok(mut next) = world.timers.after(&step.to_row()) else {
                 continue;
             };
-            if is_careless {
+            if skip_wait {
                 next = next.step_towards(timeout).unwrap_or(next);
             }
             shortened += u32::from(next.timeout() < world.timers.timeout());
             world.timers = next;
             let missing = 1 + world.random.below(3);
             world
-                .cut
+                .partitions
                 .extend((1..=3).flat_map(|id| [(id, missing), (missing, id)]));
             world.commit(&[missing]);
         }
         if world.random.below(4) == 0 {
             inject_random_event(&mut world, 3, &mut term);
         } else if world.random.below(3) == 0 {
-            world.cut.clear();
+            world.partitions.clear();
             world.commit(&[]);
         }
         let time = 10 + world.random.below(500);
@@ -466,35 +469,42 @@ fn degraded_node_keeps_its_groups_until_its_lease_expires() {
     for seed in 0..50 {
         let size = 3 + 2 * (seed % 2);
         let mut world = SimulatedCluster::new(seed, size);
-        world.ways_are_lost = true;
+        world.loses_routes = true;
         world.delay_max_ms = 1 + seed % 30;
         let mut term = 1;
         for _ in 0..60 {
             let one = 1 + world.random.below(size);
             let lacs = [Way::Lost, Way::There][world.random.below(2) as usize];
             let core = [Way::Lost, Way::There, Way::There][world.random.below(3) as usize];
-            let ways = Ways { lacs, core };
-            world.nodes.get_mut(&one).expect("a node").liveness.set_ways(ways);
+            let reachability = Ways { lacs, core };
+            world
+                .nodes
+                .get_mut(&one)
+                .expect("a node")
+                .liveness
+                .set_ways(reachability);
             if world.random.below(3) == 0 {
                 inject_random_event(&mut world, size, &mut term);
             }
             let time = 10 + world.random.below(600);
             world.run(Duration::from_millis(time));
         }
-        given_away += world.given_away;
+        given_away += world.reassigned;
     }
-    assert!(given_away > 500, "the runs gave nothing away: {given_away}");
+    assert!(given_away > 500, "too few reassignments: {given_away}");
 }
 
 fn inject_random_event(world: &mut SimulatedCluster, size: u64, term: &mut u64) {
     let one = 1 + world.random.below(size);
     let other = 1 + world.random.below(size);
     match world.random.below(8) {
-        0 => world.cut.clear(),
+        0 => world.partitions.clear(),
         1 => {
-            world.cut.insert((one, other));
+            world.partitions.insert((one, other));
         }
-        2 => world.cut.extend((1..=size).flat_map(|id| [(id, one), (one, id)])),
+        2 => world
+            .partitions
+            .extend((1..=size).flat_map(|id| [(id, one), (one, id)])),
         3 => {
             let stall = Duration::from_millis(world.random.below(2_000));
             world.nodes.get_mut(&one).expect("a node").asleep_until = world.now + stall;

@@ -132,14 +132,14 @@ fn all_members_are_probed_every_20_ms() {
     let mut liveness = one_of_three(2);
     assert_eq!(liveness.poll_timeout(), T0);
     liveness.handle_timeout(T0);
-    let standing = Standing {
+    let status = Standing {
         incarnation: 1,
         ..status_with_leader(2)
     };
     let probe = Body::Probe(Probe {
         sequence: 1,
         boot: BOOT,
-        standing: Some(standing),
+        standing: Some(status),
     });
     assert_eq!(sent_messages(&drain(&mut liveness)), [(2, probe), (3, probe)]);
     assert_eq!(liveness.poll_timeout(), at(20));
@@ -175,7 +175,11 @@ fn follower_lease_lasts_200_ms_from_sending_the_probe() {
     assert_eq!(liveness.fresh_until(), Some(Duration::ZERO));
     liveness.handle_timeout(at(0));
     deliver_message(&mut liveness, at(30), 3, ack(1, 2, 200));
-    assert_eq!(liveness.fresh_until(), Some(Duration::ZERO), "not the leader's");
+    assert_eq!(
+        liveness.fresh_until(),
+        Some(Duration::ZERO),
+        "not from the leader"
+    );
     deliver_message(&mut liveness, at(40), 2, ack(1, 2, u32::MAX));
     assert_eq!(liveness.fresh_until(), Some(at(200)));
     liveness.set_view(
@@ -219,7 +223,7 @@ fn leader_lease_comes_from_a_quorum_and_caps_follower_leases() {
             Body::Probe(_) => None,
         })
         .collect();
-    assert_eq!(leases, [192, 0], "node 3 was never heard to acknowledge");
+    assert_eq!(leases, [192, 0], "node 3 never sent an ack");
 }
 
 #[test]
@@ -235,14 +239,14 @@ fn leader_has_no_lease_until_it_has_applied_its_log() {
         },
     );
     liveness.handle_timeout(at(0));
-    let standing = Standing {
+    let status = Standing {
         term: 4,
         ..status_with_leader(1)
     };
     let ack = ProbeAck {
         sequence: 1,
         boot: BOOT,
-        standing: Some(standing),
+        standing: Some(status),
         ..ProbeAck::default()
     };
     deliver_message(&mut liveness, at(1), 2, Body::Ack(ack));
@@ -290,9 +294,9 @@ fn new_leader_waits_for_earlier_leases_to_expire() {
     run_probe_rounds(&mut liveness, 1_000, 1_200, &[3], 1);
     assert_eq!(liveness.judgement(at(1_200)), None);
     run_probe_rounds(&mut liveness, 1_200, 1_220, &[3], 1);
-    let judgement = liveness.judgement(at(1_201)).expect("981 + 220");
-    assert_eq!(judgement.down, by_node([(2, 5)]));
-    assert_eq!(judgement.alive, by_node([(1, 1), (3, 5)]));
+    let assessment = liveness.judgement(at(1_201)).expect("981 + 220");
+    assert_eq!(assessment.down, by_node([(2, 5)]));
+    assert_eq!(assessment.alive, by_node([(1, 1), (3, 5)]));
 }
 
 #[test]
@@ -325,14 +329,14 @@ fn replaced_owner_gets_a_lease_only_after_applying_the_failover() {
     let mut sequence = 0;
     let mut lease = |liveness: &mut Liveness, applied| {
         sequence += 1;
-        let standing = Standing {
+        let status = Standing {
             applied,
             ..status_with_leader(1)
         };
         let probe = Probe {
             sequence,
             boot: 1,
-            standing: Some(standing),
+            standing: Some(status),
         };
         deliver_message(liveness, at(1_490), 2, Body::Probe(probe));
         match sent_messages(&drain(liveness)).as_slice() {
@@ -340,7 +344,7 @@ fn replaced_owner_gets_a_lease_only_after_applying_the_failover() {
             other => panic!("{other:?}"),
         }
     };
-    assert_eq!(lease(&mut liveness, 50), 0, "a proposal is under way");
+    assert_eq!(lease(&mut liveness, 50), 0, "a proposal is pending");
     liveness.handle_verdict(NodeId::new(2), 12);
     assert_eq!(lease(&mut liveness, 11), 0);
     assert!(lease(&mut liveness, 12) > 0);
@@ -353,10 +357,7 @@ fn member_that_refuses_connections_is_down_immediately() {
     liveness.handle_closed(at(90), NodeId::new(3));
     assert_eq!(drain(&mut liveness), [Output::Down(NodeId::new(3))]);
     deliver_message(&mut liveness, at(91), 3, ack(5, 1, 0));
-    assert!(
-        !liveness.is_alive(NodeId::new(3)),
-        "an acknowledgement from before"
-    );
+    assert!(!liveness.is_alive(NodeId::new(3)), "a stale ack");
 }
 
 #[test]
@@ -404,8 +405,8 @@ fn member_that_never_answered_is_down_after_two_seconds() {
         run_probe_rounds(&mut liveness, 0, 2_000, &[2], 1),
         [Output::Back(NodeId::new(2))]
     );
-    let judgement = liveness.judgement(at(1_990)).expect("leads");
-    assert_eq!(judgement.undecided, NodeId::each([3]));
+    let assessment = liveness.judgement(at(1_990)).expect("leads");
+    assert_eq!(assessment.undecided, NodeId::each([3]));
     assert_eq!(
         run_probe_rounds(&mut liveness, 2_000, 2_020, &[2], 1),
         [Output::Down(NodeId::new(3))]
@@ -441,7 +442,7 @@ fn acks_for_old_rounds_or_an_earlier_process_are_ignored() {
     run_probe_rounds(&mut liveness, 0, 400, &[], 1);
     deliver_message(&mut liveness, at(390), 2, ack(1, 1, 0));
     let Body::Ack(of_before) = ack(20, 1, 0) else {
-        unreachable!("an acknowledgement")
+        unreachable!("expected an ack")
     };
     deliver_message(
         &mut liveness,
@@ -504,7 +505,7 @@ proptest! {
             deliver_message(&mut liveness, at(wait), 2, Body::Ack(ack));
         }
         liveness.handle_timeout(at(wait));
-        let fresh = liveness.fresh_until().expect("one of three");
+        let fresh = liveness.fresh_until().expect("multi-node cluster");
         prop_assert!(fresh <= at(wait + 200));
         let _ = liveness.judgement(at(wait));
         for output in drain(&mut liveness) {

@@ -75,7 +75,7 @@ struct SnapshotJob {
 /// The Raft log in a data directory.
 #[derive(Debug)]
 pub struct DiskLog {
-    folder: PathBuf,
+    dir: PathBuf,
     options: DiskLogOptions,
     /// 0 if the log has not been bootstrapped yet.
     node_id: u64,
@@ -85,7 +85,7 @@ pub struct DiskLog {
     written_hard_state: HardState,
     snapshot: SnapshotMeta,
     snapshot_file: Option<SnapshotFile>,
-    places: EntryIndex,
+    locations: EntryIndex,
     sealed: VecDeque<SealedSegment>,
     /// `None` until `bootstrap`.
     active: Option<Segment>,
@@ -94,7 +94,7 @@ pub struct DiskLog {
     /// Frames not written yet.
     buffer: Vec<u8>,
     spares: SpareSegments,
-    octets_since_snapshot: u64,
+    bytes_since_snapshot: u64,
     job: Option<SnapshotJob>,
     recovery: Recovery,
     /// The lock on the data directory, held while the log is open.
@@ -103,25 +103,25 @@ pub struct DiskLog {
 
 impl DiskLog {
     /// Opens the log in a directory, creating the directory if necessary.
-    pub fn open(folder: &Path) -> Result<Self, LogError> {
-        Self::open_with(folder, DiskLogOptions::default())
+    pub fn open(dir: &Path) -> Result<Self, LogError> {
+        Self::open_with(dir, DiskLogOptions::default())
     }
 
     /// Opens the log with custom sizes or a custom file system.
-    pub fn open_with(folder: &Path, options: DiskLogOptions) -> Result<Self, LogError> {
-        let lock = recovery::lock(folder)?;
-        let found = recovery::recover(folder, &options)?;
+    pub fn open_with(dir: &Path, options: DiskLogOptions) -> Result<Self, LogError> {
+        let lock = recovery::lock(dir)?;
+        let found = recovery::recover(dir, &options)?;
         let RecoveredLog {
             node_id,
             first_members,
             hard_state,
             snapshot,
             snapshot_file,
-            places,
+            locations,
             ..
         } = found;
         let mut log = Self {
-            folder: folder.to_path_buf(),
+            dir: dir.to_path_buf(),
             options,
             node_id,
             first_members,
@@ -129,13 +129,13 @@ impl DiskLog {
             hard_state,
             snapshot,
             snapshot_file,
-            places,
+            locations,
             sealed: found.sealed,
             active: found.active,
             active_last_index: found.active_last_index,
             buffer: Vec::new(),
             spares: found.spares,
-            octets_since_snapshot: found.octets,
+            bytes_since_snapshot: found.bytes,
             job: None,
             recovery: found.recovery,
             _lock: lock,
@@ -177,7 +177,7 @@ impl DiskLog {
         let Segment { number, end, .. } = *self.active();
         let offset = end + self.buffer.len() as u64 + FRAME_HEADER_OCTETS as u64;
         frame::write(&mut self.buffer, number, kind, end, record);
-        self.octets_since_snapshot += octets;
+        self.bytes_since_snapshot += octets;
         Ok((offset, number))
     }
 
@@ -203,11 +203,11 @@ impl DiskLog {
 
     fn begin_segment(&mut self, number: u64, previous_end: u64) -> Result<(), LogError> {
         let spare = self.spares.take()?;
-        let path = recovery::segment_path(&self.folder, number);
+        let path = recovery::segment_path(&self.dir, number);
         let disk = &*self.options.disk;
         self.active = Some(Segment::begin(disk, &spare, path, number, previous_end)?);
-        disk.sync_folder(&self.folder)
-            .map_err(LogError::io("sync", &self.folder))?;
+        disk.sync_folder(&self.dir)
+            .map_err(LogError::io("sync", &self.dir))?;
         self.active_last_index = 0;
         self.write_start()
     }
@@ -236,29 +236,36 @@ impl DiskLog {
         Ok(())
     }
 
-    fn read_entry(&self, index: u64, place: &EntryLocation) -> Result<Entry, LogError> {
-        let sealed = self.sealed.iter().find(|sealed| sealed.number == place.segment);
+    fn read_entry(&self, index: u64, location: &EntryLocation) -> Result<Entry, LogError> {
+        let sealed = self
+            .sealed
+            .iter()
+            .find(|sealed| sealed.number == location.segment);
         let active = self
             .active
             .as_ref()
-            .filter(|active| active.number == place.segment);
+            .filter(|active| active.number == location.segment);
         let (file, path) = match (sealed, active) {
             (Some(sealed), _) => (&sealed.file, &sealed.path),
             (None, Some(active)) => (&active.file, &active.path),
             (None, None) => {
-                let path = recovery::segment_path(&self.folder, place.segment);
-                return Err(LogError::damaged(&path, place.offset, "the segment is missing"));
+                let path = recovery::segment_path(&self.dir, location.segment);
+                return Err(LogError::damaged(
+                    &path,
+                    location.offset,
+                    "the segment is missing",
+                ));
             }
         };
-        let mut octets = vec![0; place.octets as usize];
-        file.read_at(&mut octets, place.offset)
+        let mut octets = vec![0; location.octets as usize];
+        file.read_at(&mut octets, location.offset)
             .map_err(LogError::io("read", path))?;
         let entry = Entry::decode(octets.as_slice());
         match entry {
-            Ok(entry) if entry.index == index && entry.term == place.term => Ok(entry),
+            Ok(entry) if entry.index == index && entry.term == location.term => Ok(entry),
             _ => Err(LogError::damaged(
                 path,
-                place.offset,
+                location.offset,
                 "the expected entry is not at this offset",
             )),
         }
@@ -268,8 +275,8 @@ impl DiskLog {
     /// snapshot.
     fn switch_to_snapshot(&mut self, meta: SnapshotMeta, octets: u64) -> Result<(), LogError> {
         self.flush()?;
-        let path = snapshot_file::path(&self.folder, meta.index);
-        self.places.compact(meta.index);
+        let path = snapshot_file::path(&self.dir, meta.index);
+        self.locations.compact(meta.index);
         let mut obsolete = Vec::new();
         while self
             .sealed
@@ -296,8 +303,8 @@ impl DiskLog {
         self.snapshot = meta;
         self.options
             .disk
-            .sync_folder(&self.folder)
-            .map_err(LogError::io("sync", &self.folder))
+            .sync_folder(&self.dir)
+            .map_err(LogError::io("sync", &self.dir))
     }
 
     /// Removes an unused snapshot file, because it contains personal data. If that fails, the next start
@@ -336,7 +343,7 @@ impl LogStore for DiskLog {
             return Ok(());
         }
         if self.node_id != 0 {
-            let path = self.folder.clone();
+            let path = self.dir.clone();
             return Err(LogError::OtherNode {
                 path,
                 found: self.node_id,
@@ -367,22 +374,22 @@ impl LogStore for DiskLog {
     }
 
     fn last_index(&self) -> u64 {
-        self.places.last_index()
+        self.locations.last_index()
     }
 
     fn term(&self, index: u64) -> Option<u64> {
         match index == self.snapshot.index {
             true => Some(self.snapshot.term),
-            false => self.places.get(index).map(|place| place.term),
+            false => self.locations.get(index).map(|location| location.term),
         }
     }
 
     fn entries(&self, low: u64, high: u64, octets_max: u64) -> Result<Vec<Entry>, LogError> {
         let mut collect = EntryCollector::new(octets_max);
         for index in low..high {
-            let entry = match (self.places.cached(index), self.places.get(index)) {
+            let entry = match (self.locations.cached(index), self.locations.get(index)) {
                 (Some(entry), _) => entry.clone(),
-                (None, Some(place)) => self.read_entry(index, place)?,
+                (None, Some(location)) => self.read_entry(index, location)?,
                 (None, None) => break,
             };
             if !collect.add(entry) {
@@ -400,14 +407,14 @@ impl LogStore for DiskLog {
         for entry in entries {
             let record = entry.encode_to_vec();
             let (offset, segment) = self.write(RecordKind::Entry, &record)?;
-            let place = EntryLocation {
+            let location = EntryLocation {
                 term: entry.term,
                 segment,
                 offset,
                 octets: record.len() as u32,
             };
-            self.places.truncate(entry.index);
-            self.places.push(place, Some(entry.clone()));
+            self.locations.truncate(entry.index);
+            self.locations.push(location, Some(entry.clone()));
             self.active_last_index = self.active_last_index.max(entry.index);
         }
         Ok(())
@@ -440,9 +447,9 @@ impl LogStore for DiskLog {
 
     fn begin_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {
         let (sender, result) = channel();
-        let (disk, folder, about) = (Arc::clone(&self.options.disk), self.folder.clone(), meta.clone());
+        let (disk, dir, about) = (Arc::clone(&self.options.disk), self.dir.clone(), meta.clone());
         let write = move || {
-            let written = snapshot_file::write_image(&*disk, &folder, &about, &image);
+            let written = snapshot_file::write_image(&*disk, &dir, &about, &image);
             // Free the table image before sending the result. That takes long for a large table, and the log
             // waits for this thread to exit once it has the result.
             drop(image);
@@ -452,8 +459,8 @@ impl LogStore for DiskLog {
         let thread = std::thread::Builder::new()
             .name("snapshot".to_owned())
             .spawn(write);
-        let thread = thread.map_err(LogError::io("start a thread for", &self.folder))?;
-        self.octets_since_snapshot = 0;
+        let thread = thread.map_err(LogError::io("start a thread for", &self.dir))?;
+        self.bytes_since_snapshot = 0;
         self.job = Some(SnapshotJob { meta, result, thread });
         Ok(())
     }
@@ -473,7 +480,7 @@ impl LogStore for DiskLog {
             // A snapshot installed from the leader has superseded this one.
             Ok(_) if meta.index == self.snapshot.index => Ok(None),
             Ok(_) if meta.index < self.snapshot.index => {
-                self.discard(&snapshot_file::path(&self.folder, meta.index));
+                self.discard(&snapshot_file::path(&self.dir, meta.index));
                 Ok(None)
             }
             Ok(octets) => {
@@ -482,7 +489,7 @@ impl LogStore for DiskLog {
                 Ok(Some(Ok(index)))
             }
             Err(error) => {
-                self.discard(&snapshot_file::path(&self.folder, meta.index).with_extension("tmp"));
+                self.discard(&snapshot_file::path(&self.dir, meta.index).with_extension("tmp"));
                 Ok(Some(Err(error.to_string())))
             }
         }
@@ -506,10 +513,10 @@ impl LogStore for DiskLog {
     }
 
     fn install_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {
-        let octets = snapshot_file::write_image(&*self.options.disk, &self.folder, &meta, &image)?;
+        let octets = snapshot_file::write_image(&*self.options.disk, &self.dir, &meta, &image)?;
         self.hard_state.commit = self.hard_state.commit.max(meta.index);
-        self.places = EntryIndex::after(&meta);
-        self.octets_since_snapshot = 0;
+        self.locations = EntryIndex::after(&meta);
+        self.bytes_since_snapshot = 0;
         self.rotate_segment()?;
         self.void_earlier_entries(meta.index, meta.term)?;
         for sealed in &mut self.sealed {
@@ -531,7 +538,7 @@ impl LogStore for DiskLog {
 
     fn sizes(&self) -> LogSizes {
         LogSizes {
-            log: self.octets_since_snapshot,
+            log: self.bytes_since_snapshot,
             snapshot: self.snapshot_file.as_ref().map_or(0, |file| file.octets),
         }
     }

@@ -25,10 +25,10 @@ pub(super) struct EntryLocation {
 pub(super) struct EntryIndex {
     /// The log index just before the first stored entry.
     before: u64,
-    places: VecDeque<EntryLocation>,
+    locations: VecDeque<EntryLocation>,
     /// The newest entries.
     cache: VecDeque<Entry>,
-    cache_octets: usize,
+    cache_bytes: usize,
 }
 
 impl EntryIndex {
@@ -40,16 +40,16 @@ impl EntryIndex {
     }
 
     pub(super) fn last_index(&self) -> u64 {
-        self.before + self.places.len() as u64
+        self.before + self.locations.len() as u64
     }
 
     pub(super) fn len(&self) -> u64 {
-        self.places.len() as u64
+        self.locations.len() as u64
     }
 
     pub(super) fn get(&self, index: u64) -> Option<&EntryLocation> {
         let position = index.checked_sub(self.before + 1)?;
-        self.places.get(usize::try_from(position).ok()?)
+        self.locations.get(usize::try_from(position).ok()?)
     }
 
     pub(super) fn cached(&self, index: u64) -> Option<&Entry> {
@@ -60,16 +60,17 @@ impl EntryIndex {
     /// Drops the entries from `index` on.
     pub(super) fn truncate(&mut self, index: u64) {
         let keep = index.saturating_sub(self.before + 1);
-        self.places.truncate(usize::try_from(keep).unwrap_or(usize::MAX));
+        self.locations
+            .truncate(usize::try_from(keep).unwrap_or(usize::MAX));
         while self.cache.back().is_some_and(|entry| entry.index >= index) {
-            self.cache_octets -= self.cache.pop_back().map_or(0, |entry| entry.encoded_len());
+            self.cache_bytes -= self.cache.pop_back().map_or(0, |entry| entry.encoded_len());
         }
     }
 
     /// Drops the entries up to `index`.
     pub(super) fn compact(&mut self, index: u64) {
         let dropped = index.saturating_sub(self.before).min(self.len());
-        self.places.drain(..dropped as usize);
+        self.locations.drain(..dropped as usize);
         self.before = self.before.max(index);
         while self.cache.front().is_some_and(|entry| entry.index <= index) {
             self.pop_cached();
@@ -77,20 +78,20 @@ impl EntryIndex {
     }
 
     /// Adds the entry after the last one.
-    pub(super) fn push(&mut self, place: EntryLocation, entry: Option<Entry>) {
-        self.places.push_back(place);
+    pub(super) fn push(&mut self, location: EntryLocation, entry: Option<Entry>) {
+        self.locations.push_back(location);
         let Some(entry) = entry else {
             return;
         };
-        self.cache_octets += entry.encoded_len();
+        self.cache_bytes += entry.encoded_len();
         self.cache.push_back(entry);
-        while self.cache_octets > ENTRY_CACHE_OCTETS && self.cache.len() > 1 {
+        while self.cache_bytes > ENTRY_CACHE_OCTETS && self.cache.len() > 1 {
             self.pop_cached();
         }
     }
 
     fn pop_cached(&mut self) {
-        self.cache_octets -= self.cache.pop_front().map_or(0, |entry| entry.encoded_len());
+        self.cache_bytes -= self.cache.pop_front().map_or(0, |entry| entry.encoded_len());
     }
 }
 

@@ -135,12 +135,12 @@ pub(super) fn read(octets: &[u8], offset: usize, file: u64) -> Result<Frame, Fra
         kind,
         record: record..record + length,
         next: offset + framed_size(length),
-        synced: u64::from_le_bytes(rest[16..24].try_into().expect("eight octets")),
+        synced: u64::from_le_bytes(rest[16..24].try_into().expect("8 bytes")),
     })
 }
 
 pub(super) fn u32_at(octets: &[u8], offset: usize) -> u32 {
-    u32::from_le_bytes(octets[offset..offset + 4].try_into().expect("four octets"))
+    u32::from_le_bytes(octets[offset..offset + 4].try_into().expect("4 bytes"))
 }
 
 fn checksum(file: u64, covered: &[u8]) -> u32 {

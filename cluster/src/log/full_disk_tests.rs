@@ -75,12 +75,12 @@ impl Disk for SmallDisk {
         Ok(())
     }
 
-    fn list(&self, folder: &Path) -> io::Result<Vec<String>> {
-        SystemDisk.list(folder)
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        SystemDisk.list(dir)
     }
 
-    fn sync_folder(&self, folder: &Path) -> io::Result<()> {
-        SystemDisk.sync_folder(folder)
+    fn sync_folder(&self, dir: &Path) -> io::Result<()> {
+        SystemDisk.sync_folder(dir)
     }
 }
 
@@ -113,12 +113,12 @@ impl DiskFile for SmallFile {
 
 #[test]
 fn full_disk_uses_spare_segments_and_reports_it() {
-    let folder = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a folder");
     let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
     let disk = Arc::new(SmallDisk {
         free: Arc::clone(&free),
     });
-    let mut log = DiskLog::open_with(folder.path(), DiskLogOptions { disk, ..options() }).expect("opens");
+    let mut log = DiskLog::open_with(dir.path(), DiskLogOptions { disk, ..options() }).expect("opens");
     log.bootstrap(1, &members()).expect("bootstraps");
     log.maintain().expect("refills");
     assert!(!log.reserve_in_use());
@@ -131,30 +131,30 @@ fn full_disk_uses_spare_segments_and_reports_it() {
         if let Err(error) = appended {
             break error;
         }
-        log.maintain().expect("goes on");
-        let rolled = segment(folder.path(), 2).exists();
+        log.maintain().expect("no fatal error");
+        let rolled = segment(dir.path(), 2).exists();
         assert_eq!(log.reserve_in_use(), rolled, "entry {index}");
     };
     assert!(matches!(error, LogError::Full { .. }), "{error}");
-    assert!(segment(folder.path(), 3).exists(), "the whole reserve was used");
+    assert!(segment(dir.path(), 3).exists(), "the whole reserve was used");
     drop(log);
 
     // After space is freed, the log reopens with all synced entries.
     free.store(8 * SEGMENT_BYTES, Ordering::Relaxed);
     let disk = Arc::new(SmallDisk { free });
-    let log = DiskLog::open_with(folder.path(), DiskLogOptions { disk, ..options() }).expect("opens");
+    let log = DiskLog::open_with(dir.path(), DiskLogOptions { disk, ..options() }).expect("opens");
     assert_eq!(indexes(&log), (1..index).collect::<Vec<_>>());
     assert!(!log.reserve_in_use());
 }
 
 #[test]
 fn snapshot_failure_on_a_full_disk_leaves_the_log_intact() {
-    let folder = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a folder");
     let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
     let disk = Arc::new(SmallDisk {
         free: Arc::clone(&free),
     });
-    let mut log = DiskLog::open_with(folder.path(), DiskLogOptions { disk, ..options() }).expect("opens");
+    let mut log = DiskLog::open_with(dir.path(), DiskLogOptions { disk, ..options() }).expect("opens");
     log.bootstrap(1, &members()).expect("bootstraps");
     append(&mut log, 1..=10);
     free.store(0, Ordering::Relaxed);
@@ -171,13 +171,13 @@ fn snapshot_failure_on_a_full_disk_leaves_the_log_intact() {
 
 #[test]
 fn restart_on_a_full_disk_keeps_the_spare_segments() {
-    let folder = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a folder");
     let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
     for _ in 0..3 {
         let disk = Arc::new(SmallDisk {
             free: Arc::clone(&free),
         });
-        let log = DiskLog::open_with(folder.path(), DiskLogOptions { disk, ..options() });
+        let log = DiskLog::open_with(dir.path(), DiskLogOptions { disk, ..options() });
         let mut log = log.expect("opens");
         log.bootstrap(1, &members()).expect("bootstraps");
         log.maintain().expect("refills");

@@ -27,33 +27,33 @@ pub(super) struct RecoveredLog {
     pub(super) hard_state: HardState,
     pub(super) snapshot: SnapshotMeta,
     pub(super) snapshot_file: Option<SnapshotFile>,
-    pub(super) places: EntryIndex,
+    pub(super) locations: EntryIndex,
     pub(super) sealed: VecDeque<SealedSegment>,
     pub(super) active: Option<Segment>,
     pub(super) active_last_index: u64,
     pub(super) spares: SpareSegments,
     /// Size of the entries after the snapshot, in bytes.
-    pub(super) octets: u64,
+    pub(super) bytes: u64,
     pub(super) recovery: Recovery,
     /// The segments conflict with the snapshot, because a crash interrupted its installation.
     pub(super) superseded: bool,
 }
 
-pub(super) fn segment_path(folder: &Path, number: u64) -> PathBuf {
-    folder.join(format!("segment-{number:020}"))
+pub(super) fn segment_path(dir: &Path, number: u64) -> PathBuf {
+    dir.join(format!("segment-{number:020}"))
 }
 
 /// The file that a process locks to claim a data directory. It contains that process's ID.
 pub const LOCK_FILE: &str = "lock";
 
 /// Creates the directory if necessary, and locks it exclusively.
-pub(super) fn lock(folder: &Path) -> Result<File, LogError> {
+pub(super) fn lock(dir: &Path) -> Result<File, LogError> {
     let not_writable = |source| LogError::NotWritable {
-        path: folder.to_path_buf(),
+        path: dir.to_path_buf(),
         source,
     };
-    std::fs::create_dir_all(folder).map_err(not_writable)?;
-    let path = folder.join(LOCK_FILE);
+    std::fs::create_dir_all(dir).map_err(not_writable)?;
+    let path = dir.join(LOCK_FILE);
     let mut options = OpenOptions::new();
     let opened = options
         .read(true)
@@ -74,36 +74,36 @@ pub(super) fn lock(folder: &Path) -> Result<File, LogError> {
                 "?".to_owned()
             };
             return Err(LogError::Locked {
-                path: folder.to_path_buf(),
+                path: dir.to_path_buf(),
                 pid,
             });
         }
         Err(TryLockError::Error(error)) => return Err(LogError::io("lock", &path)(error)),
     }
-    let noted = file
+    let written = file
         .set_len(0)
         .and_then(|()| write!(file, "{}", std::process::id()));
-    noted.map_err(not_writable)?;
+    written.map_err(not_writable)?;
     Ok(file)
 }
 
 /// Reads the log from the directory. The only log data ever discarded is a torn write after the last sync.
-pub(super) fn recover(folder: &Path, options: &DiskLogOptions) -> Result<RecoveredLog, LogError> {
+pub(super) fn recover(dir: &Path, options: &DiskLogOptions) -> Result<RecoveredLog, LogError> {
     let disk = &options.disk;
-    let names = disk.list(folder).map_err(LogError::io("list", folder))?;
+    let names = disk.list(dir).map_err(LogError::io("list", dir))?;
     for name in names.iter().filter(|name| name.ends_with(".tmp")) {
-        let path = folder.join(name);
+        let path = dir.join(name);
         disk.remove(&path).map_err(LogError::io("remove", &path))?;
     }
-    let (snapshot_file, snapshot) = newest_snapshot(folder, options, &names)?;
+    let (snapshot_file, snapshot) = newest_snapshot(dir, options, &names)?;
     let (octets, count) = (options.segment_octets, options.spares);
-    let spares = SpareSegments::open(Arc::clone(disk), folder, &names, octets, count)?;
+    let spares = SpareSegments::open(Arc::clone(disk), dir, &names, octets, count)?;
     let numbers = file_numbers(&names, "segment-");
-    check_no_segment_missing(folder, &numbers, snapshot.index)?;
+    check_no_segment_missing(dir, &numbers, snapshot.index)?;
 
     let mut replay = LogReplayer::new(snapshot);
-    let segments = read_segments(folder, options, &numbers, &mut replay)?;
-    let mut found = replay.finish(folder, spares)?;
+    let segments = read_segments(dir, options, &numbers, &mut replay)?;
+    let mut found = replay.finish(dir, spares)?;
     found.sealed = segments.sealed;
     found.active = segments.active;
     found.active_last_index = segments.active_last_index;
@@ -121,14 +121,14 @@ struct RecoveredSegments {
 }
 
 fn read_segments(
-    folder: &Path,
+    dir: &Path,
     options: &DiskLogOptions,
     numbers: &[u64],
     replay: &mut LogReplayer,
 ) -> Result<RecoveredSegments, LogError> {
     let mut segments = RecoveredSegments::default();
-    for (&number, sealed_end) in numbers.iter().zip(sealed_ends(folder, options, numbers)?) {
-        let path = segment_path(folder, number);
+    for (&number, sealed_end) in numbers.iter().zip(sealed_ends(dir, options, numbers)?) {
+        let path = segment_path(dir, number);
         let file = options.disk.open(&path).map_err(LogError::io("open", &path))?;
         let scan = segment::scan(&*file, &path, number, sealed_end)?;
         let last_index = replay.segment(&path, number, &scan)?;
@@ -158,14 +158,10 @@ fn read_segments(
 }
 
 /// Returns each segment's end offset, as recorded in the next segment's header. `None` for the last segment.
-fn sealed_ends(
-    folder: &Path,
-    options: &DiskLogOptions,
-    numbers: &[u64],
-) -> Result<Vec<Option<u64>>, LogError> {
+fn sealed_ends(dir: &Path, options: &DiskLogOptions, numbers: &[u64]) -> Result<Vec<Option<u64>>, LogError> {
     let mut ends = Vec::new();
     for &number in numbers.iter().skip(1) {
-        let path = segment_path(folder, number);
+        let path = segment_path(dir, number);
         let file = options.disk.open(&path).map_err(LogError::io("open", &path))?;
         ends.push(Some(segment::previous_end(&*file, &path, number)?));
     }
@@ -175,7 +171,7 @@ fn sealed_ends(
 
 /// Validates and returns the newest snapshot. Deletes older ones, which an interrupted cleanup has left.
 fn newest_snapshot(
-    folder: &Path,
+    dir: &Path,
     options: &DiskLogOptions,
     names: &[String],
 ) -> Result<(Option<SnapshotFile>, SnapshotMeta), LogError> {
@@ -184,13 +180,13 @@ fn newest_snapshot(
         return Ok((None, SnapshotMeta::default()));
     };
     for old in numbers {
-        let path = snapshot_file::path(folder, old);
+        let path = snapshot_file::path(dir, old);
         options
             .disk
             .remove(&path)
             .map_err(LogError::io("remove", &path))?;
     }
-    let path = snapshot_file::path(folder, number);
+    let path = snapshot_file::path(dir, number);
     let size = options.disk.open(&path).and_then(|file| file.size());
     let octets = size.map_err(LogError::io("get the size of", &path))?;
     let file = SnapshotFile { path, number, octets };
@@ -207,17 +203,17 @@ fn file_numbers(names: &[String], prefix: &str) -> Vec<u64> {
     numbers
 }
 
-fn check_no_segment_missing(folder: &Path, numbers: &[u64], snapshot: u64) -> Result<(), LogError> {
+fn check_no_segment_missing(dir: &Path, numbers: &[u64], snapshot: u64) -> Result<(), LogError> {
     if numbers.is_empty() && snapshot > 0 {
         return Err(LogError::damaged(
-            folder,
+            dir,
             0,
             "there is a snapshot but no log segment",
         ));
     }
     match numbers.windows(2).find(|pair| pair[1] != pair[0] + 1) {
         Some(pair) => Err(LogError::damaged(
-            &segment_path(folder, pair[0] + 1),
+            &segment_path(dir, pair[0] + 1),
             0,
             "the file is missing",
         )),
@@ -231,8 +227,8 @@ struct LogReplayer {
     first_members: ConfState,
     hard_state: HardState,
     snapshot: SnapshotMeta,
-    places: EntryIndex,
-    octets: u64,
+    locations: EntryIndex,
+    bytes: u64,
     /// The first index after a gap in the log. A later overwrite may still close the gap.
     gap: Option<u64>,
     /// The log conflicts with the snapshot that was installed to replace it.
@@ -245,9 +241,9 @@ impl LogReplayer {
             node_id: 0,
             first_members: ConfState::default(),
             hard_state: HardState::default(),
-            places: EntryIndex::after(&snapshot),
+            locations: EntryIndex::after(&snapshot),
             snapshot,
-            octets: 0,
+            bytes: 0,
             gap: None,
             superseded: false,
         }
@@ -292,46 +288,46 @@ impl LogReplayer {
         } = self.snapshot;
         if entry.index <= base {
             self.superseded = entry.index == base && entry.term != term;
-            self.places.truncate(base + 1);
+            self.locations.truncate(base + 1);
             self.gap = None;
             return;
         }
-        if entry.index > self.places.last_index() + 1 {
+        if entry.index > self.locations.last_index() + 1 {
             self.gap.get_or_insert(entry.index);
             return;
         }
         self.gap = None;
-        self.places.truncate(entry.index);
+        self.locations.truncate(entry.index);
         let octets = frame.record.len() as u32;
-        self.octets += u64::from(octets);
-        let place = EntryLocation {
+        self.bytes += u64::from(octets);
+        let location = EntryLocation {
             term: entry.term,
             segment,
             offset: frame.record.start as u64,
             octets,
         };
-        self.places.push(place, None);
+        self.locations.push(location, None);
     }
 
-    fn finish(mut self, folder: &Path, spares: SpareSegments) -> Result<RecoveredLog, LogError> {
+    fn finish(mut self, dir: &Path, spares: SpareSegments) -> Result<RecoveredLog, LogError> {
         if self.superseded {
-            self.places.truncate(self.snapshot.index + 1);
+            self.locations.truncate(self.snapshot.index + 1);
         } else if let Some(index) = self.gap {
             let what = format!("the entries before index {index} are missing");
-            return Err(LogError::damaged(folder, 0, what));
+            return Err(LogError::damaged(dir, 0, what));
         }
         if self.snapshot.index == 0 {
             self.snapshot.members = self.first_members.clone();
         }
         let commit = self.hard_state.commit;
-        if commit > self.places.last_index() && !self.superseded {
+        if commit > self.locations.last_index() && !self.superseded {
             let what = format!("entries up to index {commit} were committed and are missing");
-            return Err(LogError::damaged(folder, 0, what));
+            return Err(LogError::damaged(dir, 0, what));
         }
         self.hard_state.commit = commit.max(self.snapshot.index);
         let recovery = Recovery {
             snapshot: self.snapshot.index,
-            entries: self.places.len(),
+            entries: self.locations.len(),
             cut: None,
         };
         Ok(RecoveredLog {
@@ -340,12 +336,12 @@ impl LogReplayer {
             hard_state: self.hard_state,
             snapshot: self.snapshot,
             snapshot_file: None,
-            places: self.places,
+            locations: self.locations,
             sealed: VecDeque::new(),
             active: None,
             active_last_index: 0,
             spares,
-            octets: self.octets,
+            bytes: self.bytes,
             recovery,
             superseded: self.superseded,
         })

@@ -303,7 +303,7 @@ fn read_header(octets: &[u8], path: &Path, number: u64) -> Result<Header, LogErr
 }
 
 fn u64_at(octets: &[u8], offset: usize) -> u64 {
-    u64::from_le_bytes(octets[offset..offset + 8].try_into().expect("eight octets"))
+    u64::from_le_bytes(octets[offset..offset + 8].try_into().expect("8 bytes"))
 }
 
 /// Returns the type and the bytes of a frame's record.

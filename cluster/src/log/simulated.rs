@@ -34,16 +34,16 @@ struct DiskState {
     durable: MemoryLog,
     writes: VecDeque<PendingWrite>,
     snapshot_entries: usize,
-    turn: Duration,
-    taken: Duration,
+    turn_start: Duration,
+    elapsed: Duration,
     sync_time: Duration,
-    lies: bool,
+    skips_sync: bool,
 }
 
 /// A node's disk. It outlives the node's processes.
 #[derive(Clone, Debug, Default)]
 pub struct SimulatedDisk {
-    platters: Arc<Mutex<DiskState>>,
+    state: Arc<Mutex<DiskState>>,
 }
 
 impl SimulatedDisk {
@@ -51,23 +51,23 @@ impl SimulatedDisk {
     pub fn new(snapshot_entries: usize) -> Self {
         let disk = Self::default();
         {
-            let mut platters = disk.lock_state();
-            platters.durable = MemoryLog::with_snapshots(snapshot_entries);
-            platters.snapshot_entries = snapshot_entries;
+            let mut state = disk.lock_state();
+            state.durable = MemoryLog::with_snapshots(snapshot_entries);
+            state.snapshot_entries = snapshot_entries;
         }
         disk
     }
 
     fn lock_state(&self) -> MutexGuard<'_, DiskState> {
-        self.platters.lock().expect("nothing panics with the disk locked")
+        self.state.lock().expect("lock is not poisoned")
     }
 
     /// Opens the log as a newly started process would.
     pub fn open(&self) -> SimulatedLog {
-        let mut platters = self.lock_state();
-        platters.write_all();
-        let mut written = platters.durable.clone();
-        drop(platters);
+        let mut state = self.lock_state();
+        state.write_all();
+        let mut written = state.durable.clone();
+        drop(state);
         written.reopened();
         SimulatedLog {
             written,
@@ -82,44 +82,44 @@ impl SimulatedDisk {
 
     /// Makes syncs report success without syncing. The simulation must detect this planted bug.
     pub fn lie(&self) {
-        self.lock_state().lies = true;
+        self.lock_state().skips_sync = true;
     }
 
     /// Starts a simulation step of the node at `now`.
     pub fn begin_turn(&self, now: Duration) {
-        let mut platters = self.lock_state();
-        (platters.turn, platters.taken) = (now, Duration::ZERO);
-        platters.complete_syncs(now);
+        let mut state = self.lock_state();
+        (state.turn_start, state.elapsed) = (now, Duration::ZERO);
+        state.complete_syncs(now);
     }
 
     /// Returns the total duration of the syncs in the current step.
     pub fn taken(&self) -> Duration {
-        self.lock_state().taken
+        self.lock_state().elapsed
     }
 
     /// Returns whether an entry is durable at `now`, in the log or in a snapshot.
     pub fn holds(&self, now: Duration, index: u64) -> bool {
-        let mut platters = self.lock_state();
-        platters.complete_syncs(now);
-        platters.durable.last_index() >= index
+        let mut state = self.lock_state();
+        state.complete_syncs(now);
+        state.durable.last_index() >= index
     }
 
     /// Simulates a power failure at `now`. Unsynced writes are lost, except for a prefix. `chance` chooses
     /// the length of that prefix: it is called with the number of pending writes, and then with the number of
     /// entries in the torn append.
     pub fn lose_power(&self, now: Duration, mut chance: impl FnMut(usize) -> usize) {
-        let mut platters = self.lock_state();
-        platters.complete_syncs(now);
-        let kept = chance(platters.writes.len());
+        let mut state = self.lock_state();
+        state.complete_syncs(now);
+        let kept = chance(state.writes.len());
         for _ in 0..kept {
-            platters.write_next();
+            state.write_next();
         }
-        if let Some(PendingWrite::Append(entries)) = platters.writes.pop_front() {
+        if let Some(PendingWrite::Append(entries)) = state.writes.pop_front() {
             let whole = chance(entries.len());
             // Appending to a `MemoryLog` cannot fail.
-            let _ = platters.durable.append(&entries[..whole]);
+            let _ = state.durable.append(&entries[..whole]);
         }
-        platters.writes.clear();
+        state.writes.clear();
     }
 }
 
@@ -148,14 +148,14 @@ impl DiskState {
             Some(PendingWrite::Install(meta, image)) => self.durable.install_snapshot(meta, *image),
             Some(PendingWrite::Synced(_)) | None => Ok(()),
         };
-        written.expect("memory takes every write");
+        written.expect("in-memory writes cannot fail");
     }
 
     fn sync(&mut self) {
-        if !self.lies {
-            self.taken += self.sync_time;
+        if !self.skips_sync {
+            self.elapsed += self.sync_time;
             self.writes
-                .push_back(PendingWrite::Synced(self.turn + self.taken));
+                .push_back(PendingWrite::Synced(self.turn_start + self.elapsed));
         }
     }
 }
@@ -311,7 +311,7 @@ mod tests {
         disk.lie();
         let mut log = disk.open();
         log.append(&[entry(1)]).expect("room");
-        log.sync().expect("so it says");
+        log.sync().expect("sync reports success");
         disk.lose_power(SYNC, |_| 0);
         assert_eq!(disk.open().last_index(), 0);
     }

@@ -24,26 +24,26 @@ const HEADER_OCTETS: usize = 16;
 const WRITE_BUFFER_BYTES: usize = 1024 * 1024;
 
 /// Returns the final path of the snapshot with this index.
-pub(super) fn path(folder: &Path, index: u64) -> PathBuf {
-    folder.join(format!("snapshot-{index:020}"))
+pub(super) fn path(dir: &Path, index: u64) -> PathBuf {
+    dir.join(format!("snapshot-{index:020}"))
 }
 
 /// Writes a table image as a snapshot file, and returns the file's size. For local snapshots, this runs on a
 /// background thread.
 pub(super) fn write_image(
     disk: &dyn Disk,
-    folder: &Path,
+    dir: &Path,
     meta: &SnapshotMeta,
     image: &TableImage,
 ) -> Result<u64, LogError> {
-    let mut writer = Writer::create(disk, folder, meta)?;
+    let mut writer = Writer::create(disk, dir, meta)?;
     image.encode(|part| writer.record(RecordKind::Part, part))?;
     writer.finish()
 }
 
 struct Writer<'a> {
     disk: &'a dyn Disk,
-    folder: &'a Path,
+    dir: &'a Path,
     path: PathBuf,
     temporary: PathBuf,
     file: Box<dyn DiskFile>,
@@ -54,8 +54,8 @@ struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    fn create(disk: &'a dyn Disk, folder: &'a Path, meta: &SnapshotMeta) -> Result<Self, LogError> {
-        let path = path(folder, meta.index);
+    fn create(disk: &'a dyn Disk, dir: &'a Path, meta: &SnapshotMeta) -> Result<Self, LogError> {
+        let path = path(dir, meta.index);
         let temporary = path.with_extension("tmp");
         match disk.remove(&temporary) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -75,7 +75,7 @@ impl<'a> Writer<'a> {
         let end = records::SnapshotEnd::default();
         let mut writer = Self {
             disk,
-            folder,
+            dir,
             path,
             temporary,
             file,
@@ -136,8 +136,8 @@ impl<'a> Writer<'a> {
         let renamed = self.disk.rename(&self.temporary, &self.path);
         renamed.map_err(LogError::io("rename", &self.temporary))?;
         self.disk
-            .sync_folder(self.folder)
-            .map_err(LogError::io("sync", self.folder))?;
+            .sync_folder(self.dir)
+            .map_err(LogError::io("sync", self.dir))?;
         Ok(self.written)
     }
 }

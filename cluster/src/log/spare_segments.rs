@@ -13,9 +13,9 @@ use super::error::LogError;
 #[derive(Debug)]
 pub(super) struct SpareSegments {
     disk: Arc<dyn Disk>,
-    folder: PathBuf,
+    dir: PathBuf,
     /// Size of each spare in bytes.
-    octets: u64,
+    bytes: u64,
     target: usize,
     files: Vec<PathBuf>,
     next: u64,
@@ -29,15 +29,15 @@ impl SpareSegments {
     /// overwritten when the spare becomes a segment.
     pub(super) fn open(
         disk: Arc<dyn Disk>,
-        folder: &Path,
+        dir: &Path,
         names: &[String],
-        octets: u64,
+        bytes: u64,
         target: usize,
     ) -> Result<Self, LogError> {
         let mut spares = Self {
             disk,
-            folder: folder.to_path_buf(),
-            octets,
+            dir: dir.to_path_buf(),
+            bytes,
             target,
             files: Vec::new(),
             next: 0,
@@ -46,7 +46,7 @@ impl SpareSegments {
         for name in names {
             if let Some(number) = name.strip_prefix("spare-") {
                 spares.next = spares.next.max(number.parse().unwrap_or(0));
-                spares.reuse_or_remove(folder.join(name))?;
+                spares.reuse_or_remove(dir.join(name))?;
             }
         }
         for _ in spares.files.len()..target {
@@ -58,7 +58,7 @@ impl SpareSegments {
     fn reuse_or_remove(&mut self, path: PathBuf) -> Result<(), LogError> {
         let size = self.disk.open(&path).and_then(|file| file.size());
         let size = size.map_err(LogError::io("get the size of", &path))?;
-        if size == self.octets && self.files.len() < self.target {
+        if size == self.bytes && self.files.len() < self.target {
             self.files.push(path);
             return Ok(());
         }
@@ -99,14 +99,14 @@ impl SpareSegments {
 
     fn create_spare(&mut self) -> Result<PathBuf, LogError> {
         self.next += 1;
-        let path = self.folder.join(format!("spare-{}", self.next));
-        match self.disk.create(&path, self.octets) {
+        let path = self.dir.join(format!("spare-{}", self.next));
+        match self.disk.create(&path, self.bytes) {
             Ok(_) => Ok(path),
             Err(error) => {
                 self.discard(&path)?;
                 Err(match LogError::io("preallocate", &path)(error) {
                     LogError::Full { .. } => LogError::Full {
-                        path: self.folder.clone(),
+                        path: self.dir.clone(),
                     },
                     other => other,
                 })

@@ -28,12 +28,12 @@ pub(super) fn members() -> ConfState {
     }
 }
 
-fn open(folder: &Path) -> Result<DiskLog, LogError> {
-    DiskLog::open_with(folder, options())
+fn open(dir: &Path) -> Result<DiskLog, LogError> {
+    DiskLog::open_with(dir, options())
 }
 
-fn bootstrapped_log(folder: &Path) -> DiskLog {
-    let mut log = open(folder).expect("opens");
+fn bootstrapped_log(dir: &Path) -> DiskLog {
+    let mut log = open(dir).expect("opens");
     log.bootstrap(1, &members()).expect("bootstraps");
     log
 }
@@ -60,8 +60,8 @@ pub(super) fn indexes(log: &DiskLog) -> Vec<u64> {
     entries.iter().map(|entry| entry.index).collect()
 }
 
-pub(super) fn segment(folder: &Path, number: u64) -> PathBuf {
-    super::recovery::segment_path(folder, number)
+pub(super) fn segment(dir: &Path, number: u64) -> PathBuf {
+    super::recovery::segment_path(dir, number)
 }
 
 fn copy(from: &Path) -> TempDir {
@@ -95,8 +95,8 @@ fn flip_bit(path: &Path, offset: u64) {
 
 #[test]
 fn synced_data_survives_reopening() {
-    let folder = TempDir::new().expect("a folder");
-    let mut log = bootstrapped_log(folder.path());
+    let dir = TempDir::new().expect("a folder");
+    let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=5);
     log.set_hard_state(&HardState {
         term: 1,
@@ -107,7 +107,7 @@ fn synced_data_survives_reopening() {
     log.sync().expect("syncs");
     drop(log);
 
-    let log = open(folder.path()).expect("opens");
+    let log = open(dir.path()).expect("opens");
     assert_eq!(indexes(&log), [1, 2, 3, 4, 5]);
     assert_eq!(
         log.hard_state(),
@@ -124,63 +124,63 @@ fn synced_data_survives_reopening() {
 
 #[test]
 fn overlapping_append_durably_replaces_the_tail() {
-    let folder = TempDir::new().expect("a folder");
-    let mut log = bootstrapped_log(folder.path());
+    let dir = TempDir::new().expect("a folder");
+    let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=5);
     log.append(&[entry(3, 2)]).expect("appends");
     log.sync().expect("syncs");
     assert_eq!(indexes(&log), [1, 2, 3]);
     drop(log);
-    let log = open(folder.path()).expect("opens");
+    let log = open(dir.path()).expect("opens");
     assert_eq!(indexes(&log), [1, 2, 3]);
     assert_eq!(log.term(3), Some(2));
 }
 
 #[test]
 fn log_spans_multiple_segments() {
-    let folder = TempDir::new().expect("a folder");
-    let mut log = bootstrapped_log(folder.path());
+    let dir = TempDir::new().expect("a folder");
+    let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=1_000);
     drop(log);
-    let log = open(folder.path()).expect("opens");
+    let log = open(dir.path()).expect("opens");
     assert_eq!(indexes(&log).len(), 1_000);
-    assert!(segment(folder.path(), 3).exists());
+    assert!(segment(dir.path(), 3).exists());
 }
 
 /// Tears the last, unsynced write at every byte. The synced entries survive, and the torn write is discarded
 /// and reported.
 #[test]
 fn torn_write_at_any_offset_loses_no_synced_data() {
-    let folder = TempDir::new().expect("a folder");
-    let mut log = bootstrapped_log(folder.path());
+    let dir = TempDir::new().expect("a folder");
+    let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=3);
     drop(log);
     // Entry 4's frame is appended to a copy from before that entry, so the sync marker does not cover it.
-    let before = copy(folder.path());
+    let before = copy(dir.path());
     let path = segment(before.path(), 1);
     let start = end_of(&path).next_multiple_of(8);
-    let mut log = open(folder.path()).expect("opens");
+    let mut log = open(dir.path()).expect("opens");
     append(&mut log, 4..=4);
     drop(log);
-    let after = fs::read(segment(folder.path(), 1)).expect("reads");
-    let end = end_of(&segment(folder.path(), 1));
+    let after = fs::read(segment(dir.path(), 1)).expect("reads");
+    let end = end_of(&segment(dir.path(), 1));
     let frame = &after[start as usize..end as usize];
 
     for length in 0..frame.len() {
         for truncated in [false, true] {
-            let folder = copy(before.path());
-            let path = segment(folder.path(), 1);
+            let dir = copy(before.path());
+            let path = segment(dir.path(), 1);
             let file = fs::OpenOptions::new().write(true).open(&path).expect("opens");
             file.write_all_at(&frame[..length], start).expect("writes");
             if truncated {
                 file.set_len(start + length as u64).expect("truncates");
             }
-            let mut log = open(folder.path()).unwrap_or_else(|error| panic!("{length}: {error}"));
+            let mut log = open(dir.path()).unwrap_or_else(|error| panic!("{length}: {error}"));
             assert_eq!(indexes(&log), [1, 2, 3], "{length} octets");
             assert_eq!(log.recovery().cut.is_some(), length > 0, "{length} octets");
             append(&mut log, 4..=5);
             drop(log);
-            let log = open(folder.path()).expect("opens again");
+            let log = open(dir.path()).expect("opens again");
             assert_eq!((indexes(&log), &log.recovery().cut), (vec![1, 2, 3, 4, 5], &None));
         }
     }
@@ -188,17 +188,17 @@ fn torn_write_at_any_offset_loses_no_synced_data() {
 
 #[test]
 fn torn_write_is_discarded_even_if_a_later_frame_is_intact() {
-    let folder = TempDir::new().expect("a folder");
-    let mut log = bootstrapped_log(folder.path());
+    let dir = TempDir::new().expect("a folder");
+    let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=3);
     drop(log);
-    let before = copy(folder.path());
+    let before = copy(dir.path());
     let start = end_of(&segment(before.path(), 1)).next_multiple_of(8);
-    let mut log = open(folder.path()).expect("opens");
+    let mut log = open(dir.path()).expect("opens");
     log.append(&[entry(4, 1), entry(5, 1)]).expect("appends");
     log.sync().expect("syncs");
     drop(log);
-    let after = fs::read(segment(folder.path(), 1)).expect("reads");
+    let after = fs::read(segment(dir.path(), 1)).expect("reads");
     let path = segment(before.path(), 1);
     let file = fs::OpenOptions::new().write(true).open(&path).expect("opens");
     file.write_all_at(&after[start as usize..], start)
@@ -212,21 +212,21 @@ fn torn_write_is_discarded_even_if_a_later_frame_is_intact() {
     assert_eq!(
         indexes(&open(before.path()).expect("opens")),
         [1, 2, 3, 4],
-        "the old entry 5 stays away"
+        "the old entry 5 is not restored"
     );
 }
 
 /// Corrupts each byte of the active segment's synced frames in turn.
 #[test]
 fn flipped_bit_in_synced_data_is_reported_as_corruption() {
-    let folder = TempDir::new().expect("a folder");
-    let mut log = bootstrapped_log(folder.path());
+    let dir = TempDir::new().expect("a folder");
+    let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=3);
     drop(log);
-    let active = segment(folder.path(), 1);
+    let active = segment(dir.path(), 1);
     for offset in 4096..end_of(&active) {
         flip_bit(&active, offset);
-        match open(folder.path()) {
+        match open(dir.path()) {
             Err(LogError::Damaged { path, offset: at, .. }) => {
                 assert_eq!(path, active);
                 assert!(at <= offset && offset - at < 200, "{at} names {offset}");
@@ -235,30 +235,30 @@ fn flipped_bit_in_synced_data_is_reported_as_corruption() {
         }
         flip_bit(&active, offset);
     }
-    assert_eq!(indexes(&open(folder.path()).expect("whole again")), [1, 2, 3]);
+    assert_eq!(indexes(&open(dir.path()).expect("log is intact")), [1, 2, 3]);
 }
 
 #[test]
 fn corrupt_or_missing_sealed_segment_is_refused() {
-    let folder = TempDir::new().expect("a folder");
-    let mut log = bootstrapped_log(folder.path());
+    let dir = TempDir::new().expect("a folder");
+    let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=600);
     drop(log);
-    assert!(segment(folder.path(), 3).exists());
-    flip_bit(&segment(folder.path(), 1), 9_000);
-    assert!(matches!(open(folder.path()), Err(LogError::Damaged { .. })));
-    flip_bit(&segment(folder.path(), 1), 9_000);
+    assert!(segment(dir.path(), 3).exists());
+    flip_bit(&segment(dir.path(), 1), 9_000);
+    assert!(matches!(open(dir.path()), Err(LogError::Damaged { .. })));
+    flip_bit(&segment(dir.path(), 1), 9_000);
     for missing in [1, 2] {
-        let folder = copy(folder.path());
-        fs::remove_file(segment(folder.path(), missing)).expect("removes");
+        let dir = copy(dir.path());
+        fs::remove_file(segment(dir.path(), missing)).expect("removes");
         assert!(
-            matches!(open(folder.path()), Err(LogError::Damaged { .. })),
+            matches!(open(dir.path()), Err(LogError::Damaged { .. })),
             "segment {missing}"
         );
     }
     let message = {
-        fs::write(segment(folder.path(), 2), b"nonsense").expect("writes");
-        open(folder.path()).expect_err("is damaged").to_string()
+        fs::write(segment(dir.path(), 2), b"nonsense").expect("writes");
+        open(dir.path()).expect_err("is damaged").to_string()
     };
     assert!(
         message.contains("offset") && message.contains("Remedy") && message.contains("segment-"),
@@ -268,14 +268,14 @@ fn corrupt_or_missing_sealed_segment_is_refused() {
 
 #[test]
 fn newer_file_version_is_reported() {
-    let folder = TempDir::new().expect("a folder");
-    drop(bootstrapped_log(folder.path()));
+    let dir = TempDir::new().expect("a folder");
+    drop(bootstrapped_log(dir.path()));
     let file = fs::OpenOptions::new()
         .write(true)
-        .open(segment(folder.path(), 1))
+        .open(segment(dir.path(), 1))
         .expect("opens");
     file.write_all_at(&7u32.to_le_bytes(), 8).expect("writes");
-    let error = open(folder.path()).expect_err("is newer");
+    let error = open(dir.path()).expect_err("is newer");
     assert!(
         matches!(error, LogError::NewerVersion { found: 7, .. }),
         "{error}"
@@ -284,14 +284,14 @@ fn newer_file_version_is_reported() {
 
 #[test]
 fn directory_rejects_a_second_process_or_another_node() {
-    let folder = TempDir::new().expect("a folder");
-    let log = bootstrapped_log(folder.path());
-    match open(folder.path()) {
+    let dir = TempDir::new().expect("a folder");
+    let log = bootstrapped_log(dir.path());
+    match open(dir.path()) {
         Err(LogError::Locked { pid, .. }) => assert_eq!(pid, std::process::id().to_string()),
         other => panic!("{other:?}"),
     }
     drop(log);
-    let mut log = open(folder.path()).expect("free again");
+    let mut log = open(dir.path()).expect("lock released");
     let error = log.bootstrap(2, &members());
     assert!(matches!(
         error,
@@ -305,16 +305,16 @@ fn directory_rejects_a_second_process_or_another_node() {
 
 #[test]
 fn uncreatable_directory_is_reported_as_not_writable() {
-    let folder = TempDir::new().expect("a folder");
-    let file = folder.path().join("file");
+    let dir = TempDir::new().expect("a folder");
+    let file = dir.path().join("file");
     fs::write(&file, b"").expect("writes");
-    let error = open(&file.join("data")).expect_err("is no folder");
+    let error = open(&file.join("data")).expect_err("not a directory");
     assert!(matches!(error, LogError::NotWritable { .. }), "{error}");
 }
 
 pub(super) fn finish_snapshot(log: &mut DiskLog) -> Result<u64, String> {
     loop {
-        if let Some(finished) = log.finish_snapshot().expect("goes on") {
+        if let Some(finished) = log.finish_snapshot().expect("no fatal error") {
             return finished;
         }
         std::thread::yield_now();
@@ -329,8 +329,8 @@ pub(super) fn table_at(index: u64) -> Table {
 
 #[test]
 fn snapshot_replaces_the_entries_it_covers() {
-    let folder = TempDir::new().expect("a folder");
-    let mut log = bootstrapped_log(folder.path());
+    let dir = TempDir::new().expect("a folder");
+    let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=600);
     assert!(log.wants_snapshot());
     let meta = SnapshotMeta {
@@ -342,11 +342,11 @@ fn snapshot_replaces_the_entries_it_covers() {
         .expect("begins");
     assert_eq!(finish_snapshot(&mut log), Ok(590));
     assert!(!log.wants_snapshot());
-    assert!(!segment(folder.path(), 1).exists());
+    assert!(!segment(dir.path(), 1).exists());
     append(&mut log, 601..=605);
     drop(log);
 
-    let log = open(folder.path()).expect("opens");
+    let log = open(dir.path()).expect("opens");
     assert_eq!(log.snapshot(), &meta);
     assert_eq!(indexes(&log), (591..=605).collect::<Vec<_>>());
     let mut octets = 0;
@@ -361,12 +361,12 @@ fn snapshot_replaces_the_entries_it_covers() {
 
 #[test]
 fn partial_snapshot_is_ignored_and_corrupt_one_refused() {
-    let folder = TempDir::new().expect("a folder");
-    let mut log = bootstrapped_log(folder.path());
+    let dir = TempDir::new().expect("a folder");
+    let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=10);
-    fs::write(folder.path().join("snapshot-00000000000000000009.tmp"), b"half").expect("writes");
+    fs::write(dir.path().join("snapshot-00000000000000000009.tmp"), b"half").expect("writes");
     drop(log);
-    let mut log = open(folder.path()).expect("opens");
+    let mut log = open(dir.path()).expect("opens");
     assert_eq!(indexes(&log).len(), 10);
     let meta = SnapshotMeta {
         index: 9,
@@ -376,21 +376,21 @@ fn partial_snapshot_is_ignored_and_corrupt_one_refused() {
     log.begin_snapshot(meta, table_at(9).image()).expect("begins");
     assert_eq!(finish_snapshot(&mut log), Ok(9));
     drop(log);
-    let path = super::snapshot_file::path(folder.path(), 9);
+    let path = super::snapshot_file::path(dir.path(), 9);
     for offset in 0..fs::metadata(&path).expect("there").len() {
         flip_bit(&path, offset);
-        let error = open(folder.path()).expect_err("is damaged");
+        let error = open(dir.path()).expect_err("is damaged");
         let known = matches!(error, LogError::Damaged { .. } | LogError::NewerVersion { .. });
         assert!(known, "octet {offset}: {error}");
         flip_bit(&path, offset);
     }
-    assert_eq!(open(folder.path()).expect("whole again").snapshot().index, 9);
+    assert_eq!(open(dir.path()).expect("log is intact").snapshot().index, 9);
 }
 
 #[test]
 fn a_snapshot_from_the_leader_replaces_everything() {
-    let folder = TempDir::new().expect("a folder");
-    let mut log = bootstrapped_log(folder.path());
+    let dir = TempDir::new().expect("a folder");
+    let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=10);
     let meta = SnapshotMeta {
         index: 1_000,
@@ -403,7 +403,7 @@ fn a_snapshot_from_the_leader_replaces_everything() {
     log.append(&[entry(1_001, 3)]).expect("appends");
     log.sync().expect("syncs");
     drop(log);
-    let log = open(folder.path()).expect("opens");
+    let log = open(dir.path()).expect("opens");
     assert_eq!((log.snapshot().index, indexes(&log)), (1_000, vec![1_001]));
 }
 
@@ -420,7 +420,7 @@ fn entries_after_an_interrupted_snapshot_installation_survive_a_restart() {
     };
     log.install_snapshot(meta, table_at(5).image()).expect("installs");
     // The crash leaves the new snapshot beside the old segment, whose entry 5 has another term.
-    let [from, to] = [&directory, &crashed].map(|it| super::snapshot_file::path(it.path(), 5));
+    let [from, to] = [&directory, &crashed].map(|dir| super::snapshot_file::path(dir.path(), 5));
     fs::copy(from, to).expect("copies");
 
     let mut log = open(crashed.path()).expect("opens");
@@ -436,14 +436,14 @@ fn entries_after_an_interrupted_snapshot_installation_survive_a_restart() {
 /// anything.
 #[test]
 fn synced_entries_survive_a_process_kill() {
-    let folder = TempDir::new().expect("a folder");
-    let mut log = bootstrapped_log(folder.path());
+    let dir = TempDir::new().expect("a folder");
+    let mut log = bootstrapped_log(dir.path());
     for index in 1..=400 {
         log.append(&[entry(index, 1)]).expect("appends");
         if index % 3 == 0 {
             log.sync().expect("syncs");
         }
-        let left = copy(folder.path());
+        let left = copy(dir.path());
         let found = open(left.path()).expect("opens");
         let synced = index - index % 3;
         assert!(
@@ -453,5 +453,5 @@ fn synced_entries_survive_a_process_kill() {
         );
         assert_eq!(found.recovery().cut, None);
     }
-    assert!(segment(folder.path(), 2).exists());
+    assert!(segment(dir.path(), 2).exists());
 }

@@ -102,8 +102,15 @@ struct CommandCost {
 /// Identifies a command that its proposer resubmits until it gets a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum ResubmissionKey {
-    Change { tunnel: u32, life: u64, revision: u64 },
-    Removal { tunnel: u32, life: u64 },
+    Change {
+        tunnel: u32,
+        generation: u64,
+        revision: u64,
+    },
+    Removal {
+        tunnel: u32,
+        generation: u64,
+    },
 }
 
 /// Updating this many accounting records is about as much work as one ordinary command.
@@ -146,12 +153,12 @@ impl<T> CommandQueue<T> {
         if self.waiting.len() >= QUEUE_COMMANDS_MAX || self.octets + octets > QUEUE_OCTETS_MAX {
             return Err(ProposeError::Full);
         }
-        let goes_ahead = self.weight >= self.capacity && self.is_urgent(&command);
-        self.changes.extend(key.map(|key| (key, goes_ahead)));
+        let is_priority = self.weight >= self.capacity && self.is_urgent(&command);
+        self.changes.extend(key.map(|key| (key, is_priority)));
         self.octets += octets;
         self.weight += weight;
         let size = CommandCost { octets, weight };
-        if goes_ahead {
+        if is_priority {
             self.waiting.insert(self.ahead, (token, command, size));
             self.ahead += 1;
         } else {
@@ -170,7 +177,7 @@ impl<T> CommandQueue<T> {
             Some(Kind::ChangeTunnel(change)) => {
                 let earlier = ResubmissionKey::Change {
                     tunnel: change.tunnel_id,
-                    life: change.life,
+                    generation: change.life,
                     revision: change.revision.wrapping_sub(1),
                 };
                 change.sessions.is_empty()
@@ -211,18 +218,18 @@ impl<T> CommandQueue<T> {
     fn take_first(&mut self, count: usize) -> (Vec<T>, Vec<ExtendedCommand>) {
         let most = count.min(self.capacity);
         let (mut tokens, mut commands) = (Vec::with_capacity(most), Vec::with_capacity(most));
-        let (mut room, mut weight) = (BATCH_OCTETS_MAX, 0);
+        let (mut space, mut weight) = (BATCH_OCTETS_MAX, 0);
         while commands.len() < most
             && let Some((token, command, size)) = self.waiting.pop_front()
         {
             // The last command may exceed the weight limit, so that urgent commands cannot starve a heavy
             // one.
-            let fits = size.octets <= room && weight < self.capacity;
+            let fits = size.octets <= space && weight < self.capacity;
             if !fits && !commands.is_empty() {
                 self.waiting.push_front((token, command, size));
                 break;
             }
-            room = room.saturating_sub(size.octets);
+            space = space.saturating_sub(size.octets);
             weight += size.weight;
             self.weight -= size.weight;
             self.octets -= size.octets;
@@ -288,12 +295,12 @@ fn change_key(command: &ExtendedCommand) -> Option<ResubmissionKey> {
     match &command.kind {
         Some(Kind::ChangeTunnel(change)) => Some(ResubmissionKey::Change {
             tunnel: change.tunnel_id,
-            life: change.life,
+            generation: change.life,
             revision: change.revision,
         }),
         Some(Kind::RemoveTunnel(removal)) => Some(ResubmissionKey::Removal {
             tunnel: removal.tunnel_id,
-            life: removal.life,
+            generation: removal.life,
         }),
         _ => None,
     }
@@ -335,10 +342,10 @@ mod tests {
 
     #[test]
     fn duplicate_change_is_rejected_only_while_the_original_is_queued() {
-        let change = |life, revision| {
+        let change = |generation, revision| {
             Command::from(ChangeTunnel {
                 tunnel_id: 7,
-                life,
+                life: generation,
                 revision,
                 ..ChangeTunnel::default()
             })
@@ -347,10 +354,10 @@ mod tests {
         batcher.push(1, change(1, 1)).expect("room");
         batcher.push(2, change(1, 2)).expect("another revision");
         assert_eq!(batcher.push(3, change(1, 1)), Err(ProposeError::Repeated));
-        batcher.push(4, change(2, 1)).expect("another life");
+        batcher.push(4, change(2, 1)).expect("another generation");
         let (tokens, commands) = batcher.take();
         assert_eq!(tokens, [1, 2, 4]);
-        batcher.push(5, change(1, 1)).expect("nothing waits");
+        batcher.push(5, change(1, 1)).expect("no duplicate is queued");
         batcher.put_back(tokens, commands);
         assert_eq!(batcher.push(6, change(2, 1)), Err(ProposeError::Repeated));
         assert_eq!(batcher.take().0, [1, 2, 4, 5]);

@@ -177,7 +177,7 @@ fn large_snapshot_is_sent_in_chunks() {
         create_tunnels(&mut net, 2, 0x0301..0x0302);
         for id in 0x0400..0x0428 {
             let mut large = create(id);
-            let row = large.row.as_mut().expect("made with a row");
+            let row = large.row.as_mut().expect("row is set");
             row.unacknowledged[0].octets = vec![7; 300_000];
             propose_until_accepted(&mut net, 2, 0x1_0000 + u64::from(id), large);
         }
@@ -240,9 +240,9 @@ fn proposal_to_a_dead_leader_times_out_and_the_next_succeeds() {
     net.kill(1);
     net.node(2).propose(5, take(0..256, 2, 1).into()).expect("room");
     net.wait_for_leader();
-    assert!(!net.is_accepted(5), "it vanished on its way to the dead leader");
+    assert!(!net.is_accepted(5), "the proposal to the dead leader was lost");
     propose_until_accepted(&mut net, 2, 6, take(0..256, 2, 1));
-    net.run_until("it is said", |net| net.is_unanswered(5));
+    net.run_until("the event is reported", |net| net.is_unanswered(5));
 }
 
 #[test]
@@ -344,7 +344,7 @@ fn cluster_grows_from_three_to_five_and_shrinks_again() {
         net.kill(others[0]);
         net.kill(others[1]);
         net.lost = 0;
-        assert_eq!(net.wait_for_leader(), leader, "those that left disturb nobody");
+        assert_eq!(net.wait_for_leader(), leader, "removed nodes cause no election");
         net.run_until("the same table", |net| {
             net.all_have_members(&voters(&left)) && net.has_converged()
         });
@@ -440,8 +440,8 @@ fn witness_can_lead_and_transfers_leadership() {
     net.node(1).transfer_leadership(NodeId::new(3)).expect("a voter");
     net.run_until("the witness leads", |net| net.leader() == Some(3));
     propose_until_accepted(&mut net, 2, 9, create(0x0306));
-    let asked = net.node(3).pass_leadership_at_once(&NodeId::each([1, 3]));
-    assert_eq!(asked, Some(NodeId::new(2)));
+    let requested = net.node(3).pass_leadership_at_once(&NodeId::each([1, 3]));
+    assert_eq!(requested, Some(NodeId::new(2)));
     net.run_until("a node leads", |net| net.leader() == Some(2));
 }
 
@@ -453,7 +453,7 @@ fn witness_does_not_transfer_leadership_to_a_lagging_node() {
     net.run_until("the witness leads", |net| net.leader() == Some(3));
     net.kill(1);
     net.run(1_000);
-    assert!(!net.node(3).has_caught_up(NodeId::new(1)), "it is not there");
+    assert!(!net.node(3).has_caught_up(NodeId::new(1)), "the node is absent");
     assert!(net.node(3).has_caught_up(NodeId::new(2)));
     assert_eq!(net.node(3).pass_leadership_at_once(&NodeId::each([2, 3])), None);
     assert_eq!(
@@ -466,8 +466,8 @@ fn witness_does_not_transfer_leadership_to_a_lagging_node() {
 fn malformed_messages_are_dropped_and_not_fatal() {
     let mut net = TestCluster::new(1, &[1, 2, 3]);
     net.wait_for_leader();
-    net.node(1).receive(b"\xff\xff\xff").expect("not final");
-    net.node(1).receive(b"").expect("not final");
+    net.node(1).receive(b"\xff\xff\xff").expect("not fatal");
+    net.node(1).receive(b"").expect("not fatal");
     assert_eq!(net.node(1).messages_dropped(), 2);
     propose_until_accepted(&mut net, 1, 5, take([], 1, 1));
 }
@@ -491,10 +491,10 @@ fn stored_membership_overrides_the_configuration() {
     net.run(20);
     net.kill(1);
     net.start(1, &[1, 2, 3]);
-    assert_eq!(net.node(1).members(), voters(&[1]), "the log has the say");
+    assert_eq!(net.node(1).members(), voters(&[1]), "the log takes precedence");
     net.node(1)
         .propose_members(&[MemberChange::Learner(NodeId::new(2))])
-        .expect("a group of one leads itself");
+        .expect("a single node elects itself");
 }
 
 #[test]
@@ -504,7 +504,7 @@ fn table_version_is_raised_when_all_members_support_it() {
     net.kill(3);
     net.wait_for_leader();
     net.run(3_000);
-    assert_eq!(net.node(1).table().version(), 1, "one was never heard");
+    assert_eq!(net.node(1).table().version(), 1, "one member never reported");
     net.start(3, &[1, 2, 3]);
     net.run_until("the newest version", |net| net.all_use_version(newest));
     net.run_until("the same table", TestCluster::has_converged);

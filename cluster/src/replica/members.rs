@@ -59,8 +59,8 @@ impl Members {
     /// previous voters.
     pub fn is_quorum(&self, nodes: &BTreeSet<NodeId>) -> bool {
         let majority = |voters: &Vec<NodeId>| {
-            let there = voters.iter().filter(|voter| nodes.contains(voter)).count();
-            voters.is_empty() || there * 2 > voters.len()
+            let present = voters.iter().filter(|voter| nodes.contains(voter)).count();
+            voters.is_empty() || present * 2 > voters.len()
         };
         majority(&self.voters) && majority(&self.outgoing)
     }

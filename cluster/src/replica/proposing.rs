@@ -28,7 +28,7 @@ impl Replica {
     /// Returns whether the next batch may be proposed: Raft accepts proposals, and the previous batch is
     /// complete or overdue.
     pub(super) fn may_propose(&self) -> bool {
-        let newest = self.unjudged.iter().rfind(|batch| !batch.is_extra);
+        let newest = self.in_flight.iter().rfind(|batch| !batch.is_extra);
         newest.is_none_or(|batch| self.is_overdue(batch)) && self.consensus.can_propose()
     }
 
@@ -38,9 +38,9 @@ impl Replica {
     fn may_propose_extra(&self) -> bool {
         self.batcher.has_urgent()
             && !self.unapplied.is_empty()
-            && self.unjudged.len() < BATCHES_UNJUDGED_MAX
+            && self.in_flight.len() < BATCHES_UNJUDGED_MAX
             && self
-                .unjudged
+                .in_flight
                 .back()
                 .is_some_and(|batch| batch.ticks >= EXTRA_BATCH_TICKS)
             && self.consensus.can_propose()
@@ -79,7 +79,7 @@ impl Replica {
             self.batcher.put_back(tokens, batch.commands);
             return;
         }
-        self.unjudged.push_back(InFlightBatch {
+        self.in_flight.push_back(InFlightBatch {
             sequence: self.sequence,
             term: self.leadership().term,
             ticks: 0,
@@ -95,7 +95,7 @@ impl Replica {
     fn resubmit_after_election(&mut self) {
         let term = self.leadership().term;
         let mut lost = Vec::new();
-        for batch in self.unjudged.iter_mut().filter(|batch| batch.term < term) {
+        for batch in self.in_flight.iter_mut().filter(|batch| batch.term < term) {
             for (token, command) in batch.tokens.iter_mut().zip(batch.commands.drain(..)) {
                 if matches!(command.kind, Some(Kind::ChangeTunnel(_))) {
                     lost.push((token.take(), command));
@@ -142,14 +142,14 @@ impl Replica {
 
     /// Stops waiting for batches that are probably lost, and reports their commands as unanswered.
     pub(super) fn expire_lost_batches(&mut self) {
-        for batch in &mut self.unjudged {
+        for batch in &mut self.in_flight {
             batch.ticks = batch.ticks.saturating_add(1);
         }
-        while let Some(oldest) = self.unjudged.front()
+        while let Some(oldest) = self.in_flight.front()
             && self.is_overdue(oldest)
-            && (oldest.ticks > BATCH_MEMORY_TICKS || self.unjudged.len() > BATCHES_UNJUDGED_MAX)
+            && (oldest.ticks > BATCH_MEMORY_TICKS || self.in_flight.len() > BATCHES_UNJUDGED_MAX)
         {
-            let tokens = self.unjudged.pop_front().map(|batch| batch.tokens);
+            let tokens = self.in_flight.pop_front().map(|batch| batch.tokens);
             let tokens = tokens.into_iter().flatten().flatten();
             self.outputs
                 .extend(tokens.map(|token| Output::Unanswered { token }));

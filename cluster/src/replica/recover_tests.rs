@@ -15,8 +15,8 @@ use crate::log::{DiskLog, DiskLogOptions, LogStore};
 use crate::testing::{create, take};
 
 /// Writes a log with two entries of term 5, of which only the first is known to be committed.
-fn write_survivor_log(folder: &std::path::Path, members: &[u64]) {
-    let mut log = DiskLog::open_with(folder, small_segments()).expect("opens");
+fn write_survivor_log(dir: &std::path::Path, members: &[u64]) {
+    let mut log = DiskLog::open_with(dir, small_segments()).expect("opens");
     let voters = ConfState {
         voters: members.to_vec(),
         ..ConfState::default()
@@ -60,15 +60,15 @@ fn small_segments() -> DiskLogOptions {
     }
 }
 
-fn survivor(folder: &std::path::Path) -> Result<Survivor<DiskLog>, RecoverError> {
-    Survivor::read(DiskLog::open_with(folder, small_segments())?, NodeId::new(1))
+fn survivor(dir: &std::path::Path) -> Result<Survivor<DiskLog>, RecoverError> {
+    Survivor::read(DiskLog::open_with(dir, small_segments())?, NodeId::new(1))
 }
 
 #[test]
 fn recovered_node_commits_its_whole_log_and_becomes_leader() {
-    let folder = tempfile::tempdir().expect("a folder");
-    write_survivor_log(folder.path(), &[1, 2, 3]);
-    let found = survivor(folder.path()).expect("a survivor");
+    let dir = tempfile::tempdir().expect("a folder");
+    write_survivor_log(dir.path(), &[1, 2, 3]);
+    let found = survivor(dir.path()).expect("a survivor");
     assert_eq!(
         (found.last(), found.members().voters.as_slice()),
         ((5, 2), NodeId::each::<Vec<_>>([1, 2, 3]).as_slice())
@@ -76,12 +76,12 @@ fn recovered_node_commits_its_whole_log_and_becomes_leader() {
     assert_eq!(
         found.table().tunnel_count(),
         1,
-        "what may have been decided counts as decided"
+        "possibly committed entries are treated as committed"
     );
     let generation = found.begin_alone(9).expect("recovered");
     assert_eq!(generation, 1 << 32 | 9);
 
-    let log = DiskLog::open_with(folder.path(), small_segments()).expect("opens again");
+    let log = DiskLog::open_with(dir.path(), small_segments()).expect("opens again");
     assert_eq!(Lineage::of(&log, true).expect("reads").generation, generation);
     let config = ReplicaConfig {
         node_id: NodeId::new(1),
@@ -89,7 +89,7 @@ fn recovered_node_commits_its_whole_log_and_becomes_leader() {
         boot: 2,
     };
     let (mut replica, _) = Replica::open_with(config, log, NoTransport).expect("starts");
-    replica.advance().expect("goes on");
+    replica.advance().expect("no fatal error");
     let leadership = replica.leadership();
     assert!(leadership.is_self && leadership.term > 6, "{leadership:?}");
     assert_eq!(replica.members().voters, [NodeId::new(1)]);
@@ -99,19 +99,19 @@ fn recovered_node_commits_its_whole_log_and_becomes_leader() {
     );
     replica.tick(Duration::ZERO, Duration::ZERO).expect("ticks");
     drop(replica);
-    assert!(matches!(survivor(folder.path()), Err(RecoverError::Alone(node)) if node == NodeId::new(1)));
+    assert!(matches!(survivor(dir.path()), Err(RecoverError::Alone(node)) if node == NodeId::new(1)));
 }
 
 #[test]
 fn recovery_refuses_an_empty_log_a_removed_node_and_a_wrong_id() {
-    let folder = tempfile::tempdir().expect("a folder");
-    assert!(matches!(survivor(folder.path()), Err(RecoverError::Nothing)));
-    write_survivor_log(folder.path(), &[2, 3]);
-    assert!(matches!(survivor(folder.path()), Err(RecoverError::Removed(node)) if node == NodeId::new(1)));
-    let log = DiskLog::open_with(folder.path(), small_segments()).expect("opens");
+    let dir = tempfile::tempdir().expect("a folder");
+    assert!(matches!(survivor(dir.path()), Err(RecoverError::Nothing)));
+    write_survivor_log(dir.path(), &[2, 3]);
+    assert!(matches!(survivor(dir.path()), Err(RecoverError::Removed(node)) if node == NodeId::new(1)));
+    let log = DiskLog::open_with(dir.path(), small_segments()).expect("opens");
     assert!(
         matches!(Survivor::read(log, NodeId::new(4)), Err(RecoverError::Log(_))),
-        "of another node"
+        "the log belongs to another node"
     );
 }
 
@@ -127,11 +127,11 @@ fn recovery_detects_whether_responding_members_form_a_quorum() {
         (&[1, 2, 3, 4, 5], &[2, 5], Others::Quorum),
     ];
     for (members, answering, expected) in cases {
-        let folder = tempfile::tempdir().expect("a folder");
-        write_survivor_log(folder.path(), members);
-        let found = survivor(folder.path()).expect("a survivor");
-        let said = found.others(&NodeId::each(answering.iter().copied()));
-        assert_eq!(said, expected, "{answering:?} of {members:?}");
+        let dir = tempfile::tempdir().expect("a folder");
+        write_survivor_log(dir.path(), members);
+        let found = survivor(dir.path()).expect("a survivor");
+        let report = found.others(&NodeId::each(answering.iter().copied()));
+        assert_eq!(report, expected, "{answering:?} of {members:?}");
     }
 }
 
@@ -159,11 +159,11 @@ fn messages_of_another_generation_are_dropped() {
 
 #[test]
 fn repair_discards_entries_or_tunnels_even_on_a_standalone_node() {
-    let folder = tempfile::tempdir().expect("a directory");
-    write_survivor_log(folder.path(), &[1]);
-    let [tunnel, unknown] = [0x0301, 7].map(|id| crate::ids::tunnel_id(id).expect("not zero"));
+    let dir = tempfile::tempdir().expect("a directory");
+    write_survivor_log(dir.path(), &[1]);
+    let [tunnel, unknown] = [0x0301, 7].map(|id| crate::ids::tunnel_id(id).expect("nonzero ID"));
     let repaired = |before, tunnels: &[_]| {
-        let log = DiskLog::open_with(folder.path(), small_segments()).expect("opens");
+        let log = DiskLog::open_with(dir.path(), small_segments()).expect("opens");
         Survivor::read_repaired(log, NodeId::new(1), &Repair::new(before, tunnels.to_vec()))
     };
     assert!(matches!(

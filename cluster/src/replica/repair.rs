@@ -100,10 +100,10 @@ pub(super) fn tunnels_created_by(index: u64, entry: &[u8]) -> impl Iterator<Item
 /// usual rules.
 pub(super) fn drop_tunnel(table: &mut Table, tunnel: TunnelId) -> Result<(), RepairError> {
     let row = table.tunnel(tunnel).ok_or(RepairError::NoTunnel(tunnel))?.row();
-    let (tunnel_id, life) = (row.tunnel_id, table.current_life(row).get());
+    let (tunnel_id, generation) = (row.tunnel_id, table.current_life(row).get());
     let close = ChangeTunnel {
         tunnel_id,
-        life,
+        life: generation,
         revision: row.revision + 1,
         update: Some(TunnelUpdate {
             state: Some(TunnelState::Closed.into()),
@@ -115,7 +115,14 @@ pub(super) fn drop_tunnel(table: &mut Table, tunnel: TunnelId) -> Result<(), Rep
     };
     let batch = CommandBatch {
         origin: table.ownership(tunnel.group()).owner.get(),
-        commands: vec![close.into(), RemoveTunnel { tunnel_id, life }.into()],
+        commands: vec![
+            close.into(),
+            RemoveTunnel {
+                tunnel_id,
+                life: generation,
+            }
+            .into(),
+        ],
         ..CommandBatch::default()
     };
     let failed = |reason| RepairError::Undroppable { tunnel, reason };

@@ -198,7 +198,7 @@ mod tests {
         let mut bench = TableFixture::new();
         for id in 0x0300..0x031e {
             let mut large = create(id);
-            large.row.as_mut().expect("made with a row").unacknowledged[0].octets = vec![7; 300_000];
+            large.row.as_mut().expect("row is set").unacknowledged[0].octets = vec![7; 300_000];
             assert!(bench.run(large).is_accepted());
         }
         let message = prost::Message::encode_to_vec(&Message {

@@ -40,7 +40,7 @@ impl SharedLog {
     }
 
     fn lock_log(&self) -> MutexGuard<'_, PersistedLog> {
-        self.0.lock().expect("one thread")
+        self.0.lock().expect("not poisoned")
     }
 
     fn open_handle(&self) -> LogHandle {
@@ -137,7 +137,7 @@ impl Transport for TestTransport {
         self.wire
             .0
             .lock()
-            .expect("one thread")
+            .expect("not poisoned")
             .push((self.from, to.get(), message));
     }
 }
@@ -235,7 +235,7 @@ impl TestCluster {
 
     /// Kills a node's process, and keeps its log.
     pub(super) fn kill(&mut self, id: u64) {
-        self.nodes.remove(&id).expect("it runs");
+        self.nodes.remove(&id).expect("node is running");
     }
 
     /// The messages for a node queue up for this long, and then arrive together.
@@ -244,7 +244,7 @@ impl TestCluster {
     }
 
     pub(super) fn node(&mut self, id: u64) -> &mut Replica {
-        self.nodes.get_mut(&id).expect("it runs")
+        self.nodes.get_mut(&id).expect("node is running")
     }
 
     pub(super) fn run(&mut self, ms: u64) {
@@ -254,9 +254,9 @@ impl TestCluster {
     }
 
     /// Runs until the condition holds. Returns the elapsed milliseconds.
-    pub(super) fn run_until(&mut self, what: &str, so: impl Fn(&Self) -> bool) -> u64 {
+    pub(super) fn run_until(&mut self, what: &str, done: impl Fn(&Self) -> bool) -> u64 {
         let from = self.ms;
-        while !so(self) {
+        while !done(self) {
             assert!(self.ms - from < 20_000, "not within 20 s: {what}");
             self.step();
         }
@@ -314,15 +314,15 @@ impl TestCluster {
     }
 
     fn transmit(&mut self) {
-        let sent = std::mem::take(&mut *self.wire.0.lock().expect("one thread"));
+        let sent = std::mem::take(&mut *self.wire.0.lock().expect("not poisoned"));
         for message in sent {
             self.largest = self.largest.max(message.2.len());
             *self.sent_to.entry(message.1).or_default() += 1;
             let earliest = self.held_until.get(&message.1).copied().unwrap_or(0);
-            let dice = self.random.below(100);
-            let copies = match dice {
-                dice if dice < self.lost => 0,
-                dice if dice < 2 * self.lost => 2,
+            let roll = self.random.below(100);
+            let copies = match roll {
+                roll if roll < self.lost => 0,
+                roll if roll < 2 * self.lost => 2,
                 _ => 1,
             };
             for _ in 0..copies {
@@ -385,7 +385,7 @@ impl TestCluster {
         let from = self.ms;
         self.tolerated = Some(id);
         while self.ended.is_none() {
-            assert!(self.ms - from < 20_000, "it goes on");
+            assert!(self.ms - from < 20_000, "not finished within 20 s");
             self.step();
         }
         self.ended.clone().expect("just seen")
@@ -414,7 +414,7 @@ impl TestCluster {
             return false;
         }
         let digests: BTreeSet<u64> = self.nodes.values().map(|node| node.table().digest()).collect();
-        assert_eq!(digests.len(), 1, "one index, two tables");
+        assert_eq!(digests.len(), 1, "tables differ at the same index");
         true
     }
 }

@@ -46,10 +46,7 @@ fn standalone_node_returns_results_immediately_and_in_order() {
     let last_effect = outputs
         .iter()
         .rposition(|output| matches!(output, Output::Effect(_)));
-    assert!(
-        last_effect < first_verdict,
-        "what is released finds its forwarding in place"
-    );
+    assert!(last_effect < first_verdict, "effects are emitted before results");
 }
 
 #[test]
@@ -105,17 +102,17 @@ fn replicated_clock_follows_the_leaders_clock() {
         (replica.table().now_ms(), replica.table().unix_s()),
         (2_000, 5_000)
     );
-    assert!(drain(&mut replica).is_empty(), "ticks are the replica's own");
+    assert!(drain(&mut replica).is_empty(), "ticks produce no output");
 }
 
 #[test]
 fn replaying_the_log_after_a_restart_emits_no_output() {
-    let folder = TempDir::new().expect("a folder");
-    let mut replica = single(1, DiskLog::open(folder.path()).expect("opens"));
+    let dir = TempDir::new().expect("a folder");
+    let mut replica = single(1, DiskLog::open(dir.path()).expect("opens"));
     replica.propose(1, take(0..256, 1, 1).into()).expect("room");
     replica.advance().expect("advances");
     drop(replica);
-    let mut replica = single(2, DiskLog::open(folder.path()).expect("opens"));
+    let mut replica = single(2, DiskLog::open(dir.path()).expect("opens"));
     assert!(drain(&mut replica).is_empty());
     assert_eq!(
         replica.table().ownership(Group::new(9)).epoch,
@@ -135,7 +132,7 @@ fn count_snapshots(outputs: &[Output]) -> usize {
 #[test]
 fn restarts_keep_the_table() {
     const RESTARTS: u64 = 30;
-    let folder = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a folder");
     let options = DiskLogOptions {
         segment_octets: 16 * 1024,
         spares: 1,
@@ -146,7 +143,7 @@ fn restarts_keep_the_table() {
     let mut snapshots = 0;
     for boot in 1..=RESTARTS {
         let is_last = boot == RESTARTS;
-        let log = DiskLog::open_with(folder.path(), options.clone()).expect("opens");
+        let log = DiskLog::open_with(dir.path(), options.clone()).expect("opens");
         // The previous process may have finished a snapshot without reporting it.
         snapshots += usize::from(log.snapshot().index > 0);
         let mut replica = single(boot, log);
@@ -176,13 +173,13 @@ fn restarts_keep_the_table() {
         steady_table.skip_to(replica.table().applied());
         assert_eq!(steady_table.digest(), replica.table().digest(), "boot {boot}");
     }
-    assert!(snapshots > 0, "the log was cut");
+    assert!(snapshots > 0, "the log was compacted");
 }
 
 #[test]
 fn sessions_survive_in_snapshot_and_log() {
-    let folder = TempDir::new().expect("a folder");
-    let mut replica = single(1, DiskLog::open(folder.path()).expect("opens"));
+    let dir = TempDir::new().expect("a folder");
+    let mut replica = single(1, DiskLog::open(dir.path()).expect("opens"));
     replica.propose(0, take(0..256, 1, 1).into()).expect("room");
     replica.propose(1, create(0x0301).into()).expect("room");
     let update = crate::commands::TunnelUpdate {
@@ -222,7 +219,7 @@ fn sessions_survive_in_snapshot_and_log() {
     let digest = replica.table().digest();
     let applied = replica.table().applied();
     drop(replica);
-    let replica = single(2, DiskLog::open(folder.path()).expect("opens"));
+    let replica = single(2, DiskLog::open(dir.path()).expect("opens"));
     assert_eq!(replica.table().session_count(), 1);
     assert_ne!(replica.table().digest(), digest, "raft's own entry counts");
     assert_eq!(replica.table().applied(), applied + 1);
@@ -257,14 +254,14 @@ fn standalone_node_raises_the_table_version_automatically() {
 
 #[test]
 fn compaction_erases_data_that_is_not_in_the_table() {
-    let folder = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a folder");
     let options = DiskLogOptions {
         segment_octets: 64 * 1024,
         ..DiskLogOptions::default()
     };
-    let log = || DiskLog::open_with(folder.path(), options.clone()).expect("opens");
+    let log = || DiskLog::open_with(dir.path(), options.clone()).expect("opens");
     let is_on_disk = |name: &[u8]| {
-        let files = std::fs::read_dir(folder.path()).expect("lists");
+        let files = std::fs::read_dir(dir.path()).expect("lists");
         let mut contents = files.map(|file| std::fs::read(file.expect("a file").path()).expect("reads"));
         contents.any(|bytes| bytes.windows(name.len()).any(|part| part == name))
     };

@@ -69,7 +69,7 @@ pub(crate) struct EventTime {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
     records: BTreeMap<u64, Arc<Owed>>,
-    debts: EvictionIndex,
+    eviction: EvictionIndex,
     pub(crate) next: u64,
     pub(crate) dropped: u64,
 }
@@ -87,7 +87,7 @@ impl Outbox {
     ) -> u64 {
         let sequence = self.next;
         self.next += 1;
-        let owed = Owed {
+        let record = Owed {
             sequence,
             kind: event.kind,
             event_ms: now.now_ms,
@@ -102,19 +102,19 @@ impl Outbox {
             local,
             traffic: None,
         };
-        self.insert(owed);
+        self.insert(record);
         sequence
     }
 
     /// Inserts a record that already has a sequence number.
-    pub(crate) fn insert(&mut self, owed: Owed) {
-        self.debts.add(&owed);
-        self.records.insert(owed.sequence, Arc::new(owed));
+    pub(crate) fn insert(&mut self, record: Owed) {
+        self.eviction.add(&record);
+        self.records.insert(record.sequence, Arc::new(record));
     }
 
     pub(crate) fn remove(&mut self, sequence: u64) {
-        if let Some(owed) = self.records.remove(&sequence) {
-            self.debts.remove(&owed);
+        if let Some(record) = self.records.remove(&sequence) {
+            self.eviction.remove(&record);
         }
     }
 
@@ -127,7 +127,7 @@ impl Outbox {
         }
         let oldest = self.records.keys().next().copied();
         let dropped = self
-            .debts
+            .eviction
             .next_to_evict()
             .filter(|_| version >= MOST_OWED_FROM)
             .or(oldest)?;
@@ -143,27 +143,29 @@ impl Outbox {
     /// Moves a Stop back in time, at most to its session's start. A Stop that already has its final traffic
     /// counters may have been sent, and stays as it is.
     pub(crate) fn backdate(&mut self, time: StopTime) {
-        let owed = self.records.get_mut(&time.sequence);
-        if let Some(owed) = owed.filter(|owed| owed.kind == AccountingKind::Stop && owed.traffic.is_none()) {
-            let owed = Arc::make_mut(owed);
-            let by_ms = owed
+        let record = self.records.get_mut(&time.sequence);
+        if let Some(record) =
+            record.filter(|record| record.kind == AccountingKind::Stop && record.traffic.is_none())
+        {
+            let record = Arc::make_mut(record);
+            let by_ms = record
                 .event_elapsed_ms
                 .saturating_sub(time.elapsed_ms)
-                .min(owed.lasted().as_millis() as u64);
-            owed.event_elapsed_ms -= by_ms;
-            owed.event_ms = owed.event_ms.min(owed.event_elapsed_ms);
-            owed.event_unix_s = owed.event_unix_s.saturating_sub(by_ms / 1_000);
+                .min(record.lasted().as_millis() as u64);
+            record.event_elapsed_ms -= by_ms;
+            record.event_ms = record.event_ms.min(record.event_elapsed_ms);
+            record.event_unix_s = record.event_unix_s.saturating_sub(by_ms / 1_000);
         }
     }
 
     /// Stores the final traffic counters of a Stop. Does nothing if the record was already delivered or
     /// already has its counters.
     pub(crate) fn finalize(&mut self, last: FinalTraffic) {
-        let Some(owed) = self.records.get_mut(&last.sequence) else {
+        let Some(record) = self.records.get_mut(&last.sequence) else {
             return;
         };
-        if owed.kind == AccountingKind::Stop && (owed.traffic.is_none() || is_planted(Bug::StopsDiffer)) {
-            Arc::make_mut(owed).traffic = last.traffic;
+        if record.kind == AccountingKind::Stop && (record.traffic.is_none() || is_planted(Bug::StopsDiffer)) {
+            Arc::make_mut(record).traffic = last.traffic;
         }
     }
 }
@@ -265,7 +267,7 @@ mod tests {
         }
         let lost: Vec<u64> = std::iter::from_fn(|| outbox.evict_if_full(MOST_OWED_FROM)).collect();
         let expected: Vec<u64> = (1_001..1_100).chain([0]).collect();
-        assert_eq!(lost, expected, "his last one counts like everybody's");
+        assert_eq!(lost, expected, "the line's last record is treated like any other");
         assert_eq!(outbox.records.len(), OUTBOX_MAX);
     }
 
@@ -283,8 +285,8 @@ mod tests {
         outbox.remove(1);
         outbox.remove(1);
         outbox.remove(2);
-        assert_eq!(outbox.debts.next_to_evict(), Some(3));
+        assert_eq!(outbox.eviction.next_to_evict(), Some(3));
         outbox.remove(3);
-        assert_eq!(outbox.debts.next_to_evict(), None);
+        assert_eq!(outbox.eviction.next_to_evict(), None);
     }
 }

@@ -208,11 +208,11 @@ impl AddressIndex {
         }
         // Reusing a released range frees its place in the bounded list of released ranges, so nothing has to
         // be evicted.
-        let needs_room = freed.is_empty() || version < MASS_REDIAL_FROM;
+        let needs_space = freed.is_empty() || version < MASS_REDIAL_FROM;
         for first in freed {
             self.set(first, None);
         }
-        if needs_room {
+        if needs_space {
             self.evict_oldest_release_if_full(now_ms)?;
         }
         self.set(span.first, Some(RangeState::held(span, holder)));
@@ -323,16 +323,16 @@ impl AddressIndex {
     }
 
     fn put(&mut self, first: u128, now: Option<RangeState>) -> Option<RangeState> {
-        let place = |found: &Option<RangeState>| Some((found.as_ref()?.release()?.since_ms, first));
-        let new_place = place(&now);
+        let key = |found: &Option<RangeState>| Some((found.as_ref()?.release()?.since_ms, first));
+        let new_key = key(&now);
         let before = match now {
             Some(now) => self.uses.insert(first, now),
             None => self.uses.remove(&first),
         };
-        if let Some(place) = place(&before) {
-            self.released.remove(&place);
+        if let Some(key) = key(&before) {
+            self.released.remove(&key);
         }
-        self.released.extend(new_place);
+        self.released.extend(new_key);
         before
     }
 }
@@ -352,7 +352,7 @@ mod tests {
     fn prefix(text: &str, length: u32) -> Prefix {
         Prefix {
             length,
-            ..Prefix::host(text.parse().expect("an address"))
+            ..Prefix::host(text.parse().expect("valid address"))
         }
     }
 
@@ -372,7 +372,7 @@ mod tests {
     #[test]
     fn invalid_prefix_has_no_address_range() {
         assert_eq!(AddressRange::of(&prefix("192.0.2.1", 33)), None);
-        assert_eq!(AddressRange::of(&prefix("::", 0)), None, "reaches into IPv4");
+        assert_eq!(AddressRange::of(&prefix("::", 0)), None, "overlaps IPv4");
         assert_eq!(
             AddressRange::of(&Prefix {
                 address: vec![1, 2, 3],
@@ -385,8 +385,8 @@ mod tests {
     #[test]
     fn subscriber_regains_its_address_when_the_hold_down_list_is_full() {
         let holder = OwningSession {
-            tunnel: TunnelId::new(1).expect("not zero"),
-            session: SessionId::new(1).expect("not zero"),
+            tunnel: TunnelId::new(1).expect("nonzero ID"),
+            session: SessionId::new(1).expect("nonzero ID"),
         };
         let (mut spans, user) = (AddressIndex::default(), Arc::<[u8]>::from(&b"ada"[..]));
         for first in 1..=RELEASES_MAX as u128 + 2 {
@@ -417,8 +417,8 @@ mod tests {
     #[test]
     fn snapshot_with_overlapping_addresses_is_refused() {
         let holder = OwningSession {
-            tunnel: TunnelId::new(1).expect("not zero"),
-            session: SessionId::new(1).expect("not zero"),
+            tunnel: TunnelId::new(1).expect("nonzero ID"),
+            session: SessionId::new(1).expect("nonzero ID"),
         };
         let span = |address, length| AddressRange::of(&prefix(address, length)).expect("a span");
         let sorted = |held, released| {
@@ -446,8 +446,8 @@ mod tests {
     #[test]
     fn a_prefix_and_an_address_within_it_collide() {
         let holder = |n| OwningSession {
-            tunnel: TunnelId::new(n).expect("not zero"),
-            session: SessionId::new(1).expect("not zero"),
+            tunnel: TunnelId::new(n).expect("nonzero ID"),
+            session: SessionId::new(1).expect("nonzero ID"),
         };
         let mut spans = AddressIndex::default();
         let wide = AddressRange::of(&prefix("2001:db8::", 56)).expect("a span");

@@ -47,9 +47,9 @@ impl Table {
             .map(|command| {
                 let first = effects.len();
                 panics::note_command(index, &command, first);
-                let judged = self.apply_command(origin, command, effects);
+                let result = self.apply_command(origin, command, effects);
                 table_panic::strike("apply", effects[first..].iter().filter_map(changed_user));
-                judged.map_or_else(Verdict::Refused, |()| Verdict::Accepted { index })
+                result.map_or_else(Verdict::Refused, |()| Verdict::Accepted { index })
             })
             .collect();
         panics::note_done();
@@ -123,7 +123,7 @@ impl Table {
         if let Some(tunnel) = self.tunnels.get(&id) {
             return check_duplicate_creation(&tunnel.row, &row, create.life);
         }
-        if let Some(&since) = self.resting.get(&id)
+        if let Some(&since) = self.hold_down.get(&id)
             && !id_hold_down_expired(since, self.now_ms)
         {
             return Err(Refusal::IdResting(id.get()));
@@ -147,12 +147,12 @@ impl Table {
             row: Arc::clone(&row),
             extensions: tunnel_extensions(&Extensions::default(), extensions)?,
             sessions: Default::default(),
-            resting: Default::default(),
+            hold_down: Default::default(),
         };
         if let Some(key) = key.filter(|_| row.state() == TunnelState::HalfOpen) {
             self.half_open.insert(key, id);
         }
-        self.resting.remove(&id);
+        self.hold_down.remove(&id);
         self.tunnels.insert(id, Arc::new(tunnel));
         effects.push(Effect::TunnelChanged { tunnel: id, row });
         Ok(())
@@ -160,11 +160,14 @@ impl Table {
 
     fn reclaim(&mut self, reclaim: &Reclaim, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
         let (id, tunnel) = self.find(reclaim.tunnel_id)?;
-        let life = Life::new(reclaim.life);
-        self.check_epoch(id, life)?;
+        let generation = Life::new(reclaim.life);
+        self.check_epoch(id, generation)?;
         let current = self.current_life(&tunnel.row);
-        if life < current {
-            return Err(Refusal::Deposed { life, current });
+        if generation < current {
+            return Err(Refusal::Deposed {
+                life: generation,
+                current,
+            });
         }
         if reclaim.life == tunnel.row.life {
             return Ok(());
@@ -196,7 +199,7 @@ impl Table {
             return Err(Refusal::TooEarly { remaining_ms });
         }
         self.tunnels.remove(&id);
-        self.resting.insert(id, self.now_ms);
+        self.hold_down.insert(id, self.now_ms);
         effects.push(Effect::TunnelRemoved {
             tunnel: id,
             free_from_ms: id_hold_down_end(self.now_ms),
@@ -231,18 +234,18 @@ impl Table {
         self.now_ms += step;
         self.unix_s = tick.unix_s;
         let now_ms = self.now_ms;
-        self.resting
+        self.hold_down
             .retain(|_, since| !id_hold_down_expired(*since, now_ms));
         // Expire session IDs once per tick instead of on each change, because a busy tunnel has thousands in
         // hold-down.
         for tunnel in self.tunnels.values_mut() {
             if tunnel
-                .resting
+                .hold_down
                 .values()
                 .any(|since| id_hold_down_expired(*since, now_ms))
             {
                 Arc::make_mut(tunnel)
-                    .resting
+                    .hold_down
                     .retain(|_, since| !id_hold_down_expired(*since, now_ms));
             }
         }
@@ -336,21 +339,27 @@ impl Table {
 
     /// Checks that the generation began under the current owner of the tunnel's group, that is, in the
     /// group's current epoch.
-    fn check_epoch(&self, id: TunnelId, life: Life) -> Result<(), Refusal> {
+    fn check_epoch(&self, id: TunnelId, generation: Life) -> Result<(), Refusal> {
         let group = self.ownership(id.group());
         let current = Life::first_of(group.epoch);
-        match group.owner != NodeId::NONE && life.epoch() == group.epoch {
+        match group.owner != NodeId::NONE && generation.epoch() == group.epoch {
             true => Ok(()),
-            false => Err(Refusal::Deposed { life, current }),
+            false => Err(Refusal::Deposed {
+                life: generation,
+                current,
+            }),
         }
     }
 
-    /// Checks that `life` is the generation that may change the row.
-    pub(super) fn check_generation(&self, row: &TunnelRow, life: Life) -> Result<(), Refusal> {
+    /// Checks that `generation` is the generation that may change the row.
+    pub(super) fn check_generation(&self, row: &TunnelRow, generation: Life) -> Result<(), Refusal> {
         let current = self.current_life(row);
-        match life == current || is_planted(Bug::EpochUnchecked) {
+        match generation == current || is_planted(Bug::EpochUnchecked) {
             true => Ok(()),
-            false => Err(Refusal::Deposed { life, current }),
+            false => Err(Refusal::Deposed {
+                life: generation,
+                current,
+            }),
         }
     }
 
@@ -373,12 +382,12 @@ fn changed_user(effect: &Effect) -> Option<&[u8]> {
 }
 
 /// Accepts a duplicate of the command that created `row`. Refuses any other, because the tunnel ID is in use.
-fn check_duplicate_creation(row: &TunnelRow, asked: &TunnelRow, life: u64) -> Result<(), Refusal> {
-    let same = row.life == life
-        && row.created_ms == asked.created_ms
-        && row.peer_tunnel_id == asked.peer_tunnel_id
-        && row.has_same_origin(asked)
-        && row.challenge == asked.challenge;
+fn check_duplicate_creation(row: &TunnelRow, requested: &TunnelRow, generation: u64) -> Result<(), Refusal> {
+    let same = row.life == generation
+        && row.created_ms == requested.created_ms
+        && row.peer_tunnel_id == requested.peer_tunnel_id
+        && row.has_same_origin(requested)
+        && row.challenge == requested.challenge;
     match (same, row.id()) {
         (true, _) => Ok(()),
         (false, Some(id)) => Err(Refusal::TunnelIdTaken(id)),

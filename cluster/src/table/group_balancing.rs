@@ -45,16 +45,16 @@ impl Shares {
         let mut fullest = Vec::from_iter(self.counts(nodes));
         fullest.sort_by_key(|(_, count)| Reverse(*count));
         // The larger shares go to the nodes that already have the most groups, which saves one move each.
-        let share = |place: usize| (Group::COUNT - place.min(Group::COUNT)).div_ceil(fullest.len());
+        let share = |rank: usize| (Group::COUNT - rank.min(Group::COUNT)).div_ceil(fullest.len());
         let kept = fullest
             .iter()
             .enumerate()
-            .map(|(place, (node, count))| (*node, share(place).min(*count)));
+            .map(|(rank, (node, count))| (*node, share(rank).min(*count)));
         let kept: BTreeMap<_, _> = kept.collect();
-        let (mut room, mut leaving) = (kept.clone(), Vec::new());
+        let (mut quota, mut leaving) = (kept.clone(), Vec::new());
         for (group, owner) in &self.ranked {
-            match room.get_mut(owner) {
-                Some(room @ 1..) => *room -= 1,
+            match quota.get_mut(owner) {
+                Some(quota @ 1..) => *quota -= 1,
                 _ => leaving.push(*group),
             }
         }

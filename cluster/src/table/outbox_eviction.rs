@@ -20,12 +20,12 @@ pub(super) struct EvictionIndex {
 }
 
 impl EvictionIndex {
-    pub(super) fn add(&mut self, owed: &Owed) {
-        self.change(owed, |records| records.insert(owed.sequence));
+    pub(super) fn add(&mut self, record: &Owed) {
+        self.change(record, |records| records.insert(record.sequence));
     }
 
-    pub(super) fn remove(&mut self, owed: &Owed) {
-        self.change(owed, |records| records.remove(&owed.sequence));
+    pub(super) fn remove(&mut self, record: &Owed) {
+        self.change(record, |records| records.remove(&record.sequence));
     }
 
     /// Returns the oldest record of the line with the most records.
@@ -33,8 +33,8 @@ impl EvictionIndex {
         self.sizes.last().map(|(_, Reverse(oldest), _)| *oldest)
     }
 
-    fn change(&mut self, owed: &Owed, change: impl FnOnce(&mut BTreeSet<u64>) -> bool) {
-        let line = subscriber_line_key(owed);
+    fn change(&mut self, record: &Owed, change: impl FnOnce(&mut BTreeSet<u64>) -> bool) {
+        let line = subscriber_line_key(record);
         let records = self.lines.entry(line).or_default();
         let size = |records: &BTreeSet<u64>| Some((records.len(), Reverse(*records.first()?), line));
         if let Some(before) = size(records) {
@@ -50,9 +50,9 @@ impl EvictionIndex {
 
 /// Identifies a subscriber line by hashing the LAC address, calling number and user name. The hasher has no
 /// random key, so all members get the same value.
-fn subscriber_line_key(owed: &Owed) -> u64 {
+fn subscriber_line_key(record: &Owed) -> u64 {
     let mut hasher = DefaultHasher::new();
-    let lac = owed.peer.as_ref().map(|peer| &peer.ip);
-    (lac, &owed.session.calling_number, owed.session.user()).hash(&mut hasher);
+    let lac = record.peer.as_ref().map(|peer| &peer.ip);
+    (lac, &record.session.calling_number, record.session.user()).hash(&mut hasher);
     hasher.finish()
 }

@@ -105,10 +105,11 @@ fn command(table: &Table, step: &CommandTemplate) -> Command {
     let epoch = |id: u16| table.ownership(Group::new((id >> 8) as u8)).epoch;
     let found = |id: u16| {
         table
-            .tunnel(TunnelId::new(id).expect("not zero"))
+            .tunnel(TunnelId::new(id).expect("nonzero ID"))
             .map(|tunnel| tunnel.row())
     };
-    let life = |id: u16| found(id).map_or(first_life(epoch(id).get()), |row| table.current_life(row).get());
+    let generation =
+        |id: u16| found(id).map_or(first_life(epoch(id).get()), |row| table.current_life(row).get());
     match *step {
         CommandTemplate::Take(ref groups, node, incarnation) => {
             take(groups.clone(), node, incarnation).into()
@@ -132,12 +133,12 @@ fn command(table: &Table, step: &CommandTemplate) -> Command {
         .into(),
         CommandTemplate::Reclaim(id) => Reclaim {
             tunnel_id: u32::from(id),
-            life: life(id) + 1,
+            life: generation(id) + 1,
         }
         .into(),
         CommandTemplate::Remove(id) => RemoveTunnel {
             tunnel_id: u32::from(id),
-            life: life(id),
+            life: generation(id),
         }
         .into(),
         CommandTemplate::Tick(ms) => Tick {
@@ -180,7 +181,7 @@ fn command(table: &Table, step: &CommandTemplate) -> Command {
             };
             ChangeTunnel {
                 tunnel_id: u32::from(tunnel),
-                life: life(tunnel),
+                life: generation(tunnel),
                 revision: row.map_or(1, |row| row.revision) + u64::from(off),
                 messages,
                 update: Some(update),
@@ -264,7 +265,7 @@ fn assert_ids_and_addresses_unique(table: &Table) {
         assert_eq!(tunnel.row().id(), Some(id));
         if tunnel.row().state() == TunnelState::HalfOpen {
             let key = super::apply::peer_key(tunnel.row()).expect("a peer");
-            assert!(half_open.insert(key), "a half-open key twice");
+            assert!(half_open.insert(key), "duplicate half-open key");
             assert_eq!(table.half_open.get(&key), Some(&id));
         }
         for (session, row) in tunnel.sessions() {
@@ -273,9 +274,9 @@ fn assert_ids_and_addresses_unique(table: &Table) {
             for prefix in row.ppp.iter().flat_map(|ppp| &ppp.addresses) {
                 assert!(
                     spans.insert(AddressRange::of(prefix).expect("a span")),
-                    "an address twice"
+                    "duplicate address"
                 );
-                let holder = table.holder(prefix.ip().expect("an address"));
+                let holder = table.holder(prefix.ip().expect("valid address"));
                 assert_eq!(holder, Some((id, session)));
             }
         }

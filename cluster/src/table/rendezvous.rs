@@ -74,7 +74,7 @@ mod tests {
         for (group, before) in Group::all().zip(before) {
             let after = winner(group, NodeId::each::<Vec<_>>([1, 2, 4, 5]));
             match before {
-                Some(gone) if gone == NodeId::new(3) => {
+                Some(removed) if removed == NodeId::new(3) => {
                     *gained.entry(after.expect("some node")).or_default() += 1
                 }
                 _ => assert_eq!(after, before),

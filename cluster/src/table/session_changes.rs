@@ -72,12 +72,12 @@ impl<'a> SessionTransaction<'a> {
     ) -> Result<(), Refusal> {
         for session in change.sessions {
             let id = session.id();
-            let judged = match session.change {
+            let result = match session.change {
                 Some(Change::Put(put)) => self.put(put),
                 Some(Change::Remove(remove)) => self.remove(remove),
                 None => Err(Refusal::Malformed("unknown session change")),
             };
-            judged.map_err(|refusal| refusal.of_session(id))?;
+            result.map_err(|refusal| refusal.of_session(id))?;
         }
         if matches!(self.row.state(), TunnelState::Closing | TunnelState::Closed) {
             self.remove_all(change.terminate_cause, change.reason.map(Arc::new));
@@ -164,9 +164,9 @@ impl<'a> SessionTransaction<'a> {
 
     /// Removes a session. Removing it again in a later revision is a bug in the proposer, and is refused.
     fn remove(&mut self, remove: RemoveSession) -> Result<(), Refusal> {
-        let gone = Refusal::NoSession(remove.session_id);
-        let id = session_id(remove.session_id).ok_or(gone.clone())?;
-        let before = self.get(self.tunnel, id).cloned().ok_or(gone)?;
+        let missing = Refusal::NoSession(remove.session_id);
+        let id = session_id(remove.session_id).ok_or(missing.clone())?;
+        let before = self.get(self.tunnel, id).cloned().ok_or(missing)?;
         self.drop_session(id, before, remove.terminate_cause, remove.reason.map(Arc::new));
         Ok(())
     }
@@ -243,7 +243,9 @@ impl<'a> SessionTransaction<'a> {
                 true => row.user(),
                 false => stale.row.user(),
             };
-            self.table.spans.release(span, holder, user, self.table.now_ms);
+            self.table
+                .addresses
+                .release(span, holder, user, self.table.now_ms);
         }
         self.queue_accounting_stop(tunnel, stale.accounted, CAUSE_PORT_PREEMPTED);
         let after = Arc::new(SessionRow {
@@ -288,13 +290,13 @@ impl<'a> SessionTransaction<'a> {
         let now_ms = self.table.now_ms;
         for span in old.iter().filter(|span| !new.contains(span)) {
             let user = before.and_then(SessionRow::user);
-            self.table.spans.release(*span, holder, user, now_ms);
+            self.table.addresses.release(*span, holder, user, now_ms);
         }
         for span in new.iter().filter(|span| !old.contains(span)) {
             let user = after.and_then(SessionRow::user);
             let taken = self
                 .table
-                .spans
+                .addresses
                 .take(*span, holder, user, now_ms, self.table.version);
             taken.map_err(|why| Refusal::Address { session: id, why })?;
         }
@@ -345,7 +347,7 @@ impl<'a> SessionTransaction<'a> {
 
     fn check_new(&mut self, id: SessionId) -> Result<(), Refusal> {
         let tunnel = self.table.tunnels.get(&self.tunnel);
-        if let Some(&since) = tunnel.and_then(|tunnel| tunnel.resting.get(&id))
+        if let Some(&since) = tunnel.and_then(|tunnel| tunnel.hold_down.get(&id))
             && !id_hold_down_expired(since, self.table.now_ms)
         {
             return Err(Refusal::IdResting(id.get()));
@@ -415,7 +417,7 @@ impl Table {
         effects: &mut Vec<Effect>,
     ) {
         let now_ms = self.now_ms;
-        self.spans.commit();
+        self.addresses.commit();
         let changed = self.tunnel_mut(id);
         (changed.row, changed.extensions) = (row, extensions);
         for ((tunnel, session), after) in staged.overlay {
@@ -427,7 +429,7 @@ impl Table {
                 }
                 None => {
                     entry.sessions.remove(&session);
-                    entry.resting.insert(session, now_ms);
+                    entry.hold_down.insert(session, now_ms);
                 }
             }
             let count_after = entry.sessions.len();

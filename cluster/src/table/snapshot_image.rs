@@ -65,7 +65,7 @@ impl Table {
                 })
                 .collect(),
             resting_tunnels: self
-                .resting
+                .hold_down
                 .iter()
                 .map(|(id, since)| hold_down_record(id.get(), *since))
                 .collect(),
@@ -74,7 +74,7 @@ impl Table {
         TableImage {
             head,
             tunnels: self.tunnels.clone(),
-            releases: clone_all(&self.spans.releases_by_address()),
+            releases: clone_all(&self.addresses.releases_by_address()),
             outbox: clone_all(&Vec::from_iter(self.outbox())),
         }
     }
@@ -211,15 +211,15 @@ impl<'a> SnapshotChunkBuilder<'a> {
         let row = TunnelRow::clone(&tunnel.row);
         let extensions = tunnel.extensions.entries().to_vec();
         let octets = row.encoded_len() + extensions.iter().map(Message::encoded_len).sum::<usize>();
-        let resting = tunnel
-            .resting
+        let hold_down = tunnel
+            .hold_down
             .iter()
             .map(|(id, since)| hold_down_record(id.get(), *since))
             .collect();
         let record = snapshot::Tunnel {
             row: Some(row),
             sessions: Vec::new(),
-            resting,
+            resting: hold_down,
             extensions,
         };
         self.add(octets, |snapshot| snapshot.tunnels.push(record));
@@ -237,8 +237,8 @@ impl<'a> SnapshotChunkBuilder<'a> {
         }
     }
 
-    fn add(&mut self, octets: usize, put: impl FnOnce(&mut snapshot::TableSnapshot)) {
-        put(&mut self.snapshot);
+    fn add(&mut self, octets: usize, fill: impl FnOnce(&mut snapshot::TableSnapshot)) {
+        fill(&mut self.snapshot);
         self.octets += octets;
         if self.octets >= PART_BYTES {
             self.close();

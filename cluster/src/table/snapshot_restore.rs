@@ -72,9 +72,9 @@ impl Restore {
             self.release(release)?;
         }
         for record in part.outbox {
-            let owed =
+            let pending =
                 Owed::from_record(record).ok_or(RestoreError::Inconsistent("invalid accounting record"))?;
-            self.table.outbox.insert(owed);
+            self.table.outbox.insert(pending);
         }
         Ok(())
     }
@@ -84,7 +84,7 @@ impl Restore {
         match self.version {
             0 => Err(RestoreError::Inconsistent("no version")),
             _ => Ok(Table {
-                spans: self.spans.sort().map_err(RestoreError::Inconsistent)?,
+                addresses: self.spans.sort().map_err(RestoreError::Inconsistent)?,
                 ..self.table
             }),
         }
@@ -136,7 +136,7 @@ impl Restore {
         }
         for &snapshot::RestingId { id, since_ms } in &part.resting_tunnels {
             let id = tunnel_id(id).ok_or(RestoreError::Inconsistent("invalid tunnel ID in hold-down"))?;
-            table.resting.insert(id, since_ms);
+            table.hold_down.insert(id, since_ms);
         }
         Ok(())
     }
@@ -153,7 +153,7 @@ impl Restore {
                 row: Arc::new(row),
                 extensions: extensions(record.extensions)?,
                 sessions: Default::default(),
-                resting: Default::default(),
+                hold_down: Default::default(),
             };
             self.table.tunnels.insert(id, Arc::new(tunnel));
         }
@@ -166,7 +166,7 @@ impl Restore {
         let tunnel = self.table.tunnel_mut(id);
         for snapshot::RestingId { id, since_ms } in record.resting {
             let id = session_id(id).ok_or(RestoreError::Inconsistent("invalid session ID in hold-down"))?;
-            tunnel.resting.insert(id, since_ms);
+            tunnel.hold_down.insert(id, since_ms);
         }
         Ok(())
     }

@@ -16,11 +16,11 @@ use crate::table::{AddressRefusal, Refusal, Verdict};
 use crate::testing::TableFixture;
 
 pub(super) fn tunnel(id: u16) -> TunnelId {
-    TunnelId::new(id).expect("not zero")
+    TunnelId::new(id).expect("nonzero ID")
 }
 
 pub(super) fn session(id: u16) -> SessionId {
-    SessionId::new(id).expect("not zero")
+    SessionId::new(id).expect("nonzero ID")
 }
 
 /// Returns the reason for a refusal, unwrapping `Refusal::Session`. Panics if the command was accepted.

@@ -31,12 +31,12 @@ impl Table {
         let before = Arc::clone(&tunnel.row);
         let row = Arc::new(self.updated_row(&before, &mut change)?);
         let list = tunnel_extensions(&tunnel.extensions, extensions)?;
-        let mut stage = SessionTransaction::new(self, id, Arc::clone(&row));
-        if let Err(refusal) = stage.run(change, extensions) {
-            self.spans.rollback();
+        let mut transaction = SessionTransaction::new(self, id, Arc::clone(&row));
+        if let Err(refusal) = transaction.run(change, extensions) {
+            self.addresses.rollback();
             return Err(refusal);
         }
-        let staged = stage.finish();
+        let staged = transaction.finish();
         self.reindex_half_open(&before, &row);
         effects.push(Effect::TunnelChanged {
             tunnel: id,

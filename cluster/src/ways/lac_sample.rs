@@ -83,7 +83,7 @@ mod tests {
     fn sample_with_keep_set_drops_departed_lacs_but_adds_none() {
         let mut sample = Sample::default();
         sample.renew(lacs(0, 2), true);
-        assert_eq!(chosen(&sample), lacs(0, 2), "nobody was chosen yet");
+        assert_eq!(chosen(&sample), lacs(0, 2), "no LAC was chosen yet");
         sample.renew(lacs(1, 9), true);
         assert_eq!(chosen(&sample), lacs(1, 2));
         sample.renew(lacs(1, 9), false);

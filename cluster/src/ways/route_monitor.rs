@@ -47,15 +47,15 @@ pub enum Found {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Unproven,
-    There,
+    Reachable,
     Lost,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RouteCheckResult {
-    Way,
-    NoWay,
-    NoPlaces,
+    Route,
+    NoRoute,
+    NoTargets,
 }
 
 /// Tracks this node's reachability of one side (the LACs or the core) from periodic route lookups.
@@ -91,20 +91,20 @@ impl Lookout {
     /// Handles the results of one poll. `all_routers` means that no router is known to be down, so the
     /// default route hides no loss. Returns `Some(true)` if reachability was just lost, and `Some(false)` if
     /// it was just restored.
-    pub fn handle_look(&mut self, looked: &BTreeMap<IpAddr, Found>, all_routers: bool) -> Option<bool> {
+    pub fn handle_look(&mut self, lookups: &BTreeMap<IpAddr, Found>, all_routers: bool) -> Option<bool> {
         self.failed = 0;
         let was_lost = self.state == State::Lost;
-        let seen = self.classify_poll(looked, all_routers);
-        let (next, patience) = match (self.state, seen) {
-            (State::Unproven, RouteCheckResult::Way) => (State::There, 1),
-            (State::Unproven, RouteCheckResult::NoWay) => (State::Lost, WAY_GRACE_LOOKS),
-            (State::There, RouteCheckResult::NoWay) => (State::Lost, WAY_LOST_LOOKS),
-            (State::Lost, RouteCheckResult::Way | RouteCheckResult::NoPlaces) => {
-                (State::There, WAY_BACK_LOOKS)
+        let seen = self.classify_poll(lookups, all_routers);
+        let (next, threshold) = match (self.state, seen) {
+            (State::Unproven, RouteCheckResult::Route) => (State::Reachable, 1),
+            (State::Unproven, RouteCheckResult::NoRoute) => (State::Lost, WAY_GRACE_LOOKS),
+            (State::Reachable, RouteCheckResult::NoRoute) => (State::Lost, WAY_LOST_LOOKS),
+            (State::Lost, RouteCheckResult::Route | RouteCheckResult::NoTargets) => {
+                (State::Reachable, WAY_BACK_LOOKS)
             }
-            (state @ State::Unproven, RouteCheckResult::NoPlaces)
-            | (state @ State::There, RouteCheckResult::Way | RouteCheckResult::NoPlaces)
-            | (state @ State::Lost, RouteCheckResult::NoWay) => (state, 0),
+            (state @ State::Unproven, RouteCheckResult::NoTargets)
+            | (state @ State::Reachable, RouteCheckResult::Route | RouteCheckResult::NoTargets)
+            | (state @ State::Lost, RouteCheckResult::NoRoute) => (state, 0),
         };
         if next == self.state {
             self.against = 0;
@@ -113,8 +113,8 @@ impl Lookout {
         }
         let began_without = self.state == State::Unproven && self.against > 0;
         self.against += 1;
-        if self.against >= patience {
-            let is_late = began_without && next == State::There;
+        if self.against >= threshold {
+            let is_late = began_without && next == State::Reachable;
             self.unsettled = if is_late { WAY_BACK_LOOKS - 1 } else { 0 };
             self.state = next;
             self.against = 0;
@@ -143,9 +143,9 @@ impl Lookout {
     pub fn way(&self) -> Way {
         match (self.state, self.against) {
             (State::Unproven, 0) => Way::Unknown,
-            (State::There, 0) if self.unsettled > 0 => Way::Returning,
-            (State::There, 0) => Way::There,
-            (State::Unproven | State::There, _) => Way::InDoubt,
+            (State::Reachable, 0) if self.unsettled > 0 => Way::Returning,
+            (State::Reachable, 0) => Way::There,
+            (State::Unproven | State::Reachable, _) => Way::InDoubt,
             (State::Lost, 0) => Way::Lost,
             (State::Lost, _) => Way::Returning,
         }
@@ -157,30 +157,30 @@ impl Lookout {
         self.state == State::Unproven
     }
 
-    fn classify_poll(&mut self, looked: &BTreeMap<IpAddr, Found>, all_routers: bool) -> RouteCheckResult {
-        self.specific.retain(|place| looked.contains_key(place));
-        self.plain.retain(|place| looked.contains_key(place));
-        for (place, found) in looked {
+    fn classify_poll(&mut self, lookups: &BTreeMap<IpAddr, Found>, all_routers: bool) -> RouteCheckResult {
+        self.specific.retain(|target| lookups.contains_key(target));
+        self.plain.retain(|target| lookups.contains_key(target));
+        for (target, found) in lookups {
             match found {
                 Found::Specific => {
-                    self.plain.remove(place);
-                    self.specific.insert(*place);
+                    self.plain.remove(target);
+                    self.specific.insert(*target);
                 }
-                Found::Default if all_routers && !self.specific.contains(place) => {
-                    self.plain.insert(*place);
+                Found::Default if all_routers && !self.specific.contains(target) => {
+                    self.plain.insert(*target);
                 }
                 Found::Default | Found::Nothing => {}
             }
         }
-        let reaches = |(place, found): (&IpAddr, &Found)| match found {
+        let reaches = |(target, found): (&IpAddr, &Found)| match found {
             Found::Nothing => false,
-            Found::Default => self.plain.contains(place),
+            Found::Default => self.plain.contains(target),
             Found::Specific => true,
         };
-        match looked.is_empty() {
-            true => RouteCheckResult::NoPlaces,
-            false if looked.iter().any(reaches) => RouteCheckResult::Way,
-            false => RouteCheckResult::NoWay,
+        match lookups.is_empty() {
+            true => RouteCheckResult::NoTargets,
+            false if lookups.iter().any(reaches) => RouteCheckResult::Route,
+            false => RouteCheckResult::NoRoute,
         }
     }
 }
@@ -199,154 +199,169 @@ mod tests {
     }
 
     /// Repeats the same poll `times` times. Returns each state change with the number of its poll.
-    fn run_polls(way: &mut Lookout, times: u32, found: &[Found]) -> Vec<(u32, bool)> {
-        let looked = lookup_results(found);
+    fn run_polls(route: &mut Lookout, times: u32, found: &[Found]) -> Vec<(u32, bool)> {
+        let lookups = lookup_results(found);
         (1..=times)
-            .filter_map(|number| way.handle_look(&looked, true).map(|lost| (number, lost)))
+            .filter_map(|number| route.handle_look(&lookups, true).map(|lost| (number, lost)))
             .collect()
     }
 
     fn reachable_monitor() -> Lookout {
-        let mut way = Lookout::default();
-        assert_eq!(run_polls(&mut way, 1, &[Found::Specific; 2]), []);
-        assert_eq!(way.state, State::There);
-        way
+        let mut route = Lookout::default();
+        assert_eq!(run_polls(&mut route, 1, &[Found::Specific; 2]), []);
+        assert_eq!(route.state, State::Reachable);
+        route
     }
 
     fn unreachable_monitor() -> Lookout {
-        let mut way = reachable_monitor();
+        let mut route = reachable_monitor();
         assert_eq!(
-            run_polls(&mut way, WAY_LOST_LOOKS, &[Found::Nothing; 2]),
+            run_polls(&mut route, WAY_LOST_LOOKS, &[Found::Nothing; 2]),
             [(WAY_LOST_LOOKS, true)]
         );
-        way
+        route
     }
 
     #[test]
     fn state_transitions_match_the_table() {
-        let (way, no_way, no_lacs): (&[Found], &[Found], &[Found]) =
+        let (route, no_route, no_lacs): (&[Found], &[Found], &[Found]) =
             (&[Found::Specific], &[Found::Nothing], &[]);
         let make = |state| match state {
             State::Unproven => Lookout::default(),
-            State::There => reachable_monitor(),
+            State::Reachable => reachable_monitor(),
             State::Lost => unreachable_monitor(),
         };
         let cells = [
-            (State::Unproven, way, Some((1, State::There))),
-            (State::Unproven, no_way, Some((WAY_GRACE_LOOKS, State::Lost))),
+            (State::Unproven, route, Some((1, State::Reachable))),
+            (State::Unproven, no_route, Some((WAY_GRACE_LOOKS, State::Lost))),
             (State::Unproven, no_lacs, None),
-            (State::There, way, None),
-            (State::There, no_way, Some((WAY_LOST_LOOKS, State::Lost))),
-            (State::There, no_lacs, None),
-            (State::Lost, way, Some((WAY_BACK_LOOKS, State::There))),
-            (State::Lost, no_way, None),
-            (State::Lost, no_lacs, Some((WAY_BACK_LOOKS, State::There))),
+            (State::Reachable, route, None),
+            (State::Reachable, no_route, Some((WAY_LOST_LOOKS, State::Lost))),
+            (State::Reachable, no_lacs, None),
+            (State::Lost, route, Some((WAY_BACK_LOOKS, State::Reachable))),
+            (State::Lost, no_route, None),
+            (State::Lost, no_lacs, Some((WAY_BACK_LOOKS, State::Reachable))),
         ];
         for (state, found, change) in cells {
-            let mut way = make(state);
-            let (looks_before, next) = change.unwrap_or((1_000, state));
-            run_polls(&mut way, looks_before - 1, found);
-            assert_eq!(way.state, state, "{state:?}, {found:?}: too early");
-            run_polls(&mut way, 1, found);
-            assert_eq!(way.state, next, "{state:?}, {found:?}");
+            let mut route = make(state);
+            let (polls_before, next) = change.unwrap_or((1_000, state));
+            run_polls(&mut route, polls_before - 1, found);
+            assert_eq!(route.state, state, "{state:?}, {found:?}: too early");
+            run_polls(&mut route, 1, found);
+            assert_eq!(route.state, next, "{state:?}, {found:?}");
         }
     }
 
     #[test]
     fn one_opposite_poll_result_resets_the_debounce_count() {
-        let mut way = reachable_monitor();
+        let mut route = reachable_monitor();
         for _ in 0..10 {
-            assert_eq!(run_polls(&mut way, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]), []);
-            assert_eq!(way.way(), Way::InDoubt);
-            assert_eq!(run_polls(&mut way, 1, &[Found::Specific; 2]), []);
-            assert_eq!(way.way(), Way::There);
+            assert_eq!(
+                run_polls(&mut route, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]),
+                []
+            );
+            assert_eq!(route.way(), Way::InDoubt);
+            assert_eq!(run_polls(&mut route, 1, &[Found::Specific; 2]), []);
+            assert_eq!(route.way(), Way::There);
         }
-        let mut way = unreachable_monitor();
+        let mut route = unreachable_monitor();
         for _ in 0..10 {
-            assert_eq!(run_polls(&mut way, WAY_BACK_LOOKS - 1, &[Found::Specific; 2]), []);
-            assert_eq!(way.way(), Way::Returning);
-            assert_eq!(run_polls(&mut way, 1, &[Found::Nothing; 2]), []);
-            assert_eq!(way.way(), Way::Lost);
+            assert_eq!(
+                run_polls(&mut route, WAY_BACK_LOOKS - 1, &[Found::Specific; 2]),
+                []
+            );
+            assert_eq!(route.way(), Way::Returning);
+            assert_eq!(run_polls(&mut route, 1, &[Found::Nothing; 2]), []);
+            assert_eq!(route.way(), Way::Lost);
         }
         assert_eq!(
-            run_polls(&mut way, WAY_BACK_LOOKS, &[Found::Specific; 2]),
+            run_polls(&mut route, WAY_BACK_LOOKS, &[Found::Specific; 2]),
             [(WAY_BACK_LOOKS, false)]
         );
     }
 
     #[test]
     fn node_that_starts_without_routes_waits_until_they_are_stable() {
-        let mut way = Lookout::default();
-        run_polls(&mut way, 1, &[Found::Nothing]);
+        let mut route = Lookout::default();
+        run_polls(&mut route, 1, &[Found::Nothing]);
         for _ in 1..WAY_BACK_LOOKS {
-            assert_eq!(run_polls(&mut way, 1, &[Found::Specific]), []);
-            assert_eq!(way.way(), Way::Returning);
+            assert_eq!(run_polls(&mut route, 1, &[Found::Specific]), []);
+            assert_eq!(route.way(), Way::Returning);
         }
-        run_polls(&mut way, 1, &[Found::Specific]);
-        assert_eq!(way.way(), Way::There);
+        run_polls(&mut route, 1, &[Found::Specific]);
+        assert_eq!(route.way(), Way::There);
     }
 
     #[test]
     fn failed_route_lookups_keep_the_last_confirmed_reachability() {
-        let fail = |way: &mut Lookout| (0..1_000).filter(|_| way.handle_failure()).count();
-        let mut way = reachable_monitor();
-        run_polls(&mut way, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]);
-        assert!((1..WAY_FAILED_LOOKS).all(|_| !way.handle_failure()));
-        assert!(way.way() == Way::InDoubt && !way.is_unknown(), "too early");
-        assert!(way.handle_failure() && way.is_unknown());
-        assert_eq!(way.way(), Way::There);
-        assert_eq!(fail(&mut way), 0, "said once");
-        assert_eq!(run_polls(&mut way, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]), []);
-        assert!(!way.is_unknown());
-        assert_eq!(fail(&mut way), 1, "said anew");
+        let fail = |route: &mut Lookout| (0..1_000).filter(|_| route.handle_failure()).count();
+        let mut route = reachable_monitor();
+        run_polls(&mut route, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]);
+        assert!((1..WAY_FAILED_LOOKS).all(|_| !route.handle_failure()));
+        assert!(route.way() == Way::InDoubt && !route.is_unknown(), "too early");
+        assert!(route.handle_failure() && route.is_unknown());
+        assert_eq!(route.way(), Way::There);
+        assert_eq!(fail(&mut route), 0, "reported once");
+        assert_eq!(
+            run_polls(&mut route, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]),
+            []
+        );
+        assert!(!route.is_unknown());
+        assert_eq!(fail(&mut route), 1, "reported again");
 
-        let mut way = unreachable_monitor();
-        assert_eq!(fail(&mut way), 1);
-        assert_eq!(way.way(), Way::Lost);
+        let mut route = unreachable_monitor();
+        assert_eq!(fail(&mut route), 1);
+        assert_eq!(route.way(), Way::Lost);
     }
 
     #[test]
     fn one_reachable_lac_is_enough() {
-        let mut way = reachable_monitor();
-        assert_eq!(run_polls(&mut way, 1_000, &[Found::Nothing, Found::Specific]), []);
-        assert_eq!(way.way(), Way::There);
+        let mut route = reachable_monitor();
+        assert_eq!(
+            run_polls(&mut route, 1_000, &[Found::Nothing, Found::Specific]),
+            []
+        );
+        assert_eq!(route.way(), Way::There);
     }
 
     #[test]
     fn default_route_suffices_if_there_was_never_a_specific_one() {
-        let mut way = Lookout::default();
-        assert_eq!(run_polls(&mut way, 1_000, &[Found::Default; 2]), []);
-        assert_eq!(way.way(), Way::There);
-        assert_eq!(run_polls(&mut way, 1_000, &[Found::Default, Found::Nothing]), []);
+        let mut route = Lookout::default();
+        assert_eq!(run_polls(&mut route, 1_000, &[Found::Default; 2]), []);
+        assert_eq!(route.way(), Way::There);
         assert_eq!(
-            run_polls(&mut way, WAY_LOST_LOOKS, &[Found::Nothing; 2]),
+            run_polls(&mut route, 1_000, &[Found::Default, Found::Nothing]),
+            []
+        );
+        assert_eq!(
+            run_polls(&mut route, WAY_LOST_LOOKS, &[Found::Nothing; 2]),
             [(WAY_LOST_LOOKS, true)]
         );
         assert_eq!(
-            run_polls(&mut way, WAY_BACK_LOOKS, &[Found::Default; 2]),
+            run_polls(&mut route, WAY_BACK_LOOKS, &[Found::Default; 2]),
             [(WAY_BACK_LOOKS, false)]
         );
     }
 
     #[test]
     fn default_route_does_not_hide_the_loss_of_specific_routes() {
-        let mut way = reachable_monitor();
+        let mut route = reachable_monitor();
         assert_eq!(
-            run_polls(&mut way, 1_000, &[Found::Default; 2]),
+            run_polls(&mut route, 1_000, &[Found::Default; 2]),
             [(WAY_LOST_LOOKS, true)]
         );
         assert_eq!(
-            run_polls(&mut way, 1_000, &[Found::Specific, Found::Default]),
+            run_polls(&mut route, 1_000, &[Found::Specific, Found::Default]),
             [(WAY_BACK_LOOKS, false)]
         );
     }
 
     #[test]
     fn route_history_is_dropped_when_a_lac_leaves_the_sample() {
-        let mut way = reachable_monitor();
-        run_polls(&mut way, 1, &[Found::Specific]);
+        let mut route = reachable_monitor();
+        run_polls(&mut route, 1, &[Found::Specific]);
         assert_eq!(
-            run_polls(&mut way, 1_000, &[Found::Default; 2]),
+            run_polls(&mut route, 1_000, &[Found::Default; 2]),
             [],
             "the second is new"
         );
@@ -354,21 +369,24 @@ mod tests {
 
     #[test]
     fn default_route_is_ignored_for_new_lacs_while_a_router_is_down() {
-        let (found, mut way) = (lookup_results(&[Found::Default; 2]), Lookout::default());
+        let (found, mut route) = (lookup_results(&[Found::Default; 2]), Lookout::default());
         for _ in 1..WAY_GRACE_LOOKS {
-            assert_eq!(way.handle_look(&found, false), None);
-            assert_eq!(way.way(), Way::InDoubt, "a process that has just begun");
+            assert_eq!(route.handle_look(&found, false), None);
+            assert_eq!(route.way(), Way::InDoubt, "a newly started process");
         }
-        assert_eq!(way.handle_look(&found, false), Some(true));
-        assert_eq!(run_polls(&mut way, WAY_BACK_LOOKS, &[Found::Default; 2]).len(), 1);
+        assert_eq!(route.handle_look(&found, false), Some(true));
         assert_eq!(
-            way.handle_look(&found, false),
-            None,
-            "known from when all were up"
+            run_polls(&mut route, WAY_BACK_LOOKS, &[Found::Default; 2]).len(),
+            1
         );
-        assert_eq!(way.way(), Way::There);
+        assert_eq!(
+            route.handle_look(&found, false),
+            None,
+            "learned while all routers were up"
+        );
+        assert_eq!(route.way(), Way::There);
         let another = BTreeMap::from([([10, 99, 0, 1].into(), Found::Default)]);
-        assert_eq!(way.handle_look(&another, false), None);
-        assert_eq!(way.way(), Way::InDoubt);
+        assert_eq!(route.handle_look(&another, false), None);
+        assert_eq!(route.way(), Way::InDoubt);
     }
 }

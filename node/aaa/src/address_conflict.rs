@@ -130,11 +130,11 @@ impl FixedAddressClaim<'_> {
 
     /// Returns the session to displace, or `None` if it is the claiming session itself. The policy must allow
     /// the replacement.
-    pub(super) fn displace(&self, rival: ConflictingSession<'_>) -> Option<DisplacedSession> {
-        (rival.session != self.session).then_some(DisplacedSession {
-            session: rival.session,
-            is_pending: rival.is_pending,
-            has_other_name: rival.user != self.user,
+    pub(super) fn displace(&self, conflict: ConflictingSession<'_>) -> Option<DisplacedSession> {
+        (conflict.session != self.session).then_some(DisplacedSession {
+            session: conflict.session,
+            is_pending: conflict.is_pending,
+            has_other_name: conflict.user != self.user,
         })
     }
 }

@@ -38,12 +38,12 @@ impl AttributeCounts {
     /// Counts an attribute's outcome. Returns true the first time that this combination of attribute, outcome
     /// and reason occurs.
     pub fn note(&mut self, finding: &AttributeResult<'_>) -> bool {
-        let (fate, reason) = match finding.outcome {
+        let (disposition, reason) = match finding.outcome {
             Outcome::Applied | Outcome::IgnoredOnPurpose | Outcome::UnknownName(_) => return false,
             Outcome::Ignored(reason) | Outcome::Invalid(reason) => (AttributeDisposition::Ignored, reason),
             Outcome::Rejected(reason) => (AttributeDisposition::Rejected, reason),
         };
-        let mut key = (fate, Some(finding.item.name.clone()));
+        let mut key = (disposition, Some(finding.item.name.clone()));
         if self.0.len() >= NAMES_MAX && !self.0.contains_key(&key) {
             key.1 = None;
         }
@@ -63,15 +63,17 @@ impl AttributeCounts {
 
     /// Returns the counts for `holdfast status`, with rejections first.
     pub fn report(&self) -> Vec<AttributeCount> {
-        let row =
-            |((fate, name), count): (&(AttributeDisposition, Option<AttributeName>), &CountWithReasons)| {
-                AttributeCount {
-                    attribute: name.as_ref().map_or(OTHERS.to_owned(), ToString::to_string),
-                    rejected: *fate == AttributeDisposition::Rejected,
-                    count: count.times,
-                    reason: count.reasons.last().copied().unwrap_or_default().to_owned(),
-                }
-            };
+        let row = |((disposition, name), count): (
+            &(AttributeDisposition, Option<AttributeName>),
+            &CountWithReasons,
+        )| {
+            AttributeCount {
+                attribute: name.as_ref().map_or(OTHERS.to_owned(), ToString::to_string),
+                rejected: *disposition == AttributeDisposition::Rejected,
+                count: count.times,
+                reason: count.reasons.last().copied().unwrap_or_default().to_owned(),
+            }
+        };
         self.0.iter().map(row).collect()
     }
 
@@ -103,7 +105,7 @@ mod tests {
     fn note(counts: &mut AttributeCounts, vendor: u32, outcome: Outcome) -> bool {
         let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
         builder.vendor(vendor, 200, b"x");
-        let octets = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
+        let octets = builder.finish_reply(b"s", &[0; 16]).expect("packet fits");
         let item = items(&Packet::parse(&octets).expect("well-formed")).remove(0);
         counts.note(&AttributeResult { item, outcome })
     }

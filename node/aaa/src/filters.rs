@@ -121,16 +121,16 @@ pub struct Filters {
     /// In configuration order.
     filters: Vec<Arc<Filter>>,
     /// Each filter's reply to a denied packet.
-    answers: Vec<DenyReply>,
+    deny_replies: Vec<DenyReply>,
     by_name: HashMap<String, usize>,
     /// Shared counters for all inline rules from RADIUS servers.
-    brought: Arc<FilterCounters>,
+    inline_counters: Arc<FilterCounters>,
 }
 
 impl Filters {
     /// Builds the configured filters. Filters that also exist in `before` keep their counters.
     pub fn new(filters: &[FilterConfig], before: &Self) -> Self {
-        let made = |config: &FilterConfig| {
+        let build = |config: &FilterConfig| {
             let counts = before.get(&config.name).map(|known| known.counts().clone());
             let (rules, answer) = (config.rules.clone(), config.answer());
             Arc::new(Filter::new(
@@ -140,14 +140,14 @@ impl Filters {
                 counts.unwrap_or_default(),
             ))
         };
-        let places = filters.iter().enumerate();
+        let indexed = filters.iter().enumerate();
         Self {
-            filters: filters.iter().map(made).collect(),
-            answers: filters.iter().map(FilterConfig::answer).collect(),
-            by_name: places
-                .map(|(place, filter)| (filter.name.clone(), place))
+            filters: filters.iter().map(build).collect(),
+            deny_replies: filters.iter().map(FilterConfig::answer).collect(),
+            by_name: indexed
+                .map(|(index, filter)| (filter.name.clone(), index))
                 .collect(),
-            brought: before.brought.clone(),
+            inline_counters: before.inline_counters.clone(),
         }
     }
 
@@ -159,8 +159,8 @@ impl Filters {
     /// Resolves an entry of a session's filter list, which may have a [`FilterScope`] suffix.
     pub fn scoped(&self, name: &str) -> Option<Arc<Filter>> {
         let (name, scope) = FilterScope::resolve(name, |name| self.by_name.contains_key(name))?;
-        let place = self.by_name[name];
-        let filter = &self.filters[place];
+        let index = self.by_name[name];
+        let filter = &self.filters[index];
         // Do not add exemptions to an empty filter. They would change its default action, which depends on
         // the last rule.
         if scope == FilterScope::ALL || filter.rules().is_empty() {
@@ -170,7 +170,7 @@ impl Filters {
         Some(Arc::new(Filter::new(
             name,
             rules,
-            self.answers[place].clone(),
+            self.deny_replies[index].clone(),
             filter.counts().clone(),
         )))
     }
@@ -188,7 +188,7 @@ impl Filters {
                 .iter()
                 .map(|rule| rule.parse::<Rule>().map_err(|_| rule.as_str()));
             let rules = rules.collect::<Result<_, _>>()?;
-            let counts = self.brought.clone();
+            let counts = self.inline_counters.clone();
             filters.push(Arc::new(Filter::new(
                 INLINE_FILTER_NAME,
                 rules,
@@ -202,7 +202,7 @@ impl Filters {
     /// Returns the metrics for denied packets and redirects.
     pub fn counters(&self) -> Vec<CounterRow> {
         let named = self.filters.iter().map(|filter| (filter.name(), filter.counts()));
-        let all = named.chain([(INLINE_FILTER_NAME, &self.brought)]);
+        let all = named.chain([(INLINE_FILTER_NAME, &self.inline_counters)]);
         all.flat_map(|(name, counts)| rows(name, counts)).collect()
     }
 }

@@ -139,24 +139,25 @@ impl<N: PositionInPool> FreeList<N> {
         &self,
         now: Duration,
         wait: Duration,
-        seat: AllocationRequest<'_>,
+        request: AllocationRequest<'_>,
         blocked: &dyn Fn(N) -> Option<(N, N)>,
     ) -> Option<N> {
         let may = |rest: HoldDown| {
-            let known = rest.index <= seat.horizon || rest.free_at + wait <= now;
+            let known = rest.index <= request.horizon || rest.free_at + wait <= now;
             rest.free_at <= now && known
         };
-        let own = |(part, _): &(PoolPartition, &PartitionFreeList<N>)| part.each_group().all(seat.is_own);
-        let home = PoolPartition::of_group(seat.group).filter_map(|part| Some((part, self.bins.get(&part)?)));
-        let rested = |bins: &mut dyn Iterator<Item = (PoolPartition, &PartitionFreeList<N>)>| {
+        let own = |(part, _): &(PoolPartition, &PartitionFreeList<N>)| part.each_group().all(request.is_own);
+        let home =
+            PoolPartition::of_group(request.group).filter_map(|part| Some((part, self.bins.get(&part)?)));
+        let reusable = |bins: &mut dyn Iterator<Item = (PoolPartition, &PartitionFreeList<N>)>| {
             oldest_released(bins, may, blocked)
         };
         lowest_unused(home.clone(), blocked)
-            .or_else(|| rested(&mut home.clone()))
-            .or_else(|| lowest_unused(self.bins_starting_at(seat.group).filter(own), blocked))
-            .or_else(|| rested(&mut self.bins_starting_at(seat.group).filter(own)))
-            .or_else(|| highest_unused(self.bins_starting_at(seat.group), blocked))
-            .or_else(|| rested(&mut self.bins_starting_at(seat.group)))
+            .or_else(|| reusable(&mut home.clone()))
+            .or_else(|| lowest_unused(self.bins_starting_at(request.group).filter(own), blocked))
+            .or_else(|| reusable(&mut self.bins_starting_at(request.group).filter(own)))
+            .or_else(|| highest_unused(self.bins_starting_at(request.group), blocked))
+            .or_else(|| reusable(&mut self.bins_starting_at(request.group)))
     }
 
     /// Returns whether the hold-down time of any entry has passed, even if a node may still forward to its
@@ -169,11 +170,11 @@ impl<N: PositionInPool> FreeList<N> {
     /// Iterates over all bins, starting at the group's own and wrapping around. Groups that have exhausted
     /// their own slices therefore search different bins first.
     fn bins_starting_at(&self, group: Group) -> impl Iterator<Item = (PoolPartition, &PartitionFreeList<N>)> {
-        PoolPartition::of_group(group).flat_map(|home| {
-            let behind = self.bins.range(home.to_last());
-            let before = self.bins.range(home.from_first());
+        PoolPartition::of_group(group).flat_map(|own| {
+            let behind = self.bins.range(own.to_last());
+            let before = self.bins.range(own.from_first());
             behind
-                .chain(before.filter(move |(part, _)| **part != home))
+                .chain(before.filter(move |(part, _)| **part != own))
                 .map(|(part, bin)| (*part, bin))
         })
     }

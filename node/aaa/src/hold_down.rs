@@ -47,7 +47,7 @@ impl<N: Copy + Ord> HoldDownTracker<N> {
     pub(super) fn begin(&mut self, now: Duration, network: N, user: &str, rest: HoldDown) {
         for _ in 0..EXPIRED_PER_RELEASE {
             match self.order.first() {
-                Some(&(free_at, rested)) if free_at <= now => self.end(rested),
+                Some(&(free_at, expired)) if free_at <= now => self.end(expired),
                 _ => break,
             }
         }
@@ -58,18 +58,18 @@ impl<N: Copy + Ord> HoldDownTracker<N> {
     }
 
     /// Restores a hold-down from the table. The network was released at or before log index `index`, and
-    /// stays reserved for `user` for another `rests_ms`.
+    /// stays reserved for `user` for another `hold_ms`.
     pub(super) fn restore(
         &mut self,
         now: Duration,
         network: N,
         user: &str,
-        rests_ms: u64,
+        hold_ms: u64,
         index: u64,
     ) -> HoldDown {
         // Add a margin, because the session table's replicated clock advances in steps.
-        let left = Duration::from_millis(if rests_ms > 0 {
-            rests_ms + TABLE_TIME_STEP_MS
+        let left = Duration::from_millis(if hold_ms > 0 {
+            hold_ms + TABLE_TIME_STEP_MS
         } else {
             0
         });
@@ -77,7 +77,7 @@ impl<N: Copy + Ord> HoldDownTracker<N> {
         let rest = HoldDown { free_at, index };
         // The table erases the names of users who left long ago. Skip such entries: without the name, the
         // hold-down would block even the previous user from its own fixed address.
-        if rests_ms > 0 || (free_at > now && !user.is_empty()) {
+        if hold_ms > 0 || (free_at > now && !user.is_empty()) {
             self.begin(now, network, user, rest);
         }
         rest
@@ -121,9 +121,9 @@ mod tests {
 
     #[test]
     fn the_entries_of_a_mass_disconnect_expire_a_few_at_a_time() {
-        let (mut resting, period) = (HoldDownTracker::default(), Duration::from_secs(30));
+        let (mut tracker, period) = (HoldDownTracker::default(), Duration::from_secs(30));
         let mut release = |now, network| {
-            resting.begin(
+            tracker.begin(
                 now,
                 network,
                 "ada",
@@ -132,7 +132,7 @@ mod tests {
                     index: 0,
                 },
             );
-            resting.all().len()
+            tracker.all().len()
         };
         for network in 1..=2 * EXPIRED_PER_RELEASE {
             assert_eq!(release(Duration::ZERO, network), network);

@@ -26,7 +26,7 @@ const DUMMY_PASSWORD: [u8; 16] = [0; 16];
 pub struct LocalUsers {
     users: HashMap<Vec<u8>, LocalUser>,
     /// Maps a case-folded name to the configured name, or to `None` if several names differ only in case.
-    in_small_letters: HashMap<Vec<u8>, Option<Vec<u8>>>,
+    by_lowercase: HashMap<Vec<u8>, Option<Vec<u8>>>,
     same_user: UserNameMatcher,
     decoy: Secret,
 }
@@ -90,10 +90,10 @@ impl LocalUsers {
             pool: user.pool.clone(),
             ipv6: user.ipv6.clone(),
         };
-        let mut in_small_letters = HashMap::new();
+        let mut by_lowercase = HashMap::new();
         for config in users {
             let name = config.name.as_bytes();
-            in_small_letters
+            by_lowercase
                 .entry(names::folded(name))
                 .and_modify(|only| *only = None)
                 .or_insert(Some(name.to_vec()));
@@ -105,7 +105,7 @@ impl LocalUsers {
             .collect();
         Self {
             users,
-            in_small_letters,
+            by_lowercase,
             same_user,
             decoy: Secret::new(DUMMY_PASSWORD),
         }
@@ -130,7 +130,7 @@ impl LocalUsers {
     /// Looks up the exact name first, and then ignores case, because CPEs send names in any letter case.
     fn find_in_any_case(&self, name: &[u8]) -> Option<&LocalUser> {
         let other_case = || {
-            let written = self.in_small_letters.get(&names::folded(name))?.as_ref()?;
+            let written = self.by_lowercase.get(&names::folded(name))?.as_ref()?;
             self.users.get(written)
         };
         self.users.get(name).or_else(other_case)
@@ -257,18 +257,18 @@ mod tests {
             (grant.user.as_str(), grant.ipv4),
             ("ada", Some(AddressAssignment::Pool(Some("q".to_owned()))))
         );
-        let judge = |name: &str, password: &[u8]| users.judge(&pap(name, password), |_| 0);
-        assert_eq!(judge("ada", b"Secret"), Err(Rejection::WrongPassword));
+        let check = |name: &str, password: &[u8]| users.judge(&pap(name, password), |_| 0);
+        assert_eq!(check("ada", b"Secret"), Err(Rejection::WrongPassword));
         assert_eq!(
-            judge("ADA", b"secret").map(|profile| profile.user),
+            check("ADA", b"secret").map(|profile| profile.user),
             Ok("ada".to_owned())
         );
-        assert_eq!(judge("", b""), Err(Rejection::UnknownUser));
-        assert_eq!(judge("ada", b""), Err(Rejection::WrongPassword));
+        assert_eq!(check("", b""), Err(Rejection::UnknownUser));
+        assert_eq!(check("ada", b""), Err(Rejection::WrongPassword));
         assert_eq!(
-            judge("eve", &DUMMY_PASSWORD),
+            check("eve", &DUMMY_PASSWORD),
             Err(Rejection::UnknownUser),
-            "the decoy opens no door"
+            "the decoy password never authenticates"
         );
         assert_eq!(
             Rejection::UnknownUser.message(),
@@ -341,14 +341,14 @@ mod tests {
     #[test]
     fn max_sessions_is_enforced_except_for_fixed_addresses() {
         let users = users();
-        let judge = |open: u32| {
+        let check = |open: u32| {
             users.judge(
                 &pap("ada", b"secret"),
                 |user| if user == "ada" { open } else { 99 },
             )
         };
-        assert!(judge(1).is_ok());
-        assert_eq!(judge(2), Err(Rejection::TooManySessions { open: 2, limit: 2 }));
+        assert!(check(1).is_ok());
+        assert_eq!(check(2), Err(Rejection::TooManySessions { open: 2, limit: 2 }));
         let redial = users
             .judge(&pap("bob", b"builder"), |_| 1)
             .expect("replaces the stale session");

@@ -83,14 +83,14 @@ struct PrefixPoolSelector<'c> {
 }
 
 impl PrefixPoolSelector<'_> {
-    fn apply(self, wish: &mut Option<PrefixAssignment>) {
+    fn apply(self, assignment: &mut Option<PrefixAssignment>) {
         let Self {
             config,
             named,
             has,
             by_radius,
         } = self;
-        let pool = match &*wish {
+        let pool = match &*assignment {
             None if by_radius => named,
             Some(PrefixAssignment::Pool(None)) => {
                 let first = || config.pools.iter().find(|pool| pool.default && has(pool));
@@ -105,7 +105,7 @@ impl PrefixPoolSelector<'_> {
             }
             _ => return,
         };
-        *wish = pool.map(|name| PrefixAssignment::Pool(Some(name)));
+        *assignment = pool.map(|name| PrefixAssignment::Pool(Some(name)));
     }
 }
 
@@ -161,7 +161,8 @@ mod tests {
 
     #[test]
     fn non_default_pool_serves_only_subscribers_assigned_to_it() {
-        let ipv4 = |login, lac, wish| completed(login, lac, by_radius(wish)).map(|profile| profile.ipv4);
+        let ipv4 =
+            |login, lac, assignment| completed(login, lac, by_radius(assignment)).map(|profile| profile.ipv4);
         let any = || Some(AddressAssignment::Pool(None));
         assert_eq!(ipv4("", "any", any()), Err(NoAddressReason::NoDefaultPool));
         assert_eq!(ipv4("", "any", pool("unpaid")), Ok(pool("unpaid")));
@@ -172,7 +173,11 @@ mod tests {
 
     #[test]
     fn ipv6_comes_from_the_named_default_pool() {
-        let link = |login, profile| completed(login, "any", profile).expect("an address").link_prefix;
+        let link = |login, profile| {
+            completed(login, "any", profile)
+                .expect("valid address")
+                .link_prefix
+        };
         let local = |link_prefix| SubscriberProfile {
             ipv4: pool("homes"),
             link_prefix,

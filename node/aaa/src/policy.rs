@@ -128,7 +128,7 @@ impl Policies {
                 }
                 (None, None) => return Err(UnknownPolicy(name)),
             };
-            let brought = match self.by_name.get(name) {
+            let filter_names = match self.by_name.get(name) {
                 Some(policy) => {
                     let direction = direction.or(scope.direction);
                     apply_policy(profile, policy, direction);
@@ -138,7 +138,7 @@ impl Policies {
                 }
                 None => vec![scope.name(name)],
             };
-            for name in brought {
+            for name in filter_names {
                 self.add_filter(&mut filters, name);
             }
         }
@@ -296,7 +296,7 @@ mod tests {
     #[test]
     fn policy_fills_only_unset_profile_fields() {
         let mut own = profile("basic", &[], 7_000);
-        policies().complete(&mut own).expect("it is there");
+        policies().complete(&mut own).expect("policy exists");
         let service = &own.service;
         assert_eq!(
             (
@@ -308,7 +308,7 @@ mod tests {
             (7_000, 10_000_000, 4_000, 600)
         );
         let mut both = profile("", &["fast", "basic"], 0);
-        policies().complete(&mut both).expect("they are there");
+        policies().complete(&mut both).expect("policies exist");
         assert_eq!((both.service.rate_up, both.idle_timeout_s), (9_000_000, 600));
         assert_eq!(both.service.policy, "fast");
     }
@@ -322,11 +322,11 @@ mod tests {
             ("", &["garden", "fast", "basic", "garden"], &["garden", "no-mail"]),
         ] {
             let mut profile = profile(policy, named, 0);
-            policies().complete(&mut profile).expect("they are there");
+            policies().complete(&mut profile).expect("policies exist");
             assert_eq!(profile.service.filters, expected, "{policy} {named:?}");
         }
         let mut filter_as_policy = profile("", &["garden"], 0);
-        policies().complete(&mut filter_as_policy).expect("it is there");
+        policies().complete(&mut filter_as_policy).expect("policy exists");
         assert_eq!(
             (
                 filter_as_policy.service.policy.as_str(),
@@ -344,7 +344,7 @@ mod tests {
             ..SessionSettingsChange::default()
         };
         let mut change = named(&["basic"]);
-        policies().complete_change(&mut change).expect("it is there");
+        policies().complete_change(&mut change).expect("policy exists");
         let timeouts = (change.session_timeout_s, change.idle_timeout_s);
         assert_eq!(
             (change.rate_up, change.rate_down),
@@ -356,14 +356,14 @@ mod tests {
             (Some("basic"), Some(vec!["no-mail".to_owned()]))
         );
         let mut download = named(&["basic.out"]);
-        policies().complete_change(&mut download).expect("it is there");
+        policies().complete_change(&mut download).expect("policy exists");
         assert_eq!((download.rate_up, download.rate_down), (None, Some(10_000_000)));
         let mut garden = named(&["garden"]);
-        policies().complete_change(&mut garden).expect("it is there");
+        policies().complete_change(&mut garden).expect("policy exists");
         assert_eq!(
             (garden.rate_up, garden.rate_down, garden.policy.clone()),
             (None, None, None),
-            "they stay"
+            "unchanged"
         );
         assert_eq!(garden.filters, Some(vec!["garden".to_owned()]));
         assert!(policies().complete_change(&mut named(&["gold"])).is_err());
@@ -371,7 +371,7 @@ mod tests {
             rate_up: Some(5),
             ..SessionSettingsChange::default()
         };
-        policies().complete_change(&mut plain).expect("it names none");
+        policies().complete_change(&mut plain).expect("no policy named");
         assert_eq!(plain.rate_down, None, "stays");
     }
 
@@ -409,7 +409,7 @@ mod tests {
         ] {
             let mut profile = profile(policy, filters, 0);
             assert_eq!(
-                policies.complete(&mut profile).expect("nobody is refused"),
+                policies.complete(&mut profile).expect("the login is accepted"),
                 unknown
             );
             let service = &profile.service;
@@ -436,7 +436,7 @@ mod tests {
     fn each_direction_may_have_a_policy_of_its_own() {
         let mut both = profile("basic", &[], 0);
         both.service.policy_down = "fast".to_owned();
-        policies().complete(&mut both).expect("they are there");
+        policies().complete(&mut both).expect("policies exist");
         let service = &both.service;
         assert_eq!((service.rate_up, service.rate_down), (1_000_000, 90_000_000));
         assert_eq!(
@@ -448,7 +448,7 @@ mod tests {
             policy_down: Some("basic".to_owned()),
             ..SessionSettingsChange::default()
         };
-        policies().complete_change(&mut change).expect("they are there");
+        policies().complete_change(&mut change).expect("policies exist");
         assert_eq!(
             (change.rate_up, change.rate_down),
             (Some(9_000_000), Some(10_000_000))

@@ -66,7 +66,7 @@ pub struct Pools {
     reservations: BTreeSet<(Duration, Ipv4Addr)>,
     released: BTreeMap<Ipv4Addr, ReleasedAddress>,
     /// Addresses in hold-down, which the session table assigns only to their previous user.
-    resting: HoldDownTracker<Ipv4Addr>,
+    hold_down: HoldDownTracker<Ipv4Addr>,
     /// The address that each user released last, while it is still in `released`; by [`UserNameMatcher::key`].
     last: HashMap<Vec<u8>, Ipv4Addr>,
     users: UserNameMatcher,
@@ -79,7 +79,7 @@ pub struct Pools {
 struct Pool {
     config: PoolConfig,
     /// The addresses that can be allocated, which excludes held, fixed and gateway addresses.
-    stock: FreeAddresses,
+    free: FreeAddresses,
     /// Number of allocations that failed because the pool was exhausted.
     exhausted: u64,
     /// The pool's prefixes in earlier configurations, including those that a reload has removed.
@@ -208,7 +208,7 @@ impl Pools {
         let earlier = |name: &str| old.get(name).copied();
         let pool = |config: &&PoolConfig| Pool {
             config: (*config).clone(),
-            stock: self.build_free_list(config),
+            free: self.build_free_list(config),
             exhausted: earlier(&config.name).map_or(0, |pool| pool.exhausted),
             former: earlier(&config.name).map_or_else(Vec::new, Pool::all_prefixes),
         };
@@ -217,19 +217,19 @@ impl Pools {
 
     /// Builds a pool's free list from the current assignments.
     fn build_free_list(&self, config: &PoolConfig) -> FreeAddresses {
-        let mut stock = FreeAddresses::new(config);
+        let mut free = FreeAddresses::new(config);
         let kept = self
             .gateways_in(config)
             .chain(entries_in_pool(&self.fixed, config).map(|(address, _)| address));
         let kept = kept.chain(entries_in_pool(&self.held, config).map(|(address, _)| address));
-        kept.for_each(|address| stock.take(*address));
+        kept.for_each(|address| free.take(*address));
         for (address, released) in entries_in_pool(&self.released, config) {
-            stock.take(*address);
+            free.take(*address);
             if self.is_dynamic(*address) {
-                stock.add_released(released.rest, *address);
+                free.add_released(released.rest, *address);
             }
         }
-        stock
+        free
     }
 
     /// Sets the time after which every cluster node has either applied a release or stopped forwarding.
@@ -239,7 +239,7 @@ impl Pools {
 
     /// Marks an address as used by a session in the session table.
     pub fn restore(&mut self, address: Ipv4Addr, user: &str, session: SessionIds) {
-        self.resting.end(address);
+        self.hold_down.end(address);
         self.hold(
             address,
             AddressOwner {
@@ -272,7 +272,7 @@ impl Pools {
         now: Duration,
         pool: Option<&str>,
         user: &str,
-        seat: AllocationRequest<'_>,
+        request: AllocationRequest<'_>,
     ) -> Result<Ipv4Addr, AllocationError> {
         self.expire_reservations(now);
         let position = self.position(pool)?;
@@ -285,13 +285,13 @@ impl Pools {
             let last = self.last_address(at, user);
             // A user whose last address ended in .0 or .255 gets a better one if there is any.
             last.filter(|last| !ends_in_0_or_255(*last))
-                .or_else(|| self.pools[at].stock.pick(now, self.wait, seat))
+                .or_else(|| self.pools[at].free.pick(now, self.wait, request))
                 .or(last)
         });
         let Some(address) = picked else {
             self.pools[position].exhausted += 1;
             let waiting =
-                self.pools[position].stock.has_expired_hold_down(now) || now < self.resting.not_before;
+                self.pools[position].free.has_expired_hold_down(now) || now < self.hold_down.not_before;
             let config = &self.pools[position].config;
             return Err(AllocationError::Exhausted {
                 pool: config.name.clone(),
@@ -339,23 +339,23 @@ impl Pools {
         self.expire_reservations(now);
         if let Some(last) = self.last_user(now, address, claim.user)
             && !self.users.matches(&last.user, claim.user)
-            && !last.can_be_reassigned(self.resting.horizon(now, claim.horizon))
+            && !last.can_be_reassigned(self.hold_down.horizon(now, claim.horizon))
         {
             let user = last.user.clone();
             return Err(AllocationError::Resting { address, user });
         }
         let holder = self.held.get(&address);
-        let rival = holder.and_then(AddressOwner::conflicting_session);
+        let conflict = holder.and_then(AddressOwner::conflicting_session);
         if let Some(AddressOwner { user, .. }) = holder
-            && rival.is_none_or(|rival| rival.session != claim.session)
+            && conflict.is_none_or(|conflict| conflict.session != claim.session)
             && !claim.may_replace(&self.users, user)
         {
             let user = user.to_string();
             return Err(AllocationError::Taken { address, user });
         }
-        let displaced = rival.and_then(|rival| claim.displace(rival));
+        let displaced = conflict.and_then(|conflict| claim.displace(conflict));
         // An address in use stays in use: if the new login fails, the old session still has it.
-        if rival.is_none_or(|rival| rival.is_pending) {
+        if conflict.is_none_or(|conflict| conflict.is_pending) {
             self.cancel(address);
             self.add_reservation(now, address, claim.user, Some(claim.session));
         }
@@ -370,7 +370,7 @@ impl Pools {
 
     /// Returns the previous user of an address in hold-down, unless that user's name is exactly `user`.
     fn last_user(&self, now: Duration, address: Ipv4Addr, user: &str) -> Option<&HoldDownEntry> {
-        let last = self.resting.all().get(&address)?;
+        let last = self.hold_down.all().get(&address)?;
         (last.is_active(now) && last.user != user).then_some(last)
     }
 
@@ -406,7 +406,7 @@ impl Pools {
         }) = self.held.get(&address)
         {
             let user = user.clone();
-            let free_at = (now + HOLD_DOWN_TIME).max(self.resting.not_before);
+            let free_at = (now + HOLD_DOWN_TIME).max(self.hold_down.not_before);
             self.free(address, HoldDown { free_at, index });
             self.last.remove(&self.users.key(&user));
         }
@@ -417,9 +417,9 @@ impl Pools {
     pub fn release(&mut self, now: Duration, index: u64, address: Ipv4Addr, session: SessionIds) {
         let ours = |holder: &&AddressOwner| holder.hold == AssignmentState::InUse(session);
         if let Some(holder) = self.held.get(&address).filter(ours) {
-            let free_at = (now + HOLD_DOWN_TIME).max(self.resting.not_before);
+            let free_at = (now + HOLD_DOWN_TIME).max(self.hold_down.not_before);
             let rest = HoldDown { free_at, index };
-            self.resting.begin(now, address, &holder.user, rest);
+            self.hold_down.begin(now, address, &holder.user, rest);
             self.free(address, rest);
         }
     }
@@ -480,8 +480,8 @@ impl Pools {
         let released = self.released.remove(&address);
         if let Some(pool) = self.pool_of(address) {
             match &released {
-                Some(released) => pool.stock.remove_released(released.rest, address),
-                None => pool.stock.take(address),
+                Some(released) => pool.free.remove_released(released.rest, address),
+                None => pool.free.take(address),
             }
         }
         if let Some(user) = released.map(|released| self.users.key(released.user))
@@ -508,9 +508,9 @@ impl Pools {
         }
         self.last.insert(self.users.key(&user), address);
         self.released.insert(address, ReleasedAddress { rest, user });
-        let anybody = self.is_dynamic(address);
-        if let Some(pool) = self.pool_of(address).filter(|_| anybody) {
-            pool.stock.add_released(rest, address);
+        let is_dynamic = self.is_dynamic(address);
+        if let Some(pool) = self.pool_of(address).filter(|_| is_dynamic) {
+            pool.free.add_released(rest, address);
         }
     }
 

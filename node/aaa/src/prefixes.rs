@@ -44,7 +44,7 @@ pub type SessionPrefixes = [Option<Ipv6Net>; 2];
 /// The node's IPv6 prefix pools and prefix assignments.
 #[derive(Debug, Default)]
 pub struct PrefixAllocator {
-    shelves: Vec<PrefixPool>,
+    pools: Vec<PrefixPool>,
     /// The static prefixes of local users.
     fixed: BTreeMap<Ipv6Net, String>,
     held: BTreeMap<Ipv6Net, PrefixOwner>,
@@ -53,7 +53,7 @@ pub struct PrefixAllocator {
     reservations: BTreeSet<(Duration, Ipv6Net)>,
     released: BTreeMap<Ipv6Net, ReleasedPrefix>,
     /// Prefixes in hold-down, which the session table assigns only to their previous user.
-    resting: HoldDownTracker<Ipv6Net>,
+    hold_down: HoldDownTracker<Ipv6Net>,
     /// The fixed prefixes that a session had reserved when the table rejected its row, listed once per
     /// rejection.
     refused: HashMap<SessionIds, Vec<Ipv6Net>>,
@@ -69,11 +69,11 @@ pub struct PrefixAllocator {
 #[derive(Debug)]
 struct PrefixPool {
     pool: String,
-    purpose: PrefixKind,
+    kind: PrefixKind,
     prefixes: Vec<Ipv6Net>,
     /// Length of the assigned prefixes.
     length: u8,
-    stock: FreePrefixes,
+    free: FreePrefixes,
     /// Number of allocations that failed because the pool was exhausted.
     exhausted: u64,
 }
@@ -159,13 +159,13 @@ impl PrefixAllocator {
         };
         self.fixed = users.iter().flat_map(fixed).collect();
         self.users = UserNameMatcher::new(users);
-        let old = std::mem::take(&mut self.shelves);
+        let old = std::mem::take(&mut self.pools);
         let exhausted = old
             .iter()
-            .map(|shelf| ((&shelf.pool, shelf.purpose), shelf.exhausted));
+            .map(|prefix_pool| ((&prefix_pool.pool, prefix_pool.kind), prefix_pool.exhausted));
         let exhausted: HashMap<_, _> = exhausted.collect();
         for pool in pools {
-            for (purpose, prefixes, length) in [
+            for (kind, prefixes, length) in [
                 (PrefixKind::Link, &pool.ipv6.link, LINK_LENGTH),
                 (
                     PrefixKind::Delegated,
@@ -176,13 +176,13 @@ impl PrefixAllocator {
                 if prefixes.is_empty() {
                     continue;
                 }
-                self.shelves.push(PrefixPool {
+                self.pools.push(PrefixPool {
                     pool: pool.name.clone(),
-                    purpose,
+                    kind,
                     prefixes: prefixes.clone(),
                     length,
-                    stock: self.build_free_list(prefixes, length),
-                    exhausted: exhausted.get(&(&pool.name, purpose)).copied().unwrap_or(0),
+                    free: self.build_free_list(prefixes, length),
+                    exhausted: exhausted.get(&(&pool.name, kind)).copied().unwrap_or(0),
                 });
             }
         }
@@ -190,17 +190,17 @@ impl PrefixAllocator {
 
     /// Builds a pool's free list from the current assignments.
     fn build_free_list(&self, prefixes: &[Ipv6Net], length: u8) -> FreePrefixes {
-        let mut stock = FreePrefixes::new(prefixes, length);
+        let mut free = FreePrefixes::new(prefixes, length);
         let fixed = entries_in_pools(&self.fixed, prefixes, length).map(|(prefix, _)| prefix);
         let held = entries_in_pools(&self.held, prefixes, length).map(|(prefix, _)| prefix);
-        fixed.chain(held).for_each(|prefix| stock.take(*prefix));
+        fixed.chain(held).for_each(|prefix| free.take(*prefix));
         for (prefix, released) in entries_in_pools(&self.released, prefixes, length) {
-            stock.take(*prefix);
+            free.take(*prefix);
             if !self.fixed.contains_key(prefix) {
-                stock.add_released(released.rest, *prefix);
+                free.add_released(released.rest, *prefix);
             }
         }
-        stock
+        free
     }
 
     /// Sets the time after which every cluster node has either applied a release or stopped forwarding.
@@ -220,12 +220,13 @@ impl PrefixAllocator {
         user: &str,
         purpose: PrefixKind,
         pool: Option<&str>,
-        seat: AllocationRequest<'_>,
+        request: AllocationRequest<'_>,
     ) -> Result<Option<Ipv6Net>, PrefixError> {
         self.expire_reservations(now);
-        let fits =
-            |shelf: &PrefixPool| shelf.purpose == purpose && pool.is_none_or(|name| shelf.pool == name);
-        let Some(at) = self.shelves.iter().position(fits) else {
+        let fits = |prefix_pool: &PrefixPool| {
+            prefix_pool.kind == purpose && pool.is_none_or(|name| prefix_pool.pool == name)
+        };
+        let Some(at) = self.pools.iter().position(fits) else {
             return pool.map_or(Ok(None), |name| Err(PrefixError::NoPool(name.to_owned())));
         };
         if let Some(own) = self.current_prefix(session, user, purpose) {
@@ -236,14 +237,14 @@ impl PrefixAllocator {
             .filter(|last| self.blocking_network(now, *last).is_none())
             .or_else(|| {
                 let blocked = |prefix| self.blocking_network(now, prefix);
-                self.shelves[at].stock.pick(now, self.wait, seat, blocked)
+                self.pools[at].free.pick(now, self.wait, request, blocked)
             });
         let Some(prefix) = picked else {
-            let shelf = &mut self.shelves[at];
-            shelf.exhausted += 1;
+            let prefix_pool = &mut self.pools[at];
+            prefix_pool.exhausted += 1;
             return Err(PrefixError::Exhausted {
-                pool: shelf.pool.clone(),
-                length: shelf.length,
+                pool: prefix_pool.pool.clone(),
+                length: prefix_pool.length,
             });
         };
         self.add_reservation(now, session, user, purpose, prefix);
@@ -272,8 +273,8 @@ impl PrefixAllocator {
         if is_planted(Bug::PrefixConflictUnchecked) {
             return Ok(displaced);
         }
-        if let Some(obstacle) = self.find_conflict(now, prefix, claim, displaced) {
-            return Err(obstacle);
+        if let Some(conflict) = self.find_conflict(now, prefix, claim, displaced) {
+            return Err(conflict);
         }
         let holder = self.held.get(&prefix);
         let displaced = displaced.or_else(|| claim.displace(holder?.conflicting_session()));
@@ -303,7 +304,7 @@ impl PrefixAllocator {
         had: SessionPrefixes,
         has: SessionPrefixes,
     ) {
-        let gone = had
+        let removed = had
             .into_iter()
             .flatten()
             .filter(|prefix| !has.contains(&Some(*prefix)));
@@ -311,21 +312,21 @@ impl PrefixAllocator {
             let mut had = had.iter().flatten();
             had.any(|other| other != prefix && other.contains(prefix))
         };
-        for prefix in gone.collect::<Vec<_>>() {
+        for prefix in removed.collect::<Vec<_>>() {
             let ours = |holder: &&PrefixOwner| holder.session == session && holder.reserved.is_none();
             if let Some(holder) = self.held.get(&prefix).filter(ours) {
-                let free_at = (now + HOLD_DOWN_TIME).max(self.resting.not_before);
+                let free_at = (now + HOLD_DOWN_TIME).max(self.hold_down.not_before);
                 let rest = HoldDown { free_at, index };
                 // The table tracks only the larger of a session's nested prefixes.
                 if !within_another(&prefix) {
-                    self.resting.begin(now, prefix, &holder.user, rest);
+                    self.hold_down.begin(now, prefix, &holder.user, rest);
                 }
                 self.free(prefix, rest);
             }
         }
         for (purpose, prefix) in [PrefixKind::Link, PrefixKind::Delegated].into_iter().zip(has) {
             if let Some(prefix) = prefix {
-                self.resting.end(prefix);
+                self.hold_down.end(prefix);
                 let holder = PrefixOwner {
                     user: user.into(),
                     session,
@@ -353,7 +354,7 @@ impl PrefixAllocator {
                 self.refused.entry(session).or_default().push(prefix);
             }
             let user = self.held.get(&prefix).map(|holder| holder.user.clone());
-            let free_at = (now + HOLD_DOWN_TIME).max(self.resting.not_before);
+            let free_at = (now + HOLD_DOWN_TIME).max(self.hold_down.not_before);
             self.free(prefix, HoldDown { free_at, index });
             self.forget_last(&user.unwrap_or_default(), prefix);
         }
@@ -367,22 +368,22 @@ impl PrefixAllocator {
 
     /// Returns the usage of each prefix pool, for `holdfast status`.
     pub fn status(&self, now: Duration) -> Vec<PrefixPoolStatus> {
-        let status = |shelf: &PrefixPool| {
-            let resting = |(_, released): &(&Ipv6Net, &ReleasedPrefix)| released.rest.free_at > now;
+        let status = |pool: &PrefixPool| {
+            let hold_down = |(_, released): &(&Ipv6Net, &ReleasedPrefix)| released.rest.free_at > now;
             PrefixPoolStatus {
-                pool: shelf.pool.clone(),
-                delegated: shelf.purpose == PrefixKind::Delegated,
-                prefixes: shelf.prefixes.iter().map(Ipv6Net::to_string).collect(),
-                length: shelf.length,
-                size: shelf.size(),
-                in_use: entries_in_pools(&self.held, &shelf.prefixes, shelf.length).count() as u64,
-                resting: entries_in_pools(&self.released, &shelf.prefixes, shelf.length)
-                    .filter(resting)
+                pool: pool.pool.clone(),
+                delegated: pool.kind == PrefixKind::Delegated,
+                prefixes: pool.prefixes.iter().map(Ipv6Net::to_string).collect(),
+                length: pool.length,
+                size: pool.size(),
+                in_use: entries_in_pools(&self.held, &pool.prefixes, pool.length).count() as u64,
+                resting: entries_in_pools(&self.released, &pool.prefixes, pool.length)
+                    .filter(hold_down)
                     .count() as u64,
-                exhausted: shelf.exhausted,
+                exhausted: pool.exhausted,
             }
         };
-        self.shelves.iter().map(status).collect()
+        self.pools.iter().map(status).collect()
     }
 
     fn previous_prefix(&self, at: usize, purpose: PrefixKind, user: &str) -> Option<Ipv6Net> {
@@ -390,7 +391,7 @@ impl PrefixAllocator {
         // A reload may have changed which names belong to the same user.
         let is_own = self.users.matches(&self.released.get(&prefix)?.user, user);
         let free = is_own && !self.fixed.contains_key(&prefix);
-        (free && self.shelves[at].can_assign(prefix)).then_some(prefix)
+        (free && self.pools[at].can_assign(prefix)).then_some(prefix)
     }
 
     fn add_reservation(
@@ -427,10 +428,10 @@ impl PrefixAllocator {
     /// Assigns a prefix to `holder`, replacing any previous holder.
     fn hold(&mut self, prefix: Ipv6Net, holder: PrefixOwner) {
         let released = self.released.remove(&prefix);
-        if let Some(shelf) = self.pool_of(prefix) {
+        if let Some(pool) = self.pool_of(prefix) {
             match &released {
-                Some(released) => shelf.stock.remove_released(released.rest, prefix),
-                None => shelf.stock.take(prefix),
+                Some(released) => pool.free.remove_released(released.rest, prefix),
+                None => pool.free.take(prefix),
             }
         }
         if let Some(ReleasedPrefix { user, .. }) = released {
@@ -460,8 +461,8 @@ impl PrefixAllocator {
         self.remove_from_session(&holder, prefix);
         let PrefixOwner { user, purpose, .. } = holder;
         let fixed = self.fixed.contains_key(&prefix);
-        if let Some(shelf) = self.pool_of(prefix).filter(|_| !fixed) {
-            shelf.stock.add_released(rest, prefix);
+        if let Some(pool) = self.pool_of(prefix).filter(|_| !fixed) {
+            pool.free.add_released(rest, prefix);
             self.last.insert((purpose, self.users.key(&user)), prefix);
             self.released.insert(prefix, ReleasedPrefix { rest, user });
         }
@@ -492,7 +493,7 @@ impl PrefixAllocator {
     }
 
     fn pool_of(&mut self, prefix: Ipv6Net) -> Option<&mut PrefixPool> {
-        self.shelves.iter_mut().find(|shelf| shelf.can_assign(prefix))
+        self.pools.iter_mut().find(|pool| pool.can_assign(prefix))
     }
 
     fn expire_reservations(&mut self, now: Duration) {

@@ -20,8 +20,8 @@ pub struct UnknownPolicyCounts(BTreeMap<String, u64>);
 impl UnknownPolicyCounts {
     /// Counts one use of an unknown name.
     pub fn note(&mut self, name: &str) {
-        let is_told_apart = self.0.contains_key(name) || self.0.len() < NAMES_MAX;
-        let name = if is_told_apart { name } else { OTHERS };
+        let is_tracked = self.0.contains_key(name) || self.0.len() < NAMES_MAX;
+        let name = if is_tracked { name } else { OTHERS };
         *self.0.entry(name.to_owned()).or_default() += 1;
     }
 
@@ -82,7 +82,7 @@ mod tests {
         }
         names.note("n7");
         names.note("n7");
-        let warning = names.warning().expect("there are some");
+        let warning = names.warning().expect("not empty");
         assert!(
             warning.contains(": \"(others)\" (936), \"n7\" (3), \"n0\" (1)"),
             "{warning}"
@@ -95,7 +95,7 @@ mod tests {
     fn control_characters_are_escaped() {
         let mut names = UnknownPolicyCounts::default();
         names.note("a\u{1b}[2J\n");
-        let warning = names.warning().expect("there is one");
+        let warning = names.warning().expect("not empty");
         assert!(warning.contains("\"a\\u{1b}[2J\\n\""), "{warning}");
     }
 

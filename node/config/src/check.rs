@@ -108,7 +108,7 @@ pub struct CertificateFileError {
 pub type CertificateCheck = fn(&ClusterConfig, NodeId) -> Vec<CertificateFileError>;
 
 /// Reports errors in the certificate and key files that the configuration names.
-pub fn check_certificate_files(config: &Config, reader: &Reader, judge: CertificateCheck) {
+pub fn check_certificate_files(config: &Config, reader: &Reader, validate: CertificateCheck) {
     let servers = [
         ("http", config.http.as_ref().and_then(|http| http.tls.as_ref())),
         ("web", config.web.as_ref().and_then(|web| web.tls.as_ref())),
@@ -127,7 +127,7 @@ pub fn check_certificate_files(config: &Config, reader: &Reader, judge: Certific
         // The missing setting has already been reported.
         return;
     }
-    for finding in judge(cluster, config.node.id) {
+    for finding in validate(cluster, config.node.id) {
         reader.mistake(&format!("cluster.{}", finding.key), finding.text);
     }
 }

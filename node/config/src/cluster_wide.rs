@@ -105,7 +105,7 @@ impl Config {
         // Some members may offer no API at all.
         if web.is_some() {
             section(visit, "[web]", web);
-            section(visit, "[[account]]", sorted(accounts, |it| &it.name));
+            section(visit, "[[account]]", sorted(accounts, |item| &item.name));
         }
         if members
             .iter()
@@ -132,18 +132,18 @@ impl Config {
         section(visit, "[[forward]]", forwards);
         section(visit, "[[aggregate]]", aggregates);
         section(visit, "[[rate_attribute]]", &aaa.attributes.rates);
-        section(visit, "[[radius]]", sorted(radius, |it| &it.label));
-        section(visit, "[[realm]]", sorted(realms, |it| &it.name));
+        section(visit, "[[radius]]", sorted(radius, |item| &item.label));
+        section(visit, "[[realm]]", sorted(realms, |item| &item.name));
         section(
             visit,
             "[[coa_client]]",
-            sorted(&coa.policy.clients, |it| &it.label),
+            sorted(&coa.policy.clients, |item| &item.label),
         );
-        section(visit, "[[site]]", sorted(sites, |it| &it.name));
-        section(visit, "[[pseudowire]]", sorted(pseudowires, |it| &it.name));
-        section(visit, "[[policy]]", sorted(policies, |it| &it.name));
-        section(visit, "[[filter]]", sorted(filters, |it| &it.name));
-        section(visit, "[[user]]", sorted(users, |it| &it.name));
+        section(visit, "[[site]]", sorted(sites, |item| &item.name));
+        section(visit, "[[pseudowire]]", sorted(pseudowires, |item| &item.name));
+        section(visit, "[[policy]]", sorted(policies, |item| &item.name));
+        section(visit, "[[filter]]", sorted(filters, |item| &item.name));
+        section(visit, "[[user]]", sorted(users, |item| &item.name));
     }
 }
 
@@ -221,7 +221,7 @@ mod tests {
                     [[user]]\nname = \"u\"\npassword = \"p\"\n[web]\n";
         let config = Config::parse("h.toml".as_ref(), text, []).expect("valid");
         let mut left = Vec::from_iter(SECTIONS.iter().map(|section| section.header()));
-        config.visit_shared(&mut |header, _, _| left.retain(|it| it != header));
+        config.visit_shared(&mut |header, _, _| left.retain(|item| item != header));
         assert_eq!(left, ["[log]", "[http]", "[[member]]"]);
     }
 }

@@ -69,9 +69,9 @@ impl Config {
         let environment: BTreeMap<String, String> = environment.into_iter().collect();
         if environment.contains_key(LISTEN_VARIABLE) {
             let text = "has no effect with --dev; use --listen or --port".to_owned();
-            let place = Location::Environment(LISTEN_VARIABLE.to_owned());
+            let location = Location::Environment(LISTEN_VARIABLE.to_owned());
             return Err(LoadError::Mistakes(vec![ValidationError {
-                place,
+                place: location,
                 key: "node.listen".to_owned(),
                 text,
             }]));
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn defaults_to_loopback_and_the_demo_login() {
-        let dev = dev(DevOptions::default(), &[]).expect("no mistake");
+        let dev = dev(DevOptions::default(), &[]).expect("valid config");
         assert_eq!(dev.config.node.listen, ["127.0.0.1:1701".parse().unwrap()]);
         assert_eq!(
             dev.config.node.data_dir,
@@ -194,7 +194,7 @@ mod tests {
             listen: Some((listen, Secret::new("xyzzy"))),
             ..DevOptions::default()
         };
-        let dev = dev(options, &[]).expect("no mistake");
+        let dev = dev(options, &[]).expect("valid config");
         assert_eq!(dev.config.node.listen, [listen]);
         assert_eq!(dev.config.users[0].password, Secret::new("xyzzy"));
         let text = dev.dial_in.to_string();
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn environment_overrides_keys_except_the_listen_address() {
         let environment = [("HOLDFAST_NODE__SHARDS", "4"), ("HOLDFAST_NODE__DATA_DIR", "/d")];
-        let dev1 = dev(DevOptions::default(), &environment).expect("no mistake");
+        let dev1 = dev(DevOptions::default(), &environment).expect("valid config");
         assert_eq!(
             (dev1.config.node.shards, dev1.config.node.data_dir.as_path()),
             (4, Path::new("/d"))
@@ -217,11 +217,11 @@ mod tests {
             data_dir: Some("/e".into()),
             ..DevOptions::default()
         };
-        let dev2 = dev(options, &environment).expect("no mistake");
+        let dev2 = dev(options, &environment).expect("valid config");
         assert_eq!(
             dev2.config.node.data_dir,
             Path::new("/e"),
-            "the command line goes first"
+            "the command line takes precedence"
         );
         let error = dev(DevOptions::default(), &[(LISTEN_VARIABLE, "0.0.0.0:1701")])
             .expect_err("a door to the world");

@@ -86,8 +86,8 @@ impl fmt::Display for LoadError {
                 )
             }
             Self::Read { path, source } => write!(f, "cannot read {}: {source}", path.display()),
-            Self::Mistakes(mistakes) => {
-                let lines: Vec<String> = mistakes.iter().map(ToString::to_string).collect();
+            Self::Mistakes(errors) => {
+                let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
                 f.write_str(&lines.join("\n"))
             }
         }

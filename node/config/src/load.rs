@@ -26,25 +26,25 @@ const PREFIX: &str = "HOLDFAST_";
 const FILE_MIB_MAX: u64 = 64;
 
 impl Config {
-    /// Loads the file, with overrides from this process's environment. `judge` validates the cluster's
+    /// Loads the file, with overrides from this process's environment. `validate` validates the cluster's
     /// certificate files.
-    pub fn load(file: &Path, judge: CertificateCheck) -> Result<Self, LoadError> {
+    pub fn load(file: &Path, validate: CertificateCheck) -> Result<Self, LoadError> {
         let secrets = secrets_beside(file);
         Self::read(
             file,
             &read_text(file)?,
             environment(),
             secrets,
-            |config, reader| check::check_certificate_files(config, reader, judge),
+            |config, reader| check::check_certificate_files(config, reader, validate),
         )
     }
 
     /// A stricter [`Config::load`] for `holdfast check`. It also rejects a configuration that cannot serve
     /// any subscriber, or that needs something which `missing` reports as absent on this host. Without
-    /// `judge`, no certificate is read.
+    /// `validate`, no certificate is read.
     pub fn load_to_check(
         file: &Path,
-        judge: Option<CertificateCheck>,
+        validate: Option<CertificateCheck>,
         missing: fn(&Self) -> Vec<(String, String)>,
     ) -> Result<Self, LoadError> {
         let secrets = secrets_beside(file);
@@ -54,9 +54,9 @@ impl Config {
             environment(),
             secrets,
             |config, reader| {
-                judge
+                validate
                     .into_iter()
-                    .for_each(|judge| check::check_certificate_files(config, reader, judge));
+                    .for_each(|validate| check::check_certificate_files(config, reader, validate));
                 if !reader.has_mistakes() {
                     warnings::check(config, reader);
                     for (key, text) in missing(config) {
@@ -117,7 +117,7 @@ impl Config {
     ) -> Result<Self, LoadError> {
         // Line numbers need a second parse, so they are computed only if there are errors.
         let lines = || LineNumbers::of(text).map_err(|error| file_error(file, error.line, error.text));
-        let (variables, mistakes) = overrides(environment);
+        let (variables, errors) = overrides(environment);
         let reader = Reader::new(file.to_owned(), by_key(&variables), secrets);
         let values = match merge(text, variables, &reader) {
             Ok(values) => values,
@@ -130,23 +130,23 @@ impl Config {
         let config = sections::read(Section::root(&reader, values));
         check::check(&config, &reader);
         files(&config, &reader);
-        if mistakes.is_empty() && !reader.has_mistakes() {
+        if errors.is_empty() && !reader.has_mistakes() {
             return Ok(config);
         }
         let mut all = reader.into_mistakes(&lines()?);
-        all.extend(mistakes);
+        all.extend(errors);
         Err(LoadError::Mistakes(all))
     }
 }
 
 /// Builds an error that concerns the file and not a specific key.
 fn file_error(file: &Path, line: Option<usize>, text: String) -> LoadError {
-    let place = Location::File {
+    let location = Location::File {
         path: file.to_owned(),
         line,
     };
     LoadError::Mistakes(vec![ValidationError {
-        place,
+        place: location,
         key: String::new(),
         text,
     }])
@@ -242,7 +242,7 @@ fn is_name(key: &str) -> bool {
 fn overrides(
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> (BTreeMap<String, String>, Vec<ValidationError>) {
-    let (mut variables, mut mistakes) = (BTreeMap::new(), Vec::new());
+    let (mut variables, mut errors) = (BTreeMap::new(), Vec::new());
     for (variable, value) in environment {
         let Some((section, key)) = variable
             .strip_prefix(PREFIX)
@@ -267,13 +267,13 @@ fn overrides(
             variables.insert(variable, value);
             continue;
         };
-        mistakes.push(ValidationError {
+        errors.push(ValidationError {
             key: key_of(&variable),
             place: Location::Environment(variable),
             text,
         });
     }
-    (variables, mistakes)
+    (variables, errors)
 }
 
 fn by_key(variables: &BTreeMap<String, String>) -> BTreeMap<String, String> {

@@ -59,11 +59,11 @@ fn bits(length: u8, max: u8) -> u8 {
 }
 
 fn enclosing_v4(address: Ipv4Addr, length: u8) -> Ipv4Net {
-    Ipv4Net::new(address, length).expect("not beyond 32").trunc()
+    Ipv4Net::new(address, length).expect("length <= 32").trunc()
 }
 
 fn enclosing_v6(address: Ipv6Addr, length: u8) -> Ipv6Net {
-    Ipv6Net::new(address, length).expect("not beyond 128").trunc()
+    Ipv6Net::new(address, length).expect("length <= 128").trunc()
 }
 
 /// A part of a pool: all slices, from any of its prefixes, that belong to the same tunnel groups.
@@ -136,7 +136,7 @@ mod tests {
 
     fn part(prefix: &str, address: &str) -> PoolPartition {
         let prefix = prefix.parse().expect("a prefix");
-        PoolPartition::of(prefix, address.parse().expect("an address"))
+        PoolPartition::of(prefix, address.parse().expect("valid address"))
     }
 
     #[test]

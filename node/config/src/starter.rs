@@ -20,7 +20,8 @@ mod tests {
 
     #[test]
     fn starter_file_parses_to_the_defaults() {
-        let config = Config::parse(Path::new("starter.toml"), &starter("s1", "s2"), []).expect("no mistake");
+        let config =
+            Config::parse(Path::new("starter.toml"), &starter("s1", "s2"), []).expect("valid config");
         assert_eq!(config.node, NodeConfig::default());
         assert_eq!(config.tun, TunConfig::default());
         assert_eq!(config.log, LogConfig::default());
@@ -45,7 +46,7 @@ mod tests {
             })
             .flat_map(|line| [line, "\n"])
             .collect();
-        let config = Config::parse(Path::new("starter.toml"), &uncommented, []).expect("no mistake");
+        let config = Config::parse(Path::new("starter.toml"), &uncommented, []).expect("valid config");
         assert_eq!(config.node, NodeConfig::default());
         assert_eq!(config.tun, TunConfig::default());
         assert_eq!(config.log, LogConfig::default());
@@ -57,11 +58,11 @@ mod tests {
         assert_eq!(config.members[0].address, cluster.listen.into());
         assert_eq!(config.members.len(), 3);
         assert_eq!(config.users[0].address, Some([100, 64, 0, 10].into()));
-        let shown = config.anycast.expect("it is there");
+        let shown = config.anycast.expect("section exists");
         let least = "[anycast]\naddresses = [\"192.0.2.1\"]\n";
         let least =
-            Config::parse(Path::new("h.toml"), &(starter("s1", "s2") + least), []).expect("no mistake");
-        let default = least.anycast.expect("it is there");
+            Config::parse(Path::new("h.toml"), &(starter("s1", "s2") + least), []).expect("valid config");
+        let default = least.anycast.expect("section exists");
         assert_eq!(
             (
                 shown.table,

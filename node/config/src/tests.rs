@@ -27,7 +27,7 @@ fn parse_with(text: &str, environment: &[(&str, &str)]) -> Result<Config, Vec<St
         .iter()
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     Config::parse(Path::new("h.toml"), text, environment).map_err(|error| match error {
-        LoadError::Mistakes(mistakes) => mistakes.iter().map(ToString::to_string).collect(),
+        LoadError::Mistakes(errors) => errors.iter().map(ToString::to_string).collect(),
         LoadError::Read { .. } => unreachable!("parse reads nothing"),
     })
 }
@@ -42,7 +42,7 @@ fn assert_errors(more: &str, expected: &[&str]) {
 
 #[test]
 fn base_configuration_is_valid() {
-    let config = parse(BASE).expect("no mistake");
+    let config = parse(BASE).expect("valid config");
     assert_eq!(config.pools[0].gateway, std::net::Ipv4Addr::new(100, 64, 0, 1));
     assert_eq!(config.node, NodeConfig::default());
 }
@@ -115,23 +115,23 @@ address = \"10.0.0.2:1710\"
 
 #[test]
 fn cluster_sections_are_parsed_with_their_warnings() {
-    let config = parse(BASE).expect("no mistake");
+    let config = parse(BASE).expect("valid config");
     assert_eq!((config.cluster, config.members.len()), (None, 0));
     let user = "[[user]]\nname = \"u\"\npassword = \"p\"\n";
-    let config = parse(&format!("{BASE}{CLUSTER}{user}")).expect("no mistake");
+    let config = parse(&format!("{BASE}{CLUSTER}{user}")).expect("valid config");
     let warnings = config.warnings();
     assert!(
         warnings.len() == 1 && warnings[0].starts_with("a cluster of 2 members tolerates the loss of 0"),
         "{warnings:?}"
     );
     let third = "[[member]]\nid = 3\naddress = \"[2001:db8::3]:1710\"\nwitness = true\n";
-    let config = parse(&format!("{BASE}{CLUSTER}{third}{user}")).expect("no mistake");
+    let config = parse(&format!("{BASE}{CLUSTER}{third}{user}")).expect("valid config");
     assert_eq!(config.warnings(), [""; 0]);
     let radius = "[[radius]]\naddress = \"10.0.0.5\"\nsecret = \"s\"\n";
-    let nameless = parse(&format!("{BASE}{CLUSTER}{third}{radius}")).expect("no mistake");
-    assert!(nameless.warnings()[0].starts_with("[aaa] nas_ip_address is not set"));
+    let no_nas_ip = parse(&format!("{BASE}{CLUSTER}{third}{radius}")).expect("valid config");
+    assert!(no_nas_ip.warnings()[0].starts_with("[aaa] nas_ip_address is not set"));
     let anycast = "[anycast]\naddresses = [\"2001:db8::1\", \"192.0.2.1\"]\n";
-    let named = parse(&format!("{BASE}{CLUSTER}{third}{radius}{anycast}")).expect("no mistake");
+    let named = parse(&format!("{BASE}{CLUSTER}{third}{radius}{anycast}")).expect("valid config");
     assert_eq!(named.nas_ipv4(), Some([192, 0, 2, 1].into()));
     assert_eq!(named.warnings(), [""; 0]);
     let cluster = config.cluster.expect("there");
@@ -149,15 +149,15 @@ fn one_file_serves_all_pods_of_a_statefulset() {
         .replace("address = \"10.0.0.", "address = \"lns-")
         .replace("node-1", "node-{id}");
     let as_pod = |pod: &str| parse_with(&format!("{BASE}{named}"), &[("HOLDFAST_NODE__ID", pod)]);
-    let second = as_pod("lns-1").expect("no mistake");
+    let second = as_pod("lns-1").expect("valid config");
     let cluster = second.cluster.expect("there");
     assert_eq!(second.node.id, NodeId::new(2));
     assert_eq!(cluster.certificate, Path::new("/c/node-2.pem"));
     assert_eq!(second.members[1].address.to_string(), "lns-2:1710");
     assert_eq!(as_pod("2").expect("a number").node.id, NodeId::new(2));
     for wrong in ["lns", "lns-", "lns-x", "-1", "0"] {
-        let mistakes = as_pod(wrong).expect_err(wrong);
-        assert!(mistakes[0].contains("HOLDFAST_NODE__ID"), "{mistakes:?}");
+        let errors = as_pod(wrong).expect_err(wrong);
+        assert!(errors[0].contains("HOLDFAST_NODE__ID"), "{errors:?}");
     }
 }
 
@@ -236,7 +236,7 @@ fn invalid_cluster_settings_are_reported() {
     let found = parse_with(&format!("{BASE}{CLUSTER}"), &variable).expect_err("a list");
     assert!(found[0].contains("[[member]] is a list of tables"), "{found:?}");
     let variable = [("HOLDFAST_CLUSTER__ID", "c-2")];
-    let config = parse_with(&format!("{BASE}{CLUSTER}"), &variable).expect("no mistake");
+    let config = parse_with(&format!("{BASE}{CLUSTER}"), &variable).expect("valid config");
     assert_eq!(config.cluster.expect("there").id, "c-2");
 }
 
@@ -252,7 +252,7 @@ fn interim_interval_is_zero_or_at_least_a_minute() {
     let interval = |given: &str| {
         let text = format!("{BASE}[accounting]\ninterim_interval = \"{given}\"\n");
         parse(&text)
-            .expect("no mistake")
+            .expect("valid config")
             .accounting
             .interim_interval
             .as_secs()
@@ -283,7 +283,7 @@ fn invalid_anycast_settings_are_reported() {
 
 #[test]
 fn fast_path_can_be_automatic_listed_or_off() {
-    let parse = |line: &str| parse(&format!("{BASE}[tun]\n{line}\n")).expect("it is right");
+    let parse = |line: &str| parse(&format!("{BASE}[tun]\n{line}\n")).expect("valid config");
     let named = |names: &[&str]| Some(names.iter().map(|name| (*name).to_owned()).collect());
     let cases = [
         ("", None, "automatic"),
@@ -393,7 +393,7 @@ fn first_matching_profile_applies() {
          [[lac]]\nname = \"near\"\nhost_name = \"bras*\"\naddresses = [\"192.0.2.0/24\", \"2001:db8::/32\"]\n\
          [[lac]]\nname = \"far\"\nhost_name = \"bras*\"\nallowed = false\n",
     )
-    .expect("no mistake");
+    .expect("valid config");
     let of = |name: &str, address: &str| {
         config
             .lac(name.as_bytes(), address.parse().unwrap())
@@ -451,7 +451,7 @@ fn environment_variables_override_the_file() {
         ("HOLDFAST_SEED", "none of our business"),
         ("HOME", "/root"),
     ];
-    let config = parse_with(BASE, &environment).expect("no mistake");
+    let config = parse_with(BASE, &environment).expect("valid config");
     assert_eq!(
         config.node.listen,
         ["127.0.0.1:1701".parse().unwrap(), "[::1]:1701".parse().unwrap()]
@@ -494,7 +494,7 @@ fn a_hundred_thousand_users_load() {
         ));
     }
     // A check with quadratic complexity would take hours here.
-    assert_eq!(parse(&text).expect("no mistake").users.len(), 100_000);
+    assert_eq!(parse(&text).expect("valid config").users.len(), 100_000);
 }
 
 mod reload {
@@ -503,7 +503,7 @@ mod reload {
     const USER: &str = "[[user]]\nname = \"a\"\npassword = \"hunter2\"\n";
 
     fn between(old: &str, new: &str) -> ReloadDiff {
-        let read = |text: &str| parse(&format!("{BASE}{text}")).expect("no mistake");
+        let read = |text: &str| parse(&format!("{BASE}{text}")).expect("valid config");
         ReloadDiff::between(&read(old), &read(new))
     }
 
@@ -541,7 +541,7 @@ mod reload {
                 lac(first),
                 lac(second)
             );
-            parse(&text).expect("no mistake")
+            parse(&text).expect("valid config")
         };
         let reload = ReloadDiff::between(&two("x", "y", "one"), &two("y", "x", "two"));
         assert_eq!(

@@ -141,8 +141,8 @@ pub(crate) fn not_a_choice(words: &[&str], text: &str) -> String {
     )
 }
 
-fn host_bits(text: &str, meant: impl std::fmt::Display) -> String {
-    format!("\"{text}\" has host bits set; the prefix is \"{meant}\"")
+fn host_bits(text: &str, suggestion: impl std::fmt::Display) -> String {
+    format!("\"{text}\" has host bits set; the prefix is \"{suggestion}\"")
 }
 
 impl Scalar for PathBuf {
@@ -250,7 +250,7 @@ impl Scalar for LogLevel {
 
     fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
-        let mistake = || {
+        let error = || {
             format!(
                 "must be error, warn, info, debug, trace, off or directives such as \"info,holdfast::actors=debug\", \
                  not \"{text}\""
@@ -260,11 +260,11 @@ impl Scalar for LogLevel {
         // target.
         let plain = !text.contains(['=', ',', '[', ':']);
         if plain && !LOG_LEVELS.contains(&text.to_ascii_lowercase().as_str()) {
-            return Err(mistake());
+            return Err(error());
         }
         // Use Targets and not EnvFilter, whose regular expressions can take minutes to compile.
         text.parse::<Targets>()
             .map(|_| Self(text.to_owned()))
-            .map_err(|_| mistake())
+            .map_err(|_| error())
     }
 }

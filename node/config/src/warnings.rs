@@ -58,7 +58,7 @@ impl Config {
         let has_ipv4 =
             self.ipv4_pools().next().is_some() || self.users.iter().any(|user| user.address.is_some());
         let has_ipv6_only = !has_ipv4 || self.users.iter().any(|user| !user.ipv4);
-        let (key, who, example) = if has_ipv4 && self.ppp.dns.is_empty() {
+        let (key, problem, example) = if has_ipv4 && self.ppp.dns.is_empty() {
             ("dns", "subscribers get no DNS server for IPv4", "192.0.2.53")
         } else if has_ipv6_only && self.ppp.dns6.is_empty() {
             (
@@ -80,7 +80,7 @@ impl Config {
             (true, true) => " unless the RADIUS server sends one, and local [[user]]s never get one",
         };
         Some(format!(
-            "[ppp] {key} is not set: {who}{unless}; set it to your resolvers, such as {key} = [\"{example}\"]"
+            "[ppp] {key} is not set: {problem}{unless}; set it to your resolvers, such as {key} = [\"{example}\"]"
         ))
     }
 
@@ -190,13 +190,13 @@ impl Config {
 
     /// Whether any login is authenticated by a RADIUS server.
     fn uses_radius_authentication(&self) -> bool {
-        let asked = self.radius.iter().filter(|server| server.auth_port != 0);
-        let asked: HashSet<&String> = asked.map(|server| &server.group).collect();
+        let auth = self.radius.iter().filter(|server| server.auth_port != 0);
+        let auth: HashSet<&String> = auth.map(|server| &server.group).collect();
         self.aaa.local != LocalUse::Only
             && self
                 .server_group_lists()
                 .flatten()
-                .any(|group| asked.contains(group))
+                .any(|group| auth.contains(group))
     }
 
     fn unused_users_or_servers(&self) -> Option<String> {
@@ -241,11 +241,11 @@ impl Config {
             .radius
             .iter()
             .map(|server| (format!("[[radius]] \"{}\"", server.label), &server.secret));
-        let odd = |(_, secret): &(String, &Secret)| secret.expose().iter().any(u8::is_ascii_control);
-        let all = users.chain(lacs).chain(servers).filter(odd);
-        all.map(|(whose, _)| {
+        let has_control = |(_, secret): &(String, &Secret)| secret.expose().iter().any(u8::is_ascii_control);
+        let all = users.chain(lacs).chain(servers).filter(has_control);
+        all.map(|(owner, _)| {
             format!(
-                "the secret of {whose} has a control character; write \\\\ for a backslash, or use \
+                "the secret of {owner} has a control character; write \\\\ for a backslash, or use \
                  single quotes"
             )
         })
@@ -270,13 +270,13 @@ impl Config {
             ("[l2tp] hello_interval", self.l2tp.hello_interval, "LAC"),
             ("[ppp] echo_interval", self.ppp.echo_interval, "subscriber"),
         ];
-        let hasty = intervals
+        let too_short = intervals
             .into_iter()
             .filter(|(_, interval, _)| !interval.is_zero() && *interval < SECOND);
-        hasty
-            .map(|(key, interval, whom)| {
+        too_short
+            .map(|(key, interval, peer)| {
                 format!(
-                    "{key} = \"{}\" sends more than one keepalive per second to every idle {whom}; a \
+                    "{key} = \"{}\" sends more than one keepalive per second to every idle {peer}; a \
                      typical value is \"30s\"",
                     duration::format(interval)
                 )
@@ -303,8 +303,8 @@ impl Config {
     }
 
     fn no_common_nas(&self) -> Option<String> {
-        let nameless = self.cluster.is_some() && !self.radius.is_empty() && self.nas_ipv4().is_none();
-        nameless.then(|| {
+        let no_nas_ip = self.cluster.is_some() && !self.radius.is_empty() && self.nas_ipv4().is_none();
+        no_nas_ip.then(|| {
             "[aaa] nas_ip_address is not set and there is no IPv4 [anycast] address to use instead: RADIUS \
              servers treat each node as a separate NAS and keep stale sessions after a failover; set it to \
              the same address on all members"
@@ -366,7 +366,7 @@ mod tests {
 
     fn warnings(parts: &[&str]) -> Vec<String> {
         let config = Config::parse(Path::new("h.toml"), &(POOL.to_owned() + &parts.concat()), []);
-        config.expect("no mistake").warnings()
+        config.expect("valid config").warnings()
     }
 
     /// Asserts that there is exactly one warning, and that it contains `text`.
@@ -461,7 +461,7 @@ mod tests {
     fn missing_dns_server_causes_a_warning() {
         let no_dns = |parts: &[&str]| {
             let config = Config::parse(Path::new("h.toml"), &parts.concat(), []);
-            config.expect("no mistake").no_dns().unwrap_or_default()
+            config.expect("valid config").no_dns().unwrap_or_default()
         };
         let (dns, dns6) = (
             "[ppp]\ndns = [\"192.0.2.53\"]\n",

@@ -16,15 +16,15 @@ use holdfast_protocol::{SessionId, TunnelId};
 pub const SHARDS: usize = 4;
 
 pub fn tunnel_id(id: u16) -> TunnelId {
-    TunnelId::new(id).expect("not zero")
+    TunnelId::new(id).expect("nonzero ID")
 }
 
 pub fn session_id(id: u16) -> SessionId {
-    SessionId::new(id).expect("not zero")
+    SessionId::new(id).expect("nonzero ID")
 }
 
 pub fn peer() -> SocketAddr {
-    "192.0.2.1:1701".parse().expect("an address")
+    "192.0.2.1:1701".parse().expect("valid address")
 }
 
 pub fn tunnel(id: u16) -> TunnelEntry {
@@ -33,7 +33,7 @@ pub fn tunnel(id: u16) -> TunnelEntry {
         is_dialled: false,
         tunnel: tunnel_id(id),
         peer: peer(),
-        local: Some("198.51.100.1:1701".parse().expect("an address")),
+        local: Some("198.51.100.1:1701".parse().expect("valid address")),
         is_v3: false,
         shared: Arc::default(),
     }

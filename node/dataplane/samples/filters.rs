@@ -16,6 +16,6 @@ pub fn udp(source: [u8; 4], destination: [u8; 4], port: u16) -> Vec<u8> {
     PacketBuilder::ipv4(source, destination, 64)
         .udp(4000, port)
         .write(&mut packet, &[7; 20])
-        .expect("a vector takes it");
+        .expect("write to a Vec");
     packet
 }

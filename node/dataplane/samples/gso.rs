@@ -35,7 +35,7 @@ pub fn segments((header, whole): &(VnetHeader, Vec<u8>)) -> Vec<Vec<u8>> {
         if is_udp {
             set(&mut packet, ip + 4, length - ip);
         } else {
-            let first = u32::from_be_bytes(packet[ip + 4..ip + 8].try_into().expect("four octets"));
+            let first = u32::from_be_bytes(packet[ip + 4..ip + 8].try_into().expect("4 bytes"));
             let sequence = first.wrapping_add((at * segment) as u32);
             packet[ip + 4..ip + 8].copy_from_slice(&sequence.to_be_bytes());
             if at + 1 < count {

@@ -76,7 +76,7 @@ impl GsoPacketSpec {
             if self.ip_options > 0 {
                 ip.next_header = ip_number::IPV6_DEST_OPTIONS;
             }
-            ip.write(&mut out).expect("a vector takes it");
+            ip.write(&mut out).expect("write to a Vec");
             if self.ip_options > 0 {
                 out.extend_from_slice(&[self.protocol().0, 0, 1, 4, 0, 0, 0, 0]);
             }
@@ -90,7 +90,7 @@ impl GsoPacketSpec {
             let udp = UdpHeader::with_ipv4_checksum(53, 9, &ip, payload);
             let mut tcp = tcp;
             tcp.checksum = tcp.calc_checksum_ipv4(&ip, payload).expect("short");
-            ip.write_raw(&mut out).expect("a vector takes it");
+            ip.write_raw(&mut out).expect("write to a Vec");
             self.write_transport(&mut out, tcp, udp.ok());
         }
         out.extend_from_slice(payload);
@@ -99,9 +99,9 @@ impl GsoPacketSpec {
 
     fn write_transport(&self, out: &mut Vec<u8>, tcp: TcpHeader, udp: Option<UdpHeader>) {
         if self.udp {
-            udp.expect("short").write(out).expect("a vector takes it");
+            udp.expect("short").write(out).expect("write to a Vec");
         } else {
-            tcp.write(out).expect("a vector takes it");
+            tcp.write(out).expect("write to a Vec");
         }
     }
 

@@ -44,7 +44,7 @@ impl TcpSegmentSpec {
     pub fn packet(self) -> Vec<u8> {
         let mut header = TcpHeader::new(self.port, 80, self.sequence, 512);
         header.acknowledgment_number = 99;
-        header.set_options_raw(self.options).expect("they fit");
+        header.set_options_raw(self.options).expect("options fit");
         let mut packet = ip_header(
             self.v6,
             TCP,
@@ -52,7 +52,7 @@ impl TcpSegmentSpec {
             self.identification,
         );
         let start = packet.len();
-        header.write(&mut packet).expect("a vector takes it");
+        header.write(&mut packet).expect("write to a Vec");
         packet.extend(payload(self.sequence, self.payload));
         packet[start + TCP_FLAGS] = self.flags;
         fix_checksums(&mut packet);
@@ -85,12 +85,12 @@ fn ip_header(v6: bool, protocol: u8, length: usize, identification: u16) -> Vec<
             destination: [0x21; 16],
             ..Ipv6Header::default()
         };
-        header.write(&mut packet).expect("a vector takes it");
+        header.write(&mut packet).expect("write to a Vec");
     } else {
-        let mut header = Ipv4Header::new(length as u16, 64, IpNumber(protocol), A, B).expect("it is short");
+        let mut header = Ipv4Header::new(length as u16, 64, IpNumber(protocol), A, B).expect("length fits");
         header.identification = identification;
         header.dont_fragment = true;
-        header.write(&mut packet).expect("a vector takes it");
+        header.write(&mut packet).expect("write to a Vec");
     }
     packet
 }

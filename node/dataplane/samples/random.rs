@@ -14,7 +14,7 @@ pub struct PacketSpec {
     flow: u8,
     short: bool,
     flags: u8,
-    spoil: Option<(usize, u8)>,
+    corruption: Option<(usize, u8)>,
     gap: bool,
     fragment: bool,
 }
@@ -32,13 +32,13 @@ pub fn any_packet_spec() -> impl Strategy<Value = PacketSpec> {
         0x12,
     ]);
     let rare = prop::bool::weighted;
-    let spoil = prop::option::weighted(0.1, (0usize..90, 1u8..));
-    (0u8..6, rare(0.1), flags, spoil, rare(0.1), rare(0.03)).prop_map(
-        |(flow, short, flags, spoil, gap, fragment)| PacketSpec {
+    let corruption = prop::option::weighted(0.1, (0usize..90, 1u8..));
+    (0u8..6, rare(0.1), flags, corruption, rare(0.1), rare(0.03)).prop_map(
+        |(flow, short, flags, corruption, gap, fragment)| PacketSpec {
             flow,
             short,
             flags,
-            spoil,
+            corruption,
             gap,
             fragment,
         },
@@ -79,7 +79,7 @@ pub fn packets(steps: &[PacketSpec]) -> Vec<Vec<u8>> {
             packet[6..8].copy_from_slice(&offset.to_be_bytes());
             ip::set_checksum(&mut packet[..20]);
         }
-        if let Some((at, bits)) = step.spoil
+        if let Some((at, bits)) = step.corruption
             && let Some(octet) = packet.get_mut(at)
         {
             *octet ^= bits;

@@ -79,7 +79,7 @@ mod tests {
     fn pseudo_header_sum_matches_etherparse() {
         let mut packet = Vec::new();
         let udp = etherparse::PacketBuilder::ipv4([10, 1, 2, 3], [192, 0, 2, 9], 64).udp(4000, 53);
-        udp.write(&mut packet, b"odd").expect("a vector takes it");
+        udp.write(&mut packet, b"odd").expect("write to a Vec");
         let pseudo = pseudo_header(&packet[12..20], 17, packet.len() - 20);
         assert_eq!(add(pseudo, sum(&packet[20..])), 0xffff);
         packet[30] ^= 1;

@@ -40,8 +40,8 @@ fn add(counter: &AtomicU64, amount: u64) {
 /// Timestamp value (milliseconds since boot) that means "nothing received yet".
 const NEVER: u64 = 0;
 
-fn since_boot(noted_ms: u64) -> Option<Duration> {
-    (noted_ms != NEVER).then(|| Duration::from_millis(noted_ms))
+fn since_boot(stored_ms: u64) -> Option<Duration> {
+    (stored_ms != NEVER).then(|| Duration::from_millis(stored_ms))
 }
 
 /// The per-shard counters of one session. Each shard has its own cache line, to avoid false sharing. A cache
@@ -312,8 +312,8 @@ impl SharedSessionState {
         let reason = reason as usize;
         if reason < DROPS_IN_CACHE_LINE {
             let (word, bit) = drop_counter(&self.shards.all()[shard], reason);
-            let room = u32::MAX - (word.load(Relaxed) >> bit) as u32;
-            add(word, u64::from(packets.min(room)) << bit);
+            let headroom = u32::MAX - (word.load(Relaxed) >> bit) as u32;
+            add(word, u64::from(packets.min(headroom)) << bit);
         } else if let Some(counter) = self.more_drops.get(reason - DROPS_IN_CACHE_LINE) {
             let more = |count: u32| (packets > 0).then_some(count.saturating_add(packets));
             let _ = counter.fetch_update(Relaxed, Relaxed, more);

@@ -120,8 +120,8 @@ pub fn apply_filters(
     let Some(filters) = table.filters(session) else {
         return Ok(());
     };
-    let judged = filters.judge(Direction::Out, view, packet, packets);
-    judged.map_err(|_| DropReason::Filter)
+    let verdict = filters.judge(Direction::Out, view, packet, packets);
+    verdict.map_err(|_| DropReason::Filter)
 }
 
 /// Decides whether to send, fragment or drop a packet for `session`, and clamps the MSS of a TCP SYN in
@@ -232,14 +232,14 @@ pub fn encapsulate(
     length: usize,
 ) -> Result<EncapsulatedPacket, Option<u64>> {
     let ipv4 = buffer[at] >> 4 == 4;
-    let (ns, ask) = if session.sequencing {
+    let (ns, refill) = if session.sequencing {
         next_sequence_number(&session.shared, policy.shard)?
     } else {
         (None, None)
     };
     let start = write_headers(table, session, buffer, at, ppp_protocol(ipv4), ns);
     session.shared.count_sent(policy.shard, length);
-    Ok(EncapsulatedPacket { start, ask })
+    Ok(EncapsulatedPacket { start, ask: refill })
 }
 
 /// Encrypts the IP packet of `length` bytes that follows the [`HEADROOM`] in `buffer`, prepends all headers,
@@ -308,7 +308,7 @@ mod tests {
     };
 
     fn table(entry: SessionEntry) -> ForwardingTable {
-        let mut table = ForwardingTable::new(&["0.0.0.0:1701".parse().expect("an address")]);
+        let mut table = ForwardingTable::new(&["0.0.0.0:1701".parse().expect("valid address")]);
         table.apply(TableUpdate::Tunnel(tunnel(4)));
         table.apply(TableUpdate::Session(entry));
         table
@@ -327,9 +327,9 @@ mod tests {
         for (kind, kind6, passes) in [(5, 137, false), (11, 3, true)] {
             let (mut packet, mut packet6) = (Vec::new(), Vec::new());
             let builder = PacketBuilder::ipv4([192, 0, 2, 1], [10, 0, 0, 1], 64).icmpv4_raw(kind, 0, [0; 4]);
-            builder.write(&mut packet, &[0; 28]).expect("a vector takes it");
+            builder.write(&mut packet, &[0; 28]).expect("write to a Vec");
             let builder = PacketBuilder::ipv6([0x2a; 16], inside, 255).icmpv6_raw(kind6, 0, [0; 4]);
-            builder.write(&mut packet6, &[0; 48]).expect("a vector takes it");
+            builder.write(&mut packet6, &[0; 48]).expect("write to a Vec");
             for packet in [packet, packet6] {
                 let routed = route(&table, &packet);
                 assert_eq!(routed.is_ok(), passes, "{routed:?}");
@@ -343,7 +343,7 @@ mod tests {
         PacketBuilder::ipv4(source, [10, 0, 0, 1], 64)
             .udp(source_port, 6)
             .write(&mut packet, &vec![0x5a; length - 28])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         packet
     }
 
@@ -370,9 +370,9 @@ mod tests {
     fn encapsulation_produces_the_expected_wire_format() {
         let table = table(entry());
         let packet = packet([192, 0, 2, 9], 53, 40);
-        let (datagram, ask) = encapsulated(&table, &packet).expect("no number is needed");
+        let (datagram, refill) = encapsulated(&table, &packet).expect("not sequenced");
         assert_eq!(datagram[..10], [0, 2, 0x70, 0x04, 0x70, 0x0a, 0xff, 3, 0, 0x21]);
-        assert_eq!((&datagram[10..], ask), (&packet[..], None));
+        assert_eq!((&datagram[10..], refill), (&packet[..], None));
         let totals = table.session(0).shared.totals();
         assert_eq!((totals.sent_packets, totals.sent_octets), (1, 40));
     }
@@ -388,10 +388,10 @@ mod tests {
             let builder = PacketBuilder::ipv6([0x20; 16], destination, 64).udp(5, 6);
             builder
                 .write(&mut packet, &vec![0; length - 48])
-                .expect("a vector takes it");
+                .expect("write to a Vec");
             packet
         };
-        let (datagram, _) = encapsulated(&table, &to(60)).expect("no number is needed");
+        let (datagram, _) = encapsulated(&table, &to(60)).expect("not sequenced");
         assert_eq!(datagram[6..10], [0xff, 3, 0, 0x57]);
         assert!(matches!(
             action_for(&table, &to(1401)),
@@ -409,14 +409,14 @@ mod tests {
         ));
         let table = table(entry);
         let packet = packet([192, 0, 2, 9], 53, 40);
-        let (datagram, ask) = encapsulated(&table, &packet).expect("two are left");
+        let (datagram, refill) = encapsulated(&table, &packet).expect("two are left");
         assert_eq!(
             (&datagram[..2], &datagram[6..10]),
             (&[0x08, 0x02][..], &[0x10, 0, 0, 0][..])
         );
-        assert_eq!(ask, Some(BLOCK + 2));
-        let (datagram, ask) = encapsulated(&table, &packet).expect("one is left");
-        assert_eq!((&datagram[6..8], ask), (&[0x10, 1][..], None));
+        assert_eq!(refill, Some(BLOCK + 2));
+        let (datagram, refill) = encapsulated(&table, &packet).expect("one is left");
+        assert_eq!((&datagram[6..8], refill), (&[0x10, 1][..], None));
         assert_eq!(encapsulated(&table, &packet), Err(None));
         assert_eq!(
             table

@@ -102,7 +102,7 @@ mod tests {
         for (inner, row) in (0u8..).zip(EXPECTED) {
             for (outer, expected) in (0u8..).zip(row) {
                 let mut header = Ipv4Header::new(8, 64, ip_number::UDP, [10, 0, 0, 1], [192, 0, 2, 9])
-                    .expect("it is short");
+                    .expect("length fits");
                 header.dscp = 46u8.try_into().expect("six bits");
                 header.ecn = inner.try_into().expect("two bits");
                 header.header_checksum = header.calc_header_checksum();

@@ -218,11 +218,11 @@ mod tests {
 
     #[test]
     fn all_filters_must_permit_and_the_first_denial_is_counted() {
-        let (dns, no_mail) = (
+        let (dns, no_smtp) = (
             filter(&["permit both udp from any to any 53"], DenyReply::Silence),
             filter(&["deny in udp from any to any 25"], DenyReply::Silence),
         );
-        let set = FilterSet::Filters(vec![no_mail.clone(), dns.clone()]);
+        let set = FilterSet::Filters(vec![no_smtp.clone(), dns.clone()]);
         let to = |port| udp([100, 64, 0, 9], [192, 0, 2, 1], port);
         let passes = [53, 25, 80].map(|port| is_permitted(&set, Direction::In, &to(port)));
         assert_eq!(passes, [true, false, false]);
@@ -231,7 +231,7 @@ mod tests {
             let counts = filter.counts();
             (counts.denied_up.load(Relaxed), counts.denied_down.load(Relaxed))
         };
-        assert_eq!((counts(&no_mail), counts(&dns)), ((3, 0), (3, 3)));
+        assert_eq!((counts(&no_smtp), counts(&dns)), ((3, 0), (3, 3)));
         assert!(!is_permitted(&FilterSet::Closed, Direction::In, &to(53)));
     }
 
@@ -252,7 +252,7 @@ mod tests {
             .tcp(4000, 80, 1, 1000)
             .syn()
             .write(&mut connect, &[])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         let datagram = udp([100, 64, 0, 9], [192, 0, 2, 1], 80);
         let protocol = |answer: &DenyReply, packet: &[u8]| {
             let set = FilterSet::Filters(vec![filter(&["deny in ip from any to any"], answer.clone())]);

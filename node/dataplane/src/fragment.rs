@@ -56,8 +56,8 @@ impl<'a> Fragments<'a> {
         } else {
             &self.later_header[..self.later_header_length]
         };
-        let room = self.mtu - header.len();
-        let take = if left <= room { left } else { room / UNIT * UNIT };
+        let space = self.mtu - header.len();
+        let take = if left <= space { left } else { space / UNIT * UNIT };
         let length = header.len() + take;
         let out = &mut out[..length];
         out[..header.len()].copy_from_slice(header);
@@ -119,7 +119,7 @@ mod tests {
         header.fragment_offset = IpFragOffset::try_new(offset).expect("thirteen bits");
         header.more_fragments = more;
         let mut out = Vec::new();
-        header.write(&mut out).expect("a vector takes it");
+        header.write(&mut out).expect("write to a Vec");
         out.extend((0..payload).map(|n| n as u8));
         out
     }
@@ -151,7 +151,7 @@ mod tests {
                 usize::from(header.fragments_offset().value() - first) * 8,
                 payload.len()
             );
-            assert!(more, "a fragment behind the last");
+            assert!(more, "a fragment follows the last one");
             more = header.more_fragments();
             payload.extend_from_slice(&fragment[usize::from(header.ihl()) * 4..]);
         }

@@ -249,7 +249,7 @@ mod tests {
             PacketBuilder::ipv4([10, 0, 0, 1], OWN.octets(), 3)
                 .icmpv4_echo_request(7, 9)
                 .write(&mut packet, &vec![0x5a; payload])
-                .expect("a vector takes it");
+                .expect("write to a Vec");
             let view = IpHeaderView::parse(&packet).expect("well formed");
             assert!(is_echo_request(&packet, &view, OWN));
             answer_echo(&mut packet, &view);
@@ -268,7 +268,7 @@ mod tests {
         PacketBuilder::ipv4([10, 0, 0, 1], OWN.octets(), 3)
             .icmpv4_echo_request(7, 9)
             .write(&mut packet, &[1])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         let is =
             |packet: &[u8]| is_echo_request(packet, &IpHeaderView::parse(packet).expect("well formed"), OWN);
         assert!(is(&packet));
@@ -285,7 +285,7 @@ mod tests {
         PacketBuilder::ipv4([192, 0, 2, 1], [10, 0, 0, 1], 60)
             .udp(5, 6)
             .write(&mut packet, &[0x11; 1472])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         let view = IpHeaderView::parse(&packet).expect("well formed");
         let mut out = [0; MAX_ERROR];
         let length =
@@ -303,12 +303,12 @@ mod tests {
     #[test]
     fn s_101_ipv6_packet_too_big_reports_an_mtu_of_at_least_1280() {
         let (far, near) = ([0x20; 16], [0x2a; 16]);
-        for (mtu, told) in [(1400, 1400), (1000, 1280)] {
+        for (mtu, reported) in [(1400, 1400), (1000, 1280)] {
             let mut packet = Vec::new();
             PacketBuilder::ipv6(far, near, 60)
                 .udp(5, 6)
                 .write(&mut packet, &[0x11; 1450])
-                .expect("a vector takes it");
+                .expect("write to a Vec");
             let view = IpHeaderView::parse(&packet).expect("well formed");
             let mut out = [0; MAX_ERROR];
             let length = error(&packet, &view, IcmpErrorKind::TooBig(mtu), None, &mut out)
@@ -324,7 +324,7 @@ mod tests {
             assert!(icmp.is_checksum_valid(near, far));
             assert_eq!(
                 icmp.icmp_type(),
-                etherparse::Icmpv6Type::PacketTooBig { mtu: told }
+                etherparse::Icmpv6Type::PacketTooBig { mtu: reported }
             );
             assert_eq!((length, icmp.payload()), (1280, &packet[..1232]));
         }
@@ -336,16 +336,16 @@ mod tests {
         let (near6, far6) = ([0x2a; 16], [0x20; 16]);
         let (mut packet, mut packet6) = (Vec::new(), Vec::new());
         let builder = PacketBuilder::ipv4(far, near, 60).udp(5, 6);
-        builder.write(&mut packet, &[1]).expect("a vector takes it");
+        builder.write(&mut packet, &[1]).expect("write to a Vec");
         let builder = PacketBuilder::ipv6(far6, near6, 60).udp(5, 6);
-        builder.write(&mut packet6, &[1]).expect("a vector takes it");
-        let told = |packet: &[u8], kind: IcmpErrorKind, from: Option<IpAddr>| {
+        builder.write(&mut packet6, &[1]).expect("write to a Vec");
+        let reported = |packet: &[u8], kind: IcmpErrorKind, from: Option<IpAddr>| {
             let mut out = [0; MAX_ERROR];
             let view = IpHeaderView::parse(packet).expect("well formed");
             let length = error(packet, &view, kind, from, &mut out)?;
-            let told = IpHeaderView::parse(&out[..length]).expect("well formed");
-            assert_eq!(told.destination, view.source);
-            Some((told.source, out[told.header], out[told.header + 1]))
+            let reported = IpHeaderView::parse(&out[..length]).expect("well formed");
+            assert_eq!(reported.destination, view.source);
+            Some((reported.source, out[reported.header], out[reported.header + 1]))
         };
         let (own, own6) = (IpAddr::from([10, 9, 9, 9]), IpAddr::from([0x2b; 16]));
         let (near, near6) = (IpAddr::from(near), IpAddr::from(near6));
@@ -379,7 +379,7 @@ mod tests {
                 Some((own6, 1, 5)),
             ),
         ] {
-            assert_eq!(told(packet, kind, from), expected, "{kind:?} from {from:?}");
+            assert_eq!(reported(packet, kind, from), expected, "{kind:?} from {from:?}");
         }
     }
 
@@ -440,7 +440,7 @@ mod tests {
             PacketBuilder::ipv6(source, [0x2a; 16], 60)
                 .icmpv6_raw(kind, 0, [0; 4])
                 .write(&mut packet, &[0; 1450])
-                .expect("a vector takes it");
+                .expect("write to a Vec");
             packet
         };
         let answered = |packet: &[u8]| {
@@ -470,7 +470,7 @@ mod tests {
         PacketBuilder::ipv4([192, 0, 2, 1], [10, 0, 0, 1], 60)
             .icmpv4_echo_request(1, 1)
             .write(&mut packet, &[0; 1472])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         let answered = |packet: &[u8]| {
             let view = IpHeaderView::parse(packet).expect("well formed");
             may_send_error(packet, &view, IcmpErrorKind::TooBig(1400))

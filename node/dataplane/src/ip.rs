@@ -192,7 +192,7 @@ mod tests {
         header.options = Ipv4Options::from([1, 1, 1, 1]);
         header.total_len = header.header_len() as u16 + 12;
         let mut packet = Vec::new();
-        header.write(&mut packet).expect("a vector takes it");
+        header.write(&mut packet).expect("write to a Vec");
         packet.extend_from_slice(&[0x06, 0xa5, 0x30, 0x39, 0, 12, 0, 0, 1, 2, 3, 4, 0xee]);
         let view = IpHeaderView::parse(&packet).expect("well formed");
         assert_eq!(view.source, IpAddr::from([10, 0, 0, 1]));
@@ -205,7 +205,7 @@ mod tests {
         );
         header.fragment_offset = IpFragOffset::try_new(3).expect("thirteen bits");
         let mut fragment = Vec::new();
-        header.write(&mut fragment).expect("a vector takes it");
+        header.write(&mut fragment).expect("write to a Vec");
         fragment.extend_from_slice(&[0; 12]);
         let view = IpHeaderView::parse(&fragment).expect("well formed");
         assert_eq!(
@@ -221,7 +221,7 @@ mod tests {
         PacketBuilder::ipv6([0x20; 16], [0xfe; 16], 64)
             .udp(1701, 53)
             .write(&mut packet, &[1, 2, 3])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         packet[0] |= 0x0b; // traffic class 0xb8: EF
         packet[1] |= 0x80;
         let view = IpHeaderView::parse(&packet).expect("well formed");

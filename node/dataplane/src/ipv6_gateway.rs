@@ -68,15 +68,15 @@ pub fn answer(packet: &mut [u8], view: &IpHeaderView, own: Ipv6Addr) -> Option<u
     if checksum::add(pseudo_header_sum(header, message), checksum::sum(message)) != 0xffff {
         return None;
     }
-    let asker = Ipv6Addr::from(u128::from_be_bytes(*header[8..].first_chunk()?));
+    let sender = Ipv6Addr::from(u128::from_be_bytes(*header[8..].first_chunk()?));
     let (message, to) = if message[0] == ECHO_REQUEST {
         message[0] = ECHO_REPLY;
-        (message, asker)
+        (message, sender)
     } else {
         // An unspecified source means Duplicate Address Detection.
-        let (flags, to) = match asker.is_unspecified() {
+        let (flags, to) = match sender.is_unspecified() {
             true => (ROUTER, ALL_NODES),
-            false => (ROUTER | SOLICITED, asker),
+            false => (ROUTER | SOLICITED, sender),
         };
         message[..ICMP_HEADER].copy_from_slice(&[NEIGHBOUR_ADVERTISEMENT, 0, 0, 0, flags, 0, 0, 0]);
         (&mut message[..NEIGHBOUR_MESSAGE], to)
@@ -139,7 +139,7 @@ mod tests {
         PacketBuilder::ipv6(source.octets(), to.octets(), 64)
             .icmpv6_echo_request(7, 9)
             .write(&mut packet, b"data")
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         packet
     }
 
@@ -154,7 +154,7 @@ mod tests {
                 bytes5to8: [0; 4],
             })
             .write(&mut packet, &rest)
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         packet
     }
 
@@ -177,8 +177,8 @@ mod tests {
             (LINK_LOCAL, OWN_GROUP, answer(LINK_LOCAL, 0xc0)),
             (Ipv6Addr::UNSPECIFIED, OWN_GROUP, answer(ALL_NODES, 0x80)),
         ] {
-            let said = reply_to(&solicitation(source, to, OWN, 255));
-            assert_eq!(said, expected, "{source} {to}");
+            let reply = reply_to(&solicitation(source, to, OWN, 255));
+            assert_eq!(reply, expected, "{source} {to}");
         }
     }
 

@@ -162,8 +162,8 @@ impl SessionCounterBlock {
     ) -> impl Iterator<Item = (&AtomicU64, u64)> {
         let SharedMemoryCounters { lines, shape, .. } = *self.ledger;
         let (journal, account) = (&lines[JOURNAL].0, &lines[shape.lines(self.number())].0);
-        let noted = journal[COUNTED..].iter().zip(earlier);
-        noted
+        let recorded = journal[COUNTED..].iter().zip(earlier);
+        recorded
             .chain([
                 (&journal[1], self.number() as u64 + 1),
                 (&journal[0], u64::from(pair) + 1),
@@ -315,7 +315,7 @@ mod tests {
             SharedSessionState::in_ledger(ledger.open(&name).expect("room"), SendSequence::default());
         session.count_received(0, 100);
         session.count_sent(1, 40);
-        assert!(ledger.open("b").is_none(), "it is full");
+        assert!(ledger.open("b").is_none(), "the ledger is full");
         drop(session);
         assert_eq!(recovered_counts(ledger.lines), [(name, [1, 100, 1, 40])]);
         let _next = ledger.open("b").expect("room");

@@ -57,13 +57,13 @@ pub fn classify(
     if (solicits && (on_link || source.is_unspecified())) || (port == Some(DHCPV6_SERVER_PORT) && on_link) {
         return Ok(DestinationScope::Control);
     }
-    let stays = |address: Ipv6Addr| {
+    let is_local = |address: Ipv6Addr| {
         address.is_unicast_link_local() || address.is_multicast() || address.is_unspecified()
     };
-    if stays(destination) && ipv6_gateway::should_answer(view, source, destination, packet, own()) {
+    if is_local(destination) && ipv6_gateway::should_answer(view, source, destination, packet, own()) {
         return Ok(DestinationScope::Gateway);
     }
-    if stays(source) || stays(destination) {
+    if is_local(source) || is_local(destination) {
         return Err(DropReason::LinkScope);
     }
     Ok(DestinationScope::Beyond)

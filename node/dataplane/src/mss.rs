@@ -89,14 +89,18 @@ mod tests {
             let tcp = PacketBuilder::ipv6([0x20; 16], [0x21; 16], 64)
                 .tcp(4000, 80, 1, 65000)
                 .syn();
-            tcp.options(&options).expect("they fit").write(&mut packet, &[9])
+            tcp.options(&options)
+                .expect("options fit")
+                .write(&mut packet, &[9])
         } else {
             let tcp = PacketBuilder::ipv4([10, 0, 0, 1], [10, 0, 0, 2], 64)
                 .tcp(4000, 80, 1, 65000)
                 .syn();
-            tcp.options(&options).expect("they fit").write(&mut packet, &[9])
+            tcp.options(&options)
+                .expect("options fit")
+                .write(&mut packet, &[9])
         };
-        written.expect("a vector takes it");
+        written.expect("write to a Vec");
         packet
     }
 

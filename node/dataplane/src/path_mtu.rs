@@ -46,7 +46,7 @@ mod tests {
     #[test]
     fn inner_mtu_is_the_path_mtu_minus_the_overhead() {
         let [four, six] =
-            ["192.0.2.1:1701", "[2001:db8::1]:1701"].map(|text| text.parse().expect("an address"));
+            ["192.0.2.1:1701", "[2001:db8::1]:1701"].map(|text| text.parse().expect("valid address"));
         let left = [(four, false), (four, true), (six, false), (six, true)].map(|(peer, numbered)| {
             inner_mtu(
                 1500,

@@ -215,11 +215,11 @@ fn regions_of(net: &IpNet) -> std::ops::Range<usize> {
 /// Returns whether the packet is a query, or any later TCP or UDP fragment, for one of the session's DNS
 /// servers.
 fn is_dns_query(session: &Session, flow: &Flow) -> bool {
-    let asks = match flow.transport {
+    let is_dns = match flow.transport {
         TransportFields::Elsewhere => matches!(flow.protocol, TCP | UDP),
         _ => flow.ports().is_some_and(|(_, port)| port == DNS_PORT),
     };
-    asks && session.shared.has_name_server(flow.destination)
+    is_dns && session.shared.has_name_server(flow.destination)
 }
 
 /// Returns whether the packet is a reply to traffic from the protected host. Non-initial fragments never
@@ -305,7 +305,7 @@ mod tests {
 
     fn is_blocked(protected: &ProtectedAddresses, table: &ForwardingTable, id: u16, packet: &[u8]) -> bool {
         let view = IpHeaderView::parse(packet).expect("well formed");
-        let session = table.session(table.find_session(4, id).expect("it exists"));
+        let session = table.session(table.find_session(4, id).expect("session exists"));
         let stops = protected.stops(table.routes(), session, &view, packet);
         assert!(!stops || protected.may_cover(view.destination));
         stops
@@ -314,14 +314,14 @@ mod tests {
     fn udp(to: [u8; 4], port: u16) -> Vec<u8> {
         let mut packet = Vec::new();
         let builder = PacketBuilder::ipv4(SUBSCRIBER, to, 64).udp(4000, port);
-        builder.write(&mut packet, b"?").expect("a vector takes it");
+        builder.write(&mut packet, b"?").expect("write to a Vec");
         packet
     }
 
     fn tcp(to: [u8; 4], port: u16) -> Vec<u8> {
         let mut packet = Vec::new();
         let builder = PacketBuilder::ipv4(SUBSCRIBER, to, 64).tcp(4000, port, 1, 1000);
-        builder.syn().write(&mut packet, &[]).expect("a vector takes it");
+        builder.syn().write(&mut packet, &[]).expect("write to a Vec");
         packet
     }
 
@@ -333,7 +333,7 @@ mod tests {
             bytes5to8: [0; 4],
         };
         let builder = PacketBuilder::ipv4(SUBSCRIBER, to, 64).icmpv4(kind);
-        builder.write(&mut packet, rest).expect("a vector takes it");
+        builder.write(&mut packet, rest).expect("write to a Vec");
         packet
     }
 
@@ -345,7 +345,7 @@ mod tests {
             bytes5to8: [0; 4],
         };
         let builder = PacketBuilder::ipv6(SUBSCRIBER6, to, 64).icmpv6(kind);
-        builder.write(&mut packet, rest).expect("a vector takes it");
+        builder.write(&mut packet, rest).expect("write to a Vec");
         packet
     }
 
@@ -376,7 +376,7 @@ mod tests {
         let other = udp(SERVER, 53);
         assert!(
             is_blocked(&protected, &table, 11, &other),
-            "he was given no name server"
+            "the session has no DNS server"
         );
     }
 

@@ -68,7 +68,7 @@ struct PackedNetworkAddress(u128);
 struct PrefixTable {
     by_length: Vec<(u8, PartitionedHashMap<PackedNetworkAddress, RouteTarget>)>,
     /// Backup routes: other sessions with the same prefix but a worse rank. They are rare.
-    rivals: BTreeMap<(u8, u128), Vec<RouteTarget>>,
+    backups: BTreeMap<(u8, u128), Vec<RouteTarget>>,
 }
 
 impl PrefixTable {
@@ -91,7 +91,7 @@ impl PrefixTable {
             Some(_) => Some(new),
         };
         if let Some(loser) = loser {
-            self.rivals.entry((length, network)).or_default().push(loser);
+            self.backups.entry((length, network)).or_default().push(loser);
         }
     }
 
@@ -125,15 +125,15 @@ impl PrefixTable {
     /// Removes `session` from a prefix's backup routes, and returns the best remaining one.
     fn next_backup(&mut self, length: u8, network: u128, session: u32) -> Option<RouteTarget> {
         self.remove_backup(length, network, session);
-        let waiting = self.rivals.get(&(length, network))?;
+        let waiting = self.backups.get(&(length, network))?;
         waiting.iter().min_by_key(|held| held.rank).copied()
     }
 
     fn remove_backup(&mut self, length: u8, network: u128, session: u32) {
-        if let Some(waiting) = self.rivals.get_mut(&(length, network)) {
+        if let Some(waiting) = self.backups.get_mut(&(length, network)) {
             waiting.retain(|held| held.session != session);
             if waiting.is_empty() {
-                self.rivals.remove(&(length, network));
+                self.backups.remove(&(length, network));
             }
         }
     }
@@ -259,7 +259,7 @@ mod tests {
     const RANK: RoutePreference = (1, Reverse(0), 0);
 
     fn find(routes: &Routes, address: &str) -> Option<u32> {
-        routes.find(address.parse().expect("an address"))
+        routes.find(address.parse().expect("valid address"))
     }
 
     #[test]

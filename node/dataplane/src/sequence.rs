@@ -39,8 +39,8 @@ pub struct SendSequence {
     limit: AtomicU64,
     /// Exclusive upper bound of the numbers committed for any node.
     committed: AtomicU64,
-    asked: AtomicU64,
-    here: AtomicBool,
+    requested: AtomicU64,
+    is_local: AtomicBool,
 }
 
 /// The next sequence number, and whether to request another block.
@@ -60,8 +60,8 @@ impl SendSequence {
             next: AtomicU64::new(next),
             limit: AtomicU64::new(limit),
             committed: AtomicU64::new(limit),
-            asked: AtomicU64::new(0),
-            here: AtomicBool::new(true),
+            requested: AtomicU64::new(0),
+            is_local: AtomicBool::new(true),
         }
     }
 
@@ -72,8 +72,8 @@ impl SendSequence {
             next: AtomicU64::new(committed),
             limit: AtomicU64::new(0),
             committed: AtomicU64::new(committed),
-            asked: AtomicU64::new(0),
-            here: AtomicBool::new(false),
+            requested: AtomicU64::new(0),
+            is_local: AtomicBool::new(false),
         }
     }
 
@@ -81,7 +81,7 @@ impl SendSequence {
     /// in the Raft log. An older grant that arrives late has no effect.
     pub fn grant(&self, committed: u64) {
         self.committed.fetch_max(committed, Relaxed);
-        if self.here.load(Relaxed) {
+        if self.is_local.load(Relaxed) {
             self.limit.fetch_max(committed, Release);
         }
     }
@@ -91,21 +91,21 @@ impl SendSequence {
     pub fn begin_here(&self) {
         let committed = self.committed.load(Relaxed);
         self.next.fetch_max(committed, Relaxed);
-        self.asked.store(0, Relaxed);
+        self.requested.store(0, Relaxed);
         // Release ordering: a thread that sees this limit also sees the new `next`.
         self.limit.store(committed, Release);
-        self.here.store(true, Relaxed);
+        self.is_local.store(true, Relaxed);
     }
 
     /// Stops assigning numbers on this node. A concurrent draw can still get a number from an earlier grant.
     pub fn end_here(&self) {
-        self.here.store(false, Relaxed);
+        self.is_local.store(false, Relaxed);
         self.limit.store(0, Release);
     }
 
     /// Returns whether this node assigns the numbers.
     pub fn is_here(&self) -> bool {
-        self.here.load(Relaxed)
+        self.is_local.load(Relaxed)
     }
 
     /// Returns whether this node assigns the numbers and has none left.
@@ -133,16 +133,17 @@ impl SendSequence {
             .next
             .fetch_update(Relaxed, Relaxed, |next| (next < limit).then_some(next + 1));
         let left = drawn.map_or(0, |next| limit - next - 1);
-        let ask = (left <= block / 2 && self.asked.swap(limit + 1, Relaxed) != limit + 1).then_some(limit);
+        let refill =
+            (left <= block / 2 && self.requested.swap(limit + 1, Relaxed) != limit + 1).then_some(limit);
         NextSequence {
             ns: drawn.ok().map(|next| next as u32),
-            ask,
+            ask: refill,
         }
     }
 
     /// Makes the next draw repeat the request for a block, because the last one could not be delivered.
     pub fn ask_again(&self) {
-        self.asked.store(0, Relaxed);
+        self.requested.store(0, Relaxed);
     }
 }
 
@@ -152,7 +153,7 @@ impl SendSequence {
 pub struct ReceiveSequence<N = u16> {
     /// False until the first message, which can have any number after a failover. An `Option` would make a
     /// session larger than a cache line.
-    has_begun: bool,
+    started: bool,
     expected: N,
     old_next: N,
     old_run: u8,
@@ -189,11 +190,11 @@ impl WrappingSequenceNumber for u32 {
 impl<N: WrappingSequenceNumber> ReceiveSequence<N> {
     /// Returns whether to accept the data message with sequence number `ns`.
     pub fn accept(&mut self, ns: N) -> bool {
-        let ahead = !self.has_begun || ns.is_from(self.expected);
+        let ahead = !self.started || ns.is_from(self.expected);
         if !ahead && !self.should_resync(ns) {
             return false;
         }
-        (self.has_begun, self.expected) = (true, ns.next());
+        (self.started, self.expected) = (true, ns.next());
         self.old_run = 0;
         true
     }
@@ -244,7 +245,7 @@ mod tests {
             for (index, node) in nodes.iter().enumerate() {
                 let ns = drawn(node).0;
                 assert_eq!(ns.is_some(), index == owner, "node {index}");
-                assert!(ns.is_none_or(|ns| given.insert(ns)), "given before");
+                assert!(ns.is_none_or(|ns| given.insert(ns)), "duplicate Ns");
             }
             given.last().copied()
         };

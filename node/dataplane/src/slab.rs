@@ -6,14 +6,14 @@ pub const NONE: u32 = u32::MAX;
 /// Values at stable indexes.
 #[derive(Debug)]
 pub struct Slab<T> {
-    places: Vec<Option<T>>,
+    slots: Vec<Option<T>>,
     free: Vec<u32>,
 }
 
 impl<T> Default for Slab<T> {
     fn default() -> Self {
         Self {
-            places: Vec::new(),
+            slots: Vec::new(),
             free: Vec::new(),
         }
     }
@@ -22,13 +22,13 @@ impl<T> Default for Slab<T> {
 impl<T> Slab<T> {
     /// All values.
     pub fn values(&self) -> impl Iterator<Item = &T> {
-        self.places.iter().flatten()
+        self.slots.iter().flatten()
     }
 
     /// Creates a slab that holds `values` values without reallocating.
     pub fn with_capacity(values: usize) -> Self {
         Self {
-            places: Vec::with_capacity(values),
+            slots: Vec::with_capacity(values),
             free: Vec::with_capacity(values),
         }
     }
@@ -36,34 +36,34 @@ impl<T> Slab<T> {
     /// Stores `value` and returns its index.
     pub fn insert(&mut self, value: T) -> u32 {
         if let Some(index) = self.free.pop() {
-            self.places[index as usize] = Some(value);
+            self.slots[index as usize] = Some(value);
             return index;
         }
-        let index = u32::try_from(self.places.len()).expect("fewer than 2^32 tunnels and sessions exist");
-        self.places.push(Some(value));
+        let index = u32::try_from(self.slots.len()).expect("fewer than 2^32 tunnels and sessions exist");
+        self.slots.push(Some(value));
         index
     }
 
     /// Removes and returns the value. Its index may be reused.
     pub fn remove(&mut self, index: u32) -> Option<T> {
-        let value = self.places.get_mut(index as usize)?.take()?;
+        let value = self.slots.get_mut(index as usize)?.take()?;
         self.free.push(index);
         Some(value)
     }
 
     /// The value at `index`.
     pub fn get(&self, index: u32) -> Option<&T> {
-        self.places.get(index as usize)?.as_ref()
+        self.slots.get(index as usize)?.as_ref()
     }
 
     /// Returns a mutable reference to the value at `index`.
     pub fn get_mut(&mut self, index: u32) -> Option<&mut T> {
-        self.places.get_mut(index as usize)?.as_mut()
+        self.slots.get_mut(index as usize)?.as_mut()
     }
 
     /// How many values are stored.
     pub fn len(&self) -> usize {
-        self.places.len() - self.free.len()
+        self.slots.len() - self.free.len()
     }
 
     /// Whether none is stored.

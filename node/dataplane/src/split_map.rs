@@ -72,12 +72,12 @@ mod tests {
         for key in 0..300_000_u32 {
             assert_eq!(map.insert(key, !key), None);
             if key.is_multiple_of(1_000) {
-                let room: usize = map.0.iter().map(TrustedKeyMap::capacity).sum();
+                let capacity: usize = map.0.iter().map(TrustedKeyMap::capacity).sum();
                 assert!(
-                    key < 50_000 || room <= before + before / 8,
-                    "{before} to {room} at {key}"
+                    key < 50_000 || capacity <= before + before / 8,
+                    "{before} to {capacity} at {key}"
                 );
-                before = room;
+                before = capacity;
             }
         }
         assert_eq!(map.len(), 300_000);

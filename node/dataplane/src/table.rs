@@ -101,7 +101,7 @@ pub struct Session {
     pub shared: Arc<SharedSessionState>,
     /// The session's index in its tunnel's list. It fits 16 bits because the list has at most one entry per
     /// session ID.
-    place: u16,
+    position: u16,
 }
 
 impl Session {
@@ -290,7 +290,7 @@ impl ForwardingTable {
     pub fn session(&self, index: u32) -> &Session {
         self.sessions
             .get(index)
-            .expect("indexes come from this table and no update lies between")
+            .expect("the index is from this table, which has not changed since")
     }
 
     /// Returns the filters of the session at `index`.
@@ -310,7 +310,7 @@ impl ForwardingTable {
     pub fn session_mut(&mut self, index: u32) -> &mut Session {
         self.sessions
             .get_mut(index)
-            .expect("indexes come from this table and no update lies between")
+            .expect("the index is from this table, which has not changed since")
     }
 
     /// Whether this node is the one that sends the packets of the anchored sessions in this session's tunnel.
@@ -330,10 +330,10 @@ impl ForwardingTable {
         index: u32,
     ) -> Option<(&Session, &mut Cipher, &mut KeySearchBudget)> {
         let session = self.sessions.get(index)?;
-        let (cipher, debt) = self
+        let (cipher, budget) = self
             .ciphers
             .get((self.tunnels.get(session.tunnel.into())?.id, session.id))?;
-        Some((session, cipher, debt))
+        Some((session, cipher, budget))
     }
 
     /// The index of the session to which packets for `destination` go.

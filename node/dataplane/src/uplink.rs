@@ -354,11 +354,11 @@ fn decrypt(
     now_ms: u64,
     packet: &mut [u8],
 ) -> Result<bool, DropReason> {
-    let Some((session, cipher, debt)) = table.with_cipher(index) else {
+    let Some((session, cipher, budget)) = table.with_cipher(index) else {
         return Ok(false);
     };
     let is_own = |source| session.owns(source) || session.shared.ends()[1] == Some(source);
-    cipher.receiver().decrypt(now_ms, debt, packet, is_own)?;
+    cipher.receiver().decrypt(now_ms, budget, packet, is_own)?;
     Ok(true)
 }
 

@@ -244,11 +244,11 @@ impl XdpUpdateTranslator {
             let slot = self.slot_of_prefix(prefix);
             (slot != before).then_some((prefix, slot))
         });
-        let (mut held, mut gone): (Vec<_>, Vec<_>) = prefixes.partition(|(_, slot)| slot.is_some());
+        let (mut held, mut removed): (Vec<_>, Vec<_>) = prefixes.partition(|(_, slot)| slot.is_some());
         // With this order, a packet that arrives between two updates matches the old or the new holder of its
         // address, and never a session with a shorter prefix.
         held.sort_by_key(|(prefix, _)| Reverse(prefix.prefix_len()));
-        gone.sort_by_key(|(prefix, _)| prefix.prefix_len());
+        removed.sort_by_key(|(prefix, _)| prefix.prefix_len());
         let change = |(prefix, slot)| MapUpdate::Prefix(prefix, slot);
         self.changes.extend(held.into_iter().map(change));
         for (address, before) in names.addresses {
@@ -256,7 +256,7 @@ impl XdpUpdateTranslator {
             self.changes
                 .extend((slot != before).then_some(MapUpdate::Address(address, slot)));
         }
-        self.changes.extend(gone.into_iter().map(change));
+        self.changes.extend(removed.into_iter().map(change));
         let retired = retired
             .into_iter()
             .map(|taken| MapUpdate::Retire(taken.pair, taken.shared));
@@ -327,15 +327,15 @@ impl XdpUpdateTranslator {
         let key = key(ids);
         let is_left_out = self.left_out.binary_search(&ids).is_ok();
         let wanted = self.find(ids).filter(|_| !is_left_out).and_then(|session| {
-            let ways = FlowEntryPair::for_session(&self.table, session, self.port)?;
+            let flows = FlowEntryPair::for_session(&self.table, session, self.port)?;
             Some((
-                self.circuits.complete(&self.table, session, ways)?,
+                self.circuits.complete(&self.table, session, flows)?,
                 session.shared.clone(),
             ))
         });
         let known = self.taken.get(&key);
-        if let (Some((ways, shared)), Some(known)) = (&wanted, known)
-            && ways.digest() == known.digest
+        if let (Some((flows, shared)), Some(known)) = (&wanted, known)
+            && flows.digest() == known.digest
             && Arc::ptr_eq(shared, &known.shared)
         {
             return None;
@@ -347,14 +347,14 @@ impl XdpUpdateTranslator {
             false => _ = self.waiting.remove(&ids),
         }
         match wanted.zip(pair) {
-            Some(((ways, shared), pair)) => {
-                let (digest, ways) = (ways.digest(), ways.with_pair(pair));
+            Some(((flows, shared), pair)) => {
+                let (digest, flows) = (flows.digest(), flows.with_pair(pair));
                 self.changes
-                    .push(MapUpdate::Write(Box::new(ways), shared.clone()));
+                    .push(MapUpdate::Write(Box::new(flows), shared.clone()));
                 self.changes
                     .push(MapUpdate::Ids(key.to_be_bytes(), Some(pair * 2)));
                 if let Some(circuit) = self.table.circuits().get(ids) {
-                    self.circuits.add_keys(circuit, &ways, &mut self.changes);
+                    self.circuits.add_keys(circuit, &flows, &mut self.changes);
                 }
                 self.taken.insert(key, InstalledSession { pair, digest, shared });
             }
@@ -369,9 +369,9 @@ impl XdpUpdateTranslator {
             return None;
         }
         self.unused.pop().or_else(|| {
-            let is_there = self.next < self.capacity.pairs();
-            self.next += u32::from(is_there);
-            is_there.then(|| self.next - 1)
+            let has_space = self.next < self.capacity.pairs();
+            self.next += u32::from(has_space);
+            has_space.then(|| self.next - 1)
         })
     }
 

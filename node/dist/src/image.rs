@@ -54,9 +54,9 @@ impl Options {
 /// Builds an image that contains the binary `program`, and writes it to `output`.
 pub fn build(program: &Path, name: &str, output: &Path) -> Result<()> {
     apt::install_missing(&[("bird", "bird2"), ("strip", "binutils")])?;
-    let folder = output.parent().unwrap_or(Path::new("."));
-    std::fs::create_dir_all(folder).map_err(|source| Error::io(folder, source))?;
-    let work = tempfile::tempdir_in(folder).map_err(|source| Error::io(folder, source))?;
+    let dir = output.parent().unwrap_or(Path::new("."));
+    std::fs::create_dir_all(dir).map_err(|source| Error::io(dir, source))?;
+    let work = tempfile::tempdir_in(dir).map_err(|source| Error::io(dir, source))?;
     let stripped = work.path().join("holdfast");
     run(Command::new("strip").arg("-o").arg(&stripped).arg(program))?;
     let time = source_date_epoch(workspace())?;

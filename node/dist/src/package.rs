@@ -37,18 +37,18 @@ impl Options {
     /// Builds the package and prints its path.
     pub fn run(self) -> std::result::Result<ExitCode, Box<dyn std::error::Error>> {
         let program = release_binary(self.program.as_deref())?;
-        let folder = self.output.unwrap_or_else(|| target_dir().join("package"));
-        let package = build(&program, &self.version, &folder)?;
+        let dir = self.output.unwrap_or_else(|| target_dir().join("package"));
+        let package = build(&program, &self.version, &dir)?;
         println!("{}", package.display());
         Ok(ExitCode::SUCCESS)
     }
 }
 
-/// Builds the package for the binary `program` in the directory `folder`, and returns its path.
-pub fn build(program: &Path, version: &str, folder: &Path) -> Result<PathBuf> {
+/// Builds the package for the binary `program` in the directory `dir`, and returns its path.
+pub fn build(program: &Path, version: &str, dir: &Path) -> Result<PathBuf> {
     apt::install_missing(&[("dpkg-shlibdeps", "dpkg-dev"), ("strip", "binutils")])?;
-    fs::create_dir_all(folder).map_err(|source| Error::io(folder, source))?;
-    let work = tempfile::tempdir_in(folder).map_err(|source| Error::io(folder, source))?;
+    fs::create_dir_all(dir).map_err(|source| Error::io(dir, source))?;
+    let work = tempfile::tempdir_in(dir).map_err(|source| Error::io(dir, source))?;
     let root = work.path().join("root");
     let sources = workspace();
     layout::lay_out(&root, sources, program)?;
@@ -60,7 +60,7 @@ pub fn build(program: &Path, version: &str, folder: &Path) -> Result<PathBuf> {
         .trim()
         .to_owned();
     layout::write_control_files(&root, sources, version, &architecture, &libraries)?;
-    let package = folder.join(format!("holdfast_{version}_{architecture}.deb"));
+    let package = dir.join(format!("holdfast_{version}_{architecture}.deb"));
     run(Command::new("dpkg-deb")
         .env("SOURCE_DATE_EPOCH", time)
         .args(["--build", "--root-owner-group", "-Zxz"])
@@ -89,11 +89,13 @@ fn shared_library_depends(work: &Path, program: &Path) -> Result<String> {
     let written =
         fs::create_dir_all(work.join("debian")).and_then(|()| fs::write(&control, "Source: holdfast\n"));
     written.map_err(|source| Error::io(&control, source))?;
-    let said = run(Command::new("dpkg-shlibdeps")
+    let output = run(Command::new("dpkg-shlibdeps")
         .arg("-O")
         .arg(program)
         .current_dir(work))?;
-    let depends = said.lines().find_map(|line| line.strip_prefix("shlibs:Depends="));
+    let depends = output
+        .lines()
+        .find_map(|line| line.strip_prefix("shlibs:Depends="));
     let depends = depends.ok_or_else(|| Error::unmet("dpkg-shlibdeps reported no dependencies"))?;
     match required_glibc(depends) {
         Some(version) if version > OLDEST_GLIBC => println!(

@@ -74,11 +74,11 @@ fn covering_prefixes(first: Ipv4Addr, last: Ipv4Addr, gateway: Option<Ipv4Addr>)
     let around = Ipv4Net::new_assert(first, common_length(first, last)).trunc();
     let is_outside = |address: &Ipv4Addr| around.contains(address) && !(first..=last).contains(address);
     let ends = [Some(around.network()), Some(around.broadcast()), gateway];
-    let nobodys: BTreeSet<Ipv4Addr> = ends.into_iter().flatten().filter(is_outside).collect();
+    let reserved: BTreeSet<Ipv4Addr> = ends.into_iter().flatten().filter(is_outside).collect();
     let [network, first_bits, last_bits, broadcast] =
         [around.network(), first, last, around.broadcast()].map(u32::from);
     let spare = (first_bits - network) as usize + (broadcast - last_bits) as usize;
-    let (from, to) = if spare == nobodys.len() {
+    let (from, to) = if spare == reserved.len() {
         (around.network(), around.broadcast())
     } else {
         (first, last)
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     fn range(first: &str, last: &str) -> Range {
-        let [first, last] = [first, last].map(|text| text.parse().expect("an address"));
+        let [first, last] = [first, last].map(|text| text.parse().expect("valid address"));
         let origin = SourceLocation {
             file: 0,
             line: 1,
@@ -113,7 +113,7 @@ mod tests {
     }
 
     fn convert_ranges(ranges: &[(&str, &str)], gateway: Option<&str>) -> (Vec<String>, u64) {
-        let gateway = gateway.map(|text| text.parse().expect("an address"));
+        let gateway = gateway.map(|text| text.parse().expect("valid address"));
         let ranges = ranges.iter().map(|(first, last)| range(first, last)).collect();
         let (items, lost) = prefixes(ranges, gateway);
         let text = |item: ValueWithOrigin| item.value.as_str().expect("a string").to_owned();

@@ -158,12 +158,12 @@ impl DraftKeyValue {
 impl DraftConfig {
     /// Returns a section that occurs only once, and creates it if necessary.
     pub fn section(&mut self, section: &'static str) -> &mut DraftTable {
-        let place = self.tables.iter().position(|table| table.section == section);
-        let place = place.unwrap_or_else(|| {
+        let index = self.tables.iter().position(|table| table.section == section);
+        let index = index.unwrap_or_else(|| {
             self.tables.push(DraftTable::new(section, None));
             self.tables.len() - 1
         });
-        &mut self.tables[place]
+        &mut self.tables[index]
     }
 
     /// Appends a table to an array of tables.
@@ -226,7 +226,7 @@ impl DraftConfig {
                  an Accounting-On from either LNS makes the RADIUS server close the sessions of both",
             ),
         ];
-        let wanted = texts.into_iter().filter(|(is_there, _)| *is_there);
+        let wanted = texts.into_iter().filter(|(is_present, _)| *is_present);
         wanted.map(|(_, text)| text.to_owned()).collect()
     }
 }

@@ -90,13 +90,13 @@ pub fn import(
     }
     let names = files.into_names();
     let missing = validate::remove_rejected(&mut draft, format, &names, target);
-    let beside = draft.beside();
+    let side_by_side = draft.beside();
     let text = write::file(&draft, format, &names);
     let notes = Notes::new(names, draft.into_left());
     Ok(ImportResult {
         text,
         notes,
         missing,
-        beside,
+        beside: side_by_side,
     })
 }

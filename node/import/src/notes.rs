@@ -46,8 +46,8 @@ impl Notes {
     }
 }
 
-/// Formats notes like [`Notes::texts`]. `place` returns the prefix for a file's line numbers.
-pub fn texts(left: &[ImportNote], kind: NoteSeverity, place: impl Fn(usize) -> String) -> Vec<String> {
+/// Formats notes like [`Notes::texts`]. `location` returns the prefix for a file's line numbers.
+pub fn texts(left: &[ImportNote], kind: NoteSeverity, location: impl Fn(usize) -> String) -> Vec<String> {
     let left: Vec<&ImportNote> = left.iter().filter(|left| left.kind == kind).collect();
     let groups = left.chunk_by(|a, b| a.origin.file == b.origin.file && a.why == b.why);
     let text = |group: &[&ImportNote]| {
@@ -65,7 +65,7 @@ pub fn texts(left: &[ImportNote], kind: NoteSeverity, place: impl Fn(usize) -> S
             return format!("{names}: {why}");
         }
         let lines = ranges(group.iter().map(|left| left.origin.line));
-        format!("{}{lines}: {names}{more}: {why}", place(group[0].origin.file))
+        format!("{}{lines}: {names}{more}: {why}", location(group[0].origin.file))
     };
     groups.map(text).collect()
 }

@@ -30,15 +30,15 @@ fn sample(format: SourceFormat, file: &str) -> ImportResult {
         Ok(SourceFile { name, octets })
     };
     let first = samples().join(file);
-    let beside = first.parent().expect("a folder").to_owned();
-    let mut find = |named: &str| found(beside.join(Path::new(named).file_name().expect("a file")));
-    let first = found(first.clone()).expect("it is there");
-    import(format, first, &mut find, Path::new("new.toml")).expect("one of this format")
+    let dir = first.parent().expect("a folder").to_owned();
+    let mut find = |named: &str| found(dir.join(Path::new(named).file_name().expect("a file")));
+    let first = found(first.clone()).expect("file exists");
+    import(format, first, &mut find, Path::new("new.toml")).expect("format matches")
 }
 
 fn config(imported: &ImportResult) -> Config {
     assert_eq!(imported.missing, [], "{}", imported.text);
-    Config::parse_to_check(Path::new("new.toml"), &imported.text).expect("no mistakes")
+    Config::parse_to_check(Path::new("new.toml"), &imported.text).expect("valid config")
 }
 
 /// Returns the notes of either severity that refer to a line of the old files. Notes on defaults are left
@@ -86,7 +86,10 @@ fn l2tpns_sample_converts_to_the_expected_file() {
     let notes = notes(&imported);
     let unused = "startup-config:4: set pid_file: is not needed: the service manager tracks the process";
     assert!(notes.iter().any(|note| note == unused), "{notes:?}");
-    assert!(!notes.join("\n").contains("hush"), "no password of theirs");
+    assert!(
+        !notes.join("\n").contains("hush"),
+        "notes must not contain passwords"
+    );
 }
 
 #[test]
@@ -132,8 +135,8 @@ fn missing_secrets_and_prefixes_are_reported_as_required() {
         &mut |_| Err("there is none".into()),
         Path::new("n"),
     );
-    let missing = imported.expect("one of this format").missing;
-    let missing: Vec<&str> = missing.iter().map(|mistake| mistake.key.as_str()).collect();
+    let missing = imported.expect("format matches").missing;
+    let missing: Vec<&str> = missing.iter().map(|error| error.key.as_str()).collect();
     assert_eq!(
         missing,
         ["radius[0].secret", "coa_client[0].secret", "pool[0].prefixes"]
@@ -149,7 +152,7 @@ fn import_text(format: SourceFormat, text: &str) -> ImportResult {
         &mut |_| Err("there is none".into()),
         Path::new("n"),
     )
-    .expect("one of this format")
+    .expect("format matches")
 }
 
 #[test]
@@ -200,7 +203,7 @@ fn duplicate_radius_server_is_imported_once() {
     ] {
         for (text, servers) in [(text.to_owned(), 1), (text.to_owned() + port, 2)] {
             let imported = import_text(format, &text);
-            let missing = imported.missing.iter().map(|mistake| mistake.key.as_str());
+            let missing = imported.missing.iter().map(|error| error.key.as_str());
             assert_eq!(missing.collect::<Vec<_>>(), ["pool[0].prefixes"]);
             assert_eq!(imported.text.matches("[[radius]]").count(), servers);
         }
@@ -233,7 +236,7 @@ fn import_with_users(text: &str, users: &str) -> ImportResult {
         &mut |_| Ok(source_file("users", users)),
         Path::new("n"),
     )
-    .expect("one of this format")
+    .expect("format matches")
 }
 
 #[test]
@@ -377,19 +380,19 @@ fn expect_well_formed_output(format: SourceFormat, first: &[u8], others: &[u8]) 
 
 /// Generates files from a sample's lines, some of which are corrupted, repeated or omitted.
 fn mutated_sample(file: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
-    let text = fs::read_to_string(samples().join(file)).expect("it is there");
+    let text = fs::read_to_string(samples().join(file)).expect("file exists");
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     let line = (
         prop::sample::select(lines),
         any::<prop::sample::Index>(),
         "\\PC{0,6}|\"|'|=|,|/|-1|0|99999999999|\r|\u{b}",
     );
-    let line = line.prop_map(|(line, at, put)| {
+    let line = line.prop_map(|(line, at, insert)| {
         let at = line.floor_char_boundary(at.index(line.len() + 1));
-        if put.len() % 3 == 0 {
+        if insert.len() % 3 == 0 {
             line
         } else {
-            format!("{}{put}{}", &line[..at], &line[at..])
+            format!("{}{insert}{}", &line[..at], &line[at..])
         }
     });
     prop::collection::vec(line, 0..60).prop_map(|lines| lines.join("\n").into_bytes())
@@ -415,7 +418,7 @@ proptest! {
         first in mutated_sample(ACCEL_PPP),
         users in mutated_sample("accel-ppp/subscribers"),
     ) {
-        let first = [fs::read(samples().join(ACCEL_PPP)).expect("it is there"), first].concat();
+        let first = [fs::read(samples().join(ACCEL_PPP)).expect("file exists"), first].concat();
         expect_well_formed_output(SourceFormat::AccelPpp, &first, &users)?;
     }
 
@@ -424,7 +427,7 @@ proptest! {
         let text = format!("[modules]\nl2tp\nradius\n[l2tp]\nsecret={secret}\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n");
         let imported = import(SourceFormat::AccelPpp, source_file("f", &text), &mut |_| Err("none".into()), Path::new("n")).expect("one");
         prop_assume!(!secret.starts_with("${"));
-        let config = Config::parse_to_check(Path::new("n"), &imported.text).expect("no mistakes");
+        let config = Config::parse_to_check(Path::new("n"), &imported.text).expect("valid config");
         prop_assert_eq!(config.lacs[0].secret.as_ref(), Some(&Secret::new(secret.as_str())));
     }
 }

@@ -66,51 +66,51 @@ pub fn remove_rejected(
     loop {
         draft.sort_left();
         let text = write::file(draft, format, names);
-        let mistakes = match Config::parse_to_check(target, &text) {
+        let errors = match Config::parse_to_check(target, &text) {
             Ok(_) => return Vec::new(),
-            Err(LoadError::Mistakes(mistakes)) if format == SourceFormat::AccelPpp => {
-                mistakes.into_iter().map(redact_value).collect()
+            Err(LoadError::Mistakes(errors)) if format == SourceFormat::AccelPpp => {
+                errors.into_iter().map(redact_value).collect()
             }
-            Err(LoadError::Mistakes(mistakes)) => mistakes,
+            Err(LoadError::Mistakes(errors)) => errors,
             Err(LoadError::Read { .. }) => unreachable!("parsing a text reads no file"),
         };
         rounds += 1;
-        if rounds == ROUNDS || !remove_invalid_values(draft, &mistakes) {
-            return mistakes;
+        if rounds == ROUNDS || !remove_invalid_values(draft, &errors) {
+            return errors;
         }
     }
 }
 
-fn redact_value(mut mistake: ValidationError) -> ValidationError {
-    let key = mistake
+fn redact_value(mut error: ValidationError) -> ValidationError {
+    let key = error
         .key
         .strip_prefix("user[")
         .and_then(|key| key.split_once("]."));
     let reason = key.and_then(|(_, key)| REDACTED_ERRORS.iter().find(|(name, _)| *name == key));
     if let Some((_, reason)) = reason {
-        mistake.text = (*reason).to_owned();
+        error.text = (*reason).to_owned();
     }
-    mistake
+    error
 }
 
 /// Removes the values that the errors refer to, if they came from the old file. Returns whether anything was
 /// removed.
-fn remove_invalid_values(draft: &mut DraftConfig, mistakes: &[ValidationError]) -> bool {
-    let key_paths: BTreeMap<KeyPath, &str> = mistakes
+fn remove_invalid_values(draft: &mut DraftConfig, errors: &[ValidationError]) -> bool {
+    let key_paths: BTreeMap<KeyPath, &str> = errors
         .iter()
-        .filter_map(|mistake| Some((key_path(&mistake.key)?, mistake.text.as_str())))
+        .filter_map(|error| Some((key_path(&error.key)?, error.text.as_str())))
         .collect();
     let mut tables: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, table) in draft.tables.iter().enumerate() {
         tables.entry(table.section).or_default().push(index);
     }
-    let (mut gone, mut left) = (BTreeSet::new(), Vec::new());
+    let (mut removed, mut left) = (BTreeSet::new(), Vec::new());
     // Iterate backwards, so that a removal does not shift the remaining list indices.
     for (key_path, why) in key_paths.into_iter().rev() {
         let index = tables
             .get(key_path.section.as_str())
             .and_then(|all| all.get(key_path.table));
-        let Some(index) = index.copied().filter(|index| !gone.contains(index)) else {
+        let Some(index) = index.copied().filter(|index| !removed.contains(index)) else {
             continue;
         };
         let table = &mut draft.tables[index];
@@ -118,17 +118,17 @@ fn remove_invalid_values(draft: &mut DraftConfig, mistakes: &[ValidationError]) 
         let origins = match remove_from_table(table, &key_path) {
             RemovedSettings::Values(origins) => origins,
             RemovedSettings::Table(origin) => {
-                gone.insert(index);
+                removed.insert(index);
                 vec![origin]
             }
         };
-        let is_there = !gone.contains(&index);
+        let is_kept = !removed.contains(&index);
         left.extend(origins.into_iter().map(|origin| {
             // Name the key if the rest of the source line is still imported.
             let part = key_path
                 .key
                 .as_ref()
-                .filter(|_| is_there && whole.as_ref() == Some(&origin));
+                .filter(|_| is_kept && whole.as_ref() == Some(&origin));
             let part = part.map_or_else(String::new, |key| format!("{key} "));
             (origin, format!("{part}left out: {why}"))
         }));
@@ -136,10 +136,10 @@ fn remove_invalid_values(draft: &mut DraftConfig, mistakes: &[ValidationError]) 
     let mut indices = 0..;
     draft
         .tables
-        .retain(|_| indices.next().is_some_and(|index| !gone.contains(&index)));
-    let took = !left.is_empty();
+        .retain(|_| indices.next().is_some_and(|index| !removed.contains(&index)));
+    let changed = !left.is_empty();
     left.into_iter().for_each(|(origin, why)| draft.warn(origin, why));
-    took
+    changed
 }
 
 fn remove_from_table(table: &mut DraftTable, key_path: &KeyPath) -> RemovedSettings {

@@ -111,7 +111,7 @@ fn write_notes(text: &mut String, heading: &str, kind: NoteSeverity, draft: &Dra
 fn write_table(text: &mut String, table: &DraftTable, is_list: bool, names: &[String]) {
     comment(text, table.remark.as_deref());
     let (open, close) = if is_list { ("[[", "]]") } else { ("[", "]") };
-    writeln!(text, "{open}{}{close}", table.section).expect("a string takes all");
+    writeln!(text, "{open}{}{close}", table.section).expect("write to a String");
     for entry in &table.entries {
         comment(text, entry.remark.as_deref());
         write_entry(text, entry, names);
@@ -137,12 +137,12 @@ fn write_entry(text: &mut String, entry: &DraftKeyValue, names: &[String]) {
             writeln!(text, "{key} = [\n{}]", lines.collect::<String>())
         }
     }
-    .expect("a string takes all");
+    .expect("write to a String");
 }
 
 /// Formats the source comment of a value: ` # line 7` for the main file, or ` # ip_pool:7` for another file.
 fn origins(items: &[ValueWithOrigin], names: &[String]) -> String {
-    let mut places: Vec<String> = items
+    let mut locations: Vec<String> = items
         .iter()
         .filter_map(|item| item.origin.as_ref())
         .map(|origin| match origin.file {
@@ -150,16 +150,16 @@ fn origins(items: &[ValueWithOrigin], names: &[String]) -> String {
             file => format!("{}:{}", sanitize_name(&names[file]), origin.line),
         })
         .collect();
-    places.dedup();
-    if places.is_empty() {
+    locations.dedup();
+    if locations.is_empty() {
         return String::new();
     }
-    format!(" # {}", places.join(", "))
+    format!(" # {}", locations.join(", "))
 }
 
 /// Appends a comment, with `#` before each line.
 fn comment(text: &mut String, comment: Option<&str>) {
     for line in comment.into_iter().flat_map(str::lines) {
-        writeln!(text, "# {}", line.replace(char::is_control, "?")).expect("a string takes all");
+        writeln!(text, "# {}", line.replace(char::is_control, "?")).expect("write to a String");
     }
 }

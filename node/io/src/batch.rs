@@ -82,9 +82,9 @@ fn put_control<T: Copy>(
             libc::CMSG_LEN(size_of::<T>() as u32) as usize,
         )
     };
-    let place = &mut control[used..used + space];
-    let header = place.as_mut_ptr().cast::<cmsghdr>();
-    // SAFETY: `place` has CMSG_SPACE octets, so the header and the value fit; the buffer is aligned to 8 and
+    let cmsg = &mut control[used..used + space];
+    let header = cmsg.as_mut_ptr().cast::<cmsghdr>();
+    // SAFETY: `cmsg` has CMSG_SPACE octets, so the header and the value fit; the buffer is aligned to 8 and
     // CMSG_SPACE keeps that; the value is written unaligned.
     unsafe {
         (*header).cmsg_len = length as _;

@@ -94,11 +94,11 @@ impl CoaSocket {
                     continue;
                 };
                 let to = message.to.unwrap_or(own);
-                for place in message.segments {
+                for range in message.segments {
                     datagrams.push(Datagram {
                         from: message.from,
                         to,
-                        octets: self.receive.octets()[place].to_vec(),
+                        octets: self.receive.octets()[range].to_vec(),
                     });
                 }
             }
@@ -108,8 +108,8 @@ impl CoaSocket {
 
     /// Sends a reply. Send errors are ignored, because the client retransmits its request.
     pub fn answer(&mut self, to: SocketAddr, from: IpAddr, octets: &[u8]) {
-        let place = REPLY_OFFSET..REPLY_OFFSET + octets.len();
-        self.send.slot()[place.clone()].copy_from_slice(octets);
+        let range = REPLY_OFFSET..REPLY_OFFSET + octets.len();
+        self.send.slot()[range.clone()].copy_from_slice(octets);
         let destination = Destination {
             via: holdfast_dataplane::ipsec::IpsecPath::Plain,
             socket: 0,
@@ -118,7 +118,7 @@ impl CoaSocket {
             tos: 0,
             exceeds_path: false,
         };
-        self.send.push(&destination, place, false);
+        self.send.push(&destination, range, false);
         self.send.flush(&self.sockets);
     }
 }
@@ -140,10 +140,10 @@ mod tests {
         client.connect(("127.7.7.7", port)).expect("connected");
         for question in [&b"one"[..], b"two"] {
             client.send(question).expect("sent");
-            let heard = sockets[0].receive().await.expect("received");
-            assert_eq!((heard.len(), heard[0].octets.as_slice()), (1, question));
-            assert_eq!(heard[0].to, IpAddr::from([127, 7, 7, 7]));
-            sockets[0].answer(heard[0].from, heard[0].to, b"yes");
+            let received = sockets[0].receive().await.expect("received");
+            assert_eq!((received.len(), received[0].octets.as_slice()), (1, question));
+            assert_eq!(received[0].to, IpAddr::from([127, 7, 7, 7]));
+            sockets[0].answer(received[0].from, received[0].to, b"yes");
             let mut answer = [0; 8];
             let length = client.recv(&mut answer).expect("answered");
             assert_eq!(&answer[..length], b"yes");

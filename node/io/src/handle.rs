@@ -78,14 +78,14 @@ struct SharedDataplaneState {
     links: Vec<ShardHandle>,
     stop: Arc<AtomicBool>,
     forward_until_ms: Arc<AtomicU64>,
-    knows_until_ms: Arc<AtomicU64>,
+    synced_until_ms: Arc<AtomicU64>,
     refused: AtomicU64,
-    tap: Arc<PacketCapture>,
+    capture: Arc<PacketCapture>,
     trunks: Arc<SharedTrunkState>,
     addresses: Vec<SocketAddr>,
     fast: OnceLock<Result<FastPath, FastPathError>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
-    died: watch::Sender<Option<usize>>,
+    panicked: watch::Sender<Option<usize>>,
 }
 
 /// A guard that reports a panic of the thread that holds it.
@@ -119,8 +119,8 @@ impl std::fmt::Debug for Dataplane {
 impl Dataplane {
     /// Starts one packet thread per shard. Without `tun`, no user data is forwarded, and the threads answer
     /// subscribers' pings to `own_address`. `inbound` has one sender per shard
-    /// ([`super::inbound::channels`]). `passage` provides inter-node forwarding in a cluster. The threads
-    /// report their progress to `pulses`.
+    /// ([`super::inbound::channels`]). `transport` provides inter-node forwarding in a cluster. The threads
+    /// report their progress to `progress`.
     ///
     /// All shards are built before the first thread starts, because each needs the channels of all others.
     ///
@@ -134,11 +134,11 @@ impl Dataplane {
         sockets: SocketGroup,
         tun: Option<Tun>,
         inbound: Vec<mpsc::Sender<InboundMessage>>,
-        passage: Option<Arc<dyn InterNodeTransport>>,
-        pulses: &ThreadProgressRegistry,
+        transport: Option<Arc<dyn InterNodeTransport>>,
+        progress: &ThreadProgressRegistry,
     ) -> io::Result<Self> {
         let shards = sockets.shards();
-        assert_eq!(inbound.len(), shards, "one inbound channel a shard");
+        assert_eq!(inbound.len(), shards, "one inbound channel per shard");
         let addresses = sockets.addresses().to_vec();
         let (has_tun, has_backlog) = (tun.is_some(), sockets.is_adopted);
         let accepted = tun.as_ref().map(Tun::accepted).unwrap_or_default();
@@ -148,34 +148,34 @@ impl Dataplane {
             .into_iter()
             .map(Some)
             .collect();
-        assert!(!has_tun || queues.len() == shards, "one TUN queue a shard");
+        assert!(!has_tun || queues.len() == shards, "one TUN queue per shard");
         queues.resize_with(shards, || None);
         let stop = Arc::new(AtomicBool::new(false));
         let forward_until_ms = Arc::new(AtomicU64::new(u64::MAX));
-        let knows_until_ms = Arc::new(AtomicU64::new(0));
-        let (tap, trunks) = (
+        let synced_until_ms = Arc::new(AtomicU64::new(0));
+        let (capture, trunks) = (
             Arc::<PacketCapture>::default(),
             Arc::<SharedTrunkState>::default(),
         );
         let mailboxes: Vec<(Mailbox, MailboxSender)> =
             (0..shards).map(|_| mailbox::open()).collect::<io::Result<_>>()?;
         let remotes: Vec<MailboxSender> = mailboxes.iter().map(|(_, remote)| remote.clone()).collect();
-        let cluster = passage
+        let cluster = transport
             .as_ref()
-            .map(|passage| inter_node::sockets::open(passage.socket(), shards));
+            .map(|transport| inter_node::sockets::open(transport.socket(), shards));
         let mut cluster = cluster.transpose()?.unwrap_or_default().into_iter();
         let (mut links, mut ready) = (Vec::new(), Vec::new());
         let given = mailboxes.into_iter().zip(sockets.into_shards()).zip(queues);
         for (index, (((mailbox, remote), sockets), tun)) in given.enumerate() {
             let counters = Arc::new(ShardCounters::default());
-            let (ring, coming_ring) = crossbeam_channel::bounded(1);
+            let (ring, ring_receiver) = crossbeam_channel::bounded(1);
             links.push(ShardHandle {
                 remote,
                 ring,
                 counters: Arc::clone(&counters),
             });
             ready.push(PacketThreadResources {
-                policy: ShardSettings {
+                settings: ShardSettings {
                     shard: index,
                     shards,
                     own_address,
@@ -183,20 +183,20 @@ impl Dataplane {
                 },
                 sockets,
                 tun,
-                coming_ring,
+                ring_receiver,
                 has_backlog,
                 mailbox,
                 shards: remotes.clone(),
                 inbound: inbound.clone(),
-                passage: passage.clone().zip(cluster.next()),
+                transport: transport.clone().zip(cluster.next()),
                 counters,
                 stop: Arc::clone(&stop),
                 forward_until_ms: Arc::clone(&forward_until_ms),
-                knows_until_ms: Arc::clone(&knows_until_ms),
+                synced_until_ms: Arc::clone(&synced_until_ms),
                 accepted,
-                tap: Arc::clone(&tap),
+                capture: Arc::clone(&capture),
                 trunks: Arc::clone(&trunks),
-                pulse: pulses.sign_on(
+                progress: progress.sign_on(
                     &thread_name(index),
                     PACKET_THREAD_HANG_TIMEOUT,
                     clock::since_boot(),
@@ -207,14 +207,14 @@ impl Dataplane {
             links,
             stop,
             forward_until_ms,
-            knows_until_ms,
+            synced_until_ms,
             refused: AtomicU64::new(0),
-            tap,
+            capture,
             trunks,
             addresses,
             fast: OnceLock::new(),
             threads: Mutex::default(),
-            died: watch::Sender::default(),
+            panicked: watch::Sender::default(),
         };
         // If a thread cannot be spawned, dropping `inner` stops those already running.
         ready.into_iter().try_for_each(|shard| inner.spawn(shard))?;
@@ -227,7 +227,7 @@ impl Dataplane {
     /// first [`Self::update`].
     pub fn start_fast_path(&self, config: FastPathConfig<'_>, succession: XdpRestartState) {
         let inner = &self.inner;
-        let (until, tap) = (inner.forward_until_ms.clone(), inner.tap.clone());
+        let (until, tap) = (inner.forward_until_ms.clone(), inner.capture.clone());
         let started = FastPath::start(config, until, tap, succession);
         match &started {
             Err(why) if config.interfaces.is_empty() => {
@@ -251,7 +251,7 @@ impl Dataplane {
 
     /// Returns the tap that copies subscriber packets for an operator's trace.
     pub fn tap(&self) -> &PacketCapture {
-        &self.inner.tap
+        &self.inner.capture
     }
 
     /// Returns the state of the trunks: the local interfaces that Ethernet pseudowires attach to.
@@ -280,7 +280,7 @@ impl Dataplane {
     /// Returns a channel that reports the shard whose packet thread has panicked, if any. That shard's
     /// tunnels no longer work.
     pub fn deaths(&self) -> watch::Receiver<Option<usize>> {
-        self.inner.died.subscribe()
+        self.inner.panicked.subscribe()
     }
 
     /// Returns the L2TP listen addresses, with the ports actually bound.
@@ -302,7 +302,7 @@ impl Dataplane {
             assert_eq!(
                 entry.shared.shards(),
                 self.shards(),
-                "counters are made for all shards"
+                "one set of counters per shard"
             );
         }
         if let TableUpdate::Attach(_, false) = update {
@@ -377,7 +377,7 @@ impl Dataplane {
         assert_eq!(
             route.shared.shards(),
             self.shards(),
-            "counters are made for all shards"
+            "one set of counters per shard"
         );
         let shard = route.tunnel.shard(self.shards());
         self.queue(
@@ -419,7 +419,7 @@ impl Dataplane {
     /// until then do packets to unassigned addresses get an ICMP Unreachable. Initially none do.
     pub fn set_knows_until(&self, until: Duration) {
         let until = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
-        self.inner.knows_until_ms.store(until, Ordering::Relaxed);
+        self.inner.synced_until_ms.store(until, Ordering::Relaxed);
     }
 
     /// Returns the handle that delivers packets from other nodes to the shards.
@@ -467,11 +467,11 @@ impl Dataplane {
 impl SharedDataplaneState {
     fn spawn(&self, shard: PacketThreadResources) -> io::Result<()> {
         let last_words = PanicNotifier {
-            shard: shard.policy.shard,
-            died: self.died.clone(),
+            shard: shard.settings.shard,
+            died: self.panicked.clone(),
         };
         let thread = std::thread::Builder::new()
-            .name(thread_name(shard.policy.shard))
+            .name(thread_name(shard.settings.shard))
             .spawn(move || {
                 let _last_words = last_words;
                 shard.run();
@@ -537,19 +537,19 @@ mod tests {
     #[test]
     fn thread_panic_is_reported_but_a_normal_exit_is_not() {
         let died = watch::Sender::default();
-        let deaths = died.subscribe();
+        let panics = died.subscribe();
         let words = |shard| PanicNotifier {
             shard,
             died: died.clone(),
         };
         drop(words(0));
-        assert_eq!(*deaths.borrow(), None);
+        assert_eq!(*panics.borrow(), None);
         let last_words = words(1);
         let ended = std::thread::spawn(move || {
             let _last_words = last_words;
             std::panic::resume_unwind(Box::new(()));
         });
         assert!(ended.join().is_err());
-        assert_eq!(*deaths.borrow(), Some(1));
+        assert_eq!(*panics.borrow(), Some(1));
     }
 }

@@ -229,7 +229,7 @@ impl Request {
 
     /// Appends a `struct rtattr`: length including the header, type, value, and padding to four bytes.
     pub(crate) fn attribute(&mut self, kind: u16, value: &[u8]) {
-        let length = u16::try_from(4 + value.len()).expect("values are addresses and words");
+        let length = u16::try_from(4 + value.len()).expect("attribute values are short");
         self.push_bytes(&length.to_ne_bytes());
         self.push_bytes(&kind.to_ne_bytes());
         self.push_bytes(value);

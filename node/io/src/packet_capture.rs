@@ -36,7 +36,7 @@ pub struct PacketCapture {
     /// The traced sessions, sorted for binary search.
     sessions: ArcSwap<Vec<SessionIds>>,
     copies: mpsc::Sender<CapturedPacket>,
-    told: Mutex<Option<mpsc::Receiver<CapturedPacket>>>,
+    receiver: Mutex<Option<mpsc::Receiver<CapturedPacket>>>,
     missed: AtomicU64,
     /// Whether a trace requests packets, even if no session matches it at the moment.
     is_wanted: AtomicBool,
@@ -45,12 +45,12 @@ pub struct PacketCapture {
 
 impl Default for PacketCapture {
     fn default() -> Self {
-        let (copies, told) = mpsc::channel(CAPACITY);
+        let (copies, receiver) = mpsc::channel(CAPACITY);
         Self {
             is_open: AtomicBool::new(false),
             sessions: ArcSwap::default(),
             copies,
-            told: Mutex::new(Some(told)),
+            receiver: Mutex::new(Some(receiver)),
             missed: AtomicU64::new(0),
             is_wanted: AtomicBool::new(false),
             changed: Notify::new(),
@@ -83,7 +83,10 @@ impl PacketCapture {
 
     /// Takes the receiver for the copied packets. Later calls return `None`.
     pub fn copies(&self) -> Option<mpsc::Receiver<CapturedPacket>> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.receiver
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take()
     }
 
     /// Returns and resets the number of traced packets that could not be copied.
@@ -109,11 +112,11 @@ impl PacketCapture {
     }
 
     /// Queues a copy for the trace reader without blocking.
-    pub(super) fn copy(&self, session: SessionIds, came: bool, packet: Vec<u8>) {
+    pub(super) fn copy(&self, session: SessionIds, inbound: bool, packet: Vec<u8>) {
         let copy = CapturedPacket {
             at_us: clock::unix().as_micros() as u64,
             session,
-            came,
+            came: inbound,
             packet,
         };
         if self.copies.try_send(copy).is_err() {

@@ -76,12 +76,12 @@ const LOG_TARGET: &str = "holdfast::io::shard";
 
 /// The settings, descriptors and channels that a packet thread starts with.
 pub(crate) struct PacketThreadResources {
-    pub(crate) policy: ShardSettings,
+    pub(crate) settings: ShardSettings,
     pub(crate) sockets: Vec<ShardSocket>,
     pub(crate) tun: Option<TunQueue>,
     /// Delivers the ring buffer through which the XDP program passes packets for shaping, if one is ever
     /// created.
-    pub(crate) coming_ring: crossbeam_channel::Receiver<RingBufferReader>,
+    pub(crate) ring_receiver: crossbeam_channel::Receiver<RingBufferReader>,
     /// Whether packets may have queued up in the sockets and the TUN device while no daemon was running.
     pub(crate) has_backlog: bool,
     pub(crate) mailbox: Mailbox,
@@ -90,23 +90,23 @@ pub(crate) struct PacketThreadResources {
     /// Channels to the control threads of all shards.
     pub(crate) inbound: Vec<mpsc::Sender<InboundMessage>>,
     /// Inter-node forwarding in a cluster, and this thread's sockets for it. Both are moved into the worker.
-    pub(crate) passage: Option<(Arc<dyn InterNodeTransport>, Sockets)>,
+    pub(crate) transport: Option<(Arc<dyn InterNodeTransport>, Sockets)>,
     pub(crate) counters: Arc<ShardCounters>,
     pub(crate) stop: Arc<AtomicBool>,
     /// Milliseconds since boot until which user data may be forwarded.
     pub(crate) forward_until_ms: Arc<AtomicU64>,
     /// Milliseconds since boot until which this node's table is current enough to report an address as
     /// unassigned.
-    pub(crate) knows_until_ms: Arc<AtomicU64>,
+    pub(crate) synced_until_ms: Arc<AtomicU64>,
     /// The local source addresses that the kernel accepts from the TUN device.
     pub(crate) accepted: AcceptedSources,
     /// The trunks (local interfaces) of Ethernet pseudowires, and the ownership lease without which this node
     /// must not use them.
     pub(crate) trunks: Arc<SharedTrunkState>,
     /// Selects the packets to copy for an operator's packet trace.
-    pub(crate) tap: Arc<PacketCapture>,
+    pub(crate) capture: Arc<PacketCapture>,
     /// Reports progress to the thread watchdog on each wakeup.
-    pub(crate) pulse: ProgressReporter,
+    pub(crate) progress: ProgressReporter,
 }
 
 impl PacketThreadResources {
@@ -117,7 +117,7 @@ impl PacketThreadResources {
         let sockets = self.sockets.iter().map(|socket| poller.add(socket)).collect();
         let tun = self.tun.as_ref().map(|tun| poller.add(tun));
         let members = self
-            .passage
+            .transport
             .as_ref()
             .map(|(_, sockets)| poller.add(&sockets.receiving));
         let ring = poller.reserve();
@@ -163,14 +163,14 @@ struct Worker {
     /// Writes many packets to the TUN device in one system call, if the kernel allows it.
     ring: Option<UringWriter>,
     /// Datagrams of the current GRO message that belong to other shards, indexed by shard.
-    leaving: Vec<Vec<u8>>,
+    redirected: Vec<Vec<u8>>,
     /// Delivers the packets that the fast path redirects to the shaping queues.
     fast_ring: Option<RingBufferReader>,
     /// Packets from this iteration that another shard must handle, because it has their session's sequence
     /// numbers or MPPE keys. Indexed by shard.
-    parcels: Vec<PacketBundle>,
+    bundles: Vec<PacketBundle>,
     /// Inter-node forwarding state. `None` on a standalone node.
-    members: Option<InterNodeIo>,
+    inter_node: Option<InterNodeIo>,
     /// The end of the ownership lease (the leader's short permission to act as the owner of tunnels), as read
     /// before the latest table updates were applied. Trunks and MPPE keys may be used only until then.
     lease: Duration,
@@ -187,13 +187,13 @@ struct Worker {
     errors: IcmpErrorGenerator,
     filter_answers: PerSecondLimiter,
     lcp_echoes: PerSecondLimiter,
-    early: PerSecondLimiter,
+    early_frames: PerSecondLimiter,
     /// Rate limit for log lines about datagrams that should have been encrypted.
     clear_text: PerSecondLimiter,
-    tapping: PacketTracer,
+    tracer: PacketTracer,
     stall: StallDetector,
     /// Set while the backlog of a stall is cleared.
-    clearing: Option<BacklogFilter>,
+    backlog: Option<BacklogFilter>,
     shapers: Shapers,
     paths: PathMtuQuery,
     /// Whether the thread has just slept. The first packet may then be the only one, so it is forwarded
@@ -209,7 +209,7 @@ impl Worker {
     fn count_drops_of(&self, session: u32, reason: DropReason, packets: u32) {
         self.shard.counters.count_drops(reason, packets.into());
         let shared = &self.table.session(session).shared;
-        shared.count_drops(self.shard.policy.shard, reason, packets);
+        shared.count_drops(self.shard.settings.shard, reason, packets);
     }
 
     fn new(mut shard: PacketThreadResources) -> Self {
@@ -219,23 +219,23 @@ impl Worker {
         let offload = shard.tun.as_ref().map(TunQueue::offload).unwrap_or_default();
         let send = SendBatch::new(&shard.sockets);
         let ring = offload.header.then(UringWriter::open);
-        let lacks =
+        let fallbacks =
             usize::from(offload.lacks) + send.sockets_without_gso() + usize::from(matches!(ring, Some(None)));
-        shard.counters.count_fallbacks(lacks as u64);
+        shard.counters.count_fallbacks(fallbacks as u64);
         Self {
             table,
             send,
             coalescer: Coalescer::new(offload.tcp, offload.udp),
             ring: ring.flatten(),
-            leaving: vec![Vec::new(); shard.policy.shards],
+            redirected: vec![Vec::new(); shard.settings.shards],
             fast_ring: None,
-            parcels: (0..shard.policy.shards)
+            bundles: (0..shard.settings.shards)
                 .map(|_| PacketBundle::default())
                 .collect(),
-            members: shard
-                .passage
+            inter_node: shard
+                .transport
                 .take()
-                .map(|passage| InterNodeIo::new(passage, &shard.policy)),
+                .map(|transport| InterNodeIo::new(transport, &shard.settings)),
             lease: Duration::ZERO,
             ethernet: TrunkIoState::default(),
             probing: LineProbingState::new(now),
@@ -243,14 +243,14 @@ impl Worker {
             scratch: vec![0; MAX_DATAGRAM],
             now,
             forwards: false,
-            errors: IcmpErrorGenerator::new(shard.accepted, shard.policy.own_address),
+            errors: IcmpErrorGenerator::new(shard.accepted, shard.settings.own_address),
             filter_answers: PerSecondLimiter::default(),
             lcp_echoes: PerSecondLimiter::default(),
-            early: PerSecondLimiter::default(),
+            early_frames: PerSecondLimiter::default(),
             clear_text: PerSecondLimiter::default(),
-            tapping: PacketTracer::new(Arc::clone(&shard.tap)),
+            tracer: PacketTracer::new(Arc::clone(&shard.capture)),
             stall: StallDetector::new(now),
-            clearing: None,
+            backlog: None,
             shapers: Shapers::default(),
             paths: PathMtuQuery::default(),
             slept: false,
@@ -287,7 +287,7 @@ impl Worker {
             if ready.poller.is_broken(index) {
                 tracing::error!(
                     target: LOG_TARGET,
-                    shard = self.shard.policy.shard,
+                    shard = self.shard.settings.shard,
                     "the TUN device was removed; this packet thread cannot forward packets to or from the \
                      core"
                 );
@@ -313,7 +313,7 @@ impl Worker {
                 self.check_for_stall(receive);
                 self.read_ring();
             }
-        } else if let Ok(ring) = self.shard.coming_ring.try_recv() {
+        } else if let Ok(ring) = self.shard.ring_receiver.try_recv() {
             ready.poller.set(ready.ring, &ring);
             self.fast_ring = Some(ring);
             self.read_ring();
@@ -343,13 +343,13 @@ impl Worker {
         ready
             .poller
             .wait(timeout)
-            .expect("poll(2) takes what this process may have open");
+            .expect("poll(2) accepts all open descriptors");
         if ready.poller.is_ready(ready.wake) {
             self.shard.mailbox.wake.clear();
         }
         self.now = self.check_for_stall(receive);
         self.slept = self.now.saturating_sub(now) > SLEEP_THRESHOLD;
-        self.shard.pulse.beat(self.now);
+        self.shard.progress.beat(self.now);
     }
 
     /// Applies the table updates that are queued now. Later updates wake the thread again.

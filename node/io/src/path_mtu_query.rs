@@ -46,13 +46,15 @@ impl PathMtuQuery {
 
 /// Returns the MTU in bytes of the interface that has the local address `own`.
 pub fn interface_mtu(own: IpAddr) -> Option<u16> {
-    let has_it = |interface: &InterfaceAddress| {
+    let has_address = |interface: &InterfaceAddress| {
         let address = interface.address.as_ref()?;
         let four = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
         let six = address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip()));
         four.or(six).filter(|address| *address == own)
     };
-    let interface = getifaddrs().ok()?.find(|interface| has_it(interface).is_some())?;
+    let interface = getifaddrs()
+        .ok()?
+        .find(|interface| has_address(interface).is_some())?;
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).ok()?;
     let mut request = new_ifreq(&interface.interface_name);
     // SAFETY: SIOCGIFMTU takes an ifreq, and fills the union field that is read afterwards.
@@ -95,16 +97,17 @@ mod tests {
     #[test]
     fn path_and_interface_mtu_are_read_from_the_kernel() {
         let mut probe = PathMtuQuery::default();
-        for home in ["127.0.0.1:1701", "[::1]:1701"] {
-            let home: SocketAddr = home.parse().expect("an address");
-            let mtu = [None, Some(home.ip())].map(|local| probe.mtu(local, home).expect("there is a route"));
+        for loopback in ["127.0.0.1:1701", "[::1]:1701"] {
+            let loopback: SocketAddr = loopback.parse().expect("an address");
+            let mtu = [None, Some(loopback.ip())]
+                .map(|local| probe.mtu(local, loopback).expect("there is a route"));
             assert!(mtu[0] >= 1280 && mtu[0] == mtu[1], "{mtu:?}");
         }
-        let stranger = Some([192, 0, 2, 77].into());
-        let home = "127.0.0.1:1701".parse().expect("an address");
-        assert!(probe.mtu(stranger, home).is_err(), "not ours");
+        let foreign = Some([192, 0, 2, 77].into());
+        let loopback = "127.0.0.1:1701".parse().expect("an address");
+        assert!(probe.mtu(foreign, loopback).is_err(), "not a local address");
         assert!(interface_mtu([127, 0, 0, 1].into()).is_some_and(|mtu| mtu >= 1280));
         assert_eq!(interface_mtu([192, 0, 2, 77].into()), None);
-        assert_eq!(probe.0.len(), 2, "one socket for each address of ours");
+        assert_eq!(probe.0.len(), 2, "one socket per local address");
     }
 }

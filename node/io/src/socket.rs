@@ -305,10 +305,10 @@ fn adopt_or_open(left: &mut Vec<Socket>, address: SocketAddr) -> Result<Socket, 
 
 /// Reads the socket's drop counter, which can be above zero for an inherited socket.
 fn dropped_so_far(socket: &Socket) -> u32 {
-    let mut figures = [0u32; libc::SK_MEMINFO_DROPS as usize + 1];
+    let mut meminfo = [0u32; libc::SK_MEMINFO_DROPS as usize + 1];
     let (at, mut length) = (
-        figures.as_mut_ptr().cast(),
-        size_of_val(&figures) as libc::socklen_t,
+        meminfo.as_mut_ptr().cast(),
+        size_of_val(&meminfo) as libc::socklen_t,
     );
     // SAFETY: the kernel writes at most `length` bytes, and none if the call fails.
     unsafe {
@@ -320,7 +320,7 @@ fn dropped_so_far(socket: &Socket) -> u32 {
             &raw mut length,
         )
     };
-    figures[libc::SK_MEMINFO_DROPS as usize]
+    meminfo[libc::SK_MEMINFO_DROPS as usize]
 }
 
 /// Checks that the address is free by binding briefly without SO_REUSEPORT. Returns the address with its
@@ -487,7 +487,7 @@ mod tests {
             for datagram in [&bare[..], &with_length[..]] {
                 sender
                     .send_to(datagram, group.addresses()[0])
-                    .expect("loopback takes it");
+                    .expect("send on loopback");
                 assert_eq!(receiving_shard(&group), Some(expected), "{id:#06x}");
             }
         }
@@ -496,8 +496,8 @@ mod tests {
             let sender = UdpSocket::bind(listen).expect("a loopback socket");
             sender
                 .send_to(&sccrq, group.addresses()[0])
-                .expect("loopback takes it");
-            let port = sender.local_addr().expect("it is bound").port();
+                .expect("send on loopback");
+            let port = sender.local_addr().expect("a bound socket").port();
             assert_eq!(receiving_shard(&group), Some(usize::from(port) % 3));
         }
     }

@@ -154,18 +154,18 @@ impl Tun {
     /// Returns the first error.
     pub fn adopt(config: &TunConfig, queues: usize, left: InheritedTun) -> Result<Self, TunError> {
         let tun = Self::create_or_attach(config, queues, Some(left.queue.into()))?;
-        let stays = |to: &IpNet| match to {
+        let is_configured = |to: &IpNet| match to {
             IpNet::V4(to) => config.routes.contains(to),
             IpNet::V6(to) => config.routes6.contains(to),
         };
-        for to in left.routes.into_iter().filter(|to| !stays(to)) {
+        for to in left.routes.into_iter().filter(|to| !is_configured(to)) {
             tun.link.change_route(to, Netlink::remove_route)?;
         }
         Ok(tun)
     }
 
     fn create_or_attach(config: &TunConfig, queues: usize, first: Option<OwnedFd>) -> Result<Self, TunError> {
-        let is_there = first.is_some();
+        let exists = first.is_some();
         let name = || config.name.clone();
         if config.name.is_empty()
             || config.name.len() >= libc::IFNAMSIZ
@@ -191,9 +191,9 @@ impl Tun {
         let link = TunInterfaceHandle {
             config: config.clone(),
             index,
-            is_adopted: is_there,
+            is_adopted: exists,
         };
-        link.configure(is_there)?;
+        link.configure(exists)?;
         Ok(Self {
             queues,
             link,
@@ -332,8 +332,8 @@ impl TunInterfaceHandle {
 pub fn is_queue_of(queue: &File, name: &str) -> bool {
     let mut found = new_ifreq("");
     // SAFETY: TUNGETIFF writes one ifreq, which `found` is.
-    let asked = unsafe { ioctl(queue.as_raw_fd(), libc::TUNGETIFF, &mut found) };
-    asked.is_ok() && found.ifr_name == new_ifreq(name).ifr_name
+    let result = unsafe { ioctl(queue.as_raw_fd(), libc::TUNGETIFF, &mut found) };
+    result.is_ok() && found.ifr_name == new_ifreq(name).ifr_name
 }
 
 /// Opens all queues. Unless `first` is given, the first queue creates the device, and fails if it exists. A

@@ -159,11 +159,11 @@ struct FastPathInner {
     /// Unset until the XDP program is loaded.
     state: OnceLock<Mutex<BpfMapState>>,
     /// The NIC monitor. Unset until the backlog has been applied to the maps, and `None` if loading failed.
-    follower: OnceLock<Option<Mutex<NicMonitor>>>,
-    standing: Mutex<FastPathStatus>,
+    monitor: OnceLock<Option<Mutex<NicMonitor>>>,
+    status: Mutex<FastPathStatus>,
     hooks: Mutex<Vec<XdpAttachment>>,
     /// See [`XdpRestartState::is_at_work`].
-    holds_back: AtomicBool,
+    is_deferred: AtomicBool,
     /// See [`XdpRestartState::awaits_deposit`].
     awaits_deposit: AtomicBool,
     /// See [`FastPath::suspend`].
@@ -172,7 +172,7 @@ struct FastPathInner {
     bypasses_ipsec: Option<AtomicBool>,
     forward_until_ms: Arc<AtomicU64>,
     linger: Duration,
-    tap: Arc<PacketCapture>,
+    capture: Arc<PacketCapture>,
 }
 
 struct BpfMapState {
@@ -198,7 +198,7 @@ impl std::fmt::Debug for FastPath {
 }
 
 impl FastPath {
-    /// Starts the fast path. It forwards until `forward_until_ms` (time since boot). Sessions that `tap`
+    /// Starts the fast path. It forwards until `forward_until_ms` (time since boot). Sessions that `capture`
     /// traces use the slow path.
     ///
     /// Loading the XDP program takes a fraction of a second. If no interfaces are configured, it happens in
@@ -209,7 +209,7 @@ impl FastPath {
     pub fn start(
         config: FastPathConfig<'_>,
         forward_until_ms: Arc<AtomicU64>,
-        tap: Arc<PacketCapture>,
+        capture: Arc<PacketCapture>,
         succession: XdpRestartState,
     ) -> Result<Self, FastPathError> {
         check_privileges()?;
@@ -230,16 +230,16 @@ impl FastPath {
             usable_trunks: Mutex::default(),
             backlog: Backlog::new(),
             state: OnceLock::new(),
-            follower: OnceLock::new(),
-            standing: Mutex::default(),
+            monitor: OnceLock::new(),
+            status: Mutex::default(),
             hooks: Mutex::new(succession.hooks),
-            holds_back: succession.is_at_work.into(),
+            is_deferred: succession.is_at_work.into(),
             awaits_deposit: succession.awaits_deposit.into(),
             is_suspended: false.into(),
             bypasses_ipsec: config.interfaces.is_empty().then(AtomicBool::default),
             forward_until_ms,
             linger: succession.linger,
-            tap,
+            capture,
         });
         let seen = Arc::downgrade(&shared);
         if config.interfaces.is_empty() {
@@ -277,7 +277,7 @@ impl FastPath {
         };
         let shared = self.shared.clone();
         let open = move || {
-            shared.follower.wait();
+            shared.monitor.wait();
             let maps = shared.state().and_then(|mut state| state.kernel.rings.take());
             drop(shared);
             match maps.map(|mut maps| maps.open(threads.len())) {
@@ -307,11 +307,11 @@ impl FastPath {
     /// Attaches the program to all NICs that need it, even if that resets their links. Blocks until the
     /// program is loaded. Returns the links to wait for, or `None` if the node's links were left alone.
     pub fn attach(&self) -> Option<LinksBeforeReset> {
-        let noted = lock(&self.shared.carriers_at_start).take();
-        let carriers = noted.unwrap_or_else(LinksBeforeReset::capture);
+        let saved = lock(&self.shared.carriers_at_start).take();
+        let carriers = saved.unwrap_or_else(LinksBeforeReset::capture);
         self.wait_until_loaded();
         self.shared.poll_nics(LinkResetPolicy::Allowed);
-        let mut follower = lock(self.shared.follower.get()?.as_ref()?);
+        let mut follower = lock(self.shared.monitor.get()?.as_ref()?);
         Some(follower.take_reset())
             .filter(|names| !names.is_empty())
             .map(|names| carriers.after_reset_of(names))
@@ -342,7 +342,7 @@ impl FastPath {
 
     /// Polls the NICs with a new configuration, without resetting any link. Blocks.
     pub fn reconfigure(&self, expected: ConfiguredAddresses) {
-        if let Some(follower) = self.shared.follower.wait() {
+        if let Some(follower) = self.shared.monitor.wait() {
             lock(follower).reconfigure(expected);
             self.shared.poll_nics(LinkResetPolicy::Forbidden);
         }
@@ -350,7 +350,7 @@ impl FastPath {
 
     /// Like [`Self::reconfigure`], but also retries NICs that have rejected the XDP program.
     pub fn retry(&self, expected: ConfiguredAddresses) {
-        if let Some(follower) = self.shared.follower.wait() {
+        if let Some(follower) = self.shared.monitor.wait() {
             lock(follower).forget_refusals();
         }
         self.reconfigure(expected);
@@ -368,13 +368,13 @@ impl FastPath {
 
     /// Blocks until the maps contain all updates so far, or loading has failed.
     pub fn wait_until_loaded(&self) {
-        self.shared.follower.wait();
+        self.shared.monitor.wait();
     }
 
     /// Replaces the previous process's XDP program with this one, which must be loaded. On return, no packet
     /// is still in the old program.
     pub fn take_over(&self) {
-        self.shared.holds_back.store(false, Ordering::Relaxed);
+        self.shared.is_deferred.store(false, Ordering::Relaxed);
         self.shared.poll_nics(LinkResetPolicy::Forbidden);
         wait_for_packets();
     }
@@ -388,8 +388,8 @@ impl FastPath {
 
     /// Suspends or resumes forwarding. While suspended, the XDP program has no lease, so it does not forward
     /// after this process exits either.
-    pub fn suspend(&self, is_so: bool) {
-        self.shared.is_suspended.store(is_so, Ordering::Relaxed);
+    pub fn suspend(&self, paused: bool) {
+        self.shared.is_suspended.store(paused, Ordering::Relaxed);
         self.renew();
     }
 
@@ -425,8 +425,8 @@ impl FastPath {
 
     /// Which NICs the fast path uses, and why it does not use others.
     pub fn standing(&self) -> FastPathStatus {
-        let standing = lock(&self.shared.standing).clone();
-        standing.explained(&lock(&self.shared.pending_note))
+        let status = lock(&self.shared.status).clone();
+        status.explained(&lock(&self.shared.pending_note))
     }
 
     /// Returns the number of sessions on the fast path.
@@ -478,14 +478,14 @@ impl FastPathInner {
         let loaded = self.load(config);
         self.backlog.release(|update| self.update(update));
         let seen = Arc::downgrade(self);
-        let begun = loaded.and_then(|follower| {
+        let started = loaded.and_then(|follower| {
             spawn("fast-path", move || maintenance::run(&seen))?;
-            self.follower.get_or_init(|| Some(Mutex::new(follower)));
+            self.monitor.get_or_init(|| Some(Mutex::new(follower)));
             Ok(())
         });
-        begun.inspect_err(|_| {
+        started.inspect_err(|_| {
             lock(&self.hooks).clear();
-            self.follower.get_or_init(|| None);
+            self.monitor.get_or_init(|| None);
         })
     }
 
@@ -504,7 +504,7 @@ impl FastPathInner {
             is_broken: false,
         };
         let is_first = self.state.set(Mutex::new(state)).is_ok();
-        debug_assert!(is_first, "it is loaded once");
+        debug_assert!(is_first, "the program is loaded only once");
         Ok(follower)
     }
 
@@ -533,10 +533,10 @@ impl FastPathInner {
         // Read with the lock held, so that an older time never replaces a newer one.
         let Some(mut state) = self.state() else { return };
         let own = Duration::from_millis(self.forward_until_ms.load(Ordering::Relaxed));
-        let rests = [&self.is_suspended, &self.holds_back, &self.awaits_deposit];
-        let mut rests = rests.into_iter().chain(&self.bypasses_ipsec);
-        let rests = rests.any(|is_so| is_so.load(Ordering::Relaxed));
-        let until = match state.is_broken || rests {
+        let pauses = [&self.is_suspended, &self.is_deferred, &self.awaits_deposit];
+        let mut pauses = pauses.into_iter().chain(&self.bypasses_ipsec);
+        let pauses = pauses.any(|paused| paused.load(Ordering::Relaxed));
+        let until = match state.is_broken || pauses {
             true => Duration::ZERO,
             false => own.min(clock::since_boot() + self.linger + LEASE),
         };
@@ -546,16 +546,16 @@ impl FastPathInner {
 
     /// Polls the NICs. Returns the time until the next poll, or `None` if the program could not be loaded.
     fn poll_nics(&self, resets: LinkResetPolicy) -> Option<Duration> {
-        let mut follower = lock(self.follower.get()?.as_ref()?);
-        if !self.holds_back.load(Ordering::Relaxed) {
+        let mut follower = lock(self.monitor.get()?.as_ref()?);
+        if !self.is_deferred.load(Ordering::Relaxed) {
             // Renew first, so that the program is never attached without a lease.
             self.renew();
             follower.note_trunks(lock(&self.usable_trunks).clone());
-            if let Some(standing) = follower.poll(&self.active_addresses()?, resets) {
+            if let Some(status) = follower.poll(&self.active_addresses()?, resets) {
                 self.needs_hooks_held
                     .store(follower.resets_on_detach(), Ordering::Relaxed);
                 *lock(&self.hooks) = follower.bpf_links();
-                self.publish(standing);
+                self.publish(status);
             }
         }
         Some(follower.poll_interval())
@@ -574,7 +574,7 @@ impl FastPathInner {
 
     /// Stores the status, and logs it if it has changed.
     fn publish(&self, now: FastPathStatus) {
-        let before = std::mem::replace(&mut *lock(&self.standing), now.clone());
+        let before = std::mem::replace(&mut *lock(&self.status), now.clone());
         if before != now {
             tracing::info!(target: LOG_TARGET, "fast path: {now}");
         }
@@ -586,11 +586,14 @@ fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn check_privileges() -> Result<(), FastPathError> {
-    let lacks = host::missing_fast_path_capabilities();
-    match lacks[..] {
+    let missing = host::missing_fast_path_capabilities();
+    match missing[..] {
         [] => Ok(()),
         [one] => Err(FastPathError::Privileges(format!("{one} is"))),
-        _ => Err(FastPathError::Privileges(format!("{} are", lacks.join(" and ")))),
+        _ => Err(FastPathError::Privileges(format!(
+            "{} are",
+            missing.join(" and ")
+        ))),
     }
 }
 
@@ -638,12 +641,12 @@ impl BpfMapState {
             }
             match change {
                 // The slots' counters are zero, and no map key points to them yet.
-                MapUpdate::Write(ways, shared) => {
-                    let slots = self.kernel.slots(ways.pair());
-                    shared.begin_fast(ways.pair(), slots);
+                MapUpdate::Write(flows, shared) => {
+                    let slots = self.kernel.slots(flows.pair());
+                    shared.begin_fast(flows.pair(), slots);
                     self.written.push((
-                        ways.pair(),
-                        maintenance::ActivityTracker::new(ways.tunnel, shared, slots),
+                        flows.pair(),
+                        maintenance::ActivityTracker::new(flows.tunnel, shared, slots),
                     ));
                 }
                 MapUpdate::Retire(pair, shared) => self.retired.push((pair, shared)),

@@ -71,7 +71,7 @@ pub struct TunnelAdmission {
     sources: HashMap<IpAddr, SourceAddressUsage>,
     half_open: u32,
     waiting: SccrqQueue,
-    strangers: Bucket,
+    unknown_sources: Bucket,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -120,7 +120,7 @@ impl TunnelAdmission {
             sources: HashMap::new(),
             half_open: 0,
             waiting: SccrqQueue::default(),
-            strangers: Bucket::full(now, UNKNOWN_SOURCE_REPLIES_PER_SECOND),
+            unknown_sources: Bucket::full(now, UNKNOWN_SOURCE_REPLIES_PER_SECOND),
         }
     }
 
@@ -173,8 +173,9 @@ impl TunnelAdmission {
     /// Returns whether a refusal may be sent to an address that no LAC profile allows. These replies are
     /// rate-limited, because the address may be forged.
     pub fn may_be_answered(&mut self, now: Duration) -> bool {
-        self.strangers.refill(now, UNKNOWN_SOURCE_REPLIES_PER_SECOND);
-        self.strangers.take()
+        self.unknown_sources
+            .refill(now, UNKNOWN_SOURCE_REPLIES_PER_SECOND);
+        self.unknown_sources.take()
     }
 
     /// Returns whether the half-open tunnels of `source` count towards an exhausted half-open limit that
@@ -305,7 +306,7 @@ mod tests {
         assert_eq!(
             admit_and_release(&mut admission, at(100), source(1)),
             Ok(()),
-            "a tenth of a second buys one more"
+            "one token is added after 100 ms"
         );
         assert_eq!(
             admit_and_release(&mut admission, at(100), source(1)),
@@ -333,28 +334,28 @@ mod tests {
             datagram: vec![message],
             relayed: false,
         };
-        let judge = |admission: &mut TunnelAdmission, now, request: &PendingSccrq| {
+        let admit = |admission: &mut TunnelAdmission, now, request: &PendingSccrq| {
             admission.judge(now, request, false)
         };
         let mut admission = TunnelAdmission::new(at(0), LIMITS);
         for message in 0..3 {
             assert_eq!(
-                judge(&mut admission, at(0), &request(1, message)),
+                admit(&mut admission, at(0), &request(1, message)),
                 AdmissionDecision::Admitted
             );
         }
         let waits = AdmissionDecision::Waits(ExceededLimit::SourceHalfOpen);
-        assert_eq!(judge(&mut admission, at(0), &request(1, 3)), waits);
+        assert_eq!(admit(&mut admission, at(0), &request(1, 3)), waits);
         assert_eq!(
-            judge(&mut admission, at(0), &request(2, 0)),
+            admit(&mut admission, at(0), &request(2, 0)),
             AdmissionDecision::Admitted
         );
         assert!(admission.take_waiting(at(1), 9).is_empty());
         admission.half_open_ended(source(1));
         assert_eq!(
-            judge(&mut admission, at(1), &request(1, 3)),
+            admit(&mut admission, at(1), &request(1, 3)),
             waits,
-            "a repetition waits too"
+            "a retransmission is queued too"
         );
         assert_eq!(admission.take_waiting(at(1), 9), [request(1, 3)]);
         let busy = AdmissionDecision::Waits(ExceededLimit::TableBusy);
@@ -363,7 +364,7 @@ mod tests {
         assert_eq!(admission.half_open(), 5);
         let full = AdmissionDecision::Waits(ExceededLimit::TotalHalfOpen);
         for message in 0..2 {
-            assert_eq!(judge(&mut admission, at(1), &request(3, message)), full);
+            assert_eq!(admit(&mut admission, at(1), &request(3, message)), full);
         }
     }
 

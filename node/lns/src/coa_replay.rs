@@ -24,10 +24,10 @@ pub struct CoaRequestId {
 
 impl CoaRequestId {
     /// Builds the identifier from a request's Event-Timestamp and Request Authenticator.
-    pub fn new(made_at: u32, authenticator: [u8; 16]) -> Self {
+    pub fn new(timestamp: u32, authenticator: [u8; 16]) -> Self {
         let first = authenticator.first_chunk().copied().expect("it has 16 octets");
         Self {
-            made_at,
+            made_at: timestamp,
             signature: u64::from_be_bytes(first),
         }
     }
@@ -47,16 +47,16 @@ pub enum ReplayCheck {
 
 /// Checks a request against the history in the session's row.
 pub fn check_replay(row: &SessionRow, mark: CoaRequestId) -> ReplayCheck {
-    let Some(orders) = &row.orders else {
+    let Some(history) = &row.orders else {
         return ReplayCheck::New;
     };
-    let is_it = |order: &FollowedOrder| order.signature == mark.signature && order.made_at == mark.made_at;
+    let is_match = |order: &FollowedOrder| order.signature == mark.signature && order.made_at == mark.made_at;
     let is_newer = |order: &FollowedOrder| order.made_at > mark.made_at;
     // The history is full of newer requests, so this one could not be stored.
-    let has_no_room = orders.followed.len() >= REPLAY_HISTORY_MAX && orders.followed.iter().all(is_newer);
-    match orders.followed.iter().any(is_it) {
+    let is_full = history.followed.len() >= REPLAY_HISTORY_MAX && history.followed.iter().all(is_newer);
+    match history.followed.iter().any(is_match) {
         true => ReplayCheck::Followed,
-        false if mark.made_at <= orders.forgotten || has_no_room => ReplayCheck::Forgotten,
+        false if mark.made_at <= history.forgotten || is_full => ReplayCheck::Forgotten,
         false => ReplayCheck::New,
     }
 }
@@ -64,15 +64,15 @@ pub fn check_replay(row: &SessionRow, mark: CoaRequestId) -> ReplayCheck {
 /// Records an applied request in the row. If the history is full, evicts the request with the oldest
 /// timestamp.
 pub fn record_applied(row: &mut SessionRow, mark: CoaRequestId) {
-    let orders = row.orders.get_or_insert_with(Orders::default);
-    orders.followed.push(FollowedOrder {
+    let history = row.orders.get_or_insert_with(Orders::default);
+    history.followed.push(FollowedOrder {
         made_at: mark.made_at,
         signature: mark.signature,
     });
-    while orders.followed.len() > REPLAY_HISTORY_MAX {
-        let first = (0..orders.followed.len()).min_by_key(|at| orders.followed[*at].made_at);
-        let forgotten = orders.followed.remove(first.unwrap_or_default());
-        orders.forgotten = orders.forgotten.max(forgotten.made_at);
+    while history.followed.len() > REPLAY_HISTORY_MAX {
+        let first = (0..history.followed.len()).min_by_key(|at| history.followed[*at].made_at);
+        let forgotten = history.followed.remove(first.unwrap_or_default());
+        history.forgotten = history.forgotten.max(forgotten.made_at);
     }
 }
 
@@ -80,8 +80,11 @@ pub fn record_applied(row: &mut SessionRow, mark: CoaRequestId) {
 mod tests {
     use super::*;
 
-    fn request_id(made_at: u32, signature: u64) -> CoaRequestId {
-        CoaRequestId { made_at, signature }
+    fn request_id(timestamp: u32, signature: u64) -> CoaRequestId {
+        CoaRequestId {
+            made_at: timestamp,
+            signature,
+        }
     }
 
     #[test]
@@ -118,7 +121,7 @@ mod tests {
         assert_eq!(
             check_replay(&row, request_id(101, 77)),
             ReplayCheck::Forgotten,
-            "who knows"
+            "older than the replay history"
         );
         assert_eq!(check_replay(&row, request_id(102, 2)), ReplayCheck::Followed);
         assert_eq!(check_replay(&row, request_id(102, 77)), ReplayCheck::New);

@@ -163,7 +163,10 @@ mod tests {
             assert!(early.keep(T0, session(number), lcp(1)));
         }
         assert!(!early.keep(T0, session(EARLY_SESSIONS_MAX), lcp(1)));
-        assert!(early.keep(T0, session(0), lcp(2)), "in place of its own");
+        assert!(
+            early.keep(T0, session(0), lcp(2)),
+            "replaces the session's earlier frame"
+        );
         assert!(early.keep(LATER, session(EARLY_SESSIONS_MAX), lcp(1)));
         assert_eq!(early.take(LATER, session(0)), [[0; 0]; 0]);
     }

@@ -57,7 +57,7 @@ impl HandoverProgress {
         &mut self,
         now: Duration,
         is_here: impl Fn(Group) -> bool,
-        is_under_way: impl Fn(Group) -> bool,
+        is_busy: impl Fn(Group) -> bool,
     ) -> Vec<Group> {
         self.finishing.retain(|group| is_here(*group));
         self.leaving.retain(|group| is_here(*group));
@@ -66,7 +66,7 @@ impl HandoverProgress {
             .finishing
             .iter()
             .copied()
-            .filter(|group| is_time_up || !is_under_way(*group))
+            .filter(|group| is_time_up || !is_busy(*group))
             .collect();
         for group in &due {
             self.finishing.remove(group);

@@ -23,7 +23,7 @@ pub struct ReusedPrefix {
 impl ReusedPrefix {
     /// Returns the intermediate rows to write, in order, before `row`.
     pub fn steps(self, row: &SessionRow) -> [SessionRow; 3] {
-        let heir = row.user().unwrap_or_default();
+        let holder = row.user().unwrap_or_default();
         let step = |user: &[u8], addresses: Vec<Prefix>| SessionRow {
             ppp: Some(PppRow {
                 user: user.to_vec(),
@@ -34,8 +34,8 @@ impl ReusedPrefix {
         };
         [
             step(&self.from, vec![self.network.clone()]),
-            step(heir, vec![self.network]),
-            step(heir, Vec::new()),
+            step(holder, vec![self.network]),
+            step(holder, Vec::new()),
         ]
     }
 }

@@ -180,7 +180,7 @@ mod tests {
                 ],
             );
             let [up, down] = LineRatePolicy::of(&row);
-            let line = down.line(&row, 1_000).expect("it is set");
+            let line = down.line(&row, 1_000).expect("a rate is set");
             assert_eq!((line.rate, (line.medium, line.overhead)), (900, expected));
             assert_eq!((up.line(&row, 1_000), down.line(&row, 0)), (None, None));
         }

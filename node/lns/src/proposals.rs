@@ -40,7 +40,7 @@ pub struct PendingProposals<C, A> {
     resubmit_at: Option<Duration>,
     wait: Duration,
     /// The most recent commit latency of this or another tunnel.
-    table_took: Duration,
+    commit_latency: Duration,
 }
 
 impl<C, A> PendingProposals<C, A> {
@@ -51,25 +51,25 @@ impl<C, A> PendingProposals<C, A> {
             revision,
             resubmit_at: None,
             wait: RESUBMIT_AFTER,
-            table_took: Duration::ZERO,
+            commit_latency: Duration::ZERO,
         }
     }
 
     /// Returns the most recent known commit latency.
     pub fn table_took(&self) -> Duration {
-        self.table_took
+        self.commit_latency
     }
 
     /// Sets the commit latency that another tunnel has just measured.
-    pub fn set_table_took(&mut self, took: Duration) {
-        self.table_took = took;
+    pub fn set_table_took(&mut self, latency: Duration) {
+        self.commit_latency = latency;
         if self.in_flight.is_empty() {
             self.wait = self.resubmit_timeout();
         }
     }
 
     fn resubmit_timeout(&self) -> Duration {
-        (self.table_took * 2).clamp(RESUBMIT_AFTER, RESUBMIT_CAP)
+        (self.commit_latency * 2).clamp(RESUBMIT_AFTER, RESUBMIT_CAP)
     }
 
     /// The revision that the next change has to carry.
@@ -98,7 +98,7 @@ impl<C, A> PendingProposals<C, A> {
             return None;
         }
         let accepted = self.in_flight.pop_front()?;
-        self.table_took = now.saturating_sub(accepted.proposed_at);
+        self.commit_latency = now.saturating_sub(accepted.proposed_at);
         self.wait = self.resubmit_timeout();
         self.resubmit_at = (!self.in_flight.is_empty()).then(|| now + self.wait);
         Some(accepted)

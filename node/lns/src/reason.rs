@@ -235,18 +235,18 @@ pub fn of_tunnel(end: &CloseReason, own: Reason) -> Reason {
 pub const REDUNDANT_LINK_TEXT: &str = "another line does the work";
 
 /// Builds the reason for an outbound tunnel that never opened, from the close reason in its row.
-pub fn of_unopened_tunnel(said: Option<&CloseReasonRow>) -> Reason {
-    match said {
+pub fn of_unopened_tunnel(detail: Option<&CloseReasonRow>) -> Reason {
+    match detail {
         // Either side may have detected this: the tunnel secrets differ, or our host name is not allowed.
-        Some(said) if said.result_code == stop_result::NOT_AUTHORIZED.into() => {
-            of(Why::SiteRefused, &said.message)
+        Some(detail) if detail.result_code == stop_result::NOT_AUTHORIZED.into() => {
+            of(Why::SiteRefused, &detail.message)
         }
-        Some(said) if said.by_peer => {
+        Some(detail) if detail.by_peer => {
             let code = |code: u32| u16::try_from(code).unwrap_or(u16::MAX);
-            let result = ResultCode::with_error(code(said.result_code), code(said.error_code), "");
-            of(Why::SiteCleared, describe_result(&result, &said.message))
+            let result = ResultCode::with_error(code(detail.result_code), code(detail.error_code), "");
+            of(Why::SiteCleared, describe_result(&result, &detail.message))
         }
-        Some(said) if said.message == REDUNDANT_LINK_TEXT.as_bytes() => of(Why::SiteSpare, ""),
+        Some(detail) if detail.message == REDUNDANT_LINK_TEXT.as_bytes() => of(Why::SiteSpare, ""),
         _ => of(Why::SiteSilent, ""),
     }
 }
@@ -256,28 +256,28 @@ fn describe_cdn(cdn: &Cdn) -> Vec<u8> {
     let ppp = cdn
         .disconnect
         .iter()
-        .map(|it| ("PPP disconnect", it.code, &it.text));
-    let q931 = cdn.q931.iter().map(|it| ("Q.931", it.cause, &it.text));
-    let mut said = describe_result(&cdn.result, &cdn.result.text);
+        .map(|avp| ("PPP disconnect", avp.code, &avp.text));
+    let q931 = cdn.q931.iter().map(|avp| ("Q.931", avp.cause, &avp.text));
+    let mut detail = describe_result(&cdn.result, &cdn.result.text);
     for (kind, code, text) in ppp.chain(q931) {
         let text = if *text == cdn.result.text { &[][..] } else { text };
-        said.extend(join_non_empty(
+        detail.extend(join_non_empty(
             [format!("; {kind} cause {code}").as_bytes(), text],
             ": ",
         ));
     }
-    said
+    detail
 }
 
 fn describe_result(result: &ResultCode, text: &[u8]) -> Vec<u8> {
     let error = result.error.filter(|error| *error != 0);
     let error = error.map_or_else(String::new, |error| format!(", error {error}"));
-    let mut said = format!("result {}{error}", result.result).into_bytes();
+    let mut detail = format!("result {}{error}", result.result).into_bytes();
     if !text.is_empty() {
-        said.extend_from_slice(b": ");
-        said.extend_from_slice(text);
+        detail.extend_from_slice(b": ");
+        detail.extend_from_slice(text);
     }
-    said
+    detail
 }
 
 #[cfg(test)]
@@ -351,8 +351,8 @@ mod tests {
         let own = || of(Why::Shutdown, "");
         let result = ResultCode::new(stop_result::SHUTTING_DOWN);
         assert_eq!(of_tunnel(&CloseReason::Local(result.clone()), own()), own());
-        let unasked = of_tunnel(&CloseReason::Local(result.clone()), Reason::default());
-        assert_eq!(unasked.why(), Why::Protocol);
+        let unrequested = of_tunnel(&CloseReason::Local(result.clone()), Reason::default());
+        assert_eq!(unrequested.why(), Why::Protocol);
         let theirs = of_tunnel(&CloseReason::Peer(Some(result)), own());
         assert_eq!(theirs.why(), Why::LacClosedTunnel);
         assert_eq!(of_tunnel(&CloseReason::NoAnswer, own()).why(), Why::LacSilent);

@@ -201,14 +201,14 @@ pub fn close_reason(reason: &CloseReason) -> CloseReasonRow {
         CloseReason::Local(result) => (Some(result), false),
         CloseReason::NoAnswer | CloseReason::TieLost => (None, false),
     };
-    let unsaid = match reason {
+    let default_text = match reason {
         CloseReason::TieLost => crate::reason::REDUNDANT_LINK_TEXT.into(),
         _ => Vec::new(),
     };
     CloseReasonRow {
         result_code: result.map_or(0, |result| u32::from(result.result)),
         error_code: result.and_then(|result| result.error).map_or(0, u32::from),
-        message: result.map_or(unsaid, |result| result.text.clone()),
+        message: result.map_or(default_text, |result| result.text.clone()),
         by_peer,
     }
 }

@@ -117,20 +117,20 @@ pub struct Session {
     delegation: Option<Box<PrefixDelegationClient>>,
     duid: Duid,
     /// The largest packet in bytes that this node can send to the subscriber. See [`Session::set_carried`].
-    carried: u16,
+    max_packet: u16,
     entropy: SeededRng,
     /// Whether a liveness check is in progress.
     probed: bool,
     /// The user name that the peer sent, authenticated or not.
     name: Vec<u8>,
     /// Whether an authentication request is pending.
-    is_judged: bool,
+    auth_pending: bool,
     /// Why the login was rejected or the session is ending, if that is more specific than the link's cause.
     reason: Option<Box<Reason>>,
     renewals: TokenBucket,
-    complaints: Option<Box<KeyDesyncDetector>>,
+    desync: Option<Box<KeyDesyncDetector>>,
     /// Rows that are proposed but not yet accepted.
-    asked: VecDeque<(ProposalOrigin, Arc<SessionRow>)>,
+    proposed: VecDeque<(ProposalOrigin, Arc<SessionRow>)>,
     next_serial: u32,
     commands: VecDeque<Command>,
 }
@@ -186,14 +186,14 @@ impl Session {
             ipv6: None,
             delegation: None,
             duid: Duid::default(),
-            carried: u16::MAX,
+            max_packet: u16::MAX,
             probed: false,
             name: name.unwrap_or_default(),
-            is_judged: false,
+            auth_pending: false,
             reason: None,
             renewals: TokenBucket::default(),
-            complaints: None,
-            asked: VecDeque::new(),
+            desync: None,
+            proposed: VecDeque::new(),
             // Start at a random serial, so that late replies to an earlier instance of this session do not
             // match.
             next_serial: entropy.next_u64() as u32,
@@ -221,7 +221,7 @@ impl Session {
     /// Sets the size in bytes of the largest packet that this node can send to the subscriber, regardless of
     /// the MRU. Call it before each input, because routes change.
     pub fn set_carried(&mut self, octets: u16) {
-        self.carried = octets;
+        self.max_packet = octets;
     }
 
     /// Returns the local session ID.
@@ -299,7 +299,7 @@ impl Session {
         let (Some(services), Some(ppp)) = (&mut self.ipv6, &self.row.ppp) else {
             return;
         };
-        services.set_carried(self.carried);
+        services.set_carried(self.max_packet);
         let ipv6::Ipv6Output { frame, count } = act(services, ppp, self.duid);
         self.commands.extend(frame.map(Command::SendFrame));
         self.commands.extend(count.map(Command::CountIpv6));
@@ -347,28 +347,28 @@ impl Session {
     /// Handles the acceptance of the row proposed with `serial`. Acceptances arrive in order, so an
     /// unexpected serial belongs to an earlier instance and is ignored.
     pub fn handle_accepted(&mut self, now: Now, serial: u32) {
-        let awaited = self.next_serial.wrapping_sub(self.asked.len() as u32);
+        let awaited = self.next_serial.wrapping_sub(self.proposed.len() as u32);
         if serial != awaited {
             return;
         }
-        let Some((who, row)) = self.asked.pop_front() else {
+        let Some((origin, row)) = self.proposed.pop_front() else {
             return;
         };
         let was_open = self.row.is_open();
         self.row = row;
-        match who {
+        match origin {
             ProposalOrigin::Link(link_serial) => self.link.commit_accepted(now.monotonic, link_serial),
             ProposalOrigin::Change | ProposalOrigin::Sequence | ProposalOrigin::Checkpoint => {}
         }
-        if !matches!(who, ProposalOrigin::Sequence | ProposalOrigin::Checkpoint) {
+        if !matches!(origin, ProposalOrigin::Sequence | ProposalOrigin::Checkpoint) {
             self.timeouts.follow(now, &self.row);
         }
         self.sync_delegation(now);
-        if self.asked.is_empty() {
+        if self.proposed.is_empty() {
             // Free the queue's memory: there are many open sessions, and they rarely propose rows.
-            self.asked = VecDeque::new();
+            self.proposed = VecDeque::new();
         }
-        if matches!(who, ProposalOrigin::Link(_)) && self.row.is_open() {
+        if matches!(origin, ProposalOrigin::Link(_)) && self.row.is_open() {
             self.grant = None;
         }
         self.drain_link_output(now);
@@ -379,7 +379,11 @@ impl Session {
 
     /// Reserves the next block of data sequence numbers. Called when half of the reserved numbers are used.
     pub fn reserve_sequence(&mut self, now: Now) {
-        if self.asked.iter().any(|(who, _)| *who == ProposalOrigin::Sequence) {
+        if self
+            .proposed
+            .iter()
+            .any(|(origin, _)| *origin == ProposalOrigin::Sequence)
+        {
             return;
         }
         let mut row = self.latest_row();
@@ -443,7 +447,7 @@ impl Session {
                 Output::Frame(frame) => self.commands.push_back(Command::SendFrame(frame)),
                 Output::Authenticate { serial, request } => {
                     self.name.clone_from(&request.name);
-                    self.is_judged = true;
+                    self.auth_pending = true;
                     self.commands.push_back(Command::Authenticate { serial, request });
                 }
                 Output::Commit { serial, transition } => self.commit(now, serial, transition),
@@ -489,13 +493,13 @@ impl Session {
         self.propose_row_with(ProposalOrigin::Link(serial), row, replaces, inherits, expiry);
     }
 
-    fn propose_row(&mut self, who: ProposalOrigin, row: SessionRow) {
-        self.propose_row_with(who, row, None, Vec::new(), ExpiryChange::Keep);
+    fn propose_row(&mut self, origin: ProposalOrigin, row: SessionRow) {
+        self.propose_row_with(origin, row, None, Vec::new(), ExpiryChange::Keep);
     }
 
     fn propose_row_with(
         &mut self,
-        who: ProposalOrigin,
+        origin: ProposalOrigin,
         row: SessionRow,
         replaces: Option<SessionKey>,
         inherits: Vec<ReusedPrefix>,
@@ -503,7 +507,7 @@ impl Session {
     ) {
         let serial = self.next_serial;
         self.next_serial = self.next_serial.wrapping_add(1);
-        self.asked.push_back((who, Arc::new(row.clone())));
+        self.proposed.push_back((origin, Arc::new(row.clone())));
         self.commands.push_back(Command::Request(SessionRequest::Put {
             serial,
             row: Box::new(row),
@@ -515,7 +519,7 @@ impl Session {
 
     /// Returns the row that the next change builds on: the newest proposed row, or else the accepted one.
     fn latest_row(&self) -> SessionRow {
-        SessionRow::clone(self.asked.back().map_or(&self.row, |(_, row)| row))
+        SessionRow::clone(self.proposed.back().map_or(&self.row, |(_, row)| row))
     }
 }
 

@@ -171,11 +171,13 @@ mod tests {
             line_up: Some(rate),
             ..rate_up(5)
         };
-        let plain = rate_up(5).applied(open(PppRow::default())).expect("it is open");
+        let plain = rate_up(5)
+            .applied(open(PppRow::default()))
+            .expect("the session is open");
         assert!(!line_up(half).is_in(&plain));
-        let limited = line_up(half).applied(plain.clone()).expect("it is open");
+        let limited = line_up(half).applied(plain.clone()).expect("the session is open");
         assert_eq!(
-            LineRatePolicy::of(&rate_up(6).applied(limited.clone()).expect("it is open"))[0],
+            LineRatePolicy::of(&rate_up(6).applied(limited.clone()).expect("the session is open"))[0],
             half
         );
 
@@ -220,10 +222,10 @@ mod tests {
             ..SessionSettingsChange::default()
         };
         assert!(!change.is_in(&row));
-        let row = change.applied(row).expect("it is open");
+        let row = change.applied(row).expect("the session is open");
         assert!(change.is_in(&row));
-        let ppp = row.ppp.expect("it is open");
-        let service = ppp.service.expect("rates are left");
+        let ppp = row.ppp.expect("the session is open");
+        let service = ppp.service.expect("the rate limits remain");
         assert_eq!((service.rate_up, service.rate_down), (5, 60));
         assert!(service.filters.is_empty());
         assert_eq!((ppp.session_timeout, ppp.idle_timeout), (7, 0));
@@ -233,7 +235,7 @@ mod tests {
     #[test]
     fn removing_the_last_limit_clears_the_stored_service_settings() {
         let before = open(PppRow::default());
-        let row = rate_up(9).applied(before.clone()).expect("it is open");
+        let row = rate_up(9).applied(before.clone()).expect("the session is open");
         assert_ne!(row, before);
         assert_eq!(rate_up(0).applied(row), Some(before));
     }
@@ -256,7 +258,7 @@ mod tests {
         let (first, second) = (order(1, 5), order(2, 6));
         let row = first.applied(open(PppRow::default())).expect("new");
         assert!(first.is_in(&row) && !second.is_in(&row));
-        let row = second.applied(row).expect("new, of the same second");
+        let row = second.applied(row).expect("a new request in the same second");
         assert_eq!(first.applied(row.clone()), None);
         assert!(first.is_in(&row) && second.is_in(&row));
         let service = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref());

@@ -28,7 +28,7 @@ struct IdleTimer {
     limit: Duration,
     /// When a poll last found new traffic, or when the timer started.
     since: Duration,
-    next_look: Duration,
+    next_poll: Duration,
     /// See [`Timeouts::note_reports`].
     reported_until: Duration,
 }
@@ -54,7 +54,7 @@ impl Timeouts {
                     .idle
                     .as_ref()
                     .map_or(Duration::MAX, |idle| idle.reported_until),
-                next_look: next_poll_time(now.monotonic, since, limit),
+                next_poll: next_poll_time(now.monotonic, since, limit),
             }
         });
     }
@@ -81,12 +81,12 @@ impl Timeouts {
         }
         let idle = self.idle.as_mut()?;
         if now < idle.since + idle.limit {
-            idle.next_look = next_poll_time(now, idle.since, idle.limit);
+            idle.next_poll = next_poll_time(now, idle.since, idle.limit);
             return None;
         }
         if idle.reported_until < idle.since + idle.limit {
             // Backs off, because a member can be missing for a long time.
-            idle.next_look =
+            idle.next_poll =
                 now + ((now - idle.since - idle.limit) / POLLS_PER_IDLE_TIMEOUT).max(MIN_POLL_INTERVAL);
             return None;
         }
@@ -96,8 +96,8 @@ impl Timeouts {
 
     /// Returns when [`Self::expired`] must be called next.
     pub fn deadline(&self) -> Option<Duration> {
-        let look = self.idle.as_ref().map(|idle| idle.next_look);
-        self.ends_at.into_iter().chain(look).min()
+        let next_poll = self.idle.as_ref().map(|idle| idle.next_poll);
+        self.ends_at.into_iter().chain(next_poll).min()
     }
 }
 
@@ -151,7 +151,11 @@ mod tests {
         assert_eq!(timeouts.expired(at(1_110)), Some(Cause::SessionTimeout));
         assert_eq!(timeouts.expired(at(1_111)), None, "once");
         timeouts.follow(now(2_000), &row(100, 0, true));
-        assert_eq!(timeouts.deadline(), Some(at(2_000)), "overdue is due");
+        assert_eq!(
+            timeouts.deadline(),
+            Some(at(2_000)),
+            "an overdue timer fires at once"
+        );
     }
 
     #[test]
@@ -174,16 +178,16 @@ mod tests {
         timeouts.follow(now(2_000), &row(0, 80, true));
         let mut ended = None;
         while ended.is_none() {
-            let look = timeouts.deadline().expect("it goes on looking");
-            if look < at(2_200) {
-                timeouts.note_traffic(look);
+            let next_poll = timeouts.deadline().expect("idle polling continues");
+            if next_poll < at(2_200) {
+                timeouts.note_traffic(next_poll);
             }
-            ended = timeouts.expired(look).map(|cause| (cause, look));
+            ended = timeouts.expired(next_poll).map(|cause| (cause, next_poll));
         }
         assert_eq!(
             ended,
             Some((Cause::IdleTimeout, at(2_270))),
-            "80 s after the last look with data"
+            "80 s after the last poll that saw traffic"
         );
         assert_eq!(timeouts.deadline(), None);
     }

@@ -60,23 +60,26 @@ mod tests {
 
     #[test]
     fn cdn_result_maps_to_a_terminate_cause() {
-        let said = |result| {
+        let cause_of = |result| {
             let cdn = Cdn::new(ResultCode::new(result));
             of_call(&CallEnd::Peer(Some(Box::new(cdn))))
         };
-        assert_eq!(said(call_result::LOSS_OF_CARRIER), LOST_CARRIER);
-        assert_eq!(said(call_result::GENERAL_ERROR), PORT_ERROR);
-        assert_eq!(said(call_result::ADMINISTRATIVE), ADMIN_RESET);
-        assert_eq!(said(call_result::NO_FACILITIES_PERMANENT), SERVICE_UNAVAILABLE);
+        assert_eq!(cause_of(call_result::LOSS_OF_CARRIER), LOST_CARRIER);
+        assert_eq!(cause_of(call_result::GENERAL_ERROR), PORT_ERROR);
+        assert_eq!(cause_of(call_result::ADMINISTRATIVE), ADMIN_RESET);
+        assert_eq!(
+            cause_of(call_result::NO_FACILITIES_PERMANENT),
+            SERVICE_UNAVAILABLE
+        );
         assert_eq!(of_call(&CallEnd::Peer(None)), LOST_CARRIER);
     }
 
     #[test]
     fn tunnel_close_reason_maps_to_a_terminate_cause() {
-        let said = |result| of_tunnel(&CloseReason::Peer(Some(ResultCode::new(result))), NAS_REBOOT);
-        assert_eq!(said(stop_result::GENERAL_REQUEST), LOST_SERVICE);
-        assert_eq!(said(stop_result::SHUTTING_DOWN), LOST_SERVICE);
-        assert_eq!(said(stop_result::GENERAL_ERROR), PORT_ERROR);
+        let cause_of = |result| of_tunnel(&CloseReason::Peer(Some(ResultCode::new(result))), NAS_REBOOT);
+        assert_eq!(cause_of(stop_result::GENERAL_REQUEST), LOST_SERVICE);
+        assert_eq!(cause_of(stop_result::SHUTTING_DOWN), LOST_SERVICE);
+        assert_eq!(cause_of(stop_result::GENERAL_ERROR), PORT_ERROR);
         assert_eq!(of_tunnel(&CloseReason::NoAnswer, NAS_REBOOT), LOST_CARRIER);
         let ours = CloseReason::Local(ResultCode::new(stop_result::SHUTTING_DOWN));
         assert_eq!(of_tunnel(&ours, NAS_REBOOT), NAS_REBOOT);

@@ -23,7 +23,7 @@ pub struct TimerTable<K> {
 struct Deadline {
     at: Duration,
     /// The time under which the key is sorted in `order`.
-    place: Duration,
+    sorted_at: Duration,
 }
 
 impl<K> Default for TimerTable<K> {
@@ -41,19 +41,19 @@ impl<K: Copy + Eq + Ord + Hash> TimerTable<K> {
         match (self.deadlines.entry(key), deadline) {
             (Entry::Vacant(_), None) => {}
             (Entry::Vacant(free), Some(at)) => {
-                free.insert(Deadline { at, place: at });
+                free.insert(Deadline { at, sorted_at: at });
                 self.order.insert((at, key));
             }
             (Entry::Occupied(known), None) => {
-                self.order.remove(&(known.remove().place, key));
+                self.order.remove(&(known.remove().sorted_at, key));
             }
             (Entry::Occupied(mut known), Some(at)) => {
                 let known = known.get_mut();
                 known.at = at;
-                if at < known.place {
-                    self.order.remove(&(known.place, key));
+                if at < known.sorted_at {
+                    self.order.remove(&(known.sorted_at, key));
                     self.order.insert((at, key));
-                    known.place = at;
+                    known.sorted_at = at;
                 }
             }
         }
@@ -61,26 +61,26 @@ impl<K: Copy + Eq + Ord + Hash> TimerTable<K> {
 
     /// Returns a lower bound for the next deadline.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        self.order.first().map(|(place, _)| *place)
+        self.order.first().map(|(sorted_at, _)| *sorted_at)
     }
 
     /// Removes and returns the next key whose deadline has been reached.
     pub fn pop_due(&mut self, now: Duration) -> Option<K> {
         loop {
-            let (place, key) = *self.order.first()?;
-            if place > now {
+            let (sorted_at, key) = *self.order.first()?;
+            if sorted_at > now {
                 return None;
             }
             self.order.pop_first();
             let known = self
                 .deadlines
                 .get_mut(&key)
-                .expect("what has a place has a deadline");
+                .expect("every sorted key has a deadline");
             if known.at <= now {
                 self.deadlines.remove(&key);
                 return Some(key);
             }
-            known.place = known.at;
+            known.sorted_at = known.at;
             self.order.insert((known.at, key));
         }
     }

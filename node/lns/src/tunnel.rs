@@ -95,7 +95,7 @@ struct OutputAwaitingCommit {
 #[derive(Debug)]
 pub struct Tunnel {
     id: TunnelId,
-    life: Life,
+    generation: Life,
     connection: Connection,
     gap: SequenceGapDetector,
     /// Until when the peer's Nr may advance our Ns after a table recovery. See [`Self::catch_up`].
@@ -108,10 +108,10 @@ pub struct Tunnel {
     proposals: PendingProposals<Arc<ChangeTunnel>, OutputAwaitingCommit>,
     /// Set after the table has refused a change. Nothing is proposed until the tunnel has a new generation
     /// (see [`Self::life`]).
-    interruption: Option<RefusedChange>,
+    refused_change: Option<RefusedChange>,
     /// Sessions that must restart from their rows. Until then their proposed rows are ignored, because they
     /// build on a refused row.
-    beginning_anew: BTreeSet<SessionId>,
+    restarting: BTreeSet<SessionId>,
     changes: VecDeque<SessionChange>,
     /// The extension lists that the table has accepted.
     extensions: ExtensionLists,
@@ -124,14 +124,14 @@ pub struct Tunnel {
     waiting: BTreeMap<SessionId, SessionRow>,
     /// Every session that the table has or is about to have.
     sessions: BTreeSet<SessionId>,
-    under_way: PendingCallSetups,
+    call_setups: PendingCallSetups,
     pseudowires: V3SessionStates,
     /// Session IDs in hold-down, with the time from which each may be reused.
-    resting: BTreeMap<SessionId, Duration>,
+    held_down: BTreeMap<SessionId, Duration>,
     /// Whether the tunnel has ended silently, for example because the LAC has restarted. Nothing more is
     /// sent.
     abandoned: bool,
-    heard: bool,
+    stop_acked: bool,
     max_sessions: usize,
     entropy: SeededRng,
     accounting_prefix: u64,
@@ -157,7 +157,7 @@ pub struct Tunnel {
     /// When an outbound tunnel without calls will be closed.
     idle_until: Option<Duration>,
     /// Outbound calls that wait for the tunnel to be established. They have no row yet.
-    unsaid: BTreeSet<SessionId>,
+    queued_calls: BTreeSet<SessionId>,
     /// Sessions whose link is being ended, and why.
     ending: BTreeMap<SessionId, SessionEndCause>,
     /// Sessions whose login was rejected, with the reason.
@@ -187,7 +187,7 @@ impl Tunnel {
 
     /// Returns the tunnel's generation, a fencing token: the table refuses changes that carry any other.
     pub fn life(&self) -> Life {
-        self.life
+        self.generation
     }
 
     /// The state that the table has or is about to have.
@@ -207,15 +207,15 @@ impl Tunnel {
 
     /// Adds the recently freed session IDs that must not be reused yet, each with the time at which it was
     /// freed, on the replicated clock.
-    pub fn rest_ids(&mut self, now: Now, resting: &[(SessionId, u64)]) {
+    pub fn rest_ids(&mut self, now: Now, held_down: &[(SessionId, u64)]) {
         let until = |since_ms: u64| {
-            let gone = Duration::from_millis(now.table_ms.saturating_sub(since_ms));
-            now.monotonic + SESSION_ID_HOLD_DOWN.saturating_sub(gone)
+            let elapsed = Duration::from_millis(now.table_ms.saturating_sub(since_ms));
+            now.monotonic + SESSION_ID_HOLD_DOWN.saturating_sub(elapsed)
         };
-        let resting = resting
+        let held_down = held_down
             .iter()
             .map(|(session, since_ms)| (*session, until(*since_ms)));
-        self.resting.extend(resting);
+        self.held_down.extend(held_down);
     }
 
     /// Handles a control message whose source address the caller has checked.
@@ -249,9 +249,9 @@ impl Tunnel {
             return;
         }
         match request {
-            SessionRequest::Put { .. } if self.beginning_anew.contains(&session) => {}
+            SessionRequest::Put { .. } if self.restarting.contains(&session) => {}
             SessionRequest::BegunAnew => {
-                self.beginning_anew.remove(&session);
+                self.restarting.remove(&session);
             }
             SessionRequest::Put {
                 serial,
@@ -262,7 +262,7 @@ impl Tunnel {
             } => {
                 self.change_expiry(session, expiry);
                 self.complete_row(session, &mut row);
-                self.under_way.put(session, &row);
+                self.call_setups.put(session, &row);
                 let steps = inherits.into_iter().flat_map(|inherited| inherited.steps(&row));
                 self.changes.extend(steps.map(|step| put(step, None)));
                 self.changes.push_back(put(*row, replaces));
@@ -338,7 +338,7 @@ impl Tunnel {
         if !self.abandoned {
             self.connection.handle_timeout(now.monotonic);
         }
-        self.resting.retain(|_, rested| *rested > now.monotonic);
+        self.held_down.retain(|_, until| *until > now.monotonic);
         self.resubmit_overdue(now);
         self.close_idle(now);
         if self.removal_at.is_some_and(|at| at <= now.monotonic) {
@@ -390,8 +390,9 @@ impl Tunnel {
         }
         self.update_stall_deadline(now);
         let progress = self.connection.progress();
-        if self.state == TunnelState::Closing && !self.heard && progress.acknowledged == progress.queued {
-            self.heard = true;
+        if self.state == TunnelState::Closing && !self.stop_acked && progress.acknowledged == progress.queued
+        {
+            self.stop_acked = true;
             self.commands.push_back(Command::Heard);
         }
     }
@@ -470,12 +471,12 @@ impl Tunnel {
         self.site_calls.clear();
         self.speeds.clear();
         self.circuit_names.clear();
-        self.beginning_anew.clear();
+        self.restarting.clear();
         self.ending.clear();
         self.refusals.clear();
-        self.under_way.forget_all();
+        self.call_setups.forget_all();
         self.pseudowires.forget_all();
-        self.unsaid.clear();
+        self.queued_calls.clear();
         self.changes.clear();
     }
 
@@ -516,16 +517,17 @@ impl Tunnel {
         self.extensions.remove(&Some(session));
         self.forget_circuit(session);
         if self.sessions.remove(&session) {
-            self.resting.insert(session, now.monotonic + SESSION_ID_HOLD_DOWN);
+            self.held_down
+                .insert(session, now.monotonic + SESSION_ID_HOLD_DOWN);
             self.waiting.remove(&session);
-            self.beginning_anew.remove(&session);
-            self.under_way.forget(session);
+            self.restarting.remove(&session);
+            self.call_setups.forget(session);
             self.pseudowires.forget(session);
             let SessionEndCause {
                 terminate_cause,
                 reason,
             } = end.into();
-            if self.unsaid.remove(&session) {
+            if self.queued_calls.remove(&session) {
                 return;
             }
             let remove = RemoveSession {

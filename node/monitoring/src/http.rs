@@ -123,7 +123,7 @@ impl Sockets {
             pages: pages.clone(),
             next_scrape: Mutex::new(Instant::now()),
         });
-        let speak = move |stream, _, slot: Arc<ConnectionSlot>| {
+        let handler = move |stream, _, slot: Arc<ConnectionSlot>| {
             let server = server.clone();
             async move {
                 tokio::select! {
@@ -135,7 +135,7 @@ impl Sockets {
         };
         let certificate = self.certificate.map(Arc::new);
         let accept =
-            |listener| connections::accept(listener, certificate.clone(), slots.clone(), speak.clone());
+            |listener| connections::accept(listener, certificate.clone(), slots.clone(), handler.clone());
         self.listeners.into_iter().map(accept).collect()
     }
 }
@@ -215,10 +215,10 @@ impl<P: MonitoringSource> Server<P> {
     }
 }
 
-fn probe_response(well: &str, troubles: &[String]) -> Response<Full<Bytes>> {
-    match troubles.is_empty() {
-        true => page(StatusCode::OK, TEXT, format!("{well}\n")),
-        false => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, troubles.join("\n") + "\n"),
+fn probe_response(ok_text: &str, problems: &[String]) -> Response<Full<Bytes>> {
+    match problems.is_empty() {
+        true => page(StatusCode::OK, TEXT, format!("{ok_text}\n")),
+        false => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, problems.join("\n") + "\n"),
     }
 }
 

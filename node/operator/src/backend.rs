@@ -180,10 +180,10 @@ impl NodeBackend {
         let apply = |config| reload::apply(&self.shared, &self.process.filters, &self.log, &config);
         match read.and_then(apply) {
             Ok(report) => Ok(report),
-            Err(mistakes) => {
+            Err(errors) => {
                 self.shared.metrics.count(Counter::ReloadsFailed);
-                tracing::error!(target: LOG_TARGET, "reload: nothing has changed: {mistakes}");
-                Err(ApiError::new(ErrorCode::Configuration, mistakes))
+                tracing::error!(target: LOG_TARGET, "reload: nothing has changed: {errors}");
+                Err(ApiError::new(ErrorCode::Configuration, errors))
             }
         }
     }
@@ -220,10 +220,10 @@ impl NodeBackend {
     /// had no leader. Falls back to the last published times if the table does not respond.
     async fn table_time(&self) -> (u64, u64) {
         let published = self.shared.table.published();
-        let asked = self
+        let result = self
             .query_table(|table| (table.now_ms(), table.elapsed_ms()))
             .await;
-        asked.unwrap_or_else(|_| (published.table_ms(), published.elapsed_ms()))
+        result.unwrap_or_else(|_| (published.table_ms(), published.elapsed_ms()))
     }
 
     /// Brings the sessions' traffic counters up to date.
@@ -239,12 +239,12 @@ impl NodeBackend {
 
     /// Builds one page of the session list. `now` is the result of [`Self::table_time`].
     pub(super) fn page(&self, rows: &[FoundSession], limit: usize, now: (u64, u64)) -> Page<SessionInfo> {
-        let tell = |(ids, row): &FoundSession| {
+        let to_info = |(ids, row): &FoundSession| {
             session_info::build(&self.shared, &self.process.checkpoint, *ids, row, now)
         };
         let last = rows.last().filter(|_| rows.len() == limit);
         Page {
-            items: rows.iter().map(tell).collect(),
+            items: rows.iter().map(to_info).collect(),
             after: last.map(|((tunnel, session), _)| TunnelOrSessionId::Session(*tunnel, *session)),
         }
     }
@@ -386,16 +386,18 @@ impl ApiBackend for NodeBackend {
         Ok(self.page(&rows, limit, now))
     }
 
-    async fn find(&self, who: &str) -> Result<Vec<SessionInfo>, ApiError> {
+    async fn find(&self, query: &str) -> Result<Vec<SessionInfo>, ApiError> {
         self.update_counters().await;
-        why::find(&self.shared, &self.process, who).await
+        why::find(&self.shared, &self.process, query).await
     }
 
-    async fn why(&self, who: &str, all: bool) -> Result<WhyReport, ApiError> {
+    async fn why(&self, query: &str, all: bool) -> Result<WhyReport, ApiError> {
         self.update_counters().await;
         match all {
-            true => why::export(&self.shared, &self.process, who).await,
-            false => why::build_report(&self.shared, &self.process, who, why::parse_search_text(who)?).await,
+            true => why::export(&self.shared, &self.process, query).await,
+            false => {
+                why::build_report(&self.shared, &self.process, query, why::parse_search_text(query)?).await
+            }
         }
     }
 
@@ -413,11 +415,11 @@ impl ApiBackend for NodeBackend {
 
     async fn trace(
         &self,
-        who: &str,
+        query: &str,
         time: Duration,
         with_packets: bool,
     ) -> Result<mpsc::Receiver<TraceLine>, ApiError> {
-        trace::begin(&self.shared, who, time, with_packets)
+        trace::begin(&self.shared, query, time, with_packets)
     }
 
     async fn forget(&self, user: &str) -> Result<Reply, ApiError> {
@@ -463,8 +465,8 @@ impl ApiBackend for NodeBackend {
         } else {
             StopReason::Keep
         };
-        let told = self.stop.send(why).await;
-        told.map_err(|_| ApiError::new(ErrorCode::Unavailable, "the node is already stopping"))?;
+        let sent = self.stop.send(why).await;
+        sent.map_err(|_| ApiError::new(ErrorCode::Unavailable, "the node is already stopping"))?;
         Ok(self.shared.directory.sessions() as u64)
     }
 

@@ -38,9 +38,9 @@ impl NodeHealth {
 
     /// Returns for how long the table's thread has been unresponsive, or `None` if it responds.
     async fn table_hangs(&self) -> Option<Duration> {
-        let asked = timeout(TABLE_REPLY_TIMEOUT, self.shared.table.peek(|_| ())).await;
+        let result = timeout(TABLE_REPLY_TIMEOUT, self.shared.table.peek(|_| ())).await;
         let mut since = self.hangs_since.lock().unwrap_or_else(PoisonError::into_inner);
-        *since = match asked {
+        *since = match result {
             Ok(Some(())) => None,
             _ => since.or_else(|| Instant::now().checked_sub(TABLE_REPLY_TIMEOUT)),
         };
@@ -61,10 +61,10 @@ impl NodeHealth {
             // A witness serves no subscribers, so it is ready if it can vote.
             let votes =
                 |one: &ServiceProblem| matches!(one, ServiceProblem::Isolated | ServiceProblem::NoQuorum);
-            let hindrances = self.process.hindrances(shared).into_iter().filter(votes);
-            return hindrances.map(|one| one.text()).collect();
+            let problems = self.process.hindrances(shared).into_iter().filter(votes);
+            return problems.map(|one| one.text()).collect();
         }
-        let hindrances = self.process.hindrances(shared);
+        let problems = self.process.hindrances(shared);
         let is_drained = members.is_some() && published.own_groups().next().is_none();
         let own = [
             (
@@ -81,14 +81,17 @@ impl NodeHealth {
                  cluster rebalance\" to give it its share",
             ),
         ];
-        let own = own.into_iter().filter(|(is_so, _)| *is_so).map(|(_, text)| text);
+        let own = own
+            .into_iter()
+            .filter(|(applies, _)| *applies)
+            .map(|(_, text)| text);
         shared
             .engine
             .all_calls_refused()
             .map(refusal)
             .chain(own)
             .map(str::to_owned)
-            .chain(hindrances.iter().map(ServiceProblem::text))
+            .chain(problems.iter().map(ServiceProblem::text))
             .collect()
     }
 }

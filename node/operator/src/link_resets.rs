@@ -82,18 +82,18 @@ pub async fn schedule(shared: Arc<NodeHandles>, withdraw: impl Fn(bool)) {
     }
 }
 
-/// Attaches the XDP program now, and waits until the links work again or the timeouts have passed. `say`
+/// Attaches the XDP program now, and waits until the links work again or the timeouts have passed. `report`
 /// receives a progress message.
-pub async fn attach(dataplane: &Dataplane, say: impl Fn(String)) {
+pub async fn attach(dataplane: &Dataplane, report: impl Fn(String)) {
     let Some(carriers) = blocking(dataplane, FastPath::attach).await.flatten() else {
         return;
     };
     let (carriers, fast) = (
         Arc::new(carriers),
-        dataplane.fast().expect("it has just attached"),
+        dataplane.fast().expect("XDP was just attached"),
     );
     let names = carriers.reset.join(", ");
-    say(format!(
+    report(format!(
         "waiting for the link of {names} after attaching the XDP program"
     ));
     let missing = wait_for_carrier(&carriers).await.join(", ");
@@ -216,8 +216,8 @@ async fn drain_and_attach(
         rolling_restart::expect_share(&shared.config.load().node.data_dir);
     }
     members.set_resetting_links(true);
-    let stepped_aside = drain_and_withdraw(shared, members, withdraw).await;
-    if stepped_aside.is_ok() {
+    let drained = drain_and_withdraw(shared, members, withdraw).await;
+    if drained.is_ok() {
         attach(&shared.dataplane, log).await;
     }
     withdraw(false);
@@ -225,7 +225,7 @@ async fn drain_and_attach(
     if had_groups {
         rolling_restart::take_share(shared, members).await;
     }
-    stepped_aside
+    drained
 }
 
 async fn drain_and_withdraw(

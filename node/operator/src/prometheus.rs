@@ -190,9 +190,9 @@ fn hindered_metrics(out: &mut MetricsPageBuilder, present: &[ServiceProblem]) {
 }
 
 fn lacking_metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
-    let lacks = fitness::lacks(shared, shared.config.load().node.id);
+    let deficits = fitness::lacks(shared, shared.config.load().node.id);
     for code in MissingCapability::CODES {
-        let value = u8::from(lacks.iter().any(|lack| lack.code() == code));
+        let value = u8::from(deficits.iter().any(|missing| missing.code() == code));
         let help = "1 while this node lacks a filter, RADIUS servers or their replies.";
         out.gauge("lacking", help, &[("reason", code.name())], value);
     }
@@ -272,7 +272,7 @@ fn members(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
         let differences = members.agreements().differences(member.id);
         let differs = differences
             .iter()
-            .any(|it| !matches!(it, MemberMismatch::Clock(_)));
+            .any(|mismatch| !matches!(mismatch, MemberMismatch::Clock(_)));
         let help = "1 if the member's configuration differs from that of this node.";
         out.gauge(
             "member_differs",
@@ -445,7 +445,7 @@ fn sites(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
 
 fn pool(out: &mut MetricsPageBuilder, status: &PoolStatus) {
     let labels = [("pool", status.name.as_str())];
-    let figures = [
+    let values = [
         (
             "pool_addresses",
             "Assignable IPv4 addresses in the pool.",
@@ -467,7 +467,7 @@ fn pool(out: &mut MetricsPageBuilder, status: &PoolStatus) {
             status.fixed,
         ),
     ];
-    for (name, help, value) in figures {
+    for (name, help, value) in values {
         out.gauge(name, help, &labels, value);
     }
 }

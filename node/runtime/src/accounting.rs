@@ -82,15 +82,15 @@ enum DeliveryJobResult {
 enum StopRecordStatus {
     Final(Arc<Owed>),
     /// The counters were not stored.
-    Nothing,
-    Gone,
+    NoCounters,
+    Removed,
 }
 
 /// The state of the task that delivers accounting records.
 struct AccountingDeliveryTask {
     common: RuntimeHandles,
     checkpoint: Arc<CounterCheckpoint>,
-    courier: Arc<dyn AccountingClient>,
+    client: Arc<dyn AccountingClient>,
     sender: Sender,
     closing: FinalCounterTracker,
     /// The number of `Finalize` commands in flight, at most [`FINALIZING_MAX`].
@@ -101,20 +101,20 @@ struct AccountingDeliveryTask {
     /// The sequence number of the first unread outbox record.
     cursor: u64,
     /// When the outbox was last read, as time since boot.
-    looked_at: Duration,
+    polled_at: Duration,
     /// Whether the outbox has new records since the last read.
-    has_news: bool,
+    has_unread: bool,
     /// The epoch (count of ownership changes) of each tunnel group at the last check, or `None` if this node
     /// did not own the group.
     epochs: Vec<Option<Epoch>>,
     epochs_changed_at: Duration,
     /// Whether an Accounting-On may still have to be sent.
-    may_begin: bool,
+    may_send_on: bool,
     /// Signals the first session's start. This cancels a pending Accounting-On, which would end that session
     /// at the server.
-    begun: watch::Sender<bool>,
+    first_session: watch::Sender<bool>,
     dropped: Option<u64>,
-    silent: Vec<String>,
+    unresponsive: Vec<String>,
     work: JoinSet<DeliveryJobResult>,
 }
 
@@ -122,7 +122,7 @@ struct AccountingDeliveryTask {
 pub async fn deliver_records(
     common: RuntimeHandles,
     checkpoint: Arc<CounterCheckpoint>,
-    courier: Arc<dyn AccountingClient>,
+    client: Arc<dyn AccountingClient>,
 ) {
     if let Some(members) = &common.members {
         members.topics().listen(
@@ -133,27 +133,27 @@ pub async fn deliver_records(
     let mut task = AccountingDeliveryTask {
         common: common.clone(),
         checkpoint,
-        courier,
+        client,
         sender: Sender::default(),
         closing: FinalCounterTracker::default(),
         finalizing: 0,
         is_counting: false,
         cursor: 0,
-        looked_at: Duration::ZERO,
-        has_news: true,
+        polled_at: Duration::ZERO,
+        has_unread: true,
         epochs: vec![None; 256],
         epochs_changed_at: Duration::ZERO,
-        may_begin: true,
-        begun: watch::Sender::new(false),
+        may_send_on: true,
+        first_session: watch::Sender::new(false),
         dropped: None,
-        silent: Vec::new(),
+        unresponsive: Vec::new(),
         work: JoinSet::new(),
     };
     loop {
         task.run_once().await;
         let wait = task.sleep_duration();
         tokio::select! {
-            () = common.table.published().accounting.news() => task.has_news = true,
+            () = common.table.published().accounting.news() => task.has_unread = true,
             Some(done) = task.work.join_next() => task.on_joined(done),
             () = tokio::time::sleep(wait) => {}
         }
@@ -178,14 +178,14 @@ impl AccountingDeliveryTask {
 
     fn sleep_duration(&self) -> Duration {
         let now = clock::since_boot();
-        let look = self.looked_at
-            + if self.has_news {
+        let next_poll = self.polled_at
+            + if self.has_unread {
                 MIN_READ_INTERVAL
             } else {
                 POLL_INTERVAL
             };
         let deadlines = [
-            Some(look),
+            Some(next_poll),
             self.sender.poll_timeout(),
             self.closing
                 .poll_timeout()
@@ -203,14 +203,14 @@ impl AccountingDeliveryTask {
         self.sync_interim_interval();
         let now = clock::since_boot();
         if now
-            >= self.looked_at
-                + if self.has_news {
+            >= self.polled_at
+                + if self.has_unread {
                     MIN_READ_INTERVAL
                 } else {
                     POLL_INTERVAL
                 }
         {
-            (self.looked_at, self.has_news) = (now, false);
+            (self.polled_at, self.has_unread) = (now, false);
             self.read_outbox().await;
             self.make_interims().await;
         }
@@ -248,12 +248,12 @@ impl AccountingDeliveryTask {
         self.sender.retain(|tunnel| published.owns(tunnel));
         self.closing
             .forget(|sequence| !self.sender.wants_traffic(sequence));
-        (self.cursor, self.has_news) = (0, true);
+        (self.cursor, self.has_unread) = (0, true);
     }
 
     fn sync_interim_interval(&self) {
-        let desk = &self.common.table.published().accounting;
-        if desk.set_interval(self.courier.interim_interval_s()) {
+        let accounting = &self.common.table.published().accounting;
+        if accounting.set_interval(self.client.interim_interval_s()) {
             let published = self.common.clone();
             // If the table's queue is full, the new interval applies from each session's next change.
             self.common
@@ -266,10 +266,10 @@ impl AccountingDeliveryTask {
         let now = clock::since_boot();
         self.sender.forget_before(page.first);
         self.maybe_send_accounting_on(&page);
-        for owed in &page.records {
-            self.closing.note_record(now, owed);
-            if self.common.table.published().owns(owed.tunnel) {
-                self.enqueue_record(now, owed);
+        for record in &page.records {
+            self.closing.note_record(now, record);
+            if self.common.table.published().owns(record.tunnel) {
+                self.enqueue_record(now, record);
             }
         }
         self.cursor = page.next;
@@ -280,23 +280,23 @@ impl AccountingDeliveryTask {
         self.note_dropped(page.dropped);
     }
 
-    fn enqueue_record(&mut self, now: Duration, owed: &Arc<Owed>) {
-        let group = server_group(&owed.session)
-            .filter(|group| self.courier.accounts(group) || self.courier.is_backlog(owed));
-        self.sender.owe(now, owed, group);
-        self.closing.request_counters(now, &self.sender, owed.sequence);
+    fn enqueue_record(&mut self, now: Duration, record: &Arc<Owed>) {
+        let group = server_group(&record.session)
+            .filter(|group| self.client.accounts(group) || self.client.is_backlog(record));
+        self.sender.owe(now, record, group);
+        self.closing.request_counters(now, &self.sender, record.sequence);
     }
 
     /// Sends Accounting-On once, if this node is the leader and the cluster has never had an accounting
     /// record.
     fn maybe_send_accounting_on(&mut self, page: &OutboxPage) {
-        if page.next_owed > 0 && self.may_begin {
-            self.may_begin = false;
-            self.begun.send_replace(true);
+        if page.next_sequence > 0 && self.may_send_on {
+            self.may_send_on = false;
+            self.first_session.send_replace(true);
         }
-        if self.may_begin && self.common.table.published().leads() {
-            self.may_begin = false;
-            for group in self.courier.groups() {
+        if self.may_send_on && self.common.table.published().leads() {
+            self.may_send_on = false;
+            for group in self.client.groups() {
                 self.sender.announce(&group, clock::unix().as_secs());
             }
         }
@@ -321,14 +321,14 @@ impl AccountingDeliveryTask {
     fn execute_command(&mut self, command: Command) {
         match command {
             Command::Send { key, group, request } => {
-                let delivery = self.courier.deliver(&group, request);
-                let begun = matches!(key, RequestKey::On(_)).then(|| self.begun.subscribe());
+                let delivery = self.client.deliver(&group, request);
+                let first_session = matches!(key, RequestKey::On(_)).then(|| self.first_session.subscribe());
                 self.work.spawn(async move {
-                    let outcome = match begun {
+                    let outcome = match first_session {
                         None => delivery.await,
-                        Some(mut begun) => tokio::select! {
+                        Some(mut first_session) => tokio::select! {
                             outcome = delivery => outcome,
-                            _ = begun.wait_for(|begun| *begun) => AccountingOutcome::Cancelled,
+                            _ = first_session.wait_for(|first_session| *first_session) => AccountingOutcome::Cancelled,
                         },
                     };
                     DeliveryJobResult::Sent(key, outcome)
@@ -386,12 +386,14 @@ impl AccountingDeliveryTask {
                 self.on_gathered(now, sequences, is_complete)
             }
             DeliveryJobResult::Counted(due, totals) => self.send_interims(due, totals),
-            DeliveryJobResult::Finalized(told) => {
+            DeliveryJobResult::Finalized(status) => {
                 self.finalizing -= 1;
-                told.into_iter().for_each(|(sequence, told)| match told {
+                status.into_iter().for_each(|(sequence, status)| match status {
                     StopRecordStatus::Final(last) => self.sender.finalize_from(&last),
-                    StopRecordStatus::Nothing => self.closing.request_counters(now, &self.sender, sequence),
-                    StopRecordStatus::Gone => self.sender.forget(sequence),
+                    StopRecordStatus::NoCounters => {
+                        self.closing.request_counters(now, &self.sender, sequence)
+                    }
+                    StopRecordStatus::Removed => self.sender.forget(sequence),
                 });
             }
         }
@@ -417,7 +419,7 @@ impl AccountingDeliveryTask {
             );
         }
         let silent: Vec<String> = self.sender.silent().map(str::to_owned).collect();
-        for group in silent.iter().filter(|group| !self.silent.contains(group)) {
+        for group in silent.iter().filter(|group| !self.unresponsive.contains(group)) {
             tracing::warn!(
                 target: LOG_TARGET,
                 group,
@@ -425,10 +427,10 @@ impl AccountingDeliveryTask {
                 "no accounting server of the group answers; the pending records are kept and retried"
             );
         }
-        for group in self.silent.iter().filter(|group| !silent.contains(group)) {
+        for group in self.unresponsive.iter().filter(|group| !silent.contains(group)) {
             tracing::info!(target: LOG_TARGET, group, "the accounting servers of the group answer again");
         }
-        self.silent = silent;
+        self.unresponsive = silent;
     }
 }
 

@@ -70,7 +70,7 @@ const BEHIND_MAX: u64 = 10_000;
 pub struct Members {
     pub(crate) peers: PeersHandle,
     pub(crate) witnesses: ArcSwap<BTreeSet<NodeId>>,
-    pub(crate) heard: Arc<SharedPeerState>,
+    pub(crate) peer_state: Arc<SharedPeerState>,
     /// The committed Raft membership. The configuration file may differ.
     pub(crate) group: ArcSwap<replica::Members>,
     pub(crate) alive: ArcSwap<BTreeSet<NodeId>>,
@@ -78,8 +78,8 @@ pub struct Members {
     pub(crate) applied: ArcSwap<BTreeMap<NodeId, u64>>,
     /// The end of this node's lease, the leader's permission to act as the owner of its tunnels, in
     /// milliseconds of CLOCK_BOOTTIME.
-    pub(crate) fresh_until_ms: AtomicU64,
-    pub(crate) lonely: AtomicBool,
+    pub(crate) lease_until_ms: AtomicU64,
+    pub(crate) isolated: AtomicBool,
     /// How long this node may keep forwarding while it is out of sync with the leader.
     pub(crate) isolation_limit: Duration,
     /// Milliseconds since boot until which this node may forward. It is a deadline and not a flag, so that it
@@ -88,13 +88,13 @@ pub struct Members {
     /// The index of the last Raft log entry that all nodes which still forward have applied.
     pub(crate) horizon: AtomicU64,
     /// This node's reachability of the LACs and the core, which it reports to the other members.
-    pub(crate) own_ways: ArcSwap<Ways>,
+    pub(crate) own_reach: ArcSwap<Ways>,
     /// The reachability that each live member reports, including this node.
-    pub(crate) ways: ArcSwap<BTreeMap<NodeId, Ways>>,
+    pub(crate) reach: ArcSwap<BTreeMap<NodeId, Ways>>,
     /// How well each member can serve subscribers. Tunnel groups go to the members with the highest level.
     pub(crate) services: ArcSwap<BTreeMap<NodeId, Service>>,
     /// The live members whose disks are full.
-    pub(crate) full: ArcSwap<BTreeSet<NodeId>>,
+    pub(crate) disk_full: ArcSwap<BTreeSet<NodeId>>,
     /// The health of the living members, including this node.
     pub(crate) health: ArcSwap<BTreeMap<NodeId, Health>>,
     pub(crate) timing: ArcSwap<ClusterTiming>,
@@ -119,25 +119,25 @@ impl Members {
         peers: PeersHandle,
         witnesses: BTreeSet<NodeId>,
         isolation_limit: Duration,
-        heard: Arc<SharedPeerState>,
+        peer_state: Arc<SharedPeerState>,
     ) -> Self {
-        let _ = heard.counters.peers.set(peers.clone());
+        let _ = peer_state.counters.peers.set(peers.clone());
         Self {
             peers,
             witnesses: ArcSwap::from_pointee(witnesses),
-            heard,
+            peer_state,
             group: ArcSwap::default(),
             alive: ArcSwap::default(),
             applied: ArcSwap::default(),
-            fresh_until_ms: AtomicU64::new(0),
-            lonely: AtomicBool::new(false),
+            lease_until_ms: AtomicU64::new(0),
+            isolated: AtomicBool::new(false),
             isolation_limit,
             forward_until_ms: AtomicU64::new(0),
             horizon: AtomicU64::new(0),
-            own_ways: ArcSwap::default(),
-            ways: ArcSwap::default(),
+            own_reach: ArcSwap::default(),
+            reach: ArcSwap::default(),
             services: ArcSwap::default(),
-            full: ArcSwap::default(),
+            disk_full: ArcSwap::default(),
             health: ArcSwap::default(),
             timing: ArcSwap::default(),
             shortest_timeout: ArcSwap::default(),
@@ -151,13 +151,13 @@ impl Members {
 
     /// Sets the packet threads that receive what other nodes relay to this one. Only the first call has an
     /// effect.
-    pub fn open(&self, entrance: TlsPacketSink) {
-        let _ = self.heard.entrance.set(entrance);
+    pub fn open(&self, packet_sink: TlsPacketSink) {
+        let _ = self.peer_state.packet_sink.set(packet_sink);
     }
 
     /// Returns the comparison of the members' configurations.
     pub fn agreements(&self) -> &ConfigConsistencyChecker {
-        &self.heard.agreements
+        &self.peer_state.consistency
     }
 
     /// Applies a reloaded configuration: connects to new members, disconnects from removed ones, and sends
@@ -167,7 +167,7 @@ impl Members {
         self.set_shortest_timeout(config);
         self.connect(config);
         let agreement = ConfigDigests::of(config);
-        self.heard.agreements.reconfigure(agreement);
+        self.peer_state.consistency.reconfigure(agreement);
         self.peers.set_configuration(agreement.encode());
         // A member that misses this message gets the digests with the next Hello.
         self.peers.order_all(&agreement.encode());
@@ -193,23 +193,27 @@ impl Members {
     /// subscribers and are not sick (stalling or hung), or `None` if there is no such node.
     pub fn best_stand_in(&self) -> Option<Extent> {
         let serves = |node| !self.is_witness(node) && !self.drops_sessions(node);
-        self.heard.stand_ins.best(clock::since_boot(), serves)
+        self.peer_state.failover.best(clock::since_boot(), serves)
     }
 
     /// Whether a member that still runs has begun to stop.
     pub fn is_any_stopping(&self) -> bool {
-        self.heard.stopping.load().iter().any(|node| self.is_alive(*node))
+        self.peer_state
+            .stopping
+            .load()
+            .iter()
+            .any(|node| self.is_alive(*node))
     }
 
     /// Whether this node can forward, and every other node is sick, down or has worse routes.
     pub fn is_indispensable(&self) -> bool {
-        !self.is_isolated() && self.best_stand_in() < Some(self.own_ways.load().now())
+        !self.is_isolated() && self.best_stand_in() < Some(self.own_reach.load().now())
     }
 
     /// Tells a member that an operator has drained it.
     pub fn tell_drained(&self, node: NodeId, me: NodeId) {
         if node == me {
-            self.heard.drained.store(true, Relaxed);
+            self.peer_state.drained.store(true, Relaxed);
         } else {
             self.peers
                 .send(node, Frame::Order(handover::HandoverMessage::Drained.encode()));
@@ -218,18 +222,18 @@ impl Members {
 
     /// Whether an operator has drained this node since the last call.
     pub fn take_drained(&self) -> bool {
-        self.heard.drained.swap(false, Relaxed)
+        self.peer_state.drained.swap(false, Relaxed)
     }
 
     /// Sets whether this node is attaching the XDP program, which resets its NICs' links. Meanwhile it does
     /// not ask for tunnel groups.
-    pub fn set_resetting_links(&self, is_so: bool) {
-        self.heard.resets_links.store(is_so, Relaxed);
+    pub fn set_resetting_links(&self, resetting: bool) {
+        self.peer_state.resets_links.store(resetting, Relaxed);
     }
 
     /// See [`Self::set_resetting_links`].
     pub fn is_resetting_links(&self) -> bool {
-        self.heard.resets_links.load(Relaxed)
+        self.peer_state.resets_links.load(Relaxed)
     }
 
     /// Connects to the configured members. Members that were deleted from the configuration stay connected
@@ -273,35 +277,35 @@ impl Members {
 
     /// Returns the pending commands for the leader.
     pub fn leader_orders(&self) -> &LeaderCommandQueues {
-        &self.heard.leader_orders
+        &self.peer_state.leader_commands
     }
 
     /// Returns the session queries between this node and other members.
     pub fn inquiries(&self) -> &diagnostic_queries::DiagnosticQueries {
-        &self.heard.inquiries
+        &self.peer_state.queries
     }
 
     /// Returns the CoA and Disconnect requests that are forwarded between nodes.
     pub fn remote_orders(&self) -> &RemoteCommandQueue {
-        &self.heard.remote_orders
+        &self.peer_state.remote_commands
     }
 
     /// Returns a warning for each problem with the network paths between members.
     pub fn way_warnings(&self) -> Vec<holdfast_management::api::Condition> {
-        self.heard.probe_ways.warnings()
+        self.peer_state.heartbeats.warnings()
     }
 
     /// Returns whether this node (`node`) was removed from the Raft group. Either it has applied the removal,
     /// or other members report it and this node has no leader.
     pub fn is_removed(&self, node: NodeId) -> bool {
         let group = self.group.load();
-        let knows = !group.voters.is_empty() && !group.contains(node);
-        knows || (self.is_lonely() && self.heard.leader_orders.no_member_says().is_some())
+        let is_excluded = !group.voters.is_empty() && !group.contains(node);
+        is_excluded || (self.is_lonely() && self.peer_state.leader_commands.no_member_says().is_some())
     }
 
     /// Returns the end of this node's lease. Until then, it may send frames that do not wait for a commit.
     pub fn fresh_until(&self) -> Duration {
-        Duration::from_millis(self.fresh_until_ms.load(Acquire))
+        Duration::from_millis(self.lease_until_ms.load(Acquire))
     }
 
     /// Whether a quorum has recently confirmed what this node owns.
@@ -317,12 +321,12 @@ impl Members {
     /// Returns whether a member has connected since the last call. That member may have missed earlier
     /// counter reports.
     pub fn has_newcomer(&self) -> bool {
-        self.heard.newcomer.swap(false, Relaxed)
+        self.peer_state.peer_connected.swap(false, Relaxed)
     }
 
     /// Whether there has been no quorum or no leader for a while, so that nothing can be acknowledged here.
     pub fn is_lonely(&self) -> bool {
-        self.lonely.load(Relaxed)
+        self.isolated.load(Relaxed)
     }
 
     /// Returns whether this node must not forward, because it has been out of sync with the leader for too
@@ -338,43 +342,43 @@ impl Members {
 
     /// Returns whether a live member's disk is full. Such a member accepts no new calls and gets no groups.
     pub fn is_full(&self, node: NodeId) -> bool {
-        self.full.load().contains(&node)
+        self.disk_full.load().contains(&node)
     }
 
     /// Sets this node's reachability, which is then reported to the other members.
-    pub fn set_ways(&self, ways: Ways) {
-        self.own_ways.store(Arc::new(ways));
+    pub fn set_ways(&self, reach: Ways) {
+        self.own_reach.store(Arc::new(reach));
     }
 
     /// Returns the reachability of a live member, which may be this node.
     pub fn ways(&self, node: NodeId) -> Ways {
-        self.ways.load().get(&node).copied().unwrap_or_default()
+        self.reach.load().get(&node).copied().unwrap_or_default()
     }
 
     /// Returns the best confirmed reachability among the other members except witnesses, or `None` if there
     /// is no such member.
     pub fn best_of_others(&self, me: NodeId) -> Option<Extent> {
-        placement::best_reachability(&self.ways.load(), me, &self.witnesses.load())
+        placement::best_reachability(&self.reach.load(), me, &self.witnesses.load())
     }
 
     /// Returns whether another member has, or has had, a route to the core.
     pub fn others_reach_core(&self, me: NodeId) -> bool {
-        placement::others_reach_core(&self.ways.load(), me)
+        placement::others_reach_core(&self.reach.load(), me)
     }
 
     /// What the other members have reported about Ethernet pseudowires and their trunk interfaces.
     pub fn trunks(&self) -> &trunks::TrunkReports {
-        &self.heard.trunks
+        &self.peer_state.trunks
     }
 
     /// Returns the listeners for message types that other crates define.
     pub fn topics(&self) -> &topics::TopicListeners {
-        &self.heard.topics
+        &self.peer_state.topics
     }
 
     /// Returns the addresses of the other members' hosts and neighbouring routers.
     pub fn hosts(&self) -> &MemberHostNetworks {
-        &self.heard.hosts
+        &self.peer_state.hosts
     }
 
     /// Whether a member could be given groups now.
@@ -391,13 +395,13 @@ impl Members {
     /// The members that lead only if no other can: a witness, and a node that has a full disk, is sick or is
     /// being stopped.
     pub fn unwilling_leaders(&self) -> BTreeSet<NodeId> {
-        let full = self.full.load();
-        let stopping = self.heard.stopping.load();
+        let full = self.disk_full.load();
+        let stopping = self.peer_state.stopping.load();
         let witnesses = self.witnesses.load();
-        let unwilling = witnesses.iter().chain(full.iter()).chain(stopping.iter());
+        let avoided = witnesses.iter().chain(full.iter()).chain(stopping.iter());
         let health = self.health.load();
-        let sick = health.iter().filter(|(_, health)| health.is_sick());
-        unwilling.chain(sick.map(|(node, _)| node)).copied().collect()
+        let unhealthy = health.iter().filter(|(_, health)| health.is_sick());
+        avoided.chain(unhealthy.map(|(node, _)| node)).copied().collect()
     }
 
     /// Returns whether another connected member could be given groups, now or as soon as it answers
@@ -407,7 +411,7 @@ impl Members {
     }
 
     fn may_own(&self, node: NodeId) -> bool {
-        let is_stopping = self.heard.stopping.load().contains(&node);
+        let is_stopping = self.peer_state.stopping.load().contains(&node);
         !self.is_witness(node) && !is_stopping && self.group().voters.contains(&node)
     }
 
@@ -420,23 +424,25 @@ impl Members {
 
     /// Takes the receiver for other members' handover requests. Later calls return `None`.
     pub fn hand_overs(&self) -> Option<mpsc::Receiver<HandoverRequest>> {
-        let ordered = &self.heard.ordered;
-        ordered.lock().expect("nothing panics with it locked").take()
+        let ordered = &self.peer_state.handover_rx;
+        ordered.lock().expect("not poisoned").take()
     }
 
     /// Returns the pending join requests of other nodes.
     pub fn knocks(&self) -> BTreeMap<NodeId, JoinRequest> {
-        self.heard.knocks.waiting(|node| self.heard.boot_id(node))
+        self.peer_state
+            .join_requests
+            .waiting(|node| self.peer_state.boot_id(node))
     }
 
     /// Sends this node's join request to all connected members.
     pub fn knock(&self) {
-        let knock = JoinRequest {
+        let request = JoinRequest {
             boot: self.peers.boot(),
             has_lost: false,
         };
         // The caller repeats the request, so a lost one does no harm.
-        self.peers.order_all(&knock.encode());
+        self.peers.order_all(&request.encode());
     }
 
     /// Grants a member the restart lock, which lets only one member restart at a time. Call this only on the
@@ -448,9 +454,9 @@ impl Members {
         let group = self.group();
         let voters = group.voters.iter().map(|voter| self.voter(*voter, node));
         let voters: Vec<Voter> = voters.collect();
-        let turns = &self.heard.turns;
-        let mut turns = turns.lock().expect("nothing panics with the turns locked");
-        turns.handle_wish(node, term, &voters, now)
+        let restart_lock = &self.peer_state.restart_lock;
+        let mut restart_lock = restart_lock.lock().expect("not poisoned");
+        restart_lock.handle_wish(node, term, &voters, now)
     }
 
     /// Whether another member could do all the work of `node` now.
@@ -465,28 +471,28 @@ impl Members {
     /// Describes whether the voter `node` could stand in for `other`. A problem that both have, such as a
     /// missing route, is ignored, because `node` would be no worse.
     fn voter(&self, node: NodeId, other: NodeId) -> Voter {
-        let beside = self.ways(other);
+        let other_reach = self.ways(other);
         let applied = self.applied();
         let furthest = applied.values().copied().max().unwrap_or_default();
         let behind = furthest.saturating_sub(applied.get(&node).copied().unwrap_or_default());
-        let (is_witness, ways) = (self.is_witness(node), self.ways(node));
-        let lacks = match () {
+        let (is_witness, reach) = (self.is_witness(node), self.ways(node));
+        let problem = match () {
             () if !self.is_alive(node) => Some("does not answer"),
             () if behind > BEHIND_MAX => Some("has not caught up yet"),
             () if self.health(node).is_sick() && !self.health(other).is_sick() => Some("is stalling"),
             () if is_witness => None,
             () if self.is_full(node) && !self.is_full(other) => Some("has a full disk"),
             () if self.is_unfit(node) && !self.is_unfit(other) => Some("lacks a filter or RADIUS"),
-            () if beside.lacs.is_sure() && !ways.lacs.is_sure() => Some("has no route to the LACs"),
-            () if beside.core.is_sure() && !ways.core.is_sure() => Some("has no route to the core"),
+            () if other_reach.lacs.is_sure() && !reach.lacs.is_sure() => Some("has no route to the LACs"),
+            () if other_reach.core.is_sure() && !reach.core.is_sure() => Some("has no route to the core"),
             () => None,
         };
         Voter {
             node,
-            boot: self.heard.boot_id(node),
+            boot: self.peer_state.boot_id(node),
             is_witness,
-            is_stopping: self.heard.stopping.load().contains(&node),
-            lacks,
+            is_stopping: self.peer_state.stopping.load().contains(&node),
+            lacks: problem,
         }
     }
 

@@ -188,7 +188,7 @@ pub struct PeerStatus {
 impl PeerStatus {
     /// Returns whether the last attempt ended with "connection refused".
     pub fn refuses_connections(&self) -> bool {
-        self.connected.is_none() && self.last_error == Some(stream::ConnectionError::Nobody.to_string())
+        self.connected.is_none() && self.last_error == Some(stream::ConnectionError::NotListening.to_string())
     }
 }
 

@@ -80,7 +80,7 @@ pub type OutcomeCallback = Box<dyn FnOnce(RadiusOutcome) + Send>;
 
 /// Handle for sending requests through the RADIUS client's thread.
 pub struct RadiusHandle {
-    orders: mpsc::Sender<ThreadCommand>,
+    commands: mpsc::Sender<ThreadCommand>,
     /// Settings that have not been applied yet. Newer settings replace older ones.
     settings: Arc<Mutex<Option<Settings>>>,
     client: Arc<Mutex<Client>>,
@@ -94,7 +94,7 @@ impl fmt::Debug for RadiusHandle {
 }
 
 enum ThreadCommand {
-    Ask(Box<RadiusRequest>, OutcomeCallback),
+    Request(Box<RadiusRequest>, OutcomeCallback),
     Configure,
     Check(BTreeSet<ServerGroupService>),
     Watch(ProgressReporter),
@@ -120,7 +120,7 @@ enum SocketEvent {
 impl RadiusHandle {
     /// Starts the thread, which runs until the handle is dropped.
     pub fn start(settings: Settings, metrics: Arc<Metrics>) -> io::Result<Self> {
-        let (orders, queue) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
+        let (commands, queue) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
         let client = Arc::new(Mutex::new(Client::default()));
         let settings = Arc::new(Mutex::new(Some(settings)));
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -138,36 +138,39 @@ impl RadiusHandle {
             metrics.set_limit(limit, bound as u64);
         }
         Ok(Self {
-            orders,
+            commands,
             settings,
             client,
             metrics,
         })
     }
 
-    /// Sends a request. `taker` is called once with the outcome, unless the caller abandons the request.
-    pub fn ask(&self, ask: RadiusRequest, taker: OutcomeCallback) {
-        let Err(refused) = self.orders.try_send(ThreadCommand::Ask(Box::new(ask), taker)) else {
+    /// Sends a request. `callback` is called once with the outcome, unless the caller abandons the request.
+    pub fn ask(&self, request: RadiusRequest, callback: OutcomeCallback) {
+        let Err(refused) = self
+            .commands
+            .try_send(ThreadCommand::Request(Box::new(request), callback))
+        else {
             return;
         };
         self.metrics.hit(Limit::RadiusQueue);
-        if let ThreadCommand::Ask(_, taker) = refused.into_inner() {
-            taker(RadiusOutcome::None(RadiusFailure::Busy));
+        if let ThreadCommand::Request(_, callback) = refused.into_inner() {
+            callback(RadiusOutcome::None(RadiusFailure::Busy));
         }
     }
 
     /// Registers the thread with the health monitor, because no login succeeds without it.
-    pub fn sign_on(&self, pulses: &ThreadProgressRegistry) {
-        let pulse = pulses.sign_on_control("radius", HANG_TIMEOUT, clock::since_boot());
+    pub fn sign_on(&self, registry: &ThreadProgressRegistry) {
+        let progress = registry.sign_on_control("radius", HANG_TIMEOUT, clock::since_boot());
         // If the queue is full, the handle is dropped, which unregisters the thread.
-        let _ = self.orders.try_send(ThreadCommand::Watch(pulse));
+        let _ = self.commands.try_send(ThreadCommand::Watch(progress));
     }
 
     /// Replaces the server settings.
     pub fn configure(&self, settings: Settings) {
         *lock(&self.settings) = Some(settings);
         // If the queue is full, the thread applies the settings with its next command.
-        let _ = self.orders.try_send(ThreadCommand::Configure);
+        let _ = self.commands.try_send(ThreadCommand::Configure);
     }
 
     /// Returns why the last reply to a pending request failed verification.
@@ -178,7 +181,7 @@ impl RadiusHandle {
     /// See [`Client::check`].
     pub fn check(&self, wanted: BTreeSet<ServerGroupService>) {
         // If the queue is full, the check is skipped until the next call.
-        let _ = self.orders.try_send(ThreadCommand::Check(wanted));
+        let _ = self.commands.try_send(ThreadCommand::Check(wanted));
     }
 
     /// See [`Client::reachability`].
@@ -206,11 +209,11 @@ struct RadiusWorker {
     client: Arc<Mutex<Client>>,
     settings: Arc<Mutex<Option<Settings>>>,
     metrics: Arc<Metrics>,
-    takers: HashMap<u64, OutcomeCallback>,
+    callbacks: HashMap<u64, OutcomeCallback>,
     connections: BTreeMap<(EndpointId, u16), RadiusConnection>,
     next_connection: u64,
-    arrivals: mpsc::Sender<SocketEvent>,
-    arrived: mpsc::Receiver<SocketEvent>,
+    event_tx: mpsc::Sender<SocketEvent>,
+    event_rx: mpsc::Receiver<SocketEvent>,
 }
 
 impl RadiusWorker {
@@ -219,33 +222,33 @@ impl RadiusWorker {
         settings: Arc<Mutex<Option<Settings>>>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        let (arrivals, arrived) = mpsc::channel(REPLY_QUEUE_CAPACITY);
+        let (event_tx, event_rx) = mpsc::channel(REPLY_QUEUE_CAPACITY);
         Self {
             client,
             settings,
             metrics,
-            takers: HashMap::new(),
+            callbacks: HashMap::new(),
             connections: BTreeMap::new(),
             next_connection: 0,
-            arrivals,
-            arrived,
+            event_tx,
+            event_rx,
         }
     }
 
-    async fn run(mut self, mut orders: mpsc::Receiver<ThreadCommand>) {
-        let mut pulse = None;
+    async fn run(mut self, mut commands: mpsc::Receiver<ThreadCommand>) {
+        let mut progress = None;
         let mut beats = tokio::time::interval(PROGRESS_INTERVAL);
         beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let deadline = lock(&self.client).poll_timeout();
             tokio::select! {
-                _ = beats.tick() => pulse.iter().for_each(|pulse: &ProgressReporter| pulse.beat(clock::since_boot())),
-                order = orders.recv() => match order {
-                    Some(ThreadCommand::Watch(given)) => pulse = Some(given),
+                _ = beats.tick() => progress.iter().for_each(|progress: &ProgressReporter| progress.beat(clock::since_boot())),
+                order = commands.recv() => match order {
+                    Some(ThreadCommand::Watch(given)) => progress = Some(given),
                     Some(order) => self.on_command(order),
                     None => return,
                 },
-                Some(arrival) = self.arrived.recv() => self.on_socket_event(arrival),
+                Some(arrival) = self.event_rx.recv() => self.on_socket_event(arrival),
                 () = sleep_until(deadline) => lock(&self.client).handle_timeout(clock::since_boot(), &mut random),
             }
             self.process_outputs();
@@ -262,14 +265,14 @@ impl RadiusWorker {
             client.check(now, &mut random, wanted);
         }
         drop(client);
-        let ThreadCommand::Ask(ask, taker) = order else {
+        let ThreadCommand::Request(request, callback) = order else {
             return;
         };
-        let token = ask.token;
-        let asked = lock(&self.client).ask(now, &mut random, *ask);
-        match asked {
+        let token = request.token;
+        let result = lock(&self.client).ask(now, &mut random, *request);
+        match result {
             Ok(()) => {
-                if let Some(earlier) = self.takers.insert(token, taker) {
+                if let Some(earlier) = self.callbacks.insert(token, callback) {
                     earlier(RadiusOutcome::None(RadiusFailure::Superseded));
                 }
             }
@@ -277,7 +280,7 @@ impl RadiusWorker {
                 if error == SubmitError::TooMany {
                     self.metrics.hit(Limit::RadiusRequests);
                 }
-                taker(RadiusOutcome::None(error.into()));
+                callback(RadiusOutcome::None(error.into()));
             }
         }
     }
@@ -368,7 +371,7 @@ impl RadiusWorker {
                     throttled!(warn, target: LOG_TARGET, server, "reply of a RADIUS server dropped: {why}");
                 }
                 Output::NoRoom => self.metrics.hit(Limit::RadiusIdentifiers),
-                Output::Unwanted { token } => drop(self.takers.remove(&token)),
+                Output::Unwanted { token } => drop(self.callbacks.remove(&token)),
                 Output::Redial { endpoint, socket } => {
                     if let Some(settings) = lock(&self.client).endpoint(endpoint) {
                         throttled!(
@@ -384,27 +387,27 @@ impl RadiusWorker {
                 Output::Close(endpoint) => self.connections.retain(|(of, _), _| *of != endpoint),
             }
         }
-        let under_way = lock(&self.client).under_way();
-        self.metrics.set_current(Limit::RadiusRequests, under_way as u64);
+        let in_flight = lock(&self.client).under_way();
+        self.metrics.set_current(Limit::RadiusRequests, in_flight as u64);
     }
 
     fn complete_request(&mut self, token: u64, answer: RadiusOutcome) {
-        if let Some(taker) = self.takers.remove(&token) {
-            taker(answer);
+        if let Some(callback) = self.callbacks.remove(&token) {
+            callback(answer);
         }
     }
 
     /// Sends a packet, and opens the connection if necessary. A packet that cannot be sent now is dropped,
     /// and retransmitted like one lost in the network.
     fn send(&mut self, endpoint: EndpointId, socket: u16, octets: Arc<[u8]>) {
-        let place = (endpoint, socket);
-        if !self.connections.contains_key(&place) {
+        let key = (endpoint, socket);
+        if !self.connections.contains_key(&key) {
             let Some(settings) = lock(&self.client).endpoint(endpoint).cloned() else {
                 return;
             };
             self.next_connection += 1;
-            match RadiusConnection::open(&settings, place, self.next_connection, self.arrivals.clone()) {
-                Ok(connection) => drop(self.connections.insert(place, connection)),
+            match RadiusConnection::open(&settings, key, self.next_connection, self.event_tx.clone()) {
+                Ok(connection) => drop(self.connections.insert(key, connection)),
                 Err(error) => {
                     throttled!(
                         warn,
@@ -417,7 +420,7 @@ impl RadiusWorker {
                 }
             }
         }
-        if !self.connections[&place].send(octets) {
+        if !self.connections[&key].send(octets) {
             self.metrics.count(Counter::RadiusNotSent);
         }
     }

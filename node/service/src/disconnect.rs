@@ -42,14 +42,14 @@ impl FromStr for DisconnectRate {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let mistake = || format!("\"{text}\" is not a rate such as 20/s or 600/min");
-        let (sessions, unit) = text.split_once('/').ok_or_else(mistake)?;
-        let sessions: u32 = sessions.trim().parse().map_err(|_| mistake())?;
+        let invalid = || format!("\"{text}\" is not a rate such as 20/s or 600/min");
+        let (sessions, unit) = text.split_once('/').ok_or_else(invalid)?;
+        let sessions: u32 = sessions.trim().parse().map_err(|_| invalid())?;
         let (unit, seconds) = match unit.trim() {
             "s" => ("s", 1),
             "m" | "min" => ("min", 60),
             "h" => ("h", 3600),
-            _ => return Err(mistake()),
+            _ => return Err(invalid()),
         };
         if sessions == 0 {
             return Err("the number of sessions must be at least 1".to_owned());
@@ -137,17 +137,17 @@ impl LacTunnelsAndSessions {
         stop: impl Future<Output = ()>,
         mut report: impl FnMut(Progress),
     ) -> Result<Progress, ApiError> {
-        let (mut begun, mut reported, mut stop) = (Instant::now(), Instant::now(), pin!(stop));
+        let (mut start, mut reported, mut stop) = (Instant::now(), Instant::now(), pin!(stop));
         let mut progress = Progress {
             left: self.sessions.len() as u64,
             ..Progress::default()
         };
         for (number, (target, _)) in self.sessions.iter().enumerate() {
-            let late = begun.elapsed().saturating_sub(rate.turn(number));
+            let late = start.elapsed().saturating_sub(rate.turn(number));
             if late > MAX_CATCH_UP {
-                begun += late;
+                start += late;
             }
-            if is_stopped(stop.as_mut(), begun + rate.turn(number)).await {
+            if is_stopped(stop.as_mut(), start + rate.turn(number)).await {
                 return Ok(progress);
             }
             progress.sessions += u64::from(end(node, *target).await?);
@@ -160,13 +160,16 @@ impl LacTunnelsAndSessions {
                 }
                 report(progress);
                 // Shift the schedule, because no session was disconnected during the check.
-                begun += paused.elapsed();
+                start += paused.elapsed();
                 reported = Instant::now();
             }
         }
-        let newcomers = self.new_sessions(node).await?;
-        progress.returned = newcomers.len() as u64;
-        let busy: BTreeSet<TunnelId> = newcomers.iter().map(|(target, _)| tunnel_of(*target)).collect();
+        let new_sessions = self.new_sessions(node).await?;
+        progress.returned = new_sessions.len() as u64;
+        let busy: BTreeSet<TunnelId> = new_sessions
+            .iter()
+            .map(|(target, _)| tunnel_of(*target))
+            .collect();
         for tunnel in &self.tunnels - &busy {
             progress.tunnels += u64::from(end(node, TunnelOrSessionId::Tunnel(tunnel)).await?);
         }
@@ -353,14 +356,14 @@ mod tests {
         assert!(!has_new_sessions("bras-1", tunnels(), 7));
         assert!(
             !has_new_sessions("bras-1", tunnels(), 8),
-            "some hung up themselves"
+            "some subscribers disconnected"
         );
         assert!(!has_new_sessions("gone", tunnels(), 0));
     }
 
     #[test]
     fn host_name_wins_over_profile_and_ambiguity_is_reported() {
-        let (ids, what) = chosen("north").expect("it is there");
+        let (ids, what) = chosen("north").expect("the LAC exists");
         assert_eq!(ids, [4]);
         assert!(
             what.contains("host name \"north\"") && what.contains("3 other tunnels"),

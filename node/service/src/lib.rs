@@ -104,11 +104,11 @@ impl NodeApi for Client {
 }
 
 fn send_request(client: &mut Client, request: Request, mut take: impl FnMut(Reply)) -> Result<(), ApiError> {
-    let asked = client.request(request, |reply| {
+    let result = client.request(request, |reply| {
         take(reply);
         Ok(())
     });
-    asked.map_err(|error| match error {
+    result.map_err(|error| match error {
         ClientError::Refused(error) => error,
         error => ApiError::new(ErrorCode::Unavailable, error.to_string()),
     })

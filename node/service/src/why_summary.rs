@@ -85,10 +85,13 @@ pub struct Explanation {
 }
 
 impl Explanation {
-    /// Summarizes a node's report for the search text `who`.
-    pub fn new(who: &str, report: WhyReport, clock: LocalTimeFormatter) -> Self {
-        let story = summarize(who, &report, clock);
-        Self { story, report }
+    /// Summarizes a node's report for the search text `query`.
+    pub fn new(query: &str, report: WhyReport, clock: LocalTimeFormatter) -> Self {
+        let summary = summarize(query, &report, clock);
+        Self {
+            story: summary,
+            report,
+        }
     }
 }
 
@@ -116,8 +119,8 @@ impl Story {
     }
 }
 
-/// Summarizes a node's report for the search text `who`.
-fn summarize(who: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
+/// Summarizes a node's report for the search text `query`.
+fn summarize(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     // Check for a pseudowire first, because its calls can look like several subscribers. An online subscriber
     // with the same name takes precedence.
     let is_pseudowire =
@@ -130,38 +133,38 @@ fn summarize(who: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story 
         return pseudowire::summarize(wire, report, clock);
     }
     if report.subscribers_total > 1 {
-        return summarize_several_matches(who, report, clock);
+        return summarize_several_matches(query, report, clock);
     }
-    let mut story = match (report.sessions.first(), &report.site, report.past.first()) {
+    let mut summary = match (report.sessions.first(), &report.site, report.past.first()) {
         (Some(session), _, _) if is_online(session) => return summarize_online(session, report, clock),
         (_, Some(site), _) => return summarize_site_down(site, report),
         (Some(session), None, _) => summarize_connecting(session, report, clock),
         (None, None, Some(newest)) => summarize_offline(newest, report, clock),
-        (None, None, None) => summarize_no_match(who, report, clock),
+        (None, None, None) => summarize_no_match(query, report, clock),
     };
     if let Some(other) = report.elsewhere.first() {
         let (user, ids) = (quoted(&other.user), ids(other));
-        story
+        summary
             .notes
             .push(format!("{user} is online now in another session, {ids}."));
     }
-    story
+    summary
         .notes
         .extend(node_problems(report).map(|finding| finding.text));
-    story
+    summary
         .notes
         .extend(report.turned_away.iter().map(|lac| refused_lac_note(lac, clock)));
-    story
+    summary
 }
 
 pub fn is_online(session: &SessionInfo) -> bool {
     matches!(session.state.as_str(), "open" | "forwarded")
 }
 
-fn summarize_several_matches(who: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
+fn summarize_several_matches(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     let at_least = if report.subscribers_more { "At least " } else { "" };
     let headline = format!(
-        "{at_least}{} subscribers match \"{who}\":",
+        "{at_least}{} subscribers match \"{query}\":",
         report.subscribers_total
     );
     let listed = report
@@ -258,26 +261,28 @@ fn summarize_online(session: &SessionInfo, report: &WhyReport, clock: LocalTimeF
         true => "nothing is wrong with the session",
         false => "no current fault was found, but see the notes above",
     };
-    let mut story = Story::new(headline, findings, otherwise);
+    let mut summary = Story::new(headline, findings, otherwise);
     let ipsec = session
         .diagnosis
         .as_ref()
         .and_then(|diagnosis| diagnosis.ipsec.as_ref());
     if let Some(ipsec) = ipsec.filter(|ipsec| !ipsec.is_missing && report.sessions_total <= 1) {
-        story
+        summary
             .notes
             .push(format!("IPsec protects the tunnel: {}.", ipsec.text));
     }
     let recent = line_quality(session).filter(|_| report.sessions_total <= 1);
     let recent = recent.and_then(|line| quality::recent(&line.recent));
-    story
+    summary
         .notes
         .extend(recent.map(|recent| format!("In the last minutes: {recent}.")));
     let is_idle = (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) == (Some(0), Some(0));
     if is_idle && report.sessions_total <= 1 {
-        story.notes.push("There is no traffic at the moment.".to_owned());
+        summary
+            .notes
+            .push("There is no traffic at the moment.".to_owned());
     }
-    story
+    summary
 }
 
 /// Returns the findings for one of a subscriber's sessions.
@@ -462,7 +467,7 @@ fn outage(newest: &PastCall, report: &WhyReport, clock: LocalTimeFormatter) -> O
 }
 
 fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
-    let (who, when, cause) = (call_name(newest), clock.since(newest.over_unix_s), &newest.cause);
+    let (query, when, cause) = (call_name(newest), clock.since(newest.over_unix_s), &newest.cause);
     let mut findings = unnamed_calls(report, clock);
     let is_quiet = findings.is_empty() && newest.over_unix_s + REDIAL_S <= report.now_unix_s;
     let is_recent = newest.over_unix_s + OUTAGE_S > report.now_unix_s;
@@ -473,14 +478,14 @@ fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: LocalTimeForm
             &outage.fault,
             &outage.remedy,
         ));
-        format!("{who} is offline: {}", outage.text)
+        format!("{query} is offline: {}", outage.text)
     } else if newest.online_seconds.is_none() {
         let is_same = |call: &&PastCall| call.why == newest.why && call.online_seconds.is_none();
         let again = match report.past.iter().take_while(is_same).count() {
             0 | 1 => String::new(),
             times => format!(", for the {} time in a row", ordinal(times)),
         };
-        format!("{who} failed to connect at {when}{again}: {cause}.")
+        format!("{query} failed to connect at {when}{again}: {cause}.")
     } else if is_quiet {
         let remedy = "Restart the CPE. If no new call arrives, report a line fault to the carrier.";
         let is_subscriber = newest.site.is_empty() && report.elsewhere.is_empty();
@@ -488,9 +493,9 @@ fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: LocalTimeForm
             (is_subscriber && !is_explained)
                 .then(|| DiagnosisFinding::fault(String::new(), "router, line or carrier", remedy)),
         );
-        format!("No call from {who} since {when}, when the last session ended: {cause}.")
+        format!("No call from {query} since {when}, when the last session ended: {cause}.")
     } else {
-        format!("{who} has been offline since {when}: {cause}.")
+        format!("{query} has been offline since {when}: {cause}.")
     };
     // The side "nowhere" means that the disconnect was intended, although the subscriber has not reconnected
     // yet.
@@ -527,13 +532,13 @@ fn unnamed_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Vec<Diagnosis
     current.chain(past).collect()
 }
 
-fn summarize_no_match(who: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
+fn summarize_no_match(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     let since = report.since_unix_s.map_or_else(
         || "this node has no records".to_owned(),
         |since| format!("records begin at {}", clock.at(since)),
     );
     Story {
-        headline: format!("No session or past call matches \"{who}\" ({since})."),
+        headline: format!("No session or past call matches \"{query}\" ({since})."),
         fault: "the spelling of the search text".to_owned(),
         remedy: "Try part of the user name, the calling number, the circuit ID or the address. If this node \
             joined the cluster recently, try another node. If nothing matches, no call was recorded: \

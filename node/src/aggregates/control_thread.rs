@@ -37,8 +37,8 @@ struct PeerLoadReports(Mutex<BTreeMap<NodeId, ReceivedReport>>);
 
 impl TopicListener for PeerLoadReports {
     fn on_message(&self, from: NodeId, message: &[u8]) {
-        let mut heard = self.0.lock().expect("nothing panics with the reports locked");
-        heard.insert(from, (Instant::now(), message.into()));
+        let mut reports = self.0.lock().expect("the lock is not poisoned");
+        reports.insert(from, (Instant::now(), message.into()));
     }
 }
 
@@ -51,12 +51,12 @@ struct DirectionState {
 
 struct AggregateController {
     common: RuntimeHandles,
-    heard: Arc<PeerLoadReports>,
-    fast: Option<XdpAggregates>,
+    reports: Arc<PeerLoadReports>,
+    xdp: Option<XdpAggregates>,
     /// The state of both directions, keyed by the aggregate's name and number.
-    sides: HashMap<(String, u8), [DirectionState; 2]>,
+    directions: HashMap<(String, u8), [DirectionState; 2]>,
     /// The byte counters at the last step, indexed by aggregate number.
-    carried: Vec<[AggregateBytes; 2]>,
+    last_bytes: Vec<[AggregateBytes; 2]>,
 }
 
 /// Handle of the control thread. Dropping the handle stops the thread.
@@ -68,22 +68,22 @@ pub struct ControlThread {
 /// Starts the thread. It must run before the node forwards packets, and until the node has stopped.
 pub fn start(common: RuntimeHandles) -> ControlThread {
     let (keep, kept) = mpsc::channel();
-    let heard = Arc::<PeerLoadReports>::default();
+    let reports = Arc::<PeerLoadReports>::default();
     if let Some(members) = &common.members {
-        members.topics().listen(Topic::Aggregates, heard.clone());
+        members.topics().listen(Topic::Aggregates, reports.clone());
     }
     let mut control = AggregateController {
         common,
-        heard,
-        fast: None,
-        sides: HashMap::new(),
-        carried: vec![Default::default(); AGGREGATES_MAX + 1],
+        reports,
+        xdp: None,
+        directions: HashMap::new(),
+        last_bytes: vec![Default::default(); AGGREGATES_MAX + 1],
     };
     let run = move || {
         let mut last = Instant::now();
         control.step(STEP_INTERVAL);
         loop {
-            let pause = if control.sides.is_empty() {
+            let pause = if control.directions.is_empty() {
                 IDLE_STEP_INTERVAL
             } else {
                 STEP_INTERVAL
@@ -104,10 +104,10 @@ pub fn start(common: RuntimeHandles) -> ControlThread {
 impl AggregateController {
     fn step(&mut self, elapsed: Duration) {
         let config = self.common.config.load_full();
-        if config.aggregates.is_empty() && self.sides.is_empty() {
+        if config.aggregates.is_empty() && self.directions.is_empty() {
             return;
         }
-        self.fast = self.fast.or_else(|| self.common.dataplane.fast()?.aggregates());
+        self.xdp = self.xdp.or_else(|| self.common.dataplane.fast()?.aggregates());
         let (others, directory) = (self.peer_reports(), self.common.directory.clone());
         let number_of = |aggregate: &AggregateConfig| directory.aggregates().number(&config, &aggregate.name);
         let keys = Vec::from_iter(
@@ -116,7 +116,7 @@ impl AggregateController {
                 .iter()
                 .map(|aggregate| (aggregate.name.clone(), number_of(aggregate))),
         );
-        let mut before = std::mem::take(&mut self.sides);
+        let mut before = std::mem::take(&mut self.directions);
         let kept = Vec::from_iter(keys.iter().map(|key| before.remove(key)));
         // Lift the limits of removed aggregates, because sessions keep using their numbers until they are
         // reassigned.
@@ -148,7 +148,7 @@ impl AggregateController {
                 report.insert(aggregate.name.clone(), loads);
             }
             status.push((number, status_of(aggregate, &sides, others.is_none())));
-            self.sides.insert((name, number), sides);
+            self.directions.insert((name, number), sides);
         }
         directory.aggregates().publish(status);
         if let Some(members) = &self.common.members {
@@ -203,8 +203,8 @@ impl AggregateController {
             .carried(number, direction);
         now.all = now
             .all
-            .wrapping_add(self.fast.map_or(0, |fast| fast.carried(number, direction)));
-        let before = std::mem::replace(&mut self.carried[usize::from(number)][direction as usize], now);
+            .wrapping_add(self.xdp.map_or(0, |fast| fast.carried(number, direction)));
+        let before = std::mem::replace(&mut self.last_bytes[usize::from(number)][direction as usize], now);
         AggregateBytes {
             all: now.all.wrapping_sub(before.all),
             held: now.held.wrapping_sub(before.held),
@@ -217,7 +217,7 @@ impl AggregateController {
             .aggregates()
             .packets
             .set(number, direction, level, overhead);
-        if let Some(fast) = self.fast {
+        if let Some(fast) = self.xdp {
             fast.set(number, direction, level, overhead);
         }
     }
@@ -231,13 +231,8 @@ impl AggregateController {
         if 2 * voters.iter().filter(|node| members.is_alive(**node)).count() <= voters.len() {
             return None;
         }
-        let heard = self
-            .heard
-            .0
-            .lock()
-            .expect("nothing panics with the reports locked")
-            .clone();
-        let current = heard
+        let reports = self.reports.0.lock().expect("the lock is not poisoned").clone();
+        let current = reports
             .iter()
             .filter(|(node, (at, _))| members.is_alive(**node) && at.elapsed() < REPORT_MAX_AGE);
         Some(

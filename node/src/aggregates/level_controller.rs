@@ -83,7 +83,7 @@ pub struct FairShareController {
     last_share: f64,
     own_average: f64,
     average: f64,
-    held_average: f64,
+    throttled_average: f64,
     limit: f64,
 }
 
@@ -96,7 +96,7 @@ impl FairShareController {
             last_share: 1.0 / nodes.max(1) as f64,
             own_average: 0.0,
             average: 0.0,
-            held_average: 0.0,
+            throttled_average: 0.0,
             limit: 0.0,
         }
     }
@@ -126,7 +126,7 @@ impl FairShareController {
         let newest = (seconds / AVERAGE_S).min(1.0);
         self.own_average += newest * (own.used - self.own_average);
         self.average += newest * (all.used - self.average);
-        self.held_average += newest * (all.used - all.free - self.held_average);
+        self.throttled_average += newest * (all.used - all.free - self.throttled_average);
         self.limit = rate;
         match others {
             _ if rate == 0.0 => {
@@ -156,7 +156,7 @@ impl FairShareController {
     /// The level, if the aggregate is the bottleneck.
     pub fn share(&self) -> Option<u64> {
         let is_full =
-            self.average >= SATURATION_THRESHOLD * self.limit && self.held_average >= self.limit / 100.0;
+            self.average >= SATURATION_THRESHOLD * self.limit && self.throttled_average >= self.limit / 100.0;
         (self.limit > 0.0 && is_full).then_some(self.level as u64)
     }
 
@@ -241,12 +241,12 @@ mod tests {
         fn step(&mut self, bytes: [[u64; 2]; 3]) {
             let loads = [0, 1, 2].map(|node| self.governors[node].load(STEP, bytes[node][0], bytes[node][1]));
             self.reports.push_back(loads);
-            let heard = self.reports.pop_front().expect("one was just added");
+            let received = self.reports.pop_front().expect("one was just added");
             for (node, governor) in self.governors.iter_mut().enumerate() {
                 let reached = (0..3).filter(|other| *other != node && Some(*other) != self.cut_off);
                 let others = match self.cut_off == Some(node) {
                     true => PeerLoad::CutOff,
-                    false => PeerLoad::Heard(reached.map(|other| heard[other]).sum(), 3),
+                    false => PeerLoad::Heard(reached.map(|other| received[other]).sum(), 3),
                 };
                 self.levels[node] = governor.step(STEP, self.rate, loads[node], others) as f64;
             }
@@ -290,7 +290,7 @@ mod tests {
                 assert_near(parts.iter().sum(), 1.0, 0.01);
             }
             assert_near(
-                cluster.governors[2].share().expect("it is full") as f64,
+                cluster.governors[2].share().expect("the aggregate is saturated") as f64,
                 2e7,
                 0.03,
             );

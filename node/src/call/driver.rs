@@ -15,13 +15,13 @@ use super::{CallOptions, CompletedStep, FailureReason, Output, TestCall, TestCal
 const DATAGRAM_MAX: usize = 65_535;
 
 /// Places a call to `lns` from an ephemeral port, and hangs up again. Returns at most a few seconds after the
-/// timeout, SIGINT or SIGTERM. `tell` is called for each completed step. Returns `None` on success.
+/// timeout, SIGINT or SIGTERM. `on_step` is called for each completed step. Returns `None` on success.
 pub async fn dial(
     lns: SocketAddr,
     plan: CallOptions,
-    tell: impl FnMut(CompletedStep),
+    on_step: impl FnMut(CompletedStep),
 ) -> Option<TestCallFailure> {
-    let called = call(lns, plan, tell).await;
+    let called = call(lns, plan, on_step).await;
     called.unwrap_or_else(|error| {
         Some(TestCallFailure {
             step: TestCallStep::Tunnel,
@@ -34,7 +34,7 @@ pub async fn dial(
 async fn call(
     lns: SocketAddr,
     plan: CallOptions,
-    mut tell: impl FnMut(CompletedStep),
+    mut on_step: impl FnMut(CompletedStep),
 ) -> io::Result<Option<TestCallFailure>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -58,7 +58,7 @@ async fn call(
                         call.handle_unreachable(started.elapsed(), describe_socket_error(lns, &error));
                     }
                 }
-                Output::Done(done) => tell(done),
+                Output::Done(done) => on_step(done),
                 Output::Over(failure) => return Ok(failure),
             }
         }

@@ -12,7 +12,7 @@ use holdfast_ppp::mppe::Keys;
 pub(super) struct MppeCipherState {
     send: KeyChain,
     receiver: Receiver,
-    debt: KeySearchBudget,
+    budget: KeySearchBudget,
 }
 
 impl MppeCipherState {
@@ -20,7 +20,7 @@ impl MppeCipherState {
         Self {
             send: KeyChain::new(keys.send()),
             receiver: Receiver::new(KeyChain::new(keys.receive())),
-            debt: KeySearchBudget::default(),
+            budget: KeySearchBudget::default(),
         }
     }
 
@@ -38,7 +38,7 @@ impl MppeCipherState {
             .filter(|frame| frame.protocol == protocol::MPPE)?;
         let (mut packet, now_ms) = (frame.information.to_vec(), now.as_millis() as u64);
         self.receiver
-            .decrypt(now_ms, &mut self.debt, &mut packet, |_| true)
+            .decrypt(now_ms, &mut self.budget, &mut packet, |_| true)
             .ok()?;
         Some(packet.split_off(HEADER))
     }

@@ -87,7 +87,7 @@ mod tests {
         let mut packet = echo_request(client, server, 7, 9, 16);
         assert_eq!(checksum(&packet[..HEADER]), 0);
         assert_eq!(checksum(&packet[HEADER..]), 0);
-        assert_eq!(parse_echo_reply(&packet), None, "a request is no reply");
+        assert_eq!(parse_echo_reply(&packet), None, "a request is not a reply");
         packet[12..16].copy_from_slice(&server.octets());
         packet[16..20].copy_from_slice(&client.octets());
         packet[HEADER] = ECHO_REPLY;

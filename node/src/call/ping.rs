@@ -142,7 +142,7 @@ pub(super) mod tests {
                     pings.handle_packet(now, &reply_to_echo(packet));
                 }
                 PingAction::Send(_) => {}
-                PingAction::Done(achievement) => done.push(achievement),
+                PingAction::Done(outcome) => done.push(outcome),
             }
         }
         (done, now)
@@ -163,7 +163,7 @@ pub(super) mod tests {
 
     #[test]
     fn reply_triggers_next_ping_and_unresponsive_target_times_out() {
-        let (done, took) = run_pings(&[GATEWAY, UNRESPONSIVE]);
+        let (done, elapsed) = run_pings(&[GATEWAY, UNRESPONSIVE]);
         let answered = StepOutcome::Ping {
             target: GATEWAY,
             answered: 3,
@@ -176,7 +176,7 @@ pub(super) mod tests {
         };
         assert_eq!(done, [answered, silent]);
         assert_eq!(
-            took,
+            elapsed,
             START_DELAY + Duration::from_millis(15) + INTERVAL * 2 + LAST_REPLY_TIMEOUT
         );
     }

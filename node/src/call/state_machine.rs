@@ -530,8 +530,9 @@ impl TestCall {
     }
 
     fn report(&mut self, now: Duration, what: StepOutcome) {
-        let took = now.saturating_sub(std::mem::replace(&mut self.since, now));
-        self.outputs.push_back(Output::Done(CompletedStep { what, took }));
+        let elapsed = now.saturating_sub(std::mem::replace(&mut self.since, now));
+        self.outputs
+            .push_back(Output::Done(CompletedStep { what, took: elapsed }));
     }
 
     /// Records the first failure and starts the teardown. Later failures, and failures during the teardown,

@@ -55,23 +55,23 @@ fn working_lns() -> LnsBehaviour {
 }
 
 struct MockLns {
-    manner: LnsBehaviour,
+    behaviour: LnsBehaviour,
     tunnel: Option<Connection>,
     link: Option<Link>,
     caller: Option<SessionId>,
     /// The layers that were closed, in order.
-    ends: Vec<&'static str>,
+    closed: Vec<&'static str>,
     out: Vec<Vec<u8>>,
 }
 
 impl MockLns {
-    fn new(manner: LnsBehaviour) -> Self {
+    fn new(behaviour: LnsBehaviour) -> Self {
         Self {
-            manner,
+            behaviour,
             tunnel: None,
             link: None,
             caller: None,
-            ends: Vec::new(),
+            closed: Vec::new(),
             out: Vec::new(),
         }
     }
@@ -97,7 +97,7 @@ impl MockLns {
         let Ok(Message::Sccrq(sccrq)) = Message::decode(body, &context) else {
             panic!("no SCCRQ");
         };
-        if self.manner.refuses_tunnels {
+        if self.behaviour.refuses_tunnels {
             let result = ResultCode::with_error(4, 0, "unknown LAC");
             self.out
                 .push(Refusal::new(TUNNEL, sccrq.assigned_tunnel_id, result).octets);
@@ -105,7 +105,7 @@ impl MockLns {
         }
         let settings = Settings {
             host_name: b"lns".to_vec(),
-            secret: self.manner.secret.map(Secret::new),
+            secret: self.behaviour.secret.map(Secret::new),
             challenge: Some([5; 16]),
             ..Settings::default()
         };
@@ -122,7 +122,7 @@ impl MockLns {
         }
         if Some(&frame.information[16..20])
             == self
-                .manner
+                .behaviour
                 .alive
                 .map(|alive| alive.octets())
                 .as_ref()
@@ -145,13 +145,15 @@ impl MockLns {
         };
         while let Some(event) = tunnel.poll_event() {
             match event {
-                Event::CallRequested { peer, .. } if self.manner.refuses_calls => {
+                Event::CallRequested { peer, .. } if self.behaviour.refuses_calls => {
                     let cdn = Cdn::new(ResultCode::with_error(2, 4, "full"));
-                    tunnel.reject_call(now, peer, cdn).expect("it was offered");
+                    tunnel.reject_call(now, peer, cdn).expect("the call is pending");
                 }
                 Event::CallRequested { peer, .. } => {
                     self.caller = Some(peer);
-                    tunnel.accept_call(now, peer, SESSION).expect("it was offered");
+                    tunnel
+                        .accept_call(now, peer, SESSION)
+                        .expect("the call is pending");
                 }
                 Event::CallConnected { .. } => {
                     let config = LinkConfig {
@@ -160,8 +162,8 @@ impl MockLns {
                     };
                     self.link = Some(Link::start(now, Arc::new(config), None, 9));
                 }
-                Event::CallClosed { .. } => self.ends.push("call"),
-                Event::Closed(_) => self.ends.push("tunnel"),
+                Event::CallClosed { .. } => self.closed.push("call"),
+                Event::Closed(_) => self.closed.push("tunnel"),
                 _ => {}
             }
         }
@@ -178,12 +180,12 @@ impl MockLns {
                 holdfast_ppp::Output::Frame(frame) => self.send_frame(&frame),
                 holdfast_ppp::Output::Commit { serial, transition } => {
                     if matches!(transition, Transition::Leave { .. }) {
-                        self.ends.push("link");
+                        self.closed.push("link");
                     }
                     link.commit_accepted(now, serial);
                 }
                 holdfast_ppp::Output::Authenticate { serial, request } => {
-                    let password = holdfast_ppp::Secret::new(self.manner.password);
+                    let password = holdfast_ppp::Secret::new(self.behaviour.password);
                     let verdict = match request.verify(&password) {
                         Some(_) => Verdict::Accept {
                             ipcp: Some(IpcpConfig {
@@ -215,21 +217,21 @@ struct Fixture {
     call: TestCall,
     lns: MockLns,
     done: Vec<StepOutcome>,
-    over: Option<Option<TestCallFailure>>,
+    result: Option<Option<TestCallFailure>>,
     /// The datagrams that the call has received from the LNS.
-    heard: Vec<Vec<u8>>,
+    received: Vec<Vec<u8>>,
 }
 
 impl Fixture {
-    fn new(plan: CallOptions, manner: LnsBehaviour) -> Self {
+    fn new(plan: CallOptions, behaviour: LnsBehaviour) -> Self {
         let now = Duration::from_secs(1);
         Self {
             now,
             call: TestCall::dial(now, plan, 1),
-            lns: MockLns::new(manner),
+            lns: MockLns::new(behaviour),
             done: Vec::new(),
-            over: None,
-            heard: Vec::new(),
+            result: None,
+            received: Vec::new(),
         }
     }
 
@@ -240,14 +242,16 @@ impl Fixture {
                 match output {
                     Output::Send(datagram) => self.lns.handle_input(self.now, datagram.expose()),
                     Output::Done(done) => self.done.push(done.what),
-                    Output::Over(failure) => assert!(self.over.replace(failure).is_none(), "over twice"),
+                    Output::Over(failure) => {
+                        assert!(self.result.replace(failure).is_none(), "the call ended twice")
+                    }
                 }
             } else if self.lns.out.is_empty() {
                 return;
             } else {
                 let datagram = self.lns.out.remove(0);
                 self.call.handle_input(self.now, &datagram);
-                self.heard.push(datagram);
+                self.received.push(datagram);
             }
         }
     }
@@ -256,7 +260,7 @@ impl Fixture {
     fn run_to_end(&mut self) -> Option<String> {
         loop {
             self.exchange();
-            if let Some(failure) = &self.over {
+            if let Some(failure) = &self.result {
                 return failure.as_ref().map(TestCallFailure::to_string);
             }
             self.now = self.now.max(self.call.poll_timeout());
@@ -265,8 +269,8 @@ impl Fixture {
     }
 }
 
-fn failure(plan: CallOptions, manner: LnsBehaviour) -> String {
-    Fixture::new(plan, manner).run_to_end().expect("a failure")
+fn failure(plan: CallOptions, behaviour: LnsBehaviour) -> String {
+    Fixture::new(plan, behaviour).run_to_end().expect("a failure")
 }
 
 #[test]
@@ -304,7 +308,7 @@ fn successful_call_completes_every_step_and_closes_cleanly() {
         },
     ];
     assert_eq!(world.done, expected);
-    assert_eq!(world.lns.ends, ["link", "call", "tunnel"]);
+    assert_eq!(world.lns.closed, ["link", "call", "tunnel"]);
     let state = world.lns.tunnel.map(|tunnel| tunnel.state());
     assert_eq!(state, Some(State::Closed));
 }
@@ -315,7 +319,7 @@ fn each_rejection_is_reported_with_its_step() {
         secret: Some(Secret::new("s")),
         ..default_options()
     };
-    for (plan, manner, expected) in [
+    for (plan, behaviour, expected) in [
         (
             default_options(),
             LnsBehaviour {
@@ -365,8 +369,8 @@ fn each_rejection_is_reported_with_its_step() {
             "ping failed: 100.64.0.1 answered 0 of 3 echo requests",
         ),
     ] {
-        let said = failure(plan, manner);
-        assert!(said.starts_with(expected), "{said}");
+        let message = failure(plan, behaviour);
+        assert!(message.starts_with(expected), "{message}");
     }
 }
 
@@ -381,10 +385,10 @@ fn unresponsive_target_fails_the_call_but_others_are_still_pinged() {
         },
         working_lns(),
     );
-    let said = world.run_to_end().expect("a failure");
+    let message = world.run_to_end().expect("a failure");
     assert!(
-        said.starts_with("ping failed: 192.0.2.1 answered 0 of 3"),
-        "{said}"
+        message.starts_with("ping failed: 192.0.2.1 answered 0 of 3"),
+        "{message}"
     );
     let last = world.done.last().expect("steps");
     assert!(
@@ -398,7 +402,7 @@ fn unresponsive_target_fails_the_call_but_others_are_still_pinged() {
         ),
         "{last:?}"
     );
-    assert_eq!(world.lns.ends, ["link", "call", "tunnel"]);
+    assert_eq!(world.lns.closed, ["link", "call", "tunnel"]);
 }
 
 #[test]
@@ -412,10 +416,10 @@ fn interrupted_call_closes_cleanly() {
         working_lns(),
     );
     world.exchange();
-    assert_eq!(world.over, None, "it waits for the echo");
+    assert_eq!(world.result, None, "it waits for the echo");
     world.call.hang_up(world.now);
     assert_eq!(world.run_to_end().as_deref(), Some("ping failed: interrupted"));
-    assert_eq!(world.lns.ends, ["link", "call", "tunnel"]);
+    assert_eq!(world.lns.closed, ["link", "call", "tunnel"]);
 }
 
 #[test]
@@ -425,7 +429,7 @@ fn call_waits_for_the_cdn_after_the_lns_terminates_ppp() {
         targets,
         ..default_options()
     };
-    for says_why in [true, false] {
+    for gives_reason in [true, false] {
         let mut world = Fixture::new(plan.clone(), working_lns());
         world.exchange();
         let link = world.lns.link.as_mut().expect("a link");
@@ -433,27 +437,27 @@ fn call_waits_for_the_cdn_after_the_lns_terminates_ppp() {
         link.handle_timeout(world.now);
         world.lns.process_events(world.now);
         world.exchange();
-        assert_eq!(world.over, None, "it waits for the CDN");
-        if says_why {
+        assert_eq!(world.result, None, "it waits for the CDN");
+        if gives_reason {
             let tunnel = world.lns.tunnel.as_mut().expect("a tunnel");
             let cdn = Cdn::new(ResultCode::new(3));
             tunnel.close_call(world.now, SESSION, cdn).expect("a call");
             world.lns.process_events(world.now);
         }
-        let expected = match says_why {
+        let expected = match gives_reason {
             true => "ping failed: the LNS ended the session: administrative reasons (result 3)",
             false => "ping failed: the LNS ended PPP",
         };
-        let said = world.run_to_end().expect("a failure");
-        assert!(said.starts_with(expected), "{said}");
-        assert_eq!(world.lns.ends.last(), Some(&"tunnel"));
+        let message = world.run_to_end().expect("a failure");
+        assert!(message.starts_with(expected), "{message}");
+        assert_eq!(world.lns.closed.last(), Some(&"tunnel"));
     }
 }
 
-/// Starts a new call and feeds it `heard`, the first datagrams that the LNS sent in a successful call.
-fn replay_datagrams(heard: &[Vec<u8>]) -> Fixture {
+/// Starts a new call and feeds it `received`, the first datagrams that the LNS sent in a successful call.
+fn replay_datagrams(received: &[Vec<u8>]) -> Fixture {
     let mut world = Fixture::new(default_options(), working_lns());
-    for datagram in heard {
+    for datagram in received {
         world.call.handle_input(world.now, datagram);
     }
     world
@@ -463,14 +467,14 @@ fn replay_datagrams(heard: &[Vec<u8>]) -> Fixture {
 fn record_successful_call() -> Vec<Vec<u8>> {
     let mut world = Fixture::new(default_options(), working_lns());
     assert_eq!(world.run_to_end(), None);
-    world.heard
+    world.received
 }
 
 #[test]
 fn call_times_out_if_the_lns_stops_responding_at_any_step() {
-    let heard = record_successful_call();
-    for count in 0..heard.len() {
-        let mut world = replay_datagrams(&heard[..count]);
+    let received = record_successful_call();
+    for count in 0..received.len() {
+        let mut world = replay_datagrams(&received[..count]);
         let started = world.now;
         let (mut was_pinged, mut over) = (false, None);
         while over.is_none() {
@@ -505,10 +509,10 @@ fn unreachable_error_is_fatal_only_before_the_tunnel_is_up() {
     world
         .call
         .handle_unreachable(world.now, "nobody listens".to_owned());
-    let said = world.run_to_end().expect("a failure");
+    let message = world.run_to_end().expect("a failure");
     assert!(
-        said.starts_with("tunnel failed: nobody listens; check that"),
-        "{said}"
+        message.starts_with("tunnel failed: nobody listens; check that"),
+        "{message}"
     );
 
     let targets = vec![Ipv4Addr::new(192, 0, 2, 1)];

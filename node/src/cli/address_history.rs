@@ -93,9 +93,9 @@ fn lines(address: IpAddr, report: &HolderReport, zone: fn(OffsetDateTime) -> Utc
     lines
 }
 
-fn name(tenure: &Tenure) -> String {
-    match tenure.site.as_str() {
-        "" => format!("\"{}\"", tenure.user),
+fn name(lease: &Tenure) -> String {
+    match lease.site.as_str() {
+        "" => format!("\"{}\"", lease.user),
         site => format!("site \"{site}\""),
     }
 }
@@ -107,7 +107,7 @@ fn parse(
     now: OffsetDateTime,
     zone: impl Fn(OffsetDateTime) -> UtcOffset,
 ) -> Result<OffsetDateTime, String> {
-    let mistake = || {
+    let invalid = || {
         "must be a time such as 19:00, \"2026-12-24 19:00:05\", 2026-12-24T18:00:05Z or @1798135205"
             .to_owned()
     };
@@ -116,7 +116,7 @@ fn parse(
             .parse()
             .ok()
             .and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok())
-            .ok_or_else(mistake);
+            .ok_or_else(invalid);
     }
     let text = text.to_ascii_uppercase().replace("UTC", "Z").replace("GMT", "Z");
     let (date, rest) = match text
@@ -127,7 +127,7 @@ fn parse(
             Some(
                 parse_date(date)
                     .filter(|date| (1970..9999).contains(&date.year()))
-                    .ok_or_else(mistake)?,
+                    .ok_or_else(invalid)?,
             ),
             rest,
         ),
@@ -135,10 +135,10 @@ fn parse(
     };
     let (time, offset) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));
     let offset = (!offset.is_empty())
-        .then(|| parse_offset(offset).ok_or_else(mistake))
+        .then(|| parse_offset(offset).ok_or_else(invalid))
         .transpose()?;
     let (time, local) = (
-        parse_clock(time.trim()).ok_or_else(mistake)?,
+        parse_clock(time.trim()).ok_or_else(invalid)?,
         now.to_offset(offset.unwrap_or_else(|| zone(now))),
     );
     let date = date.or(if time > local.time() {
@@ -146,7 +146,7 @@ fn parse(
     } else {
         Some(local.date())
     });
-    let wall = PrimitiveDateTime::new(date.ok_or_else(mistake)?, time);
+    let wall = PrimitiveDateTime::new(date.ok_or_else(invalid)?, time);
     if let Some(offset) = offset {
         return Ok(wall.assume_offset(offset));
     }

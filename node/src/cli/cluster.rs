@@ -165,7 +165,7 @@ fn revoke(RevokeArgs { certificate, asked }: RevokeArgs) -> Result<(), CliError>
 
 /// Runs a subcommand of `holdfast cluster`.
 pub fn run(command: ClusterCommand) -> Result<(), CliError> {
-    let (order, asked) = match command {
+    let (order, node_args) = match command {
         ClusterCommand::Init(args) => return init(&args),
         ClusterCommand::Certificate(args) => return certificate::certificate(&args),
         ClusterCommand::Secrets(args) => return kubernetes::secrets(&args),
@@ -173,22 +173,24 @@ pub fn run(command: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Promote(args) => return promote::promote(&args),
         ClusterCommand::Recover(args) => return recover::recover(&args),
         ClusterCommand::Turn { patience, node } => return restart_lock::wait(&node, patience),
-        ClusterCommand::Finalize(asked) => return finalize::finalize(&asked.node, asked.json),
+        ClusterCommand::Finalize(node_args) => return finalize::finalize(&node_args.node, node_args.json),
         ClusterCommand::Revoke(args) => return revoke(args),
         ClusterCommand::Status { node, format } => return commands::status(&node, format),
-        ClusterCommand::Drain(MemberCommandArgs { id, asked }) => {
-            (ClusterOperation::Drain { node: id }, asked)
+        ClusterCommand::Drain(MemberCommandArgs { id, asked: node_args }) => {
+            (ClusterOperation::Drain { node: id }, node_args)
         }
-        ClusterCommand::Undrain(MemberCommandArgs { id, asked }) => {
-            (ClusterOperation::Undrain { node: id }, asked)
+        ClusterCommand::Undrain(MemberCommandArgs { id, asked: node_args }) => {
+            (ClusterOperation::Undrain { node: id }, node_args)
         }
-        ClusterCommand::Add(MemberCommandArgs { id, asked }) => (ClusterOperation::Add { node: id }, asked),
-        ClusterCommand::Remove(MemberCommandArgs { id, asked }) => {
-            (ClusterOperation::Remove { node: id }, asked)
+        ClusterCommand::Add(MemberCommandArgs { id, asked: node_args }) => {
+            (ClusterOperation::Add { node: id }, node_args)
         }
-        ClusterCommand::Rebalance(asked) => (ClusterOperation::Rebalance, asked),
+        ClusterCommand::Remove(MemberCommandArgs { id, asked: node_args }) => {
+            (ClusterOperation::Remove { node: id }, node_args)
+        }
+        ClusterCommand::Rebalance(node_args) => (ClusterOperation::Rebalance, node_args),
     };
-    commands::send_command(&asked.node, order, asked.json)
+    commands::send_command(&node_args.node, order, node_args.json)
 }
 
 /// The arguments of `holdfast cluster init`.
@@ -312,7 +314,7 @@ fn sections(args: &InitArgs, id: &str, own: &MemberArg) -> String {
             "\n[[member]]\nid = {}\naddress = \"{}\"\n",
             member.id, member.address
         )
-        .expect("a String takes everything");
+        .expect("writing to a String cannot fail");
         if args.witnesses.contains(&member.id) {
             text.push_str("witness = true\n");
         }
@@ -383,11 +385,11 @@ fn instructions(args: &InitArgs, id: &str, validity: Validity) -> String {
             text,
             "  node {id} ({address}): ca.pem node-{id}.pem node-{id}.key"
         )
-        .expect("a String takes everything");
+        .expect("writing to a String cannot fail");
     }
     let voters = args.members.len();
     if voters == 2 {
-        writeln!(text, "This cluster is a pair. {PAIR_LIMITS}.").expect("a String takes everything");
+        writeln!(text, "This cluster is a pair. {PAIR_LIMITS}.").expect("writing to a String cannot fail");
     } else if voters.is_multiple_of(2) {
         writeln!(
             text,
@@ -396,7 +398,7 @@ fn instructions(args: &InitArgs, id: &str, validity: Validity) -> String {
             (voters - 1) / 2,
             voters - 1
         )
-        .expect("a String takes everything");
+        .expect("writing to a String cannot fail");
     }
     text + "Append node-N.toml to the configuration file of node N, and set [node] id = N there.\n\
         Then run: holdfast check --config FILE\n\

@@ -32,9 +32,9 @@ pub fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool) -> Res
     let selection = runtime
         .block_on(LacTunnelsAndSessions::of_lac(&mut client, name))
         .map_err(failure)?;
-    let say = |text: String| if json { Ok(()) } else { output::print(text) };
+    let print = |text: String| if json { Ok(()) } else { output::print(text) };
     let total = selection.sessions.len() as u64;
-    say(format!(
+    print(format!(
         "{}: {} in {}; disconnecting them at {rate} takes {}. Press Ctrl-C to stop.",
         selection.what,
         human::count(total, "session"),
@@ -51,7 +51,7 @@ pub fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool) -> Res
         }
     };
     let show = |progress: Progress| {
-        if say(format!("  {} of {total}", total - progress.left)).is_err() {
+        if print(format!("  {} of {total}", total - progress.left)).is_err() {
             output_closed.notify_one();
         }
         if progress.returned > 0 && !std::mem::replace(&mut has_warned, true) {
@@ -63,10 +63,10 @@ pub fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool) -> Res
     if json {
         output::print_json(&outcome)?;
     }
-    report(&outcome, &say)
+    report(&outcome, &print)
 }
 
-fn report(outcome: &Progress, say: &impl Fn(String) -> Result<(), CliError>) -> Result<(), CliError> {
+fn report(outcome: &Progress, print: &impl Fn(String) -> Result<(), CliError>) -> Result<(), CliError> {
     let Progress {
         sessions,
         tunnels,
@@ -80,7 +80,7 @@ fn report(outcome: &Progress, say: &impl Fn(String) -> Result<(), CliError>) -> 
             "interrupted: {ended} disconnected, {left} left; the tunnels stay open"
         )));
     }
-    say(format!(
+    print(format!(
         "{ended} disconnected, {} closed",
         human::count(*tunnels, "tunnel")
     ))?;

@@ -21,13 +21,13 @@ pub fn from_file_or_env(file: Option<&Path>, variable: &str) -> Result<Option<Ve
         let value = std::env::var_os(variable).map(OsStringExt::into_vec);
         return Ok(value.filter(|value| !value.is_empty()));
     };
-    let mistake = |text: String| CliError::Usage(format!("{}: {text}", file.display()));
+    let invalid = |text: String| CliError::Usage(format!("{}: {text}", file.display()));
     let mut octets = Vec::new();
     File::open(file)
         .and_then(|file| file.take(READ_BYTES_MAX as u64).read_to_end(&mut octets))
-        .map_err(|error| mistake(error.to_string()))?;
+        .map_err(|error| invalid(error.to_string()))?;
     if octets.len() == READ_BYTES_MAX {
-        return Err(mistake(
+        return Err(invalid(
             "the file is too long to be a password or secret".to_owned(),
         ));
     }
@@ -81,8 +81,8 @@ mod tests {
 
     #[test]
     fn password_file_is_read_without_the_trailing_newline() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("password");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("password");
         let read = |text: &[u8]| {
             std::fs::write(&file, text).expect("written");
             from_file_or_env(Some(&file), "HOLDFAST_CALL_UNUSED")
@@ -95,7 +95,7 @@ mod tests {
         assert_eq!(read(b"").expect("read").as_deref(), Some(&b""[..]));
         assert!(matches!(read(&[b'x'; READ_BYTES_MAX]), Err(CliError::Usage(_))));
         assert!(matches!(
-            from_file_or_env(Some(&folder.path().join("none")), "HOLDFAST_CALL_UNUSED"),
+            from_file_or_env(Some(&dir.path().join("none")), "HOLDFAST_CALL_UNUSED"),
             Err(CliError::Usage(_))
         ));
     }

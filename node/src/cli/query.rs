@@ -199,13 +199,13 @@ pub fn shutdown(node: &NodeArgs, disconnect: bool, json: bool) -> Result<(), Cli
     if json {
         return output::print_json(&serde_json::json!({ "sessions": sessions, "disconnected": disconnect }));
     }
-    let fate = if disconnect {
+    let action = if disconnect {
         "disconnected"
     } else {
         "kept for the next start"
     };
     output::print(format_args!(
-        "stopped; {} {fate}",
+        "stopped; {} {action}",
         human::count(sessions, "session")
     ))
 }

@@ -119,7 +119,7 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
             return Err(CliError::Failure(format!("{why}; {hint}")));
         }
     };
-    let asked = AccessRequestInfo {
+    let info = AccessRequestInfo {
         name: &request.name,
         user: &test.user,
         ms_chap: test.auth == AuthMethodArg::Mschapv2,
@@ -135,7 +135,7 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
         },
     };
     let packet = Packet::parse(&bytes).expect("the client has parsed it");
-    let report = dry_run::report(&packet, &asked, &config, test.lac.as_deref().unwrap_or_default());
+    let report = dry_run::report(&packet, &info, &config, test.lac.as_deref().unwrap_or_default());
     match test.json {
         true => output::print_json(&RadiusTestOutput {
             server: &server,
@@ -257,7 +257,7 @@ fn send_access_request(
         |error: &dyn std::fmt::Display| CliError::Failure(format!("the RADIUS client failed: {error}"));
     let radius =
         RadiusHandle::start(Settings::of(config), Arc::default()).map_err(|error| failure(&error))?;
-    let ask = RadiusRequest {
+    let request = RadiusRequest {
         token: 0,
         groups: groups.iter().map(|group| group.as_str().into()).collect(),
         purpose: AuthOrAccounting::Access,
@@ -267,7 +267,7 @@ fn send_access_request(
         lac: None,
     };
     let (sender, answer) = mpsc::channel();
-    radius.ask(ask, Box::new(move |answer| _ = sender.send(answer)));
+    radius.ask(request, Box::new(move |answer| _ = sender.send(answer)));
     answer.recv().map_err(|error| failure(&error))
 }
 

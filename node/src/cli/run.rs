@@ -34,12 +34,12 @@ pub fn run(args: RunArgs) -> ExitCode {
 }
 
 fn may_be_wrong_clock(error: &CliError) -> bool {
-    let CliError::Configuration(LoadError::Mistakes(mistakes)) = error else {
+    let CliError::Configuration(LoadError::Mistakes(errors)) = error else {
         return false;
     };
-    mistakes
+    errors
         .iter()
-        .all(|mistake| credentials::depends_on_clock(&mistake.text))
+        .all(|invalid| credentials::depends_on_clock(&invalid.text))
 }
 
 fn start(args: RunArgs) -> Result<ExitCode, CliError> {
@@ -48,7 +48,7 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
     let failure = |error: ParentError| CliError::Failure(error.to_string());
     // Attach to the parent before any slow step, so that this process is not orphaned if the parent exits in
     // the meantime.
-    let leash = args
+    let parent = args
         .child_of
         .map(ParentConnection::take)
         .transpose()
@@ -59,7 +59,7 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
             let file = args.config;
             let config = super::load_config(&file)?;
             // Warn only once: the parent process of an anycast node has already printed the warnings.
-            if leash.is_none() {
+            if parent.is_none() {
                 check::print_warnings(&file, &config);
             }
             let source = ConfigSource {
@@ -81,13 +81,13 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
             (config, source)
         }
     };
-    if config.anycast.is_some() && leash.is_none() {
+    if config.anycast.is_some() && parent.is_none() {
         return parent_process::run().map_err(failure);
     }
     let log = logging::init(&config.log.level, config.log.format)
         .map_err(|error| CliError::Failure(error.to_string()))?;
     let code =
-        server::run(config, source, log, leash).map_err(|error| CliError::Failure(error.to_string()))?;
+        server::run(config, source, log, parent).map_err(|error| CliError::Failure(error.to_string()))?;
     promotion::restart_if_due().map_err(CliError::Failure)?;
     Ok(code)
 }
@@ -102,7 +102,7 @@ fn forbid_core_dumps() {
 }
 
 fn dev_config(args: RunArgs) -> Result<DevSetup, CliError> {
-    let elsewhere = args
+    let explicit = args
         .listen
         .map(|address| (address, Secret::new(init::random_secret())));
     let here = args.port.map(|port| {
@@ -116,7 +116,7 @@ fn dev_config(args: RunArgs) -> Result<DevSetup, CliError> {
         std::path::absolute(&path).map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))
     };
     let options = DevOptions {
-        listen: elsewhere.or(here),
+        listen: explicit.or(here),
         data_dir: args.data.map(absolute).transpose()?,
         socket: args.socket.map(absolute).transpose()?,
     };

@@ -38,7 +38,7 @@ pub struct SessionListArgs {
 /// Prints the list of sessions.
 pub fn sessions(node: &NodeArgs, which: SessionListArgs, format: ListFormat) -> Result<(), CliError> {
     let request = match which.find {
-        Some(who) => Request::Find { who },
+        Some(query) => Request::Find { who: query },
         None => Request::Sessions { user: which.user },
     };
     match which.sort {
@@ -97,13 +97,8 @@ fn columns() -> TextTable<14> {
 
 fn row(info: &SessionInfo) -> [String; 14] {
     let rates = [info.rate_down_bits_per_second, info.rate_up_bits_per_second];
-    let of_its_own = (!info.filter_rules.is_empty()).then_some("(rules)");
-    let filters: Vec<&str> = info
-        .filters
-        .iter()
-        .map(String::as_str)
-        .chain(of_its_own)
-        .collect();
+    let own_rules = (!info.filter_rules.is_empty()).then_some("(rules)");
+    let filters: Vec<&str> = info.filters.iter().map(String::as_str).chain(own_rules).collect();
     [
         format!("{}/{}", info.tunnel_id, info.session_id),
         or_dash(&info.user),

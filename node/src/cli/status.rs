@@ -312,12 +312,12 @@ fn limits(report: &StatusReport, all: bool, output: &mut BufferedStdout) -> Resu
         ("HITS", Right),
         ("", Left),
     ]);
-    let figure = |figure: Option<u64>| figure.map_or_else(human::dash, |figure| figure.to_string());
+    let or_dash = |or_dash: Option<u64>| or_dash.map_or_else(human::dash, |or_dash| or_dash.to_string());
     for limit in shown {
         let row = [
             limit.name.clone(),
-            figure(limit.value),
-            figure(limit.current),
+            or_dash(limit.value),
+            or_dash(limit.current),
             limit.unit.clone(),
             limit.hits.to_string(),
             if all || limit.hits > 0 {

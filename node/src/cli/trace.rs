@@ -256,8 +256,8 @@ mod tests {
 
     #[test]
     fn pcap_file_contains_complete_ipv4_and_ipv6_packets() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("trace.pcap");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("trace.pcap");
         let mut capture = PcapWriter::create(&file).expect("a file");
         for (lac, local) in [
             ("10.0.0.7:1701", "192.0.2.1:1701"),

@@ -19,11 +19,11 @@ const NAME_MAX: usize = 32;
 const CAUSE_MAX: usize = 80;
 
 /// Requests the subscriber's report, and prints a summary that support staff can read out to the customer.
-pub fn why(node: &NodeArgs, who: String, json: bool) -> Result<(), CliError> {
+pub fn why(node: &NodeArgs, query: String, json: bool) -> Result<(), CliError> {
     let Reply::Why(report) = query::request_reply(
         node,
         Request::Why {
-            who: who.clone(),
+            who: query.clone(),
             all: false,
         },
     )?
@@ -31,7 +31,7 @@ pub fn why(node: &NodeArgs, who: String, json: bool) -> Result<(), CliError> {
         return Err(query::unexpected_reply());
     };
     let clock = LocalTimeFormatter::local(report.now_unix_s);
-    let explanation = Explanation::new(&who, *report, clock);
+    let explanation = Explanation::new(&query, *report, clock);
     if json {
         return output::print_json(&explanation);
     }
@@ -147,8 +147,8 @@ fn table(report: &WhyReport, clock: LocalTimeFormatter, output: &mut BufferedStd
         table.row(active_session_row(session), output)?;
     }
     let is_again = |call: &PastCall, next: &PastCall| {
-        let said = |call: &PastCall| (call.cause.clone(), call.user.clone(), call.calling_number.clone());
-        call.online_seconds.is_none() && next.online_seconds.is_none() && said(call) == said(next)
+        let key = |call: &PastCall| (call.cause.clone(), call.user.clone(), call.calling_number.clone());
+        call.online_seconds.is_none() && next.online_seconds.is_none() && key(call) == key(next)
     };
     for again in report.past.chunk_by(is_again) {
         table.row(past_call_row(&again[0], again.len(), clock), output)?;

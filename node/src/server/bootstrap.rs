@@ -34,13 +34,13 @@ const JOIN_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 enum BootstrapDecision {
     /// This node is an initial member. The cluster is about to be bootstrapped, or already runs and expects
     /// this node.
-    Founds,
+    Bootstrap,
     /// The cluster runs without this node, so this node must join it.
-    Joins,
+    Join,
     /// This node has been an active member of the running cluster, so it has lost its disk.
-    HasLost,
+    LostDisk,
     /// These nodes have not connected yet, and the cluster cannot be bootstrapped without them.
-    Waits(Vec<NodeId>),
+    Wait(Vec<NodeId>),
 }
 
 /// Returns `true` if the node must join a running cluster, and `false` if it is an initial member. Waits for
@@ -66,15 +66,15 @@ pub async fn should_join(
         let Some(peers) = PeersConfig::of(config, boot, ours, fresh, metrics.clone()) else {
             return Ok(false);
         };
-        let heard = PeerMembershipHistories::default();
-        let peers = PeerTransport::start(peers, heard.clone())?;
-        let finding = wait_for_decision(me, boot, &others, &peers, &heard, waits).await;
+        let reports = PeerMembershipHistories::default();
+        let peers = PeerTransport::start(peers, reports.clone())?;
+        let finding = wait_for_decision(me, boot, &others, &peers, &reports, waits).await;
         // `stop` blocks until the transport's thread has exited.
         let _ = tokio::task::spawn_blocking(move || peers.stop()).await;
         match finding {
-            BootstrapDecision::Founds => return Ok(false),
-            BootstrapDecision::Joins => return Ok(true),
-            BootstrapDecision::HasLost | BootstrapDecision::Waits(_) => {}
+            BootstrapDecision::Bootstrap => return Ok(false),
+            BootstrapDecision::Join => return Ok(true),
+            BootstrapDecision::LostDisk | BootstrapDecision::Wait(_) => {}
         }
     }
 }
@@ -86,18 +86,19 @@ async fn wait_for_decision(
     boot: u64,
     others: &BTreeSet<NodeId>,
     peers: &PeersHandle,
-    heard: &PeerMembershipHistories,
+    reports: &PeerMembershipHistories,
     waits: &StartupStatus,
 ) -> BootstrapDecision {
     let until = Instant::now() + RECONNECT_INTERVAL;
     loop {
-        let finding = decide(me, others, &heard.snapshot());
+        let finding = decide(me, others, &reports.snapshot());
         waits.set_wait_reason(finding.wait_reason(me));
-        if finding == BootstrapDecision::HasLost {
-            let knock = JoinRequest { boot, has_lost: true };
-            peers.order_all(&knock.encode());
+        if finding == BootstrapDecision::LostDisk {
+            let join = JoinRequest { boot, has_lost: true };
+            peers.order_all(&join.encode());
         }
-        if matches!(finding, BootstrapDecision::Founds | BootstrapDecision::Joins) || Instant::now() >= until
+        if matches!(finding, BootstrapDecision::Bootstrap | BootstrapDecision::Join)
+            || Instant::now() >= until
         {
             return finding;
         }
@@ -108,32 +109,32 @@ async fn wait_for_decision(
 fn decide(
     me: NodeId,
     others: &BTreeSet<NodeId>,
-    heard: &BTreeMap<NodeId, StoredMembership>,
+    reports: &BTreeMap<NodeId, StoredMembership>,
 ) -> BootstrapDecision {
-    let missing = others.iter().filter(|node| !heard.contains_key(node));
-    let mut running = heard.values().filter(|past| !past.group.is_empty()).peekable();
+    let missing = others.iter().filter(|node| !reports.contains_key(node));
+    let mut running = reports.values().filter(|past| !past.group.is_empty()).peekable();
     if running.peek().is_none() {
         // A missing node may belong to an existing cluster, so bootstrapping needs a report from every node.
         let missing: Vec<NodeId> = missing.copied().collect();
         return match missing.is_empty() {
-            true => BootstrapDecision::Founds,
-            false => BootstrapDecision::Waits(missing),
+            true => BootstrapDecision::Bootstrap,
+            false => BootstrapDecision::Wait(missing),
         };
     }
     let mut belongs = false;
     for past in running.filter(|past| past.group.contains(&me)) {
         // This node was only a learner (a non-voting member), so the cluster does not depend on its data.
         if past.learners.contains(&me) {
-            return BootstrapDecision::Joins;
+            return BootstrapDecision::Join;
         }
         belongs = true;
         if past.known.contains(&me) {
-            return BootstrapDecision::HasLost;
+            return BootstrapDecision::LostDisk;
         }
     }
     match belongs {
-        true => BootstrapDecision::Founds,
-        false => BootstrapDecision::Joins,
+        true => BootstrapDecision::Bootstrap,
+        false => BootstrapDecision::Join,
     }
 }
 
@@ -141,13 +142,13 @@ impl BootstrapDecision {
     /// Describes what the node is waiting for. Returns `None` if it can proceed.
     fn wait_reason(&self, me: NodeId) -> Option<String> {
         match self {
-            Self::Founds | Self::Joins => None,
-            Self::HasLost => Some(format!(
+            Self::Bootstrap | Self::Join => None,
+            Self::LostDisk => Some(format!(
                 "its data directory is empty, but node {me} has run before, so its disk was lost. The other \
                  members remove this node and add it again automatically, provided that a majority of the \
                  members is running"
             )),
-            Self::Waits(missing) => {
+            Self::Wait(missing) => {
                 let missing: Vec<String> = missing.iter().map(NodeId::to_string).collect();
                 Some(format!(
                     "waiting to bootstrap the cluster, which requires all members to be running: node {} is \
@@ -179,7 +180,7 @@ struct PeerMembershipHistories(Arc<Mutex<BTreeMap<NodeId, StoredMembership>>>);
 
 impl PeerMembershipHistories {
     fn snapshot(&self) -> BTreeMap<NodeId, StoredMembership> {
-        self.0.lock().expect("nothing panics with the map locked").clone()
+        self.0.lock().expect("the lock is not poisoned").clone()
     }
 }
 
@@ -190,8 +191,8 @@ impl PeerEventHandler for PeerMembershipHistories {
     fn on_datagram(&self, _from: NodeId, _octets: Vec<u8>) {}
 
     fn on_up(&self, node: NodeId, hello: Hello) {
-        let mut pasts = self.0.lock().expect("nothing panics with the map locked");
-        pasts.insert(node, hello.past);
+        let mut histories = self.0.lock().expect("the lock is not poisoned");
+        histories.insert(node, hello.past);
     }
 
     fn on_down(&self, _node: NodeId, _refused: bool) {}
@@ -203,14 +204,14 @@ impl PeerEventHandler for PeerMembershipHistories {
 mod tests {
     use super::*;
 
-    /// Returns the decision of node 3 of 3. Each entry of `said` has a reporting node, its Raft members, and
+    /// Returns the decision of node 3 of 3. Each entry of `reported` has a reporting node, its Raft members, and
     /// the nodes that have run before.
-    fn decision(said: &[(u64, &[u64], &[u64])]) -> BootstrapDecision {
-        decision_of_node(3, said)
+    fn decision(reported: &[(u64, &[u64], &[u64])]) -> BootstrapDecision {
+        decision_of_node(3, reported)
     }
 
     /// Returns the decision of node `me`. Nodes with an ID of 4 or higher are learners.
-    fn decision_of_node(me: u64, said: &[(u64, &[u64], &[u64])]) -> BootstrapDecision {
+    fn decision_of_node(me: u64, reported: &[(u64, &[u64], &[u64])]) -> BootstrapDecision {
         let others = [1, 2].map(NodeId::new).into();
         let past = |group: &[u64], known: &[u64]| StoredMembership {
             group: NodeId::each(group.iter().copied()),
@@ -221,47 +222,47 @@ mod tests {
                 .map(|id| NodeId::new(*id))
                 .collect(),
         };
-        let heard = said
+        let reports = reported
             .iter()
             .map(|(node, group, known)| (NodeId::new(*node), past(group, known)));
-        decide(NodeId::new(me), &others, &heard.collect())
+        decide(NodeId::new(me), &others, &reports.collect())
     }
 
     #[test]
     fn bootstraps_when_all_nodes_report_no_existing_cluster() {
         assert_eq!(
             decision(&[]),
-            BootstrapDecision::Waits([1, 2].map(NodeId::new).into()),
+            BootstrapDecision::Wait([1, 2].map(NodeId::new).into()),
             "alone"
         );
         assert_eq!(
             decision(&[(2, &[], &[])]),
-            BootstrapDecision::Waits(vec![NodeId::new(1)])
+            BootstrapDecision::Wait(vec![NodeId::new(1)])
         );
         assert_eq!(
             decision(&[(1, &[], &[]), (2, &[], &[])]),
-            BootstrapDecision::Founds
+            BootstrapDecision::Bootstrap
         );
         assert_eq!(
             decision(&[(1, &[1, 2, 3], &[1])]),
-            BootstrapDecision::Founds,
-            "the others have just begun"
+            BootstrapDecision::Bootstrap,
+            "the other nodes have just bootstrapped"
         );
     }
 
     #[test]
     fn new_removed_or_learner_node_joins() {
-        assert_eq!(decision(&[(1, &[1, 2], &[1, 2])]), BootstrapDecision::Joins);
+        assert_eq!(decision(&[(1, &[1, 2], &[1, 2])]), BootstrapDecision::Join);
         assert_eq!(
             decision(&[(1, &[1, 2], &[1, 2, 3])]),
-            BootstrapDecision::Joins,
-            "it was removed"
+            BootstrapDecision::Join,
+            "this node was removed"
         );
         let half_in = decision_of_node(4, &[(1, &[1, 2, 4], &[1, 2])]);
         assert_eq!(
             half_in,
-            BootstrapDecision::Joins,
-            "it got half of the table before it ended"
+            BootstrapDecision::Join,
+            "this node stopped partway through joining"
         );
     }
 
@@ -269,12 +270,12 @@ mod tests {
     fn known_member_without_data_is_detected_as_having_lost_its_disk() {
         assert_eq!(
             decision(&[(1, &[1, 2, 3], &[1, 2, 3])]),
-            BootstrapDecision::HasLost
+            BootstrapDecision::LostDisk
         );
         assert_eq!(
             decision(&[(1, &[], &[]), (2, &[1, 2, 3], &[1, 2, 3])]),
-            BootstrapDecision::HasLost,
-            "node 1 has lost its own as well"
+            BootstrapDecision::LostDisk,
+            "node 1 has also lost its disk"
         );
     }
 }

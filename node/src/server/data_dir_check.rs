@@ -34,13 +34,13 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Checks that the data directory matches the configuration, without contacting other members.
 pub fn check_against_config(config: &Config, past: &StoredMembership) -> Result<(), String> {
-    let folder = config.node.data_dir.display();
+    let dir = config.node.data_dir.display();
     let Some(cluster) = &config.cluster else {
         if past.group == [config.node.id] {
             return Ok(());
         }
         return Err(format!(
-            "the data directory {folder} holds the session table of a cluster of {}, but the configuration \
+            "the data directory {dir} holds the session table of a cluster of {}, but the configuration \
              has no [cluster] section; restore the [cluster] and [[member]] sections, or set [node] data_dir \
              to another directory",
             format_nodes(&past.group)
@@ -56,7 +56,7 @@ pub fn check_against_config(config: &Config, past: &StoredMembership) -> Result<
     match fs::read_to_string(&file) {
         Ok(found) if found.trim() == cluster.id => Ok(()),
         Ok(found) => Err(format!(
-            "the data directory {folder} belongs to the cluster \"{}\", but [cluster] id is \"{}\"; set \
+            "the data directory {dir} belongs to the cluster \"{}\", but [cluster] id is \"{}\"; set \
              [node] data_dir to the correct directory",
             found.trim().escape_debug(),
             cluster.id
@@ -84,7 +84,7 @@ pub async fn check_against_members(
 ) -> Result<(), String> {
     let me = config.node.id;
     let others = config.members.len().saturating_sub(1);
-    let (started, mut said) = (Instant::now(), Instant::now());
+    let (started, mut reported) = (Instant::now(), Instant::now());
     loop {
         let theirs = members.agreements().pasts();
         let is_over = started.elapsed() >= HELLO_TIMEOUT || theirs.len() >= others;
@@ -95,18 +95,18 @@ pub async fn check_against_members(
         if let Some(why) = find_mismatch(me, memory, &theirs).filter(|_| is_certain) {
             return Err(format!("{}: {why}", config.node.data_dir.display()));
         }
-        let goes_on = match memory {
+        let proceed = match memory {
             // Wait for a majority, because the node could do nothing without a quorum anyway.
             LocalRaftLogState::None => (theirs.len() + 1) * 2 > others + 1 && is_over,
             // A joining node is harmless, because it cannot vote until the members add it.
             LocalRaftLogState::Joins => is_over,
             LocalRaftLogState::Of(past) => past.group != [me] || is_over,
         };
-        if goes_on {
+        if proceed {
             return Ok(());
         }
-        if said.elapsed() > WARNING_INTERVAL {
-            said = Instant::now();
+        if reported.elapsed() > WARNING_INTERVAL {
+            reported = Instant::now();
             tracing::warn!(
                 target: LOG_TARGET,
                 waited_seconds = started.elapsed().as_secs(),
@@ -210,8 +210,9 @@ mod tests {
         }
     }
 
-    fn reports(said: &[(u64, &[u64], &[u64])]) -> BTreeMap<NodeId, StoredMembership> {
-        said.iter()
+    fn reports(reported: &[(u64, &[u64], &[u64])]) -> BTreeMap<NodeId, StoredMembership> {
+        reported
+            .iter()
             .map(|(node, group, known)| (NodeId::new(*node), history(group, known)))
             .collect()
     }
@@ -255,9 +256,9 @@ mod tests {
     #[test]
     fn log_of_another_cluster_is_refused_but_lagging_log_is_accepted() {
         let theirs = reports(&[(1, &[1, 2, 3], &[1, 2, 3])]);
-        let alone = history(&[3], &[3]);
+        let standalone = history(&[3], &[3]);
         let text =
-            find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&alone), &theirs).expect("two clusters");
+            find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&standalone), &theirs).expect("two clusters");
         assert!(
             text.contains("only node 3") && text.contains("nodes 1, 2, 3"),
             "{text}"
@@ -278,7 +279,7 @@ mod tests {
         assert_eq!(
             find_mismatch(
                 NodeId::new(3),
-                LocalRaftLogState::Of(&alone),
+                LocalRaftLogState::Of(&standalone),
                 &reports(&[(1, &[], &[])])
             ),
             None

@@ -105,8 +105,8 @@ fn open_when_free(wanted: &TunConfig, queues: usize) -> Result<Tun, TunError> {
 pub fn start_anycast(
     config: &Config,
     tun: Option<&Tun>,
-    leash: Option<ParentConnection>,
-    pulses: &Arc<ThreadProgressRegistry>,
+    parent: Option<ParentConnection>,
+    registry: &Arc<ThreadProgressRegistry>,
 ) -> Result<Option<Arc<AnycastService>>, StartError> {
     let Some(tun) = tun else {
         if config.anycast.is_some() {
@@ -114,7 +114,7 @@ pub fn start_anycast(
         }
         return Ok(None);
     };
-    Ok(AnycastService::start(config, tun.link(), leash, pulses)?.map(Arc::new))
+    Ok(AnycastService::start(config, tun.link(), parent, registry)?.map(Arc::new))
 }
 
 /// Creates the manager of the kernel routes to the TUN device, which change with sessions and reloads.
@@ -146,8 +146,8 @@ pub fn exempt_from_conntrack(config: &Config, has_tun: bool) -> Option<NotrackTa
     ports.extend(config.uses_ip_transport().then_some(0));
     ports.sort_unstable();
     ports.dedup();
-    let made = NotrackTable::make(&config.tun.name, &ports);
-    made.inspect_err(|error| {
+    let created = NotrackTable::make(&config.tun.name, &ports);
+    created.inspect_err(|error| {
         tracing::error!(
             target: LOG_TARGET,
             "cannot exempt subscriber packets from connection tracking ([tun] conntrack), so a firewall may \
@@ -183,7 +183,7 @@ pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, su
     let Some(interfaces) = fast_interfaces(config).filter(|_| has_tun) else {
         return;
     };
-    let place = FastPathConfig {
+    let fast_config = FastPathConfig {
         interfaces,
         tun: &config.tun.name,
         listen: dataplane.addresses(),
@@ -192,7 +192,7 @@ pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, su
         is_standalone: config.cluster.is_none(),
         simulates_resets: std::env::var("HOLDFAST_FAULT_INJECTION").is_ok_and(|fault| fault == "link-resets"),
     };
-    dataplane.start_fast_path(place, succession);
+    dataplane.start_fast_path(fast_config, succession);
 }
 
 /// Whether the fast path should keep forwarding after the process exits.

@@ -45,7 +45,7 @@ pub async fn take(
     members: Option<&Members>,
 ) -> Result<u64, GroupOwnershipError> {
     let (node, in_cluster) = (config.node.id, members.is_some());
-    let (started, mut said) = (Instant::now(), Instant::now());
+    let (started, mut logged) = (Instant::now(), Instant::now());
     loop {
         if table.published().stopped() || table.published().failure().is_some() {
             let why = table.published().failure();
@@ -57,8 +57,8 @@ pub async fn take(
             let text = format!("no answer within {} s", STANDALONE_TIMEOUT.as_secs());
             return Err(GroupOwnershipError::NotReady(text));
         }
-        if said.elapsed() > WARNING_INTERVAL {
-            said = Instant::now();
+        if logged.elapsed() > WARNING_INTERVAL {
+            logged = Instant::now();
             log_wait_reason(node, started.elapsed(), members);
         }
         if table.published().caught_up() {

@@ -36,8 +36,13 @@ pub fn connect_to_members(
     };
     peers.hello.past = past;
     let agreements = ConfigConsistencyChecker::new(ours, (OLDEST_COMMAND_VERSION, COMMAND_VERSION));
-    let heard = Arc::new(SharedPeerState::new(agreements));
-    let incoming = PeerDispatcher::new(table.clone(), shards.to_vec(), heard.clone(), metrics.clone());
+    let peer_state = Arc::new(SharedPeerState::new(agreements));
+    let incoming = PeerDispatcher::new(
+        table.clone(),
+        shards.to_vec(),
+        peer_state.clone(),
+        metrics.clone(),
+    );
     let incoming = SupersededMarkerWriter {
         events: incoming,
         data_dir: config.node.data_dir.clone(),
@@ -46,7 +51,7 @@ pub fn connect_to_members(
         PeerTransport::start(peers, incoming)?,
         witnesses(&config.members),
         cluster.isolation_limit,
-        heard,
+        peer_state,
     ))))
 }
 

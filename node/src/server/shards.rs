@@ -33,7 +33,7 @@ impl ShardSupervisor {
     pub fn start(
         shared: &Arc<NodeHandles>,
         inboxes: Vec<Arc<Mutex<Inbox>>>,
-        pulses: &Arc<ThreadProgressRegistry>,
+        registry: &Arc<ThreadProgressRegistry>,
     ) -> Self {
         let stopping = Arc::new(AtomicBool::new(false));
         let watchers = inboxes
@@ -41,7 +41,7 @@ impl ShardSupervisor {
             .enumerate()
             .map(|(index, inbox)| {
                 let watching =
-                    supervise_shard(shared.clone(), index, inbox, stopping.clone(), pulses.clone());
+                    supervise_shard(shared.clone(), index, inbox, stopping.clone(), registry.clone());
                 tokio::spawn(watching)
             })
             .collect();
@@ -63,7 +63,7 @@ async fn supervise_shard(
     index: usize,
     inbox: Arc<Mutex<Inbox>>,
     stopping: Arc<AtomicBool>,
-    pulses: Arc<ThreadProgressRegistry>,
+    registry: Arc<ThreadProgressRegistry>,
 ) {
     let mut why = RestoreReason::AtStart;
     while !stopping.load(Relaxed) {
@@ -83,14 +83,14 @@ async fn supervise_shard(
         let (alive, ended) = oneshot::channel();
         let (node, inbox) = (shared.clone(), inbox.clone());
         let name = format!("control-{index}");
-        let pulse = Arc::new(pulses.sign_on_control(&name, HANG_TIMEOUT, clock::since_boot()));
-        let of_actor = pulse.clone();
+        let progress = Arc::new(registry.sign_on_control(&name, HANG_TIMEOUT, clock::since_boot()));
+        let of_actor = progress.clone();
         arbiter.spawn_fn(move || {
             ShardActor::new(node, index, inbox, alive, of_actor).start();
         });
         // The sender is dropped with the actor: by a panic, or because its Arbiter ended.
         let _ = ended.await;
-        pulse.sign_off();
+        progress.sign_off();
         if stopping.load(Relaxed) {
             return;
         }

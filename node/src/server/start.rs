@@ -143,7 +143,7 @@ impl RunningNode {
     pub async fn start(
         config: Config,
         stop: mpsc::Sender<StopReason>,
-        leash: Option<ParentConnection>,
+        parent: Option<ParentConnection>,
     ) -> Result<Self, StartError> {
         let count = shard_count(&config);
         let metrics = Arc::new(Metrics::default());
@@ -162,8 +162,8 @@ impl RunningNode {
         let entering = enter_cluster(&config, boot, stored, &table, &senders, &metrics, &front);
         let (mut replica, members) = front.serve_during(entering).await?;
         let finalization = UpgradeFinalizer::open(&config, &mut replica);
-        let is_alone = members.is_none() || replica.members().all().into_iter().eq([config.node.id]);
-        let mut claim = call.claim(&config, kernel_setup::fast_path_lingers(&config), is_alone);
+        let is_sole_member = members.is_none() || replica.members().all().into_iter().eq([config.node.id]);
+        let mut claim = call.claim(&config, kernel_setup::fast_path_lingers(&config), is_sole_member);
         // Open the TUN device first, because a socket may be bound to its anycast address. A successful bind
         // then proves that the host has the address, which IP_FREEBIND would hide.
         let tun = open_tun(&config, count, claim.tun.take())?;
@@ -173,15 +173,15 @@ impl RunningNode {
         let over_ip = holdfast_operator::IpTransportState::open(&config, &mut sockets);
         let own = resources_for_keeper(&config, &sockets, tun.as_ref().ok(), &mut claim);
         let coa = CoaSocket::open(&config.coa.listen)?;
-        let pulses = Arc::new(ThreadProgressRegistry::default());
-        let presence = start_anycast(&config, tun.as_ref().ok(), leash, &pulses)?;
+        let registry = Arc::new(ThreadProgressRegistry::default());
+        let presence = start_anycast(&config, tun.as_ref().ok(), parent, &registry)?;
         let (tun_text, has_tun) = (describe_tun(&config, tun.as_ref()), tun.is_ok());
         let routes = start_routes(&config, tun.as_ref().ok(), presence.as_deref())?;
         let gateway = config.gateway();
-        let passage = members.clone().map(|members| {
+        let transport = members.clone().map(|members| {
             Arc::new(TransportToGroupOwner::new(table.clone(), members)) as Arc<dyn InterNodeTransport>
         });
-        let dataplane = Dataplane::start(gateway, sockets, tun.ok(), senders, passage, &pulses)?;
+        let dataplane = Dataplane::start(gateway, sockets, tun.ok(), senders, transport, &registry)?;
         let dataplane = Arc::new(dataplane);
         watch_packet_threads(&dataplane, stop.clone());
         if let Some(members) = &members {
@@ -237,8 +237,8 @@ impl RunningNode {
         let rebuild = || forwarding.rebuild(clock::since_boot(), replica.table());
         front.serve_during(report_panic(&front, rebuild)).await?;
         promoted.unwrap_or_default().restore(&common.directory);
-        let deposit = own.map(|own| KeeperDescriptorSync::start(own, claim, dataplane.clone()));
-        let deposit = deposit.transpose().map_err(StartError::Keeper)?;
+        let fd_sync = own.map(|own| KeeperDescriptorSync::start(own, claim, dataplane.clone()));
+        let fd_sync = fd_sync.transpose().map_err(StartError::Keeper)?;
         // Attaching can reset a NIC's link, so do it before the table's thread runs: until then this node
         // does not vote, own tunnels or announce routes.
         attach_at_start(&dataplane, &front).await;
@@ -257,17 +257,17 @@ impl RunningNode {
             .set_interval(interim_interval_s(&config));
         let table = || TableEngine::new(&table_end, replica, forwarding, inputs);
         let table = front.serve_during(report_panic(&front, table)).await?;
-        let thread = TableThread::start(table_end, table, dataplane.clone(), membership, &pulses)?;
+        let thread = TableThread::start(table_end, table, dataplane.clone(), membership, &registry)?;
         front.waits.allow_promotion(config.clone(), common.table.clone());
         let table_thread = watch_table(thread, stop)?;
         front
             .serve_during(take_groups(&config, &common.table, members.as_ref(), &front))
             .await?;
-        let outlook = Arc::default();
-        let protecting = protected_addresses::start(common.clone(), Arc::clone(&outlook)).await;
+        let routing = Arc::default();
+        let protecting = protected_addresses::start(common.clone(), Arc::clone(&routing)).await;
         // Take over from the previous process's XDP program before any actor can change the table, and before
         // the traffic counters are read.
-        front.serve_during(take_over_fast_path(deposit.clone())).await?;
+        front.serve_during(take_over_fast_path(fd_sync.clone())).await?;
         tokio::task::spawn_blocking(move || dataplane.fast().map(FastPath::catch_up));
         let checkpoint = Arc::new(CounterCheckpoint::load(common.clone()));
         let quality = LineQualityHandle::start(common.clone())?;
@@ -282,10 +282,10 @@ impl RunningNode {
             history: CallHistory::start(common.clone(), checkpoint.clone(), quality.clone())?,
             quality,
             checkpoint,
-            pulses: pulses.clone(),
+            pulses: registry.clone(),
             space: Arc::default(),
-            outlook,
-            deposit,
+            outlook: routing,
+            deposit: fd_sync,
             is_supervised: is_loopback_only(&config) || is_supervised(),
             onsets: Default::default(),
             fault_injection: std::env::var_os("HOLDFAST_FAULT_INJECTION").is_some(),
@@ -298,7 +298,7 @@ impl RunningNode {
         hold_down::start(&shared).await;
         shared.engine.publish_limits();
         shared.table.published().bear();
-        let shards = shards::ShardSupervisor::start(&shared, inboxes, &pulses);
+        let shards = shards::ShardSupervisor::start(&shared, inboxes, &registry);
         tracing::info!(
             target: LOG_TARGET,
             tunnels = shared.directory.tunnels(),
@@ -367,9 +367,9 @@ fn attach_later(
     tokio::spawn(link_resets::schedule(shared, withdraw))
 }
 
-async fn take_over_fast_path(deposit: Option<Arc<KeeperDescriptorSync>>) -> Result<(), StartError> {
-    let Some(deposit) = deposit else { return Ok(()) };
-    let taken = tokio::task::spawn_blocking(move || deposit.take_over()).await;
+async fn take_over_fast_path(fd_sync: Option<Arc<KeeperDescriptorSync>>) -> Result<(), StartError> {
+    let Some(fd_sync) = fd_sync else { return Ok(()) };
+    let taken = tokio::task::spawn_blocking(move || fd_sync.take_over()).await;
     taken
         .unwrap_or_else(|panic| Err(panic.into()))
         .map_err(StartError::Keeper)
@@ -406,7 +406,7 @@ fn engine_state(
     replica: &Replica,
     has_tun: bool,
 ) -> Arc<ControlPlaneState> {
-    let surroundings = EngineHandles {
+    let handles = EngineHandles {
         config: common.config.clone(),
         table: common.table.clone(),
         directory: common.directory.clone(),
@@ -420,7 +420,7 @@ fn engine_state(
             common.config.load().tun.enabled,
             TunMode::Never | TunMode::Optional
         );
-    Arc::new(ControlPlaneState::new(surroundings, replica.table(), carries))
+    Arc::new(ControlPlaneState::new(handles, replica.table(), carries))
 }
 
 fn shard_count(config: &Config) -> usize {
@@ -526,9 +526,9 @@ fn open_table(
 /// Stops the node when a packet thread panics, because that thread's tunnels would no longer respond. The
 /// next start or another node restores all tunnels.
 fn watch_packet_threads(dataplane: &Dataplane, stop: mpsc::Sender<StopReason>) {
-    let mut deaths = dataplane.deaths();
+    let mut exits = dataplane.deaths();
     tokio::spawn(async move {
-        let died = deaths.wait_for(Option::is_some).await.map(|shard| *shard);
+        let died = exits.wait_for(Option::is_some).await.map(|shard| *shard);
         if let Ok(Some(shard)) = died {
             let why = format!("the packet thread of shard {shard} panicked");
             // A node that is already stopping needs no second reason.

@@ -36,7 +36,7 @@ const FAILURE_EXIT_DELAY: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct StartupStatus {
     node: NodeId,
-    said: ArcSwapOption<String>,
+    message: ArcSwapOption<String>,
     members: OnceLock<Arc<Members>>,
     loaded: OnceLock<(Config, TableHandle)>,
     failure: OnceLock<TableFailure>,
@@ -46,7 +46,7 @@ impl StartupStatus {
     pub fn new(node: NodeId) -> Self {
         Self {
             node,
-            said: ArcSwapOption::empty(),
+            message: ArcSwapOption::empty(),
             members: OnceLock::new(),
             loaded: OnceLock::new(),
             failure: OnceLock::new(),
@@ -56,12 +56,12 @@ impl StartupStatus {
     /// Sets and logs the reason for waiting. With `None`, the reason is derived from the state of the
     /// members.
     pub fn set_wait_reason(&self, text: Option<String>) {
-        let is_news = self.said.load().as_deref() != text.as_ref();
-        if let Some(text) = text.as_ref().filter(|_| is_news) {
+        let changed = self.message.load().as_deref() != text.as_ref();
+        if let Some(text) = text.as_ref().filter(|_| changed) {
             tracing::warn!(target: LOG_TARGET, "{text}");
         }
-        if is_news {
-            self.said.store(text.map(Arc::new));
+        if changed {
+            self.message.store(text.map(Arc::new));
         }
     }
 
@@ -85,7 +85,7 @@ impl StartupStatus {
             "{text}"
         );
         service_manager::notify_status(&text);
-        self.said.store(Some(Arc::new(text.clone())));
+        self.message.store(Some(Arc::new(text.clone())));
         let _ = self.failure.set(failure);
         sleep(FAILURE_EXIT_DELAY).await;
         StartError::TablePanicked(text)
@@ -110,8 +110,8 @@ impl StartupStatus {
     }
 
     pub fn text(&self) -> String {
-        let what = match &*self.said.load() {
-            Some(said) => said.to_string(),
+        let what = match &*self.message.load() {
+            Some(message) => message.to_string(),
             None => describe_wait_reason(self.node, self.members.get().map(Arc::as_ref)),
         };
         format!("node {} is not ready: {what}", self.node)
@@ -241,17 +241,17 @@ impl ApiBackend for StartupCommandHandler {
         self.refusal()
     }
 
-    async fn find(&self, _who: &str) -> Result<Vec<SessionInfo>, ApiError> {
+    async fn find(&self, _query: &str) -> Result<Vec<SessionInfo>, ApiError> {
         self.refusal()
     }
 
-    async fn why(&self, _who: &str, _all: bool) -> Result<WhyReport, ApiError> {
+    async fn why(&self, _query: &str, _all: bool) -> Result<WhyReport, ApiError> {
         self.refusal()
     }
 
     async fn trace(
         &self,
-        _who: &str,
+        _query: &str,
         _time: Duration,
         _with_packets: bool,
     ) -> Result<mpsc::Receiver<TraceLine>, ApiError> {

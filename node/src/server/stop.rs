@@ -30,18 +30,18 @@ impl RunningNode {
     /// Stops all parts of the node, and returns the exit code of the process.
     pub async fn stop(mut self, why: StopReason) -> ExitCode {
         self.attaching.abort();
-        let keeps = matches!(why, StopReason::Keep);
+        let keep = matches!(why, StopReason::Keep);
         // If the cluster takes over the sessions, LACs must not notice that this node is stopping.
-        if !keeps || self.shared.members.is_none() {
+        if !keep || self.shared.members.is_none() {
             self.shared.engine.gate.closing.store(true, Relaxed);
         }
         if let Some(members) = &self.shared.members {
             members.announce_stop();
         }
-        let deposit = self.process.deposit.clone();
+        let fd_sync = self.process.deposit.clone();
         let has_sessions = !matches!(why, StopReason::Disconnect) && self.shared.directory.sessions() > 0;
         let is_obsolete = || obsolete::is_marked(&self.shared.config.load().node.data_dir);
-        let lingers = has_sessions && deposit.as_ref().is_some_and(|one| one.stands_in()) && !is_obsolete();
+        let lingers = has_sessions && fd_sync.as_ref().is_some_and(|one| one.stands_in()) && !is_obsolete();
         // Withdraw the routes first, while the node still serves the packets that routers send meanwhile.
         match self.presence.clone() {
             Some(presence) if lingers => presence.leave_standing(),
@@ -49,12 +49,7 @@ impl RunningNode {
             None => {}
         }
         let failure = self.shared.table.published().table_failure();
-        if let Some(members) = self
-            .shared
-            .members
-            .as_ref()
-            .filter(|_| keeps && failure.is_none())
-        {
+        if let Some(members) = self.shared.members.as_ref().filter(|_| keep && failure.is_none()) {
             handover::hand_over_all_groups(&self.shared, members).await;
             self.shared.engine.gate.closing.store(true, Relaxed);
         }
@@ -104,8 +99,8 @@ impl RunningNode {
         .await;
         let dataplane = self.shared.dataplane.clone();
         let _ = tokio::task::spawn_blocking(move || dataplane.shutdown()).await;
-        if let Some(deposit) = deposit.filter(|_| !lingers) {
-            let _ = tokio::task::spawn_blocking(move || deposit.end()).await;
+        if let Some(fd_sync) = fd_sync.filter(|_| !lingers) {
+            let _ = tokio::task::spawn_blocking(move || fd_sync.end()).await;
         }
         code
     }

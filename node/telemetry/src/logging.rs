@@ -221,7 +221,7 @@ mod tests {
         }
         assert_eq!(at(20), None);
         assert_eq!(at(999), None);
-        assert_eq!(at(1010), Some(2), "the next line says how many were held back");
+        assert_eq!(at(1010), Some(2), "the next line has the suppressed count");
         assert_eq!(at(1011), Some(0));
     }
 

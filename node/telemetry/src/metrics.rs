@@ -135,14 +135,14 @@ impl Metrics {
 
     /// Returns all limits, in the order of their definition.
     pub fn limits(&self) -> Vec<LimitRow> {
-        let figure = |cell: &AtomicU64| Some(cell.load(Ordering::Relaxed)).filter(|value| *value != UNSET);
+        let read = |cell: &AtomicU64| Some(cell.load(Ordering::Relaxed)).filter(|value| *value != UNSET);
         let row = |limit: &Limit| {
             let cell = &self.limits[*limit as usize];
             LimitRow {
                 name: limit.name().to_owned(),
                 unit: limit.unit().to_owned(),
-                value: figure(&cell.value),
-                current: figure(&cell.current),
+                value: read(&cell.value),
+                current: read(&cell.current),
                 hits: cell.hits.load(Ordering::Relaxed),
                 help: limit.help().to_owned(),
             }

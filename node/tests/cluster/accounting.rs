@@ -26,23 +26,23 @@ pub fn radius_section(server: &MockRadius) -> String {
     )
 }
 
-fn start(site: &TestCluster) -> (MockRadius, Vec<Process>) {
-    let server = MockRadius::start(&site.address(0));
+fn start(cluster: &TestCluster) -> (MockRadius, Vec<Process>) {
+    let server = MockRadius::start(&cluster.address(0));
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, &radius_section(&server));
+        cluster.configure(node, &[1, 2, 3], POOL, &radius_section(&server));
     }
-    let daemons = site.start_three().into();
+    let daemons = cluster.start_three().into();
     (server, daemons)
 }
 
 pub fn wait_for_records(
-    site: &TestCluster,
+    cluster: &TestCluster,
     line: &mut PingingLac,
     server: &MockRadius,
     status: u32,
     times: usize,
 ) -> Vec<ReceivedAccountingRequest> {
-    site.until("the server hears of it", || {
+    cluster.until("RADIUS receives the records", || {
         line.poll();
         server.records(status).len() >= times
     });
@@ -50,23 +50,23 @@ pub fn wait_for_records(
 }
 
 /// Asserts that all copies of a record are equal, and returns one.
-fn single_record(heard: &[ReceivedAccountingRequest]) -> &ReceivedAccountingRequest {
-    assert!(heard.windows(2).all(|pair| pair[0] == pair[1]), "{heard:?}");
-    &heard[0]
+fn single_record(records: &[ReceivedAccountingRequest]) -> &ReceivedAccountingRequest {
+    assert!(records.windows(2).all(|pair| pair[0] == pair[1]), "{records:?}");
+    &records[0]
 }
 
 #[test]
 fn stop_record_sums_the_traffic_of_all_nodes() {
-    let site = TestCluster::new();
-    let (server, _daemons) = start(&site);
-    let mut line = PingingLac::dial(&site, 1, false);
-    let heard = wait_for_records(&site, &mut line, &server, START, 1);
-    let start = single_record(&heard).clone();
+    let cluster = TestCluster::new();
+    let (server, _daemons) = start(&cluster);
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    let records = wait_for_records(&cluster, &mut line, &server, START, 1);
+    let start = single_record(&records).clone();
     assert!(start.attributes.contains(&(CLASS, b"gold".to_vec())), "{start:?}");
-    let pings = line.ping_evenly(&site, &[1, 2, 3]);
+    let pings = line.ping_evenly(&cluster, &[1, 2, 3]);
     line.hang_up();
-    let heard = wait_for_records(&site, &mut line, &server, STOP, 1);
-    let stop = single_record(&heard);
+    let records = wait_for_records(&cluster, &mut line, &server, STOP, 1);
+    let stop = single_record(&records);
     assert_eq!(stop.name, start.name);
     assert_eq!(stop.number(INPUT_PACKETS), Some(pings));
     assert_eq!(stop.number(OUTPUT_PACKETS), Some(pings));
@@ -78,28 +78,28 @@ fn stop_record_sums_the_traffic_of_all_nodes() {
     assert_eq!(order.last(), Some(&STOP), "{order:?}");
     assert!(
         order.iter().filter(|status| **status == ON).count() <= 1 && order.first() != Some(&STOP),
-        "a cluster that was founded says so before all else: {order:?}"
+        "a new cluster sends Accounting-On first: {order:?}"
     );
 }
 
 #[test]
 fn s_160_records_survive_a_server_outage_and_a_cluster_restart_in_order() {
-    let site = TestCluster::new();
-    let (server, daemons) = start(&site);
+    let cluster = TestCluster::new();
+    let (server, daemons) = start(&cluster);
     server.set_silent(true);
-    let mut line = PingingLac::dial(&site, 1, false);
-    let pings = line.ping_evenly(&site, &[1, 2, 3]);
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    let pings = line.ping_evenly(&cluster, &[1, 2, 3]);
     line.hang_up();
-    wait_for_records(&site, &mut line, &server, START, 1);
-    line.until_acknowledged(&site);
+    wait_for_records(&cluster, &mut line, &server, START, 1);
+    line.until_acknowledged(&cluster);
     // A clean stop writes the counters, and the pending records are in the Raft log.
     for daemon in daemons {
         daemon.stop(Signal::SIGTERM);
     }
-    assert!(server.records(STOP).is_empty(), "not before the Start is there");
+    assert!(server.records(STOP).is_empty(), "no Stop before the Start");
     server.set_silent(false);
-    let _daemons = site.start_three();
-    let stops = wait_for_records(&site, &mut line, &server, STOP, 1);
+    let _daemons = cluster.start_three();
+    let stops = wait_for_records(&cluster, &mut line, &server, STOP, 1);
     let stop = single_record(&stops);
     assert_eq!(stop.number(INPUT_PACKETS), Some(pings));
     single_record(&server.records(START));
@@ -107,42 +107,42 @@ fn s_160_records_survive_a_server_outage_and_a_cluster_restart_in_order() {
 
 #[test]
 fn failover_right_after_the_start_record_keeps_the_acct_session_id() {
-    let site = TestCluster::new();
-    let (server, mut daemons) = start(&site);
+    let cluster = TestCluster::new();
+    let (server, mut daemons) = start(&cluster);
     server.set_silent(true);
-    let mut line = PingingLac::dial(&site, 1, false);
-    wait_for_records(&site, &mut line, &server, START, 1);
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    wait_for_records(&cluster, &mut line, &server, START, 1);
     daemons.remove(0).stop(Signal::SIGKILL);
-    site.until_all_groups_owned(2, &[2, 3]);
-    line.node = l2tp_address(&site, 2);
+    cluster.until_all_groups_owned(2, &[2, 3]);
+    line.node = l2tp_address(&cluster, 2);
     let before = server.records(START).len();
-    wait_for_records(&site, &mut line, &server, START, before + 1);
+    wait_for_records(&cluster, &mut line, &server, START, before + 1);
     server.set_silent(false);
-    line.ping_evenly(&site, &[2, 3]);
+    line.ping_evenly(&cluster, &[2, 3]);
     line.hang_up();
-    let stops = wait_for_records(&site, &mut line, &server, STOP, 1);
+    let stops = wait_for_records(&cluster, &mut line, &server, STOP, 1);
     let starts = server.records(START);
     assert_eq!(single_record(&starts).name, single_record(&stops).name);
 }
 
 #[test]
 fn failover_during_an_interim_update_does_not_lower_the_counters() {
-    let site = TestCluster::new();
-    let (server, mut daemons) = start(&site);
-    let mut line = PingingLac::dial(&site, 1, false);
-    wait_for_records(&site, &mut line, &server, START, 1);
-    line.ping_evenly(&site, &[1, 2, 3]);
+    let cluster = TestCluster::new();
+    let (server, mut daemons) = start(&cluster);
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    wait_for_records(&cluster, &mut line, &server, START, 1);
+    line.ping_evenly(&cluster, &[1, 2, 3]);
     server.set_silent(true);
     // The first Interim-Update comes 30 to 60 seconds after the Start.
-    let interims = wait_for_records(&site, &mut line, &server, INTERIM, 1);
+    let interims = wait_for_records(&cluster, &mut line, &server, INTERIM, 1);
     let shown = interims[0].octets(INPUT_OCTETS.0, INPUT_OCTETS.1);
     daemons.remove(0).stop(Signal::SIGKILL);
-    site.until_all_groups_owned(2, &[2, 3]);
-    line.node = l2tp_address(&site, 2);
+    cluster.until_all_groups_owned(2, &[2, 3]);
+    line.node = l2tp_address(&cluster, 2);
     server.set_silent(false);
-    line.ping_evenly(&site, &[2, 3]);
+    line.ping_evenly(&cluster, &[2, 3]);
     line.hang_up();
-    let stops = wait_for_records(&site, &mut line, &server, STOP, 1);
+    let stops = wait_for_records(&cluster, &mut line, &server, STOP, 1);
     let stop = single_record(&stops);
     assert!(
         shown > 0 && stop.octets(INPUT_OCTETS.0, INPUT_OCTETS.1) > shown,
@@ -155,20 +155,20 @@ fn failover_during_an_interim_update_does_not_lower_the_counters() {
 /// one node sends neither.
 #[test]
 fn cluster_shutdown_sends_stop_records_and_then_accounting_off() {
-    let site = TestCluster::new();
-    let (server, daemons) = start(&site);
+    let cluster = TestCluster::new();
+    let (server, daemons) = start(&cluster);
     let Ok([one, two, three]) = <[Process; 3]>::try_from(daemons) else {
         panic!("three")
     };
-    let mut line = PingingLac::dial(&site, 1, false);
-    wait_for_records(&site, &mut line, &server, START, 1);
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    wait_for_records(&cluster, &mut line, &server, START, 1);
     let disconnect = |node: u8| {
         let file = format!("{node}.toml");
-        let output = site.holdfast(&["shutdown", "--disconnect", "--config", &file]);
+        let output = cluster.holdfast(&["shutdown", "--disconnect", "--config", &file]);
         assert!(output.status.success(), "{output:?}");
     };
     let mut until_ended = |mut daemon: Process| {
-        site.until("it ends", || {
+        cluster.until("it ends", || {
             line.poll();
             daemon.status().is_some()
         });
@@ -185,9 +185,9 @@ fn cluster_shutdown_sends_stop_records_and_then_accounting_off() {
         single_record(&stops).number(TERMINATE_CAUSE),
         Some(11),
         "NAS Reboot\n{}",
-        site.logs()
+        cluster.logs()
     );
-    assert_eq!(server.records(OFF).len(), 1, "{}", site.logs());
+    assert_eq!(server.records(OFF).len(), 1, "{}", cluster.logs());
     assert_eq!(
         server.status_sequence().last(),
         Some(&OFF),

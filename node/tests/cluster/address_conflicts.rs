@@ -16,7 +16,7 @@ struct TwoLacFixture {
     calls: u16,
     _daemons: [Process; 3],
     _radius: MockRadius,
-    site: TestCluster,
+    cluster: TestCluster,
 }
 
 /// The index of a LAC, and the ID of one of its calls.
@@ -24,8 +24,8 @@ type CallRef = (usize, SessionId);
 
 impl TwoLacFixture {
     fn new(policy: &str) -> Self {
-        let site = TestCluster::new();
-        let radius = MockRadius::start(&site.address(0));
+        let cluster = TestCluster::new();
+        let radius = MockRadius::start(&cluster.address(0));
         let (address, port) = (radius.access.ip(), radius.access.port());
         let more = format!(
             "[ppp]\naddress_conflict = \"{policy}\"\n\
@@ -36,15 +36,15 @@ impl TwoLacFixture {
              [[user]]\nname = \"Kim\"\npassword = \"pw\"\nmax_sessions = 1\n"
         );
         for node in 1..=3 {
-            let file = site.path(&format!("{node}.toml"));
+            let file = cluster.path(&format!("{node}.toml"));
             let text = std::fs::read_to_string(&file).expect("written");
             let (head, _) = text.split_once("[ppp]").expect("the section");
             let more = more.replace("[ppp]\n", "[ppp]\nauth = [\"pap\"]\n");
             std::fs::write(file, format!("{head}{more}")).expect("written");
         }
-        let daemons = site.start_three();
+        let daemons = cluster.start_three();
         let lacs = [1, 2].map(|node| {
-            let mut caller = connect_lac(&site.address(node), node.into());
+            let mut caller = connect_lac(&cluster.address(node), node.into());
             caller.until("the tunnel is up", |caller| caller.lac.established);
             caller
         });
@@ -53,7 +53,7 @@ impl TwoLacFixture {
             calls: 0,
             _daemons: daemons,
             _radius: radius,
-            site,
+            cluster,
         }
     }
 
@@ -73,13 +73,13 @@ impl TwoLacFixture {
         self.call(line).client.is_up() && !self.call(line).over
     }
 
-    fn until(&mut self, what: &str, happens: impl Fn(&Self) -> bool) {
-        let begun = std::time::Instant::now();
-        while !happens(self) {
+    fn until(&mut self, what: &str, done: impl Fn(&Self) -> bool) {
+        let start = std::time::Instant::now();
+        while !done(self) {
             assert!(
-                begun.elapsed() < holdfast_host::process::WAIT_TIMEOUT,
+                start.elapsed() < holdfast_host::process::WAIT_TIMEOUT,
                 "{what}: {}",
-                self.site.logs()
+                self.cluster.logs()
             );
             self.lacs.iter_mut().for_each(ConnectedLac::step);
         }
@@ -97,7 +97,7 @@ impl TwoLacFixture {
     }
 
     fn counter_sum(&self, name: &str) -> u64 {
-        (1..=3).map(|node| self.site.counter(node, name)).sum()
+        (1..=3).map(|node| self.cluster.counter(node, name)).sum()
     }
 
     /// Asserts that the session table has rejected no address, which would have made a subscriber log in
@@ -107,7 +107,7 @@ impl TwoLacFixture {
             self.counter_sum("auth_address_refused_total"),
             0,
             "{}",
-            self.site.logs()
+            self.cluster.logs()
         );
     }
 }
@@ -125,9 +125,9 @@ fn prefix_conflict_keeps_the_session_up_and_logs_the_user() {
     for (first, second) in pairs {
         let lines = [bed.dial(0, first), bed.dial(0, second)];
         assert!(lines.iter().all(|line| bed.is_up(*line)), "{second}");
-        let log = bed.site.log(1);
-        let names_it = |line: &str| line.contains("no IPv6 prefix") && line.contains(second);
-        assert!(log.lines().any(names_it), "{second}: {log}");
+        let log = bed.cluster.log(1);
+        let is_match = |line: &str| line.contains("no IPv6 prefix") && line.contains(second);
+        assert!(log.lines().any(is_match), "{second}: {log}");
     }
     bed.assert_no_login_was_repeated();
 }
@@ -183,7 +183,7 @@ fn concurrent_conflicting_logins_are_retried_at_most_once() {
             bed.place_call(0, &twice),
             bed.place_call(second_lac, &twice.to_uppercase()),
         ];
-        bed.until("one of them stays", |bed| {
+        bed.until("only one session remains", |bed| {
             let [one, other] = lines;
             (bed.is_up(one) && bed.call(other).over) || (bed.is_up(other) && bed.call(one).over)
         });
@@ -197,9 +197,9 @@ fn concurrent_conflicting_logins_are_retried_at_most_once() {
     assert!(
         bed.counter_sum("auth_address_refused_total") <= 2,
         "{}",
-        bed.site.logs()
+        bed.cluster.logs()
     );
-    let logs = bed.site.logs();
+    let logs = bed.cluster.logs();
     assert!(!logs.contains("actor restarted"), "{logs}");
     assert_eq!(bed.counter_sum("tunnel_rebirths_total"), 0, "{logs}");
 }

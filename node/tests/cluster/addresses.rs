@@ -13,8 +13,8 @@ use crate::test_lac::connect_lac;
 /// The user of call 1 of a LAC's tunnel 1.
 const FIRST_USER: &str = "[[user]]\nname = \"257\"\npassword = \"pw\"\n";
 
-fn connected_caller(site: &TestCluster, node: u8) -> ConnectedLac {
-    let mut caller = connect_lac(&site.address(node), 1);
+fn connected_caller(cluster: &TestCluster, node: u8) -> ConnectedLac {
+    let mut caller = connect_lac(&cluster.address(node), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller
 }
@@ -48,16 +48,16 @@ fn until_cleared_with_other(caller: &mut ConnectedLac, call: SessionId, other: &
 }
 
 /// Returns a counter's sum over all nodes.
-fn counter_sum(site: &TestCluster, name: &str) -> u64 {
-    (1..=3).map(|node| site.counter(node, name)).sum()
+fn counter_sum(cluster: &TestCluster, name: &str) -> u64 {
+    (1..=3).map(|node| cluster.counter(node, name)).sum()
 }
 
 /// Configures all nodes with a fixed address for user 257, and with this `address_conflict` policy.
-fn set_policy(site: &TestCluster, address: Ipv4Addr, policy: &str) {
+fn set_policy(cluster: &TestCluster, address: Ipv4Addr, policy: &str) {
     for node in 1..=3 {
-        site.edit(node, |text| {
+        cluster.edit(node, |text| {
             let (text, _) = text.split_once("\n[ppp]").expect("the section");
-            let users = site
+            let users = cluster
                 .users()
                 .replace(FIRST_USER, &format!("{FIRST_USER}address = \"{address}\"\n"));
             format!("{text}\n[ppp]\nauth = [\"pap\"]\naddress_conflict = \"{policy}\"\n{users}")
@@ -68,102 +68,102 @@ fn set_policy(site: &TestCluster, address: Ipv4Addr, policy: &str) {
 /// S-153. The session table makes the final decision.
 #[test]
 fn s_153_address_conflict_is_resolved_by_the_configured_policy() {
-    let site = TestCluster::new();
-    let _daemons = site.start_three();
+    let cluster = TestCluster::new();
+    let _daemons = cluster.start_three();
     // User 258 gets the address from the pool before it is configured as fixed for user 257.
-    let mut of_258 = connected_caller(&site, 1);
+    let mut of_258 = connected_caller(&cluster, 1);
     let address = dial(&mut of_258, 2);
-    let his = SessionId::new(2).expect("not zero");
+    let old_call = SessionId::new(2).expect("not zero");
     let refused = |node: u8, other: &mut ConnectedLac| {
-        let mut caller = connected_caller(&site, node);
+        let mut caller = connected_caller(&cluster, node);
         let call = caller.place_call(1);
         until_cleared_with_other(&mut caller, call, other);
         assert!(!caller.lac.line.calls[&call].client.is_up());
     };
 
     for policy in ["replace-same-user", "refuse"] {
-        set_policy(&site, address, policy);
-        let before = counter_sum(&site, "auth_address_taken_total");
+        set_policy(&cluster, address, policy);
+        let before = counter_sum(&cluster, "auth_address_taken_total");
         refused(2, &mut of_258);
-        assert!(counter_sum(&site, "auth_address_taken_total") > before);
+        assert!(counter_sum(&cluster, "auth_address_taken_total") > before);
     }
     // The table rejects the address even if the node has not noticed the conflict.
-    site.forget_address(2, address);
+    cluster.forget_address(2, address);
     refused(2, &mut of_258);
-    assert!(counter_sum(&site, "auth_address_refused_total") > 0);
+    assert!(counter_sum(&cluster, "auth_address_refused_total") > 0);
     of_258.step();
     assert!(
-        of_258.lac.line.calls[&his].client.is_up(),
-        "the old one was not touched"
+        of_258.lac.line.calls[&old_call].client.is_up(),
+        "the old session is still up"
     );
 
-    set_policy(&site, address, "replace");
-    let mut of_257 = connected_caller(&site, 3);
+    set_policy(&cluster, address, "replace");
+    let mut of_257 = connected_caller(&cluster, 3);
     assert_eq!(dial(&mut of_257, 1), address);
-    until_cleared(&mut of_258, his);
+    until_cleared(&mut of_258, old_call);
     assert_eq!(
-        counter_sum(&site, "sessions_replaced_total"),
+        counter_sum(&cluster, "sessions_replaced_total"),
         3,
-        "as each node has seen it"
+        "each node counts it once"
     );
 
     // The same user dials again while the old session still responds.
-    set_policy(&site, address, "refuse");
+    set_policy(&cluster, address, "refuse");
     refused(1, &mut of_257);
-    set_policy(&site, address, "replace-same-user");
-    let mut again = connected_caller(&site, 1);
+    set_policy(&cluster, address, "replace-same-user");
+    let mut again = connected_caller(&cluster, 1);
     assert_eq!(dial(&mut again, 1), address);
     let old = SessionId::new(1).expect("not zero");
     until_cleared(&mut of_257, old);
-    assert!(!site.logs().contains("panicked"));
+    assert!(!cluster.logs().contains("panicked"));
 }
 
 #[test]
 fn user_gets_the_same_address_after_a_failover_and_a_cluster_restart() {
-    let site = TestCluster::new();
-    let mut daemons: Vec<Process> = site.start_three().into();
-    let mut first = connected_caller(&site, 1);
+    let cluster = TestCluster::new();
+    let mut daemons: Vec<Process> = cluster.start_three().into();
+    let mut first = connected_caller(&cluster, 1);
     let address = dial(&mut first, 1);
     first.hang_up(1);
-    first.until("the call has gone", |_| {
-        site.counter(2, "sessions_closed_total") > 0
+    first.until("the call has ended", |_| {
+        cluster.counter(2, "sessions_closed_total") > 0
     });
     daemons.remove(0).stop(Signal::SIGKILL);
-    site.until_all_groups_owned(2, &[2, 3]);
-    let mut second = connected_caller(&site, 2);
-    assert_ne!(dial(&mut second, 9), address, "nobody else gets it meanwhile");
+    cluster.until_all_groups_owned(2, &[2, 3]);
+    let mut second = connected_caller(&cluster, 2);
+    assert_ne!(dial(&mut second, 9), address, "the address is not reassigned yet");
     assert_eq!(dial(&mut second, 1), address);
     second.hang_up(1);
-    second.until("the call has gone", |_| {
-        site.counter(3, "sessions_closed_total") > 1
+    second.until("the call has ended", |_| {
+        cluster.counter(3, "sessions_closed_total") > 1
     });
     stop_all(daemons, Signal::SIGKILL);
 
-    let _daemons = site.start_three();
-    let mut third = connect_lac(&site.address(3), 2);
+    let _daemons = cluster.start_three();
+    let mut third = connect_lac(&cluster.address(3), 2);
     third.until("the tunnel is up", |caller| caller.lac.established);
     assert_ne!(dial(&mut third, 9), address);
-    let mut fourth = connected_caller(&site, 3);
+    let mut fourth = connected_caller(&cluster, 3);
     assert_eq!(dial(&mut fourth, 1), address);
 }
 
 #[test]
 fn session_over_a_limit_is_refused_and_the_limit_is_named() {
-    let site = TestCluster::new();
-    let _daemons = site.start_three();
-    let mut line = connected_caller(&site, 1);
+    let cluster = TestCluster::new();
+    let _daemons = cluster.start_three();
+    let mut line = connected_caller(&cluster, 1);
     dial(&mut line, 1);
     // The limits of the LAC profile and of the cluster, on a node that owns none of the sessions.
     for (section, text_for_lac, limit) in [
         ("[[lac]]", "session limit of the LAC reached", "lac_max_sessions"),
         ("[l2tp]", "session limit of the cluster reached", "max_sessions"),
     ] {
-        let original = std::fs::read_to_string(site.path("2.toml")).expect("written");
-        site.edit(2, |text| match section {
+        let original = std::fs::read_to_string(cluster.path("2.toml")).expect("written");
+        cluster.edit(2, |text| match section {
             "[l2tp]" => format!("[l2tp]\nmax_sessions = 1\n{text}"),
             _ => text.replace("[[lac]]\n", "[[lac]]\nmax_sessions = 1\n"),
         });
-        let mut other = connected_caller(&site, 2);
+        let mut other = connected_caller(&cluster, 2);
         let call = other.place_call(3);
         until_cleared(&mut other, call);
         let Some(CallEnd::Peer(result)) = &other.lac.line.calls[&call].end else {
@@ -172,18 +172,18 @@ fn session_over_a_limit_is_refused_and_the_limit_is_named() {
         let result = &result.as_ref().expect("a result code").result;
         assert_eq!((result.result, result.error), (2, Some(4)), "no resources");
         assert_eq!(text(&result.text), text_for_lac);
-        assert!(site.hits(2, limit) > 0, "{limit}");
-        site.edit(2, |_| original.clone());
+        assert!(cluster.hits(2, limit) > 0, "{limit}");
+        cluster.edit(2, |_| original.clone());
     }
 
     // The per-user limit. The user's first session stays up.
-    site.edit(2, |text| {
+    cluster.edit(2, |text| {
         text.replace(FIRST_USER, &format!("{FIRST_USER}max_sessions = 1\n"))
     });
-    let mut other = connected_caller(&site, 2);
+    let mut other = connected_caller(&cluster, 2);
     let call = other.place_call(1);
     until_cleared_with_other(&mut other, call, &mut line);
-    assert!(site.hits(2, "user_max_sessions") > 0);
+    assert!(cluster.hits(2, "user_max_sessions") > 0);
     line.step();
     assert!(line.lac.first().client.is_up());
 }

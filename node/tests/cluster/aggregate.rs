@@ -11,8 +11,8 @@ use crate::test_lac::connect_lac;
 
 const AGGREGATE: &str = "[[aggregate]]\nname = 'carrier'\nrate_up = '64k'\n";
 
-fn upstream(site: &TestCluster, node: u8) -> Option<(AggregateUse, bool)> {
-    let output = site.holdfast(&["status", "--json", "--config", &format!("{node}.toml")]);
+fn upstream(cluster: &TestCluster, node: u8) -> Option<(AggregateUse, bool)> {
+    let output = cluster.holdfast(&["status", "--json", "--config", &format!("{node}.toml")]);
     let status: StatusReport = serde_json::from_slice(&output.stdout).ok()?;
     status
         .aggregates
@@ -20,8 +20,8 @@ fn upstream(site: &TestCluster, node: u8) -> Option<(AggregateUse, bool)> {
         .map(|aggregate| (aggregate.up, aggregate.is_cut_off))
 }
 
-/// Sends far more than the aggregate's rate until `happens` returns true.
-fn flood_until(caller: &mut ConnectedLac, what: &str, mut happens: impl FnMut() -> bool) {
+/// Sends far more than the aggregate's rate until `done` returns true.
+fn flood_until(caller: &mut ConnectedLac, what: &str, mut done: impl FnMut() -> bool) {
     caller.until(what, |caller| {
         let client = &mut caller.lac.line.calls.values_mut().next().expect("a call").client;
         for _ in 0..40 {
@@ -34,21 +34,27 @@ fn flood_until(caller: &mut ConnectedLac, what: &str, mut happens: impl FnMut() 
             ));
             client.out.push(frame);
         }
-        happens()
+        done()
     });
 }
 
 #[test]
 fn new_aggregate_rate_limit_covers_existing_sessions_on_every_node() {
-    let site = TestCluster::new();
-    let daemons = site.start_three();
-    let mut caller = connect_lac(&site.address(1), 1);
+    let cluster = TestCluster::new();
+    let daemons = cluster.start_three();
+    let mut caller = connect_lac(&cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
     caller.until("the call is online", |caller| caller.lac.first().client.is_up());
-    (1..=3).for_each(|node| site.edit(node, |file| format!("{file}{AGGREGATE}")));
+    (1..=3).for_each(|node| cluster.edit(node, |file| format!("{file}{AGGREGATE}")));
 
-    let shown = |command: &[&str]| text(&site.holdfast(&[command, &["--config", "3.toml"]].concat()).stdout);
+    let shown = |command: &[&str]| {
+        text(
+            &cluster
+                .holdfast(&[command, &["--config", "3.toml"]].concat())
+                .stdout,
+        )
+    };
     for (command, expected) in [
         (&["status"][..], "per session of weight 1"),
         (
@@ -59,7 +65,7 @@ fn new_aggregate_rate_limit_covers_existing_sessions_on_every_node() {
     ] {
         flood_until(&mut caller, expected, || shown(command).contains(expected));
     }
-    let bytes = [1, 3].map(|node| upstream(&site, node).expect("an aggregate").0.node_bytes);
+    let bytes = [1, 3].map(|node| upstream(&cluster, node).expect("an aggregate").0.node_bytes);
     assert!(
         bytes[0] > 0 && bytes[1] == 0,
         "only node 1 gets packets: {bytes:?}"
@@ -68,14 +74,15 @@ fn new_aggregate_rate_limit_covers_existing_sessions_on_every_node() {
     daemons[..2]
         .iter()
         .for_each(|daemon| daemon.signal(Signal::SIGSTOP).unwrap());
-    site.until("the node without traffic keeps only a small share", || {
-        upstream(&site, 3).is_some_and(|(side, is_cut_off)| is_cut_off && side.limit_bits_per_second < 32_000)
+    cluster.until("the node without traffic keeps only a small share", || {
+        upstream(&cluster, 3)
+            .is_some_and(|(side, is_cut_off)| is_cut_off && side.limit_bits_per_second < 32_000)
     });
     daemons[..2]
         .iter()
         .for_each(|daemon| daemon.signal(Signal::SIGCONT).unwrap());
 
-    (1..=3).for_each(|node| site.edit(node, |file| file.replace(AGGREGATE, "")));
+    (1..=3).for_each(|node| cluster.edit(node, |file| file.replace(AGGREGATE, "")));
     caller.until("the aggregate is gone", |_| {
         let session = shown(&["session", "257"]);
         session.contains("rate limit") && !session.contains("aggregates")

@@ -25,8 +25,8 @@ struct CoaClient {
 }
 
 impl CoaClient {
-    fn new(site: &TestCluster) -> Self {
-        let socket = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
+    fn new(cluster: &TestCluster) -> Self {
+        let socket = UdpSocket::bind((cluster.address(0), 0)).expect("a loopback address");
         socket
             .set_read_timeout(Some(Duration::from_millis(5)))
             .expect("a timeout");
@@ -49,38 +49,38 @@ impl CoaClient {
         builder.finish_request(secret.as_bytes()).expect("it fits")
     }
 
-    fn send(&self, site: &TestCluster, node: u8, request: &[u8]) {
-        let to = (site.address(node), 3799);
+    fn send(&self, cluster: &TestCluster, node: u8, request: &[u8]) {
+        let to = (cluster.address(node), 3799);
         self.socket.send_to(request, to).expect("sent");
     }
 
     /// Waits for the next reply, and asserts that it comes from `node` and answers the last request.
-    fn answer(&self, site: &TestCluster, line: &mut PingingLac, node: u8) -> Vec<u8> {
+    fn answer(&self, cluster: &TestCluster, line: &mut PingingLac, node: u8) -> Vec<u8> {
         let mut buffer = [0; 4096];
         let mut answer = Vec::new();
-        site.until("there is an answer", || {
+        cluster.until("a reply arrives", || {
             line.poll();
             if let Ok((length, from)) = self.socket.recv_from(&mut buffer) {
-                assert_eq!(from.to_string(), format!("{}:3799", site.address(node)));
+                assert_eq!(from.to_string(), format!("{}:3799", cluster.address(node)));
                 answer = buffer[..length].to_vec();
             }
             !answer.is_empty()
         });
-        assert_eq!(answer[1], self.next, "an answer to what had to be dropped");
+        assert_eq!(answer[1], self.next, "reply to a request that must be dropped");
         answer
     }
 
     fn ask(
         &mut self,
-        site: &TestCluster,
+        cluster: &TestCluster,
         line: &mut PingingLac,
         node: u8,
         code: Code,
         fill: impl FnOnce(&mut Builder),
     ) -> (Code, Option<u32>) {
         let request = self.request(code, 0, SECRET, fill);
-        self.send(site, node, &request);
-        let answer = self.answer(site, line, node);
+        self.send(cluster, node, &request);
+        let answer = self.answer(cluster, line, node);
         let packet = Packet::parse(&answer).expect("well-formed");
         let cause = packet.first(attribute::ERROR_CAUSE);
         (
@@ -91,8 +91,8 @@ impl CoaClient {
 }
 
 /// Starts three nodes, and a RADIUS server whose address may send CoA requests.
-fn start(site: &TestCluster) -> (MockRadius, Vec<Process>) {
-    let server = MockRadius::start(&site.address(0));
+fn start(cluster: &TestCluster) -> (MockRadius, Vec<Process>) {
+    let server = MockRadius::start(&cluster.address(0));
     let radius = format!(
         "[[radius]]\naddress = \"{}\"\nauth_port = {}\nacct_port = {}\nsecret = \"{SECRET}\"\n",
         server.access.ip(),
@@ -102,16 +102,16 @@ fn start(site: &TestCluster) -> (MockRadius, Vec<Process>) {
     for node in 1..=3 {
         let coa = format!(
             "[coa]\nlisten = [\"{}:3799\"]\n[[coa_client]]\naddress = \"{}\"\nsecret = \"{SECRET}\"\n",
-            site.address(node),
-            site.address(0)
+            cluster.address(node),
+            cluster.address(0)
         );
-        site.configure(node, &[1, 2, 3], POOL, &format!("{radius}{coa}"));
+        cluster.configure(node, &[1, 2, 3], POOL, &format!("{radius}{coa}"));
     }
-    let daemons = site.start_three().into();
+    let daemons = cluster.start_three().into();
     // A new cluster enables the newest session table format a second after it starts. Only then can a
     // session's record store applied CoA requests and an expiry date.
-    site.until("the table remembers orders", || {
-        let version = |node| site.status(node)["table_version"].as_u64();
+    cluster.until("the table records CoA requests", || {
+        let version = |node| cluster.status(node)["table_version"].as_u64();
         (1..=3).all(|node| version(node) >= Some(EXPIRY_FROM.into()))
     });
     (server, daemons)
@@ -120,10 +120,10 @@ fn start(site: &TestCluster) -> (MockRadius, Vec<Process>) {
 // This test is long because the effect of each request depends on the earlier ones.
 #[test]
 fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
-    let site = TestCluster::new();
-    let (server, _daemons) = start(&site);
-    let mut line = PingingLac::dial(&site, 1, false);
-    let mut client = CoaClient::new(&site);
+    let cluster = TestCluster::new();
+    let (server, _daemons) = start(&cluster);
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    let mut client = CoaClient::new(&cluster);
     let change = |class: &'static str| {
         move |b: &mut Builder| {
             b.text(attribute::USER_NAME, USER);
@@ -131,61 +131,61 @@ fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
                 .u32(attribute::SESSION_TIMEOUT, 3600);
         }
     };
-    site.until("the server hears of the session", || {
+    cluster.until("RADIUS receives the Start", || {
         line.poll();
         !server.records(START).is_empty()
     });
 
     // Node 1 owns the session, but every node has a copy of its record and can accept the request.
-    let done = client.ask(&site, &mut line, 2, Code::COA_REQUEST, change("silver"));
-    assert_eq!(done, (Code::COA_ACK, None), "{}", site.logs());
+    let done = client.ask(&cluster, &mut line, 2, Code::COA_REQUEST, change("silver"));
+    assert_eq!(done, (Code::COA_ACK, None), "{}", cluster.logs());
 
     // S-158
     let unknown = |b: &mut Builder| {
         change("bronze")(b);
         b.octets(200, b"x");
     };
-    let refused = client.ask(&site, &mut line, 3, Code::COA_REQUEST, unknown);
+    let refused = client.ask(&cluster, &mut line, 3, Code::COA_REQUEST, unknown);
     assert_eq!(refused, (Code::COA_NAK, Some(401)));
-    let nobody = |b: &mut Builder| _ = b.text(attribute::USER_NAME, "nobody");
-    let refused = client.ask(&site, &mut line, 3, Code::DISCONNECT_REQUEST, nobody);
+    let unknown_user = |b: &mut Builder| _ = b.text(attribute::USER_NAME, "nobody");
+    let refused = client.ask(&cluster, &mut line, 3, Code::DISCONNECT_REQUEST, unknown_user);
     assert_eq!(refused, (Code::DISCONNECT_NAK, Some(503)));
 
     // S-157: outdated and forged requests get no reply, so the next reply belongs to the third request.
     let old = client.request(Code::COA_REQUEST, 600, SECRET, change("bronze"));
-    client.send(&site, 2, &old);
+    client.send(&cluster, 2, &old);
     let forged = client.request(Code::COA_REQUEST, 0, "another-secret", change("bronze"));
-    client.send(&site, 2, &forged);
+    client.send(&cluster, 2, &forged);
     let gold = client.request(Code::COA_REQUEST, 0, SECRET, change("gold"));
-    client.send(&site, 2, &gold);
-    let answer = client.answer(&site, &mut line, 2);
-    let again = client.ask(&site, &mut line, 2, Code::COA_REQUEST, change("silver"));
+    client.send(&cluster, 2, &gold);
+    let answer = client.answer(&cluster, &mut line, 2);
+    let again = client.ask(&cluster, &mut line, 2, Code::COA_REQUEST, change("silver"));
     assert_eq!((answer[0], again.0), (Code::COA_ACK.0, Code::COA_ACK));
     // If this replay were executed, it would set the Class to gold.
     client.next = gold[1];
-    client.send(&site, 2, &gold);
-    assert_eq!(client.answer(&site, &mut line, 2), answer);
+    client.send(&cluster, 2, &gold);
+    assert_eq!(client.answer(&cluster, &mut line, 2), answer);
     // Nodes that have not seen the request detect the replay from the session's replicated record, whether or
     // not they own the session.
     for node in [1, 3] {
-        client.send(&site, node, &gold);
-        assert_eq!(client.answer(&site, &mut line, node)[0], Code::COA_ACK.0);
+        client.send(&cluster, node, &gold);
+        assert_eq!(client.answer(&cluster, &mut line, node)[0], Code::COA_ACK.0);
     }
     // A request that is older than the session does not match it by user name. It would match by
     // Acct-Session-Id.
     let earlier = client.request(Code::DISCONNECT_REQUEST, 200, SECRET, |b| {
         b.text(attribute::USER_NAME, USER);
     });
-    client.send(&site, 3, &earlier);
-    let refused = client.answer(&site, &mut line, 3);
-    assert_eq!(refused[0], Code::DISCONNECT_NAK.0, "{}", site.logs());
+    client.send(&cluster, 3, &earlier);
+    let refused = client.answer(&cluster, &mut line, 3);
+    assert_eq!(refused[0], Code::DISCONNECT_NAK.0, "{}", cluster.logs());
     client.next = client.next.max(gold[1]) + 1;
 
     // S-159
     let end = |b: &mut Builder| _ = b.text(attribute::USER_NAME, USER);
-    let done = client.ask(&site, &mut line, 3, Code::DISCONNECT_REQUEST, end);
-    assert_eq!(done, (Code::DISCONNECT_ACK, None), "{}", site.logs());
-    site.until("the server hears of the end", || {
+    let done = client.ask(&cluster, &mut line, 3, Code::DISCONNECT_REQUEST, end);
+    assert_eq!(done, (Code::DISCONNECT_ACK, None), "{}", cluster.logs());
+    cluster.until("RADIUS receives the Stop", || {
         line.poll();
         !server.records(STOP).is_empty()
     });
@@ -197,41 +197,41 @@ fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
         .filter(|(kind, _)| *kind == attribute::CLASS);
     let classes: Vec<_> = classes.map(|(_, value)| value.as_slice()).collect();
     assert_eq!(classes, [b"silver"]);
-    let gone = client.ask(&site, &mut line, 2, Code::DISCONNECT_REQUEST, end);
-    assert_eq!(gone, (Code::DISCONNECT_NAK, Some(503)));
+    let reply = client.ask(&cluster, &mut line, 2, Code::DISCONNECT_REQUEST, end);
+    assert_eq!(reply, (Code::DISCONNECT_NAK, Some(503)));
 }
 
 /// Disconnects the session through a node that does not own it.
 type DisconnectFn = fn(&TestCluster, &mut PingingLac);
 
-fn end_by_server(site: &TestCluster, line: &mut PingingLac) {
+fn end_by_server(cluster: &TestCluster, line: &mut PingingLac) {
     let end = |b: &mut Builder| _ = b.text(attribute::USER_NAME, USER);
-    let done = CoaClient::new(site).ask(site, line, 3, Code::DISCONNECT_REQUEST, end);
-    assert_eq!(done, (Code::DISCONNECT_ACK, None), "{}", site.logs());
+    let done = CoaClient::new(cluster).ask(cluster, line, 3, Code::DISCONNECT_REQUEST, end);
+    assert_eq!(done, (Code::DISCONNECT_ACK, None), "{}", cluster.logs());
 }
 
-fn end_by_operator(site: &TestCluster, _: &mut PingingLac) {
-    let sessions = site.holdfast(&["sessions", "--json", "--config", "3.toml"]);
+fn end_by_operator(cluster: &TestCluster, _: &mut PingingLac) {
+    let sessions = cluster.holdfast(&["sessions", "--json", "--config", "3.toml"]);
     let sessions: Value = serde_json::from_slice(&sessions.stdout).expect("JSON");
     let id = format!("{}/{}", sessions[0]["tunnel_id"], sessions[0]["session_id"]);
-    let done = site.holdfast(&["disconnect", &id, "--config", "3.toml"]);
+    let done = cluster.holdfast(&["disconnect", &id, "--config", "3.toml"]);
     assert!(done.status.success(), "{}", text(&done.stderr));
 }
 
 /// The subscriber ignores the termination, which therefore takes time, and the owner is killed meanwhile.
 #[test]
 fn acknowledged_disconnect_completes_after_the_owner_is_killed() {
-    let site = TestCluster::new();
-    let (server, mut daemons) = start(&site);
-    let orders: [(u8, DisconnectFn); 2] = [(1, end_by_server), (2, end_by_operator)];
-    for (owner, order) in orders {
-        let mut line = PingingLac::dial(&site, owner, false);
-        line.deaf = true;
-        order(&site, &mut line);
+    let cluster = TestCluster::new();
+    let (server, mut daemons) = start(&cluster);
+    let commands: [(u8, DisconnectFn); 2] = [(1, end_by_server), (2, end_by_operator)];
+    for (owner, order) in commands {
+        let mut line = PingingLac::dial(&cluster, owner, false);
+        line.drops_ppp = true;
+        order(&cluster, &mut line);
         daemons.remove(0).stop(Signal::SIGKILL);
-        line.node = l2tp_address(&site, 3);
-        line.deaf = false;
-        site.until("the call is cleared, and the server hears of it", || {
+        line.node = l2tp_address(&cluster, 3);
+        line.drops_ppp = false;
+        cluster.until("the call is cleared and RADIUS receives the Stop", || {
             line.poll();
             let names: BTreeSet<_> = server.records(STOP).into_iter().map(|stop| stop.name).collect();
             line.is_cleared() && names.len() == usize::from(owner)
@@ -242,47 +242,47 @@ fn acknowledged_disconnect_completes_after_the_owner_is_killed() {
             .map(|stop| stop.number(attribute::ACCT_TERMINATE_CAUSE));
         assert!(causes.into_iter().all(|cause| cause == Some(6)), "{stops:?}");
         if owner == 1 {
-            daemons.push(site.start(1));
-            site.until("it is back", || member(&site.status(3), 1, "state") == "alive");
+            daemons.push(cluster.start(1));
+            cluster.until("it is back", || member(&cluster.status(3), 1, "state") == "alive");
         }
     }
 }
 
 #[test]
 fn request_without_a_quorum_is_answered_only_on_retransmission() {
-    let site = TestCluster::new();
-    let (server, mut daemons) = start(&site);
-    let (mut line, mut client) = (PingingLac::dial(&site, 1, false), CoaClient::new(&site));
+    let cluster = TestCluster::new();
+    let (server, mut daemons) = start(&cluster);
+    let (mut line, mut client) = (PingingLac::dial(&cluster, 1, false), CoaClient::new(&cluster));
     // This timeout ends the session as soon as it is applied, which must not turn the reply into a NAK.
     let request = client.request(Code::COA_REQUEST, 0, SECRET, |b| {
         b.text(attribute::USER_NAME, USER)
             .u32(attribute::SESSION_TIMEOUT, 1);
     });
     crate::fixture::stop_all(daemons.split_off(1), Signal::SIGKILL);
-    site.until("the node has noticed", || {
+    cluster.until("the node has noticed", || {
         line.poll();
-        site.counter(1, "ride_throughs_total") > 0
+        cluster.counter(1, "ride_throughs_total") > 0
     });
-    client.send(&site, 1, &request);
-    site.until("the node gives up", || {
+    client.send(&cluster, 1, &request);
+    cluster.until("the node gives up", || {
         line.poll();
-        site.counter(1, "coa_unanswered_total") == 1
+        cluster.counter(1, "coa_unanswered_total") == 1
     });
     assert!(
         client.socket.recv_from(&mut [0; 4096]).is_err(),
         "{}",
-        site.logs()
+        cluster.logs()
     );
-    daemons.push(site.start(2));
-    site.until_all_groups_owned(1, &[1, 2]);
-    client.send(&site, 1, &request);
+    daemons.push(cluster.start(2));
+    cluster.until_all_groups_owned(1, &[1, 2]);
+    client.send(&cluster, 1, &request);
     assert_eq!(
-        client.answer(&site, &mut line, 1)[0],
+        client.answer(&cluster, &mut line, 1)[0],
         Code::COA_ACK.0,
         "{}",
-        site.logs()
+        cluster.logs()
     );
-    site.until("the timeout ends the session", || {
+    cluster.until("the timeout ends the session", || {
         line.poll();
         !server.records(STOP).is_empty()
     });
@@ -291,19 +291,19 @@ fn request_without_a_quorum_is_answered_only_on_retransmission() {
 #[test]
 fn the_next_owner_ends_a_session_at_its_expiry_date() {
     const SESSION_TIMEOUT: u32 = 5;
-    let site = TestCluster::new();
-    let (server, mut daemons) = start(&site);
-    let (mut line, mut client) = (PingingLac::dial(&site, 1, false), CoaClient::new(&site));
+    let cluster = TestCluster::new();
+    let (server, mut daemons) = start(&cluster);
+    let (mut line, mut client) = (PingingLac::dial(&cluster, 1, false), CoaClient::new(&cluster));
     let end = time::OffsetDateTime::now_utc() + Duration::from_secs(5);
     let date = format!("{}T{}Z", end.date(), end.time());
-    let reply = client.ask(&site, &mut line, 2, Code::COA_REQUEST, |b| {
+    let reply = client.ask(&cluster, &mut line, 2, Code::COA_REQUEST, |b| {
         b.text(attribute::USER_NAME, USER)
             .vendor(vendor::WISPR, 9, date.as_bytes());
     });
     assert_eq!(reply, (Code::COA_ACK, None));
     daemons.remove(0).stop(Signal::SIGKILL);
-    line.node = l2tp_address(&site, 2);
-    let stops = crate::accounting::wait_for_records(&site, &mut line, &server, STOP, 1);
+    line.node = l2tp_address(&cluster, 2);
+    let stops = crate::accounting::wait_for_records(&cluster, &mut line, &server, STOP, 1);
     assert_eq!(
         stops[0].number(attribute::ACCT_TERMINATE_CAUSE),
         Some(SESSION_TIMEOUT)

@@ -29,7 +29,7 @@ const CLUSTERS_PER_NETWORK: u8 = 50;
 
 /// A directory with certificates for four nodes, and a loopback address for each.
 pub struct TestCluster {
-    pub folder: tempfile::TempDir,
+    pub dir: tempfile::TempDir,
     /// The first three octets of the addresses in 127.0.0.0/8, and the last octet of node 0.
     addresses: ([u8; 3], u8),
 }
@@ -40,25 +40,25 @@ impl TestCluster {
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let number = NEXT_CLUSTER.fetch_add(1, Ordering::Relaxed);
         let network = [0, 0x40, 0x20, 0x60][usize::from(number / CLUSTERS_PER_NETWORK)];
-        let site = Self {
-            folder: tempfile::tempdir().expect("a temporary folder"),
+        let cluster = Self {
+            dir: tempfile::tempdir().expect("a temporary directory"),
             addresses: (
                 [127, (high | 0x80) ^ network, low],
                 ADDRESSES * (number % CLUSTERS_PER_NETWORK),
             ),
         };
-        let folder = site.path("pki").display().to_string();
+        let dir = cluster.path("pki").display().to_string();
         let members: Vec<String> = (1..=4)
-            .map(|node| format!("--member={node}={}:1710", site.address(node)))
+            .map(|node| format!("--member={node}={}:1710", cluster.address(node)))
             .collect();
-        let mut args = vec!["cluster", "init", &folder, "--install", &folder, "--id", "test"];
+        let mut args = vec!["cluster", "init", &dir, "--install", &dir, "--id", "test"];
         args.extend(members.iter().map(String::as_str));
-        let init = site.holdfast(&args);
+        let init = cluster.holdfast(&args);
         assert!(init.status.success(), "{}", text(&init.stderr));
         for node in 1..=3 {
-            site.configure(node, &[1, 2, 3], POOL, "");
+            cluster.configure(node, &[1, 2, 3], POOL, "");
         }
-        site
+        cluster
     }
 
     pub fn address(&self, node: u8) -> String {
@@ -67,13 +67,14 @@ impl TestCluster {
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// Writes `N.toml`. `more` is appended to `[cluster]`.
     pub fn configure(&self, node: u8, members: &[u8], pool: &str, more: &str) {
-        let (folder, address) = (self.folder.path().display(), self.address(node));
-        let sections = fs::read_to_string(self.path(&format!("pki/node-{node}.toml"))).expect("by init");
+        let (dir, address) = (self.dir.path().display(), self.address(node));
+        let sections =
+            fs::read_to_string(self.path(&format!("pki/node-{node}.toml"))).expect("init wrote it");
         let cluster = sections
             .split("\n[[member]]")
             .next()
@@ -88,8 +89,8 @@ impl TestCluster {
             })
             .collect();
         let text = format!(
-            "[node]\nid = {node}\ndata_dir = \"{folder}/{node}\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
-             [tun]\nenabled = \"never\"\n[api]\nsocket = \"{folder}/{node}.sock\"\n{cluster}\n{more}\n{members}\
+            "[node]\nid = {node}\ndata_dir = \"{dir}/{node}\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
+             [tun]\nenabled = \"never\"\n[api]\nsocket = \"{dir}/{node}.sock\"\n{cluster}\n{more}\n{members}\
              [[pool]]\nname = \"p\"\nprefixes = [\"{pool}\"]\n\
              [[lac]]\nname = \"any\"\nhost_name = \"*\"\nsecret = \"{SECRET}\"\n\
              [ppp]\nauth = [\"pap\"]\n{}",
@@ -117,9 +118,9 @@ impl TestCluster {
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
         command
-            .current_dir(self.folder.path())
+            .current_dir(self.dir.path())
             .env_clear()
-            .env("HOME", self.folder.path())
+            .env("HOME", self.dir.path())
             .args(args);
         command
     }
@@ -226,7 +227,7 @@ impl TestCluster {
 
     /// Waits until `node` sees a leader, and all tunnel groups belong to `owners`, which are all alive.
     pub fn until_all_groups_owned(&self, node: u8, owners: &[u8]) {
-        self.until("all groups have a living owner", || {
+        self.until("all groups have a live owner", || {
             let status = self.status(node);
             let groups = owners
                 .iter()
@@ -249,22 +250,22 @@ impl TestCluster {
 
     /// Repeats a cluster command on the current leader until it succeeds.
     pub fn retry_on_leader(&self, asked: u8, order: &[&str]) {
-        let mut said = String::new();
+        let mut output = String::new();
         let started = Instant::now();
         while started.elapsed() < WAIT_TIMEOUT {
             let done = self.cluster(self.leader(asked), order);
             if done.status.success() {
                 return;
             }
-            said = text(&done.stderr);
+            output = text(&done.stderr);
             std::thread::sleep(Duration::from_millis(100));
         }
-        panic!("in vain: {order:?}: {said}\n{}", self.logs());
+        panic!("in vain: {order:?}: {output}\n{}", self.logs());
     }
 
-    pub fn until(&self, what: &str, mut happens: impl FnMut() -> bool) {
+    pub fn until(&self, what: &str, mut done: impl FnMut() -> bool) {
         let started = Instant::now();
-        while !happens() {
+        while !done() {
             assert!(
                 started.elapsed() < WAIT_TIMEOUT,
                 "in vain: {what}\n{}",

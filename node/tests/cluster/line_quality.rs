@@ -68,13 +68,13 @@ fn wait_for_probes(
 }
 
 /// Runs a command while the LAC keeps running, so that echo replies are not delayed.
-fn run_command(site: &TestCluster, caller: &mut ConnectedLac, node: u8, command: &str) -> String {
+fn run_command(cluster: &TestCluster, caller: &mut ConnectedLac, node: u8, command: &str) -> String {
     let file = format!("{node}.toml");
     let args: Vec<&str> = command.split(' ').chain(["--config", &file]).collect();
     let output = std::thread::scope(|scope| {
-        let asked = scope.spawn(|| site.holdfast(&args));
-        caller.until("the command ends", |_| asked.is_finished());
-        asked.join().unwrap()
+        let thread = scope.spawn(|| cluster.holdfast(&args));
+        caller.until("the command ends", |_| thread.is_finished());
+        thread.join().unwrap()
     });
     text(&[output.stdout, output.stderr].concat())
 }
@@ -82,13 +82,13 @@ fn run_command(site: &TestCluster, caller: &mut ConnectedLac, node: u8, command:
 /// Returns a user's session, the counts of probes, losses and replies on its line, and the lowest latency in
 /// microseconds.
 fn session(
-    site: &TestCluster,
+    cluster: &TestCluster,
     caller: &mut ConnectedLac,
     node: u8,
     user: u16,
 ) -> (SessionInfo, [u64; 3], Option<u64>) {
     let shown: Value = serde_json::from_str(&run_command(
-        site,
+        cluster,
         caller,
         node,
         &format!("session {user} --json"),
@@ -108,43 +108,45 @@ fn session(
 
 #[test]
 fn a_reload_turns_probing_on_for_sessions_that_opened_without_it() {
-    let site = TestCluster::new();
-    site.configure(1, &[1, 2, 3], POOL, "[quality]\nprobe_interval = '0s'\n");
-    let _nodes = site.start_three();
-    let (mut caller, probes) = dial(connect_lac(&site.address(1), 1), 1, |_, _| Some(Duration::ZERO));
-    site.configure(1, &[1, 2, 3], POOL, "");
-    assert!(run_command(&site, &mut caller, 1, "reload").contains("probe_interval"));
+    let cluster = TestCluster::new();
+    cluster.configure(1, &[1, 2, 3], POOL, "[quality]\nprobe_interval = '0s'\n");
+    let _nodes = cluster.start_three();
+    let (mut caller, probes) = dial(connect_lac(&cluster.address(1), 1), 1, |_, _| {
+        Some(Duration::ZERO)
+    });
+    cluster.configure(1, &[1, 2, 3], POOL, "");
+    assert!(run_command(&cluster, &mut caller, 1, "reload").contains("probe_interval"));
     wait_for_probes(&mut caller, &probes, (1, 1), 2);
 }
 
 #[test]
 fn loss_and_delay_are_measured_at_the_ingress_node_and_survive_disk_loss() {
-    let site = TestCluster::new();
-    let [_first, second, _third] = site.start_three();
+    let cluster = TestCluster::new();
+    let [_first, second, _third] = cluster.start_three();
     let cpe = |call, probe: usize| match call {
         1..=3 => (!probe.is_multiple_of(8)).then_some(Duration::ZERO),
         4 => Some(DELAY),
         _ => None,
     };
-    let (mut caller, probes) = dial(connect_lac(&site.address(2), 1), 5, cpe);
+    let (mut caller, probes) = dial(connect_lac(&cluster.address(2), 1), 5, cpe);
     wait_for_probes(&mut caller, &probes, (4, 2), 29);
-    let mut said = String::new();
+    let mut output = String::new();
     caller.until("the loss is explained", |caller| {
         wait_for_probes(caller, &probes, (4, 2), 1);
-        said = run_command(&site, caller, 3, "why 257");
-        said.contains("% loss since") && said.contains("as on 2 other lines of this LAC.")
+        output = run_command(&cluster, caller, 3, "why 257");
+        output.contains("% loss since") && output.contains("as on 2 other lines of this LAC.")
     });
-    assert!(said.contains("Check the link to this LAC"), "{said}");
-    assert!(run_command(&site, &mut caller, 1, "why 261").contains("the CPE does not answer LCP echoes"));
-    assert_eq!(session(&site, &mut caller, 1, 261).1, [0; 3]);
-    let graph = run_command(&site, &mut caller, 1, "session 257");
+    assert!(output.contains("Check the link to this LAC"), "{output}");
+    assert!(run_command(&cluster, &mut caller, 1, "why 261").contains("the CPE does not answer LCP echoes"));
+    assert_eq!(session(&cluster, &mut caller, 1, 261).1, [0; 3]);
+    let graph = run_command(&cluster, &mut caller, 1, "session 257");
     assert!(
         graph
             .lines()
             .any(|row| row.starts_with("loss ") && row.contains('#')),
         "{graph}"
     );
-    let lacs: Value = serde_json::from_str(&run_command(&site, &mut caller, 3, "lacs --json")).unwrap();
+    let lacs: Value = serde_json::from_str(&run_command(&cluster, &mut caller, 3, "lacs --json")).unwrap();
     assert_eq!(
         (&lacs[0]["sessions"], &lacs[0]["lossy_lines"]),
         (&5.into(), &3.into()),
@@ -152,16 +154,16 @@ fn loss_and_delay_are_measured_at_the_ingress_node_and_survive_disk_loss() {
     );
     for name in ["any", "LAC-1", "127.0.0.1", "lac-1@127.0.0.1"] {
         assert!(
-            run_command(&site, &mut caller, 1, &format!("lac {name}")).contains("lossy lines"),
+            run_command(&cluster, &mut caller, 1, &format!("lac {name}")).contains("lossy lines"),
             "{name}"
         );
     }
 
     // The routers choose another node. Until that node takes over the probing, it relays the replies to the
     // probing node.
-    caller.send_to(&site.address(1));
+    caller.send_to(&cluster.address(1));
     wait_for_probes(&mut caller, &probes, (4, 1), 6);
-    let (info, before, shortest) = session(&site, &mut caller, 3, 260);
+    let (info, before, shortest) = session(&cluster, &mut caller, 3, 260);
     assert!(
         before[0] >= 25 && before[1] == 0 && shortest >= Some(100_000),
         "{before:?} {shortest:?}"
@@ -171,13 +173,13 @@ fn loss_and_delay_are_measured_at_the_ingress_node_and_survive_disk_loss() {
         (0, 0),
         "probes are not accounted"
     );
-    let [sent, lost, _] = session(&site, &mut caller, 3, 257).1;
+    let [sent, lost, _] = session(&cluster, &mut caller, 3, 257).1;
     assert!(lost >= 3 && lost <= sent.div_ceil(8) + 1, "{lost} of {sent}");
 
     second.stop(Signal::SIGTERM);
-    let second = site.start(2);
+    let second = cluster.start(2);
     let names = |node: u8| {
-        fs::read_dir(site.path(&format!("{node}/quality")))
+        fs::read_dir(cluster.path(&format!("{node}/quality")))
             .unwrap()
             .flatten()
             .map(|file| file.path())
@@ -186,87 +188,87 @@ fn loss_and_delay_are_measured_at_the_ingress_node_and_survive_disk_loss() {
         names(2).all(|name| name.extension().unwrap() != "local")
     });
     second.stop(Signal::SIGKILL);
-    fs::remove_dir_all(site.path("2")).unwrap();
-    site.until_all_groups_owned(1, &[1, 3]);
+    fs::remove_dir_all(cluster.path("2")).unwrap();
+    cluster.until_all_groups_owned(1, &[1, 3]);
     caller.hang_up(4);
     let id = caller.place_call(9);
     caller.lac.call(id).client.name = b"260".to_vec();
     caller.until("the series continues", |caller| {
-        session(&site, caller, 1, 260).1[2] >= before[2]
+        session(&cluster, caller, 1, 260).1[2] >= before[2]
     });
 
     let series = |caller: &mut ConnectedLac, user: u16| {
         let export: Value =
-            serde_json::from_str(&run_command(&site, caller, 1, &format!("export {user}"))).unwrap();
+            serde_json::from_str(&run_command(&cluster, caller, 1, &format!("export {user}"))).unwrap();
         export["series"].as_array().unwrap().len()
     };
     caller.hang_up(1);
     caller.until("the session has ended", |caller| {
-        session(&site, caller, 1, 257).0.user.is_empty()
+        session(&cluster, caller, 1, 257).0.user.is_empty()
     });
     assert_eq!(series(&mut caller, 257), 2, "fine and hourly");
-    run_command(&site, &mut caller, 1, "forget 257");
+    run_command(&cluster, &mut caller, 1, "forget 257");
     caller.until("the series are erased", |caller| series(caller, 257) == 0);
     assert_eq!(series(&mut caller, 258), 2);
 }
 
 #[test]
 fn probe_replies_sent_to_a_dead_member_do_not_count_as_loss() {
-    let site = TestCluster::new();
-    let [_first, second, _third] = site.start_three();
+    let cluster = TestCluster::new();
+    let [_first, second, _third] = cluster.start_three();
     let cpe = |call, probe: usize| (call == 1 || !probe.is_multiple_of(8)).then_some(Duration::ZERO);
-    let (mut caller, probes) = dial(connect_lac(&site.address(1), 1), 2, cpe);
+    let (mut caller, probes) = dial(connect_lac(&cluster.address(1), 1), 2, cpe);
     // Every member gets replies first, so that none concludes later that the CPE ignores echoes.
     for node in [1, 3, 2] {
-        caller.send_to(&site.address(node));
+        caller.send_to(&cluster.address(node));
         wait_for_probes(&mut caller, &probes, (1, node), 4);
     }
     second.stop(Signal::SIGKILL);
     let sent = || probes.lock().unwrap()[&1].len();
     let enough = sent() + 6;
-    caller.until("a survivor probes in vain", |_| sent() >= enough);
-    caller.send_to(&site.address(1));
-    let before = session(&site, &mut caller, 1, 258).1[1];
+    caller.until("a survivor's probes go unanswered", |_| sent() >= enough);
+    caller.send_to(&cluster.address(1));
+    let before = session(&cluster, &mut caller, 1, 258).1[1];
     caller.until("the real loss shows", |caller| {
         wait_for_probes(caller, &probes, (1, 1), 1);
-        session(&site, caller, 1, 258).1[1] > before
+        session(&cluster, caller, 1, 258).1[1] > before
     });
-    let [measured, lost, _] = session(&site, &mut caller, 1, 257).1;
+    let [measured, lost, _] = session(&cluster, &mut caller, 1, 257).1;
     assert!(measured > 0 && lost == 0, "{lost} of {measured}");
 }
 
 /// Places a call whose packets arrive at a node that is not its owner. The last two results are the owner and
 /// that node.
-fn dial_via_non_owner(site: &TestCluster, sequencing: bool) -> (ConnectedLac, ProbeSendersByCall, u8, u8) {
-    let mut caller = connect_lac(&site.address(1), 1);
+fn dial_via_non_owner(cluster: &TestCluster, sequencing: bool) -> (ConnectedLac, ProbeSendersByCall, u8, u8) {
+    let mut caller = connect_lac(&cluster.address(1), 1);
     caller.lac.line.sequencing = sequencing;
     let (mut caller, probes) = dial(caller, 1, |_, _| Some(Duration::ZERO));
-    let owner = session(site, &mut caller, 1, 257).0.owner.get() as u8;
+    let owner = session(cluster, &mut caller, 1, 257).0.owner.get() as u8;
     let arrival = others(owner)[0];
-    caller.send_to(&site.address(arrival));
+    caller.send_to(&cluster.address(arrival));
     (caller, probes, owner, arrival)
 }
 
 #[test]
 fn only_the_owner_probes_a_sequenced_session() {
-    let site = TestCluster::new();
-    let _nodes = site.start_three();
-    let (mut caller, probes, owner, arrival) = dial_via_non_owner(&site, true);
-    let taken = |node| site.counter(node, "groups_taken_total");
+    let cluster = TestCluster::new();
+    let _nodes = cluster.start_three();
+    let (mut caller, probes, owner, arrival) = dial_via_non_owner(&cluster, true);
+    let taken = |node| cluster.counter(node, "groups_taken_total");
     let before = [1, 2, 3].map(taken);
     caller.until("the line is measured", |caller| {
-        session(&site, caller, arrival, 257).1[0] >= 6
+        session(&cluster, caller, arrival, 257).1[0] >= 6
     });
     let has_moved = [1, 2, 3].map(taken) != before;
     assert!(has_moved || probes.lock().unwrap()[&1].iter().all(|node| *node == owner));
-    assert!(has_moved || session(&site, &mut caller, arrival, 257).1[1] == 0);
+    assert!(has_moved || session(&cluster, &mut caller, arrival, 257).1[1] == 0);
 }
 
 #[test]
 fn probe_replies_keep_a_session_up_if_the_cpe_drops_keepalives() {
-    let site = TestCluster::new();
+    let cluster = TestCluster::new();
     for node in 1..=3 {
-        let file = site.path(&format!("{node}.toml"));
+        let file = cluster.path(&format!("{node}.toml"));
         let keepalive = "[ppp]\necho_interval = \"2s\"\necho_failures = 4\n";
         fs::write(
             &file,
@@ -274,20 +276,20 @@ fn probe_replies_keep_a_session_up_if_the_cpe_drops_keepalives() {
         )
         .unwrap();
     }
-    let _nodes = site.start_three();
-    let (mut caller, probes, _, arrival) = dial_via_non_owner(&site, false);
+    let _nodes = cluster.start_three();
+    let (mut caller, probes, _, arrival) = dial_via_non_owner(&cluster, false);
     wait_for_probes(&mut caller, &probes, (1, arrival), 14);
-    assert_eq!(session(&site, &mut caller, 1, 257).0.state, "open");
+    assert_eq!(session(&cluster, &mut caller, 1, 257).0.state, "open");
 }
 
 #[test]
 fn disk_quota_evicts_oldest_measurements_and_why_finds_who_had_an_address() {
-    let site = TestCluster::new();
+    let cluster = TestCluster::new();
     let now = || SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
-    site.configure(1, &[1], POOL, "");
-    fs::create_dir_all(site.path("1/quality")).unwrap();
+    cluster.configure(1, &[1], POOL, "");
+    fs::create_dir_all(cluster.path("1/quality")).unwrap();
     let files = [2, 3, 4, 800].map(|hours| {
-        site.path(&format!(
+        cluster.path(&format!(
             "1/quality/{}-1-1.hourly",
             (now() / 3_600 - hours) * 3_600
         ))
@@ -295,26 +297,28 @@ fn disk_quota_evicts_oldest_measurements_and_why_finds_who_had_an_address() {
     files
         .iter()
         .for_each(|file| fs::write(file, vec![0; 400_000]).unwrap());
-    let _node = site.start(1);
-    site.until_all_groups_owned(1, &[1]);
+    let _node = cluster.start(1);
+    cluster.until_all_groups_owned(1, &[1]);
     let left = || files.each_ref().map(|file| file.exists());
-    site.until("the expired file is deleted", || {
+    cluster.until("the expired file is deleted", || {
         left() == [true, true, true, false]
     });
-    site.edit(1, |file| format!("{file}[quality]\nmegabytes = 1\n"));
+    cluster.edit(1, |file| format!("{file}[quality]\nmegabytes = 1\n"));
 
-    let (mut caller, probes) = dial(connect_lac(&site.address(1), 1), 1, |_, _| Some(Duration::ZERO));
+    let (mut caller, probes) = dial(connect_lac(&cluster.address(1), 1), 1, |_, _| {
+        Some(Duration::ZERO)
+    });
     wait_for_probes(&mut caller, &probes, (1, 1), 3);
-    let (address, then) = (session(&site, &mut caller, 1, 257).0.address.unwrap(), now());
+    let (address, then) = (session(&cluster, &mut caller, 1, 257).0.address.unwrap(), now());
     wait_for_probes(&mut caller, &probes, (1, 1), 3);
     let holder = |caller: &mut ConnectedLac, at: u64| {
-        run_command(&site, caller, 1, &format!("why {address} --at @{at}"))
+        run_command(&cluster, caller, 1, &format!("why {address} --at @{at}"))
     };
     assert!(holder(&mut caller, then).contains(&format!("{address} belonged to \"257\".")));
     caller.hang_up(1);
     caller.until("the history has the session", |caller| {
-        let said = holder(caller, then);
-        said.contains("belonged to \"257\".") && !said.contains("to now")
+        let output = holder(caller, then);
+        output.contains("belonged to \"257\".") && !output.contains("to now")
     });
     let earlier = holder(&mut caller, then - 600);
     assert!(
@@ -322,5 +326,5 @@ fn disk_quota_evicts_oldest_measurements_and_why_finds_who_had_an_address() {
         "{earlier}"
     );
     assert!(holder(&mut caller, then + 600).contains("in the future"));
-    site.until("the quota is kept", || left() == [true, true, false, false]);
+    cluster.until("the quota is kept", || left() == [true, true, false, false]);
 }

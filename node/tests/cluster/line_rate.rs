@@ -12,17 +12,17 @@ use crate::test_lac::connect_lac;
 const POLICY: &str = "[[policy]]\nname = 'dsl'\nrate_down = '80M'\nrate_up = '200M'\nline_percent_down = 90\n\
     line_percent_up = 50\nline_type = 'ethernet'\n";
 
-pub fn session(site: &TestCluster, node: u8) -> SessionInfo {
-    let output = site.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
+pub fn session(cluster: &TestCluster, node: u8) -> SessionInfo {
+    let output = cluster.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
     let sessions: Vec<SessionInfo> = serde_json::from_slice(&output.stdout).unwrap_or_default();
     sessions.into_iter().next().unwrap_or_default()
 }
 
 /// Waits until the rate limits match `on_line`, less 50 bytes of overhead per full-size packet.
-fn until_rates(caller: &mut ConnectedLac, site: &TestCluster, node: u8, on_line: Speeds) {
+fn until_rates(caller: &mut ConnectedLac, cluster: &TestCluster, node: u8, on_line: Speeds) {
     let expected = [on_line.tx, on_line.rx].map(|rate| rate * 1_492 / 1_542);
     caller.until("the rate limits follow the line", |_| {
-        let session = session(site, node);
+        let session = session(cluster, node);
         [session.rate_down_bits_per_second, session.rate_up_bits_per_second]
             == [expected[0].min(80_000_000), expected[1]]
     });
@@ -30,21 +30,21 @@ fn until_rates(caller: &mut ConnectedLac, site: &TestCluster, node: u8, on_line:
 
 #[test]
 fn rate_limit_follows_the_lacs_speed_updates_across_a_failover() {
-    let site = TestCluster::new();
-    let daemons = site.start_three();
+    let cluster = TestCluster::new();
+    let daemons = cluster.start_three();
     for node in 1..=3 {
-        site.edit(node, |file| {
+        cluster.edit(node, |file| {
             file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'dsl'\n") + POLICY
         });
     }
-    let mut caller = connect_lac(&site.address(1), 1);
+    let mut caller = connect_lac(&cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let call = caller.place_call(1);
     caller.until("the call is online", |caller| caller.lac.first().client.is_up());
     // The LAC's ICCN reports 100 Mbit/s.
     until_rates(
         &mut caller,
-        &site,
+        &cluster,
         1,
         Speeds {
             tx: 90_000_000,
@@ -61,7 +61,7 @@ fn rate_limit_follows_the_lacs_speed_updates_across_a_failover() {
     report(&mut caller, 10_000_000, 2_000_000);
     until_rates(
         &mut caller,
-        &site,
+        &cluster,
         1,
         Speeds {
             tx: 9_000_000,
@@ -69,15 +69,15 @@ fn rate_limit_follows_the_lacs_speed_updates_across_a_failover() {
         },
     );
 
-    let owner = session(&site, 1).owner.get() as u8;
+    let owner = session(&cluster, 1).owner.get() as u8;
     let other = owner % 3 + 1;
     daemons[usize::from(owner) - 1].signal(Signal::SIGKILL).unwrap();
-    caller.send_to(&site.address(other));
+    caller.send_to(&cluster.address(other));
     // The downstream speed of 1 kbit/s counts as unknown, so only the upstream limit changes.
     report(&mut caller, 1_000, 64_000);
     until_rates(
         &mut caller,
-        &site,
+        &cluster,
         other,
         Speeds {
             tx: 9_000_000,
@@ -86,7 +86,7 @@ fn rate_limit_follows_the_lacs_speed_updates_across_a_failover() {
     );
 
     let config = format!("{other}.toml");
-    let shown = |command| text(&site.holdfast(&[command, "257", "--config", &config]).stdout);
+    let shown = |command| text(&cluster.holdfast(&[command, "257", "--config", &config]).stdout);
     caller.until("the packet path drops what exceeds the new limit", |caller| {
         let client = &mut caller.lac.call(call).client;
         for _ in 0..20 {
@@ -99,7 +99,7 @@ fn rate_limit_follows_the_lacs_speed_updates_across_a_failover() {
             ));
             client.out.push(frame);
         }
-        session(&site, other).drops > 0 && shown("why").contains("which is 50 % of the line's speed of 64")
+        session(&cluster, other).drops > 0 && shown("why").contains("which is 50 % of the line's speed of 64")
     });
     let details = shown("session");
     assert!(

@@ -14,8 +14,8 @@ const CALL: SessionId = SessionId::new(1).expect("not zero");
 
 /// Dials as user 257, and returns once the subscriber is online or rejected. Meanwhile, it keeps polling
 /// `online`, a LAC that is already connected.
-fn dial(site: &TestCluster, node: u8, mut online: Option<&mut ConnectedLac>) -> ConnectedLac {
-    let mut caller = connect_lac(&site.address(node), 1);
+fn dial(cluster: &TestCluster, node: u8, mut online: Option<&mut ConnectedLac>) -> ConnectedLac {
+    let mut caller = connect_lac(&cluster.address(node), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(CALL.get());
     caller.until("the login is decided", |caller| {
@@ -32,41 +32,41 @@ fn is_up(caller: &ConnectedLac) -> bool {
 
 #[test]
 fn a_second_login_at_another_node_is_rejected_or_replaces_the_first() {
-    let site = TestCluster::new();
+    let cluster = TestCluster::new();
     let more = "[login]\nduplicate = \"refuse\"\npool = \"q\"\n\
                 [[pool]]\nname = \"q\"\ndefault = false\nprefixes = [\"10.99.0.0/24\"]\n";
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, more);
+        cluster.configure(node, &[1, 2, 3], POOL, more);
     }
-    let _daemons = site.start_three();
-    let mut first = dial(&site, 1, None);
+    let _daemons = cluster.start_three();
+    let mut first = dial(&cluster, 1, None);
     assert_eq!(
         first.lac.line.calls[&CALL].client.address().octets()[..2],
         [10, 99]
     );
-    assert!(!is_up(&dial(&site, 2, Some(&mut first))));
+    assert!(!is_up(&dial(&cluster, 2, Some(&mut first))));
     assert!(is_up(&first));
 
     for node in 1..=3 {
-        site.edit(node, |text| text.replace("\"refuse\"", "\"replace\""));
+        cluster.edit(node, |text| text.replace("\"refuse\"", "\"replace\""));
     }
-    assert!(is_up(&dial(&site, 3, Some(&mut first))));
+    assert!(is_up(&dial(&cluster, 3, Some(&mut first))));
     first.until("the first session ends", |first| !is_up(first));
 }
 
 #[test]
 fn access_request_has_the_user_name_with_the_default_realm() {
-    let site = TestCluster::new();
-    let server = MockRadius::start(&site.address(0));
+    let cluster = TestCluster::new();
+    let server = MockRadius::start(&cluster.address(0));
     let more = format!(
         "[login]\ndefault_realm = \"isp.example\"\n[[radius]]\naddress = \"{}\"\nauth_port = {}\nacct_port = 0\nsecret = \"{SECRET}\"\n",
         server.access.ip(),
         server.access.port(),
     );
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, &more);
+        cluster.configure(node, &[1, 2, 3], POOL, &more);
     }
-    let _daemons = site.start_three();
-    assert!(is_up(&dial(&site, 1, None)));
+    let _daemons = cluster.start_three();
+    assert!(is_up(&dial(&cluster, 1, None)));
     assert_eq!(server.requested_users(), [b"257@isp.example"]);
 }

@@ -37,8 +37,12 @@ pub struct ReceivedAccountingRequest {
 impl ReceivedAccountingRequest {
     fn of(packet: &Packet) -> Self {
         let attributes: Vec<_> = packet.attributes().map(|a| (a.kind, a.value.to_vec())).collect();
-        let status = packet.first(attribute::ACCT_STATUS_TYPE).expect("always there");
-        let name = packet.first(attribute::ACCT_SESSION_ID).expect("always there");
+        let status = packet
+            .first(attribute::ACCT_STATUS_TYPE)
+            .expect("the attribute exists");
+        let name = packet
+            .first(attribute::ACCT_SESSION_ID)
+            .expect("the attribute exists");
         Self {
             status: status.u32().expect("four octets"),
             name: name.value.to_vec(),
@@ -54,19 +58,19 @@ impl ReceivedAccountingRequest {
     }
 
     pub fn octets(&self, low: u8, high: u8) -> u64 {
-        let number = |kind| u64::from(self.number(kind).expect("it is there"));
+        let number = |kind| u64::from(self.number(kind).expect("the attribute exists"));
         number(high) << 32 | number(low)
     }
 }
 
 #[derive(Debug, Default)]
 struct ServerState {
-    heard: Mutex<Vec<ReceivedAccountingRequest>>,
+    received: Mutex<Vec<ReceivedAccountingRequest>>,
     /// The user names of Access-Requests.
-    asked: Mutex<Vec<Vec<u8>>>,
+    users: Mutex<Vec<Vec<u8>>>,
     /// If set, accounting requests are recorded but not answered.
-    silent: AtomicBool,
-    ends: AtomicBool,
+    unresponsive: AtomicBool,
+    stop: AtomicBool,
 }
 
 /// The mock server, with one thread for authentication and one for accounting.
@@ -82,7 +86,7 @@ impl MockRadius {
         let shared = Arc::new(ServerState::default());
         let mut threads = Vec::new();
         let [access, accounting] = [(); 2].map(|()| {
-            let socket = UdpSocket::bind((address, 0)).expect("an address of loopback");
+            let socket = UdpSocket::bind((address, 0)).expect("a loopback address");
             let bound = socket.local_addr().expect("it is bound");
             socket
                 .set_read_timeout(Some(Duration::from_millis(20)))
@@ -100,30 +104,35 @@ impl MockRadius {
     }
 
     pub fn set_silent(&self, silent: bool) {
-        self.shared.silent.store(silent, SeqCst);
+        self.shared.unresponsive.store(silent, SeqCst);
     }
 
     /// Returns the user names of the Access-Requests, without consecutive duplicates.
     pub fn requested_users(&self) -> Vec<Vec<u8>> {
-        let mut names = self.shared.asked.lock().expect("nothing panics with it").clone();
+        let mut names = self
+            .shared
+            .users
+            .lock()
+            .expect("the lock is not poisoned")
+            .clone();
         names.dedup();
         names
     }
 
     /// Returns the accounting records with this Acct-Status-Type, including retransmissions.
     pub fn records(&self, status: u32) -> Vec<ReceivedAccountingRequest> {
-        let heard = self.shared.heard.lock().expect("nothing panics with it");
-        heard
+        let received = self.shared.received.lock().expect("the lock is not poisoned");
+        received
             .iter()
-            .filter(|heard| heard.status == status)
+            .filter(|received| received.status == status)
             .cloned()
             .collect()
     }
 
     /// Returns the Acct-Status-Types in the order received, without consecutive duplicates.
     pub fn status_sequence(&self) -> Vec<u32> {
-        let heard = self.shared.heard.lock().expect("nothing panics with it");
-        let mut order: Vec<u32> = heard.iter().map(|heard| heard.status).collect();
+        let received = self.shared.received.lock().expect("the lock is not poisoned");
+        let mut order: Vec<u32> = received.iter().map(|received| received.status).collect();
         order.dedup();
         order
     }
@@ -131,7 +140,7 @@ impl MockRadius {
 
 impl Drop for MockRadius {
     fn drop(&mut self) {
-        self.shared.ends.store(true, SeqCst);
+        self.shared.stop.store(true, SeqCst);
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
@@ -140,25 +149,28 @@ impl Drop for MockRadius {
 
 fn serve(socket: &UdpSocket, shared: &ServerState) {
     let mut buffer = [0; 4096];
-    while !shared.ends.load(SeqCst) {
+    while !shared.stop.load(SeqCst) {
         let Ok((length, from)) = socket.recv_from(&mut buffer) else {
             continue;
         };
         let packet = verify_request(&buffer[..length], SECRET.as_bytes()).expect("the secret is right");
         let reply = match packet.code() {
             Code::ACCESS_REQUEST => {
-                let name = packet.first(attribute::USER_NAME).expect("always there").value;
+                let name = packet
+                    .first(attribute::USER_NAME)
+                    .expect("the attribute exists")
+                    .value;
                 shared
-                    .asked
+                    .users
                     .lock()
-                    .expect("nothing panics with it")
+                    .expect("the lock is not poisoned")
                     .push(name.to_vec());
                 access_reply(&packet)
             }
             Code::ACCOUNTING_REQUEST => {
-                let mut heard = shared.heard.lock().expect("nothing panics with it");
-                heard.push(ReceivedAccountingRequest::of(&packet));
-                if shared.silent.load(SeqCst) {
+                let mut received = shared.received.lock().expect("the lock is not poisoned");
+                received.push(ReceivedAccountingRequest::of(&packet));
+                if shared.unresponsive.load(SeqCst) {
                     continue;
                 }
                 Builder::new(Code::ACCOUNTING_RESPONSE, packet.id())
@@ -172,7 +184,10 @@ fn serve(socket: &UdpSocket, shared: &ServerState) {
 }
 
 fn access_reply(request: &Packet) -> Builder {
-    let user = request.first(attribute::USER_NAME).expect("always there").value;
+    let user = request
+        .first(attribute::USER_NAME)
+        .expect("the attribute exists")
+        .value;
     if user.starts_with(b"suspended") {
         let mut reply = Builder::new(Code::ACCESS_REJECT, request.id());
         reply.message_authenticator().octets(

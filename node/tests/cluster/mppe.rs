@@ -19,9 +19,9 @@ const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
 
 /// Requires MPPE for user 257 only. The node learns that from the first login, which uses PAP, and then
 /// restarts LCP to get MS-CHAPv2.
-fn require_mppe(site: &TestCluster) {
+fn require_mppe(cluster: &TestCluster) {
     for node in 1..=3 {
-        site.edit(node, |file| {
+        cluster.edit(node, |file| {
             let file = file.replace("auth = [\"pap\"]", "auth = [\"pap\", \"ms-chap-v2\"]");
             let file = file.replace("name = \"257\"\n", "name = \"257\"\nmppe = \"required\"\n");
             file + "[log]\nlevel = \"trace\"\n[history]\ntrace_packets = true\n"
@@ -29,8 +29,8 @@ fn require_mppe(site: &TestCluster) {
     }
 }
 
-fn dial(site: &TestCluster) -> ConnectedLac {
-    let mut caller = connect_lac(&site.address(1), 1);
+fn dial(cluster: &TestCluster) -> ConnectedLac {
+    let mut caller = connect_lac(&cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
     caller.until("the call is online", |caller| caller.lac.first().client.is_up());
@@ -48,21 +48,21 @@ fn ping(caller: &mut ConnectedLac) -> u64 {
     call.client.mppe().expect("MS-CHAPv2 was used").1
 }
 
-fn ping_through(caller: &mut ConnectedLac, site: &TestCluster, node: u8, answers: u64) {
-    caller.send_to(&site.address(node));
+fn ping_through(caller: &mut ConnectedLac, cluster: &TestCluster, node: u8, answers: u64) {
+    caller.send_to(&cluster.address(node));
     let before = ping(caller);
     caller.until("pings are answered", |caller| ping(caller) >= before + answers);
 }
 
 #[test]
 fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
-    let site = TestCluster::new();
-    let daemons = site.start_three();
-    require_mppe(&site);
-    let mut caller = dial(&site);
-    (1..=3).for_each(|node| ping_through(&mut caller, &site, node, BLOCK));
+    let cluster = TestCluster::new();
+    let daemons = cluster.start_three();
+    require_mppe(&cluster);
+    let mut caller = dial(&cluster);
+    (1..=3).for_each(|node| ping_through(&mut caller, &cluster, node, BLOCK));
 
-    let tunnels = site.holdfast(&["tunnels", "--json", "--config", "1.toml"]);
+    let tunnels = cluster.holdfast(&["tunnels", "--json", "--config", "1.toml"]);
     let tunnels: serde_json::Value = serde_json::from_slice(&tunnels.stdout).expect("JSON");
     let owner = tunnels[0]["owner"].as_u64().expect("an owner") as u8;
     let others = || {
@@ -72,7 +72,7 @@ fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
             .map(|(_, daemon)| daemon)
     };
     others().for_each(|daemon| daemon.signal(Signal::SIGSTOP).unwrap());
-    caller.send_to(&site.address(owner));
+    caller.send_to(&cluster.address(owner));
     let before = ping(&mut caller);
     for _ in 0..4 * BLOCK {
         ping(&mut caller);
@@ -86,31 +86,31 @@ fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
     );
 
     others().for_each(|daemon| daemon.signal(Signal::SIGCONT).unwrap());
-    (1..=3).for_each(|node| ping_through(&mut caller, &site, node, BLOCK));
+    (1..=3).for_each(|node| ping_through(&mut caller, &cluster, node, BLOCK));
 }
 
 #[test]
 fn mppe_keys_never_appear_in_logs_traces_or_command_output() {
-    let site = TestCluster::new();
-    let _daemons = site.start_three();
-    require_mppe(&site);
-    let mut trace = site.command(&["trace", "257", "--for", "2m", "--config", "2.toml"]);
+    let cluster = TestCluster::new();
+    let _daemons = cluster.start_three();
+    require_mppe(&cluster);
+    let mut trace = cluster.command(&["trace", "257", "--for", "2m", "--config", "2.toml"]);
     let _trace = Process::start(
         trace
-            .stdout(File::create(site.path("trace")).expect("a file"))
+            .stdout(File::create(cluster.path("trace")).expect("a file"))
             .stderr(Stdio::null()),
     );
-    let traced = || fs::read_to_string(site.path("trace")).unwrap_or_default();
-    let mut caller = dial(&site);
+    let traced = || fs::read_to_string(cluster.path("trace")).unwrap_or_default();
+    let mut caller = dial(&cluster);
     // The trace may have begun after the first login.
     while !traced().contains("MPPE stateless 128-bit") {
         caller.hang_up(1);
-        caller = dial(&site);
-        ping_through(&mut caller, &site, 2, 10);
+        caller = dial(&cluster);
+        ping_through(&mut caller, &cluster, 2, 10);
     }
-    ping_through(&mut caller, &site, 2, BLOCK);
+    ping_through(&mut caller, &cluster, 2, BLOCK);
 
-    let mut shown = traced() + &site.logs();
+    let mut shown = traced() + &cluster.logs();
     for command in [
         "export 257",
         "session 257",
@@ -125,12 +125,12 @@ fn mppe_keys_never_appear_in_logs_traces_or_command_output() {
                 .split(' ')
                 .chain(format.iter().copied())
                 .chain(["--config", "1.toml"]);
-            shown += &text(&site.holdfast(&arguments.collect::<Vec<_>>()).stdout);
+            shown += &text(&cluster.holdfast(&arguments.collect::<Vec<_>>()).stdout);
         }
     }
     assert!(shown.contains("\"mppe\": true"), "{shown}");
     let shown = shown.to_lowercase().replace([' ', '\n', ':'], "");
-    let stored = fs::read(site.path(&format!("1/segment-{:020}", 1))).expect("the Raft log");
+    let stored = fs::read(cluster.path(&format!("1/segment-{:020}", 1))).expect("the Raft log");
     for key in caller.lac.first().client.mppe().expect("MS-CHAPv2 was used").0 {
         assert!(
             stored.windows(key.len()).any(|part| part == key),

@@ -21,45 +21,45 @@ const BOB: &str = "bob+203.0.113.11/24";
 
 /// A LAC at node 1.
 struct Fixture<'a> {
-    site: &'a TestCluster,
+    cluster: &'a TestCluster,
     caller: ConnectedLac,
     calls: u16,
 }
 
-fn configure(site: &TestCluster, joining: &[u8]) -> MockRadius {
-    let radius = MockRadius::start(&site.address(0));
+fn configure(cluster: &TestCluster, joining: &[u8]) -> MockRadius {
+    let radius = MockRadius::start(&cluster.address(0));
     let (address, port) = (radius.access.ip(), radius.access.port());
     for node in 1..=3 {
         let more = format!(
             "join = {}\n[login]\n[[radius]]\naddress = '{address}'\nauth_port = {port}\nacct_port = 0\nsecret = '{SECRET}'\n",
             joining.contains(&node)
         );
-        site.configure(node, &[1, 2, 3], POOL, &more);
+        cluster.configure(node, &[1, 2, 3], POOL, &more);
     }
     radius
 }
 
-fn query_json<T: DeserializeOwned>(site: &TestCluster, node: u8, command: &str) -> Option<T> {
+fn query_json<T: DeserializeOwned>(cluster: &TestCluster, node: u8, command: &str) -> Option<T> {
     serde_json::from_slice(
-        &site
+        &cluster
             .holdfast(&[command, "--json", "--config", &format!("{node}.toml")])
             .stdout,
     )
     .ok()
 }
 
-fn session(site: &TestCluster, node: u8, user: &str) -> Option<SessionInfo> {
-    query_json::<Vec<SessionInfo>>(site, node, "sessions")?
+fn session(cluster: &TestCluster, node: u8, user: &str) -> Option<SessionInfo> {
+    query_json::<Vec<SessionInfo>>(cluster, node, "sessions")?
         .into_iter()
         .find(|session| session.user == user)
 }
 
 impl<'a> Fixture<'a> {
-    fn new(site: &'a TestCluster) -> Self {
-        let mut caller = connect_lac(&site.address(1), 1);
+    fn new(cluster: &'a TestCluster) -> Self {
+        let mut caller = connect_lac(&cluster.address(1), 1);
         caller.until("the tunnel is up", |caller| caller.lac.established);
         Self {
-            site,
+            cluster,
             caller,
             calls: 0,
         }
@@ -84,14 +84,14 @@ impl<'a> Fixture<'a> {
         );
         self.caller.hang_up(bob.get());
         self.caller.until("the neighbour is gone", |_| {
-            (1..=3).all(|node| session(self.site, node, BOB).is_none())
+            (1..=3).all(|node| session(self.cluster, node, BOB).is_none())
         });
         self.until_listed(&[NETWORK]);
     }
 
     fn clear(&mut self) {
         self.caller.until("the network is cleared", |_| {
-            self.site
+            self.cluster
                 .holdfast(&["clear-shared-network", NETWORK, "--config", "2.toml"])
                 .status
                 .success()
@@ -102,14 +102,14 @@ impl<'a> Fixture<'a> {
 
     fn until_routed(&mut self, user: &str, routes: &[&str]) {
         self.caller.until(&format!("{user} has {routes:?}"), |_| {
-            (1..=3).all(|node| session(self.site, node, user).is_some_and(|it| it.routes == routes))
+            (1..=3).all(|node| session(self.cluster, node, user).is_some_and(|it| it.routes == routes))
         });
     }
 
     fn until_listed(&mut self, networks: &[&str]) {
         self.caller.until(&format!("all nodes list {networks:?}"), |_| {
             (1..=3).all(|node| {
-                query_json::<StatusReport>(self.site, node, "status")
+                query_json::<StatusReport>(self.cluster, node, "status")
                     .is_some_and(|it| it.shared_networks == networks)
             })
         });
@@ -117,7 +117,7 @@ impl<'a> Fixture<'a> {
 
     /// Sends from the neighbour's address until a counter of the session rises.
     fn until_counted(&mut self, call: SessionId, counter: fn(SessionInfo) -> u64) {
-        let count = || session(self.site, 1, ADA).map(counter);
+        let count = || session(self.cluster, 1, ADA).map(counter);
         let before = count();
         self.caller.until("the packet is counted", |caller| {
             let client = &mut caller.lac.call(call).client;
@@ -134,21 +134,23 @@ impl<'a> Fixture<'a> {
     }
 
     fn run(&self, command: &[&str]) -> String {
-        let output = self.site.holdfast(&[command, &["--config", "1.toml"]].concat());
+        let output = self
+            .cluster
+            .holdfast(&[command, &["--config", "1.toml"]].concat());
         text(&output.stdout) + &text(&output.stderr)
     }
 
     fn replace(&self, from: &str, to: &str) {
-        (1..=3).for_each(|node| self.site.edit(node, |file| file.replace(from, to)));
+        (1..=3).for_each(|node| self.cluster.edit(node, |file| file.replace(from, to)));
     }
 }
 
 #[test]
 fn second_user_in_a_wide_subnet_withdraws_only_its_netmask_route() {
-    let site = TestCluster::new();
-    let _radius = configure(&site, &[]);
-    let _daemons = site.start_three();
-    let mut bed = Fixture::new(&site);
+    let cluster = TestCluster::new();
+    let _radius = configure(&cluster, &[]);
+    let _daemons = cluster.start_three();
+    let mut bed = Fixture::new(&cluster);
     let ada = bed.dial(ADA, &[NETWORK]);
     bed.until_counted(ada, |session| session.rx_packets);
     assert!(bed.run(&["session", ADA]).contains(NETWORK));
@@ -176,13 +178,13 @@ fn second_user_in_a_wide_subnet_withdraws_only_its_netmask_route() {
 
 #[test]
 fn subnet_stays_marked_shared_across_restarts_and_finalization() {
-    let site = TestCluster::new();
-    let _radius = configure(&site, &[2, 3]);
-    run_previous_release(&site);
-    let [first, second, third] = [1, 2, 3].map(|node| site.start(node));
-    site.retry_on_leader(1, &["add", "2"]);
-    site.retry_on_leader(1, &["add", "3"]);
-    let mut bed = Fixture::new(&site);
+    let cluster = TestCluster::new();
+    let _radius = configure(&cluster, &[2, 3]);
+    run_previous_release(&cluster);
+    let [first, second, third] = [1, 2, 3].map(|node| cluster.start(node));
+    cluster.retry_on_leader(1, &["add", "2"]);
+    cluster.retry_on_leader(1, &["add", "3"]);
+    let mut bed = Fixture::new(&cluster);
     let ada = bed.dial(ADA, &[NETWORK]);
     bed.make_shared();
     bed.clear();
@@ -192,19 +194,19 @@ fn subnet_stays_marked_shared_across_restarts_and_finalization() {
     // network again from the log.
     bed.run(&["forget", BOB, "--yes"]);
     bed.caller.until("the snapshots are written", |_| {
-        (1..=3).all(|node| site.counter(node, "table_snapshots_total") > 0)
+        (1..=3).all(|node| cluster.counter(node, "table_snapshots_total") > 0)
     });
     first.stop(Signal::SIGKILL);
-    site.until_all_groups_owned(2, &[2, 3]);
-    let first = site.start(1);
+    cluster.until_all_groups_owned(2, &[2, 3]);
+    let first = cluster.start(1);
     bed.until_listed(&[NETWORK]);
 
-    site.retry_on_leader(1, &["finalize"]);
+    cluster.retry_on_leader(1, &["finalize"]);
     bed.caller.until("the network is stored", |_| {
-        site.logs().contains("stored shared networks")
+        cluster.logs().contains("stored shared networks")
     });
     stop_all([first, second, third], Signal::SIGKILL);
-    let _daemons = [1, 2, 3].map(|node| site.start(node));
+    let _daemons = [1, 2, 3].map(|node| cluster.start(node));
     bed.until_listed(&[NETWORK]);
     bed.until_routed(ADA, &[]);
     bed.until_counted(ada, |session| session.drops);

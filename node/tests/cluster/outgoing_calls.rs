@@ -60,10 +60,14 @@ impl OutgoingCallLac {
         }
     }
 
-    fn until(&mut self, what: &str, site: &TestCluster, mut happens: impl FnMut(&Self) -> bool) {
-        let begun = Instant::now();
-        while !happens(self) {
-            assert!(begun.elapsed() < WAIT_TIMEOUT, "in vain: {what}\n{}", site.logs());
+    fn until(&mut self, what: &str, cluster: &TestCluster, mut done: impl FnMut(&Self) -> bool) {
+        let start = Instant::now();
+        while !done(self) {
+            assert!(
+                start.elapsed() < WAIT_TIMEOUT,
+                "in vain: {what}\n{}",
+                cluster.logs()
+            );
             (0..20).for_each(|_| self.poll());
         }
     }
@@ -160,66 +164,69 @@ fn accept() -> Verdict {
 }
 
 /// The first row of a list.
-fn first_row(site: &TestCluster, node: u8, what: &str) -> Value {
-    let output = site.holdfast(&[what, "--json", "--config", &format!("{node}.toml")]);
+fn first_row(cluster: &TestCluster, node: u8, what: &str) -> Value {
+    let output = cluster.holdfast(&[what, "--json", "--config", &format!("{node}.toml")]);
     serde_json::from_slice::<Value>(&output.stdout).unwrap_or_default()[0].clone()
 }
 
 #[test]
 fn outgoing_call_survives_a_failover_and_its_end_keeps_the_tunnel() {
-    let site = TestCluster::new();
+    let fixture = TestCluster::new();
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, SITE);
+        fixture.configure(node, &[1, 2, 3], POOL, SITE);
     }
-    let mut cluster = site.start_three().map(Some);
-    let says = |text: &str| {
-        first_row(&site, 1, "sites")["last_end"]
+    let mut cluster = fixture.start_three().map(Some);
+    let ended_with = |text: &str| {
+        first_row(&fixture, 1, "sites")["last_end"]
             .to_string()
             .contains(text)
     };
-    site.until("the missing tunnel is named", || {
-        says("no LAC of [[lac]] any has a tunnel")
+    fixture.until("the missing tunnel is named", || {
+        ended_with("no LAC of [[lac]] any has a tunnel")
     });
-    let mut lac = OutgoingCallLac::new(site.address(1));
+    let mut lac = OutgoingCallLac::new(fixture.address(1));
     for (result, text) in [
         (call_result::BUSY, "the number is busy"),
         (call_result::NO_CARRIER, "no answer"),
     ] {
         lac.failure = Some(result);
-        lac.until(text, &site, |_| says(text));
+        lac.until(text, &fixture, |_| ended_with(text));
     }
     lac.failure = None;
-    lac.until("the site is up", &site, |_| {
-        first_row(&site, 1, "sites")["address"] == "10.9.0.2"
+    lac.until("the site is up", &fixture, |_| {
+        first_row(&fixture, 1, "sites")["address"] == "10.9.0.2"
     });
-    let (before, calls) = (first_row(&site, 1, "sites"), lac.numbers.len());
+    let (before, calls) = (first_row(&fixture, 1, "sites"), lac.numbers.len());
     assert!(lac.numbers.iter().all(|number| number == b"0800"));
 
-    let owner = first_row(&site, 1, "tunnels")["owner"]
+    let owner = first_row(&fixture, 1, "tunnels")["owner"]
         .as_u64()
         .expect("an owner") as u8;
     stop_all(cluster[usize::from(owner) - 1].take(), Signal::SIGKILL);
     let survivors = others(owner);
-    lac.target = site.address(survivors[0]);
-    lac.until("another node owns the tunnel", &site, |_| {
+    lac.target = fixture.address(survivors[0]);
+    lac.until("another node owns the tunnel", &fixture, |_| {
         survivors
             .iter()
-            .any(|node| first_row(&site, survivors[0], "tunnels")["owner"] == *node)
+            .any(|node| first_row(&fixture, survivors[0], "tunnels")["owner"] == *node)
     });
-    let after = first_row(&site, survivors[0], "sites");
+    let after = first_row(&fixture, survivors[0], "sites");
     assert_eq!(
         (&after["state"], &after["session_id"]),
         (&before["state"], &before["session_id"])
     );
 
     for node in &survivors {
-        site.edit(*node, |text| text.replace(SITE, ""));
+        fixture.edit(*node, |text| text.replace(SITE, ""));
     }
-    lac.until("the call is cleared", &site, |lac| lac.call.is_none());
+    lac.until("the call is cleared", &fixture, |lac| lac.call.is_none());
     assert_eq!(
         (lac.numbers.len(), lac.connection.state()),
         (calls, State::Established)
     );
-    assert_eq!(first_row(&site, survivors[0], "tunnels")["state"], "established");
+    assert_eq!(
+        first_row(&fixture, survivors[0], "tunnels")["state"],
+        "established"
+    );
     stop_all(cluster.into_iter().flatten(), Signal::SIGTERM);
 }

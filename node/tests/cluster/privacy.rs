@@ -14,8 +14,8 @@ const NAME: &[u8] = b"j\xfcrgen@isp.example";
 const ESCAPED_NAME: &str = r"j\x{fc}rgen@isp.example";
 
 /// Places a call at node 1, and hangs up if the user gets online. Returns whether that happened.
-fn call(site: &TestCluster, user: &[u8]) -> bool {
-    let mut caller = connect_lac(&site.address(1), 1);
+fn call(cluster: &TestCluster, user: &[u8]) -> bool {
+    let mut caller = connect_lac(&cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let id = caller.place_call(1);
     caller.lac.call(id).client.name = user.to_vec();
@@ -31,8 +31,8 @@ fn call(site: &TestCluster, user: &[u8]) -> bool {
 }
 
 /// The user's past calls; none while the node does not answer.
-fn exported(site: &TestCluster, node: u8, user: &str) -> Vec<Value> {
-    let output = site.holdfast(&["export", user, "--config", &format!("{node}.toml")]);
+fn exported(cluster: &TestCluster, node: u8, user: &str) -> Vec<Value> {
+    let output = cluster.holdfast(&["export", user, "--config", &format!("{node}.toml")]);
     let export: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     export["past"].as_array().cloned().unwrap_or_default()
 }
@@ -50,59 +50,59 @@ fn has_name(path: &Path) -> bool {
 
 #[test]
 fn forget_command_erases_a_user_on_all_members_despite_a_restart() {
-    let site = TestCluster::new();
-    let [_first, _second, third] = site.start_three();
-    assert!(!call(&site, NAME), "the user is unknown");
+    let cluster = TestCluster::new();
+    let [_first, _second, third] = cluster.start_three();
+    assert!(!call(&cluster, NAME), "the user is unknown");
     for node in 1..=3 {
-        site.until("the call is exported", || {
-            exported(&site, node, ESCAPED_NAME).len() == 1
+        cluster.until("the call is exported", || {
+            exported(&cluster, node, ESCAPED_NAME).len() == 1
         });
-        assert!(has_name(&site.path(&format!("{node}/segment-{:020}", 1))));
+        assert!(has_name(&cluster.path(&format!("{node}/segment-{:020}", 1))));
     }
 
-    let forget = site.holdfast(&["forget", ESCAPED_NAME, "--config", "1.toml"]);
+    let forget = cluster.holdfast(&["forget", ESCAPED_NAME, "--config", "1.toml"]);
     assert!(
         text(&forget.stdout).contains("1 call deleted from the history"),
         "{forget:?}"
     );
-    site.until("node 3 has the command", || !has_name(&site.path("3/history")));
+    cluster.until("node 3 has the command", || !has_name(&cluster.path("3/history")));
     third.stop(Signal::SIGKILL);
-    let _third = site.start(3);
-    site.until_all_groups_owned(3, &[1, 2, 3]);
+    let _third = cluster.start(3);
+    cluster.until_all_groups_owned(3, &[1, 2, 3]);
     for node in 1..=3 {
-        site.until("no file has the name", || {
-            !has_name(&site.path(&node.to_string()))
+        cluster.until("no file has the name", || {
+            !has_name(&cluster.path(&node.to_string()))
         });
-        assert!(exported(&site, node, ESCAPED_NAME).is_empty());
+        assert!(exported(&cluster, node, ESCAPED_NAME).is_empty());
     }
 }
 
 #[test]
 fn forget_command_with_json_output_fails_while_a_member_is_down() {
-    let site = TestCluster::new();
-    let [_first, _second, third] = site.start_three();
+    let cluster = TestCluster::new();
+    let [_first, _second, third] = cluster.start_three();
     let forget = || {
-        let output = site.holdfast(&["forget", ESCAPED_NAME, "--yes", "--json", "--config", "1.toml"]);
+        let output = cluster.holdfast(&["forget", ESCAPED_NAME, "--yes", "--json", "--config", "1.toml"]);
         let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         (output.status.code(), report["missing"].to_string())
     };
-    site.until("the erasure is complete", || forget() == (Some(0), "[]".into()));
+    cluster.until("the erasure is complete", || forget() == (Some(0), "[]".into()));
     third.stop(Signal::SIGKILL);
-    site.until("the erasure fails", || forget() == (Some(1), "[3]".into()));
+    cluster.until("the erasure fails", || forget() == (Some(1), "[3]".into()));
 }
 
 #[test]
 fn first_call_is_recorded_and_disabling_the_history_deletes_it() {
-    let site = TestCluster::new();
-    site.configure(1, &[1], POOL, "");
-    let _node = site.start(1);
-    site.until_all_groups_owned(1, &[1]);
-    assert!(call(&site, b"257"));
-    site.until("the call is exported", || exported(&site, 1, "257").len() == 1);
-    let past = exported(&site, 1, "257");
+    let cluster = TestCluster::new();
+    cluster.configure(1, &[1], POOL, "");
+    let _node = cluster.start(1);
+    cluster.until_all_groups_owned(1, &[1]);
+    assert!(call(&cluster, b"257"));
+    cluster.until("the call is exported", || exported(&cluster, 1, "257").len() == 1);
+    let past = exported(&cluster, 1, "257");
     assert!(past[0]["online_seconds"].is_u64(), "{past:?}");
 
-    site.edit(1, |file| format!("{file}[history]\ndays = 0\n"));
-    assert!(exported(&site, 1, "257").is_empty());
-    site.until("the history is deleted", || !site.path("1/history").exists());
+    cluster.edit(1, |file| format!("{file}[history]\ndays = 0\n"));
+    assert!(exported(&cluster, 1, "257").is_empty());
+    cluster.until("the history is deleted", || !cluster.path("1/history").exists());
 }

@@ -17,10 +17,10 @@ const PINGS: u64 = 8;
 const REFILL: Duration = Duration::from_millis(300);
 
 /// Sends bursts of pings until one has drops or, if `are_dropped` is false, has none.
-fn ping_until(caller: &mut ConnectedLac, site: &TestCluster, are_dropped: bool) {
+fn ping_until(caller: &mut ConnectedLac, cluster: &TestCluster, are_dropped: bool) {
     let mut before: Option<(u64, u64)> = None;
     caller.until("the burst is that of the rate mode", |caller| {
-        let now = session(site, 1);
+        let now = session(cluster, 1);
         if let Some((received, drops)) = before {
             if now.rx_packets + now.drops < received + drops + PINGS {
                 return false;
@@ -46,19 +46,19 @@ fn ping_until(caller: &mut ConnectedLac, site: &TestCluster, are_dropped: bool) 
 
 #[test]
 fn reload_changes_the_rate_limit_mode_of_an_existing_session() {
-    let site = TestCluster::new();
-    let _daemons = site.start_three();
-    let edit = |change: &dyn Fn(&str) -> String| (1..=3).for_each(|node| site.edit(node, change));
+    let cluster = TestCluster::new();
+    let _daemons = cluster.start_three();
+    let edit = |change: &dyn Fn(&str) -> String| (1..=3).for_each(|node| cluster.edit(node, change));
     edit(&|file| file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'fibre'\n") + POLICY);
-    let mut caller = connect_lac(&site.address(1), 1);
+    let mut caller = connect_lac(&cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
     caller.until("the call is online", |caller| caller.lac.first().client.is_up());
-    ping_until(&mut caller, &site, true);
+    ping_until(&mut caller, &cluster, true);
     edit(&|file| format!("{file}rate_mode = 'police'\n"));
-    ping_until(&mut caller, &site, false);
-    assert!(session(&site, 1).policed);
+    ping_until(&mut caller, &cluster, false);
+    assert!(session(&cluster, 1).policed);
     edit(&|file| file.replace("'police'", "'shape'"));
-    ping_until(&mut caller, &site, true);
-    assert!(!session(&site, 1).policed);
+    ping_until(&mut caller, &cluster, true);
+    assert!(!session(&cluster, 1).policed);
 }

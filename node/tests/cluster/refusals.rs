@@ -10,23 +10,23 @@ use crate::fixture::{POOL, TestCluster, text};
 use crate::mock_radius::{MockRadius, SECRET};
 use crate::test_lac::connect_lac;
 
-fn until_explained(site: &TestCluster, caller: &mut ConnectedLac, who: &str, reason: &str) {
+fn until_explained(cluster: &TestCluster, caller: &mut ConnectedLac, query: &str, reason: &str) {
     caller.until(reason, |_| {
-        text(&site.holdfast(&["why", who, "--config", "3.toml"]).stdout).contains(reason)
-            && (1..=3).any(|node| site.log(node).contains(reason))
+        text(&cluster.holdfast(&["why", query, "--config", "3.toml"]).stdout).contains(reason)
+            && (1..=3).any(|node| cluster.log(node).contains(reason))
     });
 }
 
-fn connected(site: &TestCluster) -> ConnectedLac {
-    let mut caller = connect_lac(&site.address(1), 1);
+fn connected(cluster: &TestCluster) -> ConnectedLac {
+    let mut caller = connect_lac(&cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller
 }
 
 #[test]
 fn refused_logins_calls_tunnels_and_pseudowires_have_their_reasons() {
-    let site = TestCluster::new();
-    let radius = MockRadius::start(&site.address(0));
+    let cluster = TestCluster::new();
+    let radius = MockRadius::start(&cluster.address(0));
     let more = format!(
         "[l2tp]\nmax_sessions_per_tunnel = 1\n[[radius]]\naddress = '{}'\nauth_port = {}\nacct_port = 0\nsecret = '{SECRET}'\n\
          [[lac]]\nname = 'far'\nhost_name = 'far'\nsecret = 'right'\nversions = [2, 3]\n\
@@ -34,19 +34,24 @@ fn refused_logins_calls_tunnels_and_pseudowires_have_their_reasons() {
         radius.access.ip(),
         radius.access.port(),
     );
-    (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, &more));
-    let _daemons = site.start_three();
+    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &more));
+    let _daemons = cluster.start_three();
 
-    let mut caller = connected(&site);
+    let mut caller = connected(&cluster);
     let call = caller.place_call(1);
     caller.lac.call(call).client = Client::new("suspended-with-cause", 1);
-    until_explained(&site, &mut caller, "suspended", "pay first; Error-Cause 501");
+    until_explained(&cluster, &mut caller, "suspended", "pay first; Error-Cause 501");
 
     caller.place_call(2);
     for (call, number) in [(3, "040-111"), (4, "040-222")] {
         caller.lac.line.calling_number = Some(number.into());
         caller.place_call(call);
-        until_explained(&site, &mut caller, number, "session limit of the tunnel reached");
+        until_explained(
+            &cluster,
+            &mut caller,
+            number,
+            "session limit of the tunnel reached",
+        );
     }
 
     let settings = Settings {
@@ -61,12 +66,12 @@ fn refused_logins_calls_tunnels_and_pseudowires_have_their_reasons() {
         settings,
     )
     .unwrap();
-    until_explained(&site, &mut far, "wire", "secret");
+    until_explained(&cluster, &mut far, "wire", "secret");
 
-    (1..=3).for_each(|node| site.edit(node, |file| file.replace("[l2tp]", "[l2tp]\nmax_tunnels = 1")));
+    (1..=3).for_each(|node| cluster.edit(node, |file| file.replace("[l2tp]", "[l2tp]\nmax_tunnels = 1")));
     until_explained(
-        &site,
-        &mut connect_lac(&site.address(1), 2),
+        &cluster,
+        &mut connect_lac(&cluster.address(1), 2),
         "someone",
         "tunnel limit reached",
     );

@@ -10,16 +10,16 @@ pub struct SingleCallLac(ConnectedLac);
 
 impl SingleCallLac {
     /// Dials a node with tunnel id `tunnel`, 1 or 2.
-    pub fn dial(site: &TestCluster, node: u8, tunnel: u16) -> Self {
-        let mut caller = connect_lac(&site.address(node), tunnel);
+    pub fn dial(cluster: &TestCluster, node: u8, tunnel: u16) -> Self {
+        let mut caller = connect_lac(&cluster.address(node), tunnel);
         caller.until("the tunnel is up", |caller| caller.lac.established);
         caller.place_call(1);
         Self(caller)
     }
 
     /// Sends all further packets to `node`, as after a routing change.
-    pub fn route_to(&mut self, site: &TestCluster, node: u8) {
-        self.0.send_to(&site.address(node));
+    pub fn route_to(&mut self, cluster: &TestCluster, node: u8) {
+        self.0.send_to(&cluster.address(node));
     }
 
     /// Waits until the subscriber's interface is up.
@@ -32,10 +32,10 @@ impl SingleCallLac {
     /// Waits until a node has acknowledged a new control message of the LAC, and asserts that the session is
     /// still up.
     pub fn until_answered(&mut self) {
-        let said = self.0.lac.line.connection.progress().queued;
+        let queued = self.0.lac.line.connection.progress().queued;
         self.0.until("an LNS answers the LAC", |caller| {
             let progress = caller.lac.line.connection.progress();
-            progress.queued != said && progress.acknowledged == progress.queued
+            progress.queued != queued && progress.acknowledged == progress.queued
         });
         assert_eq!(self.0.lac.closed, None, "the tunnel is kept");
         let call = self.0.lac.first();

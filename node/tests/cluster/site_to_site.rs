@@ -12,41 +12,41 @@ use crate::fixture::{POOL, TestCluster, stop_all, text};
 const SITE_SECRET: &str = "between two sites";
 
 /// Starts the remote site. `more` can add its own `[[site]]` for the cluster.
-fn start_remote_site(site: &TestCluster, more: &str) -> Process {
-    let (folder, address) = (site.folder.path().display(), site.address(4));
-    let file = site.path("4.toml");
+fn start_remote_site(cluster: &TestCluster, more: &str) -> Process {
+    let (dir, address) = (cluster.dir.path().display(), cluster.address(4));
+    let file = cluster.path("4.toml");
     let config = format!(
-        "[node]\nname = \"far\"\ndata_dir = \"{folder}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
-         [tun]\nenabled = \"never\"\n[api]\nsocket = \"{folder}/4.sock\"\n\
+        "[node]\nname = \"far\"\ndata_dir = \"{dir}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
+         [tun]\nenabled = \"never\"\n[api]\nsocket = \"{dir}/4.sock\"\n\
          [[pool]]\nname = \"p\"\nprefixes = [\"100.66.0.0/24\"]\ndelegated_prefixes = [\"2001:db8:200::/40\"]\n\
          [[lac]]\nname = \"sites\"\nhost_name = \"*\"\nsecret = \"{SITE_SECRET}\"\n\
          [[user]]\nname = \"munich\"\npassword = \"pw\"\nroutes = [\"10.1.0.0/16\"]\n{more}"
     );
     fs::write(&file, config).expect("written");
     fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
-    let daemon = site.start(4);
-    site.until("the far end runs", || !list(site, 4, "sessions").is_null());
+    let daemon = cluster.start(4);
+    cluster.until("the far end runs", || !list(cluster, 4, "sessions").is_null());
     daemon
 }
 
 /// Returns the cluster's `[[site]]` section. Nothing listens at its first endpoint.
-fn site_section(site: &TestCluster, password: &str, more: &str) -> String {
+fn site_section(cluster: &TestCluster, password: &str, more: &str) -> String {
     format!(
         "[[site]]\nname = \"berlin\"\nendpoints = [\"{}\", \"{}\"]\nsecret = \"{SITE_SECRET}\"\nuser = \"munich\"\n\
          password = \"{password}\"\nroutes = [\"10.2.0.0/16\"]\nprefix = true\nkeepalive = \"3s\"\n{more}",
-        site.address(0),
-        site.address(4)
+        cluster.address(0),
+        cluster.address(4)
     )
 }
 
-fn list(site: &TestCluster, node: u8, what: &str) -> Value {
-    let output = site.holdfast(&[what, "--json", "--config", &format!("{node}.toml")]);
+fn list(cluster: &TestCluster, node: u8, what: &str) -> Value {
+    let output = cluster.holdfast(&[what, "--json", "--config", &format!("{node}.toml")]);
     serde_json::from_slice(&output.stdout).unwrap_or_default()
 }
 
 /// Returns the first row of `holdfast sites` on a node.
-fn site_status(site: &TestCluster, node: u8) -> Value {
-    list(site, node, "sites")[0].clone()
+fn site_status(cluster: &TestCluster, node: u8) -> Value {
+    list(cluster, node, "sites")[0].clone()
 }
 
 fn ids(row: &Value) -> (Value, Value) {
@@ -55,29 +55,29 @@ fn ids(row: &Value) -> (Value, Value) {
 
 #[test]
 fn s_212_s_213_site_survives_a_failover_and_redials_a_reset_peer() {
-    let site = TestCluster::new();
+    let fixture = TestCluster::new();
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, &site_section(&site, "pw", ""));
+        fixture.configure(node, &[1, 2, 3], POOL, &site_section(&fixture, "pw", ""));
     }
-    let far = start_remote_site(&site, "");
-    let cluster = site.start_three();
-    site.until("the line is up at every node, with a prefix", || {
+    let far = start_remote_site(&fixture, "");
+    let cluster = fixture.start_three();
+    fixture.until("the line is up at every node, with a prefix", || {
         let is_up = |row: Value| row["state"] == "up" && row["prefix"] != "" && row["address"] != "";
-        (1..=3).all(|node| is_up(site_status(&site, node)))
+        (1..=3).all(|node| is_up(site_status(&fixture, node)))
     });
-    let before = site_status(&site, 2);
+    let before = site_status(&fixture, 2);
     assert!(
         before["address"]
             .as_str()
             .is_some_and(|address| address.starts_with("100.66.0.")),
         "{before}"
     );
-    let there = list(&site, 4, "sessions");
-    assert_eq!(there[0]["delegated_prefix"], before["prefix"], "{there}");
+    let remote = list(&fixture, 4, "sessions");
+    assert_eq!(remote[0]["delegated_prefix"], before["prefix"], "{remote}");
 
     // Kill the tunnel's owner.
     let mut cluster: Vec<Option<Process>> = cluster.into_iter().map(Some).collect();
-    let tunnels = list(&site, 1, "tunnels");
+    let tunnels = list(&fixture, 1, "tunnels");
     let own = |row: &&Value| row["profile"] == "berlin" && row["state"] == "established";
     let rows = tunnels.as_array().expect("a list");
     let owner = rows
@@ -89,37 +89,37 @@ fn s_212_s_213_site_survives_a_failover_and_redials_a_reset_peer() {
     // The killed node is therefore restarted below.
     stop_all(cluster[owner - 1].take(), Signal::SIGKILL);
     let witness = if owner == 1 { 2 } else { 1 };
-    site.until("another node owns it", || {
-        let tunnels = list(&site, witness, "tunnels");
+    fixture.until("another node owns it", || {
+        let tunnels = list(&fixture, witness, "tunnels");
         let rows = tunnels.as_array().cloned().unwrap_or_default();
         rows.iter()
             .filter(own)
             .any(|row| row["owner"].as_u64() != Some(owner as u64))
     });
-    cluster[owner - 1] = Some(site.start(owner as u8));
+    cluster[owner - 1] = Some(fixture.start(owner as u8));
     // Wait longer than the timeout of three unanswered echoes.
     std::thread::sleep(std::time::Duration::from_secs(13));
-    let after = site_status(&site, witness);
+    let after = site_status(&fixture, witness);
     assert_eq!(
         (&after["state"], ids(&after)),
         (&before["state"], ids(&before)),
         "{}",
-        site.logs()
+        fixture.logs()
     );
-    let there_now = list(&site, 4, "sessions");
+    let remote_now = list(&fixture, 4, "sessions");
     assert_eq!(
-        ids(&there[0]),
-        ids(&there_now[0]),
-        "the far end has noticed nothing"
+        ids(&remote[0]),
+        ids(&remote_now[0]),
+        "the remote session is unchanged"
     );
-    assert_eq!(site.counter(4, "ppp_renegotiations_total"), 0);
+    assert_eq!(fixture.counter(4, "ppp_renegotiations_total"), 0);
 
     // The remote site loses its state, and is dialled again.
     stop_all([far], Signal::SIGKILL);
-    fs::remove_dir_all(site.path("4")).expect("its data are there");
-    let _far = start_remote_site(&site, "");
-    site.until("there is a new line", || {
-        let row = site_status(&site, witness);
+    fs::remove_dir_all(fixture.path("4")).expect("the data directory");
+    let _far = start_remote_site(&fixture, "");
+    fixture.until("the site reconnects", || {
+        let row = site_status(&fixture, witness);
         row["state"] == "up" && ids(&row) != ids(&before)
     });
     stop_all(cluster.into_iter().flatten(), Signal::SIGTERM);
@@ -127,71 +127,71 @@ fn s_212_s_213_site_survives_a_failover_and_redials_a_reset_peer() {
 
 #[test]
 fn s_211_s_215_wrong_password_is_reported_and_mutual_dials_leave_one_session() {
-    let site = TestCluster::new();
+    let fixture = TestCluster::new();
     let more = "peer_user = \"berlin\"\n[[lac]]\nname = \"berlin\"\nhost_name = \"far\"\nsecret = \"between two sites\"\n\
                 [[user]]\nname = \"berlin\"\npassword = \"pw\"\n";
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, &site_section(&site, "guessed", more));
+        fixture.configure(node, &[1, 2, 3], POOL, &site_section(&fixture, "guessed", more));
     }
-    let cluster = site.start_three();
-    let _far = start_remote_site(&site, "");
-    site.until("it is said why the line does not come up", || {
-        let row = site_status(&site, 1);
+    let cluster = fixture.start_three();
+    let _far = start_remote_site(&fixture, "");
+    fixture.until("the status shows why the site is down", || {
+        let row = site_status(&fixture, 1);
         row["last_end"]
             .as_str()
             .is_some_and(|text| text.contains("the remote site rejected the login"))
     });
     for node in 1..=3 {
-        site.edit(node, |text| text.replace("guessed", "pw"));
+        fixture.edit(node, |text| text.replace("guessed", "pw"));
     }
     // The far end dials as well, at about the same time.
     let back = format!(
         "[[site]]\nname = \"munich\"\nendpoints = [\"{}\"]\nsecret = \"{SITE_SECRET}\"\nuser = \"berlin\"\npassword = \"pw\"\npeer_user = \"munich\"\n",
-        site.address(1)
+        fixture.address(1)
     );
-    site.edit(4, |text| text.to_owned() + &back);
+    fixture.edit(4, |text| text.to_owned() + &back);
     let both = || {
         (
-            site_status(&site, 1)["state"].clone(),
-            site_status(&site, 4)["state"].clone(),
+            site_status(&fixture, 1)["state"].clone(),
+            site_status(&fixture, 4)["state"].clone(),
         )
     };
     let is_one = |both: &(Value, Value)| {
         (both.0 == "up" && both.1 == "called") || (both.0 == "called" && both.1 == "up")
     };
-    site.until("one line is up, and both ends know it", || is_one(&both()));
+    fixture.until("one line is up, and both ends know it", || is_one(&both()));
     std::thread::sleep(std::time::Duration::from_secs(3));
-    assert!(is_one(&both()), "{:?}\n{}", both(), site.logs());
-    let sessions = list(&site, 1, "sessions");
+    assert!(is_one(&both()), "{:?}\n{}", both(), fixture.logs());
+    let sessions = list(&fixture, 1, "sessions");
     assert_eq!(sessions.as_array().map(Vec::len), Some(1), "{sessions}");
-    assert!(!text(&site.holdfast(&["sites", "--config", "1.toml"]).stdout).contains("pw"));
+    assert!(!text(&fixture.holdfast(&["sites", "--config", "1.toml"]).stdout).contains("pw"));
     stop_all(cluster, Signal::SIGTERM);
 }
 
 #[test]
 fn a_site_is_reached_by_an_outgoing_call_and_a_refusal_is_explained() {
-    let site = TestCluster::new();
+    let fixture = TestCluster::new();
     for node in 1..=3 {
-        site.configure(
+        fixture.configure(
             node,
             &[1, 2, 3],
             POOL,
-            &site_section(&site, "pw", "call_number = \"0900\"\n"),
+            &site_section(&fixture, "pw", "call_number = \"0900\"\n"),
         );
     }
-    let _far = start_remote_site(&site, "");
-    site.edit(4, |text| {
+    let _far = start_remote_site(&fixture, "");
+    fixture.edit(4, |text| {
         text.replace("[[user]]", "called_numbers = [\"08*\"]\n[[user]]")
     });
-    let cluster = site.start_three();
-    site.until("the refusal is shown", || {
-        let last_end = site_status(&site, 1)["last_end"].to_string();
+    let cluster = fixture.start_three();
+    fixture.until("the refusal is shown", || {
+        let last_end = site_status(&fixture, 1)["last_end"].to_string();
         last_end.contains("invalid number, result 6: this LAC may not call this number")
     });
     for node in 1..=3 {
-        site.edit(node, |text| text.replace("0900", "0800"));
+        fixture.edit(node, |text| text.replace("0900", "0800"));
     }
-    site.until("the site is up", || site_status(&site, 1)["state"] == "up");
-    assert!(site.counter(4, "outgoing_calls_received_total") >= 2);
+    fixture.until("the site is up", || site_status(&fixture, 1)["state"] == "up");
+    assert!(fixture.counter(4, "outgoing_calls_received_total") >= 2);
     stop_all(cluster, Signal::SIGTERM);
 }

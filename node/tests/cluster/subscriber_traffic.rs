@@ -30,20 +30,20 @@ const LCP: [u8; 4] = [0xff, 3, 0xc0, 0x21];
 pub struct PingingLac {
     socket: UdpSocket,
     lac: ScriptedLac,
-    began: Instant,
+    started: Instant,
     /// The node that receives the LAC's control messages and the subscriber's PPP.
     pub node: SocketAddr,
     /// If set, the node that receives the subscriber's PPP instead, because routers may split a tunnel's
     /// packets.
     ppp_node: Option<SocketAddr>,
     /// Disables the subscriber's retransmissions.
-    says_once: bool,
+    no_retransmit: bool,
     /// Drops the subscriber's PPP control frames in both directions.
-    pub deaf: bool,
+    pub drops_ppp: bool,
     /// The next Ns for upstream data messages, if the LAC requires sequencing.
     next_ns: u16,
     /// How often each Ns was received in downstream data messages.
-    numbers: BTreeMap<u16, u32>,
+    ns_counts: BTreeMap<u16, u32>,
     /// ICMP sequence numbers of pings that were answered.
     answered: BTreeSet<u16>,
     next_ping: u16,
@@ -53,14 +53,14 @@ pub struct PingingLac {
 
 impl PingingLac {
     /// Places a call at a node, and waits until the subscriber is online.
-    pub fn dial(site: &TestCluster, node: u8, sequencing: bool) -> Self {
-        let mut line = Self::new(site, node, sequencing);
-        line.until_online(site);
+    pub fn dial(cluster: &TestCluster, node: u8, sequencing: bool) -> Self {
+        let mut line = Self::new(cluster, node, sequencing);
+        line.until_online(cluster);
         line
     }
 
-    fn new(site: &TestCluster, node: u8, sequencing: bool) -> Self {
-        let socket = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
+    fn new(cluster: &TestCluster, node: u8, sequencing: bool) -> Self {
+        let socket = UdpSocket::bind((cluster.address(0), 0)).expect("a loopback address");
         socket
             .set_read_timeout(Some(Duration::from_millis(5)))
             .expect("a timeout");
@@ -74,21 +74,21 @@ impl PingingLac {
         Self {
             socket,
             lac,
-            began: Instant::now(),
-            node: l2tp_address(site, node),
+            started: Instant::now(),
+            node: l2tp_address(cluster, node),
             ppp_node: None,
-            says_once: false,
-            deaf: false,
+            no_retransmit: false,
+            drops_ppp: false,
             next_ns: 0,
-            numbers: BTreeMap::new(),
+            ns_counts: BTreeMap::new(),
             answered: BTreeSet::new(),
             next_ping: 0,
             echoes: BTreeSet::new(),
         }
     }
 
-    fn until_online(&mut self, site: &TestCluster) {
-        site.until("the subscriber is online", || {
+    fn until_online(&mut self, cluster: &TestCluster) {
+        cluster.until("the subscriber is online", || {
             self.poll();
             self.is_online()
         });
@@ -106,7 +106,7 @@ impl PingingLac {
             .calls
             .values()
             .filter_map(|call| call.client.poll_timeout());
-        timers.any(|at| at <= self.began.elapsed())
+        timers.any(|at| at <= self.started.elapsed())
     }
 
     pub fn poll(&mut self) {
@@ -115,15 +115,15 @@ impl PingingLac {
         if let Ok((length, _)) = self.socket.recv_from(&mut buffer) {
             self.receive(&buffer[..length]);
         }
-        let now = self.began.elapsed();
+        let now = self.started.elapsed();
         self.lac.line.connection.handle_timeout(now);
         self.lac.process_events(now);
         while let Some(datagram) = self.lac.line.connection.poll_transmit(now) {
             self.send(self.node, &datagram);
         }
         let mut frames = Vec::new();
-        for call in self.lac.line.calls.values_mut().filter(|_| !self.deaf) {
-            if !self.says_once {
+        for call in self.lac.line.calls.values_mut().filter(|_| !self.drops_ppp) {
+            if !self.no_retransmit {
                 call.client.handle_timeout(now);
             }
             frames.append(&mut call.client.out);
@@ -134,7 +134,7 @@ impl PingingLac {
     }
 
     fn receive(&mut self, datagram: &[u8]) {
-        let now = self.began.elapsed();
+        let now = self.started.elapsed();
         if datagram[0] & 0x80 != 0 {
             return self.lac.handle_input(now, datagram);
         }
@@ -146,7 +146,7 @@ impl PingingLac {
         let session = u16::from_be_bytes([datagram[4], datagram[5]]);
         let frame = if self.lac.line.sequencing {
             let ns = u16::from_be_bytes([datagram[6], datagram[7]]);
-            *self.numbers.entry(ns).or_default() += 1;
+            *self.ns_counts.entry(ns).or_default() += 1;
             &datagram[10..]
         } else {
             &datagram[6..]
@@ -158,7 +158,7 @@ impl PingingLac {
             Some((header, packet)) if header == LCP && packet[0] == 10 => {
                 self.echoes.insert(packet[1]);
             }
-            _ if self.deaf => {}
+            _ if self.drops_ppp => {}
             _ => {
                 let session = SessionId::new(session).expect("a session of ours");
                 self.lac.call(session).client.handle_input(now, frame);
@@ -195,7 +195,7 @@ impl PingingLac {
         PacketBuilder::ipv4(address, GATEWAY, 64)
             .icmpv4_echo_request(1, self.next_ping)
             .write(&mut frame, b"ping")
-            .expect("a vector takes it");
+            .expect("writing to a Vec");
         self.send_frame(node, &frame);
         self.next_ping
     }
@@ -207,13 +207,13 @@ impl PingingLac {
 
     pub fn hang_up(&mut self) {
         let session = *self.lac.line.calls.keys().next().expect("a call");
-        let now = self.began.elapsed();
+        let now = self.started.elapsed();
         self.lac.hang_up(now, session);
     }
 
     /// Waits until the LNS has acknowledged all control messages of the LAC.
-    pub fn until_acknowledged(&mut self, site: &TestCluster) {
-        site.until("the LNS has heard all", || {
+    pub fn until_acknowledged(&mut self, cluster: &TestCluster) {
+        cluster.until("the LNS has acknowledged everything", || {
             self.poll();
             let progress = self.lac.line.connection.progress();
             progress.queued == progress.acknowledged
@@ -222,9 +222,9 @@ impl PingingLac {
 
     /// Pings through all these nodes, and waits until every ping is answered. Returns the total number of
     /// pings so far.
-    pub fn ping_evenly(&mut self, site: &TestCluster, nodes: &[u8]) -> u32 {
-        self.ping_all(site, nodes);
-        site.until("all pings are answered", || {
+    pub fn ping_evenly(&mut self, cluster: &TestCluster, nodes: &[u8]) -> u32 {
+        self.ping_all(cluster, nodes);
+        cluster.until("all pings are answered", || {
             self.poll();
             self.answered.len() == usize::from(self.next_ping)
         });
@@ -232,13 +232,13 @@ impl PingingLac {
     }
 
     /// Pings through these nodes in turn until each has delivered [`PINGS`] more replies.
-    fn ping_all(&mut self, site: &TestCluster, nodes: &[u8]) {
+    fn ping_all(&mut self, cluster: &TestCluster, nodes: &[u8]) {
         let mut sent: BTreeMap<u8, BTreeSet<u16>> =
             nodes.iter().map(|node| (*node, BTreeSet::new())).collect();
-        site.until("pings by all nodes are answered", || {
+        cluster.until("pings by all nodes are answered", || {
             for (node, pings) in &mut sent {
                 for _ in 0..5 {
-                    pings.insert(self.ping(l2tp_address(site, *node)));
+                    pings.insert(self.ping(l2tp_address(cluster, *node)));
                 }
             }
             for _ in 0..5 * nodes.len() {
@@ -251,63 +251,66 @@ impl PingingLac {
 
     /// Asserts that at least `at_least` data messages have arrived, each with a different Ns.
     pub fn assert_unique_ns(&self, at_least: usize) {
-        let twice: Vec<_> = self.numbers.iter().filter(|(_, count)| **count > 1).collect();
-        assert!(twice.is_empty(), "Ns that were given twice: {twice:?}");
-        assert!(self.numbers.len() >= at_least, "{}", self.numbers.len());
+        let twice: Vec<_> = self.ns_counts.iter().filter(|(_, count)| **count > 1).collect();
+        assert!(twice.is_empty(), "duplicate Ns values: {twice:?}");
+        assert!(self.ns_counts.len() >= at_least, "{}", self.ns_counts.len());
     }
 }
 
-pub fn l2tp_address(site: &TestCluster, node: u8) -> SocketAddr {
-    format!("{}:1701", site.address(node))
+pub fn l2tp_address(cluster: &TestCluster, node: u8) -> SocketAddr {
+    format!("{}:1701", cluster.address(node))
         .parse()
         .expect("an address")
 }
 
 #[test]
 fn data_sequence_numbers_stay_unique_across_nodes_and_failovers() {
-    let site = TestCluster::new();
-    let mut daemons: Vec<Process> = site.start_three().into();
-    let mut line = PingingLac::dial(&site, 1, true);
-    line.ping_all(&site, &[1, 2, 3]);
+    let cluster = TestCluster::new();
+    let mut daemons: Vec<Process> = cluster.start_three().into();
+    let mut line = PingingLac::dial(&cluster, 1, true);
+    line.ping_all(&cluster, &[1, 2, 3]);
     line.assert_unique_ns(3 * PINGS);
     assert!(
-        line.numbers.keys().all(|ns| *ns < 4096),
+        line.ns_counts.keys().all(|ns| *ns < 4096),
         "the first owner's block"
     );
-    for (dead, living) in [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])] {
-        let before = line.numbers.len();
+    for (dead, alive) in [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])] {
+        let before = line.ns_counts.len();
         daemons.remove(dead - 1).stop(Signal::SIGKILL);
-        living
+        alive
             .iter()
-            .for_each(|node| site.until_all_groups_owned(*node, &living));
-        line.node = l2tp_address(&site, living[0]);
-        line.ping_all(&site, &living);
+            .for_each(|node| cluster.until_all_groups_owned(*node, &alive));
+        line.node = l2tp_address(&cluster, alive[0]);
+        line.ping_all(&cluster, &alive);
         line.assert_unique_ns(before + 2 * PINGS);
-        daemons.insert(dead - 1, site.start(dead as u8));
-        living.iter().for_each(|node| {
-            site.until("it is back", || {
-                member(&site.status(*node), dead as u8, "state") == "alive"
+        daemons.insert(dead - 1, cluster.start(dead as u8));
+        alive.iter().for_each(|node| {
+            cluster.until("it is back", || {
+                member(&cluster.status(*node), dead as u8, "state") == "alive"
             })
         });
-        line.ping_all(&site, &[1, 2, 3]);
+        line.ping_all(&cluster, &[1, 2, 3]);
         line.assert_unique_ns(before + 5 * PINGS);
     }
-    assert!(line.numbers.keys().any(|ns| *ns >= 4096), "a later owner's block");
+    assert!(
+        line.ns_counts.keys().any(|ns| *ns >= 4096),
+        "a later owner's block"
+    );
 }
 
 /// Two of the three nodes are suspended, so there is no failover, and the third node must answer on its own.
 #[test]
 fn isolated_non_owner_answers_lcp_echoes() {
-    let site = TestCluster::new();
-    let daemons: Vec<Process> = site.start_three().into();
-    let mut line = PingingLac::dial(&site, 1, false);
-    line.ping_all(&site, &[2]);
+    let cluster = TestCluster::new();
+    let daemons: Vec<Process> = cluster.start_three().into();
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    line.ping_all(&cluster, &[2]);
     for stopped in [1, 3] {
         daemons[stopped - 1].signal(Signal::SIGSTOP).unwrap();
     }
-    let (mut id, node) = (0_u8, l2tp_address(&site, 2));
+    let (mut id, node) = (0_u8, l2tp_address(&cluster, 2));
     // Wait for more replies than could have been in flight when the owner stopped.
-    site.until("echoes are answered", || {
+    cluster.until("echoes are answered", || {
         id = id.wrapping_add(1);
         let echo = [&LCP[..], &[9, id, 0, 8], &SUBSCRIBER.to_be_bytes()].concat();
         line.send_frame(node, &echo);
@@ -320,23 +323,23 @@ fn isolated_non_owner_answers_lcp_echoes() {
 /// because the ICCN must first be committed through Raft.
 #[test]
 fn s_91_ppp_completes_without_retransmissions_through_any_node() {
-    let site = TestCluster::new();
-    let _daemons = site.start_three();
-    let stalls = || (1..=3).map(|node| site.stalls(node)).sum::<u64>();
+    let cluster = TestCluster::new();
+    let _daemons = cluster.start_three();
+    let stalls = || (1..=3).map(|node| cluster.stalls(node)).sum::<u64>();
     for node in [1, 2, 3] {
         let before = stalls();
-        let mut line = PingingLac::new(&site, 1, false);
-        (line.says_once, line.ppp_node) = (true, Some(l2tp_address(&site, node)));
-        site.until("the subscriber is online", || {
+        let mut line = PingingLac::new(&cluster, 1, false);
+        (line.no_retransmit, line.ppp_node) = (true, Some(l2tp_address(&cluster, node)));
+        cluster.until("the subscriber is online", || {
             line.poll();
             // Allow retransmissions only if a node has stalled, which is the only acceptable cause of a lost
             // frame.
-            if line.says_once && line.is_overdue() {
-                line.says_once = stalls() == before;
+            if line.no_retransmit && line.is_overdue() {
+                line.no_retransmit = stalls() == before;
             }
             line.is_online()
         });
         line.hang_up();
-        line.until_acknowledged(&site);
+        line.until_acknowledged(&cluster);
     }
 }

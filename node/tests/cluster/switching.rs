@@ -23,53 +23,53 @@ const NEXT_POOL: &str = "100.66.0.0/24";
 const NEXT_LNS_SECRET: &str = "between two LNSs";
 
 /// Starts the next LNS, which is not a member of the cluster.
-fn start_next_lns(site: &TestCluster, pool: &str) -> Process {
-    let (folder, address) = (site.folder.path().display(), site.address(4));
-    let file = site.path("4.toml");
+fn start_next_lns(cluster: &TestCluster, pool: &str) -> Process {
+    let (dir, address) = (cluster.dir.path().display(), cluster.address(4));
+    let file = cluster.path("4.toml");
     let config = format!(
-        "[node]\nname = \"next\"\ndata_dir = \"{folder}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
-         [tun]\nenabled = \"never\"\n[api]\nsocket = \"{folder}/4.sock\"\n\
+        "[node]\nname = \"next\"\ndata_dir = \"{dir}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
+         [tun]\nenabled = \"never\"\n[api]\nsocket = \"{dir}/4.sock\"\n\
          [[pool]]\nname = \"p\"\nprefixes = [\"{pool}\"]\n\
          [[lac]]\nname = \"resellers\"\nhost_name = \"wholesale\"\nsecret = \"{NEXT_LNS_SECRET}\"\n\
          [ppp]\nauth = [\"pap\"]\n{}[[user]]\nname = \"ada@shop.example\"\npassword = \"pw\"\n\
          [[user]]\nname = \"{address}@next.example\"\npassword = \"pw\"\n",
-        site.users()
+        cluster.users()
     );
     fs::write(&file, config).expect("written");
     fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
-    let daemon = site.start(4);
-    site.until("the other LNS runs", || !sessions(site, 4).is_null());
+    let daemon = cluster.start(4);
+    cluster.until("the other LNS runs", || !sessions(cluster, 4).is_null());
     daemon
 }
 
 /// Returns a `[[forward]]` section. Nothing listens at its first endpoint.
-fn forward_section(site: &TestCluster, whose: &str) -> String {
+fn forward_section(cluster: &TestCluster, selector: &str) -> String {
     format!(
-        "[[forward]]\nname = \"shops\"\n{whose}\nendpoints = [\"{}\", \"{}\"]\nsecret = \"{NEXT_LNS_SECRET}\"\nhost_name = \"wholesale\"\n",
-        site.address(0),
-        site.address(4)
+        "[[forward]]\nname = \"shops\"\n{selector}\nendpoints = [\"{}\", \"{}\"]\nsecret = \"{NEXT_LNS_SECRET}\"\nhost_name = \"wholesale\"\n",
+        cluster.address(0),
+        cluster.address(4)
     )
 }
 
-pub fn sessions(site: &TestCluster, node: u8) -> Value {
-    let output = site.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
+pub fn sessions(cluster: &TestCluster, node: u8) -> Value {
+    let output = cluster.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
     serde_json::from_slice(&output.stdout).unwrap_or_default()
 }
 
 #[test]
 fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
-    let site = TestCluster::new();
+    let fixture = TestCluster::new();
     for node in 1..=3 {
-        site.configure(
+        fixture.configure(
             node,
             &[1, 2, 3],
             POOL,
-            &forward_section(&site, "lacs = [\"any\"]"),
+            &forward_section(&fixture, "lacs = [\"any\"]"),
         );
     }
-    let _next = start_next_lns(&site, NEXT_POOL);
-    let cluster = site.start_three();
-    let mut caller = connect_lac(&site.address(1), 1);
+    let _next = start_next_lns(&fixture, NEXT_POOL);
+    let cluster = fixture.start_three();
+    let mut caller = connect_lac(&fixture.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     for call in 1..=3 {
         caller.place_call(call);
@@ -80,9 +80,9 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
             caller.lac.call(id).client.is_up()
         })
     });
-    let there = sessions(&site, 4);
-    let rows = there.as_array().expect("a list");
-    assert_eq!(rows.len(), 3, "{there}");
+    let remote = sessions(&fixture, 4);
+    let rows = remote.as_array().expect("a list");
+    assert_eq!(rows.len(), 3, "{remote}");
     for row in rows {
         assert_eq!(row["lac"], "wholesale");
         assert!(
@@ -99,12 +99,12 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
         );
     }
     // The next LNS ends one session, and the LAC receives its result code.
-    let gone = rows[0]["user"].as_str().expect("a name").to_owned();
-    let ended = site.holdfast(&["disconnect", "--user", &gone, "--config", "4.toml"]);
+    let ended_user = rows[0]["user"].as_str().expect("a name").to_owned();
+    let ended = fixture.holdfast(&["disconnect", "--user", &ended_user, "--config", "4.toml"]);
     assert!(ended.status.success(), "{}", text(&ended.stderr));
-    let id =
-        holdfast_protocol::SessionId::new(gone.parse::<u16>().expect("a number") & 0xff).expect("not zero");
-    caller.until("the LAC hears of it", |caller| caller.lac.call(id).over);
+    let id = holdfast_protocol::SessionId::new(ended_user.parse::<u16>().expect("a number") & 0xff)
+        .expect("not zero");
+    caller.until("the LAC is notified", |caller| caller.lac.call(id).over);
     let end = caller.lac.call(id).end.clone();
     assert!(
         matches!(&end, Some(CallEnd::Peer(Some(cdn))) if cdn.result == ResultCode::new(3)),
@@ -114,9 +114,9 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
     for call in 1..=3 {
         caller.hang_up(call);
     }
-    site.until("nobody is left at the other LNS", || {
+    fixture.until("the next LNS has no sessions", || {
         caller.step();
-        sessions(&site, 4).as_array().is_some_and(Vec::is_empty)
+        sessions(&fixture, 4).as_array().is_some_and(Vec::is_empty)
     });
     stop_all(cluster, Signal::SIGTERM);
 }
@@ -125,8 +125,8 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
 /// from there.
 #[test]
 fn s_207_sessions_are_switched_by_realm_and_by_radius() {
-    let site = TestCluster::new();
-    let server = MockRadius::start(&site.address(0));
+    let fixture = TestCluster::new();
+    let server = MockRadius::start(&fixture.address(0));
     let (address, port) = (server.access.ip(), server.access.port());
     let radius = format!(
         "[aaa]\nforward = true\nlocal = \"first\"\n\
@@ -134,14 +134,14 @@ fn s_207_sessions_are_switched_by_realm_and_by_radius() {
         server.accounting.port()
     );
     for node in 1..=3 {
-        let realm = forward_section(&site, "realms = [\"shop.example\"]");
-        site.configure(node, &[1, 2, 3], POOL, &(radius.clone() + &realm));
+        let realm = forward_section(&fixture, "realms = [\"shop.example\"]");
+        fixture.configure(node, &[1, 2, 3], POOL, &(radius.clone() + &realm));
     }
-    let _next = start_next_lns(&site, NEXT_POOL);
-    let cluster = site.start_three();
+    let _next = start_next_lns(&fixture, NEXT_POOL);
+    let cluster = fixture.start_three();
     let call = |user: &str| {
-        let target = site.address(1);
-        let mut command = site.command(&["call", &target, "--user", user, "--timeout", "60s"]);
+        let target = fixture.address(1);
+        let mut command = fixture.command(&["call", &target, "--user", user, "--timeout", "60s"]);
         let output = command
             .env("HOLDFAST_CALL_PASSWORD", "pw")
             .env("HOLDFAST_CALL_SECRET", SECRET)
@@ -153,17 +153,17 @@ fn s_207_sessions_are_switched_by_realm_and_by_radius() {
         )
     };
     // Each subscriber pings the gateway address of the next LNS.
-    let by_radius = format!("{}@next.example", site.address(4));
+    let by_radius = format!("{}@next.example", fixture.address(4));
     for user in ["ada@shop.example", by_radius.as_str()] {
-        let (is_up, said) = call(user);
+        let (is_up, printed) = call(user);
         assert!(
-            is_up && said.contains("100.66.0."),
-            "{user}: {said}\n{}",
-            site.logs()
+            is_up && printed.contains("100.66.0."),
+            "{user}: {printed}\n{}",
+            fixture.logs()
         );
     }
     // The switching cluster sends accounting records for both sessions.
-    site.until("Start and Stop of each, with what he has moved", || {
+    fixture.until("each session has a Start and a Stop with its traffic", || {
         let stops = server.records(STOP);
         let has_moved = |stop: &ReceivedAccountingRequest| {
             stop.octets(attribute::ACCT_INPUT_OCTETS, attribute::ACCT_INPUT_GIGAWORDS) > 0
@@ -173,19 +173,19 @@ fn s_207_sessions_are_switched_by_realm_and_by_radius() {
             && stops.len() >= 2
             && stops.iter().all(|stop| has_moved(stop) && is_remote(stop))
     });
-    let (is_up, said) = call("257");
+    let (is_up, printed) = call("257");
     assert!(
-        is_up && said.contains("100.64.0."),
-        "who belongs here stays here: {said}"
+        is_up && printed.contains("100.64.0."),
+        "a local user is not switched: {printed}"
     );
     // The next LNS rejects an unknown user, and the rejection reaches the caller.
-    let (is_up, said) = call("nobody@shop.example");
-    assert!(!is_up, "{said}");
-    let loops = format!("{}@next.example", site.address(1));
+    let (is_up, printed) = call("nobody@shop.example");
+    assert!(!is_up, "{printed}");
+    let loops = format!("{}@next.example", fixture.address(1));
     let (is_up, _) = call(&loops);
     assert!(!is_up);
-    site.until("why he is not passed on to ourselves", || {
-        let why = site.holdfast(&["why", &loops, "--config", "2.toml"]);
+    fixture.until("the refusal to switch to this node is explained", || {
+        let why = fixture.holdfast(&["why", &loops, "--config", "2.toml"]);
         text(&why.stdout).contains("switching loop")
     });
     stop_all(cluster, Signal::SIGTERM);
@@ -194,15 +194,15 @@ fn s_207_sessions_are_switched_by_realm_and_by_radius() {
 /// The next LNS sends to node 2 whichever node has dialled it, as can happen behind an ECMP router.
 #[test]
 fn s_216_switched_session_is_sequenced_if_the_lac_requires_it() {
-    let site = TestCluster::new();
-    let source = format!("lacs = [\"any\"]\nsource = \"{}\"", site.address(2));
+    let fixture = TestCluster::new();
+    let source = format!("lacs = [\"any\"]\nsource = \"{}\"", fixture.address(2));
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, &forward_section(&site, &source));
+        fixture.configure(node, &[1, 2, 3], POOL, &forward_section(&fixture, &source));
     }
-    let _next = start_next_lns(&site, POOL);
-    let cluster = site.start_three();
-    let mut line = PingingLac::dial(&site, 1, true);
-    let pings = line.ping_evenly(&site, &[1, 2, 3]);
+    let _next = start_next_lns(&fixture, POOL);
+    let cluster = fixture.start_three();
+    let mut line = PingingLac::dial(&fixture, 1, true);
+    let pings = line.ping_evenly(&fixture, &[1, 2, 3]);
     line.assert_unique_ns(pings as usize);
     stop_all(cluster, Signal::SIGTERM);
 }

@@ -10,8 +10,8 @@ use crate::fixture::{POOL, TestCluster, stop_all, text};
 use crate::test_lac::connect_lac;
 
 /// Adds the extension to the session of user 257 while the node is stopped.
-fn extend(site: &TestCluster) {
-    let log = DiskLog::open(&site.path("1")).expect("the node has stopped");
+fn extend(cluster: &TestCluster) {
+    let log = DiskLog::open(&cluster.path("1")).expect("the node has stopped");
     let (mut replica, _) =
         Replica::open(ReplicaConfig::single(NodeId::new(1), 1), log).expect("the log replays");
     let (id, tunnel) = replica.table().tunnels().next().expect("a tunnel");
@@ -34,37 +34,45 @@ fn extend(site: &TestCluster) {
 
 #[test]
 fn undecodable_session_is_reported_and_can_be_disconnected() {
-    let site = TestCluster::new();
-    site.configure(1, &[1], POOL, "");
-    let daemon = site.start(1);
-    site.until_all_groups_owned(1, &[1]);
-    let mut caller = connect_lac(&site.address(1), 1);
+    let cluster = TestCluster::new();
+    cluster.configure(1, &[1], POOL, "");
+    let daemon = cluster.start(1);
+    cluster.until_all_groups_owned(1, &[1]);
+    let mut caller = connect_lac(&cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let calls = [1, 2].map(|number| caller.place_call(number));
     caller.until("both are online", |caller| {
         calls.iter().all(|call| caller.lac.call(*call).client.is_up())
     });
     stop_all([daemon], Signal::SIGTERM);
-    extend(&site);
+    extend(&cluster);
 
-    let _daemon = site.start(1);
-    let said = |command: &[&str]| text(&site.holdfast(&[command, &["--config", "1.toml"]].concat()).stdout);
+    let _daemon = cluster.start(1);
+    let query = |command: &[&str]| {
+        text(
+            &cluster
+                .holdfast(&[command, &["--config", "1.toml"]].concat())
+                .stdout,
+        )
+    };
     let finding =
         "Node 1 does not serve the session, because it cannot decode the stored mandatory extension 9000.";
-    caller.until("why names the cause", |_| said(&["why", "257"]).contains(finding));
-    let other = said(&["why", "258"]);
+    caller.until("why names the cause", |_| {
+        query(&["why", "257"]).contains(finding)
+    });
+    let other = query(&["why", "258"]);
     assert!(
         other.contains("has been online") && !other.contains("does not serve"),
         "{other}"
     );
-    assert!(said(&["status"]).contains("cannot decode 1 row"));
-    assert_eq!(site.counter(1, "rows_undecodable_total"), 1);
-    assert!(site.log(1).contains("cannot decode a row"));
+    assert!(query(&["status"]).contains("cannot decode 1 row"));
+    assert_eq!(cluster.counter(1, "rows_undecodable_total"), 1);
+    assert!(cluster.log(1).contains("cannot decode a row"));
 
     caller.until("the call is cleared", |caller| {
-        said(&["disconnect", "--user", "257"]);
+        query(&["disconnect", "--user", "257"]);
         caller.lac.call(calls[0]).over
     });
-    assert!(!said(&["status"]).contains("cannot decode"));
+    assert!(!query(&["status"]).contains("cannot decode"));
     assert!(caller.lac.call(calls[1]).client.is_up());
 }

@@ -12,14 +12,14 @@ use crate::test_lac::connect_lac;
 
 #[test]
 fn unusual_user_names_round_trip_through_output_and_arguments() {
-    let site = TestCluster::new();
-    let radius = MockRadius::start(&site.address(0));
-    let _daemons = site.start_three();
+    let cluster = TestCluster::new();
+    let radius = MockRadius::start(&cluster.address(0));
+    let _daemons = cluster.start_three();
     let (address, port) = (radius.access.ip(), radius.access.port());
-    site.edit(1, |text| {
+    cluster.edit(1, |text| {
         format!("{text}[[radius]]\naddress = \"{address}\"\nauth_port = {port}\nacct_port = 0\nsecret = \"{SECRET}\"\n")
     });
-    let mut caller = connect_lac(&site.address(1), 1);
+    let mut caller = connect_lac(&cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let long = "x".repeat(253);
     let users = ["d'arcy", "jürgen", r"CORP\kim", "=1+1", "a\u{1b}[2J", &long];
@@ -28,9 +28,9 @@ fn unusual_user_names_round_trip_through_output_and_arguments() {
         caller.lac.call(call).client = Client::new(user, call.get().into());
         caller.until(user, |caller| caller.lac.line.calls[&call].client.is_up());
     }
-    let ask = |args: &[&str]| text(&site.holdfast(&[args, &["--config", "1.toml"]].concat()).stdout);
+    let query = |args: &[&str]| text(&cluster.holdfast(&[args, &["--config", "1.toml"]].concat()).stdout);
     let json =
-        |args: &[&str]| serde_json::from_str::<Value>(&ask(&[args, &["--json"]].concat())).expect("JSON");
+        |args: &[&str]| serde_json::from_str::<Value>(&query(&[args, &["--json"]].concat())).expect("JSON");
     for user in users {
         for option in ["--user", "--find"] {
             let found = json(&["sessions", option, user]);
@@ -39,14 +39,14 @@ fn unusual_user_names_round_trip_through_output_and_arguments() {
         assert_eq!(json(&["session", user])["user"], user);
         for command in [
             json(&["why", user]),
-            serde_json::from_str(&ask(&["export", user])).expect("JSON"),
+            serde_json::from_str(&query(&["export", user])).expect("JSON"),
         ] {
             assert_eq!(command["sessions"][0]["user"], user);
         }
         caller.step();
     }
 
-    let (table, csv) = (ask(&["sessions"]), ask(&["sessions", "--csv"]));
+    let (table, csv) = (query(&["sessions"]), query(&["sessions", "--csv"]));
     for list in [&table, &csv] {
         let shown = ["d'arcy", "jürgen", r"CORP\kim", r"a\x{1b}[2J"];
         assert!(shown.iter().all(|name| list.contains(name)), "{list}");
@@ -62,14 +62,14 @@ fn unusual_user_names_round_trip_through_output_and_arguments() {
         (&["pools"], "in_use"),
         (&["cluster", "status"], "sessions"),
     ] {
-        let csv = ask(&[list, &["--csv"]].concat());
+        let csv = query(&[list, &["--csv"]].concat());
         let header = csv.lines().next().unwrap_or_default();
         assert!(header.split(',').any(|name| name == column), "{list:?}: {csv}");
     }
 
     assert_eq!(json(&["disconnect", "--user", r"a\x{1b}[2J"])["sessions"], 1);
-    let mut latin1 = site.command(&["disconnect", "--config", "1.toml", "--user"]);
+    let mut latin1 = cluster.command(&["disconnect", "--config", "1.toml", "--user"]);
     let output = latin1.arg(OsStr::from_bytes(b"j\xfcrgen")).output();
-    let said = text(&output.expect("the program runs").stderr);
-    assert!(said.contains(r"j\x{fc}rgen is not online"), "{said}");
+    let stderr = text(&output.expect("the program runs").stderr);
+    assert!(stderr.contains(r"j\x{fc}rgen is not online"), "{stderr}");
 }

@@ -32,15 +32,15 @@ fn token(account: &str) -> String {
 
 /// Adds `[web]`, the accounts and more sections to the files of some nodes, which form the cluster. Each node
 /// has its own address.
-fn configure(site: &TestCluster, nodes: &[u8], more: &str) {
+fn configure(cluster: &TestCluster, nodes: &[u8], more: &str) {
     let password = hash_password(PASSWORD.as_bytes(), ITERATIONS_IF_RANDOM);
     let accounts = ROLES.map(|role| {
         let token = hash_token(&token(role));
         format!("[[account]]\nname = '{role}'\nrole = '{role}'\npassword_hash = '{password}'\ntoken_hash = '{token}'\n")
     });
     for node in nodes {
-        site.configure(*node, nodes, POOL, "");
-        let (file, address) = (site.path(&format!("{node}.toml")), site.address(*node));
+        cluster.configure(*node, nodes, POOL, "");
+        let (file, address) = (cluster.path(&format!("{node}.toml")), cluster.address(*node));
         let text = fs::read_to_string(&file).unwrap() + &accounts.concat();
         fs::write(file, format!("{text}[web]\nlisten = ['{address}:9702']\n{more}")).unwrap();
     }
@@ -61,12 +61,12 @@ struct HttpResponse {
 }
 
 impl HttpClient {
-    fn anonymous(site: &TestCluster, node: u8) -> Self {
+    fn anonymous(cluster: &TestCluster, node: u8) -> Self {
         let client = Self {
-            origin: format!("http://{}:9702", site.address(node)),
+            origin: format!("http://{}:9702", cluster.address(node)),
             headers: Vec::new(),
         };
-        site.until("the node serves the API", || {
+        cluster.until("the node serves the API", || {
             client
                 .open("GET", "/login", "")
                 .is_ok_and(|it| it.status() == 200)
@@ -74,8 +74,8 @@ impl HttpClient {
         client
     }
 
-    fn with_token(site: &TestCluster, node: u8, account: &str) -> Self {
-        Self::anonymous(site, node).with_header("authorization", &format!("Bearer {}", token(account)))
+    fn with_token(cluster: &TestCluster, node: u8, account: &str) -> Self {
+        Self::anonymous(cluster, node).with_header("authorization", &format!("Bearer {}", token(account)))
     }
 
     fn with_header(mut self, name: &'static str, value: &str) -> Self {
@@ -139,9 +139,9 @@ impl HttpClient {
     }
 
     /// Waits until a user is online.
-    fn session(&self, site: &TestCluster, user: &str) -> Value {
+    fn session(&self, cluster: &TestCluster, user: &str) -> Value {
         let (path, mut session) = (format!("/api/v1/sessions?{}", query("user", user)), Value::Null);
-        site.until("the user is online", || {
+        cluster.until("the user is online", || {
             session = self.get(&path).json()["items"][0].clone();
             session["state"] == "open"
         });
@@ -182,9 +182,9 @@ struct LacThread(mpsc::Sender<LacTask>);
 type LacTask = Box<dyn FnOnce(&mut ConnectedLac) + Send>;
 
 impl LacThread {
-    fn new(site: &TestCluster, node: u8, tunnel: u16) -> Self {
+    fn new(cluster: &TestCluster, node: u8, tunnel: u16) -> Self {
         let (mut caller, (sender, steps)) = (
-            connect_lac(&site.address(node), tunnel),
+            connect_lac(&cluster.address(node), tunnel),
             mpsc::channel::<LacTask>(),
         );
         caller.until("the tunnel is up", |caller| caller.lac.established);

@@ -32,13 +32,13 @@ const UNPAID_USER: &str = "name = \"258\"\npassword = \"pw\"\n";
 const TINY_POOL: &str = "[[pool]]\nname = \"full\"\nprefixes = [\"100.99.0.0/30\"]\n";
 
 /// Returns configuration sections that make each user fail for a different reason.
-fn sections(server: &MockRadius, site: &TestCluster) -> String {
+fn sections(server: &MockRadius, cluster: &TestCluster) -> String {
     let (address, port) = (server.access.ip(), server.access.port());
-    let nobody = site.address(4);
+    let unused = cluster.address(4);
     format!(
         "[aaa]\nradius = []\nlocal = \"first\"\npatience = \"2s\"\n\
          [[radius]]\ngroup = \"alive\"\naddress = \"{address}\"\nauth_port = {port}\nacct_port = 0\nsecret = \"{RADIUS_SECRET}\"\n\
-         [[radius]]\ngroup = \"dead\"\naddress = \"{nobody}\"\nacct_port = 0\nsecret = \"x\"\ntimeout = \"200ms\"\n\
+         [[radius]]\ngroup = \"dead\"\naddress = \"{unused}\"\nacct_port = 0\nsecret = \"x\"\ntimeout = \"200ms\"\n\
          [[realm]]\nname = \"isp.example\"\nradius = [\"alive\"]\n[[realm]]\nname = \"dead.example\"\nradius = [\"dead\"]\n\
          [history]\ntrace_packets = true\n[[lac]]\nname = \"strangers\"\nhost_name = \"stranger*\"\nallowed = false\n\
          [[filter]]\nname = \"walled-garden\"\nrules = [\"permit both ip from any to 192.0.2.0/24\"]\n\
@@ -51,12 +51,12 @@ fn sections(server: &MockRadius, site: &TestCluster) -> String {
 }
 
 struct WhyCommandFixture {
-    site: TestCluster,
+    cluster: TestCluster,
 }
 
 impl WhyCommandFixture {
     fn call(&self, user: &str, password: &str, secret: &str, host_name: &str) -> Output {
-        let target = self.site.address(1);
+        let target = self.cluster.address(1);
         let args = [
             "call",
             &target,
@@ -67,7 +67,7 @@ impl WhyCommandFixture {
             "--timeout",
             "60s",
         ];
-        let mut command = self.site.command(&args);
+        let mut command = self.cluster.command(&args);
         command
             .args(["--calling-number", &format!("030-{user}")])
             .env("HOLDFAST_CALL_PASSWORD", password)
@@ -76,42 +76,42 @@ impl WhyCommandFixture {
     }
 
     /// Starts a trace on node 2, and dials at node 1 until the trace contains all of `wanted`.
-    fn assert_trace_contains(&self, who: &str, more: &[&str], wanted: &[&str], dial: impl Fn()) {
+    fn assert_trace_contains(&self, query: &str, more: &[&str], wanted: &[&str], dial: impl Fn()) {
         let mut trace = self
-            .site
-            .command(&["trace", who, "--for", "2m", "--config", "2.toml"]);
+            .cluster
+            .command(&["trace", query, "--for", "2m", "--config", "2.toml"]);
         trace.args(more);
         let mut trace = Process::start(trace.stdout(Stdio::piped()).stderr(Stdio::null()));
         let out = trace.child.stdout.take().expect("it is piped");
-        let (lines, heard) = channel();
+        let (lines, receiver) = channel();
         std::thread::spawn(move || {
-            let told = BufReader::new(out).lines().map_while(Result::ok);
-            told.map_while(|line| lines.send(line).ok()).for_each(drop);
+            let traced = BufReader::new(out).lines().map_while(Result::ok);
+            traced.map_while(|line| lines.send(line).ok()).for_each(drop);
         });
-        let mut said = String::new();
-        self.site.until("the trace has it all", || {
+        let mut output = String::new();
+        self.cluster.until("the trace has it all", || {
             dial();
-            let told = heard.try_iter().map(|line| line + "\n");
-            said.extend(told.inspect(|line| print!("{line}")));
-            wanted.iter().all(|word| said.contains(word))
+            let traced = receiver.try_iter().map(|line| line + "\n");
+            output.extend(traced.inspect(|line| print!("{line}")));
+            wanted.iter().all(|word| output.contains(word))
         });
-        assert!(!said.contains("pw"), "{said}");
+        assert!(!output.contains("pw"), "{output}");
     }
 
     /// Waits until the output of `holdfast why` on `node` contains all of `words`.
-    fn until_why_contains(&self, node: u8, who: &str, words: &[&str]) {
+    fn until_why_contains(&self, node: u8, query: &str, words: &[&str]) {
         let config = format!("{node}.toml");
-        let mut said = String::new();
-        let what = format!("node {node} says of {who}: {words:?}");
-        self.site.until(&what, || {
-            let output = self.site.holdfast(&["why", who, "--config", &config]);
-            said = text(&output.stdout) + &text(&output.stderr);
-            assert!(!said.contains('\u{1b}'), "{said:?}");
-            let is_said = words.iter().all(|word| said.contains(word));
-            if !is_said {
-                println!("{said}");
+        let mut printed = String::new();
+        let what = format!("node {node} reports for {query}: {words:?}");
+        self.cluster.until(&what, || {
+            let output = self.cluster.holdfast(&["why", query, "--config", &config]);
+            printed = text(&output.stdout) + &text(&output.stderr);
+            assert!(!printed.contains('\u{1b}'), "{printed:?}");
+            let found = words.iter().all(|word| printed.contains(word));
+            if !found {
+                println!("{printed}");
             }
-            is_said
+            found
         });
     }
 }
@@ -126,52 +126,59 @@ fn online(caller: &mut ConnectedLac, call: u16) -> SessionId {
 
 #[test]
 fn every_node_explains_why_a_subscriber_is_offline() {
-    let site = TestCluster::new();
-    let server = MockRadius::start(&site.address(0));
+    let cluster = TestCluster::new();
+    let server = MockRadius::start(&cluster.address(0));
     let held = format!("{UNPAID_USER}address = \"100.64.0.77\"\npolicy = \"unpaid\"\n");
     for node in 1..=3 {
-        site.configure(node, &[1, 2, 3], POOL, &sections(&server, &site));
-        let file = site.path(&format!("{node}.toml"));
+        cluster.configure(node, &[1, 2, 3], POOL, &sections(&server, &cluster));
+        let file = cluster.path(&format!("{node}.toml"));
         let written = fs::read_to_string(&file).expect("written");
-        let hasty = "[ppp]\nsetup_timeout = \"5s\"\n";
-        let written = written.replace("[ppp]\n", hasty).replace(UNPAID_USER, &held);
+        let short_timeout = "[ppp]\nsetup_timeout = \"5s\"\n";
+        let written = written
+            .replace("[ppp]\n", short_timeout)
+            .replace(UNPAID_USER, &held);
         // Append this pool after the one that all other users get.
         fs::write(&file, written + TINY_POOL).expect("written");
     }
-    let check = site.holdfast(&["check", "--config", "1.toml"]);
+    let check = cluster.holdfast(&["check", "--config", "1.toml"]);
     assert!(check.status.success(), "{}", text(&check.stderr));
-    let [first, _second, _third] = site.start_three();
-    let desk = WhyCommandFixture { site };
+    let [first, _second, _third] = cluster.start_three();
+    let fixture = WhyCommandFixture { cluster };
 
     let refused =
-        |user: &str, password: &str| assert!(!desk.call(user, password, SECRET, "bng-1").status.success());
+        |user: &str, password: &str| assert!(!fixture.call(user, password, SECRET, "bng-1").status.success());
     refused("ada", "wrong");
     refused("nobody", "pw");
     refused("suspended@isp.example", "pw");
     refused("ada@dead.example", "pw");
     // This call takes the pool's only address, which stays reserved for its user for a while after the
     // hang-up.
-    let _ = desk.call("early", "pw", SECRET, "bng-1");
+    let _ = fixture.call("early", "pw", SECRET, "bng-1");
     refused("late", "pw");
-    assert!(!desk.call("ada", "pw", SECRET, "stranger-9").status.success());
-    assert!(!desk.call("ada", "pw", "another secret", "bng-2").status.success());
+    assert!(!fixture.call("ada", "pw", SECRET, "stranger-9").status.success());
+    assert!(
+        !fixture
+            .call("ada", "pw", "another secret", "bng-2")
+            .status
+            .success()
+    );
 
-    let mut caller = connect_lac(&desk.site.address(1), 1);
+    let mut caller = connect_lac(&fixture.cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
-    let mute = caller.place_call(100);
+    let stalled = caller.place_call(100);
     caller.until("it authenticates", |caller| {
-        caller.lac.call(mute).client.pap_requests > 0
+        caller.lac.call(stalled).client.pap_requests > 0
     });
-    caller.silent = Some(mute);
+    caller.silent = Some(stalled);
     for call in 1..=LINES {
         online(&mut caller, call);
     }
-    desk.until_why_contains(
+    fixture.until_why_contains(
         2,
         &(1 << 8 | 1).to_string(),
         &["has been online since", "100.64.0."],
     );
-    desk.until_why_contains(
+    fixture.until_why_contains(
         3,
         "258",
         &[
@@ -181,26 +188,28 @@ fn every_node_explains_why_a_subscriber_is_offline() {
         ],
     );
     refused("twin@isp.example", "pw");
-    let ask = |command: &[&str]| {
-        let output = desk.site.holdfast(&[command, &["--config", "2.toml"]].concat());
+    let query = |command: &[&str]| {
+        let output = fixture
+            .cluster
+            .holdfast(&[command, &["--config", "2.toml"]].concat());
         assert!(output.status.success(), "{}", text(&output.stderr));
         text(&output.stdout)
     };
-    let oldest = ask(&["sessions", "--find", "LAC-1", "--sort", "age", "--top", "3"]);
+    let oldest = query(&["sessions", "--find", "LAC-1", "--sort", "age", "--top", "3"]);
     // The unresponsive call is among the three oldest if a second has passed during the other logins.
     assert_eq!(oldest.matches(" 030").count(), 3, "{oldest}");
-    let unpaid = ask(&["sessions", "--find", "100.64.0.77"]);
+    let unpaid = query(&["sessions", "--find", "100.64.0.77"]);
     let id = unpaid.lines().nth(1).and_then(|line| line.split(' ').next());
-    let whole = ask(&["session", id.expect("he is there")]);
+    let whole = query(&["session", id.expect("the session exists")]);
     assert!(
         whole.contains("unpaid") && whole.contains("lac-1 at 127."),
         "{whole}"
     );
     let last = online(&mut caller, LINES + 1);
     let last_user = (1 << 8 | (LINES + 1)).to_string();
-    assert!(ask(&["disconnect", "--user", &last_user]).contains("disconnected 1 session of"));
+    assert!(query(&["disconnect", "--user", &last_user]).contains("disconnected 1 session of"));
     caller.until("it is over", |caller| caller.lac.call(last).over);
-    desk.until_why_contains(3, &last_user, &["has been offline since", "ended by an operator"]);
+    fixture.until_why_contains(3, &last_user, &["has been offline since", "ended by an operator"]);
     let wanted = [
         "node 1",
         "LCP Configure-Request",
@@ -208,27 +217,29 @@ fn every_node_explains_why_a_subscriber_is_offline() {
         "waiting for RADIUS",
         "the address is in use",
     ];
-    desk.assert_trace_contains("twin", &[], &wanted, || refused("twin@isp.example", "pw"));
+    fixture.assert_trace_contains("twin", &[], &wanted, || refused("twin@isp.example", "pw"));
     let with_packets = ["--packets", "ticket 4711"];
     let wanted = [
         "LCP Configure-Request",
         "<- ICMP echo request",
         "-> ICMP echo reply",
     ];
-    desk.assert_trace_contains("grace", &with_packets, &wanted, || {
-        desk.call("grace", "pw", SECRET, "bng-1");
+    fixture.assert_trace_contains("grace", &with_packets, &wanted, || {
+        fixture.call("grace", "pw", SECRET, "bng-1");
     });
-    assert!(desk.site.log(2).contains("ticket 4711"));
-    caller.until("it gives up on the mute one", |caller| caller.lac.call(mute).over);
+    assert!(fixture.cluster.log(2).contains("ticket 4711"));
+    caller.until("the stalled call times out", |caller| {
+        caller.lac.call(stalled).over
+    });
     for call in 1..=LINES {
         caller.hang_up(call);
     }
-    let mut other = connect_lac(&desk.site.address(1), 2);
+    let mut other = connect_lac(&fixture.cluster.address(1), 2);
     other.until("the other tunnel is up", |other| other.lac.established);
     online(&mut other, 1);
     other.hang_up(1);
     let off = (2 << 8 | 1).to_string();
-    let said: [(&str, &[&str]); 12] = [
+    let printed: [(&str, &[&str]); 12] = [
         (
             &off,
             &[
@@ -275,29 +286,30 @@ fn every_node_explains_why_a_subscriber_is_offline() {
         ),
         (&(1 << 8 | 100).to_string(), &["did not agree on addresses"]),
     ];
-    for (who, words) in said {
+    for (search, words) in printed {
         for node in 1..=3 {
-            desk.until_why_contains(node, who, words);
+            fixture.until_why_contains(node, search, words);
         }
     }
 
     first.stop(Signal::SIGKILL);
-    desk.site.until_all_groups_owned(2, &[2, 3]);
-    for (who, words) in said {
-        desk.until_why_contains(3, who, words);
+    fixture.cluster.until_all_groups_owned(2, &[2, 3]);
+    for (search, words) in printed {
+        fixture.until_why_contains(3, search, words);
     }
-    let _first = desk.site.start(1);
-    desk.site.until_all_groups_owned(1, &[1, 2, 3]);
-    desk.until_why_contains(1, "ada", &["wrong password"]);
+    let _first = fixture.cluster.start(1);
+    fixture.cluster.until_all_groups_owned(1, &[1, 2, 3]);
+    fixture.until_why_contains(1, "ada", &["wrong password"]);
 
-    assert!(ask(&["export", "ada"]).contains("\"wrong_password\""));
-    assert!(ask(&["forget", "ADA"]).contains("1 call deleted from the history"));
+    assert!(query(&["export", "ada"]).contains("\"wrong_password\""));
+    assert!(query(&["forget", "ADA"]).contains("1 call deleted from the history"));
     for node in 1..=3 {
-        desk.until_why_contains(node, "ada", &["ada@dead.example"]);
-        desk.until_why_contains(node, "030-ada", &["ada@dead.example"]);
+        fixture.until_why_contains(node, "ada", &["ada@dead.example"]);
+        fixture.until_why_contains(node, "030-ada", &["ada@dead.example"]);
     }
     assert!(
-        desk.site
+        fixture
+            .cluster
             .log(2)
             .contains("an operator deleted the call history of a user")
     );
@@ -336,22 +348,22 @@ fn answer_unsigned(server: &UdpSocket) -> bool {
 /// Node 1 owns the sessions, node 3 drops a packet, and the command runs on node 2.
 #[test]
 fn why_command_includes_diagnostics_from_other_nodes() {
-    let site = TestCluster::new();
-    let server = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
+    let cluster = TestCluster::new();
+    let server = UdpSocket::bind((cluster.address(0), 0)).expect("a loopback address");
     server
         .set_read_timeout(Some(Duration::from_millis(2)))
         .expect("a timeout");
-    let (address, port) = (site.address(0), server.local_addr().expect("bound").port());
+    let (address, port) = (cluster.address(0), server.local_addr().expect("bound").port());
     let users = ["ann@a", "ann@b", "joanna@a"]
         .map(|name| format!("[[user]]\nname = \"{name}\"\npassword = \"pw\"\n"));
     let sections = format!(
         "[aaa]\nlocal = \"first\"\n[[radius]]\naddress = \"{address}\"\nauth_port = {port}\nacct_port = 0\nsecret = \"{RADIUS_SECRET}\"\n{}",
         users.concat()
     );
-    (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, &sections));
-    let _nodes = site.start_three();
-    let desk = WhyCommandFixture { site };
-    let mut caller = connect_lac(&desk.site.address(1), 1);
+    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &sections));
+    let _nodes = cluster.start_three();
+    let fixture = WhyCommandFixture { cluster };
+    let mut caller = connect_lac(&fixture.cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let [ann, ..] = [(1, "ann@a"), (2, "ann@b"), (3, "joanna@a")].map(|(call, user)| {
         let call = dial(&mut caller, call, user);
@@ -359,7 +371,7 @@ fn why_command_includes_diagnostics_from_other_nodes() {
         call
     });
     caller.hang_up(2);
-    desk.until_why_contains(
+    fixture.until_why_contains(
         2,
         "ann",
         &[
@@ -368,21 +380,21 @@ fn why_command_includes_diagnostics_from_other_nodes() {
             "ann@b (line 0302) is offline",
         ],
     );
-    desk.until_why_contains(2, "olt-3 pon 1/2", &["ann@b has been offline"]);
-    desk.until_why_contains(2, "DEU.X.3", &["joanna@a has been online", "no DNS server"]);
+    fixture.until_why_contains(2, "olt-3 pon 1/2", &["ann@b has been offline"]);
+    fixture.until_why_contains(2, "DEU.X.3", &["joanna@a has been online", "no DNS server"]);
 
     let mut forged = vec![0xff, 3, 0, 0x21];
     let packet = etherparse::PacketBuilder::ipv4([192, 0, 2, 9], [192, 0, 2, 1], 64).udp(1, 1);
     packet.write(&mut forged, &[]).expect("it fits");
-    desk.until_why_contains(3, "ann@a", &["has been online"]);
-    caller.send_to(&desk.site.address(3));
+    fixture.until_why_contains(3, "ann@a", &["has been online"]);
+    caller.send_to(&fixture.cluster.address(3));
     caller.lac.call(ann).client.out.extend([forged]);
     caller.step();
-    caller.send_to(&desk.site.address(1));
-    desk.until_why_contains(2, "ann@a", &["1 packet dropped by the source address check"]);
+    caller.send_to(&fixture.cluster.address(1));
+    fixture.until_why_contains(2, "ann@a", &["1 packet dropped by the source address check"]);
     let shown = text(
-        &desk
-            .site
+        &fixture
+            .cluster
             .holdfast(&["session", "ann@a", "--config", "2.toml"])
             .stdout,
     );
@@ -391,8 +403,8 @@ fn why_command_includes_diagnostics_from_other_nodes() {
     }
 
     dial(&mut caller, 4, "zoe");
-    caller.until("RADIUS is asked", |_| answer_unsigned(&server));
-    desk.until_why_contains(
+    caller.until("RADIUS receives a request", |_| answer_unsigned(&server));
+    fixture.until_why_contains(
         2,
         "zoe",
         &[
@@ -402,7 +414,7 @@ fn why_command_includes_diagnostics_from_other_nodes() {
         ],
     );
     caller.hang_up(4);
-    desk.until_why_contains(
+    fixture.until_why_contains(
         2,
         "zoe",
         &[
@@ -418,16 +430,16 @@ fn why_command_includes_diagnostics_from_other_nodes() {
         caller.lac.call(stuck).client.pap_requests > 0
     });
     caller.silent = Some(stuck);
-    desk.until_why_contains(2, "ann@b", &["phase: IPCP"]);
+    fixture.until_why_contains(2, "ann@b", &["phase: IPCP"]);
     let since = std::time::Instant::now();
     caller.until("it is stuck", |_| since.elapsed() > Duration::from_secs(3));
-    desk.until_why_contains(2, "ann@b", &["phase: IPCP"]);
+    fixture.until_why_contains(2, "ann@b", &["phase: IPCP"]);
     caller.hang_up(6);
-    desk.until_why_contains(2, "ann@b", &["ann@b failed to connect", "ended during IPCP"]);
+    fixture.until_why_contains(2, "ann@b", &["ann@b failed to connect", "ended during IPCP"]);
 
     // The LAC sends one more ICRQ, and then nothing.
     dial(&mut caller, 5, "last");
-    desk.until_why_contains(
+    fixture.until_why_contains(
         2,
         "joanna",
         &["unacknowledged control message", "Where to look: the carrier"],

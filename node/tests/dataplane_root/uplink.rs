@@ -76,13 +76,13 @@ fn packet(subscriber: u8, v6: bool, protocol: u8, count: usize) -> Vec<u8> {
             destination: CORE_HOST_V6.octets(),
             ..Ipv6Header::default()
         };
-        header.write(&mut out).expect("a vector takes it");
+        header.write(&mut out).expect("writing to a Vec");
     } else {
         let source = [10, 77, 0, subscriber];
         let mut header = Ipv4Header::new((LENGTH - 20) as u16, 64, IpNumber(protocol), source, CORE_HOST)
             .expect("it is short");
         header.identification = count as u16;
-        header.write(&mut out).expect("a vector takes it");
+        header.write(&mut out).expect("writing to a Vec");
     }
     let start = out.len();
     out.extend([0x0f, 0xa0, 0, 53]);
@@ -155,7 +155,7 @@ fn written_to_tun() -> usize {
         .split_whitespace()
         .nth(1)
         .and_then(|number| number.parse().ok());
-    packets.expect("octets and then packets")
+    packets.expect("a packet count follows the bytes")
 }
 
 /// An LNS with sessions in tunnels of two shards, all of one LAC.
@@ -203,7 +203,7 @@ fn burst(first: usize, wrong_each: usize) -> (Vec<u8>, Vec<Vec<u8>>) {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn coalesced_upstream_packets_are_segmented_back_unchanged() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (lns, lac) = lns_of_two_tunnels();
     let device = open_core_device();
     let before = written_to_tun();
@@ -213,9 +213,9 @@ fn coalesced_upstream_packets_are_segmented_back_unchanged() {
         lac.send_super_packet(&datagrams, (LENGTH + 10) as u16, lns.address());
         sent.extend(packets);
     }
-    let came: Vec<Vec<u8>> = sent.iter().map(|_| next_core_packet(&device)).collect();
+    let received: Vec<Vec<u8>> = sent.iter().map(|_| next_core_packet(&device)).collect();
     let expected = by_flow(sent.into_iter().map(routed).collect());
-    for (flow, packets) in by_flow(came) {
+    for (flow, packets) in by_flow(received) {
         assert!(packets == expected[&flow], "flow {flow:02x?}");
     }
     lns.wait_for(|shard| shard.uplink, 300);
@@ -229,7 +229,7 @@ fn coalesced_upstream_packets_are_segmented_back_unchanged() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn a_tcp_connection_of_a_subscriber_carries_bursts() {
-    let _alone = enter_new_namespace();
+    let _guard = enter_new_namespace();
     let (lns, lac) = lns();
     let listener = TcpListener::bind((OWN, 80)).expect("the TUN has the address");
     let segment = |sequence: u32, acknowledgement: u32, flags: u8, payload: &[u8]| {
@@ -238,7 +238,7 @@ fn a_tcp_connection_of_a_subscriber_carries_bursts() {
         let header = Ipv4Header::new(length, 64, IpNumber(TCP), SUBSCRIBER, OWN.octets());
         let mut header = header.expect("it is short");
         header.dont_fragment = true;
-        header.write(&mut packet).expect("a vector takes it");
+        header.write(&mut packet).expect("writing to a Vec");
         packet.extend([0x0f, 0xa0, 0, 80]);
         packet.extend(sequence.to_be_bytes());
         packet.extend(acknowledgement.to_be_bytes());
@@ -262,7 +262,7 @@ fn a_tcp_connection_of_a_subscriber_carries_bursts() {
         .collect();
     lac.send_super_packet(&burst, 1050, lns.address());
     let mut read = vec![0; octets.len()];
-    stream.read_exact(&mut read).expect("all of it comes");
+    stream.read_exact(&mut read).expect("all data arrives");
     assert!(read == octets);
     let written = written_to_tun() - before;
     assert!(written < 40, "{written} packets were written one by one");

@@ -53,7 +53,7 @@ impl Lns {
         listen: &str,
         shards: usize,
         tun: Option<Tun>,
-        passage: Option<Arc<dyn InterNodeTransport>>,
+        transport: Option<Arc<dyn InterNodeTransport>>,
     ) -> Self {
         let listen: SocketAddr = listen.parse().expect("an address");
         let sockets = SocketGroup::open(&[listen], shards).expect("the address is free");
@@ -63,7 +63,7 @@ impl Lns {
             sockets,
             tun,
             senders,
-            passage,
+            transport,
             &ThreadProgressRegistry::default(),
         )
         .expect("threads start");
@@ -152,8 +152,8 @@ impl Lns {
 
     /// Waits until a counter's sum over all shards equals `expected`. A counter may be updated after its
     /// packet was sent.
-    pub fn wait_for(&self, figure: fn(&ShardTotals) -> u64, expected: u64) -> Vec<ShardTotals> {
-        self.wait("a figure", |totals| sum(totals, figure) == expected)
+    pub fn wait_for(&self, metric: fn(&ShardTotals) -> u64, expected: u64) -> Vec<ShardTotals> {
+        self.wait("a figure", |totals| sum(totals, metric) == expected)
     }
 
     pub fn wait_for_drops(&self, reason: DropReason, count: u64) {
@@ -176,8 +176,8 @@ impl Lns {
     }
 }
 
-pub fn sum(totals: &[ShardTotals], figure: impl Fn(&ShardTotals) -> u64) -> u64 {
-    totals.iter().map(figure).sum()
+pub fn sum(totals: &[ShardTotals], metric: impl Fn(&ShardTotals) -> u64) -> u64 {
+    totals.iter().map(metric).sum()
 }
 
 pub fn dropped(totals: &[ShardTotals], reason: DropReason) -> u64 {
@@ -200,12 +200,12 @@ impl Lac {
     }
 
     pub fn send(&self, datagram: &[u8], to: SocketAddr) {
-        self.socket.send_to(datagram, to).expect("loopback takes it");
+        self.socket.send_to(datagram, to).expect("sending on loopback");
     }
 
     pub fn receive(&self) -> (Vec<u8>, SocketAddr) {
         let mut buffer = [0; 4096];
-        let (length, from) = self.socket.recv_from(&mut buffer).expect("a datagram comes");
+        let (length, from) = self.socket.recv_from(&mut buffer).expect("a datagram arrives");
         (buffer[..length].to_vec(), from)
     }
 
@@ -216,7 +216,7 @@ impl Lac {
         let mut slices = [IoSliceMut::new(&mut buffer)];
         let fd = self.socket.as_raw_fd();
         let message = recvmsg::<SockaddrStorage>(fd, &mut slices, Some(&mut control), MsgFlags::empty())
-            .expect("a datagram comes");
+            .expect("a datagram arrives");
         let tos = message
             .cmsgs()
             .expect("whole control messages")
@@ -225,7 +225,7 @@ impl Lac {
                 ControlMessageOwned::Ipv6TClass(class) => Some(class as u8),
                 _ => None,
             });
-        let (length, tos) = (message.bytes, tos.expect("the kernel tells"));
+        let (length, tos) = (message.bytes, tos.expect("the kernel reports the TOS"));
         (buffer[..length].to_vec(), tos)
     }
 
@@ -269,7 +269,7 @@ pub fn ping(from: [u8; 4], to: Ipv4Addr, sequence: u16, payload: usize, tos: u8)
     PacketBuilder::ipv4(from, to.octets(), 64)
         .icmpv4_echo_request(7, sequence)
         .write(&mut packet, &vec![0x5a; payload])
-        .expect("a vector takes it");
+        .expect("writing to a Vec");
     packet[1] = tos;
     set_checksum(&mut packet);
     packet

@@ -62,7 +62,7 @@ pub struct RequestLimits {
     /// quota.
     accounts: Throttle,
     links: Throttle,
-    strangers: Throttle,
+    anonymous: Throttle,
     failures: Throttle,
     queries: Arc<Semaphore>,
     commands: Arc<Semaphore>,
@@ -122,7 +122,7 @@ impl RequestLimits {
         Self {
             accounts: Throttle::default(),
             links: Throttle::default(),
-            strangers: Throttle::default(),
+            anonymous: Throttle::default(),
             failures: Throttle::default(),
             queries: Arc::new(Semaphore::new(RUNNING_MAX)),
             commands: Arc::new(Semaphore::new(RUNNING_MAX)),
@@ -165,7 +165,7 @@ impl WebState {
         if access.is_logged {
             entry.accepted();
         }
-        let turns = if is_query {
+        let permits = if is_query {
             &self.limits.queries
         } else {
             &self.limits.commands
@@ -174,7 +174,7 @@ impl WebState {
         let handler = next.run(Request::from_parts(parts, body.into()));
         connection
             .slot
-            .protecting(run_to_completion(turns, handler))
+            .protecting(run_to_completion(permits, handler))
             .await
     }
 
@@ -233,7 +233,7 @@ impl WebState {
 
     /// Rate-limits an unauthenticated request by its source address.
     pub fn limit_unauthenticated(&self, client: IpAddr) -> Result<()> {
-        self.limit_rate(&self.limits.strangers, client_network(client))
+        self.limit_rate(&self.limits.anonymous, client_network(client))
     }
 
     fn limit_rate(&self, throttle: &Throttle, key: impl std::hash::Hash) -> Result<()> {
@@ -419,11 +419,11 @@ pub fn fields(encoded: &[u8]) -> Vec<(String, String)> {
 /// Acquires a permit, then runs `work` to completion even if the client disconnects. A command must not stop
 /// halfway, and work that has moved to another thread must keep its permit.
 async fn run_to_completion<T: Send + 'static>(
-    turns: &Arc<Semaphore>,
+    permits: &Arc<Semaphore>,
     work: impl Future<Output = T> + Send + 'static,
 ) -> Result<T> {
-    let turn = turns.clone().acquire_owned().await;
-    let done = tokio::spawn(async move { (work.await, turn).0 }).await;
+    let permit = permits.clone().acquire_owned().await;
+    let done = tokio::spawn(async move { (work.await, permit).0 }).await;
     done.map_err(|_| {
         RequestFailure::new(
             ErrorCode::Internal,

@@ -46,7 +46,7 @@ pub struct Server {
     runtime: Handle,
     certificate: Option<Arc<ReloadingCertificate>>,
     slots: Arc<ConnectionSlots>,
-    site: Arc<RequestHandler>,
+    handler: Arc<RequestHandler>,
 }
 
 /// The connection on which a request has arrived.
@@ -88,7 +88,7 @@ impl Server {
             runtime: handle,
             certificate: certificate.map(Arc::new),
             slots: ConnectionSlots::new(metrics.clone(), Limit::WebConnections),
-            site: Arc::new(RequestHandler {
+            handler: Arc::new(RequestHandler {
                 router: OnceLock::new(),
                 starting: Box::new(starting),
                 metrics,
@@ -100,16 +100,18 @@ impl Server {
     pub fn listen(&self, address: SocketAddr) -> Result<(), StartError> {
         let _on_own_thread = self.runtime.enter();
         let listener = connections::listen(address).map_err(|error| StartError::Listen(address, error))?;
-        let site = self.site.clone();
-        let speak = move |stream, client: SocketAddr, slot| {
+        let handler = self.handler.clone();
+        let serve = move |stream, client: SocketAddr, slot| {
             let client = client.ip().to_canonical();
-            site.clone().serve_connection(stream, Connection { client, slot })
+            handler
+                .clone()
+                .serve_connection(stream, Connection { client, slot })
         };
         tokio::spawn(connections::accept(
             listener,
             self.certificate.clone(),
             self.slots.clone(),
-            speak,
+            serve,
         ));
         tracing::info!(target: LOG_TARGET, %address, tls = self.certificate.is_some(), "serving the console and the HTTP API");
         Ok(())
@@ -117,9 +119,9 @@ impl Server {
 
     /// Enables the routes. Call it when the node is ready.
     pub fn hand_over(&self, members: Arc<MemberRpc>) {
-        let site = self.site.clone();
+        let handler = self.handler.clone();
         self.runtime
-            .spawn(async move { _ = site.router.set(WebState::start(members)) });
+            .spawn(async move { _ = handler.router.set(WebState::start(members)) });
     }
 }
 

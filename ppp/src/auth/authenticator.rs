@@ -64,7 +64,7 @@ pub(crate) struct Authenticator {
     /// The identifier of the CHAP challenge. Unused for PAP.
     id: u8,
     challenge: [u8; 16],
-    stage: AuthState,
+    state: AuthState,
     periods_left: u32,
     deadline: Option<Duration>,
 }
@@ -81,7 +81,7 @@ impl Authenticator {
             method,
             id: random.octet(),
             challenge: random.block(),
-            stage: AuthState::Waiting,
+            state: AuthState::Waiting,
             periods_left: config.max_configure,
             deadline: None,
         };
@@ -94,12 +94,12 @@ impl Authenticator {
     /// Creates the state for proxy authentication. The LAC has already collected the credentials, so only the
     /// reply remains to be sent.
     pub(crate) fn proxied(method: AuthMethod, id: u8) -> Self {
-        let stage = AuthState::Verifying { id };
+        let state = AuthState::Verifying { id };
         Self {
             method,
             id,
             challenge: [0; 16],
-            stage,
+            state,
             periods_left: 0,
             deadline: None,
         }
@@ -119,14 +119,14 @@ impl Authenticator {
             (AuthMethod::ChapMd5 | AuthMethod::MsChapV2, None) => return None,
         };
         Some(Self {
-            stage: AuthState::Answered(answered),
+            state: AuthState::Answered(answered),
             ..Self::proxied(method, 0)
         })
     }
 
     /// Returns the sent reply, which is the only state that an open link keeps.
     pub(crate) fn into_sent_reply(self) -> Option<SentAuthReply> {
-        match self.stage {
+        match self.state {
             AuthState::Answered(answered) => Some(answered),
             AuthState::Waiting | AuthState::Verifying { .. } => None,
         }
@@ -138,7 +138,7 @@ impl Authenticator {
 
     /// Returns the identifier of the request that is being verified, if any.
     pub(crate) fn pending_request_id(&self) -> Option<u8> {
-        match self.stage {
+        match self.state {
             AuthState::Verifying { id } => Some(id),
             AuthState::Waiting | AuthState::Answered(_) => None,
         }
@@ -150,7 +150,7 @@ impl Authenticator {
 
     /// Encodes the sent reply again, in case it was lost. A duplicate is harmless (RFC 1994 §4.2).
     pub(crate) fn repeat_answer(&self) -> Option<Vec<u8>> {
-        match &self.stage {
+        match &self.state {
             AuthState::Answered(answered) => Some(self.encode_answer(answered)),
             AuthState::Waiting | AuthState::Verifying { .. } => None,
         }
@@ -168,7 +168,7 @@ impl Authenticator {
         // A PAP retransmission has a new identifier (RFC 1334 §2.2.1), so the reply uses the latest one. A
         // CHAP response must carry the identifier of the challenge.
         let any_id = self.method == AuthMethod::Pap;
-        match &mut self.stage {
+        match &mut self.state {
             AuthState::Waiting => {}
             AuthState::Verifying { id } | AuthState::Answered(SentAuthReply { id, .. })
                 if !any_id && *id != packet.id =>
@@ -189,7 +189,7 @@ impl Authenticator {
         let Some(request) = self.read_request(packet) else {
             return AuthPacketOutcome::Nothing;
         };
-        self.stage = AuthState::Verifying { id: packet.id };
+        self.state = AuthState::Verifying { id: packet.id };
         self.deadline = None;
         AuthPacketOutcome::Request(Box::new(request))
     }
@@ -228,9 +228,9 @@ impl Authenticator {
     /// disconnects if the authenticator response is missing, so an acceptance without one is treated as a
     /// failure.
     pub(crate) fn answer(&mut self, verdict: &Verdict) -> (Vec<u8>, bool) {
-        let id = match self.stage {
+        let id = match self.state {
             AuthState::Verifying { id } | AuthState::Answered(SentAuthReply { id, .. }) => id,
-            AuthState::Waiting => unreachable!("a verdict follows a request"),
+            AuthState::Waiting => unreachable!("a result follows a request"),
         };
         let (good, data) = match (self.method, verdict) {
             (
@@ -279,7 +279,7 @@ impl Authenticator {
             message: chap_message(&data).to_vec(),
         };
         let reply = self.encode_answer(&answered);
-        self.stage = AuthState::Answered(answered);
+        self.state = AuthState::Answered(answered);
         (reply, good)
     }
 

@@ -45,7 +45,7 @@ impl Login {
 pub(crate) enum SupplicantOutcome {
     Nothing,
     /// Send the packet that [`Supplicant::packet_to_send`] returns.
-    Say,
+    Send,
     Accepted,
     /// The server rejected the login with this message.
     Refused(Vec<u8>),
@@ -63,7 +63,7 @@ pub(crate) struct Supplicant {
     /// The identifier of the last packet sent.
     id: u8,
     /// The last packet sent. With PAP, it contains the password.
-    said: Option<Secret>,
+    sent: Option<Secret>,
     /// The MS-CHAPv2 authenticator response that the server's Success must start with. Empty for other
     /// methods.
     proof: Vec<u8>,
@@ -77,7 +77,7 @@ impl Supplicant {
     /// Starts authentication. With PAP, a request is ready to send. With CHAP, the client waits for the
     /// challenge.
     pub(crate) fn start(method: AuthMethod, login: Login, now: Duration, id: u8, periods: u32) -> Self {
-        let said = (method == AuthMethod::Pap).then(|| {
+        let sent = (method == AuthMethod::Pap).then(|| {
             let data = Secret::new(packets::pap_request(&login.name, login.password.expose()));
             encode(pap_code::AUTHENTICATE_REQUEST, id, data.expose())
         });
@@ -85,7 +85,7 @@ impl Supplicant {
             method,
             login,
             id,
-            said,
+            sent,
             proof: Vec::new(),
             mppe_keys: None,
             periods_left: periods,
@@ -103,7 +103,7 @@ impl Supplicant {
 
     /// Returns the PAP request or CHAP response to send or retransmit.
     pub(crate) fn packet_to_send(&self) -> Option<&[u8]> {
-        self.said.as_ref().map(Secret::expose)
+        self.sent.as_ref().map(Secret::expose)
     }
 
     pub(crate) fn deadline(&self) -> Option<Duration> {
@@ -120,13 +120,13 @@ impl Supplicant {
             return SupplicantOutcome::GiveUp;
         }
         self.deadline = Some(now + MAX_RESTART_PERIOD);
-        SupplicantOutcome::Say
+        SupplicantOutcome::Send
     }
 
     /// Handles a packet of the negotiated authentication protocol. `random` is the peer challenge for
     /// MS-CHAPv2.
     pub(crate) fn handle_packet(&mut self, packet: &Packet<'_>, random: [u8; 16]) -> SupplicantOutcome {
-        let is_answer = self.said.is_some() && packet.id == self.id;
+        let is_answer = self.sent.is_some() && packet.id == self.id;
         match (self.method, packet.code) {
             (AuthMethod::Pap, pap_code::AUTHENTICATE_ACK) if is_answer => self.accepted(),
             (AuthMethod::Pap, pap_code::AUTHENTICATE_NAK) if is_answer => {
@@ -135,10 +135,10 @@ impl Supplicant {
             (AuthMethod::Pap, _) => SupplicantOutcome::Nothing,
             (_, chap_code::CHALLENGE) => {
                 self.respond(packet, random)
-                    .map_or(SupplicantOutcome::Nothing, |said| {
+                    .map_or(SupplicantOutcome::Nothing, |sent| {
                         self.id = packet.id;
-                        self.said = Some(said);
-                        SupplicantOutcome::Say
+                        self.sent = Some(sent);
+                        SupplicantOutcome::Send
                     })
             }
             (_, chap_code::SUCCESS) if is_answer && packet.data.starts_with(&self.proof) => self.accepted(),
@@ -204,13 +204,13 @@ mod tests {
         let mut client = supplicant(method);
         if let Some(challenge) = challenge {
             let challenge = Packet::parse(&challenge).expect("a challenge");
-            assert_eq!(client.handle_packet(&challenge, [9; 16]), SupplicantOutcome::Say);
+            assert_eq!(client.handle_packet(&challenge, [9; 16]), SupplicantOutcome::Send);
         }
-        let said = client.packet_to_send().expect("something to say").to_vec();
+        let sent = client.packet_to_send().expect("a packet to send").to_vec();
         let AuthPacketOutcome::Request(request) =
-            server.handle_packet(&Packet::parse(&said).expect("a packet"))
+            server.handle_packet(&Packet::parse(&sent).expect("a packet"))
         else {
-            panic!("{method:?} is not understood");
+            panic!("cannot parse the {method:?} packet");
         };
         assert_eq!(request.name, b"ada");
         let verdict = match request.verify(&Secret::new(password)) {
@@ -238,7 +238,7 @@ mod tests {
                 "{method:?}"
             );
             let SupplicantOutcome::Refused(text) = authenticate_against_server(method, b"hunter3") else {
-                panic!("{method:?} is taken with a wrong password");
+                panic!("{method:?} accepted a wrong password");
             };
             assert!(text.ends_with(b"no"), "{method:?}");
         }
@@ -251,7 +251,7 @@ mod tests {
         let packet = |code, data| Packet { code, id: 4, data };
         assert_eq!(
             client.handle_packet(&packet(chap_code::CHALLENGE, &data), [9; 16]),
-            SupplicantOutcome::Say
+            SupplicantOutcome::Send
         );
         let wrong = b"S=0000000000000000000000000000000000000000";
         assert_eq!(
@@ -268,8 +268,8 @@ mod tests {
         assert_eq!(
             steps,
             [
-                SupplicantOutcome::Say,
-                SupplicantOutcome::Say,
+                SupplicantOutcome::Send,
+                SupplicantOutcome::Send,
                 SupplicantOutcome::GiveUp
             ]
         );

@@ -54,7 +54,7 @@ impl ClientServerPair {
                 is_quiet = false;
                 match output {
                     Output::Frame(frame) => {
-                        let frame = Frame::parse(&frame).expect("the server's frames are whole");
+                        let frame = Frame::parse(&frame).expect("the server sends valid frames");
                         self.client.handle_frame(self.now, &frame);
                     }
                     Output::Authenticate { serial, request } => {
@@ -150,7 +150,7 @@ fn wrong_password_fails_and_reports_the_server_message() {
     let failures = events
         .iter()
         .filter(|event| matches!(event, ClientEvent::Failed(_)));
-    assert_eq!(failures.count(), 1, "said once: {events:?}");
+    assert_eq!(failures.count(), 1, "reported once: {events:?}");
 }
 
 #[test]
@@ -160,11 +160,11 @@ fn client_times_out_if_the_server_does_not_respond() {
         let Some(due) = client.poll_timeout() else { break };
         client.handle_timeout(due);
     }
-    let said: Vec<_> = std::iter::from_fn(|| client.poll_event())
+    let events: Vec<_> = std::iter::from_fn(|| client.poll_event())
         .filter(|event| !matches!(event, ClientEvent::Frame(_)))
         .collect();
     let failed = ClientEvent::Failed(ClientFailure::Link(Cause::NoLcp));
-    assert_eq!(said, [failed, ClientEvent::Closed]);
+    assert_eq!(events, [failed, ClientEvent::Closed]);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn no_password_shows_in_debug_output() {
     let mut shown = String::new();
     while line.client.supplicant.is_none() {
         let Some(Output::Frame(frame)) = line.server.poll_output() else {
-            panic!("the server has nothing to say");
+            panic!("the server sent nothing");
         };
         line.client
             .handle_frame(START, &Frame::parse(&frame).expect("whole"));

@@ -25,7 +25,7 @@ pub(crate) struct Keepalive {
     /// A running liveness check that was requested outside the regular schedule.
     probe: Option<LivenessProbe>,
     /// The time of the last frame from the peer.
-    heard: Option<Duration>,
+    last_rx: Option<Duration>,
     /// Whether the peer has sent a Code-Reject for Echo-Request.
     refused: bool,
 }
@@ -72,10 +72,10 @@ impl Keepalive {
     }
 
     /// Starts an immediate liveness check with the given timeout. The caller sends the first Echo-Request.
-    pub(crate) fn probe(&mut self, now: Duration, patience: Duration) {
-        let pause = patience / PROBE_ECHOES;
+    pub(crate) fn probe(&mut self, now: Duration, timeout: Duration) {
+        let pause = timeout / PROBE_ECHOES;
         self.probe.get_or_insert(LivenessProbe {
-            until: now + patience,
+            until: now + timeout,
             again: now + pause,
             pause,
         });
@@ -83,7 +83,7 @@ impl Keepalive {
 
     /// Records a received frame. Any frame shows that the peer is alive.
     pub(crate) fn note_received(&mut self, now: Duration) {
-        self.heard = Some(now);
+        self.last_rx = Some(now);
         self.unanswered = 0;
         self.probe = None;
     }
@@ -104,12 +104,12 @@ impl Keepalive {
             Some(_) | None => return KeepaliveAction::Nothing,
         }
         // Postpone the echo if a frame arrived within the last interval.
-        if let Some(heard) = self
-            .heard
+        if let Some(last_rx) = self
+            .last_rx
             .take()
-            .filter(|heard| now < *heard + config.echo_interval)
+            .filter(|last_rx| now < *last_rx + config.echo_interval)
         {
-            self.due = Some(heard + config.echo_interval);
+            self.due = Some(last_rx + config.echo_interval);
             return KeepaliveAction::Nothing;
         }
         self.due = Some(now + config.echo_interval);
@@ -219,7 +219,7 @@ mod tests {
         }
         assert_eq!(keepalive.deadline(), Some(Duration::from_millis(3)));
         keepalive.note_received(seconds(0));
-        assert_eq!(keepalive.deadline(), Some(due), "as before");
+        assert_eq!(keepalive.deadline(), Some(due), "the deadline is unchanged");
         keepalive.probe(seconds(0), seconds(0));
         assert_eq!(
             keepalive.handle_timeout(seconds(0), &config),

@@ -239,11 +239,11 @@ impl OptionHandling for LcpOptions {
 
     fn evaluate_request(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
         let mut peer = LcpParams::default();
-        let (mut naked, mut rejected) = (Vec::new(), Vec::new());
+        let (mut naks, mut rejected) = (Vec::new(), Vec::new());
         for option in options {
             match self.check_peer_option(option, &mut peer) {
                 OptionReply::Ack => {}
-                OptionReply::Nak(wanted) => naked.push(wanted),
+                OptionReply::Nak(wanted) => naks.push(wanted),
                 OptionReply::Reject => rejected.push(option.clone()),
             }
         }
@@ -253,8 +253,8 @@ impl OptionHandling for LcpOptions {
         if !rejected.is_empty() {
             return Ok(ConfigureReply::Reject(rejected));
         }
-        if !naked.is_empty() {
-            return Ok(ConfigureReply::Nak(naked));
+        if !naks.is_empty() {
+            return Ok(ConfigureReply::Nak(naks));
         }
         self.peer = peer;
         Ok(ConfigureReply::Ack)

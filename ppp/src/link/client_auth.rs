@@ -73,7 +73,7 @@ impl PhaseStateMachine {
     ) {
         let refused = match progress {
             SupplicantOutcome::Nothing => return,
-            SupplicantOutcome::Say => return self.send_credentials(shared),
+            SupplicantOutcome::Send => return self.send_credentials(shared),
             // Ignore a duplicate success reply, which some servers send, and a success reply on an open link.
             SupplicantOutcome::Accepted
                 if self.phase != Phase::Authenticate || self.pending_auth.is_some() =>

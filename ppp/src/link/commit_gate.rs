@@ -57,8 +57,8 @@ impl PhaseStateMachine {
     /// Releases held events, and requests a commit if the desired row differs from the committed one. The
     /// loop ends because each iteration consumes a held event.
     pub(super) fn reconcile_row(&mut self, now: Duration, shared: &mut BaseLinkState) {
-        if self.together.deadline().is_some_and(|until| now >= until) {
-            self.together = FirstCommitDelay::No;
+        if self.commit_delay.deadline().is_some_and(|until| now >= until) {
+            self.commit_delay = FirstCommitDelay::No;
         }
         while !shared.finished && self.in_flight.is_none() {
             let desired = self.desired_row(shared);
@@ -88,18 +88,18 @@ impl PhaseStateMachine {
         if !self.ncps.iter().filter(is_missing).any(NcpLayer::is_half_agreed) {
             return false;
         }
-        if let FirstCommitDelay::Within(patience) = self.together {
-            self.together = FirstCommitDelay::Until(now + patience);
+        if let FirstCommitDelay::Within(timeout) = self.commit_delay {
+            self.commit_delay = FirstCommitDelay::Until(now + timeout);
         }
-        self.together.deadline().is_some()
+        self.commit_delay.deadline().is_some()
     }
 
     fn commit(&mut self, row: Option<Box<OpenLink>>, shared: &mut BaseLinkState) {
-        self.together = FirstCommitDelay::No;
+        self.commit_delay = FirstCommitDelay::No;
         let serial = shared.next_serial();
         let leave = Transition::Leave {
             ending: self
-                .leaving
+                .deferred
                 .as_ref()
                 .and_then(|leaving| self.termination_cause(leaving)),
         };
@@ -110,7 +110,7 @@ impl PhaseStateMachine {
 
     /// Returns the row that the session table should hold for the current state.
     fn desired_row(&self, shared: &BaseLinkState) -> Option<OpenLink> {
-        if self.leaving.is_some() || self.phase != Phase::Network || self.lcp.state() != State::Opened {
+        if self.deferred.is_some() || self.phase != Phase::Network || self.lcp.state() != State::Opened {
             return None;
         }
         let ncps: Vec<_> = self
@@ -141,7 +141,7 @@ impl PhaseStateMachine {
 
     /// Processes one held event that the committed row allows. Returns whether there was one.
     fn release_held_event(&mut self, now: Duration, shared: &mut BaseLinkState) -> bool {
-        if let Some(leaving) = self.leaving.take() {
+        if let Some(leaving) = self.deferred.take() {
             self.apply_held_lcp_event(now, &leaving, shared);
             return true;
         }

@@ -63,8 +63,8 @@ impl Link {
             return self.shared.outputs.count(Counter::ForeignMagic);
         }
         self.shared.keepalive.note_received(now);
-        let room = usize::from(peer.mru).saturating_sub(HEADER + MAGIC_LEN);
-        let reply = [&ours.magic.to_be_bytes(), &data[..data.len().min(room)]].concat();
+        let max_len = usize::from(peer.mru).saturating_sub(HEADER + MAGIC_LEN);
+        let reply = [&ours.magic.to_be_bytes(), &data[..data.len().min(max_len)]].concat();
         let packet = Packet {
             code: code::ECHO_REPLY,
             id,
@@ -75,12 +75,12 @@ impl Link {
     }
 
     /// Sends an Echo-Request immediately. The link ends if nothing arrives from the peer within the timeout
-    /// `patience`.
-    pub fn probe(&mut self, now: Duration, patience: Duration) {
+    /// `timeout`.
+    pub fn probe(&mut self, now: Duration, timeout: Duration) {
         if self.lcp_params().is_none() {
             return;
         }
-        self.shared.keepalive.probe(now, patience);
+        self.shared.keepalive.probe(now, timeout);
         self.send_echo();
     }
 

@@ -42,9 +42,9 @@ pub(super) struct CcpNegotiation {
     /// The peer's latest Configure-Request for each network protocol, replayed after CCP. Otherwise setup
     /// would wait for the peer's retransmission.
     early: Vec<(Ncp, Vec<u8>)>,
-    has_peer_spoken: bool,
+    ccp_received: bool,
     /// Restart periods that have ended since the peer's last CCP packet.
-    silent_periods: u8,
+    idle_periods: u8,
 }
 
 impl Link {
@@ -129,8 +129,8 @@ impl PhaseStateMachine {
             negotiator: Negotiator::new(0),
             ncps: ncps.to_vec(),
             early: Vec::new(),
-            has_peer_spoken: false,
-            silent_periods: 0,
+            ccp_received: false,
+            idle_periods: 0,
         });
         if shared
             .encryption
@@ -155,7 +155,7 @@ impl PhaseStateMachine {
         let Some(ccp) = &mut self.ccp else {
             return self.handle_open_ccp(now, &packet, shared);
         };
-        (ccp.has_peer_spoken, ccp.silent_periods) = (true, 0);
+        (ccp.ccp_received, ccp.idle_periods) = (true, 0);
         self.run_ccp(now, shared, |negotiator, run| match packet.code {
             // Windows sends a Terminate-Request if it is not allowed to encrypt.
             code::TERMINATE_REQUEST => {
@@ -186,11 +186,11 @@ impl PhaseStateMachine {
         let Some(ccp) = self.ccp.as_mut().filter(is_due) else {
             return;
         };
-        ccp.silent_periods = ccp.silent_periods.saturating_add(1);
+        ccp.idle_periods = ccp.idle_periods.saturating_add(1);
         // Some CPEs ignore CCP instead of rejecting it. If MPPE is optional, give up early, so that they need
         // not wait for all retransmissions.
-        let is_ignored = !ccp.has_peer_spoken && !ccp.early.is_empty();
-        if (is_ignored || ccp.silent_periods >= SILENT_PERIODS_MAX) && !shared.requires_mppe() {
+        let is_ignored = !ccp.ccp_received && !ccp.early.is_empty();
+        if (is_ignored || ccp.idle_periods >= SILENT_PERIODS_MAX) && !shared.requires_mppe() {
             return self.give_up_mppe(now, Status::Refused, shared);
         }
         self.run_ccp(now, shared, |negotiator, run| {

@@ -325,7 +325,7 @@ impl PhaseStateMachine {
                         .reply_to_request(packet, &answer, &layer.options, run);
                 });
             }
-            Err(trouble) => self.handle_ncp_error(at, trouble, shared),
+            Err(error) => self.handle_ncp_error(at, error, shared),
         }
     }
 
@@ -334,13 +334,13 @@ impl PhaseStateMachine {
         self.run_ncp(now, at, shared, |layer, run| {
             fed = layer.negotiator.handle_packet(packet, &mut layer.options, run);
         });
-        if let Err(trouble) = fed {
-            self.handle_ncp_error(at, trouble, shared);
+        if let Err(error) = fed {
+            self.handle_ncp_error(at, error, shared);
         }
     }
 
-    fn handle_ncp_error(&mut self, at: usize, trouble: NegotiationError, shared: &mut BaseLinkState) {
-        match trouble {
+    fn handle_ncp_error(&mut self, at: usize, error: NegotiationError, shared: &mut BaseLinkState) {
+        match error {
             NegotiationError::Discard => shared.outputs.count(Counter::Discarded),
             NegotiationError::Fatal(cause) => self.ncps[at].held = Some(DeferredNcpEvent::GivenUp(cause)),
         }
@@ -392,7 +392,7 @@ impl PhaseStateMachine {
                 return true;
             }
             if let Some(withheld) = layer.take_released(accepted) {
-                let packet = Packet::parse(&withheld.octets).expect("it was parsed when it came");
+                let packet = Packet::parse(&withheld.octets).expect("it was parsed on receipt");
                 self.run_ncp(now, at, shared, |layer, run| {
                     layer
                         .negotiator
@@ -431,7 +431,7 @@ impl PhaseStateMachine {
                 });
             }
             DeferredNcpEvent::Packet(octets) => {
-                let packet = Packet::parse(octets).expect("it was parsed when it came");
+                let packet = Packet::parse(octets).expect("it was parsed on receipt");
                 if packet.code == code::CONFIGURE_REQUEST {
                     // Renegotiate as the automaton does in Opened, except that the Configure-Ack waits for a
                     // commit.

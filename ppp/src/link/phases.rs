@@ -60,15 +60,15 @@ pub(super) struct PhaseStateMachine {
     /// Present while MPPE is being negotiated. `ncps` stays empty during that time.
     pub(super) ccp: Option<CcpNegotiation>,
     pub(super) ncps: Vec<NcpLayer>,
-    pub(super) leaving: Option<DeferredLcpEvent>,
+    pub(super) deferred: Option<DeferredLcpEvent>,
     pub(super) in_flight: Option<PendingCommit>,
-    pub(super) together: FirstCommitDelay,
+    pub(super) commit_delay: FirstCommitDelay,
     pub(super) setup_deadline: Option<Duration>,
     close_deadline: Option<Duration>,
     /// Why the link is ending.
     ending: Option<Cause>,
     /// Whether any LCP packet has been received from the peer.
-    heard_lcp: bool,
+    lcp_received: bool,
     /// Whether the peer sent a Terminate-Request before LCP was open.
     peer_gave_up: bool,
 }
@@ -86,13 +86,13 @@ impl PhaseStateMachine {
             user: Vec::new(),
             ccp: None,
             ncps: Vec::new(),
-            leaving: None,
+            deferred: None,
             in_flight: None,
-            together: FirstCommitDelay::No,
+            commit_delay: FirstCommitDelay::No,
             setup_deadline: None,
             close_deadline: None,
             ending: None,
-            heard_lcp: false,
+            lcp_received: false,
             peer_gave_up: false,
         }
     }
@@ -120,7 +120,7 @@ impl PhaseStateMachine {
             return machine;
         };
         let mut machine = Self::new(Phase::Establish, Negotiator::opened(id, &config), options);
-        machine.heard_lcp = true;
+        machine.lcp_received = true;
         machine.setup_deadline = Some(now + config.setup_timeout);
         machine.authenticate_by_proxy(now, proxy, shared);
         machine
@@ -131,7 +131,7 @@ impl PhaseStateMachine {
         let row = shared
             .row
             .as_ref()
-            .expect("a link without a machine is open or dead");
+            .expect("a link without a state machine is open or dead");
         let (ours, mut peer) = row.lcp_params();
         let config = shared.config.clone();
         let mut auth = row.auth;
@@ -141,7 +141,7 @@ impl PhaseStateMachine {
         let options = LcpOptions::agreed(&config, shared.random.fork(), ours, peer, auth);
         let lcp = Negotiator::opened(shared.random.octet(), &config);
         let mut machine = Self::new(Phase::Network, lcp, options);
-        machine.heard_lcp = true;
+        machine.lcp_received = true;
         machine.user.clone_from(&row.user);
         let answered = shared.answered.take().map(|answered| *answered);
         machine.auth = auth.and_then(|method| Authenticator::for_open_link(method, answered));
@@ -162,7 +162,7 @@ impl PhaseStateMachine {
     pub(super) fn is_idle(&self, shared: &BaseLinkState) -> bool {
         self.phase == Phase::Network
             && self.lcp.state() == State::Opened
-            && self.leaving.is_none()
+            && self.deferred.is_none()
             && self.in_flight.is_none()
             && shared.row.is_some()
             && self.supplicant.as_ref().and_then(Supplicant::deadline).is_none()
@@ -181,7 +181,7 @@ impl PhaseStateMachine {
             self.lcp.deadline(),
             self.setup_deadline,
             self.close_deadline,
-            self.together.deadline(),
+            self.commit_delay.deadline(),
         ];
         let auth = self.auth.as_ref().and_then(Authenticator::deadline);
         let proof = self.supplicant.as_ref().and_then(Supplicant::deadline);
@@ -227,7 +227,7 @@ impl PhaseStateMachine {
     }
 
     fn lcp_timeout_cause(&self) -> Cause {
-        match (self.peer_gave_up, self.heard_lcp) {
+        match (self.peer_gave_up, self.lcp_received) {
             (true, _) => Cause::Terminated(Direction::Peer),
             (false, true) => Cause::LcpTimeout,
             (false, false) => Cause::NoLcp,
@@ -238,7 +238,7 @@ impl PhaseStateMachine {
         if frame.protocol == protocol::LCP {
             return self.handle_lcp(now, frame.information, shared);
         }
-        if self.lcp.state() != State::Opened || self.leaving.is_some() {
+        if self.lcp.state() != State::Opened || self.deferred.is_some() {
             return shared.outputs.count(Counter::WrongPhase);
         }
         if protocol::is_network_control(frame.protocol) {
@@ -282,7 +282,7 @@ impl PhaseStateMachine {
         let Ok(packet) = Packet::parse_control(octets) else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
-        self.heard_lcp = true;
+        self.lcp_received = true;
         match packet.code {
             code::PROTOCOL_REJECT => return self.handle_protocol_reject(now, &packet, shared),
             code::IDENTIFICATION | code::TIME_REMAINING => return shared.outputs.count(Counter::Information),
@@ -301,15 +301,15 @@ impl PhaseStateMachine {
     /// Holds an event that takes LCP out of Opened until the row is removed. A held local close is never
     /// replaced. A held termination by the peer is not replaced by a renegotiation (RFC 1661 §4.1, Stopping).
     fn hold_lcp_event(&mut self, reason: DeferredLcpEvent) {
-        let stays = match &self.leaving {
+        let keep_held = match &self.deferred {
             None => false,
             Some(DeferredLcpEvent::Close) => true,
             Some(before) => {
                 self.termination_cause(before).is_some() && self.termination_cause(&reason).is_none()
             }
         };
-        if !stays {
-            self.leaving = Some(reason);
+        if !keep_held {
+            self.deferred = Some(reason);
         }
     }
 
@@ -333,7 +333,7 @@ impl PhaseStateMachine {
         self.ending = Some(cause);
         self.setup_deadline = None;
         self.close_deadline = Some(now + CLOSE_TIMEOUT);
-        self.leaving = Some(DeferredLcpEvent::Close);
+        self.deferred = Some(DeferredLcpEvent::Close);
     }
 
     /// Ends the link without notifying the peer.
@@ -360,7 +360,7 @@ impl PhaseStateMachine {
         self.ending = self.termination_cause(leaving).or(self.ending);
         match leaving {
             DeferredLcpEvent::Packet(octets) => {
-                let packet = Packet::parse(octets).expect("it was parsed when it came");
+                let packet = Packet::parse(octets).expect("it was parsed on receipt");
                 self.feed_lcp(now, &packet, shared);
             }
             DeferredLcpEvent::Rejected => {

@@ -35,7 +35,7 @@ impl PhaseStateMachine {
     /// complete.
     pub(super) fn authenticate_by_proxy(&mut self, now: Duration, proxy: &Proxy, shared: &mut BaseLinkState) {
         let method = self.options.auth();
-        match method.and_then(|method| proxy.authentication(method).map(|heard| (method, heard))) {
+        match method.and_then(|method| proxy.authentication(method).map(|received| (method, received))) {
             Some((method, (id, request))) => {
                 self.phase = Phase::Authenticate;
                 self.auth = Some(Authenticator::proxied(method, id));

@@ -16,13 +16,13 @@ fn config(method: AuthMethod) -> LinkConfig {
 
 /// Returns a link in the authentication phase, and its outputs on entering that phase.
 fn authenticating(method: AuthMethod) -> (LinkFixture, Vec<LinkOutput>) {
-    let (mut bench, said) = LinkFixture::start(config(method));
-    let said = bench.open_lcp(&said);
-    (bench, said)
+    let (mut bench, output) = LinkFixture::start(config(method));
+    let output = bench.open_lcp(&output);
+    (bench, output)
 }
 
-fn challenge_in(said: &[LinkOutput]) -> (u8, [u8; 16]) {
-    match said {
+fn challenge_in(output: &[LinkOutput]) -> (u8, [u8; 16]) {
+    match output {
         [LinkOutput::Packet(CHAP, 1, id, data)] => {
             assert_eq!((data[0], &data[17..]), (16, &b"lns"[..]));
             (*id, data[1..17].try_into().unwrap())
@@ -52,11 +52,11 @@ fn ms_chap_response(challenge: &[u8; 16]) -> Vec<u8> {
 
 #[test]
 fn pap_success_starts_ipcp() {
-    let (mut bench, said) = authenticating(AuthMethod::Pap);
-    assert_eq!(said, []);
-    let said = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [LinkOutput::Authenticate(serial, request)] = &said[..] else {
-        panic!("{said:?}")
+    let (mut bench, output) = authenticating(AuthMethod::Pap);
+    assert_eq!(output, []);
+    let output = bench.input(PAP, 1, 4, b"\x04user\x06secret");
+    let [LinkOutput::Authenticate(serial, request)] = &output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(request.name, b"user");
     assert!(request.verify(&Secret::new(*b"secret")).is_some());
@@ -69,24 +69,24 @@ fn pap_success_starts_ipcp() {
         message: b"hi".to_vec(),
         ms_chap_success: None,
     };
-    let said = bench.verdict(*serial, verdict);
-    assert_eq!(said[0], packet(PAP, 2, 4, b"\x02hi"));
-    assert_eq!(last_request(&said, IPCP).1, [3, 6, 10, 0, 0, 1]);
+    let output = bench.verdict(*serial, verdict);
+    assert_eq!(output[0], packet(PAP, 2, 4, b"\x02hi"));
+    assert_eq!(last_request(&output, IPCP).1, [3, 6, 10, 0, 0, 1]);
 }
 
 #[test]
 fn s_127_retransmitted_pap_request_is_verified_only_once() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
-    let said = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(PAP, 1, 4, b"\x04user\x06secret");
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(bench.input(PAP, 1, 4, b"\x04user\x06secret"), []);
     // A retransmission may have a new identifier. The reply uses the latest one.
     assert_eq!(bench.input(PAP, 1, 5, b"\x04user\x06secret"), []);
     assert_eq!(bench.counts, [Counter::AuthRepeated; 2]);
-    let said = bench.verdict(serial, accept());
-    assert_eq!(said[0], packet(PAP, 2, 5, b"\0"));
+    let output = bench.verdict(serial, accept());
+    assert_eq!(output[0], packet(PAP, 2, 5, b"\0"));
     // In the network phase, a retransmission still gets the same reply.
     assert_eq!(
         bench.input(PAP, 1, 6, b"\x04user\x06secret"),
@@ -97,14 +97,14 @@ fn s_127_retransmitted_pap_request_is_verified_only_once() {
 #[test]
 fn a_pap_nak_ends_the_link() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
-    let said = bench.input(PAP, 1, 4, b"\x04user\x05wrong");
-    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(PAP, 1, 4, b"\x04user\x05wrong");
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
-    let said = bench.verdict(serial, reject(b"no"));
-    assert_eq!(said[0], packet(PAP, 3, 4, b"\x02no"));
-    let [_, LinkOutput::Packet(LCP, TERMINATE, id, _)] = said[..] else {
-        panic!("{said:?}")
+    let output = bench.verdict(serial, reject(b"no"));
+    assert_eq!(output[0], packet(PAP, 3, 4, b"\x02no"));
+    let [_, LinkOutput::Packet(LCP, TERMINATE, id, _)] = output[..] else {
+        panic!("{output:?}")
     };
     let cause = Cause::AuthFailed(Some(AuthMethod::Pap));
     assert_eq!(
@@ -116,17 +116,20 @@ fn a_pap_nak_ends_the_link() {
 
 #[test]
 fn chap_retransmits_the_same_challenge_until_the_timeout() {
-    let (mut bench, said) = authenticating(AuthMethod::ChapMd5);
-    let challenge = challenge_in(&said);
+    let (mut bench, output) = authenticating(AuthMethod::ChapMd5);
+    let challenge = challenge_in(&output);
     for repeat in 1..10 {
-        let said = bench.next_timer();
-        assert_eq!((challenge_in(&said), bench.now), (challenge, seconds(3 * repeat)));
+        let output = bench.next_timer();
+        assert_eq!(
+            (challenge_in(&output), bench.now),
+            (challenge, seconds(3 * repeat))
+        );
     }
-    let said = bench.next_timer();
-    assert!(matches!(said[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
-    let said = bench.run_until(seconds(40));
+    let output = bench.next_timer();
+    assert!(matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
+    let output = bench.run_until(seconds(40));
     assert_eq!(
-        said.last(),
+        output.last(),
         Some(&LinkOutput::Finished(Cause::AuthTimeout(Some(
             AuthMethod::ChapMd5
         ))))
@@ -135,19 +138,19 @@ fn chap_retransmits_the_same_challenge_until_the_timeout() {
 
 #[test]
 fn s_128_wrong_response_id_is_dropped_and_duplicate_gets_same_reply() {
-    let (mut bench, said) = authenticating(AuthMethod::ChapMd5);
-    let (id, challenge) = challenge_in(&said);
+    let (mut bench, output) = authenticating(AuthMethod::ChapMd5);
+    let (id, challenge) = challenge_in(&output);
     let response = md5_response(id, b"secret", &challenge);
     assert_eq!(bench.input(CHAP, 2, id.wrapping_sub(1), &response), []);
-    let said = bench.input(CHAP, 2, id, &response);
-    let [LinkOutput::Authenticate(serial, request)] = &said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(CHAP, 2, id, &response);
+    let [LinkOutput::Authenticate(serial, request)] = &output[..] else {
+        panic!("{output:?}")
     };
     assert!(matches!(&request.credential, Credential::ChapMd5 { id: with, .. } if *with == id));
     assert!(request.verify(&Secret::new(*b"secret")).is_some());
     assert_eq!(bench.input(CHAP, 2, id, &response), []);
-    let said = bench.verdict(*serial, accept());
-    assert_eq!(said[0], packet(CHAP, 3, id, b""));
+    let output = bench.verdict(*serial, accept());
+    assert_eq!(output[0], packet(CHAP, 3, id, b""));
     assert_eq!(bench.input(CHAP, 2, id, &response), [packet(CHAP, 3, id, b"")]);
     assert_eq!(bench.input(CHAP, 2, id.wrapping_add(1), &response), []);
 }
@@ -155,32 +158,32 @@ fn s_128_wrong_response_id_is_dropped_and_duplicate_gets_same_reply() {
 /// Completes CHAP, and returns the link's outputs after the Response. The peer has not received the Success
 /// yet.
 fn link_after_chap_success() -> (LinkFixture, Vec<LinkOutput>) {
-    let (mut bench, said) = authenticating(AuthMethod::ChapMd5);
-    let (id, challenge) = challenge_in(&said);
-    let said = bench.input(CHAP, 2, id, &md5_response(id, b"secret", &challenge));
-    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let (mut bench, output) = authenticating(AuthMethod::ChapMd5);
+    let (id, challenge) = challenge_in(&output);
+    let output = bench.input(CHAP, 2, id, &md5_response(id, b"secret", &challenge));
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
-    let said = bench.verdict(serial, accept());
-    (bench, said)
+    let output = bench.verdict(serial, accept());
+    (bench, output)
 }
 
 #[test]
 fn auth_success_is_resent_until_the_peer_starts_an_ncp() {
-    let (mut bench, said) = link_after_chap_success();
+    let (mut bench, output) = link_after_chap_success();
     assert!(matches!(
-        said[..],
+        output[..],
         [
             LinkOutput::Packet(CHAP, 3, ..),
             LinkOutput::Packet(IPCP, REQUEST, ..)
         ]
     ));
     for _ in 0..3 {
-        assert_eq!(bench.next_timer(), said);
+        assert_eq!(bench.next_timer(), output);
     }
     // Any NCP frame, even of an unsupported protocol, shows that the peer has received the Success.
     bench.input(0x80fd, REQUEST, 1, &[]);
-    assert_eq!(bench.next_timer(), said[1..]);
+    assert_eq!(bench.next_timer(), output[1..]);
 }
 
 #[test]
@@ -190,23 +193,23 @@ fn no_auth_reply_is_resent_on_a_link_without_authentication() {
 }
 
 /// Brings a link from the network phase to open.
-fn open(bench: &mut LinkFixture, said: &[LinkOutput]) {
-    let (id, options) = last_request(said, IPCP);
+fn open(bench: &mut LinkFixture, output: &[LinkOutput]) {
+    let (id, options) = last_request(output, IPCP);
     bench.input(IPCP, ACK, id, &options);
-    let said = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let [LinkOutput::Open(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
+    let [LinkOutput::Open(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
     bench.accept_commit(serial);
 }
 
 #[test]
 fn s_128_a_response_repeated_on_an_open_link_gets_the_same_answer() {
-    let (mut bench, said) = link_after_chap_success();
-    let [LinkOutput::Packet(CHAP, 3, id, _), ..] = said[..] else {
-        panic!("{said:?}")
+    let (mut bench, output) = link_after_chap_success();
+    let [LinkOutput::Packet(CHAP, 3, id, _), ..] = output[..] else {
+        panic!("{output:?}")
     };
-    open(&mut bench, &said);
+    open(&mut bench, &output);
     for _ in 0..2 {
         assert_eq!(bench.input(CHAP, 2, id, &[16; 21]), [packet(CHAP, 3, id, b"")]);
         assert_eq!(bench.input(CHAP, 2, id.wrapping_sub(1), &[16; 21]), []);
@@ -214,13 +217,13 @@ fn s_128_a_response_repeated_on_an_open_link_gets_the_same_answer() {
     // A link that is restored from its stored state no longer has the CHAP identifier, so it cannot repeat
     // the reply.
     let row = bench.link.row().unwrap().clone();
-    let mut reborn = LinkFixture::resume(config(AuthMethod::ChapMd5), &row, seconds(1), 5);
-    assert_eq!(reborn.input(CHAP, 2, id, &[16; 21]), []);
-    assert_eq!(reborn.counts, [Counter::WrongPhase]);
+    let mut restored = LinkFixture::resume(config(AuthMethod::ChapMd5), &row, seconds(1), 5);
+    assert_eq!(restored.input(CHAP, 2, id, &[16; 21]), []);
+    assert_eq!(restored.counts, [Counter::WrongPhase]);
     // LCP renegotiation discards the old reply.
-    let said = bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
-    let said = bench.accept_commit(expect_leave_commit(&said));
-    let (request, options) = last_request(&said, LCP);
+    let output = bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
+    let output = bench.accept_commit(expect_leave_commit(&output));
+    let (request, options) = last_request(&output, LCP);
     assert!(matches!(
         bench.input(LCP, ACK, request, &options)[..],
         [LinkOutput::Packet(CHAP, 1, ..)]
@@ -230,12 +233,12 @@ fn s_128_a_response_repeated_on_an_open_link_gets_the_same_answer() {
 
 #[test]
 fn s_128_ms_chap_v2_success_is_resent_on_an_open_link() {
-    let (mut bench, said) = authenticating(AuthMethod::MsChapV2);
-    let (id, challenge) = challenge_in(&said);
+    let (mut bench, output) = authenticating(AuthMethod::MsChapV2);
+    let (id, challenge) = challenge_in(&output);
     let response = ms_chap_response(&challenge);
-    let said = bench.input(CHAP, 2, id, &response);
-    let [LinkOutput::Authenticate(serial, request)] = &said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(CHAP, 2, id, &response);
+    let [LinkOutput::Authenticate(serial, request)] = &output[..] else {
+        panic!("{output:?}")
     };
     let accepted = request.verify(&Secret::new(*b"clientPass")).unwrap();
     let verdict = Verdict::Accept {
@@ -244,23 +247,23 @@ fn s_128_ms_chap_v2_success_is_resent_on_an_open_link() {
         message: Vec::new(),
         ms_chap_success: accepted.ms_chap_success,
     };
-    let said = bench.verdict(*serial, verdict);
-    open(&mut bench, &said);
-    assert_eq!(bench.input(CHAP, 2, id, &response), said[..1]);
+    let output = bench.verdict(*serial, verdict);
+    open(&mut bench, &output);
+    assert_eq!(bench.input(CHAP, 2, id, &response), output[..1]);
 }
 
 #[test]
 fn duplicate_pap_request_on_an_open_or_restored_link_is_acknowledged() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
-    let said = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(PAP, 1, 4, b"\x04user\x06secret");
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
-    let said = bench.verdict(serial, accept());
-    open(&mut bench, &said);
+    let output = bench.verdict(serial, accept());
+    open(&mut bench, &output);
     let row = bench.link.row().unwrap().clone();
-    let reborn = LinkFixture::resume(config(AuthMethod::Pap), &row, seconds(1), 5);
-    for mut bench in [bench, reborn] {
+    let restored = LinkFixture::resume(config(AuthMethod::Pap), &row, seconds(1), 5);
+    for mut bench in [bench, restored] {
         let ack = packet(PAP, 2, 9, b"\0");
         assert_eq!(bench.input(PAP, 1, 9, b"\x04user\x06secret"), [ack]);
         assert_eq!(bench.link.row(), Some(&row));
@@ -269,9 +272,9 @@ fn duplicate_pap_request_on_an_open_or_restored_link_is_acknowledged() {
 
 #[test]
 fn looped_back_challenge_is_dropped() {
-    let (mut bench, said) = authenticating(AuthMethod::ChapMd5);
-    let [LinkOutput::Packet(CHAP, 1, id, data)] = &said[..] else {
-        panic!("{said:?}")
+    let (mut bench, output) = authenticating(AuthMethod::ChapMd5);
+    let [LinkOutput::Packet(CHAP, 1, id, data)] = &output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(bench.input(CHAP, 1, *id, data), []);
     assert_eq!(bench.counts, [Counter::Discarded]);
@@ -279,11 +282,11 @@ fn looped_back_challenge_is_dropped() {
 
 #[test]
 fn ms_chap_v2_authenticates_both_sides() {
-    let (mut bench, said) = authenticating(AuthMethod::MsChapV2);
-    let (id, challenge) = challenge_in(&said);
-    let said = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
-    let [LinkOutput::Authenticate(serial, request)] = &said[..] else {
-        panic!("{said:?}")
+    let (mut bench, output) = authenticating(AuthMethod::MsChapV2);
+    let (id, challenge) = challenge_in(&output);
+    let output = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
+    let [LinkOutput::Authenticate(serial, request)] = &output[..] else {
+        panic!("{output:?}")
     };
     assert!(request.verify(&Secret::new(*b"other")).is_none());
     let accepted = request.verify(&Secret::new(*b"clientPass")).unwrap();
@@ -295,44 +298,44 @@ fn ms_chap_v2_authenticates_both_sides() {
         message: b"welcome".to_vec(),
         ms_chap_success: accepted.ms_chap_success,
     };
-    let said = bench.verdict(*serial, verdict);
+    let output = bench.verdict(*serial, verdict);
     assert_eq!(
-        said[0],
+        output[0],
         packet(CHAP, 3, id, &[&proof[..], b" M=welcome"].concat())
     );
 }
 
 #[test]
 fn ms_chap_v2_fails_without_a_retry() {
-    let (mut bench, said) = authenticating(AuthMethod::MsChapV2);
-    let (id, challenge) = challenge_in(&said);
-    let said = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
-    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let (mut bench, output) = authenticating(AuthMethod::MsChapV2);
+    let (id, challenge) = challenge_in(&output);
+    let output = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
-    let said = bench.verdict(serial, reject(b"no"));
-    let LinkOutput::Packet(CHAP, 4, _, message) = &said[0] else {
-        panic!("{said:?}")
+    let output = bench.verdict(serial, reject(b"no"));
+    let LinkOutput::Packet(CHAP, 4, _, message) = &output[0] else {
+        panic!("{output:?}")
     };
     let text = String::from_utf8(message.clone()).unwrap();
     assert!(
         text.starts_with("E=691 R=0 C=") && text.ends_with(" V=3 M=no") && text.len() == 53,
         "{text}"
     );
-    assert!(matches!(said[1], LinkOutput::Packet(LCP, TERMINATE, ..)));
+    assert!(matches!(output[1], LinkOutput::Packet(LCP, TERMINATE, ..)));
 }
 
 #[test]
 fn ms_chap_v2_accept_without_authenticator_response_fails() {
-    let (mut bench, said) = authenticating(AuthMethod::MsChapV2);
-    let (id, challenge) = challenge_in(&said);
-    let said = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
-    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let (mut bench, output) = authenticating(AuthMethod::MsChapV2);
+    let (id, challenge) = challenge_in(&output);
+    let output = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
-    let said = bench.verdict(serial, accept());
+    let output = bench.verdict(serial, accept());
     assert!(matches!(
-        said[..],
+        output[..],
         [
             LinkOutput::Packet(CHAP, 4, ..),
             LinkOutput::Packet(LCP, TERMINATE, ..)
@@ -342,27 +345,27 @@ fn ms_chap_v2_accept_without_authenticator_response_fails() {
 
 #[test]
 fn s_129_user_name_is_passed_to_the_application_unchanged() {
-    let (mut bench, said) = authenticating(AuthMethod::ChapMd5);
-    let (id, _) = challenge_in(&said);
+    let (mut bench, output) = authenticating(AuthMethod::ChapMd5);
+    let (id, _) = challenge_in(&output);
     let name = [&[0, 0xff, 0xfe][..], &[b'n'; 252]].concat();
-    let said = bench.input(CHAP, 2, id, &[&[16][..], &[0; 16], &name].concat());
-    assert!(matches!(&said[..], [LinkOutput::Authenticate(_, request)] if request.name == name));
+    let output = bench.input(CHAP, 2, id, &[&[16][..], &[0; 16], &name].concat());
+    assert!(matches!(&output[..], [LinkOutput::Authenticate(_, request)] if request.name == name));
 }
 
 #[test]
 fn result_of_an_abandoned_authentication_is_ignored() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
-    let said = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [LinkOutput::Authenticate(old, _)] = said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(PAP, 1, 4, b"\x04user\x06secret");
+    let [LinkOutput::Authenticate(old, _)] = output[..] else {
+        panic!("{output:?}")
     };
     // The peer renegotiates LCP and sends a different user name.
-    let said = bench.input(LCP, REQUEST, 2, &PEER_OPTIONS);
-    let (id, options) = last_request(&said, LCP);
+    let output = bench.input(LCP, REQUEST, 2, &PEER_OPTIONS);
+    let (id, options) = last_request(&output, LCP);
     bench.input(LCP, ACK, id, &options);
-    let said = bench.input(PAP, 1, 4, b"\x05other\x05wrong");
-    let [LinkOutput::Authenticate(new, _)] = said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(PAP, 1, 4, b"\x05other\x05wrong");
+    let [LinkOutput::Authenticate(new, _)] = output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(bench.verdict(old, accept()), []);
     assert!(matches!(
@@ -380,10 +383,10 @@ fn auth_protocol_that_was_not_negotiated_is_dropped() {
 
 #[test]
 fn without_a_network_protocol_the_link_ends() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    let said = bench.open_lcp(&said);
-    let [LinkOutput::Authenticate(serial, ref request)] = said[..] else {
-        panic!("{said:?}")
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    let output = bench.open_lcp(&output);
+    let [LinkOutput::Authenticate(serial, ref request)] = output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(request.credential, Credential::None);
     let nothing = Verdict::Accept {
@@ -392,9 +395,9 @@ fn without_a_network_protocol_the_link_ends() {
         message: Vec::new(),
         ms_chap_success: None,
     };
-    let said = bench.verdict(serial, nothing);
-    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = said[..] else {
-        panic!("{said:?}")
+    let output = bench.verdict(serial, nothing);
+    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(
         bench.input(LCP, TERMINATE_ACK, id, &[]),

@@ -201,9 +201,9 @@ impl LinkPair {
 
     #[track_caller]
     fn assert_up(&self) {
-        let row = self.caller.row.as_ref().expect("open here");
-        let there = self.server.row.as_ref().expect("open there");
-        assert_eq!((row.ncps.len(), there.ncps.len()), (2, 2), "{row:?}");
+        let row = self.caller.row.as_ref().expect("the client is open");
+        let remote = self.server.row.as_ref().expect("the server is open");
+        assert_eq!((row.ncps.len(), remote.ncps.len()), (2, 2), "{row:?}");
         let ends = row.ncps.iter().find_map(|open| match open.config {
             NcpConfig::Ipcp(config) => Some((config.local, config.peer)),
             NcpConfig::Ipv6cp(_) => None,
@@ -322,6 +322,6 @@ fn client_with_a_fixed_address_accepts_no_other() {
     world.assert_up();
     let mut world = LinkPair::new(&[], caller_config("", Some(LOCAL)));
     world.run_for(seconds(30));
-    let row = world.caller.row.expect("IPv6 is there");
+    let row = world.caller.row.expect("IPv6 is open");
     assert!(row.ncps.iter().all(|open| open.ncp() == Ncp::Ipv6cp));
 }

@@ -24,16 +24,16 @@ fn stored_link_state_contains_the_negotiated_parameters() {
 fn configure_ack_waits_for_the_peer_ack_and_the_commit() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
-    let said = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(IPCP, ACK, id, &options);
+    let [LinkOutput::Open(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
     // Neither a retransmission nor a commit with another serial releases the Ack.
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
     assert_eq!(bench.accept_commit(serial + 1), []);
-    let said = bench.accept_commit(serial);
+    let output = bench.accept_commit(serial);
     assert_eq!(
-        said,
+        output,
         [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]
     );
 }
@@ -42,11 +42,12 @@ fn configure_ack_waits_for_the_peer_ack_and_the_commit() {
 fn deferred_configure_request_expires_unanswered() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let said = bench.run_until(seconds(3));
+    let output = bench.run_until(seconds(3));
     assert!(
-        said.iter()
-            .all(|said| *said == packet(IPCP, REQUEST, id, &options)),
-        "{said:?}"
+        output
+            .iter()
+            .all(|output| *output == packet(IPCP, REQUEST, id, &options)),
+        "{output:?}"
     );
     assert_eq!(bench.counts, [Counter::WithheldDropped]);
     assert_eq!(bench.input(IPCP, ACK, id, &options), []);
@@ -57,16 +58,16 @@ fn latest_configure_request_replaces_the_deferred_one() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     bench.input(IPCP, REQUEST, 8, &GOOD_IPCP);
-    let said = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, row)] = &said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(IPCP, ACK, id, &options);
+    let [LinkOutput::Open(serial, row)] = &output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(row.ncps[0].request_id, 8);
     // A newer request that arrives while the commit is pending needs its own commit.
     assert_eq!(bench.input(IPCP, REQUEST, 9, &GOOD_IPCP), []);
-    let said = bench.accept_commit(*serial);
-    let [LinkOutput::Open(serial, row)] = &said[..] else {
-        panic!("{said:?}")
+    let output = bench.accept_commit(*serial);
+    let [LinkOutput::Open(serial, row)] = &output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(row.ncps[0].request_id, 9);
     assert_eq!(
@@ -94,20 +95,20 @@ fn duplicate_request_after_open_is_acknowledged_and_link_stays_up() {
 fn configure_request_repeated_after_data_traffic_renegotiates_ipcp() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     bench.link.set_data_seen();
-    let said = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let said = bench.accept_commit(expect_leave_commit(&said));
+    let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
+    let output = bench.accept_commit(expect_leave_commit(&output));
     // IPCP goes down, the link sends its own request, and the peer's request is withheld again.
     assert!(
         matches!(
-            said[..],
+            output[..],
             [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, REQUEST, ..)]
         ),
-        "{said:?}"
+        "{output:?}"
     );
-    let (id, options) = last_request(&said, IPCP);
-    let said = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let (id, options) = last_request(&output, IPCP);
+    let output = bench.input(IPCP, ACK, id, &options);
+    let [LinkOutput::Open(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(
         bench.accept_commit(serial),
@@ -118,22 +119,22 @@ fn configure_request_repeated_after_data_traffic_renegotiates_ipcp() {
 #[test]
 fn ipcp_renegotiation_waits_for_the_commit() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
-    let said = bench.input(IPCP, REQUEST, 8, &[3, 6, 0, 0, 0, 0]);
-    let serial = expect_leave_commit(&said);
+    let output = bench.input(IPCP, REQUEST, 8, &[3, 6, 0, 0, 0, 0]);
+    let serial = expect_leave_commit(&output);
     // Only the latest request is held, and echoes are still answered.
     assert_eq!(bench.input(IPCP, REQUEST, 9, &[3, 6, 0, 0, 0, 0]), []);
     assert!(matches!(
         bench.input(LCP, ECHO, 1, &[0; 4])[..],
         [LinkOutput::Packet(LCP, ECHO_REPLY, ..)]
     ));
-    let said = bench.accept_commit(serial);
+    let output = bench.accept_commit(serial);
     let [
         LinkOutput::Down(Ncp::Ipcp),
         LinkOutput::Packet(IPCP, REQUEST, ..),
         nak,
-    ] = &said[..]
+    ] = &output[..]
     else {
-        panic!("{said:?}")
+        panic!("{output:?}")
     };
     assert_eq!(*nak, packet(IPCP, NAK, 9, &GOOD_IPCP));
 }
@@ -148,9 +149,9 @@ fn open_at_the_second_attempt() -> LinkFixture {
     assert_eq!(bench.input(IPCP, ACK, id, &options), []);
     let nak = packet(IPCP, NAK, 6, &GOOD_IPCP);
     assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), [nak]);
-    let said = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let [LinkOutput::Open(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
+    let [LinkOutput::Open(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
     bench.accept_commit(serial);
     bench
@@ -192,9 +193,9 @@ fn duplicate_of_a_refused_request_does_not_replace_the_deferred_one() {
     }
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
     assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), []);
-    let said = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(IPCP, ACK, id, &options);
+    let [LinkOutput::Open(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), []);
     assert_eq!(
@@ -206,16 +207,16 @@ fn duplicate_of_a_refused_request_does_not_replace_the_deferred_one() {
 #[test]
 fn ipcp_terminate_waits_for_the_commit_and_ends_the_link() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
-    let said = bench.input(IPCP, TERMINATE, 8, &[]);
-    let said = bench.accept_commit(expect_leave_commit(&said));
+    let output = bench.input(IPCP, TERMINATE, 8, &[]);
+    let output = bench.accept_commit(expect_leave_commit(&output));
     assert_eq!(
-        said,
+        output,
         [LinkOutput::Down(Ncp::Ipcp), packet(IPCP, TERMINATE_ACK, 8, &[])]
     );
-    let said = bench.run_until(seconds(20));
-    assert!(matches!(said[0], LinkOutput::Packet(LCP, TERMINATE, ..)));
+    let output = bench.run_until(seconds(20));
+    assert!(matches!(output[0], LinkOutput::Packet(LCP, TERMINATE, ..)));
     assert_eq!(
-        said.last(),
+        output.last(),
         Some(&LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp))))
     );
 }
@@ -223,21 +224,21 @@ fn ipcp_terminate_waits_for_the_commit_and_ends_the_link() {
 #[test]
 fn s_122_protocol_reject_of_open_ipcp_waits_for_the_commit() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
-    let said = bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x21, 1]);
-    let said = bench.accept_commit(expect_leave_commit(&said));
+    let output = bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x21, 1]);
+    let output = bench.accept_commit(expect_leave_commit(&output));
     assert!(
         matches!(
-            said[..],
+            output[..],
             [
                 LinkOutput::Down(Ncp::Ipcp),
                 LinkOutput::Packet(IPCP, TERMINATE, ..)
             ]
         ),
-        "{said:?}"
+        "{output:?}"
     );
-    let said = bench.run_until(seconds(20));
+    let output = bench.run_until(seconds(20));
     assert_eq!(
-        said.last(),
+        output.last(),
         Some(&LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp))))
     );
 }
@@ -246,43 +247,43 @@ fn s_122_protocol_reject_of_open_ipcp_waits_for_the_commit() {
 fn s_123_lcp_renegotiation_waits_for_the_commit_and_reauthenticates() {
     let (mut bench, row) = LinkFixture::open(config_without_auth());
     let fresh = [1, 4, 0x05, 0xdc, 5, 6, 0x55, 0x66, 0x77, 0x88];
-    let said = bench.input(LCP, REQUEST, 1, &fresh);
-    let serial = expect_leave_commit(&said);
+    let output = bench.input(LCP, REQUEST, 1, &fresh);
+    let serial = expect_leave_commit(&output);
     // The renegotiation does not start before the commit.
     assert_eq!(bench.input(LCP, REQUEST, 2, &fresh), []);
     assert_eq!(
         bench
             .run_until(seconds(4))
             .iter()
-            .filter(|said| matches!(said, LinkOutput::Packet(LCP, 1..=6, ..)))
+            .filter(|output| matches!(output, LinkOutput::Packet(LCP, 1..=6, ..)))
             .count(),
         0
     );
-    let said = bench.accept_commit(serial);
+    let output = bench.accept_commit(serial);
     let [
         LinkOutput::Down(Ncp::Ipcp),
         LinkOutput::Packet(LCP, REQUEST, id, options),
         ack,
-    ] = &said[..]
+    ] = &output[..]
     else {
-        panic!("{said:?}")
+        panic!("{output:?}")
     };
     assert_eq!(*ack, packet(LCP, ACK, 2, &fresh));
     assert!(
         !options.ends_with(&row.local_magic.to_be_bytes()),
         "a new negotiation has a new magic number"
     );
-    let said = bench.input(LCP, ACK, *id, options);
-    assert!(matches!(said[..], [LinkOutput::Authenticate(..)]));
+    let output = bench.input(LCP, ACK, *id, options);
+    assert!(matches!(output[..], [LinkOutput::Authenticate(..)]));
 }
 
 #[test]
 fn s_124_terminate_ack_on_an_open_link_waits_for_the_commit() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
-    let said = bench.input(LCP, TERMINATE, 9, &[]);
-    let said = bench.accept_commit(expect_leave_commit(&said));
+    let output = bench.input(LCP, TERMINATE, 9, &[]);
+    let output = bench.accept_commit(expect_leave_commit(&output));
     assert_eq!(
-        said,
+        output,
         [LinkOutput::Down(Ncp::Ipcp), packet(LCP, TERMINATE_ACK, 9, &[])]
     );
     assert_eq!(
@@ -294,14 +295,14 @@ fn s_124_terminate_ack_on_an_open_link_waits_for_the_commit() {
 #[test]
 fn local_close_waits_for_the_commit() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
-    let said = bench.close(Cause::Administrative);
-    let said = bench.accept_commit(expect_leave_commit(&said));
+    let output = bench.close(Cause::Administrative);
+    let output = bench.accept_commit(expect_leave_commit(&output));
     let [
         LinkOutput::Down(Ncp::Ipcp),
         LinkOutput::Packet(LCP, TERMINATE, id, _),
-    ] = said[..]
+    ] = output[..]
     else {
-        panic!("{said:?}")
+        panic!("{output:?}")
     };
     assert_eq!(
         bench.input(LCP, TERMINATE_ACK, id, &[]),
@@ -348,10 +349,10 @@ fn configure_request_after_a_terminate_request_is_ignored() {
 fn close_times_out_silently_without_a_commit() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     expect_leave_commit(&bench.close(Cause::Administrative));
-    let said = bench.run_until(seconds(10));
-    let rest: Vec<_> = said
+    let output = bench.run_until(seconds(10));
+    let rest: Vec<_> = output
         .iter()
-        .filter(|said| !matches!(said, LinkOutput::Packet(LCP, ECHO, ..)))
+        .filter(|output| !matches!(output, LinkOutput::Packet(LCP, ECHO, ..)))
         .collect();
     assert_eq!(
         rest,
@@ -366,9 +367,9 @@ fn close_times_out_silently_without_a_commit() {
 fn terminate_while_opening_waits_for_the_open_and_close_commits() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let said = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(open, _)] = said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(IPCP, ACK, id, &options);
+    let [LinkOutput::Open(open, _)] = output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(bench.input(LCP, TERMINATE, 9, &[]), []);
     let leave = expect_leave_commit(&bench.accept_commit(open));
@@ -383,8 +384,8 @@ fn setup_times_out_silently_without_a_commit() {
     bench.input(IPCP, ACK, id, &options);
     let mut finished = None;
     while finished.is_none() {
-        for said in bench.next_timer() {
-            match said {
+        for output in bench.next_timer() {
+            match output {
                 // The peer goes on acknowledging, so that no restart counter runs out.
                 LinkOutput::Packet(IPCP, REQUEST, id, data) => {
                     assert_eq!(bench.input(IPCP, ACK, id, &data), [])

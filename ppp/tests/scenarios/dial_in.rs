@@ -24,10 +24,10 @@ fn is_lcp_request(octets: &[u8]) -> bool {
 
 /// Asserts that both sides stay up for five minutes without reconnecting.
 fn assert_stays_up(world: &mut Simulation) {
-    let ups = world.client.ups;
+    let up_count = world.client.ups;
     world.run_for(seconds(300));
     assert!(world.client.is_up() && world.up && world.finished.is_none());
-    assert_eq!(world.client.ups, ups);
+    assert_eq!(world.client.ups, up_count);
     assert_eq!(world.client.address(), PEER);
 }
 
@@ -187,7 +187,7 @@ fn setup_succeeds_despite_a_restart_at_any_moment() {
         world.run_for(seconds(30));
         assert!(
             world.client.is_up() && world.up && world.finished.is_none(),
-            "reborn at {millis} ms"
+            "restored at {millis} ms"
         );
         assert_stays_up(&mut world);
     }

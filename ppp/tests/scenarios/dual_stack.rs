@@ -11,8 +11,8 @@ const BOTH_NCPS: [(Ncp, u16, &[u8]); 2] =
 
 /// Returns a link that may open both protocols, and its two Configure-Requests.
 fn authorized_link() -> (LinkFixture, [(u8, Vec<u8>); 2]) {
-    let (bench, said) = LinkFixture::authorized(config_without_auth(), accept_dual_stack());
-    let requests = BOTH_NCPS.map(|(_, protocol, _)| last_request(&said, protocol));
+    let (bench, output) = LinkFixture::authorized(config_without_auth(), accept_dual_stack());
+    let requests = BOTH_NCPS.map(|(_, protocol, _)| last_request(&output, protocol));
     (bench, requests)
 }
 
@@ -21,12 +21,12 @@ fn authorized_link() -> (LinkFixture, [(u8, Vec<u8>); 2]) {
 fn negotiate_ncp(bench: &mut LinkFixture, which: usize, (id, options): &(u8, Vec<u8>)) -> (u32, OpenLink) {
     let (_, protocol, good) = BOTH_NCPS[which];
     assert_eq!(bench.input(protocol, ACK, *id, options), []);
-    let said = bench.input(protocol, REQUEST, 7, good);
-    expect_open_commit(&said)
+    let output = bench.input(protocol, REQUEST, 7, good);
+    expect_open_commit(&output)
 }
 
-fn expect_open_commit(said: &[LinkOutput]) -> (u32, OpenLink) {
-    match said {
+fn expect_open_commit(output: &[LinkOutput]) -> (u32, OpenLink) {
+    match output {
         [.., LinkOutput::Open(serial, row)] => (*serial, row.clone()),
         other => panic!("{other:?}"),
     }
@@ -79,9 +79,9 @@ fn second_ncp_does_not_delay_the_first() {
     // IPV6CP is negotiated while IPCP's commit is pending. Only IPV6CP waits for the second commit.
     assert_eq!(bench.input(IPV6CP, ACK, requests[1].0, &requests[1].1), []);
     assert_eq!(bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP), []);
-    let said = bench.accept_commit(serial);
-    assert_eq!(said[..2], outputs_on_open(0));
-    let (serial, row) = expect_open_commit(&said);
+    let output = bench.accept_commit(serial);
+    assert_eq!(output[..2], outputs_on_open(0));
+    let (serial, row) = expect_open_commit(&output);
     assert_eq!(row.ncps.len(), 2);
     assert_eq!(bench.accept_commit(serial), outputs_on_open(1));
 }
@@ -122,12 +122,12 @@ fn both_ncps_can_open_with_a_single_commit() {
 fn wait_for_second_ncp_ends_on_timeout_or_protocol_reject() {
     for is_rejected in [false, true] {
         let mut bench = waiting_for_second(0);
-        let (begun, [high, low]) = (bench.now, IPV6CP.to_be_bytes());
+        let (start, [high, low]) = (bench.now, IPV6CP.to_be_bytes());
         let (serial, row) = expect_open_commit(&match is_rejected {
             true => bench.input(LCP, PROTOCOL_REJECT, 1, &[high, low, 1]),
             false => bench.next_timer(),
         });
-        assert_eq!(bench.now - begun, SECOND_NCP_TIMEOUT * u32::from(!is_rejected));
+        assert_eq!(bench.now - start, SECOND_NCP_TIMEOUT * u32::from(!is_rejected));
         assert_eq!(open_and_granted_ncps(&row).0, [Ncp::Ipcp]);
         assert_eq!(bench.accept_commit(serial), outputs_on_open(0));
     }
@@ -151,8 +151,8 @@ fn timeout_of_one_ncp_does_not_affect_the_other() {
         // The peer answers echoes, but ignores the other protocol.
         let mut requests = 0;
         while bench.now < seconds(300) {
-            for said in bench.next_timer() {
-                match said {
+            for output in bench.next_timer() {
+                match output {
                     LinkOutput::Packet(LCP, ECHO, id, _) => {
                         bench.input(LCP, ECHO_REPLY, id, &PEER_MAGIC.to_be_bytes());
                     }
@@ -176,14 +176,14 @@ fn protocol_reject_of_one_ncp_does_not_affect_the_other() {
         assert_eq!(bench.accept_commit(serial), outputs_on_open(1 - at));
         // The reject arrives when both protocols are open.
         let (mut bench, _) = open();
-        let said = bench.input(LCP, PROTOCOL_REJECT, 1, &[high, low, 1]);
-        let (serial, row) = expect_open_commit(&said);
+        let output = bench.input(LCP, PROTOCOL_REJECT, 1, &[high, low, 1]);
+        let (serial, row) = expect_open_commit(&output);
         assert_eq!(
             open_and_granted_ncps(&row),
             (vec![BOTH_NCPS[1 - at].0], vec![BOTH_NCPS[at].0])
         );
-        let said = bench.accept_commit(serial);
-        assert_eq!(said[0], LinkOutput::Down(BOTH_NCPS[at].0));
+        let output = bench.accept_commit(serial);
+        assert_eq!(output[0], LinkOutput::Down(BOTH_NCPS[at].0));
         assert_eq!(bench.link.row(), Some(&row));
     }
 }
@@ -194,10 +194,10 @@ fn failed_negotiation_of_one_ncp_does_not_affect_the_other() {
     for id in 1..3 {
         bench.input(IPV6CP, REQUEST, id, &[]);
     }
-    let said = bench.input(IPV6CP, REQUEST, 3, &[]);
+    let output = bench.input(IPV6CP, REQUEST, 3, &[]);
     assert!(
-        matches!(said[..], [LinkOutput::Packet(IPV6CP, TERMINATE, ..)]),
-        "{said:?}"
+        matches!(output[..], [LinkOutput::Packet(IPV6CP, TERMINATE, ..)]),
+        "{output:?}"
     );
     assert_eq!(bench.link.row(), Some(&row));
 }
@@ -205,11 +205,11 @@ fn failed_negotiation_of_one_ncp_does_not_affect_the_other() {
 #[test]
 fn peer_can_close_and_reopen_one_ncp() {
     let (mut bench, _) = open();
-    let said = bench.input(IPV6CP, TERMINATE, 9, &[]);
-    let (serial, row) = expect_open_commit(&said);
+    let output = bench.input(IPV6CP, TERMINATE, 9, &[]);
+    let (serial, row) = expect_open_commit(&output);
     assert_eq!(open_and_granted_ncps(&row), (vec![Ncp::Ipcp], vec![Ncp::Ipv6cp]));
     // Nothing is sent before the commit.
-    assert!(said.len() == 1);
+    assert!(output.len() == 1);
     assert_eq!(
         bench.accept_commit(serial),
         [
@@ -218,10 +218,10 @@ fn peer_can_close_and_reopen_one_ncp() {
         ]
     );
     bench.run_until(bench.now + seconds(4));
-    let said = bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP);
-    let (id, options) = last_request(&said, IPV6CP);
-    let said = bench.input(IPV6CP, ACK, id, &options);
-    let (serial, _) = expect_open_commit(&said);
+    let output = bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP);
+    let (id, options) = last_request(&output, IPV6CP);
+    let output = bench.input(IPV6CP, ACK, id, &options);
+    let (serial, _) = expect_open_commit(&output);
     assert_eq!(bench.accept_commit(serial), outputs_on_open(1));
 }
 
@@ -229,18 +229,18 @@ fn peer_can_close_and_reopen_one_ncp() {
 fn closing_the_last_ncp_ends_the_link() {
     let (mut bench, _) = open();
     for (at, (_, protocol, _)) in BOTH_NCPS.into_iter().enumerate() {
-        let said = bench.input(protocol, TERMINATE, 9, &[]);
-        let serial = match said[..] {
+        let output = bench.input(protocol, TERMINATE, 9, &[]);
+        let serial = match output[..] {
             [LinkOutput::Open(serial, _)] if at == 0 => serial,
             [LinkOutput::Leave(serial, _)] if at == 1 => serial,
-            _ => panic!("{said:?}"),
+            _ => panic!("{output:?}"),
         };
         bench.accept_commit(serial);
     }
-    let said = bench.run_until(seconds(20));
+    let output = bench.run_until(seconds(20));
     assert!(
-        matches!(said.last(), Some(LinkOutput::Finished(Cause::NoNcp(Some(_))))),
-        "{said:?}"
+        matches!(output.last(), Some(LinkOutput::Finished(Cause::NoNcp(Some(_))))),
+        "{output:?}"
     );
 }
 
@@ -248,14 +248,14 @@ fn closing_the_last_ncp_ends_the_link() {
 fn renegotiating_one_ncp_leaves_the_other_open() {
     let (mut bench, _) = open();
     bench.link.set_data_seen();
-    let said = bench.input(IPV6CP, REQUEST, 8, &GOOD_IPV6CP);
-    let (serial, row) = expect_open_commit(&said);
+    let output = bench.input(IPV6CP, REQUEST, 8, &GOOD_IPV6CP);
+    let (serial, row) = expect_open_commit(&output);
     assert_eq!(open_and_granted_ncps(&row), (vec![Ncp::Ipcp], vec![Ncp::Ipv6cp]));
-    let said = bench.accept_commit(serial);
-    assert_eq!(said[0], LinkOutput::Down(Ncp::Ipv6cp));
-    let (id, options) = last_request(&said, IPV6CP);
-    let said = bench.input(IPV6CP, ACK, id, &options);
-    let (serial, row) = expect_open_commit(&said);
+    let output = bench.accept_commit(serial);
+    assert_eq!(output[0], LinkOutput::Down(Ncp::Ipv6cp));
+    let (id, options) = last_request(&output, IPV6CP);
+    let output = bench.input(IPV6CP, ACK, id, &options);
+    let (serial, row) = expect_open_commit(&output);
     assert_eq!(row.ncps.len(), 2);
     assert_eq!(
         bench.accept_commit(serial),
@@ -272,11 +272,11 @@ fn restored_link_keeps_open_ncps_and_can_open_the_second() {
     let (mut bench, requests) = authorized_link();
     let (_, row) = negotiate_ncp(&mut bench, 0, &requests[0]);
     let mut again = LinkFixture::resume(config_without_auth(), &row, seconds(1), 5);
-    let said = again.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP);
-    let (id, options) = last_request(&said, IPV6CP);
+    let output = again.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP);
+    let (id, options) = last_request(&output, IPV6CP);
     assert_eq!(options[2..], LOCAL_ID);
-    let said = again.input(IPV6CP, ACK, id, &options);
-    let (serial, row) = expect_open_commit(&said);
+    let output = again.input(IPV6CP, ACK, id, &options);
+    let (serial, row) = expect_open_commit(&output);
     assert_eq!(
         open_and_granted_ncps(&row),
         (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![])
@@ -300,10 +300,10 @@ fn duplicate_request_of_either_ncp_is_acknowledged_again() {
 #[test]
 fn lcp_terminate_takes_both_ncps_down() {
     let (mut bench, _) = open();
-    let said = bench.input(LCP, TERMINATE, 9, &[]);
-    let said = bench.accept_commit(expect_leave_commit(&said));
+    let output = bench.input(LCP, TERMINATE, 9, &[]);
+    let output = bench.accept_commit(expect_leave_commit(&output));
     assert_eq!(
-        said,
+        output,
         [
             LinkOutput::Down(Ncp::Ipcp),
             LinkOutput::Down(Ncp::Ipv6cp),

@@ -11,8 +11,12 @@ fn our_magic(bench: &LinkFixture) -> [u8; 4] {
 /// Advances time until the link sends an echo. If a frame was received recently, the first timer only
 /// postpones the echo, so a second one is run.
 fn next_echo(bench: &mut LinkFixture) -> Vec<LinkOutput> {
-    let said = bench.next_timer();
-    if said.is_empty() { bench.next_timer() } else { said }
+    let output = bench.next_timer();
+    if output.is_empty() {
+        bench.next_timer()
+    } else {
+        output
+    }
 }
 
 #[test]
@@ -43,9 +47,9 @@ fn echoes_before_lcp_is_open_are_dropped() {
 #[test]
 fn s_121_code_reject_of_our_echo_stops_echoes() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
-    let said = next_echo(&mut bench);
-    let [LinkOutput::Packet(LCP, ECHO, id, magic)] = &said[..] else {
-        panic!("{said:?}")
+    let output = next_echo(&mut bench);
+    let [LinkOutput::Packet(LCP, ECHO, id, magic)] = &output[..] else {
+        panic!("{output:?}")
     };
     let rejected = [&[ECHO, *id, 0, 8], &magic[..]].concat();
     assert_eq!(bench.input(LCP, CODE_REJECT, 1, &rejected), []);
@@ -77,8 +81,8 @@ fn s_126_echo_data_is_returned_up_to_the_peer_mru() {
         [packet(LCP, ECHO_REPLY, 3, &reply)]
     );
     let request = [&PEER_MAGIC.to_be_bytes()[..], &[0x5a; 3000]].concat();
-    let said = bench.input(LCP, ECHO, 4, &request);
-    assert!(matches!(&said[..], [LinkOutput::Packet(LCP, ECHO_REPLY, 4, data)] if data.len() == 1488));
+    let output = bench.input(LCP, ECHO, 4, &request);
+    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, ECHO_REPLY, 4, data)] if data.len() == 1488));
 }
 
 #[test]
@@ -104,10 +108,10 @@ fn echo_timeout_ends_the_link_without_a_terminate_request() {
 fn replies_and_data_keep_a_link_alive() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     for _ in 0..20 {
-        let said = next_echo(&mut bench);
+        let output = next_echo(&mut bench);
         assert!(
-            matches!(said[..], [LinkOutput::Packet(LCP, ECHO, ..)]),
-            "{said:?}"
+            matches!(output[..], [LinkOutput::Packet(LCP, ECHO, ..)]),
+            "{output:?}"
         );
         // Any identifier will do.
         assert_eq!(bench.input(LCP, ECHO_REPLY, 200, &PEER_MAGIC.to_be_bytes()), []);
@@ -123,10 +127,10 @@ fn replies_and_data_keep_a_link_alive() {
 fn echo_reply_with_any_magic_number_keeps_the_link_alive() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     for _ in 0..20 {
-        let said = next_echo(&mut bench);
+        let output = next_echo(&mut bench);
         assert!(
-            matches!(said[..], [LinkOutput::Packet(LCP, ECHO, ..)]),
-            "{said:?}"
+            matches!(output[..], [LinkOutput::Packet(LCP, ECHO, ..)]),
+            "{output:?}"
         );
         assert_eq!(bench.input(LCP, ECHO_REPLY, 1, &[9, 9, 9, 9]), []);
     }
@@ -138,18 +142,18 @@ fn unanswered_probe_ends_the_link_after_the_probe_timeout() {
     for answers in [true, false] {
         let (mut bench, _) = LinkFixture::open(config_without_auth());
         bench.link.probe(bench.now, seconds(2));
-        let said = bench.drain();
+        let output = bench.drain();
         assert!(
-            matches!(said[..], [LinkOutput::Packet(LCP, ECHO, ..)]),
-            "{said:?}"
+            matches!(output[..], [LinkOutput::Packet(LCP, ECHO, ..)]),
+            "{output:?}"
         );
         if answers {
             bench.input(LCP, ECHO_REPLY, 1, &PEER_MAGIC.to_be_bytes());
         }
-        let said = bench.run_until(bench.now + seconds(2));
-        let is_over = said
+        let output = bench.run_until(bench.now + seconds(2));
+        let is_over = output
             .iter()
-            .any(|said| matches!(said, LinkOutput::Finished(Cause::EchoTimeout)));
-        assert_eq!(is_over, !answers, "{said:?}");
+            .any(|output| matches!(output, LinkOutput::Finished(Cause::EchoTimeout)));
+        assert_eq!(is_over, !answers, "{output:?}");
     }
 }

@@ -138,8 +138,8 @@ impl LinkFixture {
             now: Duration::ZERO,
             counts: Vec::new(),
         };
-        let said = bench.drain();
-        (bench, said)
+        let output = bench.drain();
+        (bench, output)
     }
 
     pub fn resume(config: LinkConfig, row: &OpenLink, now: Duration, seed: u64) -> Self {
@@ -152,9 +152,9 @@ impl LinkFixture {
     }
 
     pub fn drain(&mut self) -> Vec<LinkOutput> {
-        let mut said = Vec::new();
+        let mut outputs = Vec::new();
         while let Some(output) = self.link.poll_output() {
-            said.push(match output {
+            outputs.push(match output {
                 Output::Frame(octets) => {
                     assert_eq!(octets[..2], [0xff, 0x03]);
                     let frame = Frame::parse(&octets).unwrap();
@@ -173,14 +173,14 @@ impl LinkFixture {
                 Output::Up(ncp) => LinkOutput::Up(ncp),
                 Output::Down(ncp) => LinkOutput::Down(ncp),
                 Output::Finished(cause) => LinkOutput::Finished(cause),
-                Output::Refused(text) => panic!("we have not dialled: {text:?}"),
+                Output::Refused(text) => panic!("Refused in the server role: {text:?}"),
                 Output::Count(counter) => {
                     self.counts.push(counter);
                     continue;
                 }
             });
         }
-        said
+        outputs
     }
 
     pub fn input_raw(&mut self, octets: &[u8]) -> Vec<LinkOutput> {
@@ -209,14 +209,14 @@ impl LinkFixture {
 
     /// Advances time to `until`, running each timer on the way.
     pub fn run_until(&mut self, until: Duration) -> Vec<LinkOutput> {
-        let mut said = Vec::new();
+        let mut output = Vec::new();
         while let Some(due) = self.link.poll_timeout().filter(|due| *due <= until) {
             self.now = self.now.max(due);
             self.link.handle_timeout(self.now);
-            said.extend(self.drain());
+            output.extend(self.drain());
         }
         self.now = until;
-        said
+        output
     }
 
     /// Advances time to the next timer and runs it.
@@ -226,12 +226,12 @@ impl LinkFixture {
     }
 
     /// Opens LCP by acknowledging the link's request and sending the peer's request.
-    pub fn open_lcp(&mut self, said: &[LinkOutput]) -> Vec<LinkOutput> {
-        let (id, options) = last_request(said, LCP);
+    pub fn open_lcp(&mut self, output: &[LinkOutput]) -> Vec<LinkOutput> {
+        let (id, options) = last_request(output, LCP);
         assert_eq!(self.input(LCP, ACK, id, &options), []);
-        let mut said = self.input(LCP, REQUEST, 1, &PEER_OPTIONS);
-        assert_eq!(said.remove(0), packet(LCP, ACK, 1, &PEER_OPTIONS));
-        said
+        let mut output = self.input(LCP, REQUEST, 1, &PEER_OPTIONS);
+        assert_eq!(output.remove(0), packet(LCP, ACK, 1, &PEER_OPTIONS));
+        output
     }
 
     /// Returns a link without authentication in the network phase, and the identifier and options of its IPCP
@@ -241,20 +241,20 @@ impl LinkFixture {
     }
 
     fn in_network_with(config: LinkConfig, verdict: Verdict) -> (Self, u8, Vec<u8>) {
-        let (bench, said) = Self::authorized(config, verdict);
-        let (id, options) = last_request(&said, IPCP);
+        let (bench, output) = Self::authorized(config, verdict);
+        let (id, options) = last_request(&output, IPCP);
         (bench, id, options)
     }
 
     /// Returns a link without authentication in the network phase, and its outputs after `verdict`.
     pub fn authorized(config: LinkConfig, verdict: Verdict) -> (Self, Vec<LinkOutput>) {
-        let (mut bench, said) = Self::start(config);
-        let said = bench.open_lcp(&said);
-        let [LinkOutput::Authenticate(serial, _)] = &said[..] else {
-            panic!("{said:?}")
+        let (mut bench, output) = Self::start(config);
+        let output = bench.open_lcp(&output);
+        let [LinkOutput::Authenticate(serial, _)] = &output[..] else {
+            panic!("{output:?}")
         };
-        let said = bench.verdict(*serial, verdict);
-        (bench, said)
+        let output = bench.verdict(*serial, verdict);
+        (bench, output)
     }
 
     /// Returns an open link and its row: the state that the session table stores for it.
@@ -266,13 +266,13 @@ impl LinkFixture {
     pub fn open_with(config: LinkConfig, verdict: Verdict) -> (Self, OpenLink) {
         let (mut bench, id, options) = Self::in_network_with(config, verdict);
         assert_eq!(bench.input(IPCP, ACK, id, &options), []);
-        let said = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-        let [LinkOutput::Open(serial, row)] = &said[..] else {
-            panic!("{said:?}")
+        let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
+        let [LinkOutput::Open(serial, row)] = &output[..] else {
+            panic!("{output:?}")
         };
-        let said = bench.accept_commit(*serial);
+        let output = bench.accept_commit(*serial);
         assert_eq!(
-            said,
+            output,
             [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]
         );
         (bench, row.clone())
@@ -280,17 +280,17 @@ impl LinkFixture {
 }
 
 /// Returns the identifier and options of the link's last Configure-Request for `protocol`.
-pub fn last_request(said: &[LinkOutput], protocol: u16) -> (u8, Vec<u8>) {
-    let request = said.iter().rev().find_map(|said| match said {
+pub fn last_request(output: &[LinkOutput], protocol: u16) -> (u8, Vec<u8>) {
+    let request = output.iter().rev().find_map(|output| match output {
         LinkOutput::Packet(number, REQUEST, id, data) if *number == protocol => Some((*id, data.clone())),
         _ => None,
     });
-    request.unwrap_or_else(|| panic!("no request of {protocol:#06x} in {said:?}"))
+    request.unwrap_or_else(|| panic!("no request of {protocol:#06x} in {output:?}"))
 }
 
-pub fn expect_leave_commit(said: &[LinkOutput]) -> u32 {
-    match said {
+pub fn expect_leave_commit(output: &[LinkOutput]) -> u32 {
+    match output {
         [LinkOutput::Leave(serial, _)] => *serial,
-        other => panic!("not a Leave alone: {other:?}"),
+        other => panic!("expected only a Leave: {other:?}"),
     }
 }

@@ -27,16 +27,16 @@ fn s_130_missing_address_gets_two_naks_and_then_ends_the_link() {
             [packet(IPCP, NAK, id, &GOOD_IPCP)]
         );
     }
-    let said = bench.input(IPCP, REQUEST, 3, &[]);
+    let output = bench.input(IPCP, REQUEST, 3, &[]);
     assert!(
         matches!(
-            said[..],
+            output[..],
             [
                 LinkOutput::Packet(IPCP, TERMINATE, ..),
                 LinkOutput::Packet(LCP, TERMINATE, ..)
             ]
         ),
-        "{said:?}"
+        "{output:?}"
     );
     let cause = Cause::NoAgreement(Ncp::Ipcp, Direction::Local);
     assert_eq!(
@@ -61,9 +61,9 @@ fn s_117_s_130_a_peer_that_insists_on_its_address_is_refused() {
         [packet(IPCP, REJECT, 5, &foreign)]
     );
     bench.input(IPCP, REQUEST, 6, &foreign);
-    let said = bench.run_until(seconds(20));
+    let output = bench.run_until(seconds(20));
     assert_eq!(
-        said.last(),
+        output.last(),
         Some(&LinkOutput::Finished(Cause::AddressRefused(Ncp::Ipcp)))
     );
 }
@@ -103,8 +103,8 @@ fn compression_nbns_and_ip_addresses_options_are_rejected() {
 #[test]
 fn local_address_is_omitted_after_a_reject() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
-    let said = bench.input(IPCP, REJECT, id, &options);
-    let (id, options) = last_request(&said, IPCP);
+    let output = bench.input(IPCP, REJECT, id, &options);
+    let (id, options) = last_request(&output, IPCP);
     assert_eq!(options, []);
     assert_eq!(bench.input(IPCP, ACK, id, &[]), []);
     assert!(matches!(
@@ -117,33 +117,33 @@ fn local_address_is_omitted_after_a_reject() {
 fn repeated_naks_of_the_local_address_end_the_link() {
     let (mut bench, mut id, options) = LinkFixture::in_network(config_without_auth());
     for _ in 0..5 {
-        let said = bench.input(IPCP, NAK, id, &[3, 6, 1, 2, 3, 4]);
-        let (next, same) = last_request(&said, IPCP);
+        let output = bench.input(IPCP, NAK, id, &[3, 6, 1, 2, 3, 4]);
+        let (next, same) = last_request(&output, IPCP);
         assert_eq!(same, options);
         id = next;
     }
     bench.input(IPCP, NAK, id, &[3, 6, 1, 2, 3, 4]);
-    let said = bench.run_until(seconds(10));
+    let output = bench.run_until(seconds(10));
     let cause = Cause::NoAgreement(Ncp::Ipcp, Direction::Peer);
-    assert_eq!(said.last(), Some(&LinkOutput::Finished(cause)));
+    assert_eq!(output.last(), Some(&LinkOutput::Finished(cause)));
 }
 
 #[test]
 fn ipcp_without_an_answer_ends_the_link() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
-    let said = bench.run_until(seconds(27));
-    let requests = said
+    let output = bench.run_until(seconds(27));
+    let requests = output
         .iter()
-        .filter(|said| matches!(said, LinkOutput::Packet(IPCP, REQUEST, ..)))
+        .filter(|output| matches!(output, LinkOutput::Packet(IPCP, REQUEST, ..)))
         .count();
     assert_eq!(requests, 9);
     assert!(matches!(
-        said.last(),
+        output.last(),
         Some(LinkOutput::Packet(LCP, TERMINATE, ..))
     ));
-    let said = bench.run_until(seconds(40));
+    let output = bench.run_until(seconds(40));
     assert_eq!(
-        said.last(),
+        output.last(),
         Some(&LinkOutput::Finished(Cause::NcpTimeout(Ncp::Ipcp)))
     );
 }
@@ -151,9 +151,9 @@ fn ipcp_without_an_answer_ends_the_link() {
 #[test]
 fn s_137_ccp_is_protocol_rejected_and_the_link_stays() {
     let (mut bench, row) = LinkFixture::open(config_without_auth());
-    let said = bench.input(0x80fd, REQUEST, 1, &[18, 6, 1, 0, 0, 0x40]);
+    let output = bench.input(0x80fd, REQUEST, 1, &[18, 6, 1, 0, 0, 0x40]);
     let rejected = [0x80, 0xfd, 1, 1, 0, 10, 18, 6, 1, 0, 0, 0x40];
-    assert!(matches!(&said[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == rejected));
+    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == rejected));
     assert_eq!(bench.link.row(), Some(&row));
     assert_eq!(bench.counts, [Counter::UnknownProtocol]);
 }

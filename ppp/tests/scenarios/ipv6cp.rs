@@ -13,8 +13,8 @@ fn option(id: [u8; 8]) -> Vec<u8> {
 
 /// Returns a link that allows only IPV6CP, and the identifier and options of its Configure-Request.
 fn ipv6_only_link(config: Ipv6cpConfig) -> (LinkFixture, u8, Vec<u8>) {
-    let (bench, said) = LinkFixture::authorized(config_without_auth(), accept_with(None, Some(config)));
-    let (id, options) = last_request(&said, IPV6CP);
+    let (bench, output) = LinkFixture::authorized(config_without_auth(), accept_with(None, Some(config)));
+    let (id, options) = last_request(&output, IPV6CP);
     (bench, id, options)
 }
 
@@ -46,18 +46,18 @@ fn configure_request_carries_the_local_interface_id() {
 fn identifier_chosen_by_the_peer_is_accepted_and_stored() {
     let (mut bench, id, options) = ipv6_only_link(ipv6cp_config());
     assert_eq!(bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP), []);
-    let said = bench.input(IPV6CP, ACK, id, &options);
-    let [LinkOutput::Open(serial, row)] = &said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(IPV6CP, ACK, id, &options);
+    let [LinkOutput::Open(serial, row)] = &output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(negotiated_config(row).peer, GOOD_IPV6CP[2..]);
     assert_eq!(
         (negotiated_config(row).local, &row.granted[..]),
         (LOCAL_ID, &[][..])
     );
-    let said = bench.accept_commit(*serial);
+    let output = bench.accept_commit(*serial);
     assert_eq!(
-        said,
+        output,
         [packet(IPV6CP, ACK, 7, &GOOD_IPV6CP), LinkOutput::Up(Ncp::Ipv6cp)]
     );
 }
@@ -98,10 +98,10 @@ fn peer_gets_a_nak_until_it_uses_its_configured_interface_id() {
     assert_eq!(reply_to_options(config, &GOOD_IPV6CP), (NAK, option(PEER_ID)));
     let (mut bench, id, options) = ipv6_only_link(config);
     bench.input(IPV6CP, ACK, id, &options);
-    let said = bench.input(IPV6CP, REQUEST, 2, &option(PEER_ID));
+    let output = bench.input(IPV6CP, REQUEST, 2, &option(PEER_ID));
     assert!(
-        matches!(&said[..], [LinkOutput::Open(_, row)] if negotiated_config(row) == config),
-        "{said:?}"
+        matches!(&output[..], [LinkOutput::Open(_, row)] if negotiated_config(row) == config),
+        "{output:?}"
     );
 }
 
@@ -152,9 +152,9 @@ fn s_117_s_131_peer_that_insists_on_a_zero_interface_id_is_refused() {
         [packet(IPV6CP, REJECT, 5, &option(ZERO))]
     );
     bench.input(IPV6CP, REQUEST, 6, &option(ZERO));
-    let said = bench.run_until(seconds(20));
+    let output = bench.run_until(seconds(20));
     assert_eq!(
-        said.last(),
+        output.last(),
         Some(&LinkOutput::Finished(Cause::AddressRefused(Ncp::Ipv6cp)))
     );
 }
@@ -163,12 +163,12 @@ fn s_117_s_131_peer_that_insists_on_a_zero_interface_id_is_refused() {
 fn identifier_from_a_nak_is_adopted_unless_zero_or_colliding() {
     let wanted = [0x40, 0, 0, 0, 0, 0, 0, 4];
     let (mut bench, id, _) = ipv6_only_link(ipv6cp_config());
-    let said = bench.input(IPV6CP, NAK, id, &option(wanted));
-    assert_eq!(last_request(&said, IPV6CP).1, option(wanted));
+    let output = bench.input(IPV6CP, NAK, id, &option(wanted));
+    assert_eq!(last_request(&output, IPV6CP).1, option(wanted));
     for bad in [ZERO, PEER_ID] {
         let (mut bench, id, options) = ipv6_only_link(ipv6cp_config());
-        let said = bench.input(IPV6CP, NAK, id, &option(bad));
-        let (_, next) = last_request(&said, IPV6CP);
+        let output = bench.input(IPV6CP, NAK, id, &option(bad));
+        let (_, next) = last_request(&output, IPV6CP);
         assert!(next != option(bad) && next != options, "{next:02x?}");
     }
 }
@@ -180,11 +180,11 @@ fn negotiated_local_interface_id_is_stored() {
     // The peer's request arrives first. It is acceptable, but its Ack is held until the link's state is
     // committed.
     assert_eq!(bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP), []);
-    let said = bench.input(IPV6CP, NAK, id, &option(wanted));
-    let (id, options) = last_request(&said, IPV6CP);
-    let said = bench.input(IPV6CP, ACK, id, &options);
-    let [LinkOutput::Open(serial, row)] = &said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(IPV6CP, NAK, id, &option(wanted));
+    let (id, options) = last_request(&output, IPV6CP);
+    let output = bench.input(IPV6CP, ACK, id, &options);
+    let [LinkOutput::Open(serial, row)] = &output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(negotiated_config(row).local, wanted);
     assert_eq!(
@@ -196,8 +196,8 @@ fn negotiated_local_interface_id_is_stored() {
 #[test]
 fn local_identifier_is_omitted_after_a_reject() {
     let (mut bench, id, options) = ipv6_only_link(ipv6cp_config());
-    let said = bench.input(IPV6CP, REJECT, id, &options);
-    let (id, options) = last_request(&said, IPV6CP);
+    let output = bench.input(IPV6CP, REJECT, id, &options);
+    let (id, options) = last_request(&output, IPV6CP);
     assert_eq!(options, []);
     assert_eq!(bench.input(IPV6CP, ACK, id, &[]), []);
     assert!(matches!(
@@ -210,8 +210,8 @@ fn local_identifier_is_omitted_after_a_reject() {
 fn repeated_naks_of_the_local_identifier_end_the_protocol() {
     let (mut bench, mut id, _) = ipv6_only_link(ipv6cp_config());
     for last in 0..5 {
-        let said = bench.input(IPV6CP, NAK, id, &option([0x40, 0, 0, 0, 0, 0, 0, last]));
-        id = last_request(&said, IPV6CP).0;
+        let output = bench.input(IPV6CP, NAK, id, &option([0x40, 0, 0, 0, 0, 0, 0, last]));
+        id = last_request(&output, IPV6CP).0;
     }
     bench.input(IPV6CP, NAK, id, &option(ZERO));
     let cause = Cause::NoAgreement(Ncp::Ipv6cp, Direction::Peer);
@@ -224,19 +224,19 @@ fn repeated_naks_of_the_local_identifier_end_the_protocol() {
 #[test]
 fn unauthorized_ncp_gets_a_protocol_reject_and_the_link_stays_up() {
     let (mut bench, row) = LinkFixture::open(config_without_auth());
-    let said = bench.input(IPV6CP, REQUEST, 1, &GOOD_IPV6CP);
+    let output = bench.input(IPV6CP, REQUEST, 1, &GOOD_IPV6CP);
     let rejected = [&[0x80, 0x57, 1, 1, 0, 14][..], &GOOD_IPV6CP].concat();
-    assert!(matches!(&said[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == rejected));
+    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == rejected));
     assert_eq!(
         (bench.link.row(), &bench.counts[..]),
         (Some(&row), &[Counter::UnknownProtocol][..])
     );
     // Likewise, an IPv6-only link rejects IPCP.
     let (mut bench, _, _) = ipv6_only_link(ipv6cp_config());
-    let said = bench.input(IPCP, REQUEST, 1, &GOOD_IPCP);
+    let output = bench.input(IPCP, REQUEST, 1, &GOOD_IPCP);
     assert!(
-        matches!(said[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, ..)]),
-        "{said:?}"
+        matches!(output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, ..)]),
+        "{output:?}"
     );
 }
 
@@ -244,9 +244,9 @@ fn unauthorized_ncp_gets_a_protocol_reject_and_the_link_stays_up() {
 fn ipv6_only_link_is_restored_from_its_stored_state() {
     let (mut bench, id, options) = ipv6_only_link(ipv6cp_config());
     bench.input(IPV6CP, ACK, id, &options);
-    let said = bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP);
-    let [LinkOutput::Open(_, row)] = &said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP);
+    let [LinkOutput::Open(_, row)] = &output[..] else {
+        panic!("{output:?}")
     };
     let mut again = LinkFixture::resume(LinkConfig::default(), row, seconds(1), 5);
     assert_eq!(again.link.row(), Some(row));

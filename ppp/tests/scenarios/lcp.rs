@@ -43,42 +43,42 @@ fn s_93_frames_with_and_without_address_and_control_are_accepted() {
     let request = [1, 1, 0, 14, 1, 4, 0x05, 0xd4, 5, 6, 0x11, 0x22, 0x33, 0x44];
     for head in [&[0xff, 0x03, 0xc0, 0x21][..], &[0xc0, 0x21]] {
         let (mut bench, _) = LinkFixture::start(config_without_auth());
-        let said = bench.input_raw(&[head, &request].concat());
-        assert_eq!(said, [packet(LCP, ACK, 1, &PEER_OPTIONS)], "{head:02x?}");
+        let output = bench.input_raw(&[head, &request].concat());
+        assert_eq!(output, [packet(LCP, ACK, 1, &PEER_OPTIONS)], "{head:02x?}");
     }
 }
 
 #[test]
 fn s_94_invalid_protocol_number_is_rejected_when_lcp_is_open() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
-    let said = bench.input_raw(&[0xff, 0x03, 0x00, 0x20, 0xaa]);
+    let output = bench.input_raw(&[0xff, 0x03, 0x00, 0x20, 0xaa]);
     assert!(
-        matches!(&said[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == [0x00, 0x20, 0xaa])
+        matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == [0x00, 0x20, 0xaa])
     );
 }
 
 #[test]
 fn s_112_looped_back_requests_end_the_link() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    let (mut id, mut options) = last_request(&said, LCP);
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    let (mut id, mut options) = last_request(&output, LCP);
     for round in 0..4 {
         // The request is looped back. The link suggests another magic number, and sends no new request yet.
-        let said = bench.input(LCP, REQUEST, id, &options);
-        let [LinkOutput::Packet(LCP, NAK, nak_id, wanted)] = &said[..] else {
-            panic!("round {round}: {said:?}")
+        let output = bench.input(LCP, REQUEST, id, &options);
+        let [LinkOutput::Packet(LCP, NAK, nak_id, wanted)] = &output[..] else {
+            panic!("round {round}: {output:?}")
         };
         assert_eq!(*nak_id, id);
         assert_ne!(magic_of(wanted), magic_of(&options));
         // The Nak is looped back too, so the link picks a new magic number.
-        let said = bench.input(LCP, NAK, id, wanted);
-        let next = last_request(&said, LCP);
+        let output = bench.input(LCP, NAK, id, wanted);
+        let next = last_request(&output, LCP);
         assert_ne!(magic_of(&next.1), magic_of(&options));
         assert_ne!(magic_of(&next.1), magic_of(wanted));
         (id, options) = next;
     }
-    let said = bench.input(LCP, REQUEST, id, &options);
-    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(LCP, REQUEST, id, &options);
+    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(
         bench.input(LCP, TERMINATE_ACK, *id, &[]),
@@ -88,10 +88,10 @@ fn s_112_looped_back_requests_end_the_link() {
 
 #[test]
 fn accidental_magic_number_collision_is_resolved_by_a_nak() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    let (_, options) = last_request(&said, LCP);
-    let said = bench.input(LCP, REQUEST, 9, &options);
-    assert!(matches!(&said[..], [LinkOutput::Packet(LCP, NAK, 9, _)]));
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    let (_, options) = last_request(&output, LCP);
+    let output = bench.input(LCP, REQUEST, 9, &options);
+    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, NAK, 9, _)]));
     assert_eq!(
         bench.input(LCP, REQUEST, 10, &PEER_OPTIONS),
         [packet(LCP, ACK, 10, &PEER_OPTIONS)]
@@ -100,8 +100,8 @@ fn accidental_magic_number_collision_is_resolved_by_a_nak() {
 
 #[test]
 fn s_113_ack_with_wrong_id_or_changed_options_is_dropped() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    let (id, options) = last_request(&said, LCP);
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    let (id, options) = last_request(&output, LCP);
     let mut changed = options.clone();
     *changed.last_mut().unwrap() ^= 1;
     assert_eq!(bench.input(LCP, ACK, id.wrapping_add(1), &options), []);
@@ -114,17 +114,17 @@ fn s_113_ack_with_wrong_id_or_changed_options_is_dropped() {
 
 #[test]
 fn a_second_ack_of_the_same_request_is_a_duplicate() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    let (id, options) = last_request(&said, LCP);
-    bench.open_lcp(&said);
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    let (id, options) = last_request(&output, LCP);
+    bench.open_lcp(&output);
     assert_eq!(bench.input(LCP, ACK, id, &options), []);
     assert_eq!(bench.counts, [Counter::Discarded]);
 }
 
 #[test]
 fn s_114_reject_with_unrequested_or_reordered_options_is_dropped() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    let (id, options) = last_request(&said, LCP);
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    let (id, options) = last_request(&output, LCP);
     let (mru, magic) = options.split_at(4);
     let reordered = [magic, mru].concat();
     let changed = [1, 4, 0xff, 0xff];
@@ -140,14 +140,14 @@ fn s_115_reject_of_authentication_ends_the_link() {
         auth: vec![AuthMethod::ChapMd5],
         ..LinkConfig::default()
     };
-    let (mut bench, said) = LinkFixture::start(config);
-    let (id, options) = last_request(&said, LCP);
+    let (mut bench, output) = LinkFixture::start(config);
+    let (id, options) = last_request(&output, LCP);
     assert_eq!(options[4..9], [3, 5, 0xc2, 0x23, 5]);
-    let said = bench.input(LCP, REJECT, id, &options[4..9]);
-    assert!(matches!(said[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
-    let said = bench.run_until(seconds(10));
+    let output = bench.input(LCP, REJECT, id, &options[4..9]);
+    assert!(matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
+    let output = bench.run_until(seconds(10));
     let cause = Cause::AuthUnacceptable(AuthMethod::ChapMd5);
-    assert_eq!(said.last(), Some(&LinkOutput::Finished(cause)));
+    assert_eq!(output.last(), Some(&LinkOutput::Finished(cause)));
     assert_eq!(
         (cause.code(), cause.protocol(), cause.direction()),
         (15, CHAP, Direction::Peer)
@@ -157,18 +157,18 @@ fn s_115_reject_of_authentication_ends_the_link() {
 
 #[test]
 fn s_115_reject_of_mru_or_magic_drops_the_option() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    let (id, options) = last_request(&said, LCP);
-    let said = bench.input(LCP, REJECT, id, &options[..4]);
-    let (id, left) = last_request(&said, LCP);
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    let (id, options) = last_request(&output, LCP);
+    let output = bench.input(LCP, REJECT, id, &options[..4]);
+    let (id, left) = last_request(&output, LCP);
     assert_eq!(left, options[4..]);
-    let said = bench.input(LCP, REJECT, id, &left);
-    let (id, left) = last_request(&said, LCP);
+    let output = bench.input(LCP, REJECT, id, &left);
+    let (id, left) = last_request(&output, LCP);
     assert_eq!(left, []);
     assert_eq!(bench.input(LCP, ACK, id, &[]), []);
-    let said = bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
+    let output = bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
     assert!(matches!(
-        said[..],
+        output[..],
         [LinkOutput::Packet(LCP, ACK, 1, _), LinkOutput::Authenticate(..)]
     ));
 }
@@ -179,25 +179,25 @@ fn s_116_nak_of_authentication_selects_the_next_allowed_method() {
         auth: vec![AuthMethod::MsChapV2, AuthMethod::ChapMd5, AuthMethod::Pap],
         ..LinkConfig::default()
     };
-    let (mut bench, said) = LinkFixture::start(config);
-    let (id, options) = last_request(&said, LCP);
+    let (mut bench, output) = LinkFixture::start(config);
+    let (id, options) = last_request(&output, LCP);
     assert_eq!(options[4..9], [3, 5, 0xc2, 0x23, 0x81]);
     // An allowed method that the peer proposes takes precedence over the configured order.
-    let said = bench.input(LCP, NAK, id, &[3, 4, 0xc0, 0x23]);
-    let (id, options) = last_request(&said, LCP);
+    let output = bench.input(LCP, NAK, id, &[3, 4, 0xc0, 0x23]);
+    let (id, options) = last_request(&output, LCP);
     assert_eq!(options[4..8], [3, 4, 0xc0, 0x23]);
     // EAP is not supported, so the next allowed method is requested.
-    let said = bench.input(LCP, NAK, id, &[3, 4, 0xc2, 0x27]);
-    let (id, options) = last_request(&said, LCP);
+    let output = bench.input(LCP, NAK, id, &[3, 4, 0xc2, 0x27]);
+    let (id, options) = last_request(&output, LCP);
     assert_eq!(options[4..9], [3, 5, 0xc2, 0x23, 5]);
     // The list is exhausted.
-    let said = bench.input(LCP, NAK, id, &[3, 4, 0xc2, 0x27]);
-    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(LCP, NAK, id, &[3, 4, 0xc2, 0x27]);
+    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &output[..] else {
+        panic!("{output:?}")
     };
-    let said = bench.input(LCP, TERMINATE_ACK, *id, &[]);
+    let output = bench.input(LCP, TERMINATE_ACK, *id, &[]);
     assert_eq!(
-        said,
+        output,
         [LinkOutput::Finished(Cause::AuthUnacceptable(AuthMethod::ChapMd5))]
     );
 }
@@ -213,10 +213,10 @@ fn s_116_first_allowed_of_several_proposed_methods_is_selected() {
             auth: vec![AuthMethod::MsChapV2, AuthMethod::ChapMd5, AuthMethod::Pap],
             ..LinkConfig::default()
         };
-        let (mut bench, said) = LinkFixture::start(config);
-        let (id, _) = last_request(&said, LCP);
-        let said = bench.input(LCP, NAK, id, proposals);
-        assert_eq!(last_request(&said, LCP).1[4..8], want);
+        let (mut bench, output) = LinkFixture::start(config);
+        let (id, _) = last_request(&output, LCP);
+        let output = bench.input(LCP, NAK, id, proposals);
+        assert_eq!(last_request(&output, LCP).1[4..8], want);
     }
 }
 
@@ -226,10 +226,10 @@ fn s_116_pap_is_not_offered_when_only_chap_is_allowed() {
         auth: vec![AuthMethod::ChapMd5],
         ..LinkConfig::default()
     };
-    let (mut bench, said) = LinkFixture::start(config);
-    let (id, _) = last_request(&said, LCP);
-    let said = bench.input(LCP, NAK, id, &[3, 4, 0xc0, 0x23]);
-    assert!(matches!(said[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
+    let (mut bench, output) = LinkFixture::start(config);
+    let (id, _) = last_request(&output, LCP);
+    let output = bench.input(LCP, NAK, id, &[3, 4, 0xc0, 0x23]);
+    assert!(matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
 }
 
 #[test]
@@ -254,13 +254,13 @@ fn s_117_unacceptable_option_is_rejected_after_five_naks() {
 
 #[test]
 fn s_117_option_is_omitted_after_too_many_naks() {
-    let (mut bench, mut said) = LinkFixture::start(config_without_auth());
+    let (mut bench, mut output) = LinkFixture::start(config_without_auth());
     for _ in 0..6 {
-        let (id, options) = last_request(&said, LCP);
+        let (id, options) = last_request(&output, LCP);
         assert_eq!(options[..2], [1, 4]);
-        said = bench.input(LCP, NAK, id, &[1, 4, 0xff, 0xff]);
+        output = bench.input(LCP, NAK, id, &[1, 4, 0xff, 0xff]);
     }
-    assert_eq!(last_request(&said, LCP).1[..2], [5, 6]);
+    assert_eq!(last_request(&output, LCP).1[..2], [5, 6]);
 }
 
 #[test]
@@ -287,8 +287,8 @@ fn s_118_ten_requests_without_an_answer_end_the_link() {
 fn s_118_lcp_that_never_converges_times_out() {
     let (mut bench, _) = LinkFixture::start(config_without_auth());
     bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
-    let said = bench.run_until(seconds(60));
-    assert_eq!(said.last(), Some(&LinkOutput::Finished(Cause::LcpTimeout)));
+    let output = bench.run_until(seconds(60));
+    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::LcpTimeout)));
     assert_eq!(Cause::LcpTimeout.code(), 5);
 }
 
@@ -298,29 +298,29 @@ fn s_119_ipcp_before_authentication_is_dropped() {
         auth: vec![AuthMethod::Pap],
         ..LinkConfig::default()
     };
-    let (mut bench, said) = LinkFixture::start(config);
+    let (mut bench, output) = LinkFixture::start(config);
     assert_eq!(bench.input(IPCP, REQUEST, 1, &GOOD_IPCP), []);
-    bench.open_lcp(&said);
+    bench.open_lcp(&output);
     assert_eq!(bench.input(IPCP, REQUEST, 1, &GOOD_IPCP), []);
     assert_eq!(bench.counts, [Counter::WrongPhase; 2]);
 }
 
 #[test]
 fn s_119_s_120_unknown_protocol_is_rejected_only_in_the_network_phase() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
     // Before the network phase, the frame is silently discarded (RFC 1661 §3.4 and §3.5).
     assert_eq!(bench.input(0x8281, REQUEST, 1, &[1, 2]), []);
-    let said = bench.open_lcp(&said);
+    let output = bench.open_lcp(&output);
     assert_eq!(bench.input(0x8281, REQUEST, 1, &[1, 2]), []);
     assert_eq!(bench.counts, [Counter::WrongPhase; 2]);
-    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
     bench.verdict(serial, accept());
     let first = bench.input(0x8281, REQUEST, 1, &[1, 2]);
     let second = bench.input(0x8281, REQUEST, 1, &[1, 2]);
     let rejected = [0x82, 0x81, 1, 1, 0, 6, 1, 2];
-    let ids = [first, second].map(|said| match &said[..] {
+    let ids = [first, second].map(|output| match &output[..] {
         [LinkOutput::Packet(LCP, PROTOCOL_REJECT, id, data)] if *data == rejected => *id,
         other => panic!("{other:?}"),
     });
@@ -330,29 +330,29 @@ fn s_119_s_120_unknown_protocol_is_rejected_only_in_the_network_phase() {
 #[test]
 fn s_120_a_protocol_reject_keeps_within_the_peers_mru() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
-    let said = bench.input(0x8281, REQUEST, 1, &[0; 1600]);
+    let output = bench.input(0x8281, REQUEST, 1, &[0; 1600]);
     // The peer's MRU of 1492 (0x05d4) includes the 4-octet packet header.
-    assert!(matches!(&said[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if data.len() == 1488));
+    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if data.len() == 1488));
 }
 
 #[test]
 fn s_122_protocol_reject_of_lcp_is_fatal() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
-    let said = bench.input(LCP, PROTOCOL_REJECT, 1, &[0xc0, 0x21, 1, 1, 0, 4]);
-    assert!(matches!(said[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
-    let said = bench.run_until(seconds(10));
-    assert!(matches!(said.last(), Some(LinkOutput::Finished(_))));
+    let output = bench.input(LCP, PROTOCOL_REJECT, 1, &[0xc0, 0x21, 1, 1, 0, 4]);
+    assert!(matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
+    let output = bench.run_until(seconds(10));
+    assert!(matches!(output.last(), Some(LinkOutput::Finished(_))));
 }
 
 #[test]
 fn s_122_protocol_reject_of_ipcp_ends_an_ipv4_only_link() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
-    let said = bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x21, 1, 1, 0, 4]);
-    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x21, 1, 1, 0, 4]);
+    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &output[..] else {
+        panic!("{output:?}")
     };
-    let said = bench.input(LCP, TERMINATE_ACK, *id, &[]);
-    assert_eq!(said, [LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp)))]);
+    let output = bench.input(LCP, TERMINATE_ACK, *id, &[]);
+    assert_eq!(output, [LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp)))]);
 }
 
 #[test]
@@ -367,8 +367,8 @@ fn protocol_reject_of_something_we_never_sent_changes_nothing() {
 
 #[test]
 fn s_124_terminate_request_is_acked_and_ends_the_link_after_a_timeout() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    bench.open_lcp(&said);
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    bench.open_lcp(&output);
     assert_eq!(
         bench.input(LCP, TERMINATE, 9, b"bye"),
         [packet(LCP, TERMINATE_ACK, 9, &[])]
@@ -378,8 +378,8 @@ fn s_124_terminate_request_is_acked_and_ends_the_link_after_a_timeout() {
         [packet(LCP, TERMINATE_ACK, 10, &[])]
     );
     let cause = Cause::Terminated(Direction::Peer);
-    let said = bench.run_until(seconds(3));
-    assert_eq!(said, [LinkOutput::Finished(cause)]);
+    let output = bench.run_until(seconds(3));
+    assert_eq!(output, [LinkOutput::Finished(cause)]);
     assert_eq!(
         (cause.code(), cause.direction(), cause.cdn_result()),
         (3, Direction::Peer, 3)
@@ -394,9 +394,9 @@ fn terminate_request_before_lcp_opens_becomes_the_disconnect_cause() {
         bench.input(LCP, TERMINATE, 9, &[]),
         [packet(LCP, TERMINATE_ACK, 9, &[])]
     );
-    let said = bench.run_until(seconds(60));
+    let output = bench.run_until(seconds(60));
     assert_eq!(
-        said.last(),
+        output.last(),
         Some(&LinkOutput::Finished(Cause::Terminated(Direction::Peer)))
     );
 }
@@ -442,19 +442,19 @@ fn unsupported_options_are_rejected_and_harmless_ones_acknowledged() {
             [packet(LCP, NAK, 3, wanted)]
         );
     }
-    let said = bench.input(LCP, REQUEST, 4, &[5, 6, 0, 0, 0, 0]);
-    assert!(matches!(&said[..], [LinkOutput::Packet(LCP, NAK, 4, wanted)] if magic_of(wanted) != [0; 4]));
+    let output = bench.input(LCP, REQUEST, 4, &[5, 6, 0, 0, 0, 0]);
+    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, NAK, 4, wanted)] if magic_of(wanted) != [0; 4]));
 }
 
 #[test]
 fn unknown_code_is_rejected_and_informational_packets_are_counted() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    let said_by_us = bench.input(LCP, 99, 5, &[1, 2]);
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    let our_output = bench.input(LCP, 99, 5, &[1, 2]);
     assert!(
-        matches!(&said_by_us[..], [LinkOutput::Packet(LCP, CODE_REJECT, _, data)] if *data == [99, 5, 0, 6, 1, 2])
+        matches!(&our_output[..], [LinkOutput::Packet(LCP, CODE_REJECT, _, data)] if *data == [99, 5, 0, 6, 1, 2])
     );
     assert_eq!(bench.input(LCP, 12, 1, b"\0\0\0\0MSRASV5.20"), []);
-    bench.open_lcp(&said);
+    bench.open_lcp(&output);
     assert_eq!(bench.input(LCP, 12, 1, b"\0\0\0\0MSRASV5.20"), []);
     assert_eq!(bench.input(LCP, 13, 1, &[0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff]), []);
     assert_eq!(bench.counts, [Counter::Information; 3]);
@@ -462,21 +462,24 @@ fn unknown_code_is_rejected_and_informational_packets_are_counted() {
 
 #[test]
 fn mru_from_a_nak_is_adopted_unless_it_is_too_large() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    let (id, _) = last_request(&said, LCP);
-    let said = bench.input(LCP, NAK, id, &[1, 4, 0x05, 0x78]);
-    let (id, options) = last_request(&said, LCP);
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    let (id, _) = last_request(&output, LCP);
+    let output = bench.input(LCP, NAK, id, &[1, 4, 0x05, 0x78]);
+    let (id, options) = last_request(&output, LCP);
     assert_eq!(options[..4], [1, 4, 0x05, 0x78]);
-    let said = bench.input(LCP, NAK, id, &[1, 4, 0x23, 0x28]);
-    assert_eq!(last_request(&said, LCP).1[..4], [1, 4, 0x05, 0x78]);
+    let output = bench.input(LCP, NAK, id, &[1, 4, 0x23, 0x28]);
+    assert_eq!(last_request(&output, LCP).1[..4], [1, 4, 0x05, 0x78]);
 }
 
 #[test]
 fn setup_timeout_ends_a_link_stuck_in_authentication() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    bench.open_lcp(&said);
-    let said = bench.run_until(seconds(60));
-    assert!(matches!(said[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
-    let said = bench.run_until(seconds(70));
-    assert_eq!(said.last(), Some(&LinkOutput::Finished(Cause::AuthTimeout(None))));
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    bench.open_lcp(&output);
+    let output = bench.run_until(seconds(60));
+    assert!(matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
+    let output = bench.run_until(seconds(70));
+    assert_eq!(
+        output.last(),
+        Some(&LinkOutput::Finished(Cause::AuthTimeout(None)))
+    );
 }

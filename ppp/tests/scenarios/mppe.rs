@@ -12,21 +12,21 @@ const STATELESS_128: [u8; 6] = [18, 6, 1, 0, 0, 0x40];
 
 /// Returns a link that has just authenticated its peer, and its outputs since then.
 fn authenticated_link(mode: Mode, keys: Option<Keys>) -> (LinkFixture, Vec<LinkOutput>) {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    let said = bench.open_lcp(&said);
-    let [LinkOutput::Authenticate(serial, _)] = &said[..] else {
-        panic!("{said:?}")
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    let output = bench.open_lcp(&output);
+    let [LinkOutput::Authenticate(serial, _)] = &output[..] else {
+        panic!("{output:?}")
     };
     bench.link.request_mppe(mode, keys);
-    let said = bench.verdict(*serial, accept());
-    (bench, said)
+    let output = bench.verdict(*serial, accept());
+    (bench, output)
 }
 
 /// A link whose CCP Configure-Request, with this identifier, is unanswered.
 fn negotiating(mode: Mode) -> (LinkFixture, u8) {
-    let (bench, said) = authenticated_link(mode, Some(Keys::new([1; 16], [2; 16])));
-    let (id, _) = last_request(&said, CCP);
-    assert_eq!(said, [packet(CCP, REQUEST, id, &STATELESS_128)]);
+    let (bench, output) = authenticated_link(mode, Some(Keys::new([1; 16], [2; 16])));
+    let (id, _) = last_request(&output, CCP);
+    assert_eq!(output, [packet(CCP, REQUEST, id, &STATELESS_128)]);
     (bench, id)
 }
 
@@ -36,21 +36,22 @@ fn open() -> LinkFixture {
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
     assert_eq!(bench.input(CCP, ACK, id, &STATELESS_128), []);
     assert_eq!(bench.link.mppe_keys(), None);
-    let said = bench.input(CCP, REQUEST, 1, &STATELESS_128);
-    assert_eq!(said[0], packet(CCP, ACK, 1, &STATELESS_128));
-    let (id, options) = last_request(&said, IPCP);
-    let said = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, _)] = &said[..] else {
-        panic!("{said:?}")
+    let output = bench.input(CCP, REQUEST, 1, &STATELESS_128);
+    assert_eq!(output[0], packet(CCP, ACK, 1, &STATELESS_128));
+    let (id, options) = last_request(&output, IPCP);
+    let output = bench.input(IPCP, ACK, id, &options);
+    let [LinkOutput::Open(serial, _)] = &output[..] else {
+        panic!("{output:?}")
     };
     bench.accept_commit(*serial);
     assert_eq!(bench.link.mppe_keys(), Some(&Keys::new([1; 16], [2; 16])));
     bench
 }
 
-fn contains_packet(said: &[LinkOutput], protocol: u16, code: u8) -> bool {
-    said.iter()
-        .any(|said| matches!(said, LinkOutput::Packet(p, c, ..) if (*p, *c) == (protocol, code)))
+fn contains_packet(output: &[LinkOutput], protocol: u16, code: u8) -> bool {
+    output
+        .iter()
+        .any(|output| matches!(output, LinkOutput::Packet(p, c, ..) if (*p, *c) == (protocol, code)))
 }
 
 #[test]
@@ -58,8 +59,8 @@ fn weaker_modes_get_a_nak_and_compression_gets_a_reject() {
     // 40 bits, 56 bits, stateful, all lengths, and with MPPC.
     for [mode, bits] in [[1, 0x20], [1, 0x80], [0, 0x40], [1, 0xe0], [1, 0x41]] {
         let (mut bench, _) = negotiating(Mode::Required);
-        let said = bench.input(CCP, REQUEST, 1, &[18, 6, mode, 0, 0, bits]);
-        assert_eq!(said, [packet(CCP, NAK, 1, &STATELESS_128)]);
+        let output = bench.input(CCP, REQUEST, 1, &[18, 6, mode, 0, 0, bits]);
+        assert_eq!(output, [packet(CCP, NAK, 1, &STATELESS_128)]);
     }
     let (mut bench, _) = negotiating(Mode::Required);
     assert_eq!(
@@ -67,8 +68,8 @@ fn weaker_modes_get_a_nak_and_compression_gets_a_reject() {
         [packet(CCP, NAK, 1, &STATELESS_128)]
     );
     let deflate = [26, 4, 0x78, 0];
-    let said = bench.input(CCP, REQUEST, 2, &[&STATELESS_128[..], &deflate].concat());
-    assert_eq!(said, [packet(CCP, REJECT, 2, &deflate)]);
+    let output = bench.input(CCP, REQUEST, 2, &[&STATELESS_128[..], &deflate].concat());
+    assert_eq!(output, [packet(CCP, REJECT, 2, &deflate)]);
 }
 
 #[test]
@@ -91,29 +92,29 @@ fn peer_refusing_mppe_ends_the_link_only_if_mppe_is_required() {
         },
     ];
     for (number, refuse) in refusals.into_iter().enumerate() {
-        for (mode, goes_on) in [(Mode::Required, false), (Mode::Optional, true)] {
+        for (mode, continues) in [(Mode::Required, false), (Mode::Optional, true)] {
             let (mut bench, id) = negotiating(mode);
-            let said = refuse(&mut bench, id);
+            let output = refuse(&mut bench, id);
             assert_eq!(
-                contains_packet(&said, IPCP, REQUEST),
-                goes_on,
-                "{number}: {said:?}"
+                contains_packet(&output, IPCP, REQUEST),
+                continues,
+                "{number}: {output:?}"
             );
             assert!(
-                goes_on || contains_packet(&said, LCP, TERMINATE),
-                "{number}: {said:?}"
+                continues || contains_packet(&output, LCP, TERMINATE),
+                "{number}: {output:?}"
             );
-            assert_eq!(bench.link.mppe_status() == Status::Off, goes_on, "{number}");
+            assert_eq!(bench.link.mppe_status() == Status::Off, continues, "{number}");
         }
     }
 }
 
 #[test]
 fn closing_link_no_longer_waits_for_the_auth_result() {
-    let (mut bench, said) = LinkFixture::start(config_without_auth());
-    let said = bench.open_lcp(&said);
-    let [LinkOutput::Authenticate(serial, _)] = &said[..] else {
-        panic!("{said:?}")
+    let (mut bench, output) = LinkFixture::start(config_without_auth());
+    let output = bench.open_lcp(&output);
+    let [LinkOutput::Authenticate(serial, _)] = &output[..] else {
+        panic!("{output:?}")
     };
     assert!(bench.link.awaits_verdict(*serial) && !bench.link.awaits_verdict(serial + 1));
     bench.close(holdfast_ppp::Cause::Administrative);
@@ -122,16 +123,16 @@ fn closing_link_no_longer_waits_for_the_auth_result() {
 
 #[test]
 fn without_keys_ccp_does_not_start() {
-    let (bench, said) = authenticated_link(Mode::Required, None);
+    let (bench, output) = authenticated_link(Mode::Required, None);
     assert!(
-        matches!(&said[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]),
-        "{said:?}"
+        matches!(&output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]),
+        "{output:?}"
     );
     assert_eq!(bench.link.mppe_status(), Status::NoKeys);
-    let (_, said) = authenticated_link(Mode::Optional, None);
+    let (_, output) = authenticated_link(Mode::Optional, None);
     assert!(
-        matches!(&said[..], [LinkOutput::Packet(IPCP, REQUEST, ..)]),
-        "{said:?}"
+        matches!(&output[..], [LinkOutput::Packet(IPCP, REQUEST, ..)]),
+        "{output:?}"
     );
 }
 
@@ -156,8 +157,11 @@ fn stopping_or_restarting_ccp_ends_the_link_even_after_a_failover() {
         let mut bench = LinkFixture::resume(config_without_auth(), &row, seconds(60), 2);
         bench.link.resume_mppe();
         bench.link.set_data_seen();
-        let said = bench.input(CCP, code, 2, data);
-        assert!(matches!(&said[..], [LinkOutput::Leave(_, Some(_))]), "{said:?}");
+        let output = bench.input(CCP, code, 2, data);
+        assert!(
+            matches!(&output[..], [LinkOutput::Leave(_, Some(_))]),
+            "{output:?}"
+        );
         assert_eq!(bench.link.mppe_status(), Status::Interrupted);
     }
 }

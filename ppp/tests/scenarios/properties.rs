@@ -73,7 +73,7 @@ struct ModelCheckedLink {
 
 impl ModelCheckedLink {
     fn start(config: LinkConfig) -> Self {
-        let (bench, said) = LinkFixture::start(config);
+        let (bench, output) = LinkFixture::start(config);
         let mut watched = Self {
             bench,
             row: None,
@@ -83,12 +83,12 @@ impl ModelCheckedLink {
             up: Vec::new(),
             finished: false,
         };
-        watched.check_outputs(said);
+        watched.check_outputs(output);
         watched
     }
 
     fn apply_step(&mut self, step: RandomAction) {
-        let said = match step {
+        let output = match step {
             RandomAction::Raw(octets) => self.bench.input_raw(&octets),
             RandomAction::Packet(protocol, code, id, data) => self.bench.input(protocol, code, id, &data),
             RandomAction::AckOurs(protocol) => {
@@ -121,13 +121,13 @@ impl ModelCheckedLink {
             }
             RandomAction::Close => self.bench.close(holdfast_ppp::Cause::Administrative),
         };
-        self.check_outputs(said);
+        self.check_outputs(output);
     }
 
-    fn check_outputs(&mut self, said: Vec<LinkOutput>) {
-        for said in said {
-            assert!(!self.finished, "a dead link says {said:?}");
-            match said {
+    fn check_outputs(&mut self, output: Vec<LinkOutput>) {
+        for output in output {
+            assert!(!self.finished, "a dead link emitted {output:?}");
+            match output {
                 LinkOutput::Packet(protocol @ (IPCP | IPV6CP), ACK, id, _) => {
                     let open = self.committed_ncp(protocol).expect("a Configure-Ack needs a row");
                     assert_eq!(open.request_id, id);
@@ -141,7 +141,7 @@ impl ModelCheckedLink {
                             self.up.iter().any(|up| up.protocol() == ncp) && self.committed_ncp(ncp).is_some()
                         }
                     };
-                    assert!(!leaves, "code {code} of {protocol:#06x} leaves open");
+                    assert!(!leaves, "code {code} of {protocol:#06x} leaves the Opened state");
                     if code == REQUEST {
                         self.ours.insert(protocol, (id, data));
                     }

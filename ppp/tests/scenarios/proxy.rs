@@ -42,8 +42,8 @@ fn pap() -> Proxy {
     }
 }
 
-fn is_lcp_request(said: &[LinkOutput]) -> bool {
-    matches!(said, [LinkOutput::Packet(LCP, REQUEST, ..)])
+fn is_lcp_request(output: &[LinkOutput]) -> bool {
+    matches!(output, [LinkOutput::Packet(LCP, REQUEST, ..)])
 }
 
 #[test]
@@ -52,22 +52,22 @@ fn proxy_data_is_accepted_and_the_reply_uses_the_proxy_identifier() {
         (chap(), AuthMethod::ChapMd5, packet(CHAP, 3, 7, b"")),
         (pap(), AuthMethod::Pap, packet(PAP, 2, 3, b"\0")),
     ] {
-        let (mut bench, said) = LinkFixture::start_with(config(), Some(&proxy));
-        let [LinkOutput::Authenticate(serial, request)] = &said[..] else {
-            panic!("{said:?}")
+        let (mut bench, output) = LinkFixture::start_with(config(), Some(&proxy));
+        let [LinkOutput::Authenticate(serial, request)] = &output[..] else {
+            panic!("{output:?}")
         };
         assert_eq!(
             (&request.name[..], request.credential.method()),
             (&b"user"[..], Some(method))
         );
         assert!(request.verify(&Secret::new(*b"secret")).is_some());
-        let said = bench.verdict(*serial, accept());
-        assert_eq!(said[0], answer);
-        let (id, options) = last_request(&said, IPCP);
+        let output = bench.verdict(*serial, accept());
+        assert_eq!(output[0], answer);
+        let (id, options) = last_request(&output, IPCP);
         bench.input(IPCP, ACK, id, &options);
-        let said = bench.input(IPCP, REQUEST, 1, &GOOD_IPCP);
-        let [LinkOutput::Open(_, row)] = &said[..] else {
-            panic!("{said:?}")
+        let output = bench.input(IPCP, REQUEST, 1, &GOOD_IPCP);
+        let [LinkOutput::Open(_, row)] = &output[..] else {
+            panic!("{output:?}")
         };
         assert_eq!((row.local_magic, row.peer_magic), (0xaabb_ccdd, PEER_MAGIC));
         assert_eq!(
@@ -80,8 +80,8 @@ fn proxy_data_is_accepted_and_the_reply_uses_the_proxy_identifier() {
 #[test]
 fn echoes_carry_the_magic_that_the_lac_agreed_on() {
     let (mut bench, _) = LinkFixture::start_with(config(), Some(&chap()));
-    let said = bench.input(LCP, ECHO, 1, &PEER_MAGIC.to_be_bytes());
-    assert_eq!(said, [packet(LCP, ECHO_REPLY, 1, &[0xaa, 0xbb, 0xcc, 0xdd])]);
+    let output = bench.input(LCP, ECHO, 1, &PEER_MAGIC.to_be_bytes());
+    assert_eq!(output, [packet(LCP, ECHO_REPLY, 1, &[0xaa, 0xbb, 0xcc, 0xdd])]);
 }
 
 #[test]
@@ -132,8 +132,8 @@ fn s_132_malformed_or_unacceptable_proxy_lcp_is_renegotiated() {
             with(&[&[1, 4, 0x23, 0x28], &SENT_CHAP[4..]].concat(), &PEER_OPTIONS),
         ),
     ] {
-        let (bench, said) = LinkFixture::start_with(config(), Some(&proxy));
-        assert!(is_lcp_request(&said), "{why}: {said:?}");
+        let (bench, output) = LinkFixture::start_with(config(), Some(&proxy));
+        assert!(is_lcp_request(&output), "{why}: {output:?}");
         assert_eq!(bench.counts, [Counter::ProxyLcpRefused], "{why}");
     }
 }
@@ -206,10 +206,10 @@ fn s_133_incomplete_proxy_authentication_triggers_a_new_challenge() {
             },
         ),
     ] {
-        let (bench, said) = LinkFixture::start_with(config(), Some(&proxy));
+        let (bench, output) = LinkFixture::start_with(config(), Some(&proxy));
         assert!(
-            matches!(said[..], [LinkOutput::Packet(CHAP, 1, ..)]),
-            "{why}: {said:?}"
+            matches!(output[..], [LinkOutput::Packet(CHAP, 1, ..)]),
+            "{why}: {output:?}"
         );
         assert_eq!(bench.counts, [Counter::ProxyAuthRefused], "{why}");
     }
@@ -221,17 +221,20 @@ fn s_134_proxy_authen_type_none_does_not_authenticate_the_peer() {
         authen_type: Some(4),
         ..chap()
     };
-    let (_, said) = LinkFixture::start_with(config(), Some(&none));
-    assert!(matches!(said[..], [LinkOutput::Packet(CHAP, 1, ..)]), "{said:?}");
+    let (_, output) = LinkFixture::start_with(config(), Some(&none));
+    assert!(
+        matches!(output[..], [LinkOutput::Packet(CHAP, 1, ..)]),
+        "{output:?}"
+    );
 
     // If the configuration requires no authentication, the user name from the LAC is ignored.
     let open = Proxy {
         last_sent: Some([&SENT_CHAP[..4], &SENT_CHAP[9..]].concat()),
         ..none
     };
-    let (_, said) = LinkFixture::start_with(config_without_auth(), Some(&open));
-    let [LinkOutput::Authenticate(_, request)] = &said[..] else {
-        panic!("{said:?}")
+    let (_, output) = LinkFixture::start_with(config_without_auth(), Some(&open));
+    let [LinkOutput::Authenticate(_, request)] = &output[..] else {
+        panic!("{output:?}")
     };
     assert_eq!(
         (&request.name[..], &request.credential),
@@ -241,25 +244,28 @@ fn s_134_proxy_authen_type_none_does_not_authenticate_the_peer() {
 
 #[test]
 fn proxy_data_is_ignored_unless_accept_proxy_is_set() {
-    let (_, said) = LinkFixture::start_with(
+    let (_, output) = LinkFixture::start_with(
         LinkConfig {
             accept_proxy: false,
             ..config()
         },
         Some(&chap()),
     );
-    assert!(is_lcp_request(&said));
+    assert!(is_lcp_request(&output));
 }
 
 #[test]
 fn lcp_restart_by_the_client_discards_the_proxy_data() {
-    let (mut bench, said) = LinkFixture::start_with(config(), Some(&chap()));
-    let [LinkOutput::Authenticate(serial, _)] = said[..] else {
-        panic!("{said:?}")
+    let (mut bench, output) = LinkFixture::start_with(config(), Some(&chap()));
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
+        panic!("{output:?}")
     };
-    let said = bench.input(LCP, REQUEST, 9, &PEER_OPTIONS);
-    let (id, options) = last_request(&said, LCP);
-    let said = bench.input(LCP, ACK, id, &options);
-    assert!(matches!(said[..], [LinkOutput::Packet(CHAP, 1, ..)]), "{said:?}");
+    let output = bench.input(LCP, REQUEST, 9, &PEER_OPTIONS);
+    let (id, options) = last_request(&output, LCP);
+    let output = bench.input(LCP, ACK, id, &options);
+    assert!(
+        matches!(output[..], [LinkOutput::Packet(CHAP, 1, ..)]),
+        "{output:?}"
+    );
     assert_eq!(bench.verdict(serial, accept()), []);
 }

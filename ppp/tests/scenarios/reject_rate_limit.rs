@@ -8,9 +8,9 @@ use crate::fixture::*;
 fn count_rejects(bench: &mut LinkFixture, protocol: u16, code: u8, frames: u32, answer: u8) -> usize {
     let mut rejections = 0;
     for _ in 0..frames {
-        let said = bench.input(protocol, code, 1, &[1, 2]);
-        assert!(said.len() <= 1, "{said:?}");
-        rejections += usize::from(matches!(said[..], [LinkOutput::Packet(_, with, ..)] if with == answer));
+        let output = bench.input(protocol, code, 1, &[1, 2]);
+        assert!(output.len() <= 1, "{output:?}");
+        rejections += usize::from(matches!(output[..], [LinkOutput::Packet(_, with, ..)] if with == answer));
     }
     rejections
 }

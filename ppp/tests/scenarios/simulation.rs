@@ -44,10 +44,10 @@ pub struct Simulation {
     pub up: bool,
     pub up6: bool,
     /// The number of times that the client had come up at the last check.
-    ups: u32,
+    up_count: u32,
     config: Arc<LinkConfig>,
     seeds: u64,
-    happenings: BTreeMap<(Duration, u64), ScheduledEvent>,
+    events: BTreeMap<(Duration, u64), ScheduledEvent>,
     serial: u64,
 }
 
@@ -66,28 +66,24 @@ impl Simulation {
             finished: None,
             up: false,
             up6: false,
-            ups: 0,
+            up_count: 0,
             config,
             seeds: 1,
-            happenings: BTreeMap::new(),
+            events: BTreeMap::new(),
             serial: 0,
         }
     }
 
-    fn schedule(&mut self, delay: Duration, happening: ScheduledEvent) {
+    fn schedule(&mut self, delay: Duration, event: ScheduledEvent) {
         self.serial += 1;
-        self.happenings.insert((self.now + delay, self.serial), happening);
+        self.events.insert((self.now + delay, self.serial), event);
     }
 
     /// Simulates a process restart or a failover. Pending commits and authentication results are lost.
     pub fn restart_link(&mut self) {
         self.seeds += 1;
-        self.happenings.retain(|_, happening| {
-            matches!(
-                happening,
-                ScheduledEvent::ToServer(_) | ScheduledEvent::ToClient(_)
-            )
-        });
+        self.events
+            .retain(|_, event| matches!(event, ScheduledEvent::ToServer(_) | ScheduledEvent::ToClient(_)));
         self.link = match &self.row {
             Some(row) => Link::resume(self.now, self.config.clone(), row, self.seeds),
             None => Link::start(self.now, self.config.clone(), None, self.seeds),
@@ -106,7 +102,7 @@ impl Simulation {
         self.exchange();
         loop {
             let next = [
-                self.happenings.keys().next().map(|(at, _)| *at),
+                self.events.keys().next().map(|(at, _)| *at),
                 self.link.poll_timeout(),
                 self.client.poll_timeout(),
             ];
@@ -121,7 +117,7 @@ impl Simulation {
 
     fn step(&mut self) {
         while let Some(first) = self
-            .happenings
+            .events
             .first_entry()
             .filter(|first| first.key().0 <= self.now)
         {
@@ -153,12 +149,9 @@ impl Simulation {
                 self.schedule(LINE_DELAY, ScheduledEvent::ToServer(octets));
             }
         }
-        if self.client.ups > self.ups {
-            self.ups = self.client.ups;
-            assert!(
-                self.row.is_some(),
-                "a client has come up that the table does not know"
-            );
+        if self.client.ups > self.up_count {
+            self.up_count = self.client.ups;
+            assert!(self.row.is_some(), "the client is up without a committed row");
         }
     }
 
@@ -221,7 +214,7 @@ impl Simulation {
             let row = self
                 .row
                 .as_ref()
-                .expect("a Configure-Ack left that no row stands for");
+                .expect("a Configure-Ack was sent without a committed row");
             let ncp = row
                 .ncps
                 .iter()
@@ -229,7 +222,7 @@ impl Simulation {
             assert_eq!(
                 ncp.map(|open| open.request_id),
                 Some(packet.id),
-                "a Configure-Ack left for another request"
+                "a Configure-Ack was sent for another request"
             );
         }
     }

@@ -95,7 +95,7 @@ impl Avp<'_> {
     pub fn encode(&self, out: &mut Vec<u8>) {
         assert!(
             self.value.len() <= MAX_VALUE_LEN,
-            "an AVP's value is cut before it is encoded"
+            "an AVP's value is truncated before it is encoded"
         );
         let mut first = (AVP_HEADER_LEN + self.value.len()) as u16;
         for (set, flag) in [

@@ -59,7 +59,7 @@ fn sent(channel: &mut Channel, now: Duration) -> Vec<(u16, u16, bool)> {
     let mut out = Vec::new();
     while let Some(octets) = channel.poll_transmit(now, TunnelId::new(7)) {
         let Ok(Packet::Control(ControlPacket { header, body })) = decode(&octets) else {
-            panic!("only control messages leave")
+            panic!("expected a control message")
         };
         out.push((header.ns, header.nr, body.is_empty()));
     }
@@ -322,7 +322,7 @@ fn commit_ignores_invalid_or_outdated_sequence_numbers() {
     assert_eq!(
         sent(&mut channel, START),
         [(0, 10, false)],
-        "a release is not taken back"
+        "a release cannot be undone"
     );
 }
 

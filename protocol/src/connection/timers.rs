@@ -60,10 +60,10 @@ impl Connection {
     /// Returns when the next HELLO is due: one interval after the peer's last message. No HELLO is needed
     /// while a message is unacknowledged, because its retransmissions already test the peer.
     fn hello_due(&self) -> Option<Duration> {
-        let asks = self.state == State::Established
+        let needs_hello = self.state == State::Established
             && !self.settings.hello_interval.is_zero()
             && self.channel.is_idle();
-        asks.then(|| self.silent_since + self.settings.hello_interval)
+        needs_hello.then(|| self.silent_since + self.settings.hello_interval)
     }
 
     fn deadline_passed(&mut self, now: Duration) {

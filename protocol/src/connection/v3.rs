@@ -365,12 +365,12 @@ impl Connection {
             tie_breaker: attributes.array(TIE_BREAKER).map(u64::from_be_bytes),
             ..Pseudowire::default()
         };
-        let judged = validate_session_request(kind, &mut wire, attributes)
+        let validated = validate_session_request(kind, &mut wire, attributes)
             .and_then(|()| self.resolve_session_tie(now, &wire));
         let Some(v3) = &mut self.v3 else { return };
         v3.wires.sweep(&self.calls);
         let Some(handle) = v3.wires.put(wire) else { return };
-        if let (Err(result), Ok(())) = (judged, attributes.check()) {
+        if let (Err(result), Ok(())) = (validated, attributes.check()) {
             self.events
                 .push_back(ExtendedEvent::PseudowireRefused(result.clone()));
             self.close_call_with_reused_id(now, handle);

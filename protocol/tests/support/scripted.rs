@@ -229,7 +229,7 @@ impl ScriptedPeer {
         let mut out = Vec::new();
         while let Some(octets) = self.connection.poll_transmit(self.now) {
             let Ok(Packet::Control(packet)) = header::decode(&octets) else {
-                panic!("control alone")
+                panic!("expected a control message")
             };
             let context = Context::default();
             let message = (!packet.is_zlb()).then(|| Message::decode(packet.body, &context).expect("sound"));
@@ -321,7 +321,7 @@ pub fn icrp_id(sent: &[SentMessage]) -> Option<(u16, u16)> {
 
 pub fn decode_refusal(refusal: &Refusal) -> (TunnelId, u16, Option<u16>) {
     let Ok(Packet::Control(packet)) = header::decode(&refusal.octets) else {
-        panic!("a control message")
+        panic!("expected a control message")
     };
     let Ok(Message::StopCcn(stop)) = Message::decode(packet.body, &Context::default()) else {
         panic!("a StopCCN")

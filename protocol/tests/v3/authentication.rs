@@ -138,7 +138,7 @@ fn v_09_sccrq_without_nonce_or_challenge_is_refused_if_a_secret_is_set() {
     let checksum = signed(message(0, (0, 0), 1, &setup_avps(&[avp(59, [0; 17])])), "", &[]);
     for sccrq in [message(0, (0, 0), 1, &setup_avps(&[])), checksum] {
         let Err(Rejection::Refused(refusal)) = Peer::open(&sccrq, SECRET) else {
-            panic!("it is not refused")
+            panic!("expected a refusal")
         };
         assert_eq!(SentMessage(refusal.octets).result(), (4, 4, 0));
     }
@@ -213,7 +213,7 @@ fn v_15_a_refusal_is_signed_without_nonces() {
     let sccrq = &setup_messages(MD5)[0];
     let refusal = Opening::of(sccrq)
         .and_then(|opening| opening.refuse(TUNNEL, &secrets(SECRET, None), ResultCode::new(4)));
-    let stop = refusal.expect("it can be addressed").octets;
+    let stop = refusal.expect("the peer's ID is known").octets;
     assert_eq!(
         (&stop[4..12], &signed(stop.clone(), "holdfast", &[])),
         (&hex("11111111 0000 0001")[..], &stop)
@@ -229,21 +229,21 @@ fn v_16_restored_connection_signs_retransmissions_with_the_new_nr() {
         peer.connection.pseudowire(SESSION).cloned(),
     );
     let wire_of = |_| wire.clone().unwrap_or_else(Pseudowire::default);
-    let mut heir = Peer::of(Connection::restore_v3(
+    let mut restored = Peer::of(Connection::restore_v3(
         settings(SECRET),
         NOW,
         peer.connection.snapshot(),
         control.expect("version 3"),
         wire_of,
     ));
-    heir.input(&signed(
+    restored.input(&signed(
         message(OUR_CONNECTION, (3, 1), 6, &[avp(59, [0; 17])]),
         "holdfast",
         &nonces(0xa0, 0xb0),
     ));
     let later = NOW + Duration::from_secs(2);
-    heir.connection.handle_timeout(later);
-    let again = heir.connection.poll_transmit(later).expect("the ICRP");
+    restored.connection.handle_timeout(later);
+    let again = restored.connection.poll_transmit(later).expect("the ICRP");
     assert_eq!((first.0[11], again[11], &again[43..]), (3, 4, &first.0[43..]));
     assert_eq!(signed(again.clone(), "holdfast", &nonces(0xb0, 0xa0)), again);
 }

@@ -38,9 +38,9 @@ pub struct LiveChart {
     /// Time and reply count at the end of the last bar. `sample_end` has them for the last sample.
     bar_end: PingReplyCount,
     sample_end: PingReplyCount,
-    /// Samples since the last bar. `unsaid` counts the bars since the last plain line.
+    /// Samples since the last bar. `unprinted` counts the bars since the last plain line.
     undrawn: u32,
-    unsaid: usize,
+    unprinted: usize,
     /// The most recent samples. `slow` holds those around the last event.
     recent: VecDeque<char>,
     slow: Vec<char>,
@@ -82,7 +82,7 @@ impl LiveChart {
             bar_end: PingReplyCount::default(),
             sample_end: PingReplyCount::default(),
             undrawn: 0,
-            unsaid: 0,
+            unprinted: 0,
             recent: VecDeque::new(),
             slow: Vec::new(),
             drawn: 0,
@@ -131,12 +131,12 @@ impl LiveChart {
         let mark = self.mark.take().unwrap_or(' ');
         push(&mut self.bars, Bar { height, mark }, WIDTH);
         self.bar_end = now;
-        self.unsaid += 1;
+        self.unprinted += 1;
         if self.live {
             self.erase();
             self.draw(report, view);
-        } else if self.unsaid == PLAIN_WIDTH {
-            self.unsaid = 0;
+        } else if self.unprinted == PLAIN_WIDTH {
+            self.unprinted = 0;
             self.screen.print_message(&self.plain_line(report, view));
         }
     }

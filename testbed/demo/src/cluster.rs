@@ -44,16 +44,16 @@ pub fn run_demo(setting: &DemoParams, program: &Path, screen: TimestampedPrinter
     let mut show = ClusterDemo::open(sessions, program, screen)?;
     let mut seen = Vec::new();
     let outcome = show.run_steps(setting, &mut seen);
-    let verdict = show.stage.finish("demo", outcome)?;
-    let report = show.stage.simulator.report()?;
+    let verdict = show.fixture.finish("demo", outcome)?;
+    let report = show.fixture.simulator.report()?;
     summary(sessions, &report, &verdict, &seen);
     Ok(verdict.passed() && report.sessions_open == u64::from(sessions))
 }
 
 /// The lab and its chart.
 struct ClusterDemo {
-    stage: ChaosFixture,
-    canvas: LiveChart,
+    fixture: ChaosFixture,
+    chart: LiveChart,
     /// The most recent cluster status.
     view: Mutex<ParsedClusterStatus>,
     ping_interval_ms: u32,
@@ -73,8 +73,8 @@ impl ClusterDemo {
     fn open(sessions: u32, program: &Path, screen: TimestampedPrinter) -> Result<Self> {
         let interval_ms = PING_INTERVAL_MS.max(sessions / MAX_PINGS_PER_MS);
         let full_rate = f64::from(sessions) * 1000.0 / f64::from(interval_ms);
-        let mut canvas = LiveChart::new(screen, full_rate);
-        canvas.print_message(&format!(
+        let mut chart = LiveChart::new(screen, full_rate);
+        chart.print_message(&format!(
             "building the lab: {NODES} nodes with anycast address {ANYCAST}, two BIRD routers, LACs and \
              a core host"
         ));
@@ -93,31 +93,31 @@ impl ClusterDemo {
             ..Default::default()
         })?;
         let tunnels = setting.tunnels;
-        canvas.print_message(&format!(
+        chart.print_message(&format!(
             "connecting {sessions} subscribers over {tunnels} L2TP tunnels"
         ));
-        let mut stage = ChaosFixture::open(bed, setting, None)?;
-        stage.begin()?;
-        stage.simulator.request(&Command::Ping {
+        let mut fixture = ChaosFixture::open(bed, setting, None)?;
+        fixture.begin()?;
+        fixture.simulator.request(&Command::Ping {
             interval_ms: interval_ms.into(),
             host: Some(CORE),
             fast_sessions: 0,
             fast_interval_us: 0,
         })?;
-        let report = stage.simulator.report()?;
-        canvas.begin(&report);
-        canvas.print_message(&format!(
+        let report = fixture.simulator.report()?;
+        chart.begin(&report);
+        chart.print_message(&format!(
             "all subscribers are online (median setup time {:.0} ms); each pings {CORE} every \
              {interval_ms} ms",
             report.setup_p50_ms
         ));
-        canvas.print_message(
+        chart.print_message(
             "the bars show ping replies; tunnels are divided into groups, and one node owns each group",
         );
-        let view = Mutex::new(stage.bed.cluster_view()?);
+        let view = Mutex::new(fixture.bed.cluster_view()?);
         Ok(Self {
-            stage,
-            canvas,
+            fixture,
+            chart,
             view,
             ping_interval_ms: interval_ms,
         })
@@ -126,7 +126,7 @@ impl ClusterDemo {
     /// Runs all steps and appends their results to `seen`.
     fn run_steps(&mut self, setting: &DemoParams, seen: &mut Vec<DemoStepResult>) -> Result<()> {
         self.watch(setting.watched)?;
-        let victim = self.stage.owner()?;
+        let victim = self.fixture.owner()?;
         seen.push(self.kill(victim, setting.dead)?);
         seen.push(self.start(victim)?);
         seen.push(self.undrain(victim, setting.watched)?);
@@ -138,20 +138,20 @@ impl ClusterDemo {
     /// Kills a second node, which leaves the last one without a quorum for the duration of `outage`.
     fn kill_second(&mut self, first: u8, outage: Duration) -> Result<DemoStepResult> {
         let (second, last) = (first % NODES + 1, (first + 1) % NODES + 1);
-        let pid = self.stage.bed.node(second)?.pid().unwrap_or_default();
-        let news = format!(
+        let pid = self.fixture.bed.node(second)?.pid().unwrap_or_default();
+        let message = format!(
             "kill -9 {pid}: node {second} is down too, and node {last} is alone for {} s",
             outage.as_secs()
         );
-        self.event('K', &news, |bed, view| {
+        self.event('K', &message, |bed, view| {
             bed.node(second)?.kill()?;
             poll_status(bed, view, outage)
         })?;
-        let remaining = &self.stage.bed.node(last)?.run_cli(&["status"])?["ride_through_remaining_seconds"];
+        let remaining = &self.fixture.bed.node(last)?.run_cli(&["status"])?["ride_through_remaining_seconds"];
         let remaining = remaining
             .as_u64()
             .ok_or_else(|| Error::Unmet(format!("node {last} does not ride through")))?;
-        self.canvas.print_message(&format!(
+        self.chart.print_message(&format!(
             "node {last} has no quorum: it takes no new calls, but keeps its subscribers online for another {remaining} s"
         ));
         self.report_gaps("quorum lost by the kill", second)
@@ -164,23 +164,23 @@ impl ClusterDemo {
 
     /// Kills the owner of most groups.
     fn kill(&mut self, node: u8, dead: Duration) -> Result<DemoStepResult> {
-        let groups = groups(&self.stage.bed.cluster_view()?, node);
-        let pid = self.stage.bed.node(node)?.pid().unwrap_or_default();
-        let news = format!("kill -9 {pid}: node {node}, which owns {groups} tunnel groups, is down");
-        self.event('K', &news, |bed, view| {
+        let groups = groups(&self.fixture.bed.cluster_view()?, node);
+        let pid = self.fixture.bed.node(node)?.pid().unwrap_or_default();
+        let message = format!("kill -9 {pid}: node {node}, which owns {groups} tunnel groups, is down");
+        self.event('K', &message, |bed, view| {
             bed.node(node)?.kill()?;
             poll_status(bed, view, dead)
         })?;
         let left: Vec<_> = self.view().nodes.iter().map(owned).collect();
-        self.canvas
+        self.chart
             .print_message(&format!("tunnel groups after the failover: {}", left.join(", ")));
         self.report_gaps("kill", node)
     }
 
     /// Starts the node again and waits until it has caught up.
     fn start(&mut self, node: u8) -> Result<DemoStepResult> {
-        let news = format!("restarting node {node}");
-        self.event('S', &news, |bed, view| {
+        let message = format!("restarting node {node}");
+        self.event('S', &message, |bed, view| {
             bed.node(node)?.start()?;
             bed.wait_routes()?;
             wait_settled(bed, view, |_| true)?;
@@ -192,8 +192,8 @@ impl ClusterDemo {
     /// Undrains the node, so that it gets its groups back.
     fn undrain(&mut self, node: u8, watched: Duration) -> Result<DemoStepResult> {
         let id = node.to_string();
-        let news = format!("holdfast cluster undrain {id}: node {id} gets its share of the groups back");
-        self.event('U', &news, |bed, view| {
+        let message = format!("holdfast cluster undrain {id}: node {id} gets its share of the groups back");
+        self.event('U', &message, |bed, view| {
             bed.node(node)?.run_cli(&["cluster", "undrain", &id])?;
             wait_settled(bed, view, |view| groups(view, node) > 0)?;
             poll_status(bed, view, watched)
@@ -205,15 +205,15 @@ impl ClusterDemo {
     fn event(
         &mut self,
         mark: char,
-        news: &str,
+        message: &str,
         work: impl FnOnce(&mut ChaosLab, &Mutex<ParsedClusterStatus>) -> Result<()> + Send,
     ) -> Result<()> {
-        self.canvas.event(mark, news);
-        self.stage.simulator.request(&Command::Mark)?;
+        self.chart.event(mark, message);
+        self.fixture.simulator.request(&Command::Mark)?;
         self.draw_while(work)?;
         let deadline = Instant::now() + LAC_TIMEOUT;
         loop {
-            let since = since_mark(&self.stage.simulator.report()?)?;
+            let since = since_mark(&self.fixture.simulator.report()?)?;
             // Tunnels without a reply by the deadline are reported.
             if since.control_gaps_ms.iter().all(Option::is_some) || Instant::now() > deadline {
                 return Ok(());
@@ -224,14 +224,14 @@ impl ClusterDemo {
 
     /// Prints and returns the traffic gaps since the last [`Self::event`] began.
     fn report_gaps(&mut self, what: &'static str, node: u8) -> Result<DemoStepResult> {
-        let report = self.stage.simulator.report()?;
+        let report = self.fixture.simulator.report()?;
         let seen = DemoStepResult {
             what,
             node,
             since: since_mark(&report)?,
-            slow_motion: (self.ping_interval_ms == PING_INTERVAL_MS).then(|| self.canvas.slow_motion()),
+            slow_motion: (self.ping_interval_ms == PING_INTERVAL_MS).then(|| self.chart.slow_motion()),
         };
-        self.canvas.print_message(&seen.gaps());
+        self.chart.print_message(&seen.gaps());
         Ok(seen)
     }
 
@@ -241,16 +241,16 @@ impl ClusterDemo {
         work: impl FnOnce(&mut ChaosLab, &Mutex<ParsedClusterStatus>) -> Result<()> + Send,
     ) -> Result<()> {
         let Self {
-            stage, canvas, view, ..
+            fixture, chart, view, ..
         } = self;
-        let ChaosFixture { simulator, bed, .. } = stage;
+        let ChaosFixture { simulator, bed, .. } = fixture;
         let view = &*view;
         std::thread::scope(|scope| {
             let work = scope.spawn(move || work(bed, view));
             let mut next = Instant::now();
             while !work.is_finished() {
                 let report = simulator.report()?;
-                canvas.sample(&report, &lock(view));
+                chart.sample(&report, &lock(view));
                 next = (next + SAMPLE_INTERVAL).max(Instant::now());
                 sleep(next.saturating_duration_since(Instant::now()));
             }

@@ -36,13 +36,13 @@ struct Ports {
 /// Runs for `time`, or until interrupted. Returns whether the API then lists all subscribers that should be
 /// online.
 pub fn run_demo(program: &Path, time: Option<Duration>, screen: &TimestampedPrinter) -> Result<bool> {
-    let folder = cleanup::temporary_dir("holdfast-demo-")?;
+    let dir = cleanup::temporary_dir("holdfast-demo-")?;
     let ports: Vec<Ports> = NODES.into_iter().map(Ports::of).collect::<io::Result<_>>()?;
     let (password, token) = (
         Alphanumeric.sample_string(&mut rand::rng(), 12),
         credentials::new_token(),
     );
-    let mut nodes = configure(program, folder.path(), &ports, &accounts(&password, &token))?;
+    let mut nodes = configure(program, dir.path(), &ports, &accounts(&password, &token))?;
     nodes.iter_mut().try_for_each(Daemon::spawn)?;
     nodes.iter_mut().try_for_each(Daemon::wait_listening)?;
     let url = format!("http://127.0.0.1:{}", ports[0].web);
@@ -68,8 +68,8 @@ pub fn run_demo(program: &Path, time: Option<Duration>, screen: &TimestampedPrin
         LACS.len()
     ));
     print_instructions(&ports, &nodes, &password, &token);
-    let begun = Instant::now();
-    while time.is_none_or(|time| begun.elapsed() < time) {
+    let start = Instant::now();
+    while time.is_none_or(|time| start.elapsed() < time) {
         thread::sleep(Duration::from_millis(200));
         // The user may kill a node.
         nodes.retain_mut(|node| node.wait_end(Duration::ZERO).is_none());
@@ -98,8 +98,8 @@ fn accounts(password: &str, token: &str) -> String {
     )
 }
 
-fn configure(program: &Path, folder: &Path, ports: &[Ports], accounts: &str) -> Result<Vec<Daemon>> {
-    let pki = folder.join("pki");
+fn configure(program: &Path, dir: &Path, ports: &[Ports], accounts: &str) -> Result<Vec<Daemon>> {
+    let pki = dir.join("pki");
     let members = NODES
         .iter()
         .zip(ports)
@@ -126,7 +126,7 @@ fn configure(program: &Path, folder: &Path, ports: &[Ports], accounts: &str) -> 
     }
     let daemon = |(node, Ports { l2tp, web, .. }): (u8, &Ports)| -> Result<Daemon> {
         let (own, cluster) = (
-            folder.join(node.to_string()),
+            dir.join(node.to_string()),
             fs::read_to_string(pki.join(format!("node-{node}.toml")))?,
         );
         let (file, data) = (own.with_extension("toml"), own.display());

@@ -80,8 +80,8 @@ impl Options {
             dead: Duration::from_secs(self.dead),
         };
         let privileged = nix::unistd::Uid::effective().is_root();
-        let alone = self.one || self.keep || self.console || !privileged;
-        if alone {
+        let standalone = self.one || self.keep || self.console || !privileged;
+        if standalone {
             cleanup::install()?;
         } else {
             cleanup::install_for_namespaces()?;
@@ -101,7 +101,7 @@ impl Options {
         };
         let unnoticed = if self.console {
             console::run_demo(&program, self.stop_after.map(Duration::from_secs), &screen)?
-        } else if alone {
+        } else if standalone {
             standalone::run_demo(&setting, &program, self.keep, screen)?
         } else {
             cluster::run_demo(&setting, &program, screen).map_err(|error| {

@@ -26,7 +26,7 @@ const SESSIONS: u32 = 20;
 /// The node, its subscribers and the screen.
 struct Demo {
     node: Daemon,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     simulator: Simulator,
     screen: TimestampedPrinter,
 }
@@ -55,10 +55,10 @@ pub fn run_demo(
 
 impl Demo {
     fn start(sessions: u32, program: &Path, screen: TimestampedPrinter) -> Result<Self, Error> {
-        let folder = cleanup::temporary_dir("holdfast-demo-")?;
+        let dir = cleanup::temporary_dir("holdfast-demo-")?;
         let port = unused_port()?;
         let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
-        let data = folder.path().join("data");
+        let data = dir.path().join("data");
         let arguments = [
             "run",
             "--dev",
@@ -68,7 +68,7 @@ impl Demo {
             &data.display().to_string(),
         ];
         let arguments = arguments.map(str::to_owned).to_vec();
-        let mut node = Daemon::new(program, arguments, address, folder.path().join("log"));
+        let mut node = Daemon::new(program, arguments, address, dir.path().join("log"));
         node.start()?;
         screen.print_message(&format!(
             "node started: PID {}, listening on UDP {address}, data directory {}",
@@ -86,7 +86,7 @@ impl Demo {
         let simulator = Simulator::spawn(&testbed, &plan)?;
         Ok(Self {
             node,
-            folder,
+            dir,
             simulator,
             screen,
         })
@@ -140,12 +140,12 @@ impl Demo {
         self.screen
             .print_message(&format!("kill -9 {pid}: the node is down"));
         self.watch(dead)?;
-        let begun = Instant::now();
+        let start = Instant::now();
         self.node.start()?;
         self.screen.print_message(&format!(
             "node restarted with the same data directory: PID {}, listening after {} ms",
             self.node.pid().unwrap_or_default(),
-            begun.elapsed().as_millis()
+            start.elapsed().as_millis()
         ));
         Ok(())
     }
@@ -162,15 +162,15 @@ impl Demo {
     fn leave_running(self) -> Result<(), Error> {
         let printed = self.node.printed()?;
         drop(self.simulator);
-        let folder = cleanup::persist_dir(self.folder);
+        let dir = cleanup::persist_dir(self.dir);
         let pid = self.node.leave_running().unwrap_or_default();
         self.screen.print_message(&format!(
             "the node keeps running: PID {pid}, log file {}",
-            folder.join("log").display()
+            dir.join("log").display()
         ));
         self.screen.print_message(&format!(
             "to stop the node, run \"kill {pid}\"; then remove {}",
-            folder.display()
+            dir.display()
         ));
         for line in dial_in_instructions(&printed) {
             self.screen.print_message(line);

@@ -30,7 +30,7 @@ pub fn install_missing(wanted: &[(&str, &str)]) -> Result<()> {
     if missing.is_empty() {
         return Ok(());
     }
-    let _turn = lock_apt()?;
+    let _lock = lock_apt()?;
     update();
     println!("apt-get install {}", missing.join(" "));
     run(apt_get()

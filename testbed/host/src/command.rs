@@ -39,7 +39,7 @@ pub fn describe(command: &Command) -> String {
 /// Whether a program of this name is on the path.
 pub fn on_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|folder| folder.join(program).is_file())
+    std::env::split_paths(&path).any(|dir| dir.join(program).is_file())
 }
 
 /// Returns the path of the running executable, without the " (deleted)" that the kernel appends after a build

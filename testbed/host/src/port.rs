@@ -20,7 +20,7 @@ pub fn unused_port() -> io::Result<u16> {
         let claim = UnixDatagram::bind_addr(&name)?;
         UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
         TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
-        CLAIMS.lock().expect("nothing panics with it locked").push(claim);
+        CLAIMS.lock().expect("the lock is not poisoned").push(claim);
         Ok(port)
     };
     let mut attempts = (0..PORT_ATTEMPTS).map(|_| claim(rand::random_range(PORTS)));

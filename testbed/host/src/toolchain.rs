@@ -31,11 +31,11 @@ pub fn metadata<T: DeserializeOwned>(workspace: &Path) -> Result<T, String> {
         .args(["metadata", "--format-version", "1", "--locked"])
         .args(["--filter-platform", "x86_64-unknown-linux-gnu"])
         .current_dir(workspace);
-    let said = command.output().map_err(|error| error.to_string())?;
-    if !said.status.success() {
-        return Err(String::from_utf8_lossy(&said.stderr).into_owned());
+    let output = command.output().map_err(|error| error.to_string())?;
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
     }
-    serde_json::from_slice(&said.stdout).map_err(|error| error.to_string())
+    serde_json::from_slice(&output.stdout).map_err(|error| error.to_string())
 }
 
 fn is_package_variable(name: &OsStr) -> bool {
@@ -53,8 +53,8 @@ pub fn workspace() -> &'static Path {
 
 /// Returns cargo's target directory, the parent of the profile directories.
 pub fn target_dir() -> PathBuf {
-    let folder = current_executable().ancestors().nth(2).map(Path::to_path_buf);
-    folder.unwrap_or_else(|| workspace().join("target"))
+    let dir = current_executable().ancestors().nth(2).map(Path::to_path_buf);
+    dir.unwrap_or_else(|| workspace().join("target"))
 }
 
 /// Returns the cargo profile of the running executable, so that further builds can use the same profile.
@@ -65,8 +65,8 @@ pub fn current_profile() -> String {
 /// Derives the profile from an executable's path: `target/quick/PROGRAM`, or `target/quick/deps/PROGRAM` for
 /// a test.
 fn profile_of(program: &Path) -> &str {
-    let folders = program.ancestors().skip(1).filter_map(Path::file_name);
-    match folders.filter_map(OsStr::to_str).find(|name| *name != "deps") {
+    let dirs = program.ancestors().skip(1).filter_map(Path::file_name);
+    match dirs.filter_map(OsStr::to_str).find(|name| *name != "deps") {
         Some("debug") => "dev",
         Some(profile) => profile,
         None => "release",

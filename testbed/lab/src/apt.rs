@@ -8,13 +8,13 @@ use holdfast_host::apt::{apt_get, cache_dir, lock_apt, update};
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 
-/// Fetches the packages that `folder` does not hold yet and returns their files in the order asked for.
-pub fn download(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
-    fs::create_dir_all(folder).map_err(|source| Error::io(folder, source))?;
-    let _turn = lock_apt()?;
+/// Fetches the packages that `dir` does not hold yet and returns their files in the order asked for.
+pub fn download(dir: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
+    fs::create_dir_all(dir).map_err(|source| Error::io(dir, source))?;
+    let _lock = lock_apt()?;
     let missing: Vec<_> = packages
         .iter()
-        .filter(|package| find(folder, package).is_none())
+        .filter(|package| find(dir, package).is_none())
         .collect();
     if !missing.is_empty() {
         let fetch = || {
@@ -22,7 +22,7 @@ pub fn download(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
             command
                 .args(["-qq", "-o", "APT::Sandbox::User=root", "download"])
                 .args(&missing)
-                .current_dir(folder);
+                .current_dir(dir);
             run(&mut command)
         };
         // The package lists may be missing or outdated.
@@ -32,7 +32,7 @@ pub fn download(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
         })?;
     }
     let file = |package: &&str| {
-        find(folder, package).ok_or_else(|| Error::unmet(format!("apt-get fetched no file for {package}")))
+        find(dir, package).ok_or_else(|| Error::unmet(format!("apt-get fetched no file for {package}")))
     };
     packages.iter().map(file).collect()
 }
@@ -51,7 +51,7 @@ pub fn unpacked_backports(name: &str, packages: &[&str]) -> Result<PathBuf> {
     unpack(name, packages, || download_backports(scratch.path(), packages))
 }
 
-fn download_backports(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
+fn download_backports(dir: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
     let query = [
         "indextargets",
         "--no-release-info",
@@ -64,7 +64,7 @@ fn download_backports(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> 
         .lines()
         .next()
         .ok_or_else(|| Error::unmet("apt has no source for bookworm"))?;
-    let (sources, lists) = (folder.join("sources.list"), folder.join("lists"));
+    let (sources, lists) = (dir.join("sources.list"), dir.join("lists"));
     let keyring = "/usr/share/keyrings/debian-archive-keyring.gpg";
     fs::create_dir_all(lists.join("partial"))
         .and_then(|()| {
@@ -73,11 +73,11 @@ fn download_backports(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> 
                 format!("deb [signed-by={keyring}] {mirror} bookworm-backports main\n"),
             )
         })
-        .map_err(|source| Error::io(folder, source))?;
+        .map_err(|source| Error::io(dir, source))?;
     let options = [
         format!("-oDir::Etc::sourcelist={}", sources.display()),
         format!("-oDir::State::lists={}", lists.display()),
-        format!("-oDir::Cache={}", folder.display()),
+        format!("-oDir::Cache={}", dir.display()),
         "-oDir::Etc::sourceparts=-".to_owned(),
         "-oAPT::Sandbox::User=root".to_owned(),
     ];
@@ -89,8 +89,8 @@ fn download_backports(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> 
         .args(&options)
         .args(["-qq", "download"])
         .args(wanted)
-        .current_dir(folder))?;
-    download(folder, packages)
+        .current_dir(dir))?;
+    download(dir, packages)
 }
 
 fn unpack(name: &str, packages: &[&str], fetch: impl FnOnce() -> Result<Vec<PathBuf>>) -> Result<PathBuf> {
@@ -121,9 +121,9 @@ fn unpack(name: &str, packages: &[&str], fetch: impl FnOnce() -> Result<Vec<Path
     }
 }
 
-fn find(folder: &Path, package: &str) -> Option<PathBuf> {
+fn find(dir: &Path, package: &str) -> Option<PathBuf> {
     let start = format!("{package}_");
-    let mut files = fs::read_dir(folder).ok()?.flatten();
+    let mut files = fs::read_dir(dir).ok()?.flatten();
     files
         .find(|file| file.file_name().to_string_lossy().starts_with(&start))
         .map(|file| file.path())

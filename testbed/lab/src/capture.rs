@@ -23,10 +23,10 @@ pub struct Capture {
 }
 
 impl Capture {
-    /// Captures the packets on an interface that match a pcap `filter`, into a file in `folder`.
-    pub fn start(namespace: &Namespace, interface: &str, filter: &str, folder: &Path) -> Result<Self> {
+    /// Captures the packets on an interface that match a pcap `filter`, into a file in `dir`.
+    pub fn start(namespace: &Namespace, interface: &str, filter: &str, dir: &Path) -> Result<Self> {
         install_missing(&[("tshark", "tshark")])?;
-        let [file, log] = ["pcapng", "log"].map(|kind| folder.join(format!("capture-{interface}.{kind}")));
+        let [file, log] = ["pcapng", "log"].map(|kind| dir.join(format!("capture-{interface}.{kind}")));
         let create = |path| File::create(path).map_err(|source| Error::io(path, source));
         let mut dumpcap = namespace.command("dumpcap");
         dumpcap.args(["-q", "-i", interface, "-f", filter, "-w", "-"]);
@@ -35,10 +35,10 @@ impl Capture {
             .stdout(create(&file)?)
             .stderr(create(&log)?);
         let _process = ProcessGroup::spawn(&mut dumpcap)?;
-        let said = || fs::read_to_string(&log).unwrap_or_default();
+        let read_log = || fs::read_to_string(&log).unwrap_or_default();
         retry(|| {
-            expect_that(said().contains("File:"), || {
-                format!("dumpcap does not start: {}", said())
+            expect_that(read_log().contains("File:"), || {
+                format!("dumpcap does not start: {}", read_log())
             })
         })?;
         Ok(Self { file, _process })

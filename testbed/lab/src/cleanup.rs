@@ -51,17 +51,17 @@ impl Drop for SysctlGuard {
 
 /// Creates a temporary directory that is also removed on an interrupt.
 pub fn temporary_dir(prefix: &str) -> io::Result<TempDir> {
-    let folder = tempfile::Builder::new().prefix(prefix).tempdir()?;
+    let dir = tempfile::Builder::new().prefix(prefix).tempdir()?;
     DIRECTORIES
         .lock()
         .expect("no thread panics with the lock held")
-        .push(folder.path().to_owned());
-    Ok(folder)
+        .push(dir.path().to_owned());
+    Ok(dir)
 }
 
 /// Keeps a temporary directory after the testbed exits, and returns its path.
-pub fn persist_dir(folder: TempDir) -> PathBuf {
-    let path = folder.keep();
+pub fn persist_dir(dir: TempDir) -> PathBuf {
+    let path = dir.keep();
     DIRECTORIES
         .lock()
         .expect("no thread panics with the lock held")
@@ -102,13 +102,13 @@ fn clean_up() {
     {
         let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
     }
-    for folder in DIRECTORIES
+    for dir in DIRECTORIES
         .lock()
         .expect("no thread panics with the lock held")
         .drain(..)
     {
         // The directories of finished scenarios no longer exist.
-        let _ = std::fs::remove_dir_all(folder);
+        let _ = std::fs::remove_dir_all(dir);
     }
 }
 

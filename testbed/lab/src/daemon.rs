@@ -308,29 +308,24 @@ mod tests {
 
     #[test]
     fn early_exit_is_reported_with_log_and_status() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let arguments = vec!["-c".into(), "echo no such pool >&2; exit 3".into()];
         let address = SocketAddr::from(([127, 0, 0, 1], unused_port().unwrap()));
-        let mut daemon = Daemon::new(
-            Path::new("/bin/sh"),
-            arguments,
-            address,
-            folder.path().join("log"),
-        );
+        let mut daemon = Daemon::new(Path::new("/bin/sh"), arguments, address, dir.path().join("log"));
         let error = daemon.start().unwrap_err().to_string();
         assert!(error.contains("no such pool") && error.contains('3'), "{error}");
     }
 
     #[test]
     fn killed_daemon_can_be_restarted() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let address = SocketAddr::from(([127, 0, 0, 1], unused_port().unwrap()));
         let arguments = vec!["60".into()];
         let mut daemon = Daemon::new(
             Path::new("/bin/sleep"),
             arguments,
             address,
-            folder.path().join("log"),
+            dir.path().join("log"),
         );
         for _ in 0..2 {
             daemon.spawn().unwrap();

@@ -68,7 +68,7 @@ impl DebianDiskImage {
     pub fn system(&self, changes: &Path) -> BootSettings {
         BootSettings {
             memory: "256M",
-            patience: GUEST_COMMAND_TIMEOUT,
+            timeout: GUEST_COMMAND_TIMEOUT,
             arguments: vec![
                 format!("ubd0={},{}", changes.display(), self.disk.display()),
                 "root=/dev/ubda".into(),
@@ -108,8 +108,8 @@ fn make(root: &Path, disk: &Path, image: &Image) -> Result<()> {
 }
 
 fn write(path: &Path, text: &str) -> Result<()> {
-    let folder = path.parent().expect("a file has a parent directory");
-    let written = fs::create_dir_all(folder)
+    let dir = path.parent().expect("a file has a parent directory");
+    let written = fs::create_dir_all(dir)
         .and_then(|()| File::create(path)?.write_all(text.as_bytes()))
         .and_then(|()| fs::set_permissions(path, Permissions::from_mode(0o755)));
     written.map_err(|source| Error::io(path, source))

@@ -28,7 +28,7 @@ pub struct DialupSettings {
     /// xl2tpd's UDP port.
     pub port: u16,
     /// Whether xl2tpd retransmits a control message for minutes. Otherwise it gives up after 31 seconds.
-    pub is_patient: bool,
+    pub long_retry: bool,
     /// Extra lines for pppd's options file.
     pub ppp_options: Vec<String>,
 }
@@ -44,7 +44,7 @@ impl DialupSettings {
             challenge: false,
             mru: 1400,
             port: 1701,
-            is_patient: false,
+            long_retry: false,
             ppp_options: Vec::new(),
         }
     }
@@ -214,7 +214,7 @@ fn parse_interface_event(line: &str, event: &str) -> Option<PppInterface> {
 }
 
 fn tunnel_configuration(own: Ipv4Addr, dialup: &DialupSettings) -> String {
-    let retries = match dialup.is_patient {
+    let retries = match dialup.long_retry {
         true => "max retries = 200\ncap backoff = 2\n",
         false => "",
     };

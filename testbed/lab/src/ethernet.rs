@@ -124,12 +124,12 @@ pub fn start_qemu(
 
 /// Fails unless the pseudowire with this name is up, or is down with `reason` in its text.
 pub fn expect_state(all: &[EthernetInfo], name: &str, reason: Option<&str>) -> Result<()> {
-    let is_so = |wire: &EthernetInfo| {
+    let matches = |wire: &EthernetInfo| {
         reason.map_or(wire.is_up(), |reason| {
             !wire.is_up() && wire.reason.contains(reason)
         })
     };
-    expect_that(all.iter().any(|wire| wire.name == name && is_so(wire)), || {
+    expect_that(all.iter().any(|wire| wire.name == name && matches(wire)), || {
         format!("{name} is not {}: {all:?}", reason.unwrap_or("up"))
     })
 }

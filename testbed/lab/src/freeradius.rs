@@ -55,7 +55,7 @@ pub type AccountingRecord = BTreeMap<String, String>;
 #[derive(Debug)]
 pub struct FreeRadius {
     process: ProcessGroup,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     pub auth_port: u16,
     pub acct_port: u16,
 }
@@ -102,7 +102,7 @@ impl FreeRadius {
     /// Like [`Self::start_in`], with an SQL database for users whose names begin with `q`. It stores their
     /// accounting, counts their sessions, and leases them addresses from `leases` as the pool `sql`.
     pub fn start_with_database(namespace: &Namespace, users: &str, leases: &[Ipv4Addr]) -> Result<Self> {
-        let more = |tree: &Path, folder: &Path| database::prepare(tree, folder, leases);
+        let more = |tree: &Path, dir: &Path| database::prepare(tree, dir, leases);
         Self::start_at(
             Some(namespace),
             (Ipv4Addr::LOCALHOST, STANDARD_PORTS),
@@ -119,10 +119,10 @@ impl FreeRadius {
             None,
             (Ipv4Addr::LOCALHOST, unused_ports()?),
             users,
-            |tree, folder| {
-                let made = certificates::make(tree, folder, port)?;
-                let sites = certificates::site(&made);
-                files = Some(made);
+            |tree, dir| {
+                let generated = certificates::make(tree, dir, port)?;
+                let sites = certificates::site(&generated);
+                files = Some(generated);
                 Ok(ExtraConfig {
                     sites,
                     ..ExtraConfig::default()
@@ -144,13 +144,13 @@ impl FreeRadius {
     /// its `post-auth` section.
     pub fn start_as_shipped(users: &str, lines: &str) -> Result<Self> {
         let io = |source| Error::io("FreeRADIUS", source);
-        let (tree, folder) = (
+        let (tree, dir) = (
             unpacked()?,
             cleanup::temporary_dir("holdfast-freeradius-").map_err(io)?,
         );
         let ports = unused_ports()?;
-        stock::prepare(&tree, folder.path(), ports, users, lines)?;
-        Self::run(&tree, None, folder, ports)
+        stock::prepare(&tree, dir.path(), ports, users, lines)?;
+        Self::run(&tree, None, dir, ports)
     }
 
     fn start_at(
@@ -161,32 +161,32 @@ impl FreeRadius {
     ) -> Result<Self> {
         let tree = unpacked()?;
         let io = |source| Error::io("FreeRADIUS", source);
-        let folder = cleanup::temporary_dir("holdfast-freeradius-").map_err(io)?;
-        let path = folder.path();
+        let dir = cleanup::temporary_dir("holdfast-freeradius-").map_err(io)?;
+        let path = dir.path();
         fs::write(path.join("users"), users).map_err(io)?;
         let more = prepare(&tree, path)?;
         let text = configuration::configuration(&tree, path, address, ports, &more);
         fs::write(path.join("radiusd.conf"), text).map_err(io)?;
-        Self::run(&tree, namespace, folder, ports)
+        Self::run(&tree, namespace, dir, ports)
     }
 
     fn run(
         tree: &Path,
         namespace: Option<&Namespace>,
-        folder: tempfile::TempDir,
+        dir: tempfile::TempDir,
         (auth_port, acct_port): (u16, u16),
     ) -> Result<Self> {
         let io = |source| Error::io("FreeRADIUS", source);
-        let log = fs::File::create(folder.path().join("log")).map_err(io)?;
+        let log = fs::File::create(dir.path().join("log")).map_err(io)?;
         let mut command = program(tree, "usr/sbin/freeradius", namespace);
-        command.args(["-f", "-l", "stdout", "-d"]).arg(folder.path());
+        command.args(["-f", "-l", "stdout", "-d"]).arg(dir.path());
         command
             .stdin(Stdio::null())
             .stdout(log.try_clone().map_err(io)?)
             .stderr(log);
         let mut server = Self {
             process: ProcessGroup::spawn(&mut command)?,
-            folder,
+            dir,
             auth_port,
             acct_port,
         };
@@ -219,12 +219,12 @@ impl FreeRadius {
 
     /// Returns the server's output.
     pub fn log(&self) -> String {
-        fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
+        fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
     /// Returns the detail log of all Access-Requests, with FreeRADIUS's attribute names.
     pub fn requests(&self) -> String {
-        fs::read_to_string(self.folder.path().join("requests")).unwrap_or_default()
+        fs::read_to_string(self.dir.path().join("requests")).unwrap_or_default()
     }
 
     /// Returns all accounting records received, including retransmissions.
@@ -245,7 +245,7 @@ impl FreeRadius {
 
     /// Returns the unparsed accounting detail log.
     pub fn records(&self) -> String {
-        fs::read_to_string(self.folder.path().join("records")).unwrap_or_default()
+        fs::read_to_string(self.dir.path().join("records")).unwrap_or_default()
     }
 }
 
@@ -267,7 +267,7 @@ fn program(tree: &Path, path: &str, namespace: Option<&Namespace>) -> Command {
         "lib/x86_64-linux-gnu",
     ];
     let libraries = libraries
-        .map(|folder| tree.join(folder).display().to_string())
+        .map(|dir| tree.join(dir).display().to_string())
         .join(":");
     let program = tree.join(path);
     let mut command = match namespace {

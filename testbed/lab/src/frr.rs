@@ -40,32 +40,32 @@ pub struct Frr {
     bgpd: ProcessGroup,
     _bfdd: ProcessGroup,
     _zebra: ProcessGroup,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Frr {
-    /// Starts the daemons with their files in `folder`, which is created.
-    pub fn start(namespace: &Namespace, folder: &Path, configuration: &Configuration) -> Result<Self> {
+    /// Starts the daemons with their files in `dir`, which is created.
+    pub fn start(namespace: &Namespace, dir: &Path, configuration: &Configuration) -> Result<Self> {
         let tree = apt::unpacked("frr", PACKAGES)?;
-        let io = |source| Error::io(folder, source);
-        fs::create_dir_all(folder).map_err(io)?;
-        fs::write(folder.join("group"), GROUPS).map_err(io)?;
+        let io = |source| Error::io(dir, source);
+        fs::create_dir_all(dir).map_err(io)?;
+        fs::write(dir.join("group"), GROUPS).map_err(io)?;
         // A killed zebra leaves its socket behind.
-        let _ = fs::remove_file(socket(folder));
-        let start = |daemon, text| spawn(namespace, &tree, folder, daemon, text);
+        let _ = fs::remove_file(socket(dir));
+        let start = |daemon, text| spawn(namespace, &tree, dir, daemon, text);
         let mut zebra = start("zebra", ZEBRA)?;
-        wait_socket(folder, &mut zebra)?;
+        wait_socket(dir, &mut zebra)?;
         Ok(Self {
             _bfdd: start("bfdd", &configuration.bfd)?,
             bgpd: start("bgpd", &configuration.bgp)?,
             _zebra: zebra,
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
         })
     }
 
     /// Returns bgpd's log, and its exit status if it has ended.
     pub fn log(&mut self) -> String {
-        let printed = fs::read_to_string(self.folder.join("bgpd.log")).unwrap_or_default();
+        let printed = fs::read_to_string(self.dir.join("bgpd.log")).unwrap_or_default();
         match self.bgpd.status() {
             Some(status) => format!("{printed}\nbgpd has ended: {status}"),
             None => printed,
@@ -74,21 +74,15 @@ impl Frr {
 }
 
 /// Returns the path of zebra's socket, to which the other daemons connect.
-fn socket(folder: &Path) -> PathBuf {
-    folder.join("zebra.socket")
+fn socket(dir: &Path) -> PathBuf {
+    dir.join("zebra.socket")
 }
 
-fn spawn(
-    namespace: &Namespace,
-    tree: &Path,
-    folder: &Path,
-    daemon: &str,
-    text: &str,
-) -> Result<ProcessGroup> {
-    let io = |source| Error::io(folder, source);
-    let configuration = folder.join(format!("{daemon}.conf"));
+fn spawn(namespace: &Namespace, tree: &Path, dir: &Path, daemon: &str, text: &str) -> Result<ProcessGroup> {
+    let io = |source| Error::io(dir, source);
+    let configuration = dir.join(format!("{daemon}.conf"));
     fs::write(&configuration, text).map_err(io)?;
-    let log = File::create(folder.join(format!("{daemon}.log"))).map_err(io)?;
+    let log = File::create(dir.join(format!("{daemon}.log"))).map_err(io)?;
     let libraries = [
         "usr/lib/x86_64-linux-gnu/frr",
         "usr/lib/x86_64-linux-gnu",
@@ -100,20 +94,20 @@ fn spawn(
     let mut command = namespace.command("sh");
     command
         .args(["-c", r#"mount --bind "$0" /etc/group && exec "$@""#])
-        .arg(folder.join("group"))
+        .arg(dir.join("group"))
         .arg("env")
         .arg(format!("LD_LIBRARY_PATH={libraries}"))
         .arg(tree.join("usr/lib/frr").join(daemon))
         .args(["-u", "root", "-g", "root", "--log", "stdout", "-P", "0", "-f"])
         .arg(&configuration)
         .arg("-i")
-        .arg(folder.join(format!("{daemon}.pid")))
+        .arg(dir.join(format!("{daemon}.pid")))
         .arg("-z")
-        .arg(socket(folder))
+        .arg(socket(dir))
         .arg("--vty_socket")
-        .arg(folder);
+        .arg(dir);
     if daemon == "bfdd" {
-        command.arg("--bfdctl").arg(folder.join("bfdd.socket"));
+        command.arg("--bfdctl").arg(dir.join("bfdd.socket"));
     }
     command
         .stdin(Stdio::null())
@@ -122,11 +116,11 @@ fn spawn(
     ProcessGroup::spawn(&mut command)
 }
 
-fn wait_socket(folder: &Path, zebra: &mut ProcessGroup) -> Result<()> {
+fn wait_socket(dir: &Path, zebra: &mut ProcessGroup) -> Result<()> {
     let deadline = Instant::now() + START_TIMEOUT;
-    while !socket(folder).exists() {
+    while !socket(dir).exists() {
         if zebra.status().is_some() || Instant::now() > deadline {
-            let log = fs::read_to_string(folder.join("zebra.log")).unwrap_or_default();
+            let log = fs::read_to_string(dir.join("zebra.log")).unwrap_or_default();
             return Err(Error::unmet(format!("FRR does not start:\n{log}")));
         }
         std::thread::sleep(POLL);

@@ -42,23 +42,23 @@ pub struct Guest {
     journal: Arc<SerialConsoleLog>,
     jobs: AtomicU32,
     /// Timeout for booting and for each command; see [`BootSettings::patience`].
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Guest {
-    /// Boots `system`. `folder` receives `console.log` and the directory `share`, which the guest mounts as
+    /// Boots `system`. `dir` receives `console.log` and the directory `share`, which the guest mounts as
     /// `/share`.
     pub fn boot(
         image: &Image,
         system: &BootSettings,
         place: &Namespace,
         tap: &str,
-        folder: &Path,
+        dir: &Path,
         address: Ipv4Addr,
     ) -> Result<Self> {
-        let share = folder.join("share");
+        let share = dir.join("share");
         fs::create_dir_all(share.join("run")).map_err(|source| Error::io(&share, source))?;
-        let console_path = folder.join("console.log");
+        let console_path = dir.join("console.log");
         let console = File::create(&console_path).map_err(|source| Error::io(&console_path, source))?;
         let (serial, far_end) = UnixStream::pair().map_err(|source| Error::io("serial line", source))?;
 
@@ -66,13 +66,13 @@ impl Guest {
         let mut command = place.command("env");
         command.arg(format!("LD_PRELOAD={}", image.xstate().display()));
         command
-            .arg(format!("TMPDIR={}", memory_dir(folder).display()))
+            .arg(format!("TMPDIR={}", memory_dir(dir).display()))
             .arg(image.kernel());
         command.arg(format!("mem={}", system.memory));
         command
             .args(["umid=guest", "noreboot", "panic=1"])
             .args(&system.arguments);
-        command.arg(format!("uml_dir={}/", folder.display()));
+        command.arg(format!("uml_dir={}/", dir.display()));
         command.arg(format!(
             "vec0:transport=tap,ifname={tap},depth=128,gro=1,mtu={ACCESS_MTU},mac=02:00:0a:47:00:{host:02x}"
         ));
@@ -102,10 +102,10 @@ impl Guest {
             serial,
             journal,
             jobs: AtomicU32::new(0),
-            patience: system.patience,
+            timeout: system.timeout,
         };
         guest
-            .wait_for("a guest that takes commands", system.patience, 0, |line| {
+            .wait_for("a guest that takes commands", system.timeout, 0, |line| {
                 (line == "ready").then_some(())
             })
             .map_err(|error| {
@@ -162,7 +162,7 @@ impl Guest {
 
     /// Runs a shell script to its end.
     pub fn run(&self, script: &str) -> Result<Output> {
-        self.finish(self.start(script)?, self.patience)
+        self.finish(self.start(script)?, self.timeout)
     }
 
     /// Runs a shell script that must succeed; returns its standard output.
@@ -239,8 +239,8 @@ impl Drop for Guest {
 }
 
 /// Returns the directory that backs the guest's memory: `/dev/shm` if it allows executable mappings, or else
-/// `folder`.
-fn memory_dir(folder: &Path) -> PathBuf {
+/// `dir`.
+fn memory_dir(dir: &Path) -> PathBuf {
     let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
     let fields = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
     let usable = mounts.lines().map(fields).any(|field| {
@@ -252,7 +252,7 @@ fn memory_dir(folder: &Path) -> PathBuf {
     if usable {
         PathBuf::from("/dev/shm")
     } else {
-        folder.to_path_buf()
+        dir.to_path_buf()
     }
 }
 

@@ -43,9 +43,9 @@ const VALIDATOR: &str = "kubernetes-validate==1.37.0";
 /// Returns the directory with `helm`, `helm3`, `kubectl` and `kubernetes-validate`, downloading them if
 /// needed.
 pub fn programs() -> Result<PathBuf> {
-    let folder = cache_dir().join("helm-4.2.0-3.19.0");
-    if folder.is_dir() {
-        return Ok(folder);
+    let dir = cache_dir().join("helm-4.2.0-3.19.0");
+    if dir.is_dir() {
+        return Ok(dir);
     }
     install_missing(&[("python3", "python3"), ("pip3", "python3-pip")])?;
     let work = cache_dir().join(format!("helm-unfinished-{}", std::process::id()));
@@ -66,11 +66,11 @@ pub fn programs() -> Result<PathBuf> {
     }
     fs::remove_dir_all(&installer).map_err(|source| Error::io(&installer, source))?;
     pip(&work.join("python"), VALIDATOR)?;
-    fs::rename(&work, &folder).map_err(|source| Error::io(&folder, source))?;
-    Ok(folder)
+    fs::rename(&work, &dir).map_err(|source| Error::io(&dir, source))?;
+    Ok(dir)
 }
 
-fn pip(folder: &Path, package: &str) -> Result<()> {
+fn pip(dir: &Path, package: &str) -> Result<()> {
     let mut command = Command::new("python3");
     command
         .args([
@@ -81,7 +81,7 @@ fn pip(folder: &Path, package: &str) -> Result<()> {
             "--quiet",
             "--target",
         ])
-        .arg(folder)
+        .arg(dir)
         .arg(package);
     run(&mut command).map(drop)
 }

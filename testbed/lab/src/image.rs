@@ -137,13 +137,13 @@ pub struct BootSettings {
     /// Kernel arguments that select the root file system and the init program.
     pub arguments: Vec<String>,
     /// Timeout for booting and for each command. Allows for a busy host.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 /// A built guest image in the cache.
 #[derive(Debug, Clone)]
 pub struct Image {
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Image {
@@ -161,32 +161,32 @@ impl Image {
     fn prepare_with(name: &str, more_packages: &[&str]) -> Result<Self> {
         let cache = cache_dir();
         fs::create_dir_all(&cache).map_err(|source| Error::io(&cache, source))?;
-        let folder = cache.join(format!("{name}-{}", recipe_hash()));
+        let dir = cache.join(format!("{name}-{}", recipe_hash()));
         let lock_path = cache.join("lock");
         let lock = File::create(&lock_path).map_err(|source| Error::io(&lock_path, source))?;
         lock.lock().map_err(|source| Error::io(&lock_path, source))?;
-        if !folder.is_dir() {
+        if !dir.is_dir() {
             let unfinished = cache.join("unfinished");
             let _ = fs::remove_dir_all(&unfinished);
             build(&cache.join("packages"), more_packages, &unfinished)?;
-            fs::rename(&unfinished, &folder).map_err(|source| Error::io(&folder, source))?;
+            fs::rename(&unfinished, &dir).map_err(|source| Error::io(&dir, source))?;
         }
-        Ok(Self { folder })
+        Ok(Self { dir })
     }
 
     /// Returns the path of the kernel, which is an ordinary executable.
     pub fn kernel(&self) -> PathBuf {
-        self.folder.join("linux")
+        self.dir.join("linux")
     }
 
     /// Returns the path of the library to preload into the kernel.
     pub fn xstate(&self) -> PathBuf {
-        self.folder.join("xstate.so")
+        self.dir.join("xstate.so")
     }
 
     /// Returns the path of the clients' root file system.
     pub fn root(&self) -> PathBuf {
-        self.folder.join("root")
+        self.dir.join("root")
     }
 
     /// Returns the kernel module directory, which has one subdirectory per kernel version.
@@ -199,7 +199,7 @@ impl Image {
         BootSettings {
             memory: "96M",
             // Booting normally takes two seconds.
-            patience: Duration::from_secs(60),
+            timeout: Duration::from_secs(60),
             arguments: vec![
                 "rootfstype=hostfs".into(),
                 format!("rootflags={}", self.root().display()),
@@ -226,13 +226,13 @@ pub fn hash_of<'a>(recipe: impl Iterator<Item = &'a str>) -> String {
         .collect()
 }
 
-/// Builds an image in `folder`.
-fn build(packages: &Path, more_packages: &[&str], folder: &Path) -> Result<()> {
+/// Builds an image in `dir`.
+fn build(packages: &Path, more_packages: &[&str], dir: &Path) -> Result<()> {
     println!(
         "making the image of the real clients in {}",
-        folder.parent().unwrap_or(folder).display()
+        dir.parent().unwrap_or(dir).display()
     );
-    let root = folder.join("root");
+    let root = dir.join("root");
     let attempt = |result: io::Result<()>| result.map_err(|source| Error::io(&root, source));
     for name in ["bin", "sbin", "lib", "lib64"] {
         attempt(fs::create_dir_all(root.join("usr").join(name)))?;
@@ -255,14 +255,14 @@ fn build(packages: &Path, more_packages: &[&str], folder: &Path) -> Result<()> {
     ] {
         attempt(fs::write(root.join("etc").join(name), text))?;
     }
-    for (place, text) in GUEST_SCRIPTS {
-        let path = root.join(place);
+    for (dest, text) in GUEST_SCRIPTS {
+        let path = root.join(dest);
         attempt(fs::write(&path, text))?;
         attempt(fs::set_permissions(&path, Permissions::from_mode(0o755)))?;
     }
     check_libraries(&root)?;
-    add_kernel(packages, folder, &root)?;
-    compile_xstate(folder)
+    add_kernel(packages, dir, &root)?;
+    compile_xstate(dir)
 }
 
 /// Unpacks a package into a tree whose /bin and /lib are links into /usr.
@@ -273,7 +273,7 @@ fn unpack(package: &Path, root: &Path) -> Result<()> {
     let octets = archive.stdout.take().expect("standard output is piped");
     let mut tar = Command::new("tar");
     tar.args(["-x", "--keep-directory-symlink", "-C"]).arg(root);
-    tar.args(EXCLUDED_PATHS.iter().map(|folder| format!("--exclude={folder}")));
+    tar.args(EXCLUDED_PATHS.iter().map(|dir| format!("--exclude={dir}")));
     let unpacked = tar
         .stdin(octets)
         .status()
@@ -295,7 +295,7 @@ fn link_busybox_applets(root: &Path) -> Result<()> {
     symlink("dash", &shell).map_err(|source| Error::io(&shell, source))?; // busybox sh would prefer its own ping
     let names = run(Command::new(root.join("usr/bin/busybox")).arg("--list"))?;
     for name in names.lines() {
-        let taken = |folder: &str| root.join(folder).join(name).symlink_metadata().is_ok();
+        let taken = |dir: &str| root.join(dir).join(name).symlink_metadata().is_ok();
         if !taken("usr/bin") && !taken("usr/sbin") {
             let link = root.join("usr/bin").join(name);
             symlink("busybox", &link).map_err(|source| Error::io(&link, source))?;
@@ -315,14 +315,14 @@ fn check_libraries(root: &Path) -> Result<()> {
 }
 
 /// Places the kernel next to the root file system, and its modules inside it.
-fn add_kernel(packages: &Path, folder: &Path, root: &Path) -> Result<()> {
-    let unpacked = folder.join("kernel");
+fn add_kernel(packages: &Path, dir: &Path, root: &Path) -> Result<()> {
+    let unpacked = dir.join("kernel");
     fs::create_dir_all(&unpacked).map_err(|source| Error::io(&unpacked, source))?;
     for package in apt::download(packages, &[KERNEL_PACKAGE])? {
         unpack(&package, &unpacked)?;
     }
     let moves = [
-        ("usr/bin/linux.uml", folder.join("linux")),
+        ("usr/bin/linux.uml", dir.join("linux")),
         ("usr/lib/uml/modules", root.join("usr/lib/modules")),
     ];
     for (from, to) in &moves {
@@ -340,13 +340,13 @@ fn add_kernel(packages: &Path, folder: &Path, root: &Path) -> Result<()> {
     Ok(())
 }
 
-fn compile_xstate(folder: &Path) -> Result<()> {
-    let source = folder.join("xstate.c");
+fn compile_xstate(dir: &Path) -> Result<()> {
+    let source = dir.join("xstate.c");
     fs::write(&source, XSTATE_SOURCE).map_err(|error| Error::io(&source, error))?;
     let mut compiler = Command::new("cc");
     compiler
         .args(["-O2", "-Wall", "-shared", "-fPIC", "-o"])
-        .arg(folder.join("xstate.so"))
+        .arg(dir.join("xstate.so"))
         .arg(&source);
     run(&mut compiler).map(drop)
 }

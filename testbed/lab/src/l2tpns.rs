@@ -26,7 +26,7 @@ const MASTER_LOG_LINE: &str = "I am declaring myself the master!";
 #[derive(Debug)]
 pub struct L2tpns {
     process: ProcessGroup,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl L2tpns {
@@ -39,16 +39,15 @@ impl L2tpns {
         launcher: &[&str],
     ) -> Result<Self> {
         let tree = apt::unpacked("l2tpns", &PACKAGES)?;
-        let folder = cleanup::temporary_dir("holdfast-l2tpns-")
+        let dir = cleanup::temporary_dir("holdfast-l2tpns-")
             .map_err(|source| Error::io("a temporary directory", source))?;
-        configure(folder.path(), startup_config, ip_pool)
-            .map_err(|source| Error::io(folder.path(), source))?;
-        let log = folder.path().join("log");
-        let mut command = command(namespace, &tree, folder.path(), launcher);
+        configure(dir.path(), startup_config, ip_pool).map_err(|source| Error::io(dir.path(), source))?;
+        let log = dir.path().join("log");
+        let mut command = command(namespace, &tree, dir.path(), launcher);
         let file = File::create(&log).map_err(|source| Error::io(&log, source))?;
         let error = file.try_clone().map_err(|source| Error::io(&log, source))?;
         let process = ProcessGroup::spawn(command.stdin(Stdio::null()).stdout(file).stderr(error))?;
-        let mut server = Self { process, folder };
+        let mut server = Self { process, dir };
         server.wait_master()?;
         Ok(server)
     }
@@ -59,12 +58,12 @@ impl L2tpns {
 
     /// Returns the configuration directory.
     pub fn configuration(&self) -> PathBuf {
-        self.folder.path().join("etc/l2tpns")
+        self.dir.path().join("etc/l2tpns")
     }
 
     /// Returns the output of l2tpns so far.
     pub fn log(&self) -> String {
-        fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
+        fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
     fn wait_master(&mut self) -> Result<()> {
@@ -96,8 +95,8 @@ pub fn version() -> Result<String> {
 }
 
 /// Writes the directory that is mounted as /etc for l2tpns.
-fn configure(folder: &Path, startup_config: &str, ip_pool: &str) -> std::io::Result<()> {
-    let etc = folder.join("etc/l2tpns");
+fn configure(dir: &Path, startup_config: &str, ip_pool: &str) -> std::io::Result<()> {
+    let etc = dir.join("etc/l2tpns");
     fs::create_dir_all(&etc)?;
     fs::write(etc.join("users"), "")?;
     fs::write(etc.join("ip_pool"), ip_pool)?;
@@ -106,12 +105,12 @@ fn configure(folder: &Path, startup_config: &str, ip_pool: &str) -> std::io::Res
 
 /// Builds the l2tpns command. `ip netns exec` creates a mount namespace, so the bind mount on /etc affects
 /// only l2tpns.
-fn command(namespace: &Namespace, tree: &Path, folder: &Path, launcher: &[&str]) -> Command {
+fn command(namespace: &Namespace, tree: &Path, dir: &Path, launcher: &[&str]) -> Command {
     let mut command = namespace.command("sh");
     let script = r#"mount --bind "$1" /etc && export LD_LIBRARY_PATH="$2" && shift 2 && exec "$@""#;
     command
         .args(["-c", script, "sh"])
-        .arg(folder.join("etc"))
+        .arg(dir.join("etc"))
         .arg(tree.join("usr/lib/x86_64-linux-gnu"))
         .args(launcher)
         .arg(tree.join("usr/sbin/l2tpns"));

@@ -130,9 +130,9 @@ impl Lab {
 
     fn boot(&self, system: &BootSettings, number: u8) -> Result<Guest> {
         let address = Ipv4Addr::new(10, 71, 0, FIRST_GUEST + number);
-        let folder = self.directory.join(format!("guest{number}"));
+        let dir = self.directory.join(format!("guest{number}"));
         let tap = format!("tap{number}");
-        let guest = Guest::boot(&self.image, system, &self.lns, &tap, &folder, address)?;
+        let guest = Guest::boot(&self.image, system, &self.lns, &tap, &dir, address)?;
         guest.check(&format!(
             "ip link set eth0 mtu {ACCESS_MTU}; ip addr add {address}/24 dev eth0"
         ))?;

@@ -118,23 +118,23 @@ pub fn remove_leftovers() {
     remove_where(|owner| !is_testbed(owner));
 }
 
-fn remove_where(doomed: impl Fn(u32) -> bool) {
-    let doomed_in = |folder: &Path| {
-        names_in(folder)
+fn remove_where(should_remove: impl Fn(u32) -> bool) {
+    let matching_in = |dir: &Path| {
+        names_in(dir)
             .into_iter()
-            .filter(|(_, owner)| doomed(*owner))
+            .filter(|(_, owner)| should_remove(*owner))
             .map(|(name, _)| name)
     };
-    doomed_in(Path::new(NETNS_DIR)).for_each(|name| remove(&name));
-    let folders = std::env::temp_dir();
-    for name in doomed_in(&folders) {
-        let _ = fs::remove_dir_all(folders.join(name));
+    matching_in(Path::new(NETNS_DIR)).for_each(|name| remove(&name));
+    let temp_dir = std::env::temp_dir();
+    for name in matching_in(&temp_dir) {
+        let _ = fs::remove_dir_all(temp_dir.join(name));
     }
 }
 
 /// Lists the directory entries that follow the testbed's naming scheme, each with its owner's PID.
-fn names_in(folder: &Path) -> Vec<(String, u32)> {
-    let Ok(entries) = fs::read_dir(folder) else {
+fn names_in(dir: &Path) -> Vec<(String, u32)> {
+    let Ok(entries) = fs::read_dir(dir) else {
         return Vec::new();
     };
     let names = entries

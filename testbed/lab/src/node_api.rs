@@ -78,18 +78,18 @@ pub fn error_counters(status: &StatusReport) -> BTreeMap<String, u64> {
         "timeout",
         "unknown",
     ];
-    let mut troubles = BTreeMap::new();
+    let mut errors = BTreeMap::new();
     let counters = status.counters.iter();
     for row in counters.filter(|row| KINDS.iter().any(|kind| row.name.contains(kind))) {
         let reason = row.labels.get("reason");
         let name = reason.map_or_else(|| row.name.clone(), |reason| format!("{} {reason}", row.name));
-        *troubles.entry(name).or_default() += row.value;
+        *errors.entry(name).or_default() += row.value;
     }
     for limit in &status.limits {
-        *troubles.entry(format!("limit {}", limit.name)).or_default() += limit.hits;
+        *errors.entry(format!("limit {}", limit.name)).or_default() += limit.hits;
     }
-    troubles.retain(|_, count| *count > 0);
-    troubles
+    errors.retain(|_, count| *count > 0);
+    errors
 }
 
 /// The counter, summed over its labels.

@@ -25,7 +25,7 @@ pub struct NodeUnderTest {
     /// The binary for operator commands.
     pub program: PathBuf,
     /// Holds the data, log and configuration. Removed on drop.
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     data_dir: PathBuf,
 }
 
@@ -113,21 +113,21 @@ impl NodeUnderTest {
 
     /// Like [`Self::new`], with custom settings.
     pub fn with(program: &Path, settings: &Settings) -> io::Result<Self> {
-        let folder = cleanup::temporary_dir("holdfast-testbed-")?;
+        let dir = cleanup::temporary_dir("holdfast-testbed-")?;
         let address = match settings.listen {
             Some(address) => address,
             None => SocketAddr::from(([127, 0, 0, 1], unused_port()?)),
         };
-        let file = folder.path().join("holdfast.toml");
+        let file = dir.path().join("holdfast.toml");
         let data_dir = settings
             .data_dir
             .clone()
-            .unwrap_or_else(|| folder.path().join("data"));
-        write(&file, &config(folder.path(), &data_dir, address, settings))?;
+            .unwrap_or_else(|| dir.path().join("data"));
+        write(&file, &config(dir.path(), &data_dir, address, settings))?;
         Ok(Self {
             daemon: Daemon::with_config(settings.launcher.clone(), program, &file, address),
             program: program.to_owned(),
-            folder,
+            dir,
             data_dir,
         })
     }
@@ -175,7 +175,7 @@ impl NodeUnderTest {
     }
 
     pub fn directory(&self) -> &Path {
-        self.folder.path()
+        self.dir.path()
     }
 
     /// Returns the node's data directory.
@@ -185,13 +185,13 @@ impl NodeUnderTest {
 
     /// Returns the path of the control socket.
     pub fn socket(&self) -> PathBuf {
-        self.folder.path().join("holdfast.sock")
+        self.dir.path().join("holdfast.sock")
     }
 
     /// Kills the node and preserves its data, log and configuration for debugging. Returns their directory.
     pub fn preserve_files(mut self) -> io::Result<PathBuf> {
         self.daemon.kill().map_err(io::Error::other)?;
-        Ok(cleanup::persist_dir(self.folder))
+        Ok(cleanup::persist_dir(self.dir))
     }
 }
 
@@ -201,9 +201,9 @@ pub fn write(file: &Path, text: &str) -> io::Result<()> {
     fs::set_permissions(file, fs::Permissions::from_mode(0o600))
 }
 
-/// Returns the configuration file of a node whose control socket is in `folder`.
-pub fn config(folder: &Path, data_dir: &Path, address: SocketAddr, settings: &Settings) -> String {
-    let (folder, data_dir) = (folder.display(), data_dir.display());
+/// Returns the configuration file of a node whose control socket is in `dir`.
+pub fn config(dir: &Path, data_dir: &Path, address: SocketAddr, settings: &Settings) -> String {
+    let (dir, data_dir) = (dir.display(), data_dir.display());
     let (half_open, half_open_per_source) = settings.half_open;
     let Settings {
         shards,
@@ -238,7 +238,7 @@ enabled = "{tun}"
 level = "info"
 
 [api]
-socket = "{folder}/holdfast.sock"
+socket = "{dir}/holdfast.sock"
 mode = "0600"
 
 [l2tp]

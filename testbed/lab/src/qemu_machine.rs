@@ -140,8 +140,8 @@ impl EmulatedIgbNics {
         command.args(["-machine", "q35", "-cpu", "qemu64,+rdrand", "-m", "4G"]);
         command.args(["-icount", "shift=0,sleep=off"]);
         for nic in 0..2 * self.cables {
-            let (bus, place) = (nic / NICS_PER_BUS, nic % NICS_PER_BUS);
-            if place == 0 {
+            let (bus, slot) = (nic / NICS_PER_BUS, nic % NICS_PER_BUS);
+            if slot == 0 {
                 command.args([
                     "-device",
                     &format!("pci-bridge,id=b{bus},chassis_nr={},shpc=off", bus + 1),
@@ -150,7 +150,7 @@ impl EmulatedIgbNics {
             command.args(["-netdev", &format!("hubport,id=n{nic},hubid={}", nic / 2)]);
             command.args([
                 "-device",
-                &format!("igb,bus=b{bus},addr={:x},netdev=n{nic},romfile=", 2 * place + 1),
+                &format!("igb,bus=b{bus},addr={:x},netdev=n{nic},romfile=", 2 * slot + 1),
             ]);
         }
         command
@@ -184,11 +184,11 @@ impl Machine {
     }
 
     /// As [`Self::command`], for a shell script.
-    pub fn script(&self, text: &str, folder: &Path) -> Result<Command> {
-        let own = folder.join("own");
+    pub fn script(&self, text: &str, dir: &Path) -> Result<Command> {
+        let own = dir.join("own");
         let written = fs::create_dir_all(&own).and_then(|()| fs::write(own.join("script"), text));
         written.map_err(|source| Error::io(&own, source))?;
-        self.command(&self.root.join("bin/dash"), &["/script"], folder)
+        self.command(&self.root.join("bin/dash"), &["/script"], dir)
     }
 
     fn with_kernel(kernel: &str) -> Result<Self> {
@@ -215,10 +215,10 @@ impl Machine {
         })
     }
 
-    /// Returns a QEMU command that runs `program` and prints its output. `folder` must be empty, and must
+    /// Returns a QEMU command that runs `program` and prints its output. `dir` must be empty, and must
     /// exist until the command ends.
-    pub fn command(&self, program: &Path, arguments: &[&str], folder: &Path) -> Result<Command> {
-        let initramfs = self.pack(program, folder)?;
+    pub fn command(&self, program: &Path, arguments: &[&str], dir: &Path) -> Result<Command> {
+        let initramfs = self.pack(program, dir)?;
         let mut plain = Command::new("qemu-system-x86_64");
         // Allow plenty of memory, because the kernel frees the BPF maps of a finished test only some time
         // later.
@@ -239,8 +239,8 @@ impl Machine {
     }
 
     /// Builds the initramfs from concatenated cpio archives, which the kernel unpacks in order.
-    fn pack(&self, program: &Path, folder: &Path) -> Result<PathBuf> {
-        let own = folder.join("own");
+    fn pack(&self, program: &Path, dir: &Path) -> Result<PathBuf> {
+        let own = dir.join("own");
         let init = own.join("init");
         let modules = own.join("modules");
         let take = |(at, module): (usize, &&str)| {
@@ -269,7 +269,7 @@ impl Machine {
                 .args(["--strip-debug", "-o"])
                 .args([&to, from]))?;
         }
-        let initramfs = folder.join("initramfs");
+        let initramfs = dir.join("initramfs");
         for tree in [&self.root, &own] {
             run(Command::new("sh")
                 .args(["-c", r#"find . | "$0" cpio -o -H newc >>"$1""#])

@@ -58,15 +58,15 @@ fn send(
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
     let mut radclient = command.spawn().map_err(failed)?;
-    let mut input = radclient.stdin.take().expect("it was asked for");
+    let mut input = radclient.stdin.take().expect("stdin is piped");
     // Make each request unique. `radclient` picks random Identifiers, so one in 256 equal requests within a
     // second would look like a retransmission and get the earlier reply.
     let mark: u64 = rand::random();
     writeln!(input, "{},Proxy-State={mark:#018x}", with_timestamp(attributes)?).map_err(failed)?;
     drop(input);
     let output = radclient.wait_with_output().map_err(failed)?;
-    let said = [output.stdout, output.stderr].concat();
-    Ok(String::from_utf8_lossy(&said).into_owned())
+    let text = [output.stdout, output.stderr].concat();
+    Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
 /// Appends an Event-Timestamp, without which the daemon ignores the request.

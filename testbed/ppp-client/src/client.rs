@@ -88,15 +88,15 @@ pub struct Client {
     lcp: NegotiationState,
     ipcp: NegotiationState,
     ipv6cp: NegotiationState,
-    ipv6cp_again_at: Option<Duration>,
+    ipv6cp_retry_at: Option<Duration>,
     /// Whether it negotiates IPV6CP too. That does not count for [`Self::is_up`].
     pub wants_ipv6: bool,
     /// The authentication protocol that the server requested.
     method: Vec<u8>,
-    encrypted: Option<Box<MppeClient>>,
+    mppe: Option<Box<MppeClient>>,
     authenticated: bool,
     options: Vec<ConfigOption>,
-    asking: PendingRequest,
+    pending: PendingRequest,
     echo: u8,
     /// Whether a request went unanswered ten times.
     pub gave_up: bool,
@@ -127,13 +127,13 @@ impl Client {
             lcp: NegotiationState::default(),
             ipcp: NegotiationState::default(),
             ipv6cp: NegotiationState::default(),
-            ipv6cp_again_at: None,
+            ipv6cp_retry_at: None,
             wants_ipv6: false,
             method: Vec::new(),
-            encrypted: None,
+            mppe: None,
             authenticated: false,
             options: vec![ConfigOption::new(3, [0; 4])],
-            asking: PendingRequest::default(),
+            pending: PendingRequest::default(),
             echo: 0,
             gave_up: false,
             ups: 0,
@@ -171,14 +171,12 @@ impl Client {
 
     /// Whether its pings are answered. Only a subscriber with MPPE sends pings.
     pub fn is_answered(&self) -> bool {
-        self.encrypted
-            .as_ref()
-            .is_none_or(|encrypted| encrypted.is_answered())
+        self.mppe.as_ref().is_none_or(|encrypted| encrypted.is_answered())
     }
 
     /// The frame for an IPv4 packet, encrypted if MPPE was negotiated.
     pub fn ipv4_frame(&mut self, packet: &[u8]) -> Vec<u8> {
-        match &mut self.encrypted {
+        match &mut self.mppe {
             Some(encrypted) => encrypted.mppe.encrypt(packet),
             None => [&[0xff, 0x03, 0x00, 0x21], packet].concat(),
         }
@@ -186,7 +184,7 @@ impl Client {
 
     /// Its MPPE start keys, and the number of IPv4 packets that it has decrypted.
     pub fn mppe(&self) -> Option<([[u8; 16]; 2], u64)> {
-        let encrypted = self.encrypted.as_ref()?;
+        let encrypted = self.mppe.as_ref()?;
         Some((encrypted.mppe.start_keys(), encrypted.received))
     }
 
@@ -200,7 +198,7 @@ impl Client {
     /// Starts or restarts LCP.
     pub fn dial(&mut self, now: Duration) {
         self.take_down(DownReason::Wanted);
-        self.encrypted = None;
+        self.mppe = None;
         self.lcp = NegotiationState {
             id: self.lcp.id.wrapping_add(1),
             ..NegotiationState::default()
@@ -257,7 +255,7 @@ impl Client {
 
     fn send_until_answered(&mut self, now: Duration, frame: Vec<u8>) {
         self.out.push(frame.clone());
-        self.asking = PendingRequest {
+        self.pending = PendingRequest {
             frame,
             again_at: Some(now + RETRANSMIT_INTERVAL),
             tries: 1,
@@ -270,18 +268,18 @@ impl Client {
 
     /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        let timers = [self.asking.again_at, self.ipv6cp_again_at, self.next_ping()];
+        let timers = [self.pending.again_at, self.ipv6cp_retry_at, self.next_ping()];
         timers.into_iter().flatten().min()
     }
 
     fn next_ping(&self) -> Option<Duration> {
-        self.encrypted.as_ref()?.next_ping.filter(|_| self.is_up())
+        self.mppe.as_ref()?.next_ping.filter(|_| self.is_up())
     }
 
     fn ping(&mut self, now: Duration) {
         let own = self.address();
         self.out
-            .extend(self.encrypted.as_mut().map(|encrypted| encrypted.ping(now, own)));
+            .extend(self.mppe.as_mut().map(|encrypted| encrypted.ping(now, own)));
     }
 
     /// Sends a ping that is due, and retransmits the pending request.
@@ -289,31 +287,28 @@ impl Client {
         if self.next_ping().is_some_and(|at| now >= at) {
             self.ping(now);
         }
-        if self.asking.again_at.is_some_and(|at| now >= at) {
+        if self.pending.again_at.is_some_and(|at| now >= at) {
             self.retransmit(now);
         }
-        if self.ipv6cp_again_at.is_some_and(|at| now >= at) {
+        if self.ipv6cp_retry_at.is_some_and(|at| now >= at) {
             self.send_ipv6cp_request(now);
         }
     }
 
     fn retransmit(&mut self, now: Duration) {
-        if self.is_full && self.asking.frame.starts_with(&frame::encode(PAP, &[])) {
+        if self.is_full && self.pending.frame.starts_with(&frame::encode(PAP, &[])) {
             return self.ask_pap(now);
         }
-        if self.asking.tries == TRIES && !self.is_full {
-            self.asking.again_at = None;
+        if self.pending.tries == TRIES && !self.is_full {
+            self.pending.again_at = None;
             self.gave_up = true;
             return self.events.push(Event::Over);
         }
-        self.asking.tries += 1;
-        self.asking.again_at = Some(now + RETRANSMIT_INTERVAL);
-        self.out.push(self.asking.frame.clone());
-        self.out.extend(
-            self.encrypted
-                .as_ref()
-                .and_then(|encrypted| encrypted.mppe.request()),
-        );
+        self.pending.tries += 1;
+        self.pending.again_at = Some(now + RETRANSMIT_INTERVAL);
+        self.out.push(self.pending.frame.clone());
+        self.out
+            .extend(self.mppe.as_ref().and_then(|encrypted| encrypted.mppe.request()));
     }
 
     /// Handles a frame from the server.
@@ -336,13 +331,13 @@ impl Client {
             }
             CCP if self.authenticated => {
                 let answers = self
-                    .encrypted
+                    .mppe
                     .as_mut()
                     .map(|encrypted| encrypted.mppe.handle_ccp(frame.information));
                 self.out.extend(answers.unwrap_or_default());
             }
             IPCP if self
-                .encrypted
+                .mppe
                 .as_ref()
                 .is_some_and(|encrypted| !encrypted.mppe.is_open()) => {}
             IPCP if self.authenticated => self.handle_ipcp(now, &packet),
@@ -378,20 +373,18 @@ impl Client {
                 if let Some((encrypted, data)) =
                     MppeClient::respond(packet.id, packet.data, &self.name, self.magic)
                 {
-                    self.encrypted = Some(Box::new(encrypted));
+                    self.mppe = Some(Box::new(encrypted));
                     self.send_until_answered(now, encode(CHAP, RESPONSE, packet.id, &data));
                 }
             }
-            SUCCESS if self.is_full || self.encrypted.as_deref().is_some_and(is_proof) => {
-                self.enter_network(now)
-            }
+            SUCCESS if self.is_full || self.mppe.as_deref().is_some_and(is_proof) => self.enter_network(now),
             _ => {}
         }
     }
 
     fn handle_encrypted(&mut self, frame: &[u8]) {
         let is_up = self.is_up();
-        if let Some(encrypted) = self.encrypted.as_mut().filter(|_| is_up)
+        if let Some(encrypted) = self.mppe.as_mut().filter(|_| is_up)
             && encrypted.handle_data(frame).is_err()
         {
             self.take_down(DownReason::Terminated);
@@ -417,18 +410,18 @@ impl Client {
             }
             ACK if packet.id == self.lcp.id && !self.lcp.acked => {
                 self.lcp.acked = true;
-                self.asking.again_at = None;
+                self.pending.again_at = None;
                 self.check_lcp_open(now);
             }
             TERMINATE => {
                 self.take_down(DownReason::Terminated);
                 self.terminated = true;
-                self.asking.again_at = None;
+                self.pending.again_at = None;
                 self.send_once(LCP, TERMINATE_ACK, packet.id, &[]);
                 self.events.push(Event::Over);
             }
             TERMINATE_ACK if self.terminated => {
-                self.asking.again_at = None;
+                self.pending.again_at = None;
                 self.events.push(Event::Over);
             }
             ECHO_REQUEST if packet.data.len() >= 4 => {
@@ -448,7 +441,7 @@ impl Client {
             id: self.ipcp.id,
             ..NegotiationState::default()
         };
-        (self.ipv6cp.acked, self.ipv6cp.acking, self.ipv6cp_again_at) = (false, false, None);
+        (self.ipv6cp.acked, self.ipv6cp.acking, self.ipv6cp_retry_at) = (false, false, None);
         match self.method.first_chunk().copied().map(u16::from_be_bytes) {
             // The server sends the Challenge.
             Some(CHAP) => {}
@@ -495,7 +488,7 @@ impl Client {
     fn send_ipv6cp_request(&mut self, now: Duration) {
         let interface_id = [&[1, 10, 2, 0, 0, 0][..], &self.magic.to_be_bytes()].concat();
         self.send_once(IPV6CP, REQUEST, self.ipv6cp.id, &interface_id);
-        self.ipv6cp_again_at = self.is_full.then_some(now + RETRANSMIT_INTERVAL);
+        self.ipv6cp_retry_at = self.is_full.then_some(now + RETRANSMIT_INTERVAL);
     }
 
     fn handle_ipv6cp(&mut self, now: Duration, packet: &Packet<'_>) {
@@ -507,7 +500,7 @@ impl Client {
                 self.ipv6cp.acking = true;
                 self.send_once(IPV6CP, ACK, packet.id, packet.data);
             }
-            ACK if packet.id == self.ipv6cp.id => (self.ipv6cp.acked, self.ipv6cp_again_at) = (true, None),
+            ACK if packet.id == self.ipv6cp.id => (self.ipv6cp.acked, self.ipv6cp_retry_at) = (true, None),
             _ => {}
         }
     }
@@ -531,7 +524,7 @@ impl Client {
             }
             ACK if packet.id == self.ipcp.id && !self.ipcp.acked => {
                 self.ipcp.acked = true;
-                self.asking.again_at = None;
+                self.pending.again_at = None;
                 self.check_ipcp_open(now);
             }
             NAK | REJECT if packet.id == self.ipcp.id && !self.ipcp.acked => {

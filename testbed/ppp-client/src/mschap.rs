@@ -30,7 +30,7 @@ pub fn answer(
         .chain_update(challenge)
         .chain_update(name)
         .finalize();
-    let short: [u8; 8] = hash[..8].try_into().expect("eight octets of twenty");
+    let short: [u8; 8] = hash[..8].try_into().expect("the slice has 8 bytes");
     let unicode: Vec<u8> = password.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let secret = Md4::digest(&unicode);
     let nt_response = encrypt(&secret, short);

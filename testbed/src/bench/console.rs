@@ -101,9 +101,9 @@ pub fn console(setting: &BenchParams, sessions: u32) -> Result<ConsoleBenchResul
     };
     let cpu_percent = |work: &dyn Fn()| {
         let ran = || cpu::process_cpu_time(node.daemon.pid().unwrap_or_default()).map_err(io::Error::other);
-        let (before, begun) = (ran()?, Instant::now());
+        let (before, started) = (ran()?, Instant::now());
         work();
-        io::Result::Ok(100.0 * (ran()? - before).as_secs_f64() / begun.elapsed().as_secs_f64())
+        io::Result::Ok(100.0 * (ran()? - before).as_secs_f64() / started.elapsed().as_secs_f64())
     };
     let quiet = cpu_percent(&|| thread::sleep(WARM_UP))?;
     let pages = PAGES
@@ -169,11 +169,11 @@ fn start(
     Ok((node, simulator))
 }
 
-fn write_history(folder: &Path, subscribers: u32) -> io::Result<()> {
+fn write_history(dir: &Path, subscribers: u32) -> io::Result<()> {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_err(io::Error::other)?;
-    let mut disk = HistoryFiles::open(folder)?;
+    let mut disk = HistoryFiles::open(dir)?;
     for age in (1..=PAST_CALLS).rev() {
         let start_ms = now.as_millis() as u64 - age * PAST_CALL_MS;
         let call = |number: u32| CallRecord {
@@ -204,9 +204,9 @@ fn write_history(folder: &Path, subscribers: u32) -> io::Result<()> {
 fn time_page(page: &'static str, get: impl Fn() -> io::Result<Vec<u8>>) -> io::Result<PageLoadTime> {
     let mut times = Vec::new();
     for _ in 0..ROUNDS {
-        let begun = Instant::now();
+        let start = Instant::now();
         get()?;
-        times.push(begun.elapsed().as_secs_f64() * 1e3);
+        times.push(start.elapsed().as_secs_f64() * 1e3);
         thread::sleep(Duration::from_millis(100));
     }
     times.sort_by(f64::total_cmp);

@@ -207,9 +207,9 @@ fn measure_reconnect(
         silent += simulator.check(CHECK_TIMEOUT)?.sessions_silent();
     }
     let old = check_existing(&mut old)?;
-    let troubles = error_counters(&node)?;
-    let longest = |figure: fn(&SimulatorReport) -> f64| reports.iter().map(figure).fold(0.0, f64::max);
-    let sum = |figure: fn(&SimulatorReport) -> u64| reports.iter().map(figure).sum();
+    let errors = error_counters(&node)?;
+    let longest = |metric: fn(&SimulatorReport) -> f64| reports.iter().map(metric).fold(0.0, f64::max);
+    let sum = |metric: fn(&SimulatorReport) -> u64| reports.iter().map(metric).sum();
     let seconds = longest(|report| report.bring_up_ms) / 1000.0;
     let open = sum(|report| report.sessions_open);
     Ok(ReconnectResult {
@@ -225,7 +225,7 @@ fn measure_reconnect(
         sessions_failed: sum(|report| report.sessions_failed),
         failures: failures(&reports),
         retransmitted: sum(|report| report.retransmitted),
-        troubles,
+        troubles: errors,
         old,
     })
 }

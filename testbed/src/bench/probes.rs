@@ -103,7 +103,7 @@ pub fn probes(setting: &BenchParams, sessions: u32) -> Result<ProbeBenchResult, 
         loss_percent: losses.iter().sum::<f64>() / losses.len() as f64,
         part_bytes: parts
             .max_by_key(fs::DirEntry::file_name)
-            .map_or(Ok(0), |part| part.metadata().map(|it| it.len()))?,
+            .map_or(Ok(0), |part| part.metadata().map(|meta| meta.len()))?,
     })
 }
 

@@ -192,10 +192,12 @@ mod tests {
     fn access_accept_has_an_address_and_valid_authenticators() {
         let mut request = vec![1, 7, 0, 20];
         request.extend_from_slice(&[0xab; 16]);
-        let octets = answer(&request, Some(Ipv4Addr::new(100, 64, 0, 2))).expect("it is one");
+        let octets = answer(&request, Some(Ipv4Addr::new(100, 64, 0, 2))).expect("a valid request");
         let reply = Packet::parse(&octets).expect("well formed");
         assert_eq!((reply.code(), reply.id()), (Code::ACCESS_ACCEPT, 7));
-        let address = reply.first(attribute::FRAMED_IP_ADDRESS).expect("it has one");
+        let address = reply
+            .first(attribute::FRAMED_IP_ADDRESS)
+            .expect("the reply has an address");
         assert_eq!(address.ipv4(), Ok(Ipv4Addr::new(100, 64, 0, 2)));
         assert!(verify_reply(&octets, SECRET.as_bytes(), &[0xab; 16], true).is_ok());
     }

@@ -1,7 +1,7 @@
 //! `bench --scale` and `bench --redial`: three nodes behind real routers, with many dual-stack subscribers
 //! whose addresses are fixed by RADIUS.
 //!
-//! The bulk simulator (the field `crowd`) provides the load. A small second simulator, that of the chaos
+//! The bulk simulator (the field `bulk`) provides the load. A small second simulator, that of the chaos
 //! fixture, measures traffic gaps, so that the bulk simulator's own backlog does not appear as a gap.
 
 mod many_sessions;
@@ -72,7 +72,7 @@ impl fmt::Display for ScaleResult {
         )?;
         self.figures
             .iter()
-            .try_for_each(|figure| write!(f, "\n{figure}"))?;
+            .try_for_each(|metric| write!(f, "\n{metric}"))?;
         self.violations
             .iter()
             .try_for_each(|text| write!(f, "\n  FAILED: {text}"))
@@ -81,19 +81,19 @@ impl fmt::Display for ScaleResult {
 
 /// The cluster with its subscribers. The fields are dropped in this order.
 struct ScaleFixture {
-    crowd: Simulator,
+    bulk: Simulator,
     _radius: Vec<MockRadiusServer>,
-    stage: ChaosFixture,
+    fixture: ChaosFixture,
     token: String,
     result: ScaleResult,
 }
 
 impl ScaleFixture {
-    /// Starts the cluster and both simulators. `room` is the maximum number of simultaneous bulk sessions.
+    /// Starts the cluster and both simulators. `capacity` is the maximum number of simultaneous bulk sessions.
     fn start(
         setting: &BenchParams,
         (sessions, tunnels): (u32, u32),
-        room: u32,
+        capacity: u32,
         has_blocks: bool,
     ) -> Result<Self> {
         chaos::prepare()?;
@@ -105,7 +105,7 @@ impl ScaleFixture {
             // routes are withdrawn without BFD anyway.
             bfd_ms: 1_000,
             ipv6: true,
-            sessions: room + SPARE_SESSIONS,
+            sessions: capacity + SPARE_SESSIONS,
             sections: sections(&token, has_blocks),
             ..Default::default()
         })?;
@@ -143,12 +143,12 @@ impl ScaleFixture {
         };
         // Real LACs and CPEs have their own CPUs. One thread simulates them all, so it gets priority over the
         // nodes' threads.
-        let mut crowd = bed.lac.command(std::path::Path::new("nice"));
-        crowd.args(["-n", "-15"]).arg(&setting.testbed);
+        let mut bulk = bed.lac.command(std::path::Path::new("nice"));
+        bulk.args(["-n", "-15"]).arg(&setting.testbed);
         Ok(Self {
-            crowd: Simulator::spawn_by(crowd, &plan)?,
+            bulk: Simulator::spawn_by(bulk, &plan)?,
             _radius: servers,
-            stage: ChaosFixture::open(bed, watched, None)?,
+            fixture: ChaosFixture::open(bed, watched, None)?,
             token,
             result: ScaleResult {
                 sessions,
@@ -160,13 +160,13 @@ impl ScaleFixture {
 
     /// Records a result, and prints it as progress because a run takes minutes.
     fn record(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
-        let figure = Measurement {
+        let metric = Measurement {
             name: name.into(),
             value,
             unit,
         };
-        eprintln!("{figure}");
-        self.result.figures.push(figure);
+        eprintln!("{metric}");
+        self.result.figures.push(metric);
     }
 
     fn expect_none(&mut self, count: u64, what: &str) {
@@ -177,21 +177,21 @@ impl ScaleFixture {
 
     /// Measures the small simulator's gaps for at least `time`. An unanswered HELLO is a violation.
     fn observe(&mut self, time: Duration) -> Result<OutageReport> {
-        let seen = self.stage.observe(time, HELLO_TIMEOUT)?;
+        let seen = self.fixture.observe(time, HELLO_TIMEOUT)?;
         let unanswered = seen.control_gaps_ms.iter().filter(|gap| gap.is_none()).count();
         self.expect_none(unanswered as u64, "watched tunnels did not answer a HELLO");
         Ok(seen)
     }
 
     fn expect_no_withdrawal(&mut self, log_ends: Vec<usize>, event: &str) {
-        for withdrawal in self.stage.bed.withdrawals(log_ends) {
+        for withdrawal in self.fixture.bed.withdrawals(log_ends) {
             self.result.violations.push(format!("{event}: {withdrawal}"));
         }
     }
 
     /// Stops the small simulator's pings, which use a third of a core.
     fn stop_pings(&mut self) -> Result<()> {
-        self.stage.simulator.request(&Command::Ping {
+        self.fixture.simulator.request(&Command::Ping {
             interval_ms: 0,
             host: None,
             fast_sessions: 0,
@@ -204,47 +204,47 @@ impl ScaleFixture {
     fn restart_node(&mut self, id: u8, event: &str) -> Result<()> {
         // Take the session count from the simulators, to also find sessions that ended without their LAC
         // noticing.
-        let open = self.crowd.report()?.sessions_open + self.stage.simulator.report()?.sessions_open;
-        let begun = Instant::now();
-        self.stage.bed.node(id)?.spawn()?;
+        let open = self.bulk.report()?.sessions_open + self.fixture.simulator.report()?.sessions_open;
+        let start = Instant::now();
+        self.fixture.bed.node(id)?.spawn()?;
         while !self
-            .stage
+            .fixture
             .bed
             .router(1)
             .nodes_for(&ANYCAST.to_string())?
             .contains(&id)
         {
-            if begun.elapsed() > STEP_TIMEOUT {
+            if start.elapsed() > STEP_TIMEOUT {
                 return Err(format!("node {id} was not announced again").into());
             }
             std::thread::sleep(POLL_INTERVAL);
         }
         self.record(
             format!("{event}: from its restart to its announcement"),
-            begun.elapsed().as_secs_f64(),
+            start.elapsed().as_secs_f64(),
             "s",
         );
-        let fast = &self.stage.bed.node(id)?.run_cli(&["status"])?["fast_path"];
-        let on_it = fast["sessions"]
+        let fast = &self.fixture.bed.node(id)?.run_cli(&["status"])?["fast_path"];
+        let offloaded = fast["sessions"]
             .as_u64()
             .filter(|_| fast["on"] == true)
             .unwrap_or(0);
         self.expect_none(
-            open.saturating_sub(on_it),
+            open.saturating_sub(offloaded),
             "sessions were not on the fast path of an announced node",
         );
-        Ok(self.stage.wait_settled()?)
+        Ok(self.fixture.wait_settled()?)
     }
 
     fn finish(mut self) -> Result<ScaleResult> {
-        let report = self.crowd.report()?;
+        let report = self.bulk.report()?;
         self.expect_none(
             report.sessions_lost,
             &format!("sessions lost: {:?}", report.losses),
         );
         self.expect_none(report.sessions_renegotiated, "sessions renegotiated");
         self.expect_none(report.addresses_duplicated, "addresses assigned twice");
-        let watched = self.stage.simulator.report()?;
+        let watched = self.fixture.simulator.report()?;
         self.expect_none(
             watched.sessions_lost + watched.sessions_renegotiated,
             "watched sessions disturbed",

@@ -102,7 +102,7 @@ pub(super) fn measure(simulator: &mut Simulator, setting: &BenchParams) -> Resul
     let before = simulator.report()?;
     simulator.dial(setting.sessions, Some(setting.concurrency))?;
     let all = u64::from(setting.sessions);
-    let report = simulator.wait_until("the end of the set-ups", SETUP_TIMEOUT, |report| {
+    let report = simulator.wait_until("call setup to finish", SETUP_TIMEOUT, |report| {
         is_over(report, &before, all)
     })?;
     let checked = simulator.check(CHECK_TIMEOUT)?;

@@ -34,8 +34,8 @@ impl UnauthorizedTlsClient {
 
     /// Uses the certificate of a member of another cluster, from the directory that `holdfast cluster init`
     /// wrote.
-    pub fn with_foreign_certificate(folder: &Path, node: u8) -> io::Result<Self> {
-        let file = |end: &str| folder.join(format!("node-{node}.{end}"));
+    pub fn with_foreign_certificate(dir: &Path, node: u8) -> io::Result<Self> {
+        let file = |end: &str| dir.join(format!("node-{node}.{end}"));
         let certificate = CertificateDer::from_pem_file(file("pem")).map_err(io::Error::other)?;
         let key = PrivateKeyDer::from_pem_file(file("key")).map_err(io::Error::other)?;
         let config = builder()?
@@ -55,9 +55,9 @@ impl UnauthorizedTlsClient {
         let mut stream = StreamOwned::new(connection, socket);
         // In TLS 1.3 the client finishes the handshake before the server checks its certificate, so only a
         // read reveals a rejection.
-        let spoken = stream.write_all(&[0; 64]).and_then(|()| stream.flush());
+        let written = stream.write_all(&[0; 64]).and_then(|()| stream.flush());
         let mut answer = [0; 1];
-        Ok(spoken.is_ok() && matches!(stream.read(&mut answer), Ok(length) if length > 0))
+        Ok(written.is_ok() && matches!(stream.read(&mut answer), Ok(length) if length > 0))
     }
 }
 

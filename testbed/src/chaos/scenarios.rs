@@ -48,7 +48,7 @@ pub enum LabRequirement {
     /// Several nodes that start with the previous release, with FreeRADIUS, IPv6 and L2TPv3.
     PreviousRelease,
     /// Several serving nodes, between routers without a direct link.
-    Apart,
+    SplitRouters,
     /// Two serving nodes and a witness, which only votes in Raft.
     Witness,
     /// Two nodes without a witness.
@@ -60,7 +60,7 @@ pub enum LabRequirement {
     /// Several nodes that serve, FreeRADIUS, and IPv6.
     Radius,
     /// Several nodes that switch all sessions to a next LNS in the core.
-    Onward,
+    NextLns,
     /// Several nodes whose LACs must use IPsec.
     Ipsec,
     /// Several nodes whose subscribers must use MPPE.
@@ -323,27 +323,27 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "core-link",
         about: "take down the owner's link to the core for 30 s, then that of all nodes for 8 s",
-        needs: LabRequirement::Apart,
+        needs: LabRequirement::SplitRouters,
         play: degraded::core_link,
     },
     Scenario {
         name: "lac-link-restart",
         about: "kill the owner, then the leader; restart each without its link to the LACs and tell it to \
                 take groups",
-        needs: LabRequirement::Apart,
+        needs: LabRequirement::SplitRouters,
         play: degraded::lac_link_restart,
     },
     Scenario {
         name: "frozen",
         about: "SIGSTOP the owner and its parent process for 30 s while its BIRD keeps running",
-        needs: LabRequirement::Apart,
+        needs: LabRequirement::SplitRouters,
         play: degraded::frozen,
     },
     Scenario {
         name: "links",
         about: "random failures of one link, direction or protocol at a time, sometimes with a killed \
                 process",
-        needs: LabRequirement::Apart,
+        needs: LabRequirement::SplitRouters,
         play: links::random_failures,
     },
     Scenario {
@@ -391,25 +391,25 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "forwarded",
         about: "tunnel switching: kill -9 each node in turn, then the leader under load",
-        needs: LabRequirement::Onward,
+        needs: LabRequirement::NextLns,
         play: kill::each_then_under_load,
     },
     Scenario {
         name: "forwarded-drain",
         about: "tunnel switching: drain, restart and undrain each node while calls arrive",
-        needs: LabRequirement::Onward,
+        needs: LabRequirement::NextLns,
         play: restart::drain,
     },
     Scenario {
         name: "forwarded-partition",
         about: "tunnel switching: partition the owner from the other nodes for 30 s",
-        needs: LabRequirement::Onward,
+        needs: LabRequirement::NextLns,
         play: network::partition_owner,
     },
     Scenario {
         name: "forwarded-power",
         about: "tunnel switching: kill -9 all nodes at once and restart them",
-        needs: LabRequirement::Onward,
+        needs: LabRequirement::NextLns,
         play: restart::power,
     },
     Scenario {
@@ -521,7 +521,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "no-quorum-switched",
         about: "a majority is dead for 40 s, and all sessions are switched to another LNS",
-        needs: LabRequirement::Onward,
+        needs: LabRequirement::NextLns,
         play: ride_through::without_accounting,
     },
     Scenario {

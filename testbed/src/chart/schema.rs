@@ -8,7 +8,7 @@ pub fn text() -> String {
     schema["properties"]["config"] = holdfast_config::generated_docs::chart_schema();
     schema["required"]
         .as_array_mut()
-        .expect("made so")
+        .expect("the schema root is an object")
         .push("config".into());
     format!("{schema:#}\n")
 }

@@ -27,27 +27,27 @@ const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Fills the disk under load, restarts the node on the full disk, and then frees space.
 pub fn full(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     in_mount_namespace(|| {
-        let folder = cleanup::temporary_dir("holdfast-testbed-disk-")?;
-        let _disk = SmallDisk::mount(folder.path(), DISK_MIB)?;
+        let dir = cleanup::temporary_dir("holdfast-testbed-disk-")?;
+        let _disk = SmallDisk::mount(dir.path(), DISK_MIB)?;
         let settings = Settings {
-            data_dir: Some(folder.path().join("data")),
+            data_dir: Some(dir.path().join("data")),
             ..Settings::default()
         };
-        let mut site = NodeFixture::start(setting, &settings)?;
-        let plan = site.plan(TUNNELS, SESSIONS + 20);
-        let mut simulator = site.dial(&plan, SESSIONS)?;
-        let ballast = folder.path().join("ballast");
-        fill(&ballast)?;
-        churn(&mut site)?;
+        let mut fixture = NodeFixture::start(setting, &settings)?;
+        let plan = fixture.plan(TUNNELS, SESSIONS + 20);
+        let mut simulator = fixture.dial(&plan, SESSIONS)?;
+        let filler = dir.path().join("ballast");
+        fill(&filler)?;
+        churn(&mut fixture)?;
         ensure_undisturbed(&mut simulator, SESSIONS)?;
         let refusals = refused_calls(&mut simulator, 20)?;
-        new_tunnel_refused(&mut site)?;
-        ensure_contains(&site.printed()?, &["disk", "full", "new calls are refused"])?;
+        new_tunnel_refused(&mut fixture)?;
+        ensure_contains(&fixture.printed()?, &["disk", "full", "new calls are refused"])?;
 
-        site.restart()?;
+        fixture.restart()?;
         ensure_undisturbed(&mut simulator, SESSIONS)?;
-        fs::remove_file(&ballast)?;
-        site.wait("calls again after space was freed", |status| {
+        fs::remove_file(&filler)?;
+        fixture.wait("calls again after space was freed", |status| {
             !reports_disk_full(status)
         })?;
         simulator.dial(20, None)?;
@@ -70,8 +70,8 @@ fn reports_disk_full(status: &StatusReport) -> bool {
 }
 
 /// Writes until nothing more fits.
-fn fill(ballast: &Path) -> Result<(), Error> {
-    let mut file = File::create(ballast)?;
+fn fill(filler: &Path) -> Result<(), Error> {
+    let mut file = File::create(filler)?;
     for octets in [1 << 20, 1 << 12, 1] {
         let chunk = vec![0; octets];
         loop {
@@ -87,19 +87,19 @@ fn fill(ballast: &Path) -> Result<(), Error> {
 }
 
 /// Sets up and clears calls until the log needs its reserve.
-fn churn(site: &mut NodeFixture) -> Result<(), Error> {
+fn churn(fixture: &mut NodeFixture) -> Result<(), Error> {
     let plan = LoadGeneratorConfig {
         ping_interval_ms: 0,
-        ..site.plan(TUNNELS, CHURN)
+        ..fixture.plan(TUNNELS, CHURN)
     };
-    let mut simulator = site.simulate(&plan)?;
+    let mut simulator = fixture.simulate(&plan)?;
     let deadline = Instant::now() + FILL_TIMEOUT;
     loop {
         simulator.dial(CHURN, Some(200))?;
         simulator.wait_until("calls up or refused", REACTION_TIMEOUT, |report| {
             report.sessions_pending == 0
         })?;
-        if reports_disk_full(&site.status()?) {
+        if reports_disk_full(&fixture.status()?) {
             return Ok(());
         }
         simulator.request(&Command::HangUp {
@@ -127,9 +127,9 @@ fn refused_calls(simulator: &mut Simulator, calls: u32) -> Result<String, Error>
 }
 
 /// Checks that a new tunnel is refused with a StopCCN.
-fn new_tunnel_refused(site: &mut NodeFixture) -> Result<(), Error> {
-    let plan = site.plan(1, 1);
-    let mut simulator = site.simulate(&plan)?;
+fn new_tunnel_refused(fixture: &mut NodeFixture) -> Result<(), Error> {
+    let plan = fixture.plan(1, 1);
+    let mut simulator = fixture.simulate(&plan)?;
     simulator.dial(1, None)?;
     let report = simulator.wait_until("the refusal", REACTION_TIMEOUT, |report| {
         report.sessions_failed == 1
@@ -142,21 +142,21 @@ fn new_tunnel_refused(site: &mut NodeFixture) -> Result<(), Error> {
 /// writable again.
 pub fn read_only(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     in_mount_namespace(|| {
-        let folder = cleanup::temporary_dir("holdfast-testbed-disk-")?;
-        let disk = SmallDisk::mount(folder.path(), DISK_MIB)?;
-        let data = folder.path().join("data");
+        let dir = cleanup::temporary_dir("holdfast-testbed-disk-")?;
+        let disk = SmallDisk::mount(dir.path(), DISK_MIB)?;
+        let data = dir.path().join("data");
         let settings = Settings {
             data_dir: Some(data.clone()),
             ..Settings::default()
         };
-        let mut site = NodeFixture::start(setting, &settings)?;
-        let plan = site.plan(TUNNELS, SESSIONS);
-        let mut simulator = site.dial(&plan, SESSIONS)?;
-        site.node().daemon.kill()?;
+        let mut fixture = NodeFixture::start(setting, &settings)?;
+        let plan = fixture.plan(TUNNELS, SESSIONS);
+        let mut simulator = fixture.dial(&plan, SESSIONS)?;
+        fixture.node().daemon.kill()?;
         disk.set_read_only(true)?;
-        let said = site.expect_start_failure()?;
+        let output = fixture.expect_start_failure()?;
         ensure_contains(
-            &said,
+            &output,
             &[
                 &data.display().to_string(),
                 "Read-only file system",
@@ -164,8 +164,8 @@ pub fn read_only(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
             ],
         )?;
         disk.set_read_only(false)?;
-        site.node().daemon.start()?;
+        fixture.node().daemon.start()?;
         ensure_undisturbed(&mut simulator, SESSIONS)?;
-        Ok(ScenarioOutcome::Held(said.trim().replace('\n', " ")))
+        Ok(ScenarioOutcome::Held(output.trim().replace('\n', " ")))
     })
 }

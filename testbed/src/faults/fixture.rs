@@ -39,13 +39,13 @@ impl NodeFixture {
 
     /// As [`Self::new`], and starts the node.
     pub fn start(setting: &FaultParams, settings: &Settings) -> Result<Self, Error> {
-        let mut site = Self::new(setting, settings)?;
-        site.node().daemon.start()?;
-        Ok(site)
+        let mut fixture = Self::new(setting, settings)?;
+        fixture.node().daemon.start()?;
+        Ok(fixture)
     }
 
     pub fn node(&mut self) -> &mut NodeUnderTest {
-        self.node.as_mut().expect("there until the site is dropped")
+        self.node.as_mut().expect("set until the fixture is dropped")
     }
 
     /// Kills the node with SIGKILL and starts it again.
@@ -57,7 +57,7 @@ impl NodeFixture {
     pub fn socket(&self) -> PathBuf {
         self.node
             .as_ref()
-            .expect("there until the site is dropped")
+            .expect("set until the fixture is dropped")
             .socket()
     }
 
@@ -139,11 +139,11 @@ impl NodeFixture {
                 "the node started although it should have failed".into(),
             ));
         };
-        let said = self.printed()?.split_off(before);
+        let output = self.printed()?.split_off(before);
         ensure(status.code().is_some_and(|code| code != 0), || {
-            format!("the node exited with {status}; output:\n{said}")
+            format!("the node exited with {status}; output:\n{output}")
         })?;
-        Ok(said)
+        Ok(output)
     }
 }
 
@@ -154,8 +154,8 @@ impl Drop for NodeFixture {
             .take()
             .filter(|_| self.setting.keep)
             .map(NodeUnderTest::preserve_files);
-        if let Some(Ok(folder)) = kept {
-            println!("     data and log are kept in {}", folder.display());
+        if let Some(Ok(dir)) = kept {
+            println!("     data and log are kept in {}", dir.display());
         }
     }
 }

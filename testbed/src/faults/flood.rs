@@ -89,24 +89,24 @@ impl Drop for SccrqFlood {
 
 /// One source floods; another one opens new tunnels.
 pub fn one_source(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
-    let mut site = NodeFixture::start(setting, &Settings::with_default_admission())?;
-    let plan = site.plan(TUNNELS, SESSIONS + CALLS);
-    let mut established = site.dial(&plan, SESSIONS)?;
+    let mut fixture = NodeFixture::start(setting, &Settings::with_default_admission())?;
+    let plan = fixture.plan(TUNNELS, SESSIONS + CALLS);
+    let mut established = fixture.dial(&plan, SESSIONS)?;
     let flood = SccrqFlood::start(plan.target, [Ipv4Addr::new(127, 0, 0, 2)].into_iter())?;
     std::thread::sleep(FLOOD_TIME);
-    let newcomer = LoadGeneratorConfig {
+    let new_lac = LoadGeneratorConfig {
         source: Ipv4Addr::new(127, 0, 0, 3).into(),
-        ..site.plan(5, CALLS)
+        ..fixture.plan(5, CALLS)
     };
-    let mut newcomers = site.dial(&newcomer, CALLS)?;
+    let mut new_lacs = fixture.dial(&new_lac, CALLS)?;
     established.dial(CALLS, None)?;
     established.wait_until("calls in old tunnels", REACTION_TIMEOUT, |report| {
         report.sessions_open == u64::from(SESSIONS + CALLS)
     })?;
     ensure_undisturbed(&mut established, SESSIONS + CALLS)?;
     let sent = flood.stop();
-    ensure_undisturbed(&mut newcomers, CALLS)?;
-    let (p99, dropped) = (newcomers.report()?.setup_p99_ms, dropped(&site)?);
+    ensure_undisturbed(&mut new_lacs, CALLS)?;
+    let (p99, dropped) = (new_lacs.report()?.setup_p99_ms, dropped(&fixture)?);
     Ok(ScenarioOutcome::Held(format!(
         "{sent} SCCRQs, {dropped} dropped or waiting; {SESSIONS} sessions undisturbed, {CALLS} new calls on 5 new tunnels (p99 {p99:.0} ms)"
     )))
@@ -118,38 +118,38 @@ pub fn many_sources(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut settings = Settings::with_default_admission();
     // A busy machine opens tunnels so slowly that they would time out before the default cap is reached.
     settings.half_open.0 = 200;
-    let mut site = NodeFixture::start(setting, &settings)?;
-    let plan = site.plan(TUNNELS, SESSIONS + CALLS);
-    let mut established = site.dial(&plan, SESSIONS)?;
+    let mut fixture = NodeFixture::start(setting, &settings)?;
+    let plan = fixture.plan(TUNNELS, SESSIONS + CALLS);
+    let mut established = fixture.dial(&plan, SESSIONS)?;
     let sources = (1..=100).map(|last| Ipv4Addr::new(127, 0, 2, last));
     let flood = SccrqFlood::start(plan.target, sources)?;
-    site.wait("the cap of half-open tunnels", |status| {
+    fixture.wait("the cap of half-open tunnels", |status| {
         status
             .limits
             .iter()
             .any(|limit| limit.name == "half_open" && limit.hits > 0)
     })?;
     std::thread::sleep(FLOOD_TIME);
-    let newcomer = LoadGeneratorConfig {
+    let new_lac = LoadGeneratorConfig {
         source: Ipv4Addr::new(127, 0, 0, 3).into(),
-        ..site.plan(1, CALLS)
+        ..fixture.plan(1, CALLS)
     };
-    let mut newcomers = site.simulate(&newcomer)?;
-    newcomers.dial(CALLS, None)?;
+    let mut new_lacs = fixture.simulate(&new_lac)?;
+    new_lacs.dial(CALLS, None)?;
     established.dial(CALLS, None)?;
     established.wait_until("calls in old tunnels", REACTION_TIMEOUT, |report| {
         report.sessions_open == u64::from(SESSIONS + CALLS)
     })?;
     ensure_undisturbed(&mut established, SESSIONS + CALLS)?;
     let sent = flood.stop();
-    newcomers.wait_until(
+    new_lacs.wait_until(
         "a new tunnel after the flood",
         HALF_OPEN + REACTION_TIMEOUT,
         |report| report.sessions_open == u64::from(CALLS),
     )?;
-    ensure_undisturbed(&mut newcomers, CALLS)?;
+    ensure_undisturbed(&mut new_lacs, CALLS)?;
     ensure_undisturbed(&mut established, SESSIONS + CALLS)?;
-    let dropped = dropped(&site)?;
+    let dropped = dropped(&fixture)?;
     Ok(ScenarioOutcome::Held(format!(
         "{sent} SCCRQs from 100 sources, {dropped} dropped or waiting; {SESSIONS} sessions undisturbed, \
          {CALLS} calls during it, {CALLS} on a new tunnel afterwards"
@@ -158,18 +158,18 @@ pub fn many_sources(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 
 /// The flood spoofs the address of a LAC, which must still be able to open a tunnel.
 pub fn forged_lac(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
-    let mut site = NodeFixture::start(setting, &Settings::with_default_admission())?;
+    let mut fixture = NodeFixture::start(setting, &Settings::with_default_admission())?;
     let lac = LoadGeneratorConfig {
         source: Ipv4Addr::new(127, 0, 0, 2).into(),
-        ..site.plan(1, CALLS)
+        ..fixture.plan(1, CALLS)
     };
     let flood = SccrqFlood::start(lac.target, [Ipv4Addr::new(127, 0, 0, 2)].into_iter())?;
     // Wait until the first half-open tunnels have been evicted and replaced.
-    site.wait("eviction of half-open tunnels", |status| {
+    fixture.wait("eviction of half-open tunnels", |status| {
         node_api::counter(status, "half_open_gave_way_total") > 0
     })?;
     std::thread::sleep(FLOOD_TIME);
-    let mut calls = site.simulate(&lac)?;
+    let mut calls = fixture.simulate(&lac)?;
     calls.dial(CALLS, None)?;
     let report = calls.wait_until(
         "the tunnel of the LAC whose address is forged",
@@ -180,10 +180,10 @@ pub fn forged_lac(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         format!("the LAC had to retransmit {} messages", report.retransmitted)
     })?;
     ensure_undisturbed(&mut calls, CALLS)?;
-    let gave_way = site.counter("half_open_gave_way_total")?;
+    let evicted = fixture.counter("half_open_gave_way_total")?;
     let sent = flood.stop();
     Ok(ScenarioOutcome::Held(format!(
-        "{sent} SCCRQs with the address of a LAC, {gave_way} half-open tunnels evicted; the LAC had its \
+        "{sent} SCCRQs with the address of a LAC, {evicted} half-open tunnels evicted; the LAC had its \
          tunnel and {CALLS} calls after {:.1} s and {} retransmissions",
         report.bring_up_ms / 1_000.0,
         report.retransmitted
@@ -191,8 +191,8 @@ pub fn forged_lac(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// Returns the number of SCCRQs that admission control dropped or queued.
-fn dropped(site: &NodeFixture) -> Result<u64, Error> {
-    let status = site.status()?;
+fn dropped(fixture: &NodeFixture) -> Result<u64, Error> {
+    let status = fixture.status()?;
     let dropped = [
         "sccrq_rate_dropped_total",
         "sccrq_half_open_dropped_total",

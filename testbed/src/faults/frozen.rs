@@ -49,18 +49,18 @@ fn run_in_namespace(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         sections: format!("[anycast]\naddresses = [\"{ANYCAST}\"]\n"),
         ..Settings::default()
     };
-    let mut site = NodeFixture::new(setting, &settings)?;
-    let folder = site.node().directory().to_owned();
-    let config = folder.join("holdfast.toml").display().to_string();
+    let mut fixture = NodeFixture::new(setting, &settings)?;
+    let dir = fixture.node().directory().to_owned();
+    let config = dir.join("holdfast.toml").display().to_string();
     let arguments = ["anycast", "watch", "--config", &config].map(str::to_owned);
     let mut watch = Daemon::new(
         &setting.program,
         arguments.into(),
         (ANYCAST, 1701).into(),
-        folder.join("watch"),
+        dir.join("watch"),
     );
     watch.spawn()?;
-    site.node().daemon.start()?;
+    fixture.node().daemon.start()?;
     wait_until(&watch, "the node announces", announces)?;
     wait_until(
         &watch,
@@ -68,7 +68,7 @@ fn run_in_namespace(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         || has_logged(&watch, "receiving heartbeats", 1),
     )?;
     for round in 1..=ROUNDS {
-        let processes = processes(&site.node().daemon)?;
+        let processes = processes(&fixture.node().daemon)?;
         // The parent is stopped first, so that it cannot detect its child hanging.
         signal(&processes, Signal::SIGSTOP)?;
         wait_until(&watch, "the link of a frozen server is down", || {
@@ -79,11 +79,11 @@ fn run_in_namespace(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
             Ok(is_up()? && announces()? && has_logged(&watch, "heartbeats resumed", round)?)
         })?;
     }
-    let [_, server] = processes(&site.node().daemon)?;
+    let [_, server] = processes(&fixture.node().daemon)?;
     signal(&[server], Signal::SIGKILL)?;
-    let gone = site.node().daemon.wait_gone(REACTION_TIMEOUT);
-    ensure(gone, || "the parent process outlives its child".into())?;
-    site.node().daemon.start()?;
+    let exited = fixture.node().daemon.wait_gone(REACTION_TIMEOUT);
+    ensure(exited, || "the parent process outlives its child".into())?;
+    fixture.node().daemon.start()?;
     wait_until(
         &watch,
         "the watch process receives the next server's heartbeats",

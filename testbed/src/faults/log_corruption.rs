@@ -20,21 +20,21 @@ const VERSION_OFFSET: u64 = 8;
 
 /// Sets up sessions and kills the node. Also returns its last log segment and the bytes used in it.
 fn killed_node(setting: &FaultParams) -> Result<(NodeFixture, Simulator, PathBuf, u64), Error> {
-    let mut site = NodeFixture::start(setting, &Settings::default())?;
-    let plan = site.plan(TUNNELS, SESSIONS);
-    let simulator = site.dial(&plan, SESSIONS)?;
-    site.node().daemon.kill()?;
-    let segment = last_segment(site.node().data_dir())?;
+    let mut fixture = NodeFixture::start(setting, &Settings::default())?;
+    let plan = fixture.plan(TUNNELS, SESSIONS);
+    let simulator = fixture.dial(&plan, SESSIONS)?;
+    fixture.node().daemon.kill()?;
+    let segment = last_segment(fixture.node().data_dir())?;
     let used = used_bytes(&segment)?;
     ensure(used > 2 * FRAMES_OFFSET, || {
         format!("{} has only {used} bytes", segment.display())
     })?;
-    Ok((site, simulator, segment, used))
+    Ok((fixture, simulator, segment, used))
 }
 
-fn last_segment(folder: &Path) -> Result<PathBuf, Error> {
+fn last_segment(dir: &Path) -> Result<PathBuf, Error> {
     let mut segments = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if name.starts_with("segment-") {
@@ -42,7 +42,7 @@ fn last_segment(folder: &Path) -> Result<PathBuf, Error> {
         }
     }
     let last = segments.into_iter().max();
-    last.ok_or_else(|| Error::Violation(format!("no log in {}", folder.display())))
+    last.ok_or_else(|| Error::Violation(format!("no log in {}", dir.display())))
 }
 
 /// Returns the segment's length without the preallocated zeros, including padding.
@@ -68,24 +68,24 @@ fn replace_byte(path: &Path, offset: u64, change: impl Fn(u8) -> u8) -> Result<u
 /// is repaired.
 fn refuses_until_repaired(
     setting: &FaultParams,
-    place: impl Fn(u64) -> u64,
+    offset_of: impl Fn(u64) -> u64,
     change: impl Fn(u8) -> u8,
     wanted: &[&str],
 ) -> Result<ScenarioOutcome, Error> {
-    let (mut site, mut simulator, segment, used) = killed_node(setting)?;
-    let offset = place(used);
+    let (mut fixture, mut simulator, segment, used) = killed_node(setting)?;
+    let offset = offset_of(used);
     let original = replace_byte(&segment, offset, change)?;
-    let said = site.expect_start_failure()?;
-    ensure_contains(&said, &[&segment.display().to_string()])?;
-    ensure_contains(&said, wanted)?;
+    let output = fixture.expect_start_failure()?;
+    ensure_contains(&output, &[&segment.display().to_string()])?;
+    ensure_contains(&output, wanted)?;
     // A supervisor would keep restarting the node, which must not modify the log.
-    site.expect_start_failure()?;
+    fixture.expect_start_failure()?;
     replace_byte(&segment, offset, |_| original)?;
-    site.node().daemon.start()?;
+    fixture.node().daemon.start()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
     Ok(ScenarioOutcome::Held(format!(
         "{SESSIONS} sessions are restored after the repair; {}",
-        said.trim().replace('\n', " ")
+        output.trim().replace('\n', " ")
     )))
 }
 
@@ -111,14 +111,14 @@ pub fn newer(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 
 /// Appends a partial write to the log, as a power failure would.
 pub fn torn(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
-    let (mut site, mut simulator, segment, used) = killed_node(setting)?;
+    let (mut fixture, mut simulator, segment, used) = killed_node(setting)?;
     let garbage: Vec<u8> = (1..=200).collect();
     let file = OpenOptions::new().write(true).open(&segment)?;
     file.write_all_at(&garbage, used)?;
     drop(file);
-    site.node().daemon.start()?;
+    fixture.node().daemon.start()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
-    let printed = site.printed()?;
+    let printed = fixture.printed()?;
     ensure_contains(
         &printed,
         &[
@@ -128,9 +128,9 @@ pub fn torn(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         ],
     )?;
     // The discarded bytes must not reappear at the next start.
-    site.restart()?;
+    fixture.restart()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
-    let cuts = site.printed()?.matches("incomplete, unsynced write").count();
+    let cuts = fixture.printed()?.matches("incomplete, unsynced write").count();
     ensure(cuts == 1, || format!("truncated {cuts} times"))?;
     Ok(ScenarioOutcome::Held(format!(
         "truncation at offset {used} was logged; {SESSIONS} sessions stayed up"

@@ -99,12 +99,12 @@ fn expect_loads(setting: &FaultParams, stored: &ArchivedDataDir) -> Result<(), E
         sections: RADIUS.to_owned(),
         ..Settings::default()
     };
-    let mut site = NodeFixture::new(setting, &settings)?;
-    unpack(stored.archive, site.node().data_dir())?;
-    site.node().daemon.start()?;
+    let mut fixture = NodeFixture::new(setting, &settings)?;
+    unpack(stored.archive, fixture.node().data_dir())?;
+    fixture.node().daemon.start()?;
     // The first start reads the old release's files, and the second reads what this release has written.
     for time in ["first", "second"] {
-        let owed = |status: &StatusReport| {
+        let pending = |status: &StatusReport| {
             let outbox = status
                 .limits
                 .iter()
@@ -115,28 +115,28 @@ fn expect_loads(setting: &FaultParams, stored: &ArchivedDataDir) -> Result<(), E
             "after the {time} start from table version {} there are {} accounting records",
             stored.version, stored.records
         );
-        site.wait(&what, owed)?;
-        let sessions = node_api::sessions(&site.socket())?.len();
+        fixture.wait(&what, pending)?;
+        let sessions = node_api::sessions(&fixture.socket())?.len();
         ensure(sessions == stored.sessions, || {
             format!(
                 "{sessions} of {} sessions are there after the {time} start from table version {}",
                 stored.sessions, stored.version
             )
         })?;
-        site.restart()?;
+        fixture.restart()?;
     }
     Ok(())
 }
 
-fn unpack(archive: &[u8], folder: &Path) -> Result<(), Error> {
-    fs::create_dir_all(folder)?;
-    let file = folder.with_extension("tgz");
+fn unpack(archive: &[u8], dir: &Path) -> Result<(), Error> {
+    fs::create_dir_all(dir)?;
+    let file = dir.with_extension("tgz");
     fs::write(&file, archive)?;
     let unpacked = Command::new("tar")
         .arg("-xzf")
         .arg(&file)
         .arg("-C")
-        .arg(folder)
+        .arg(dir)
         .status()?;
     ensure(unpacked.success(), || format!("tar: {unpacked}"))
 }

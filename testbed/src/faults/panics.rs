@@ -20,25 +20,25 @@ const PANIC_LOOP_COUNT: u64 = 40;
 const UNANSWERED_PINGS_MAX: u32 = 2;
 
 fn start(setting: &FaultParams) -> Result<NodeFixture, Error> {
-    let mut site = NodeFixture::new(setting, &Settings::default())?;
-    let daemon = &mut site.node().daemon;
+    let mut fixture = NodeFixture::new(setting, &Settings::default())?;
+    let daemon = &mut fixture.node().daemon;
     daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1");
     daemon.start()?;
-    site.status()?;
-    Ok(site)
+    fixture.status()?;
+    Ok(fixture)
 }
 
 /// Injects `count` panics one at a time, waiting for the restart counter `counter` after each.
-fn inject(site: &NodeFixture, target: InjectedFault, counter: &str, count: u64) -> Result<(), Error> {
-    let before = site.counter(counter)?;
+fn inject(fixture: &NodeFixture, target: InjectedFault, counter: &str, count: u64) -> Result<(), Error> {
+    let before = fixture.counter(counter)?;
     for done in 1..=count {
         // An actor that is waiting to be restored cannot panic, so repeat the injection.
         let deadline = std::time::Instant::now() + REACTION_TIMEOUT;
-        while site.counter(counter)? < before + done {
-            node_api::inject(&site.socket(), target)?;
+        while fixture.counter(counter)? < before + done {
+            node_api::inject(&fixture.socket(), target)?;
             std::thread::sleep(Duration::from_millis(20));
             ensure(std::time::Instant::now() < deadline, || {
-                format!("panic {done} of {target:?} was never contained: {counter} stays")
+                format!("panic {done} of {target:?} was never contained: {counter} did not rise")
             })?;
         }
     }
@@ -47,28 +47,28 @@ fn inject(site: &NodeFixture, target: InjectedFault, counter: &str, count: u64) 
 
 /// 20 panics each in one session, one tunnel and one shard of a node with 1,000 sessions.
 pub fn twenty_each(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
-    let mut site = start(setting)?;
-    let plan = site.plan(TUNNELS, SESSIONS + 20);
-    let mut simulator = site.dial(&plan, SESSIONS)?;
-    let victim = node_api::sessions(&site.socket())?.swap_remove(SESSIONS as usize / 2);
-    let tunnel = node_api::tunnels(&site.socket())?.swap_remove(TUNNELS as usize / 2);
+    let mut fixture = start(setting)?;
+    let plan = fixture.plan(TUNNELS, SESSIONS + 20);
+    let mut simulator = fixture.dial(&plan, SESSIONS)?;
+    let victim = node_api::sessions(&fixture.socket())?.swap_remove(SESSIONS as usize / 2);
+    let tunnel = node_api::tunnels(&fixture.socket())?.swap_remove(TUNNELS as usize / 2);
 
     inject(
-        &site,
+        &fixture,
         node_api::session_panic(&victim),
         "session_actor_restarts_total",
         PANICS,
     )?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
     inject(
-        &site,
+        &fixture,
         node_api::tunnel_panic(tunnel.tunnel_id),
         "tunnel_actor_restarts_total",
         PANICS,
     )?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
     inject(
-        &site,
+        &fixture,
         InjectedFault::ShardPanic(0),
         "arbiter_restarts_total",
         PANICS,
@@ -80,7 +80,7 @@ pub fn twenty_each(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         report.sessions_open == u64::from(SESSIONS + 20)
     })?;
     ensure_undisturbed(&mut simulator, SESSIONS + 20)?;
-    let status = site.status()?;
+    let status = fixture.status()?;
     let loops = node_api::counter(&status, "panic_loops_total");
     ensure(loops == 0, || format!("{loops} actors were given up"))?;
     let deadline = std::time::Instant::now() + REACTION_TIMEOUT;
@@ -104,22 +104,22 @@ pub fn twenty_each(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 
 /// Makes a session and a tunnel panic repeatedly. The node must close only those.
 pub fn panic_loop(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
-    let mut site = start(setting)?;
-    let plan = site.plan(10, 100);
-    let mut simulator = site.dial(&plan, 100)?;
-    let victim = node_api::sessions(&site.socket())?.swap_remove(0);
-    inject_until_closed(&site, node_api::session_panic(&victim), 1)?;
+    let mut fixture = start(setting)?;
+    let plan = fixture.plan(10, 100);
+    let mut simulator = fixture.dial(&plan, 100)?;
+    let victim = node_api::sessions(&fixture.socket())?.swap_remove(0);
+    inject_until_closed(&fixture, node_api::session_panic(&victim), 1)?;
     let report = simulator.wait_until("the session's end", REACTION_TIMEOUT, |report| {
         report.sessions_lost == 1
     })?;
     let reason = report.losses.keys().next().cloned().unwrap_or_default();
     ensure_contains(&reason, &["LCP Terminate-Request"])?;
 
-    let tunnel = node_api::tunnels(&site.socket())?
+    let tunnel = node_api::tunnels(&fixture.socket())?
         .into_iter()
         .find(|tunnel| tunnel.tunnel_id != victim.tunnel_id)
         .expect("one of ten tunnels");
-    inject_until_closed(&site, node_api::tunnel_panic(tunnel.tunnel_id), 2)?;
+    inject_until_closed(&fixture, node_api::tunnel_panic(tunnel.tunnel_id), 2)?;
     let lost = u64::from(1 + tunnel.sessions);
     let report = simulator.wait_until("the tunnel's end", REACTION_TIMEOUT, |report| {
         report.sessions_lost == lost
@@ -138,13 +138,13 @@ pub fn panic_loop(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// Injects panics until the node has detected `loops` panic loops.
-fn inject_until_closed(site: &NodeFixture, target: InjectedFault, loops: u64) -> Result<(), Error> {
+fn inject_until_closed(fixture: &NodeFixture, target: InjectedFault, loops: u64) -> Result<(), Error> {
     for _ in 0..PANIC_LOOP_COUNT * 10 {
-        if site.counter("panic_loops_total")? >= loops {
+        if fixture.counter("panic_loops_total")? >= loops {
             return Ok(());
         }
         // The actor may be gone before the counter is read.
-        let _ = node_api::inject(&site.socket(), target);
+        let _ = node_api::inject(&fixture.socket(), target);
         std::thread::sleep(Duration::from_millis(10));
     }
     Err(Error::Violation(format!(

@@ -23,29 +23,29 @@ pub fn wrong_secret(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         lac: WITH_SECRET,
         ..Settings::default()
     };
-    let mut site = NodeFixture::start(setting, &settings)?;
+    let mut fixture = NodeFixture::start(setting, &settings)?;
     let right = LoadGeneratorConfig {
         secret: Some("right".into()),
-        ..site.plan(1, 20)
+        ..fixture.plan(1, 20)
     };
-    let mut good = site.dial(&right, 20)?;
+    let mut good = fixture.dial(&right, 20)?;
     // Three cases: the node detects the mismatch, the LAC detects it, and the LAC has no secret.
     for (secret, trusting) in [(Some("wrong"), true), (Some("wrong"), false), (None, false)] {
         let wrong = LoadGeneratorConfig {
             secret: secret.map(str::to_owned),
             trusting,
-            ..site.plan(1, 1)
+            ..fixture.plan(1, 1)
         };
-        let mut bad = site.simulate(&wrong)?;
+        let mut bad = fixture.simulate(&wrong)?;
         bad.dial(1, None)?;
         bad.wait_until("the refusal", REACTION_TIMEOUT, |report| {
             report.sessions_lost + report.sessions_failed == 1
         })?;
     }
-    let printed = site.printed()?;
+    let printed = fixture.printed()?;
     ensure_contains(&printed, &["wrong tunnel secret", "[[lac]]", "profile=\"any\""])?;
     ensure_contains(&printed, &["the LAC does not authorize us"])?;
-    let counted = site.counter("tunnel_secret_wrong_total")?;
+    let counted = fixture.counter("tunnel_secret_wrong_total")?;
     ensure(counted == 1, || format!("tunnel_secret_wrong_total is {counted}"))?;
     ensure_undisturbed(&mut good, 20)?;
     Ok(ScenarioOutcome::Held(format!(
@@ -59,14 +59,14 @@ pub fn unknown_lac(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         lac: r#"host_name = "lac0""#,
         ..Settings::default()
     };
-    let mut site = NodeFixture::start(setting, &settings)?;
-    let known = site.plan(1, 20);
-    let mut good = site.dial(&known, 20)?;
-    let stranger = LoadGeneratorConfig {
+    let mut fixture = NodeFixture::start(setting, &settings)?;
+    let known = fixture.plan(1, 20);
+    let mut good = fixture.dial(&known, 20)?;
+    let unknown_lac = LoadGeneratorConfig {
         host_name: "stranger".into(),
-        ..site.plan(1, 1)
+        ..fixture.plan(1, 1)
     };
-    let mut bad = site.simulate(&stranger)?;
+    let mut bad = fixture.simulate(&unknown_lac)?;
     bad.dial(1, None)?;
     let report = bad.wait_until("the refusal", REACTION_TIMEOUT, |report| {
         report.sessions_failed == 1
@@ -74,10 +74,10 @@ pub fn unknown_lac(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let reason = report.failures.keys().next().cloned().unwrap_or_default();
     ensure_contains(&reason, &["StopCCN", "unknown LAC"])?;
     ensure_contains(
-        &site.printed()?,
+        &fixture.printed()?,
         &["unknown LAC", "stranger", "[[lac]]", "127.0.0.1"],
     )?;
-    let counted = site.counter("lac_refused_total")?;
+    let counted = fixture.counter("lac_refused_total")?;
     ensure(counted == 1, || format!("lac_refused_total is {counted}"))?;
     ensure_undisturbed(&mut good, 20)?;
     Ok(ScenarioOutcome::Held(format!(
@@ -87,11 +87,11 @@ pub fn unknown_lac(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 
 /// Sends malformed packets from the address and port of established tunnels, some with valid IDs.
 pub fn garbage(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
-    let mut site = NodeFixture::start(setting, &Settings::default())?;
-    let plan = site.plan(TUNNELS, SESSIONS + 20);
-    let mut simulator = site.dial(&plan, SESSIONS)?;
+    let mut fixture = NodeFixture::start(setting, &Settings::default())?;
+    let plan = fixture.plan(TUNNELS, SESSIONS + 20);
+    let mut simulator = fixture.dial(&plan, SESSIONS)?;
     let mut sent = 0;
-    for session in node_api::sessions(&site.socket())? {
+    for session in node_api::sessions(&fixture.socket())? {
         for octets in datagrams::hostile(session.tunnel_id, session.session_id) {
             simulator.request(&Command::Inject {
                 lac: 0,
@@ -110,7 +110,7 @@ pub fn garbage(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         report.sessions_open == u64::from(SESSIONS + 20)
     })?;
     ensure_undisturbed(&mut simulator, SESSIONS + 20)?;
-    let status = site.status()?;
+    let status = fixture.status()?;
     let counted = [
         "control_malformed_total",
         "control_dropped_total",
@@ -120,7 +120,7 @@ pub fn garbage(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     ensure(counted.iter().sum::<u64>() > u64::from(GARBAGE) / 2, || {
         format!("too few malformed packets are counted: {counted:?}")
     })?;
-    let lines = site.printed()?.lines().count();
+    let lines = fixture.printed()?.lines().count();
     // Logging is rate-limited to a few lines per second and call site.
     ensure(lines < 2_000, || {
         format!("the malformed packets caused {lines} log lines")
@@ -137,12 +137,12 @@ pub fn full_pool(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         pool: "100.64.0.0/28",
         ..Settings::default()
     };
-    let mut site = NodeFixture::start(setting, &settings)?;
-    let size = site.status()?.pools.first().map_or(0, |pool| pool.size);
+    let mut fixture = NodeFixture::start(setting, &settings)?;
+    let size = fixture.status()?.pools.first().map_or(0, |pool| pool.size);
     let size = u32::try_from(size).unwrap_or(0);
     ensure(size > 0 && size < 16, || format!("a /28 has {size} addresses"))?;
-    let plan = site.plan(1, size + 10);
-    let mut simulator = site.dial(&plan, size)?;
+    let plan = fixture.plan(1, size + 10);
+    let mut simulator = fixture.dial(&plan, size)?;
     simulator.dial(10, None)?;
     let report = simulator.wait_until("the refusals", REACTION_TIMEOUT, |report| {
         report.sessions_failed == 10
@@ -151,13 +151,13 @@ pub fn full_pool(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     ensure_contains(&reasons.join(", "), &["No address available"])?;
     ensure_undisturbed(&mut simulator, size)?;
     ensure_contains(
-        &site.printed()?,
+        &fixture.printed()?,
         &["subscriber refused", "pool \"default\"", "prefix"],
     )?;
-    let counted = site.counter("pool_exhausted_total")?;
+    let counted = fixture.counter("pool_exhausted_total")?;
     ensure(counted >= 10, || format!("pool_exhausted_total is {counted}"))?;
 
-    let shown = site.status()?.pools.first().map_or(0, |pool| pool.exhausted);
+    let shown = fixture.status()?.pools.first().map_or(0, |pool| pool.exhausted);
     ensure(shown >= 10, || "status does not show the exhausted pool".into())?;
     Ok(ScenarioOutcome::Held(format!(
         "{size} sessions stay, 10 were refused: {}",
@@ -174,19 +174,20 @@ pub fn address_in_use(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         pool: "100.64.0.0/28",
         ..Settings::default()
     };
-    let mut site = NodeFixture::new(setting, &settings)?;
-    site.node()
+    let mut fixture = NodeFixture::new(setting, &settings)?;
+    fixture
+        .node()
         .daemon
         .set_environment("HOLDFAST_FAULT_INJECTION", "1");
-    site.node().daemon.start()?;
-    let size = site.status()?.pools.first().map_or(0, |pool| pool.size);
+    fixture.node().daemon.start()?;
+    let size = fixture.status()?.pools.first().map_or(0, |pool| pool.size);
     let size = u32::try_from(size).unwrap_or(0);
-    let plan = site.plan(2, size + 1);
-    let mut simulator = site.dial(&plan, BEFORE)?;
-    for session in node_api::sessions(&site.socket())?.iter().take(FORGOTTEN) {
+    let plan = fixture.plan(2, size + 1);
+    let mut simulator = fixture.dial(&plan, BEFORE)?;
+    for session in node_api::sessions(&fixture.socket())?.iter().take(FORGOTTEN) {
         let address = session.address.as_ref().and_then(|address| address.parse().ok());
         let address = address.ok_or_else(|| Error::Violation("an open session shows no address".into()))?;
-        node_api::inject(&site.socket(), InjectedFault::ForgetAddress(address))?;
+        node_api::inject(&fixture.socket(), InjectedFault::ForgetAddress(address))?;
     }
     simulator.dial(size - BEFORE, None)?;
     simulator.wait_until("the newcomers", REACTION_TIMEOUT, |report| {
@@ -199,11 +200,11 @@ pub fn address_in_use(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         report.sessions_failed == 1
     })?;
     ensure_undisturbed(&mut simulator, size)?;
-    let refused = site.counter("auth_address_refused_total")?;
+    let refused = fixture.counter("auth_address_refused_total")?;
     ensure(refused >= FORGOTTEN as u64, || {
         format!("auth_address_refused_total is {refused}")
     })?;
-    let mut addresses: Vec<_> = node_api::sessions(&site.socket())?
+    let mut addresses: Vec<_> = node_api::sessions(&fixture.socket())?
         .into_iter()
         .filter_map(|session| session.address)
         .collect();

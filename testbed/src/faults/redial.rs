@@ -34,16 +34,16 @@ const OTHER_SUBSCRIBERS: u32 = 50;
 /// A CPE with a wrong user name redials as soon as it is rejected. Its logins must be throttled, and other
 /// subscribers must still get in.
 pub fn endless(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
-    let mut site = NodeFixture::start(setting, &Settings::default())?;
-    let others = site.plan(5, OTHER_SUBSCRIBERS);
+    let mut fixture = NodeFixture::start(setting, &Settings::default())?;
+    let others = fixture.plan(5, OTHER_SUBSCRIBERS);
     let plan = LoadGeneratorConfig {
         user: "mistyped".into(),
-        ..site.plan(1, 1)
+        ..fixture.plan(1, 1)
     };
-    let mut broken = site.simulate(&plan)?;
-    let mut neighbours = site.simulate(&others)?;
-    let (begun, mut calls) = (Instant::now(), 0);
-    while begun.elapsed() < REDIAL_DURATION {
+    let mut broken = fixture.simulate(&plan)?;
+    let mut neighbours = fixture.simulate(&others)?;
+    let (start, mut calls) = (Instant::now(), 0);
+    while start.elapsed() < REDIAL_DURATION {
         calls += 1;
         broken.dial(1, None)?;
         broken.wait_until("the CPE is refused", REACTION_TIMEOUT, |report| {
@@ -53,33 +53,33 @@ pub fn endless(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
             neighbours.dial(OTHER_SUBSCRIBERS, None)?;
         }
     }
-    let intervals = begun.elapsed().as_secs() / LOGIN_INTERVAL.as_secs();
+    let intervals = start.elapsed().as_secs() / LOGIN_INTERVAL.as_secs();
     let most = u64::from(LOGIN_BURST) + intervals + 1;
-    let (judged, held) = (
-        site.counter("auth_rejected_total")?,
-        site.counter("redials_held_total")?,
+    let (rejected, held) = (
+        fixture.counter("auth_rejected_total")?,
+        fixture.counter("redials_held_total")?,
     );
-    ensure(judged <= most, || {
-        format!("the CPE caused {judged} authentication attempts; at most {most} are allowed")
+    ensure(rejected <= most, || {
+        format!("the CPE caused {rejected} authentication attempts; at most {most} are allowed")
     })?;
     ensure(held == calls - u64::from(LOGIN_BURST), || {
         format!("{held} of the CPE's {calls} calls were delayed, or calls of other subscribers were")
     })?;
     ensure_undisturbed(&mut neighbours, OTHER_SUBSCRIBERS)?;
     Ok(ScenarioOutcome::Held(format!(
-        "a CPE with a wrong user name caused {judged} authentication attempts in {} s, and \
+        "a CPE with a wrong user name caused {rejected} authentication attempts in {} s, and \
          {OTHER_SUBSCRIBERS} other subscribers logged in",
-        begun.elapsed().as_secs()
+        start.elapsed().as_secs()
     )))
 }
 
 /// Checks that no new tunnel is assigned an ID in hold-down, which would make its LAC retry.
 pub fn waves(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
-    let mut site = NodeFixture::start(setting, &Settings::default())?;
-    let mut plan = site.plan(TUNNELS, TUNNELS);
+    let mut fixture = NodeFixture::start(setting, &Settings::default())?;
+    let mut plan = fixture.plan(TUNNELS, TUNNELS);
     (plan.lacs, plan.source, plan.many_sources) = (LACS, FIRST_LAC.into(), true);
     plan.ping_interval_ms = 0;
-    let mut lacs = site.simulate(&plan)?;
+    let mut lacs = fixture.simulate(&plan)?;
     let (mut repeated, mut sent_again) = (Vec::new(), 0);
     for wave in 1..=WAVES {
         lacs.dial(TUNNELS, Some(CONCURRENCY))?;
@@ -87,16 +87,16 @@ pub fn waves(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
             report.sessions_open == u64::from(TUNNELS)
         })?;
         repeated.push(report.retransmitted - sent_again);
-        let refused = site.counter("tunnels_not_born_total")?;
+        let refused = fixture.counter("tunnels_not_born_total")?;
         ensure(refused + report.tunnels_failed == 0, || {
             format!(
-                "until wave {wave} {refused} new tunnels had an id that was not free, and {} LACs gave up",
+                "by wave {wave}, {refused} new tunnels had an ID in use, and {} LACs gave up",
                 report.tunnels_failed
             )
         })?;
         lacs.request(&Command::Close)?;
         let deadline = Instant::now() + REMOVAL_TIMEOUT;
-        while wave < WAVES && site.status()?.tunnels.iter().any(|state| state.count > 0) {
+        while wave < WAVES && fixture.status()?.tunnels.iter().any(|state| state.count > 0) {
             ensure(Instant::now() < deadline, || {
                 "closed tunnels stay in the table".to_owned()
             })?;

@@ -22,13 +22,13 @@ pub fn spread(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         shards: SHARDS,
         ..Settings::default()
     };
-    let mut site = NodeFixture::start(setting, &settings)?;
+    let mut fixture = NodeFixture::start(setting, &settings)?;
     let plan = holdfast_lab::load_generator::LoadGeneratorConfig {
         lacs: 10,
-        ..site.plan(TUNNELS, SESSIONS)
+        ..fixture.plan(TUNNELS, SESSIONS)
     };
-    let mut simulator = site.dial(&plan, SESSIONS)?;
-    let before = site.status()?;
+    let mut simulator = fixture.dial(&plan, SESSIONS)?;
+    let before = fixture.status()?;
     simulator.request(&Command::Ping {
         interval_ms: 50,
         host: None,
@@ -36,7 +36,7 @@ pub fn spread(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         fast_interval_us: 0,
     })?;
     std::thread::sleep(TRAFFIC_DURATION);
-    let after = site.status()?;
+    let after = fixture.status()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
 
     let tunnels: Vec<_> = after.shards.iter().map(|shard| shard.tunnels).collect();

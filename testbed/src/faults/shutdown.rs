@@ -26,23 +26,23 @@ const SETTLE: Duration = Duration::from_secs(70);
 /// SIGTERM at random moments while calls arrive.
 pub fn sigterm_storm(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let mut random = StdRng::seed_from_u64(setting.seed);
-    let mut site = NodeFixture::start(setting, &Settings::default())?;
-    let plan = site.plan(TUNNELS, SESSIONS + ROUNDS * CALLS);
-    let mut simulator = site.dial(&plan, SESSIONS)?;
+    let mut fixture = NodeFixture::start(setting, &Settings::default())?;
+    let plan = fixture.plan(TUNNELS, SESSIONS + ROUNDS * CALLS);
+    let mut simulator = fixture.dial(&plan, SESSIONS)?;
     let mut slowest = Duration::ZERO;
     for _ in 0..ROUNDS {
         simulator.dial_paced(CALLS, CALL_RATE)?;
         std::thread::sleep(Duration::from_millis(random.random_range(0..1500)));
-        let asked = std::time::Instant::now();
-        let status = site.node().daemon.terminate()?;
-        slowest = slowest.max(asked.elapsed());
+        let start = std::time::Instant::now();
+        let status = fixture.node().daemon.terminate()?;
+        slowest = slowest.max(start.elapsed());
         ensure(status.success(), || {
             format!("SIGTERM ended the node with {status}")
         })?;
         std::thread::sleep(Duration::from_millis(random.random_range(0..500)));
-        site.node().daemon.start()?;
+        fixture.node().daemon.start()?;
     }
-    let report = simulator.wait_until("the end of the set-ups", SETTLE, |report| {
+    let report = simulator.wait_until("call setup to finish", SETTLE, |report| {
         report.sessions_pending == 0
     })?;
     let open = u32::try_from(report.sessions_open).unwrap_or(u32::MAX);
@@ -61,8 +61,8 @@ pub fn sigterm_storm(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 /// its keepalive to fail.
 const LCP_TERMINATED: &str = "LCP Terminate-Request";
 
-/// Runs a `holdfast` command, which must succeed and print `says`.
-fn expect_command(setting: &FaultParams, socket: &Path, order: &[&str], says: &str) -> Result<(), Error> {
+/// Runs a `holdfast` command, which must succeed and print `expected`.
+fn expect_command(setting: &FaultParams, socket: &Path, order: &[&str], expected: &str) -> Result<(), Error> {
     let output = Process::new(&setting.program)
         .args(order)
         .arg("--socket")
@@ -71,40 +71,40 @@ fn expect_command(setting: &FaultParams, socket: &Path, order: &[&str], says: &s
     ensure(output.status.success(), || {
         format!("{order:?} failed: {}", String::from_utf8_lossy(&output.stderr))
     })?;
-    ensure_contains(&String::from_utf8_lossy(&output.stdout), &[says])
+    ensure_contains(&String::from_utf8_lossy(&output.stdout), &[expected])
 }
 
 /// Checks that `holdfast disconnect TUNNEL` and `holdfast shutdown --disconnect` notify every subscriber and
 /// leave no session behind.
 pub fn disconnect(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
-    let mut site = NodeFixture::start(setting, &Settings::default())?;
-    let plan = site.plan(TUNNELS, SESSIONS);
-    let mut simulator = site.dial(&plan, SESSIONS)?;
-    let socket = site.socket();
+    let mut fixture = NodeFixture::start(setting, &Settings::default())?;
+    let plan = fixture.plan(TUNNELS, SESSIONS);
+    let mut simulator = fixture.dial(&plan, SESSIONS)?;
+    let socket = fixture.socket();
     let tunnels = node_api::tunnels(&socket)?;
     let first = tunnels
         .first()
         .ok_or_else(|| Error::Violation("there is no tunnel".into()))?;
-    let (id, its_own) = (first.tunnel_id.to_string(), u64::from(first.sessions));
+    let (id, session_count) = (first.tunnel_id.to_string(), u64::from(first.sessions));
     expect_command(
         setting,
         &socket,
         &["disconnect", &id],
-        &format!("{its_own} sessions"),
+        &format!("{session_count} sessions"),
     )?;
     simulator.wait_until(
         "the tunnel's subscribers are notified",
         REACTION_TIMEOUT,
-        |report| report.losses.get(LCP_TERMINATED) == Some(&its_own),
+        |report| report.losses.get(LCP_TERMINATED) == Some(&session_count),
     )?;
-    let rest = u64::from(SESSIONS) - its_own;
+    let rest = u64::from(SESSIONS) - session_count;
     expect_command(
         setting,
         &socket,
         &["shutdown", "--disconnect"],
         &format!("{rest} sessions disconnected"),
     )?;
-    let ended = site.node().daemon.wait_end(REACTION_TIMEOUT);
+    let ended = fixture.node().daemon.wait_end(REACTION_TIMEOUT);
     ensure(ended.is_some_and(|status| status.success()), || {
         format!("the node ended with {ended:?}")
     })?;
@@ -119,8 +119,8 @@ pub fn disconnect(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         "a control channel is stuck".into()
     })?;
 
-    site.node().daemon.start()?;
-    site.status()?;
+    fixture.node().daemon.start()?;
+    fixture.status()?;
     let left = node_api::sessions(&socket)?;
     ensure(left.is_empty(), || {
         format!("{} sessions are left in the data directory", left.len())

@@ -24,29 +24,29 @@ const UNKNOWN: [u8; 8] = [0, 2, 0x12, 0x34, 0, 1, 0xff, 3];
 /// Freezes the node, sends datagrams and resumes it, three times. HELLOs sent during a stall are answered
 /// only when retransmitted.
 pub fn discards_backlog(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
-    let mut site = NodeFixture::start(setting, &Settings::default())?;
-    let plan = site.plan(TUNNELS, SESSIONS);
-    let mut simulator = site.dial(&plan, SESSIONS)?;
-    let stranger = UdpSocket::bind("127.0.0.1:0")?;
+    let mut fixture = NodeFixture::start(setting, &Settings::default())?;
+    let plan = fixture.plan(TUNNELS, SESSIONS);
+    let mut simulator = fixture.dial(&plan, SESSIONS)?;
+    let sender = UdpSocket::bind("127.0.0.1:0")?;
     for _ in 0..ROUNDS {
-        let before = drops(&site.status()?, "backlog");
-        let daemon = &site.node().daemon;
+        let before = drops(&fixture.status()?, "backlog");
+        let daemon = &fixture.node().daemon;
         daemon.freeze()?;
         simulator.request(&Command::Hello)?;
         for _ in 0..STRAY_DATAGRAMS {
-            stranger.send_to(&UNKNOWN, plan.target)?;
+            sender.send_to(&UNKNOWN, plan.target)?;
         }
         std::thread::sleep(STALL);
         daemon.thaw()?;
-        site.wait("the backlog is discarded", |status| {
+        fixture.wait("the backlog is discarded", |status| {
             drops(status, "backlog") >= before + STRAY_DATAGRAMS
         })?;
         ensure_undisturbed(&mut simulator, SESSIONS)?;
     }
-    let status = site.status()?;
-    let looked_at = drops(&status, "unknown_tunnel");
-    ensure(looked_at == 0, || {
-        format!("{looked_at} datagrams were handled that had waited through a stall")
+    let status = fixture.status()?;
+    let handled = drops(&status, "unknown_tunnel");
+    ensure(handled == 0, || {
+        format!("{handled} datagrams were handled that had waited through a stall")
     })?;
     Ok(ScenarioOutcome::Held(format!(
         "{ROUNDS} times, {} datagrams discarded in {} stalls of packet threads; {SESSIONS} sessions \

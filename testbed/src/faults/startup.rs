@@ -17,16 +17,16 @@ pub fn port_in_use(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         listen: Some(address),
         ..Settings::default()
     };
-    let mut site = NodeFixture::new(setting, &settings)?;
-    let said = site.expect_start_failure()?;
-    ensure_contains(&said, &[&address.to_string(), "in use", "listen"])?;
-    Ok(ScenarioOutcome::Held(said.trim().replace('\n', " ")))
+    let mut fixture = NodeFixture::new(setting, &settings)?;
+    let output = fixture.expect_start_failure()?;
+    ensure_contains(&output, &[&address.to_string(), "in use", "listen"])?;
+    Ok(ScenarioOutcome::Held(output.trim().replace('\n', " ")))
 }
 
 /// Checks that core dumps are disabled, because the daemon's memory holds secrets.
 pub fn without_core_dumps(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
-    let mut site = NodeFixture::start(setting, &Settings::default())?;
-    let pid = site.node().daemon.pid().unwrap_or_default();
+    let mut fixture = NodeFixture::start(setting, &Settings::default())?;
+    let pid = fixture.node().daemon.pid().unwrap_or_default();
     let limits = std::fs::read_to_string(format!("/proc/{pid}/limits"))?;
     let core = limits.lines().find(|line| line.starts_with("Max core file size"));
     let core: Vec<&str> = core.unwrap_or_default().split_whitespace().collect();
@@ -50,9 +50,9 @@ pub fn second_daemon(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
         data_dir: Some(data.clone()),
         ..Settings::default()
     };
-    let said = NodeFixture::new(setting, &same_data)?.expect_start_failure()?;
+    let output = NodeFixture::new(setting, &same_data)?.expect_start_failure()?;
     ensure_contains(
-        &said,
+        &output,
         &[&data.display().to_string(), "in use", &pid, "another directory"],
     )?;
     let address = first.node().daemon.address();
@@ -63,7 +63,7 @@ pub fn second_daemon(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     let other = NodeFixture::new(setting, &same_port)?.expect_start_failure()?;
     ensure_contains(&other, &[&address.to_string(), "in use"])?;
     ensure_undisturbed(&mut simulator, 20)?;
-    Ok(ScenarioOutcome::Held(said.trim().replace('\n', " ")))
+    Ok(ScenarioOutcome::Held(output.trim().replace('\n', " ")))
 }
 
 /// The process lacks the capability to create a TUN device.
@@ -109,34 +109,34 @@ fn without_tun(setting: &FaultParams, launcher: &[&str], why: &str) -> Result<Sc
         launcher: launcher.iter().map(ToString::to_string).collect(),
         ..Settings::default()
     };
-    let said = NodeFixture::new(setting, &settings("always"))?.expect_start_failure()?;
-    ensure_contains(&said, &[why, "TUN", "always", "auto"])?;
+    let output = NodeFixture::new(setting, &settings("always"))?.expect_start_failure()?;
+    ensure_contains(&output, &[why, "TUN", "always", "auto"])?;
 
-    let mut site = NodeFixture::start(setting, &settings("auto"))?;
-    let plan = site.plan(2, 20);
-    let mut simulator = site.simulate(&plan)?;
+    let mut fixture = NodeFixture::start(setting, &settings("auto"))?;
+    let plan = fixture.plan(2, 20);
+    let mut simulator = fixture.simulate(&plan)?;
     simulator.dial(20, None)?;
     let report = simulator.wait_until("the refusals", REACTION_TIMEOUT, |report| {
         report.sessions_failed == 20
     })?;
     let reasons: Vec<_> = report.failures.keys().cloned().collect();
     ensure_contains(&reasons.join(", "), &["no route to the core"])?;
-    let printed = site.printed()?;
+    let printed = fixture.printed()?;
     let lines: Vec<_> = printed.lines().filter(|line| line.contains("TUN")).collect();
     ensure(lines.len() == 1 && lines[0].contains(why), || {
         format!("expected one clear log line about the TUN device: {lines:#?}")
     })?;
-    let warnings = site.status()?.warnings;
+    let warnings = fixture.status()?.warnings;
     ensure(warnings.iter().any(|warning| warning.contains(why)), || {
-        format!("status says {warnings:?}")
+        format!("status warnings: {warnings:?}")
     })?;
 
-    let mut site = NodeFixture::start(setting, &settings("optional"))?;
-    let plan = site.plan(2, 20);
-    ensure_undisturbed(&mut site.dial(&plan, 20)?, 20)?;
+    let mut fixture = NodeFixture::start(setting, &settings("optional"))?;
+    let plan = fixture.plan(2, 20);
+    ensure_undisturbed(&mut fixture.dial(&plan, 20)?, 20)?;
     Ok(ScenarioOutcome::Held(format!(
         "always: {}; auto: 20 calls refused: {}; optional: 20 sessions, pings answered",
-        said.trim(),
+        output.trim(),
         reasons.join(", ")
     )))
 }

@@ -21,7 +21,7 @@ pub(super) struct AccountingInvariant {
     /// The Acct-Session-Id of every session that has been open.
     opened: BTreeMap<UniqueSessionKey, String>,
     /// The sequence number of each record, keyed by whether it is a Start and by Acct-Session-Id.
-    owed: BTreeMap<(bool, String), u64>,
+    sequences: BTreeMap<(bool, String), u64>,
     received: BTreeSet<u64>,
     /// The byte count of each received Stop, by Acct-Session-Id.
     stopped: BTreeMap<String, Option<u64>>,
@@ -32,8 +32,8 @@ pub(super) struct AccountingInvariant {
 impl Invariant for AccountingInvariant {
     const NAME: &'static str = "accounting";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
             ObservedEvent::Effect {
                 effect:
                     Effect::SessionChanged {
@@ -61,7 +61,7 @@ impl Invariant for AccountingInvariant {
                     AccountingKind::Stop => self.check_stop(id, *octets),
                 }
             }
-            ObservedEvent::Turn { node } => self.check_removed_were_received(world, *node),
+            ObservedEvent::TableStep { node } => self.check_removed_were_received(world, *node),
             _ => Ok(()),
         }
     }
@@ -83,7 +83,7 @@ impl AccountingInvariant {
     }
 
     fn check_stop(&mut self, id: &str, octets: Option<u64>) -> Result<(), String> {
-        let start = self.owed.get(&(true, id.to_owned()));
+        let start = self.sequences.get(&(true, id.to_owned()));
         if !start.is_some_and(|start| self.received.contains(start)) {
             return Err(format!("the server receives the Stop of {id} without its Start"));
         }
@@ -101,18 +101,18 @@ impl AccountingInvariant {
         };
         // The record was added and removed within one step, so this node is catching up and the record has
         // been checked before.
-        let Some(owed) = process.replica().table().owed(sequence) else {
+        let Some(record) = process.replica().table().owed(sequence) else {
             return Ok(());
         };
         self.outstanding.insert((node, process.boot(), sequence));
         let what = (
-            owed.kind == AccountingKind::Start,
-            owed.session.acct_session_id.clone(),
+            record.kind == AccountingKind::Start,
+            record.session.acct_session_id.clone(),
         );
-        match self.owed.insert(what.clone(), sequence) {
+        match self.sequences.insert(what.clone(), sequence) {
             Some(other) if other != sequence => Err(format!(
                 "{:?} of {} is queued twice, as records {other} and {sequence}",
-                owed.kind, what.1
+                record.kind, what.1
             )),
             _ => Ok(()),
         }
@@ -121,7 +121,7 @@ impl AccountingInvariant {
     fn check_removed_were_received(&mut self, world: &World, node: u64) -> Result<(), String> {
         let process = world.process(node);
         let of_node = self.outstanding.range((node, 0, 0)..(node + 1, 0, 0));
-        let gone: Vec<_> = of_node
+        let removed: Vec<_> = of_node
             .filter(|(_, boot, sequence)| {
                 process.is_none_or(|process| {
                     process.boot() != *boot || process.replica().table().owed(*sequence).is_none()
@@ -129,7 +129,7 @@ impl AccountingInvariant {
             })
             .copied()
             .collect();
-        for record in gone {
+        for record in removed {
             self.outstanding.remove(&record);
             let (_, boot, sequence) = record;
             let by_itself = process.is_some_and(|process| process.boot() == boot);
@@ -158,7 +158,7 @@ impl AccountingInvariant {
             })
             .collect();
         let received = |start: bool, id: &str| {
-            let record = self.owed.get(&(start, id.to_owned()));
+            let record = self.sequences.get(&(start, id.to_owned()));
             record.is_some_and(|sequence| self.received.contains(sequence))
         };
         for (session, id) in &self.opened {

@@ -13,10 +13,10 @@ pub(super) struct StoredBeforeSentInvariant;
 impl Invariant for StoredBeforeSentInvariant {
     const NAME: &'static str = "acknowledged";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         let ObservedEvent::Control {
             node, tunnel, octets, ..
-        } = fact
+        } = event
         else {
             return Ok(());
         };

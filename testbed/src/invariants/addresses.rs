@@ -36,13 +36,13 @@ pub(super) struct AddressReuseInvariant {
 impl Invariant for AddressReuseInvariant {
     const NAME: &'static str = "addresses";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         let ObservedEvent::Effect {
             node,
             effect: Effect::SessionChanged {
                 tunnel, session, row, ..
             },
-        } = fact
+        } = event
         else {
             return Ok(());
         };

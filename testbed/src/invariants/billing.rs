@@ -44,7 +44,7 @@ struct StoredByteCount {
 struct LastAccountingRecord {
     octets: u64,
     /// The processes that answered the query for this record. `processes` has all that were counting.
-    heard: BootNumbersByNode,
+    responders: BootNumbersByNode,
     processes: BootNumbersByNode,
     members_since: u64,
 }
@@ -59,9 +59,9 @@ struct CounterQuerySnapshot {
 impl Invariant for BillingInvariant {
     const NAME: &'static str = "bills";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
-            ObservedEvent::Billing { node, what } => self.handle_event(world, *node, what)?,
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
+            ObservedEvent::Billing { node, event: what } => self.handle_event(world, *node, what)?,
             ObservedEvent::Members { applied, .. } => self.members_since = self.members_since.max(*applied),
             ObservedEvent::Accounted {
                 id,
@@ -77,7 +77,7 @@ impl Invariant for BillingInvariant {
 impl BillingInvariant {
     fn handle_event(&mut self, world: &World, node: u64, what: &BillingEvent) -> Result<(), String> {
         match what {
-            BillingEvent::Began => {
+            BillingEvent::Started => {
                 self.processes
                     .extend(world.process(node).map(|process| (node, process.boot())));
                 self.accounts
@@ -95,34 +95,38 @@ impl BillingInvariant {
                     stored.now = stored.now.max(*octets);
                 }
             }
-            BillingEvent::Asked { ids, is_for_stop } => {
+            BillingEvent::Queried { ids, is_for_stop } => {
                 for id in ids {
-                    let asked = CounterQuerySnapshot {
+                    let query = CounterQuerySnapshot {
                         account: self.account(id).clone(),
                         processes: self.processes.clone(),
                         members_since: self.members_since,
                     };
-                    self.queries.insert((node, id.clone(), *is_for_stop), asked);
+                    self.queries.insert((node, id.clone(), *is_for_stop), query);
                 }
             }
-            BillingEvent::Interim { id, octets, heard } => {
-                let record = self.check_record(world, (node, id.clone(), false), *octets, heard)?;
+            BillingEvent::Interim {
+                id,
+                octets,
+                responders,
+            } => {
+                let record = self.check_record(world, (node, id.clone(), false), *octets, responders)?;
                 self.account(id).last = Some(record);
             }
             BillingEvent::Stop {
                 id,
                 octets,
-                heard,
+                responders,
                 closed,
             } => {
                 let key = (node, id.clone(), true);
                 let verdict = self
-                    .check_record(world, key.clone(), *octets, heard)
+                    .check_record(world, key.clone(), *octets, responders)
                     .and_then(|record| {
-                        let due = self.queries[&key].account.minimum_for_stop(&record.heard, closed);
+                        let due = self.queries[&key].account.minimum_for_stop(&record.responders, closed);
                         (*octets >= due).then_some(()).ok_or_else(|| {
                         format!(
-                            "node {node} bills {octets} bytes for {id}, but the nodes {heard:?} know of {due}"
+                            "node {node} bills {octets} bytes for {id}, but the nodes {responders:?} know of {due}"
                         )
                     })
                     });
@@ -139,9 +143,9 @@ impl BillingInvariant {
         world: &World,
         key: (u64, String, bool),
         octets: u64,
-        heard: &[u64],
+        responders: &[u64],
     ) -> Result<LastAccountingRecord, String> {
-        let (asked, (node, id, _)) = (&self.queries[&key], &key);
+        let (query, (node, id, _)) = (&self.queries[&key], &key);
         let forwarded = self.accounts[id].forwarded;
         if octets > forwarded {
             return Err(format!(
@@ -150,12 +154,12 @@ impl BillingInvariant {
         }
         let mut record = LastAccountingRecord {
             octets,
-            heard: asked.processes.clone(),
-            processes: asked.processes.clone(),
-            members_since: asked.members_since,
+            responders: query.processes.clone(),
+            processes: query.processes.clone(),
+            members_since: query.members_since,
         };
-        record.heard.retain(|node, boot| {
-            heard.contains(node)
+        record.responders.retain(|node, boot| {
+            responders.contains(node)
                 && world
                     .process(*node)
                     .is_some_and(|process| process.boot() == *boot)
@@ -165,11 +169,11 @@ impl BillingInvariant {
         let is_remembered = |last: &LastAccountingRecord| {
             (&last.processes, last.members_since) == (&self.processes, self.members_since)
                 || last
-                    .heard
+                    .responders
                     .iter()
-                    .any(|(node, boot)| record.heard.get(node) == Some(boot))
+                    .any(|(node, boot)| record.responders.get(node) == Some(boot))
         };
-        match asked
+        match query
             .account
             .last
             .as_ref()
@@ -196,16 +200,16 @@ impl SessionByteCounts {
         }
     }
 
-    /// Returns the minimum bytes of a Stop, if the processes in `heard` answered and the nodes in `closed`
+    /// Returns the minimum bytes of a Stop, if the processes in `responders` answered and the nodes in `closed`
     /// had closed the session.
-    fn minimum_for_stop(&self, heard: &BootNumbersByNode, closed: &[u64]) -> u64 {
+    fn minimum_for_stop(&self, responders: &BootNumbersByNode, closed: &[u64]) -> u64 {
         let mut running = self.running.clone();
-        running.retain(|node, _| heard.contains_key(node) && closed.contains(node));
+        running.retain(|node, _| responders.contains_key(node) && closed.contains(node));
         let mut due = running.clone();
         for ((origin, _), stored) in self
             .stored
             .iter()
-            .filter(|((_, holder), _)| heard.contains_key(holder))
+            .filter(|((_, holder), _)| responders.contains_key(holder))
         {
             let least = stored.now.max(stored.before + running.get(origin).unwrap_or(&0));
             let due = due.entry(*origin).or_default();

@@ -21,15 +21,15 @@ pub(super) struct MonotonicCountersInvariant {
 impl Invariant for MonotonicCountersInvariant {
     const NAME: &'static str = "counters";
 
-    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
+    fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
         if let ObservedEvent::Effect {
             node,
             effect: Effect::SessionRemoved { row, .. },
-        } = fact
+        } = event
         {
             self.shown.remove(&(*node, row.acct_session_id.clone()));
         }
-        let ObservedEvent::Counted { node, id, octets } = fact else {
+        let ObservedEvent::Counted { node, id, octets } = event else {
             return Ok(());
         };
         let before = self.shown.insert((*node, id.clone()), *octets);

@@ -19,7 +19,7 @@ pub(super) struct DurabilityInvariant {
     /// Recent memberships, oldest first. An entry may have been committed under an earlier one.
     members: VecDeque<MembershipRecord>,
     /// The highest applied index at which a membership was reported.
-    told: u64,
+    reported: u64,
 }
 
 #[derive(Debug)]
@@ -34,11 +34,11 @@ struct MembershipRecord {
 impl Invariant for DurabilityInvariant {
     const NAME: &'static str = "durable";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
-        if let ObservedEvent::Members { applied, members } = fact {
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        if let ObservedEvent::Members { applied, members } = event {
             self.record_membership(world.now(), *applied, members);
         }
-        let (ObservedEvent::Control { node, .. } | ObservedEvent::Frame { node, .. }) = fact else {
+        let (ObservedEvent::Control { node, .. } | ObservedEvent::Frame { node, .. }) = event else {
             return Ok(());
         };
         let Some(replica) = world.process(*node).map(|process| process.replica()) else {
@@ -48,12 +48,12 @@ impl Invariant for DurabilityInvariant {
         if index <= self.checked {
             return Ok(());
         }
-        let now_so = replica.members();
+        let current = replica.members();
         if self.members.is_empty() {
             self.members.push_back(MembershipRecord {
                 since: Duration::ZERO,
                 applied: 0,
-                members: now_so.clone(),
+                members: current.clone(),
             });
         }
         let is_over =
@@ -62,7 +62,7 @@ impl Invariant for DurabilityInvariant {
             self.members.pop_front();
         }
         // Include the node's current membership, which it may not have reported yet.
-        let mut members = self.members.iter().map(|known| &known.members).chain([&now_so]);
+        let mut members = self.members.iter().map(|known| &known.members).chain([&current]);
         if !members.any(|members| world.is_durable(index, members)) {
             return Err(format!(
                 "node {node} sends output based on index {index}, which is not on a quorum's disks, only on \
@@ -79,13 +79,13 @@ impl DurabilityInvariant {
     /// Records a membership change. Ignores outdated reports from lagging nodes.
     fn record_membership(&mut self, now: Duration, applied: u64, members: &Members) {
         let is_new = self.members.back().is_none_or(|known| known.members != *members);
-        if applied >= self.told && is_new {
+        if applied >= self.reported && is_new {
             self.members.push_back(MembershipRecord {
                 since: now,
                 applied,
                 members: members.clone(),
             });
         }
-        self.told = self.told.max(applied);
+        self.reported = self.reported.max(applied);
     }
 }

@@ -9,14 +9,14 @@ pub(super) struct FrameDeliveryInvariant;
 impl Invariant for FrameDeliveryInvariant {
     const NAME: &'static str = "subscriber";
 
-    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
+    fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
             ObservedEvent::FrameAtLac {
                 lac,
                 serial,
-                meant_for,
-            } if serial != meant_for => Err(format!(
-                "LAC {lac} got a frame for call {meant_for} and delivers it to call {serial}"
+                intended,
+            } if serial != intended => Err(format!(
+                "LAC {lac} got a frame for call {intended} and delivers it to call {serial}"
             )),
             _ => Ok(()),
         }

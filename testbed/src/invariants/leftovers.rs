@@ -48,6 +48,6 @@ fn leftover(world: &World, table: &Table, pool: &[ipnet::Ipv4Net]) -> Option<Str
     let record = table
         .outbox()
         .next()
-        .map(|owed| format!("record {}", owed.sequence));
+        .map(|pending| format!("record {}", pending.sequence));
     held.map(|address| format!("the address {address}")).or(record)
 }

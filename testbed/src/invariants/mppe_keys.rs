@@ -19,8 +19,8 @@ pub(super) struct MppeKeyUseInvariant(BTreeMap<Vec<u8>, Vec<Range<u64>>>);
 impl Invariant for MppeKeyUseInvariant {
     const NAME: &'static str = "keys";
 
-    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
+    fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
             ObservedEvent::KeysUsed { from, until } => self.add(from, *until),
             _ => Ok(()),
         }

@@ -9,9 +9,11 @@ pub(super) struct NoUnexpectedExit;
 impl Invariant for NoUnexpectedExit {
     const NAME: &'static str = "alive";
 
-    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
-            ObservedEvent::Died { node, why } => Err(format!("the process of node {node} ended: {why}")),
+    fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
+            ObservedEvent::Died { node, reason } => {
+                Err(format!("the process of node {node} ended: {reason}"))
+            }
             _ => Ok(()),
         }
     }

@@ -22,20 +22,20 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct NoOneSidedSessionInvariant {
-    looked: Duration,
+    checked_at: Duration,
     /// The sessions that exist on only one side, with the tunnel's generation and the accumulated time.
-    halves: BTreeMap<SessionIds, (Life, Duration)>,
+    one_sided: BTreeMap<SessionIds, (Life, Duration)>,
 }
 
 impl Invariant for NoOneSidedSessionInvariant {
     const NAME: &'static str = "half-dead";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
-        let passed = world.now().saturating_sub(self.looked);
-        if !matches!(fact, ObservedEvent::Turn { .. }) || passed < CHECK_INTERVAL {
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        let passed = world.now().saturating_sub(self.checked_at);
+        if !matches!(event, ObservedEvent::TableStep { .. }) || passed < CHECK_INTERVAL {
             return Ok(());
         }
-        self.looked = world.now();
+        self.checked_at = world.now();
         let Some(table) = world.furthest_table() else {
             return Ok(());
         };
@@ -54,20 +54,27 @@ impl Invariant for NoOneSidedSessionInvariant {
             .collect();
         let passed = if world.is_calm() { passed } else { Duration::ZERO };
         let halves = open.symmetric_difference(&online).map(|key| {
-            let life = table
+            let generation = table
                 .tunnel(key.0)
                 .map_or_else(Life::default, |found| table.current_life(found.row()));
-            let known = self.halves.get(key).filter(|(known, _)| *known == life);
+            let known = self.one_sided.get(key).filter(|(known, _)| *known == generation);
             (
                 *key,
-                (life, known.map_or(Duration::ZERO, |(_, time)| *time) + passed),
+                (
+                    generation,
+                    known.map_or(Duration::ZERO, |(_, time)| *time) + passed,
+                ),
             )
         });
-        self.halves = halves.collect();
+        self.one_sided = halves.collect();
         let longest = |ids: &SessionIds| {
             MAX_ONE_SIDED_TIME + AUDIT_DURATION * u32::from(world.discarded().contains(&ids.0))
         };
-        match self.halves.iter().find(|(ids, (_, time))| *time > longest(ids)) {
+        match self
+            .one_sided
+            .iter()
+            .find(|(ids, (_, time))| *time > longest(ids))
+        {
             None => Ok(()),
             Some(((tunnel, session), _)) => {
                 let side = match open.contains(&(*tunnel, *session)) {

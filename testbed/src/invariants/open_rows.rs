@@ -22,8 +22,8 @@ pub(super) struct OpenSessionStoredInvariant {
 impl Invariant for OpenSessionStoredInvariant {
     const NAME: &'static str = "opened";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
             ObservedEvent::Granted {
                 tunnel,
                 session,

@@ -16,14 +16,14 @@ pub(super) const NR: std::ops::Range<usize> = 10..12;
 
 #[derive(Debug, Default)]
 pub(super) struct IdenticalRetransmitInvariant {
-    said: HashMap<(TunnelId, SocketAddr, u16), Vec<u8>>,
+    sent: HashMap<(TunnelId, SocketAddr, u16), Vec<u8>>,
 }
 
 impl Invariant for IdenticalRetransmitInvariant {
     const NAME: &'static str = "payload";
 
-    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
+    fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
             ObservedEvent::Control {
                 node,
                 tunnel,
@@ -39,7 +39,7 @@ impl Invariant for IdenticalRetransmitInvariant {
                 let mut content = octets.clone();
                 content[NR].fill(0);
                 let before = self
-                    .said
+                    .sent
                     .entry((*tunnel, *to, packet.header.ns))
                     .or_insert_with(|| content.clone());
                 match *before == content {
@@ -54,7 +54,7 @@ impl Invariant for IdenticalRetransmitInvariant {
                 effect: Effect::TunnelRemoved { tunnel, .. },
                 ..
             } => {
-                self.said.retain(|(known, _, _), _| known != tunnel);
+                self.sent.retain(|(known, _, _), _| known != tunnel);
                 Ok(())
             }
             _ => Ok(()),

@@ -31,8 +31,8 @@ pub(super) struct PppNegotiationInvariant {
 impl Invariant for PppNegotiationInvariant {
     const NAME: &'static str = "negotiated";
 
-    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
+    fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
             ObservedEvent::Effect { effect, .. } => {
                 self.record_row(effect);
                 Ok(())
@@ -92,7 +92,7 @@ impl PppNegotiationInvariant {
     }
 
     fn may_negotiate(&self, key: SessionIds, row: &SessionRow, known: &Arc<SessionRow>) -> bool {
-        let was_so = || self.past.get(&key).is_some_and(|past| past.contains(known));
-        !row.is_open() || !known.is_open() && was_so()
+        let seen_before = || self.past.get(&key).is_some_and(|past| past.contains(known));
+        !row.is_open() || !known.is_open() && seen_before()
     }
 }

@@ -23,8 +23,8 @@ pub(super) struct RadiusAuthorizationInvariant {
 impl Invariant for RadiusAuthorizationInvariant {
     const NAME: &'static str = "judged";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
             ObservedEvent::Accepted { user, class } => {
                 self.accepts.insert(class.clone(), (user.clone(), None));
                 Ok(())

@@ -20,8 +20,8 @@ pub(super) struct RaftSafetyInvariant {
 impl Invariant for RaftSafetyInvariant {
     const NAME: &'static str = "raft";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
-        let ObservedEvent::Turn { node } = fact else {
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        let ObservedEvent::TableStep { node } = event else {
             return Ok(());
         };
         let Some(process) = world.process(*node) else {

@@ -34,11 +34,11 @@ const ROUTE_HOLD_DOWN: Duration = Duration::from_millis(5_700);
 
 #[derive(Debug, Default)]
 pub(super) struct DegradedNodeHandoverInvariant {
-    looked: Duration,
+    checked_at: Duration,
     /// The leader, its term, and when it was first seen.
     leader: Option<(u64, u64, Duration)>,
     /// Since when there have been established tunnels.
-    peopled_since: Option<Duration>,
+    tunnels_since: Option<Duration>,
     /// How long each degraded node has wrongly kept groups or traffic.
     overdue: BTreeMap<u64, Duration>,
 }
@@ -46,12 +46,12 @@ pub(super) struct DegradedNodeHandoverInvariant {
 impl Invariant for DegradedNodeHandoverInvariant {
     const NAME: &'static str = "ways";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
-            ObservedEvent::StepsAside { node, from, heirs } => {
-                self.check_handover_targets(world, *node, *from, heirs)
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
+            ObservedEvent::Handover { node, from, targets } => {
+                self.check_handover_targets(world, *node, *from, targets)
             }
-            ObservedEvent::Turn { .. } if self.looked + CHECK_INTERVAL <= world.now() => {
+            ObservedEvent::TableStep { .. } if self.checked_at + CHECK_INTERVAL <= world.now() => {
                 self.check_degraded_nodes(world)
             }
             _ => Ok(()),
@@ -61,17 +61,17 @@ impl Invariant for DegradedNodeHandoverInvariant {
 
 impl DegradedNodeHandoverInvariant {
     fn check_degraded_nodes(&mut self, world: &World) -> Result<(), String> {
-        let (now, passed) = (world.now(), world.now().saturating_sub(self.looked));
-        self.looked = now;
+        let (now, passed) = (world.now(), world.now().saturating_sub(self.checked_at));
+        self.checked_at = now;
         self.track_leader(world);
         self.track_tunnels(world);
         if world.has_all_links() {
             self.overdue.clear();
             return Ok(());
         }
-        let should_give_way = self.overdue_nodes(world);
-        self.overdue.retain(|node, _| should_give_way.contains_key(node));
-        for (node, what) in should_give_way {
+        let must_hand_over = self.overdue_nodes(world);
+        self.overdue.retain(|node, _| must_hand_over.contains_key(node));
+        for (node, what) in must_hand_over {
             let overdue = self.overdue.entry(node).or_default();
             *overdue += passed;
             if *overdue > HANDOVER_TIMEOUT {
@@ -99,12 +99,12 @@ impl DegradedNodeHandoverInvariant {
             .furthest_table()
             .into_iter()
             .flat_map(|table| table.tunnels());
-        let peopled = tunnels.any(|(_, tunnel)| tunnel.row().state() == TunnelState::Established);
-        self.peopled_since = peopled.then(|| self.peopled_since.unwrap_or(world.now()));
+        let has_tunnels = tunnels.any(|(_, tunnel)| tunnel.row().state() == TunnelState::Established);
+        self.tunnels_since = has_tunnels.then(|| self.tunnels_since.unwrap_or(world.now()));
     }
 
     fn has_lasting_tunnels(&self, now: Duration) -> bool {
-        self.peopled_since
+        self.tunnels_since
             .is_some_and(|since| since + MIN_TUNNEL_TIME < now)
     }
 
@@ -131,14 +131,14 @@ impl DegradedNodeHandoverInvariant {
         let owners = || world.machines().filter(|machine| world.may_own(machine));
         let best: Vec<u64> = owners()
             .filter(|machine| {
-                let is_sure = world
+                let is_stable = world
                     .has_both_routes_since(machine.id())
                     .is_some_and(|since| since + RELIABLE_AFTER < now);
                 let is_ready = machine
                     .process()
                     .is_some_and(|process| process.route_preference().is_some());
                 let is_member = members.voters.contains(&NodeId::new(machine.id()));
-                is_sure && is_ready && is_member && in_touch(leader, machine.id())
+                is_stable && is_ready && is_member && in_touch(leader, machine.id())
             })
             .map(|machine| machine.id())
             .collect();
@@ -174,7 +174,7 @@ impl DegradedNodeHandoverInvariant {
         world: &World,
         leader: u64,
         from: u64,
-        heirs: &[u64],
+        targets: &[u64],
     ) -> Result<(), String> {
         let now = world.now();
         let is_steady = |node: &u64| {
@@ -185,17 +185,17 @@ impl DegradedNodeHandoverInvariant {
             return Ok(());
         }
         let (worst, _) = world.reachability_bounds(from, MAX_REPORT_AGE, ROUTE_LOST_AFTER, ROUTE_HOLD_DOWN);
-        let no_better = |heir: &&u64| {
-            is_steady(heir)
+        let no_better = |target: &&u64| {
+            is_steady(target)
                 && world
-                    .reachability_bounds(**heir, MAX_REPORT_AGE, ROUTE_LOST_AFTER, ROUTE_HOLD_DOWN)
+                    .reachability_bounds(**target, MAX_REPORT_AGE, ROUTE_LOST_AFTER, ROUTE_HOLD_DOWN)
                     .1
                     <= worst
         };
-        match heirs.iter().find(no_better) {
+        match targets.iter().find(no_better) {
             None => Ok(()),
-            Some(heir) => Err(format!(
-                "node {leader} gives the groups of node {from} to node {heir}, whose reachability is no \
+            Some(target) => Err(format!(
+                "node {leader} gives the groups of node {from} to node {target}, whose reachability is no \
                  better"
             )),
         }

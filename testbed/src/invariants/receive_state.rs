@@ -20,8 +20,8 @@ pub(super) struct AckNeverUndoneInvariant {
 impl Invariant for AckNeverUndoneInvariant {
     const NAME: &'static str = "receive-state";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
             ObservedEvent::ControlAtLac {
                 lac,
                 attempt,
@@ -43,7 +43,7 @@ impl Invariant for AckNeverUndoneInvariant {
                 self.seen.remove(tunnel);
                 Ok(())
             }
-            ObservedEvent::Turn { node } => {
+            ObservedEvent::TableStep { node } => {
                 let Some(replica) = world.process(*node).map(|process| process.replica()) else {
                     return Ok(());
                 };
@@ -66,7 +66,7 @@ impl AckNeverUndoneInvariant {
             };
             if (found.row().nr as u16).wrapping_sub(*nr) >= 0x8000 {
                 return Err(format!(
-                    "LAC {lac} saw up to {nr} acknowledged in tunnel {tunnel}, the row says {}",
+                    "LAC {lac} received Nr {nr} in tunnel {tunnel}, but the stored row has {}",
                     found.row().nr
                 ));
             }

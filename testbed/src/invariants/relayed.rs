@@ -9,8 +9,8 @@ pub(super) struct RelayedAtMostOnceInvariant;
 impl Invariant for RelayedAtMostOnceInvariant {
     const NAME: &'static str = "relayed";
 
-    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
+    fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
             ObservedEvent::Relayed { node, before: 1.. } => {
                 Err(format!("node {node} relays a packet that was already relayed"))
             }

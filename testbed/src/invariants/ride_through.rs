@@ -36,7 +36,7 @@ pub(super) struct RideThroughInvariant {
 struct ObservedTunnel {
     /// The creation time and the revision of the newest row.
     newest: (u64, u64),
-    life: u64,
+    generation: u64,
     nr: u32,
     restored_at: Duration,
     in_order_at: Duration,
@@ -45,8 +45,8 @@ struct ObservedTunnel {
 impl Invariant for RideThroughInvariant {
     const NAME: &'static str = "ride-through";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
             ObservedEvent::RideThroughReply {
                 node,
                 octets,
@@ -137,12 +137,12 @@ impl ObservedTunnel {
         if (row.created_ms, row.revision) < self.newest {
             return;
         }
-        if (row.created_ms, row.life) != (self.newest.0, self.life) {
+        if (row.created_ms, row.life) != (self.newest.0, self.generation) {
             self.restored_at = now;
         }
         if row.nr != self.nr {
             self.in_order_at = now;
         }
-        (self.newest, self.life, self.nr) = ((row.created_ms, row.revision), row.life, row.nr);
+        (self.newest, self.generation, self.nr) = ((row.created_ms, row.revision), row.life, row.nr);
     }
 }

@@ -58,12 +58,12 @@ impl SessionSurvivalInvariant {
 impl Invariant for SessionSurvivalInvariant {
     const NAME: &'static str = "kept";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
-        let knew = |lac: &usize| {
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        let is_excused = |lac: &usize| {
             let given_up = self.given_up.get(lac);
             given_up.is_some_and(|at| may_be_unnoticed(*at, world))
         };
-        match fact {
+        match event {
             ObservedEvent::Effect {
                 effect: Effect::TunnelChanged { row, .. },
                 ..
@@ -79,7 +79,7 @@ impl Invariant for SessionSurvivalInvariant {
             }
             // The remote LNS keeps acknowledging for a while, so the cluster detects the loss that much
             // later.
-            ObservedEvent::FarGaveUp { line } if self.may_give_up(world) => {
+            ObservedEvent::RemoteTimedOut { line } if self.may_give_up(world) => {
                 self.note_given_up(
                     remote_lns_index(*line),
                     world.now() + remote_lns::CLOSED_TUNNEL_LINGER,
@@ -88,7 +88,7 @@ impl Invariant for SessionSurvivalInvariant {
             }
             ObservedEvent::TunnelLost {
                 lac,
-                loss: LossReason::GaveUp,
+                loss: LossReason::TimedOut,
                 ..
             } if world.lacs()[*lac]
                 .tunnel()
@@ -110,7 +110,7 @@ impl Invariant for SessionSurvivalInvariant {
                 }
                 Ok(())
             }
-            ObservedEvent::DisconnectOrdered { serial } => {
+            ObservedEvent::DisconnectRequested { serial } => {
                 self.disconnected.insert(*serial);
                 Ok(())
             }
@@ -118,12 +118,12 @@ impl Invariant for SessionSurvivalInvariant {
                 LossReason::Terminated | LossReason::Cleared(_) if self.disconnected.contains(serial) => {
                     Ok(())
                 }
-                LossReason::Wanted => Ok(()),
-                LossReason::GaveUp if self.may_give_up(world) || knew(lac) => Ok(()),
+                LossReason::Intended => Ok(()),
+                LossReason::TimedOut if self.may_give_up(world) || is_excused(lac) => Ok(()),
                 // A switched session ends when its call to the next LNS is lost.
                 LossReason::Cleared(_)
                     if world.next_lns(*lac).is_some_and(|next| {
-                        self.may_give_up(world) || knew(&remote_lns_index(next.line))
+                        self.may_give_up(world) || is_excused(&remote_lns_index(next.line))
                     }) =>
                 {
                     Ok(())
@@ -131,16 +131,16 @@ impl Invariant for SessionSurvivalInvariant {
                 _ => Err(format!("call {serial} of LAC {lac} is lost: {loss:?}")),
             },
             // Either end may have given up first.
-            ObservedEvent::LineDown { line, loss }
-                if !self.may_give_up(world) && !knew(&remote_lns_index(*line)) =>
+            ObservedEvent::SiteDown { line, loss }
+                if !self.may_give_up(world) && !is_excused(&remote_lns_index(*line)) =>
             {
                 Err(format!("site-to-site tunnel {line} is lost: {loss:?}"))
             }
             ObservedEvent::TunnelLost {
                 lac,
-                loss: LossReason::GaveUp,
+                loss: LossReason::TimedOut,
                 ..
-            } if !self.may_give_up(world) && !knew(lac) => Err(format!(
+            } if !self.may_give_up(world) && !is_excused(lac) => Err(format!(
                 "LAC {lac} got no answer for {RETRANSMIT_CYCLE:?}, although no fault was active"
             )),
             _ => Ok(()),

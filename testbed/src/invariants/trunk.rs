@@ -24,9 +24,9 @@ pub(super) struct TrunkOwnershipInvariant(BTreeMap<Vlan, Duration>);
 impl Invariant for TrunkOwnershipInvariant {
     const NAME: &'static str = "trunk";
 
-    fn check(&mut self, world: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
-            ObservedEvent::Turn { .. } => (1..=world.trunk_schedule().pseudowires)
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
+            ObservedEvent::TableStep { .. } => (1..=world.trunk_schedule().pseudowires)
                 .filter_map(Vlan::new)
                 .try_for_each(|vlan| self.check_vlan(world, vlan)),
             // A replaced session is no loss: two nodes can each create one for a pseudowire before either

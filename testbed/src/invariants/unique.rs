@@ -17,8 +17,8 @@ pub(super) struct UniqueAddressAndIdInvariant {
 impl Invariant for UniqueAddressAndIdInvariant {
     const NAME: &'static str = "unique";
 
-    fn check(&mut self, _: &World, fact: &ObservedEvent) -> Result<(), String> {
-        match fact {
+    fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
+        match event {
             ObservedEvent::ClientUp {
                 serial,
                 tunnel,

@@ -52,10 +52,10 @@ impl OperationResult {
 
 impl HelmChartFixture {
     /// Installs the chart and has all subscribers dial in.
-    pub fn open(mut release: HelmRelease, place: &KubernetesAccessOptions, sessions: u32) -> Result<Self> {
+    pub fn open(mut release: HelmRelease, access: &KubernetesAccessOptions, sessions: u32) -> Result<Self> {
         let nodes: Vec<_> = release.nodes.values().copied().collect();
-        let outside = IspNetwork::build(&place.router, &nodes)?;
-        let begun = Instant::now();
+        let outside = IspNetwork::build(&access.router, &nodes)?;
+        let start = Instant::now();
         release.install(outside.router)?;
         release.settle(3)?;
         let plan = LoadGeneratorConfig {
@@ -86,31 +86,31 @@ impl HelmChartFixture {
             fast_interval_us: 0,
         };
         simulator.request(&ping).map_err(Error::unmet)?;
-        let mut stage = Self {
+        let mut fixture = Self {
             simulator,
             release,
-            destroy: place.destroy.clone(),
+            destroy: access.destroy.clone(),
             _outside: outside,
             before: (0, 0),
             seen: Vec::new(),
         };
         println!(
             "installed, and {sessions} subscribers are online: {} s",
-            begun.elapsed().as_secs()
+            start.elapsed().as_secs()
         );
-        stage.measure("nothing, for comparison", |_| {
+        fixture.measure("nothing, for comparison", |_| {
             std::thread::sleep(OBSERVATION_TIME);
             Ok(())
         })?;
-        Ok(stage)
+        Ok(fixture)
     }
 
     /// Runs an operation and records its effect on the subscribers.
     pub fn measure(&mut self, what: &str, action: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        let begun = Instant::now();
+        let start = Instant::now();
         self.simulator.request(&Command::Mark).map_err(Error::unmet)?;
         action(self)?;
-        let seconds = begun.elapsed().as_secs_f64();
+        let seconds = start.elapsed().as_secs_f64();
         std::thread::sleep(OBSERVATION_TIME);
         let report = self.simulator.report().map_err(Error::unmet)?;
         let since = report.since_mark.clone().unwrap_or_default();

@@ -27,7 +27,7 @@ pub struct IspNetwork {
     bird: ProcessGroup,
     pub lac: Namespace,
     _core: Namespace,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
     /// The router's address in the nodes' network.
     pub router: Ipv4Addr,
 }
@@ -58,20 +58,20 @@ impl IspNetwork {
             let address = Ipv4Addr::from(u32::from(LAC) + next);
             lac.ip(&format!("address add {address}/24 dev eth0"))?;
         }
-        let folder = holdfast_lab::cleanup::temporary_dir("holdfast-router-")
+        let dir = holdfast_lab::cleanup::temporary_dir("holdfast-router-")
             .map_err(|source| Error::io("temporary directory", source))?;
-        let file = folder.path().join("bird.conf");
+        let file = dir.path().join("bird.conf");
         fs::write(&file, bird_config(own, nodes)).map_err(|source| Error::io(&file, source))?;
         let bird = format!(
             "bird -f -c {} -s {}",
             file.display(),
-            folder.path().join("bird.ctl").display()
+            dir.path().join("bird.ctl").display()
         );
         Ok(Self {
             bird: ProcessGroup::spawn(&mut command(router, &bird))?,
             lac,
             _core: core,
-            _folder: folder,
+            _dir: dir,
             router: own,
         })
     }

@@ -41,12 +41,12 @@ pub struct HelmRelease {
     context: String,
     namespace: String,
     programs: PathBuf,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     values: Value,
     /// The image of the first installation.
     first_tag: &'static str,
     /// The values of the previous revision.
-    earlier: Value,
+    previous: Value,
     storage_class: String,
     /// The addresses of the labelled nodes, by name.
     pub nodes: BTreeMap<String, Ipv4Addr>,
@@ -58,31 +58,31 @@ impl HelmRelease {
     /// installs that release.
     pub fn prepare(
         context: &str,
-        place: &KubernetesAccessOptions,
+        access: &KubernetesAccessOptions,
         program: &Path,
         previous: Option<&Path>,
     ) -> Result<Self> {
-        let folder = holdfast_lab::cleanup::temporary_dir("holdfast-kubernetes-")
+        let dir = holdfast_lab::cleanup::temporary_dir("holdfast-kubernetes-")
             .map_err(|source| Error::io("temporary directory", source))?;
         let previous = previous.map(|previous| (PREVIOUS_TAG, previous));
         for (tag, program) in [("test-1", program), ("test-2", program)]
             .into_iter()
             .chain(previous)
         {
-            let file = folder.path().join(format!("{tag}.tar"));
+            let file = dir.path().join(format!("{tag}.tar"));
             image::build(program, &format!("holdfast:{tag}"), &file)?;
-            let mut load = super::isp_network::command("", &place.load);
+            let mut load = super::isp_network::command("", &access.load);
             run(load.arg(&file))?;
         }
         let mut release = Self {
             context: context.to_owned(),
             namespace: format!("{NAMESPACE_PREFIX}{}", std::process::id()),
             programs: helm::programs()?,
-            folder,
+            dir,
             values: Value::Null,
             first_tag: previous.map_or("test-1", |(tag, _)| tag),
-            earlier: Value::Null,
-            storage_class: place.storage_class.clone(),
+            previous: Value::Null,
+            storage_class: access.storage_class.clone(),
             nodes: BTreeMap::new(),
         };
         release.nodes = release.labelled_nodes()?;
@@ -172,14 +172,14 @@ impl HelmRelease {
 
     /// `helm upgrade` with values changed by `change`.
     pub fn upgrade(&mut self, change: impl FnOnce(&mut Value)) -> Result<()> {
-        self.earlier = self.values.clone();
+        self.previous = self.values.clone();
         change(&mut self.values);
         self.helm("upgrade")
     }
 
     /// Rolls back to the previous revision.
     pub fn roll_back(&mut self) -> Result<()> {
-        self.values = self.earlier.clone();
+        self.values = self.previous.clone();
         run(self.helm_command("rollback").args(["--wait", "--timeout=10m"])).map(drop)
     }
 
@@ -196,7 +196,7 @@ impl HelmRelease {
     }
 
     fn helm(&self, order: &str) -> Result<()> {
-        let values = self.folder.path().join("values.json");
+        let values = self.dir.path().join("values.json");
         fs::write(&values, self.values.to_string()).map_err(|source| Error::io(&values, source))?;
         run(self
             .helm_command(order)
@@ -211,7 +211,7 @@ impl HelmRelease {
         if self.values["image"]["tag"] != PREVIOUS_TAG {
             return Ok(workspace().join("helm"));
         }
-        let archive = self.folder.path().join("previous.tgz");
+        let archive = self.dir.path().join("previous.tgz");
         let mut git = Command::new("git");
         git.current_dir(workspace()).args(["archive", "--output"]);
         run(git.arg(&archive).args([PREVIOUS_RELEASE, "helm"]))?;
@@ -244,18 +244,18 @@ impl HelmRelease {
         serde_json::from_str(&text).map_err(Error::unmet)
     }
 
-    /// Waits until the output of `command` on a member satisfies `is_said`. The kubelets need a minute or two
+    /// Waits until the output of `command` on a member satisfies `condition`. The kubelets need a minute or two
     /// to deliver a new configuration.
-    pub fn wait_for(&self, member: u8, command: &[&str], is_said: impl Fn(&Value) -> bool) -> Result<()> {
+    pub fn wait_for(&self, member: u8, command: &[&str], condition: impl Fn(&Value) -> bool) -> Result<()> {
         let until = Instant::now() + SETTLE_TIMEOUT;
         loop {
-            let said = self.run_cli(member, command);
-            if said.as_ref().is_ok_and(&is_said) {
+            let output = self.run_cli(member, command);
+            if output.as_ref().is_ok_and(&condition) {
                 return Ok(());
             }
             if Instant::now() > until {
                 return Err(Error::unmet(format!(
-                    "member {member} still says {said:?}\n{}",
+                    "member {member} still says {output:?}\n{}",
                     self.kubectl(&["get", "pods", "--output=wide"])?
                 )));
             }
@@ -268,12 +268,12 @@ impl HelmRelease {
     pub fn settle_with(&self, members: u8, witness: Option<u8>) -> Result<()> {
         self.wait_for(1, &["cluster", "status"], |status| {
             let nodes = status["nodes"].as_array().map_or(&[][..], Vec::as_slice);
-            let is_well = |node: &Value| {
+            let is_healthy = |node: &Value| {
                 let is_witness = witness.is_some_and(|witness| node["id"] == witness);
-                let is_there = node["membership"] == "voter" && node["state"] == "alive";
-                is_there && node["witness"] == is_witness && (node["groups"] == 0) == is_witness
+                let is_live_voter = node["membership"] == "voter" && node["state"] == "alive";
+                is_live_voter && node["witness"] == is_witness && (node["groups"] == 0) == is_witness
             };
-            nodes.len() == usize::from(members) && nodes.iter().all(is_well)
+            nodes.len() == usize::from(members) && nodes.iter().all(is_healthy)
         })
     }
 

@@ -91,52 +91,55 @@ pub fn named(names: &[String]) -> std::result::Result<Vec<&'static Scenario>, St
 }
 
 /// Upgrades an installation of the previous release, rolls it back, upgrades it again and finalizes the upgrade.
-pub fn upgrade_from_previous_release(stage: &mut HelmChartFixture) -> Result<()> {
-    let upgrade = |stage: &mut HelmChartFixture| {
-        stage
+pub fn upgrade_from_previous_release(fixture: &mut HelmChartFixture) -> Result<()> {
+    let upgrade = |fixture: &mut HelmChartFixture| {
+        fixture
             .release
             .upgrade(|values| values["image"]["tag"] = "test-1".into())?;
-        stage.release.settle(3)
+        fixture.release.settle(3)
     };
-    stage.measure("upgrade from the previous release", upgrade)?;
-    stage.measure("rollback to the previous release", |stage| {
-        stage.release.roll_back().and_then(|()| stage.release.settle(3))
+    fixture.measure("upgrade from the previous release", upgrade)?;
+    fixture.measure("rollback to the previous release", |fixture| {
+        fixture
+            .release
+            .roll_back()
+            .and_then(|()| fixture.release.settle(3))
     })?;
-    stage.measure("second upgrade and finalization", |stage| {
-        upgrade(stage)?;
+    fixture.measure("second upgrade and finalization", |fixture| {
+        upgrade(fixture)?;
         let exec = ["exec", &pod(1), "--container=holdfast", "--", "holdfast"];
-        stage
+        fixture
             .release
             .kubectl(&[&exec[..], &["cluster", "finalize"]].concat())?;
-        stage.release.wait_for(2, &["cluster", "status"], |status| {
+        fixture.release.wait_for(2, &["cluster", "status"], |status| {
             status["table_version"] == COMMAND_VERSION
         })
     })
 }
 
-fn image(stage: &mut HelmChartFixture) -> Result<()> {
-    stage.measure("upgrade to another image", |stage| {
-        stage
+fn image(fixture: &mut HelmChartFixture) -> Result<()> {
+    fixture.measure("upgrade to another image", |fixture| {
+        fixture
             .release
             .upgrade(|values| values["image"]["tag"] = "test-2".into())?;
-        stage.release.settle(3)
+        fixture.release.settle(3)
     })
 }
 
-fn pods(stage: &mut HelmChartFixture) -> Result<()> {
-    stage.measure("a pod is deleted", |stage| {
-        stage.release.kubectl(&["delete", "pod", &pod(2)])?;
-        stage.release.settle(3)
+fn pods(fixture: &mut HelmChartFixture) -> Result<()> {
+    fixture.measure("a pod is deleted", |fixture| {
+        fixture.release.kubectl(&["delete", "pod", &pod(2)])?;
+        fixture.release.settle(3)
     })?;
-    stage.measure("a pod is deleted by force", |stage| {
-        stage
+    fixture.measure("a pod is deleted by force", |fixture| {
+        fixture
             .release
             .kubectl(&["delete", "pod", &pod(3), "--grace-period=0", "--force"])?;
-        stage.release.settle(3)
+        fixture.release.settle(3)
     })
 }
 
-fn configuration(stage: &mut HelmChartFixture) -> Result<()> {
+fn configuration(fixture: &mut HelmChartFixture) -> Result<()> {
     let started = |release: &HelmRelease| {
         release.kubectl(&[
             "get",
@@ -144,45 +147,45 @@ fn configuration(stage: &mut HelmChartFixture) -> Result<()> {
             "--output=jsonpath={..containerStatuses[*].containerID}",
         ])
     };
-    stage.measure("another pool", |stage| {
-        let before = started(&stage.release)?;
+    fixture.measure("another pool", |fixture| {
+        let before = started(&fixture.release)?;
         let pool = json!({ "name": "more", "prefixes": ["100.65.0.0/16"] });
-        stage.release.upgrade(|values| {
+        fixture.release.upgrade(|values| {
             let pools = values["config"]["pool"].as_array_mut();
             pools.expect("there are pools").push(pool);
         })?;
         for member in 1..=3 {
             let is_more = |pool: &Value| pool["name"] == "more";
-            let has_it = |status: &Value| {
+            let has_pool = |status: &Value| {
                 status["pools"]
                     .as_array()
                     .is_some_and(|pools| pools.iter().any(is_more))
             };
-            stage.release.wait_for(member, &["status"], has_it)?;
+            fixture.release.wait_for(member, &["status"], has_pool)?;
         }
-        let after = started(&stage.release)?;
+        let after = started(&fixture.release)?;
         expect_that(before == after, || {
             format!("a pod was restarted for a pool: {before} became {after}")
         })
     })?;
-    stage.measure("a key that needs restarts", |stage| {
-        stage
+    fixture.measure("a key that needs restarts", |fixture| {
+        fixture
             .release
             .upgrade(|values| values["config"]["tun"] = json!({ "mtu": 1480 }))?;
-        stage.release.settle(3)
+        fixture.release.settle(3)
     })
 }
 
 /// Changes the password. `helm test` uses the new one at once, and succeeds when the members have received it
 /// too.
-fn secret(stage: &mut HelmChartFixture) -> Result<()> {
-    stage.measure("another password in the Secret", |stage| {
+fn secret(fixture: &mut HelmChartFixture) -> Result<()> {
+    fixture.measure("another password in the Secret", |fixture| {
         let patch = json!({ "stringData": { "password": "another one" } }).to_string();
-        stage
+        fixture
             .release
             .kubectl(&["patch", "secret", "secrets", "--patch", &patch])?;
         let until = Instant::now() + Duration::from_secs(240);
-        while let Err(error) = stage.release.test() {
+        while let Err(error) = fixture.release.test() {
             if Instant::now() > until {
                 return Err(error);
             }
@@ -191,21 +194,25 @@ fn secret(stage: &mut HelmChartFixture) -> Result<()> {
     })
 }
 
-fn witness(stage: &mut HelmChartFixture) -> Result<()> {
-    stage.measure("a member becomes a witness", |stage| {
-        stage.release.upgrade(|values| values["witnesses"] = json!([3]))?;
-        stage.release.settle_with(3, Some(3))
+fn witness(fixture: &mut HelmChartFixture) -> Result<()> {
+    fixture.measure("a member becomes a witness", |fixture| {
+        fixture
+            .release
+            .upgrade(|values| values["witnesses"] = json!([3]))?;
+        fixture.release.settle_with(3, Some(3))
     })?;
-    stage.measure("it serves again", |stage| {
-        stage.release.upgrade(|values| values["witnesses"] = json!([]))?;
-        stage.release.settle(3)
+    fixture.measure("it serves again", |fixture| {
+        fixture
+            .release
+            .upgrade(|values| values["witnesses"] = json!([]))?;
+        fixture.release.settle(3)
     })
 }
 
-fn drain(stage: &mut HelmChartFixture) -> Result<()> {
+fn drain(fixture: &mut HelmChartFixture) -> Result<()> {
     for member in 1..=3 {
-        stage.measure(&format!("the node of member {member} is drained"), |stage| {
-            let release = &stage.release;
+        fixture.measure(&format!("the node of member {member} is drained"), |fixture| {
+            let release = &fixture.release;
             let node = release.node_of(member)?;
             release.kubectl(&["drain", &node, "--ignore-daemonsets", "--delete-emptydir-data"])?;
             release.settle(3)?;
@@ -215,29 +222,29 @@ fn drain(stage: &mut HelmChartFixture) -> Result<()> {
     Ok(())
 }
 
-fn grow(stage: &mut HelmChartFixture) -> Result<()> {
+fn grow(fixture: &mut HelmChartFixture) -> Result<()> {
     for members in [5, 3] {
-        stage.measure(&format!("{members} members"), |stage| {
-            stage
+        fixture.measure(&format!("{members} members"), |fixture| {
+            fixture
                 .release
                 .upgrade(|values| values["replicas"] = members.into())?;
-            stage.release.settle(members)
+            fixture.release.settle(members)
         })?;
     }
     Ok(())
 }
 
-fn node(stage: &mut HelmChartFixture) -> Result<()> {
-    let Some(destroy) = stage.destroy.clone() else {
+fn node(fixture: &mut HelmChartFixture) -> Result<()> {
+    let Some(destroy) = fixture.destroy.clone() else {
         println!("  skipped: --destroy COMMAND is missing");
         return Ok(());
     };
-    stage.measure("a node is lost permanently", |stage| {
-        let node = stage.release.node_of(2)?;
+    fixture.measure("a node is lost permanently", |fixture| {
+        let node = fixture.release.node_of(2)?;
         run(&mut isp_network::command(&destroy, &node))?;
-        stage
+        fixture
             .release
             .upgrade(|values| values["lostNodes"] = json!([node]))?;
-        stage.release.settle(3)
+        fixture.release.settle(3)
     })
 }

@@ -131,9 +131,9 @@ impl RestartFixture {
     /// Starts the node again and waits until it listens.
     pub fn start(&mut self) -> Result<(), Error> {
         self.prepare()?;
-        let begun = Instant::now();
+        let start = Instant::now();
         self.node.daemon.start()?;
-        self.starts.record(begun.elapsed());
+        self.starts.record(start.elapsed());
         Ok(())
     }
 
@@ -169,7 +169,7 @@ impl RestartFixture {
     pub fn wait_for_setups(&mut self) -> Result<bool, Error> {
         match self
             .simulator
-            .wait_until("the end of the set-ups", SETTLE_TIMEOUT, |report| {
+            .wait_until("call setup to finish", SETTLE_TIMEOUT, |report| {
                 report.sessions_pending == 0
             }) {
             Ok(_) => Ok(true),

@@ -27,22 +27,22 @@ const LONG_DOWNTIME_EVERY: u32 = 10;
 /// Kills the node `setting.rounds` times while it has `setting.sessions` sessions on `setting.tunnels`
 /// tunnels and new calls arrive.
 pub fn restart_storm(setting: &RestartParams) -> Result<RestartResult, Error> {
-    let mut stage = RestartFixture::open(setting, EXTRA_SUBSCRIBERS)?;
+    let mut fixture = RestartFixture::open(setting, EXTRA_SUBSCRIBERS)?;
     for round in 0..setting.rounds {
-        stage.simulator.dial_paced(CALLS, CALL_RATE)?;
-        stage.sleep(LONGEST_UP);
-        stage.kill()?;
+        fixture.simulator.dial_paced(CALLS, CALL_RATE)?;
+        fixture.sleep(LONGEST_UP);
+        fixture.kill()?;
         let absent = round % LONG_DOWNTIME_EVERY == LONG_DOWNTIME_EVERY - 1;
-        stage.sleep(if absent { LONG_DOWNTIME } else { LONGEST_DOWN });
-        if stage.rng.random_bool(0.5) {
-            stage.simulator.request(&Command::HangUp {
+        fixture.sleep(if absent { LONG_DOWNTIME } else { LONGEST_DOWN });
+        if fixture.rng.random_bool(0.5) {
+            fixture.simulator.request(&Command::HangUp {
                 from: setting.sessions,
                 sessions: Some(HANG_UPS),
                 by: HangUpMethod::Disconnect,
             })?;
         }
-        stage.spawn()?;
-        stage.wait_for_acknowledgements()?;
+        fixture.spawn()?;
+        fixture.wait_for_acknowledgements()?;
     }
-    stage.finish("storm", setting)
+    fixture.finish("storm", setting)
 }

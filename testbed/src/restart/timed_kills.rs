@@ -47,103 +47,103 @@ impl KillPoint {
 
 /// Kills the node at `moment` `setting.rounds` times; between the rounds the calls come up and end again.
 pub fn run_timed_kills(moment: KillPoint, setting: &RestartParams) -> Result<RestartResult, Error> {
-    let mut stage = RestartFixture::open(setting, EXTRA_SUBSCRIBERS)?;
+    let mut fixture = RestartFixture::open(setting, EXTRA_SUBSCRIBERS)?;
     for round in 0..setting.rounds {
         match moment {
-            KillPoint::Unacknowledged => kill_unacknowledged(&mut stage)?,
-            KillPoint::Hello => kill_after_hello(&mut stage, setting.tunnels)?,
-            KillPoint::Burst => kill_in_burst(&mut stage)?,
-            KillPoint::Held if round % 2 == 0 => kill_while_client_holds(&mut stage)?,
-            KillPoint::Held => kill_while_node_holds(&mut stage)?,
-            KillPoint::Opened => kill_after_opening(&mut stage)?,
+            KillPoint::Unacknowledged => kill_unacknowledged(&mut fixture)?,
+            KillPoint::Hello => kill_after_hello(&mut fixture, setting.tunnels)?,
+            KillPoint::Burst => kill_in_burst(&mut fixture)?,
+            KillPoint::Held if round % 2 == 0 => kill_while_client_holds(&mut fixture)?,
+            KillPoint::Held => kill_while_node_holds(&mut fixture)?,
+            KillPoint::Opened => kill_after_opening(&mut fixture)?,
         }
-        stage.sleep(LONGEST_DOWN);
-        stage.start()?;
-        stage.simulator.request(&Command::Hold { on: false })?;
-        stage.wait_for_setups()?;
-        stage.simulator.request(&Command::HangUp {
+        fixture.sleep(LONGEST_DOWN);
+        fixture.start()?;
+        fixture.simulator.request(&Command::Hold { on: false })?;
+        fixture.wait_for_setups()?;
+        fixture.simulator.request(&Command::HangUp {
             from: setting.sessions,
             sessions: None,
             by: HangUpMethod::Disconnect,
         })?;
-        stage.wait_for_acknowledgements()?;
+        fixture.wait_for_acknowledgements()?;
     }
-    stage.finish(moment.name(), setting)
+    fixture.finish(moment.name(), setting)
 }
 
-fn kill_unacknowledged(stage: &mut RestartFixture) -> Result<(), Error> {
+fn kill_unacknowledged(fixture: &mut RestartFixture) -> Result<(), Error> {
     let (count, delay) = (
-        stage.rng.random_range(1..=u64::from(FEW_CALLS)),
-        random_micros(stage, 1500),
+        fixture.rng.random_range(1..=u64::from(FEW_CALLS)),
+        random_micros(fixture, 1500),
     );
-    arm(stage, ProtocolMilestone::ControlSent, count, delay)?;
-    stage.simulator.dial(FEW_CALLS, None)?;
-    stage.await_kill(TRIGGER_TIMEOUT)
+    arm(fixture, ProtocolMilestone::ControlSent, count, delay)?;
+    fixture.simulator.dial(FEW_CALLS, None)?;
+    fixture.await_kill(TRIGGER_TIMEOUT)
 }
 
-fn kill_after_hello(stage: &mut RestartFixture, tunnels: u32) -> Result<(), Error> {
+fn kill_after_hello(fixture: &mut RestartFixture, tunnels: u32) -> Result<(), Error> {
     let (count, delay) = (
-        stage.rng.random_range(1..=u64::from(tunnels)),
-        random_micros(stage, 300),
+        fixture.rng.random_range(1..=u64::from(tunnels)),
+        random_micros(fixture, 300),
     );
-    arm(stage, ProtocolMilestone::HelloAcknowledged, count, delay)?;
-    stage.simulator.request(&Command::Hello)?;
-    stage.await_kill(TRIGGER_TIMEOUT)
+    arm(fixture, ProtocolMilestone::HelloAcknowledged, count, delay)?;
+    fixture.simulator.request(&Command::Hello)?;
+    fixture.await_kill(TRIGGER_TIMEOUT)
 }
 
-fn kill_in_burst(stage: &mut RestartFixture) -> Result<(), Error> {
+fn kill_in_burst(fixture: &mut RestartFixture) -> Result<(), Error> {
     let (count, delay) = (
-        stage.rng.random_range(1..=u64::from(EXTRA_SUBSCRIBERS)),
-        random_micros(stage, 30_000),
+        fixture.rng.random_range(1..=u64::from(EXTRA_SUBSCRIBERS)),
+        random_micros(fixture, 30_000),
     );
-    arm(stage, ProtocolMilestone::ControlSent, count, delay)?;
-    stage
+    arm(fixture, ProtocolMilestone::ControlSent, count, delay)?;
+    fixture
         .simulator
         .dial_paced(EXTRA_SUBSCRIBERS, f64::from(EXTRA_SUBSCRIBERS) / 0.1)?;
-    stage.await_kill(TRIGGER_TIMEOUT)
+    fixture.await_kill(TRIGGER_TIMEOUT)
 }
 
-fn kill_while_client_holds(stage: &mut RestartFixture) -> Result<(), Error> {
-    stage.simulator.request(&Command::Hold { on: true })?;
+fn kill_while_client_holds(fixture: &mut RestartFixture) -> Result<(), Error> {
+    fixture.simulator.request(&Command::Hold { on: true })?;
     arm(
-        stage,
+        fixture,
         ProtocolMilestone::Held,
         u64::from(FEW_CALLS),
         Duration::ZERO,
     )?;
-    stage.simulator.dial(FEW_CALLS, None)?;
-    stage.await_kill(TRIGGER_TIMEOUT)
+    fixture.simulator.dial(FEW_CALLS, None)?;
+    fixture.await_kill(TRIGGER_TIMEOUT)
 }
 
-fn kill_while_node_holds(stage: &mut RestartFixture) -> Result<(), Error> {
+fn kill_while_node_holds(fixture: &mut RestartFixture) -> Result<(), Error> {
     let (count, delay) = (
-        stage.rng.random_range(1..=u64::from(FEW_CALLS)),
-        random_micros(stage, 1000),
+        fixture.rng.random_range(1..=u64::from(FEW_CALLS)),
+        random_micros(fixture, 1000),
     );
-    arm(stage, ProtocolMilestone::AddressAcknowledged, count, delay)?;
-    stage.simulator.dial(FEW_CALLS, None)?;
-    stage.await_kill(TRIGGER_TIMEOUT)
+    arm(fixture, ProtocolMilestone::AddressAcknowledged, count, delay)?;
+    fixture.simulator.dial(FEW_CALLS, None)?;
+    fixture.await_kill(TRIGGER_TIMEOUT)
 }
 
-fn kill_after_opening(stage: &mut RestartFixture) -> Result<(), Error> {
-    let count = stage.rng.random_range(1..=u64::from(FEW_CALLS));
-    arm(stage, ProtocolMilestone::Opened, count, Duration::ZERO)?;
-    stage.simulator.dial(FEW_CALLS, None)?;
-    stage.await_kill(TRIGGER_TIMEOUT)
+fn kill_after_opening(fixture: &mut RestartFixture) -> Result<(), Error> {
+    let count = fixture.rng.random_range(1..=u64::from(FEW_CALLS));
+    arm(fixture, ProtocolMilestone::Opened, count, Duration::ZERO)?;
+    fixture.simulator.dial(FEW_CALLS, None)?;
+    fixture.await_kill(TRIGGER_TIMEOUT)
 }
 
 /// Arms a kill trigger. The simulator sends the signal itself, to avoid any delay.
 fn arm(
-    stage: &mut RestartFixture,
+    fixture: &mut RestartFixture,
     moment: ProtocolMilestone,
     count: u64,
     delay: Duration,
 ) -> Result<(), Error> {
-    let pid = stage.pid();
-    stage.simulator.request(&Command::Disarm)?;
-    Ok(stage.simulator.arm(moment, count, delay, Some(pid))?)
+    let pid = fixture.pid();
+    fixture.simulator.request(&Command::Disarm)?;
+    Ok(fixture.simulator.arm(moment, count, delay, Some(pid))?)
 }
 
-fn random_micros(stage: &mut RestartFixture, longest: u64) -> Duration {
-    Duration::from_micros(stage.rng.random_range(0..=longest))
+fn random_micros(fixture: &mut RestartFixture, longest: u64) -> Duration {
+    Duration::from_micros(fixture.rng.random_range(0..=longest))
 }

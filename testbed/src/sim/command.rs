@@ -59,7 +59,7 @@ impl Options {
             runs.len(),
             hours / spent * 60.0,
             runs.iter().map(|run| run.steps).sum::<u64>(),
-            runs.iter().map(|run| run.orders).sum::<u64>(),
+            runs.iter().map(|run| run.member_changes).sum::<u64>(),
         );
         let failed = runs
             .iter()

@@ -35,7 +35,7 @@ pub fn for_setup(setup: &SimulationParams) -> Config {
         echoes = if setup.echoes { 20 } else { 0 },
         first = lac::address(0).ip(),
     );
-    let mut section = |name: &str, keys: &str| writeln!(text, "{name}\n{keys}").expect("a string takes it");
+    let mut section = |name: &str, keys: &str| writeln!(text, "{name}\n{keys}").expect("infallible write");
     if setup.radius {
         section("[aaa]", "local = 'first'\npatience = '8s'");
         for address in ["192.0.2.10", "192.0.2.11"] {
@@ -46,14 +46,14 @@ pub fn for_setup(setup: &SimulationParams) -> Config {
             );
         }
     }
-    if setup.onward {
-        let next = remote_lns::address(setup.lines);
+    if setup.switching {
+        let next = remote_lns::address(setup.sites);
         section(
             "[[forward]]",
             &format!("name = 'onward'\nlacs = ['first']\nendpoints = ['{next}']\nipsec = 'routed'"),
         );
     }
-    for line in 0..setup.lines {
+    for line in 0..setup.sites {
         let (far, login) = (remote_lns::address(line), "user = 'we'\npassword = 'line'");
         let number = if line == 1 { "call_number = '0800'" } else { "" };
         section(

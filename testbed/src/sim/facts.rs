@@ -31,9 +31,9 @@ pub enum DatagramOrigin {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LossReason {
     /// The subscriber hung up, or the LAC cleared the call, closed the tunnel or restarted.
-    Wanted,
+    Intended,
     /// The LAC's control channel got no answer.
-    GaveUp,
+    TimedOut,
     /// The LNS renegotiated the link.
     Renegotiated,
     /// The LNS ended the link.
@@ -47,19 +47,19 @@ pub enum LossReason {
 impl From<DownReason> for LossReason {
     fn from(why: DownReason) -> Self {
         match why {
-            DownReason::Wanted => Self::Wanted,
+            DownReason::Wanted => Self::Intended,
             DownReason::Renegotiated => Self::Renegotiated,
             DownReason::Terminated => Self::Terminated,
         }
     }
 }
 
-/// An event in a node's handling of traffic counters. `heard` lists the nodes that have certainly answered
+/// An event in a node's handling of traffic counters. `responders` lists the nodes that have certainly answered
 /// its query.
 #[derive(Debug)]
 pub enum BillingEvent {
     /// A process has loaded its counter files and starts counting.
-    Began,
+    Started,
     Forwarded {
         id: String,
         octets: u64,
@@ -69,21 +69,21 @@ pub enum BillingEvent {
         id: String,
         by_node: Vec<(u64, u64)>,
     },
-    Asked {
+    Queried {
         ids: Vec<String>,
         is_for_stop: bool,
     },
     Interim {
         id: String,
         octets: u64,
-        heard: Vec<u64>,
+        responders: Vec<u64>,
     },
     /// A Stop's final counters are proposed to the session table. `closed` lists the nodes that had seen the
     /// session end.
     Stop {
         id: String,
         octets: u64,
-        heard: Vec<u64>,
+        responders: Vec<u64>,
         closed: Vec<u64>,
     },
 }
@@ -128,8 +128,8 @@ pub enum ObservedEvent {
         tunnel: TunnelId,
         nr: u16,
     },
-    /// A PPP frame arrives at call `serial`. It was generated for call `meant_for`.
-    FrameAtLac { lac: usize, serial: u32, meant_for: u32 },
+    /// A PPP frame arrives at call `serial`. It was generated for call `intended`.
+    FrameAtLac { lac: usize, serial: u32, intended: u32 },
     /// A subscriber's interface comes up.
     ClientUp {
         lac: usize,
@@ -151,21 +151,21 @@ pub enum ObservedEvent {
         loss: LossReason,
     },
     /// A LAC without a tunnel starts to open one.
-    TunnelWanted { lac: usize },
+    TunnelOpening { lac: usize },
     /// A tunnel of a LAC is up.
     TunnelUp { lac: usize },
     /// A site-to-site link went down, as seen by the remote LNS.
-    LineDown { line: usize, loss: LossReason },
+    SiteDown { line: usize, loss: LossReason },
     /// A remote LNS or the next LNS drops a link because its LCP echoes were not answered.
     EchoesLost { line: usize },
     /// A remote LNS dropped a tunnel because a message was not acknowledged.
-    FarGaveUp { line: usize },
+    RemoteTimedOut { line: usize },
     /// A node's table changed.
     Effect { node: u64, effect: Effect },
     /// The Raft membership changed, as seen by a node at log index `applied`.
     Members { applied: u64, members: Members },
     /// A node's session table has run one iteration.
-    Turn { node: u64 },
+    TableStep { node: u64 },
     /// A node accepts a subscriber's login.
     Granted {
         tunnel: TunnelId,
@@ -173,7 +173,7 @@ pub enum ObservedEvent {
         address: Ipv4Addr,
     },
     /// PPP starts for a session, or resumes if its link is already open.
-    Begun { tunnel: TunnelId, session: SessionId },
+    PppStarted { tunnel: TunnelId, session: SessionId },
     /// The table has rejected a proposed change to a session.
     Refused { tunnel: TunnelId, session: SessionId },
     /// A RADIUS server sends an Access-Accept.
@@ -183,7 +183,7 @@ pub enum ObservedEvent {
         class: Vec<u8>,
     },
     /// A node has received a Disconnect-Request for this call.
-    DisconnectOrdered { serial: CallNumber },
+    DisconnectRequested { serial: CallNumber },
     /// The accounting server has received a record.
     Accounted {
         sequence: u64,
@@ -195,17 +195,17 @@ pub enum ObservedEvent {
     /// A session's traffic total over all nodes, as one node would report it.
     Counted { node: u64, id: String, octets: u64 },
     /// Recorded only in runs that check billing.
-    Billing { node: u64, what: BillingEvent },
+    Billing { node: u64, event: BillingEvent },
     /// The leader moves the tunnel groups of node `from`, which cannot reach the LACs or the core, to the
-    /// nodes in `heirs`.
-    StepsAside { node: u64, from: u64, heirs: Vec<u64> },
+    /// nodes in `targets`.
+    Handover { node: u64, from: u64, targets: Vec<u64> },
     /// A node has used the MPPE keys from the key chain position `from` up to packet number `until`.
     KeysUsed {
         from: holdfast_dataplane::mppe::KeyChain,
         until: u64,
     },
     /// A process exits without being killed.
-    Died { node: u64, why: String },
+    Died { node: u64, reason: String },
     /// A node relays a datagram that has already been relayed `before` times.
     Relayed { node: u64, before: u32 },
 }

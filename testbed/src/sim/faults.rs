@@ -20,48 +20,48 @@ const VOTERS_MAX: usize = 5;
 /// A fault to inject, with its duration.
 #[derive(Clone, Debug)]
 pub enum Fault {
-    Die {
+    Crash {
         node: u64,
-        death: CrashKind,
-        lasts: Duration,
+        crash: CrashKind,
+        duration: Duration,
     },
-    AllDie {
-        death: CrashKind,
-        lasts: Duration,
+    CrashAll {
+        crash: CrashKind,
+        duration: Duration,
     },
-    Stop {
+    Pause {
         node: u64,
-        lasts: Duration,
+        duration: Duration,
     },
     /// The leader is paused with another node's proposals pending. That node crashes and restarts. The leader
     /// processes the old proposals when it resumes.
-    StopLeader {
+    PauseLeader {
         leader: u64,
         other: u64,
         dies_after: Duration,
-        lasts: Duration,
+        duration: Duration,
     },
     /// A node's proposals are delayed, and the node restarts before the others detect a failure. The
     /// proposals of its old process then arrive among those of the new one.
-    Overtaken {
+    LateProposals {
         leader: u64,
         other: u64,
         dies_after: Duration,
-        lasts: Duration,
+        duration: Duration,
     },
-    Cut {
-        ways: Vec<(NetworkHost, NetworkHost)>,
-        lasts: Duration,
+    Partition {
+        paths: Vec<(NetworkHost, NetworkHost)>,
+        duration: Duration,
     },
     /// A firewall stops datagrams between nodes, while streams pass.
-    CutDatagrams {
-        ways: Vec<(NetworkHost, NetworkHost)>,
-        lasts: Duration,
+    BlockDatagrams {
+        paths: Vec<(NetworkHost, NetworkHost)>,
+        duration: Duration,
     },
     /// A firewall blocks streams between nodes, while datagrams pass.
-    CutStreams {
-        ways: Vec<(NetworkHost, NetworkHost)>,
-        lasts: Duration,
+    BlockStreams {
+        paths: Vec<(NetworkHost, NetworkHost)>,
+        duration: Duration,
     },
     /// The links of these nodes to the LACs' router or to the core router fail. A router restart affects all
     /// nodes.
@@ -69,14 +69,14 @@ pub enum Fault {
         nodes: Vec<u64>,
         side: UplinkNetwork,
         lost: LossDirection,
-        lasts: Duration,
+        duration: Duration,
     },
     SlowDisk {
         node: u64,
         sync: Duration,
-        lasts: Duration,
+        duration: Duration,
     },
-    Shuffle,
+    EcmpRehash,
     ClockJump {
         node: u64,
         ahead: Duration,
@@ -87,18 +87,18 @@ pub enum Fault {
         epoch: Duration,
     },
     /// An operator command moves tunnel groups or the Raft leadership.
-    Ordered {
+    Command {
         node: u64,
         request: OperatorCommand,
     },
     /// Members are added or removed.
     Members {
-        orders: Vec<MembershipCommand>,
+        commands: Vec<MembershipCommand>,
     },
     /// A node is lost permanently and replaced by a new one.
     DiskLost {
         node: u64,
-        orders: Vec<MembershipCommand>,
+        commands: Vec<MembershipCommand>,
     },
     LacRestart {
         lac: usize,
@@ -109,21 +109,21 @@ impl Fault {
     /// Returns how long the fault may disrupt the whole cluster.
     pub fn lasts(&self) -> Duration {
         match self {
-            Self::Die { lasts, .. }
-            | Self::AllDie { lasts, .. }
-            | Self::Stop { lasts, .. }
-            | Self::StopLeader { lasts, .. }
-            | Self::Overtaken { lasts, .. }
-            | Self::Cut { lasts, .. }
-            | Self::CutDatagrams { lasts, .. }
-            | Self::CutStreams { lasts, .. }
-            | Self::SlowDisk { lasts, .. } => *lasts,
+            Self::Crash { duration, .. }
+            | Self::CrashAll { duration, .. }
+            | Self::Pause { duration, .. }
+            | Self::PauseLeader { duration, .. }
+            | Self::LateProposals { duration, .. }
+            | Self::Partition { duration, .. }
+            | Self::BlockDatagrams { duration, .. }
+            | Self::BlockStreams { duration, .. }
+            | Self::SlowDisk { duration, .. } => *duration,
             Self::ClockJump { ahead, .. } => *ahead,
             // After BFD detection, other nodes take over if there are any: see `World::check_links`.
-            Self::Links { lasts, .. } => BFD_DETECTION_TIME.1.min(*lasts),
-            Self::Shuffle
+            Self::Links { duration, .. } => BFD_DETECTION_TIME.1.min(*duration),
+            Self::EcmpRehash
             | Self::SetWallClock { .. }
-            | Self::Ordered { .. }
+            | Self::Command { .. }
             | Self::Members { .. }
             | Self::DiskLost { .. }
             | Self::LacRestart { .. } => Duration::ZERO,
@@ -132,86 +132,86 @@ impl Fault {
 
     /// Chooses the next fault at random. The match has one arm per kind, and the size of its range is the
     /// kind's weight.
-    pub fn draw(dice: &mut SimRng, world: &World) -> Self {
+    pub fn draw(rng: &mut SimRng, world: &World) -> Self {
         let in_service = world.machines().filter(|machine| !machine.is_retired());
         let nodes: Vec<u64> = in_service.map(|machine| machine.id()).collect();
-        let any = dice.pick(&nodes).expect("there are nodes");
+        let any = rng.pick(&nodes).expect("there are nodes");
         // Choose the leader more often than other nodes.
-        let node = world.leader().filter(|_| dice.happens(400)).unwrap_or(any);
-        let lac = dice.index(world.lacs().len().max(1));
-        let death = if dice.happens(500) {
+        let node = world.leader().filter(|_| rng.happens(400)).unwrap_or(any);
+        let lac = rng.index(world.lacs().len().max(1));
+        let death = if rng.happens(500) {
             CrashKind::Killed
         } else {
             CrashKind::PowerLoss
         };
-        let overtaken = Self::Overtaken {
+        let overtaken = Self::LateProposals {
             leader: world.leader().unwrap_or(node),
             other: any,
-            dies_after: dice.millis(5, 80),
-            lasts: dice.millis(60, 200),
+            dies_after: rng.millis(5, 80),
+            duration: rng.millis(60, 200),
         };
-        if world.has_short_crashes() && dice.happens(700) {
+        if world.has_short_crashes() && rng.happens(700) {
             return overtaken;
         }
-        if world.has_link_faults() && dice.happens(300) {
-            return draw_link_fault(dice, node, &nodes);
+        if world.has_link_faults() && rng.happens(300) {
+            return draw_link_fault(rng, node, &nodes);
         }
         // Only some runs change the membership.
         let kinds = if world.has_membership_changes() { 132 } else { 114 };
-        match dice.below(kinds) {
-            0..24 => Self::Die {
+        match rng.below(kinds) {
+            0..24 => Self::Crash {
                 node,
-                death,
-                lasts: dice.millis(50, 8_000),
+                crash: death,
+                duration: rng.millis(50, 8_000),
             },
-            24..30 => Self::AllDie {
-                death,
-                lasts: dice.millis(100, 10_000),
+            24..30 => Self::CrashAll {
+                crash: death,
+                duration: rng.millis(100, 10_000),
             },
-            30..36 => Self::StopLeader {
+            30..36 => Self::PauseLeader {
                 leader: world.leader().unwrap_or(node),
                 other: any,
-                dies_after: dice.millis(0, 250),
-                lasts: dice.millis(2_000, 7_000),
+                dies_after: rng.millis(0, 250),
+                duration: rng.millis(2_000, 7_000),
             },
-            36..45 => Self::Stop {
+            36..45 => Self::Pause {
                 node,
-                lasts: dice.millis(20, 8_000),
+                duration: rng.millis(20, 8_000),
             },
-            45..57 => Self::Cut {
-                ways: draw_partition(dice, node, &nodes),
-                lasts: dice.millis(50, 10_000),
+            45..57 => Self::Partition {
+                paths: draw_partition(rng, node, &nodes),
+                duration: rng.millis(50, 10_000),
             },
-            57..62 => Self::CutDatagrams {
-                ways: draw_partition(dice, node, &nodes),
-                lasts: dice.millis(50, 20_000),
+            57..62 => Self::BlockDatagrams {
+                paths: draw_partition(rng, node, &nodes),
+                duration: rng.millis(50, 20_000),
             },
-            62..70 => Self::Cut {
-                ways: vec![if dice.happens(500) {
+            62..70 => Self::Partition {
+                paths: vec![if rng.happens(500) {
                     (NetworkHost::Lac(lac), NetworkHost::Node(node))
                 } else {
                     (NetworkHost::Node(node), NetworkHost::Lac(lac))
                 }],
-                lasts: dice.millis(50, 5_000),
+                duration: rng.millis(50, 5_000),
             },
             70..78 => Self::SlowDisk {
                 node,
-                sync: dice.millis(5, 120),
-                lasts: dice.millis(1_000, 10_000),
+                sync: rng.millis(5, 120),
+                duration: rng.millis(1_000, 10_000),
             },
-            78..88 => Self::Shuffle,
+            78..88 => Self::EcmpRehash,
             88..94 => Self::ClockJump {
                 node,
-                ahead: dice.millis(20, 5_000),
+                ahead: rng.millis(20, 5_000),
             },
             94..100 => Self::LacRestart { lac },
             100..102 => Self::SetWallClock {
                 node,
-                epoch: dice.between(Duration::ZERO, WALL_CLOCK_MAX),
+                epoch: rng.between(Duration::ZERO, WALL_CLOCK_MAX),
             },
-            102..112 => Self::Ordered {
+            102..112 => Self::Command {
                 node: any,
-                request: match dice.below(8) {
+                request: match rng.below(8) {
                     0..3 => OperatorCommand::Drain(node),
                     3..5 => OperatorCommand::Undrain(node),
                     5..7 => OperatorCommand::Rebalance,
@@ -219,94 +219,94 @@ impl Fault {
                 },
             },
             112..114 => overtaken,
-            _ if world.is_idle() => reconfigure(dice, world),
-            _ => Self::Shuffle,
+            _ if world.is_idle() => reconfigure(rng, world),
+            _ => Self::EcmpRehash,
         }
     }
 }
 
 /// Chooses a failure of router links or of the streams between nodes.
-fn draw_link_fault(dice: &mut SimRng, node: u64, nodes: &[u64]) -> Fault {
-    if dice.happens(200) {
-        return Fault::CutStreams {
-            ways: draw_partition(dice, node, nodes),
-            lasts: dice.millis(50, 20_000),
+fn draw_link_fault(rng: &mut SimRng, node: u64, nodes: &[u64]) -> Fault {
+    if rng.happens(200) {
+        return Fault::BlockStreams {
+            paths: draw_partition(rng, node, nodes),
+            duration: rng.millis(50, 20_000),
         };
     }
-    let nodes = match dice.below(10) {
+    let nodes = match rng.below(10) {
         0..5 => vec![node],
-        5..7 => nodes.iter().copied().filter(|_| dice.happens(500)).collect(),
+        5..7 => nodes.iter().copied().filter(|_| rng.happens(500)).collect(),
         _ => nodes.to_vec(),
     };
     Fault::Links {
         nodes,
-        side: if dice.happens(600) {
+        side: if rng.happens(600) {
             UplinkNetwork::Lacs
         } else {
             UplinkNetwork::Core
         },
-        lost: match dice.below(4) {
+        lost: match rng.below(4) {
             0 => LossDirection::ToNode,
             1 => LossDirection::FromNode,
             _ => LossDirection::Everything,
         },
-        lasts: match dice.happens(500) {
-            true => dice.millis(50, 5_000),
-            false => dice.millis(5_000, 60_000),
+        duration: match rng.happens(500) {
+            true => rng.millis(50, 5_000),
+            false => rng.millis(5_000, 60_000),
         },
     }
 }
 
 /// Chooses the paths of a partition between `node` and one or all other nodes, in one or both directions.
-pub(super) fn draw_partition(dice: &mut SimRng, node: u64, nodes: &[u64]) -> Vec<(NetworkHost, NetworkHost)> {
+pub(super) fn draw_partition(rng: &mut SimRng, node: u64, nodes: &[u64]) -> Vec<(NetworkHost, NetworkHost)> {
     let others: Vec<u64> = nodes.iter().copied().filter(|other| *other != node).collect();
-    let chosen = match dice.happens(500) {
+    let chosen = match rng.happens(500) {
         true => others,
-        false => dice.pick(&others).into_iter().collect(),
+        false => rng.pick(&others).into_iter().collect(),
     };
-    let (there, back) = match dice.below(4) {
+    let (forward, back) = match rng.below(4) {
         0 => (true, false),
         1 => (false, true),
         _ => (true, true),
     };
-    let mut ways = Vec::new();
+    let mut paths = Vec::new();
     for other in chosen {
-        if there {
-            ways.push((NetworkHost::Node(node), NetworkHost::Node(other)));
+        if forward {
+            paths.push((NetworkHost::Node(node), NetworkHost::Node(other)));
         }
         if back {
-            ways.push((NetworkHost::Node(other), NetworkHost::Node(node)));
+            paths.push((NetworkHost::Node(other), NetworkHost::Node(node)));
         }
     }
-    ways
+    paths
 }
 
 /// Grows a small cluster, shrinks a large one, or replaces a node whose disk is lost.
-fn reconfigure(dice: &mut SimRng, world: &World) -> Fault {
+fn reconfigure(rng: &mut SimRng, world: &World) -> Fault {
     let removable = world.removable();
     let voters = world.members().voters.len();
     let next = world.next_node();
-    let lost = dice.pick(&removable);
+    let lost = rng.pick(&removable);
     match lost {
         // With two voters, the survivor would have no quorum.
-        Some(node) if voters >= 3 && dice.happens(400) => {
-            let mut orders = vec![MembershipCommand::Add(next), MembershipCommand::Remove(node)];
-            if dice.happens(500) {
-                orders.reverse();
+        Some(node) if voters >= 3 && rng.happens(400) => {
+            let mut commands = vec![MembershipCommand::Add(next), MembershipCommand::Remove(node)];
+            if rng.happens(500) {
+                commands.reverse();
             }
-            Fault::DiskLost { node, orders }
+            Fault::DiskLost { node, commands }
         }
         _ if voters < VOTERS_MAX => Fault::Members {
-            orders: (next..)
+            commands: (next..)
                 .take(VOTERS_MAX - voters)
                 .map(MembershipCommand::Add)
                 .collect(),
         },
         _ => {
-            let first = dice.index(removable.len());
+            let first = rng.index(removable.len());
             let leaving = removable.iter().cycle().skip(first).take(VOTERS_MAX - 3);
             Fault::Members {
-                orders: leaving.copied().map(MembershipCommand::Remove).collect(),
+                commands: leaving.copied().map(MembershipCommand::Remove).collect(),
             }
         }
     }
@@ -322,31 +322,33 @@ mod tests {
     /// Names the kind of a fault, ignoring its parameters.
     fn kind(fault: &Fault) -> &'static str {
         match fault {
-            Fault::Die {
-                death: CrashKind::Killed,
+            Fault::Crash {
+                crash: CrashKind::Killed,
                 ..
             } => "killed",
-            Fault::Die {
-                death: CrashKind::PowerLoss,
+            Fault::Crash {
+                crash: CrashKind::PowerLoss,
                 ..
             } => "power loss with a torn write",
-            Fault::AllDie {
-                death: CrashKind::Killed,
+            Fault::CrashAll {
+                crash: CrashKind::Killed,
                 ..
             } => "all killed",
-            Fault::AllDie {
-                death: CrashKind::PowerLoss,
+            Fault::CrashAll {
+                crash: CrashKind::PowerLoss,
                 ..
             } => "power loss of the whole cluster",
-            Fault::Stop { .. } => "stall",
-            Fault::StopLeader { .. } => "stall of the leader, and a crash",
-            Fault::Overtaken { .. } => "proposals of a process that has exited",
-            Fault::Cut { ways, .. } => match ways.iter().any(|(from, to)| ways.contains(&(*to, *from))) {
-                true => "partition",
-                false => "partition in one direction",
-            },
-            Fault::CutDatagrams { .. } => "no datagrams",
-            Fault::CutStreams { .. } => "no streams",
+            Fault::Pause { .. } => "stall",
+            Fault::PauseLeader { .. } => "stall of the leader, and a crash",
+            Fault::LateProposals { .. } => "proposals of a process that has exited",
+            Fault::Partition { paths, .. } => {
+                match paths.iter().any(|(from, to)| paths.contains(&(*to, *from))) {
+                    true => "partition",
+                    false => "partition in one direction",
+                }
+            }
+            Fault::BlockDatagrams { .. } => "no datagrams",
+            Fault::BlockStreams { .. } => "no streams",
             Fault::Links { lost, .. } if *lost != LossDirection::Everything => {
                 "a link that fails in one direction"
             }
@@ -357,16 +359,16 @@ mod tests {
                 (_, UplinkNetwork::Core) => "restart of the core's router",
             },
             Fault::SlowDisk { .. } => "slow disk",
-            Fault::Shuffle => "ECMP reshuffle",
+            Fault::EcmpRehash => "ECMP reshuffle",
             Fault::ClockJump { .. } => "clock jump",
             Fault::SetWallClock { .. } => "wall clock set",
-            Fault::Ordered { request, .. } => match request {
+            Fault::Command { request, .. } => match request {
                 OperatorCommand::Drain(_) => "drain",
                 OperatorCommand::Undrain(_) => "undrain",
                 OperatorCommand::Rebalance => "rebalance",
                 OperatorCommand::PassLead => "leader transfer",
             },
-            Fault::Members { orders } => match orders[0] {
+            Fault::Members { commands } => match commands[0] {
                 MembershipCommand::Add(_) => "growth",
                 MembershipCommand::Remove(_) => "shrinking",
             },
@@ -378,16 +380,14 @@ mod tests {
     fn drawn(nodes: u64) -> BTreeSet<&'static str> {
         let setup = SimulationParams {
             reconfigured: true,
-            hasty: false,
-            wayward: true,
+            brief_crashes: false,
+            link_faults: true,
             ..SimulationParams::of_seed(1, Some(nodes), 1, None)
         };
         let mut world = World::new(setup);
         while world.step(Duration::from_secs(4)).is_some() {}
-        let mut dice = SimRng::new(1, 1);
-        (0..3_000)
-            .map(|_| kind(&Fault::draw(&mut dice, &world)))
-            .collect()
+        let mut rng = SimRng::new(1, 1);
+        (0..3_000).map(|_| kind(&Fault::draw(&mut rng, &world))).collect()
     }
 
     #[test]

@@ -56,7 +56,7 @@ pub struct Lac {
     pub is_like_xl2tpd: bool,
     /// Whether the last control message came from a node in ride-through: it has no quorum, and only
     /// acknowledges and discards messages.
-    is_ridden_through: bool,
+    in_ride_through: bool,
     first_copies: sequence::FirstTransmissions,
     line: caller::Lac,
     /// Set if the LAC uses L2TPv3.
@@ -67,18 +67,18 @@ pub struct Lac {
     /// When to open a new tunnel after this one has closed. The closed tunnel keeps acknowledging until then.
     reopen_at: Option<Duration>,
     /// Closed tunnels that still acknowledge retransmissions, with their expiry times.
-    mourned: Vec<(Duration, Connection)>,
+    lingering: Vec<(Duration, Connection)>,
     subscribers: Vec<SubscriberDialState>,
     /// Subscriber index of each call.
-    of_call: BTreeMap<SessionId, usize>,
+    by_call: BTreeMap<SessionId, usize>,
     settings: Settings,
     next_serial: CallNumber,
     /// Time of the next random action of the LAC or a subscriber.
-    whim_at: Option<Duration>,
-    whim_every: Duration,
-    dice: SimRng,
+    action_at: Option<Duration>,
+    action_interval: Duration,
+    rng: SimRng,
     out: Vec<Vec<u8>>,
-    facts: Vec<ObservedEvent>,
+    events: Vec<ObservedEvent>,
 }
 
 /// Returns the source address of a LAC.
@@ -87,7 +87,7 @@ pub fn address(number: usize) -> SocketAddr {
 }
 
 impl Lac {
-    pub fn new(now: Duration, number: usize, subscribers: usize, mut dice: SimRng) -> Self {
+    pub fn new(now: Duration, number: usize, subscribers: usize, mut rng: SimRng) -> Self {
         // The first LAC has IPsec instead of a secret.
         let secret = (number > 0).then(|| TUNNEL_SECRET.into());
         let options = v3::Options {
@@ -95,7 +95,7 @@ impl Lac {
             cookie: COOKIE,
             ..v3::Options::default()
         };
-        let v3 = dice
+        let v3 = rng
             .happens(WITH_L2TPV3)
             .then(|| v3::V2ToV3Translator::new(options));
         let name = if v3.is_some() && number > 0 {
@@ -105,47 +105,47 @@ impl Lac {
         };
         let settings = Settings {
             host_name: format!("{name}{number}").into_bytes(),
-            hello_interval: dice.millis(4_000, 15_000),
+            hello_interval: rng.millis(4_000, 15_000),
             ..Settings::default()
         };
         let local = TunnelId::new(0x1000 + number as u16).expect("not zero");
-        let whim_every = dice.millis(200, 4_000);
+        let action_interval = rng.millis(200, 4_000);
         Self {
             number,
             address: address(number),
             line: caller::Lac::new(now, local, settings.clone()),
             is_like_xl2tpd: false,
-            is_ridden_through: false,
+            in_ride_through: false,
             first_copies: BTreeMap::new(),
             v3,
             attempt: 0,
             established: false,
             has_left: false,
             reopen_at: None,
-            mourned: Vec::new(),
-            of_call: BTreeMap::new(),
+            lingering: Vec::new(),
+            by_call: BTreeMap::new(),
             subscribers: vec![SubscriberDialState::Waiting { until: now }; subscribers],
             settings,
             // Call serial numbers are unique across LACs.
             next_serial: (number as CallNumber) << 24,
-            whim_at: Some(now + whim_every),
-            whim_every,
-            dice,
+            action_at: Some(now + action_interval),
+            action_interval,
+            rng,
             out: Vec::new(),
-            facts: vec![ObservedEvent::TunnelWanted { lac: number }],
+            events: vec![ObservedEvent::TunnelOpening { lac: number }],
         }
     }
 
     /// Stops the random actions, such as hang-ups.
     pub fn stop_random_actions(&mut self) {
-        self.whim_at = None;
+        self.action_at = None;
     }
 
     /// Closes the tunnel, and opens no other.
     pub fn leave(&mut self, now: Duration) {
         self.has_left = true;
         self.line.connection.close(now, ResultCode::new(6));
-        self.end_tunnel(now, LossReason::Wanted);
+        self.end_tunnel(now, LossReason::Intended);
         self.process_events(now);
     }
 
@@ -158,10 +158,10 @@ impl Lac {
     }
 
     pub fn all_up(&self) -> bool {
-        let wanting = self.subscribers.iter();
-        let wanting = wanting.filter(|subscriber| !matches!(subscriber, SubscriberDialState::Away));
+        let active = self.subscribers.iter();
+        let active = active.filter(|subscriber| !matches!(subscriber, SubscriberDialState::Away));
         let are_answered = self.line.calls.values().all(|call| call.client.is_answered());
-        self.established && self.subscribers_up() == wanting.count() && are_answered
+        self.established && self.subscribers_up() == active.count() && are_answered
     }
 
     /// Describes the state of the tunnel and its calls for a failure report.
@@ -204,12 +204,12 @@ impl Lac {
                     if self.is_for_earlier_tunnel(packet.header.ns, about) || self.ignores(&packet) {
                         return;
                     }
-                    self.is_ridden_through = matches!(about, DatagramOrigin::RideThrough(_));
+                    self.in_ride_through = matches!(about, DatagramOrigin::RideThrough(_));
                     // Invalid messages are dropped.
                     let _ = self.line.connection.handle_input(now, datagram);
                     self.note_control(packet.header.nr, about);
                 } else {
-                    for (_, connection) in &mut self.mourned {
+                    for (_, connection) in &mut self.lingering {
                         if packet.header.tunnel == Some(connection.local()) {
                             let _ = connection.handle_input(now, datagram);
                         }
@@ -221,11 +221,11 @@ impl Lac {
                     .session
                     .and_then(|session| self.line.calls.get_mut(&session));
                 let Some(call) = call else { return };
-                if let DatagramOrigin::Call(meant_for) = about {
-                    self.facts.push(ObservedEvent::FrameAtLac {
+                if let DatagramOrigin::Call(intended) = about {
+                    self.events.push(ObservedEvent::FrameAtLac {
                         lac: self.number,
                         serial: call.serial,
-                        meant_for,
+                        intended,
                     });
                 }
                 call.client.handle_input(now, packet.payload);
@@ -253,7 +253,7 @@ impl Lac {
         if let DatagramOrigin::Tunnel(tunnel) = about
             && self.line.connection.peer().tunnel == Some(tunnel)
         {
-            self.facts.push(ObservedEvent::ControlAtLac {
+            self.events.push(ObservedEvent::ControlAtLac {
                 lac: self.number,
                 attempt: self.attempt,
                 tunnel,
@@ -267,15 +267,19 @@ impl Lac {
             self.open_tunnel(now, false);
         }
         self.line.connection.handle_timeout(now);
-        self.mourned.retain(|(until, _)| *until > now);
-        for (_, connection) in &mut self.mourned {
+        self.lingering.retain(|(until, _)| *until > now);
+        for (_, connection) in &mut self.lingering {
             connection.handle_timeout(now);
         }
         for call in self.line.calls.values_mut() {
             call.client.handle_timeout(now);
         }
-        if self.whim_at.is_some_and(|at| at <= now) {
-            self.whim_at = Some(now + self.dice.between(self.whim_every / 8, self.whim_every * 2));
+        if self.action_at.is_some_and(|at| at <= now) {
+            self.action_at = Some(
+                now + self
+                    .rng
+                    .between(self.action_interval / 8, self.action_interval * 2),
+            );
             self.do_random_action(now);
         }
         self.process_events(now);
@@ -291,17 +295,21 @@ impl Lac {
             .calls
             .values()
             .filter_map(|call| call.client.poll_timeout());
-        let mourned = self
-            .mourned
+        let lingering = self
+            .lingering
             .iter()
             .flat_map(|(until, connection)| [Some(*until), connection.poll_timeout()]);
-        [self.line.connection.poll_timeout(), self.reopen_at, self.whim_at]
-            .into_iter()
-            .chain(mourned)
-            .flatten()
-            .chain(waiting)
-            .chain(clients)
-            .min()
+        [
+            self.line.connection.poll_timeout(),
+            self.reopen_at,
+            self.action_at,
+        ]
+        .into_iter()
+        .chain(lingering)
+        .flatten()
+        .chain(waiting)
+        .chain(clients)
+        .min()
     }
 
     /// Removes and returns the datagrams for the LNS.
@@ -314,19 +322,19 @@ impl Lac {
     }
 
     pub fn take_facts(&mut self) -> Vec<ObservedEvent> {
-        std::mem::take(&mut self.facts)
+        std::mem::take(&mut self.events)
     }
 
     /// Discards all state and opens a new tunnel from the same port, with the same or a new ID. Sometimes the
     /// subscribers do not redial, so that no new call replaces their stale sessions on the LNS.
     pub fn restart(&mut self, now: Duration) {
-        self.end_calls(now, &LossReason::Wanted);
-        if self.dice.happens(NO_REDIAL_PER_MILLE) {
+        self.end_calls(now, &LossReason::Intended);
+        if self.rng.happens(NO_REDIAL_PER_MILLE) {
             self.subscribers.fill(SubscriberDialState::Away);
         }
-        let same = self.dice.happens(500);
+        let same = self.rng.happens(500);
         self.open_tunnel(now, same);
-        self.mourned.clear();
+        self.lingering.clear();
         self.process_events(now);
     }
 
@@ -334,24 +342,26 @@ impl Lac {
         let local = match same_id {
             true => self.line.connection.local(),
             false => loop {
-                let drawn = TunnelId::new(self.dice.below(0x1_0000) as u16);
-                if let Some(id) = drawn.filter(|id| self.mourned.iter().all(|(_, old)| old.local() != *id)) {
+                let drawn = TunnelId::new(self.rng.below(0x1_0000) as u16);
+                if let Some(id) = drawn.filter(|id| self.lingering.iter().all(|(_, old)| old.local() != *id))
+                {
                     break id;
                 }
             },
         };
         let next = Connection::initiate(self.settings.clone(), now, local);
         let over = std::mem::replace(&mut self.line.connection, next);
-        self.mourned.push((now + CLOSED_TUNNEL_LINGER, over));
+        self.lingering.push((now + CLOSED_TUNNEL_LINGER, over));
         self.attempt += 1;
         self.first_copies.clear();
         (self.established, self.reopen_at) = (false, None);
-        self.facts.push(ObservedEvent::TunnelWanted { lac: self.number });
+        self.events
+            .push(ObservedEvent::TunnelOpening { lac: self.number });
     }
 
     /// Sends an LCP echo for every subscriber, and performs one random action.
     pub fn send_burst(&mut self, now: Duration) {
-        if self.whim_at.is_some() {
+        if self.action_at.is_some() {
             self.line
                 .calls
                 .values_mut()
@@ -365,22 +375,18 @@ impl Lac {
     /// rarely a StopCCN.
     fn do_random_action(&mut self, now: Duration) {
         let sessions: Vec<_> = self.line.calls.keys().copied().collect();
-        let Some(session) = self.dice.pick(&sessions) else {
+        let Some(session) = self.rng.pick(&sessions) else {
             return;
         };
-        let call = self
-            .line
-            .calls
-            .get_mut(&session)
-            .expect("it was picked from them");
-        match self.dice.below(200) {
+        let call = self.line.calls.get_mut(&session).expect("the chosen call exists");
+        match self.rng.below(200) {
             0..110 => call.client.send_echo(),
             110..130 => call.client.renegotiate(now),
             130..160 if call.client.is_up() => call.client.hang_up(now),
             160..199 => self.clear_call(now, session),
             199 if self.established => {
                 self.line.connection.close(now, ResultCode::new(6));
-                self.end_tunnel(now, LossReason::Wanted);
+                self.end_tunnel(now, LossReason::Intended);
             }
             _ => {}
         }
@@ -388,7 +394,7 @@ impl Lac {
 
     fn clear_call(&mut self, now: Duration, session: SessionId) {
         if self.line.clear_call(now, session) {
-            self.end_call(now, session, LossReason::Wanted);
+            self.end_call(now, session, LossReason::Intended);
         }
     }
 
@@ -405,7 +411,7 @@ impl Lac {
         match event {
             Event::Established => {
                 self.established = true;
-                self.facts.push(ObservedEvent::TunnelUp { lac: self.number });
+                self.events.push(ObservedEvent::TunnelUp { lac: self.number });
             }
             Event::CallAnswered { local, peer } => {
                 if let Some(call) = self.line.calls.get_mut(&local) {
@@ -426,7 +432,7 @@ impl Lac {
             }
             Event::Closed(reason) => {
                 let loss = match reason {
-                    CloseReason::NoAnswer => LossReason::GaveUp,
+                    CloseReason::NoAnswer => LossReason::TimedOut,
                     other => LossReason::Closed(format!("{other:?}")),
                 };
                 self.end_tunnel(now, loss);
@@ -443,7 +449,7 @@ impl Lac {
             for event in std::mem::take(&mut call.client.events) {
                 match (event, self.line.connection.peer().tunnel, call.peer) {
                     (ClientEvent::Up(address), Some(tunnel), Some(session)) => {
-                        self.facts.push(ObservedEvent::ClientUp {
+                        self.events.push(ObservedEvent::ClientUp {
                             lac: self.number,
                             serial: call.serial,
                             tunnel,
@@ -452,7 +458,7 @@ impl Lac {
                         });
                     }
                     (ClientEvent::Up(_), _, _) => {}
-                    (ClientEvent::Down(why), _, _) => self.facts.push(ObservedEvent::ClientDown {
+                    (ClientEvent::Down(why), _, _) => self.events.push(ObservedEvent::ClientDown {
                         lac: self.number,
                         serial: call.serial,
                         loss: why.into(),
@@ -502,7 +508,7 @@ impl Lac {
             return;
         }
         self.subscribers[subscriber] = SubscriberDialState::Calling;
-        self.of_call.insert(local, subscriber);
+        self.by_call.insert(local, subscriber);
     }
 
     fn end_call(&mut self, now: Duration, session: SessionId, loss: LossReason) {
@@ -515,20 +521,20 @@ impl Lac {
             ClientEvent::Up(_) | ClientEvent::Over => None,
         });
         for loss in before.chain(is_up.then_some(loss)) {
-            self.facts.push(ObservedEvent::ClientDown {
+            self.events.push(ObservedEvent::ClientDown {
                 lac: self.number,
                 serial: call.serial,
                 loss,
             });
         }
-        if let Some(subscriber) = self.of_call.remove(&session) {
+        if let Some(subscriber) = self.by_call.remove(&session) {
             // The node has discarded this hang-up. A redial would replace the stale session, and so hide
             // whether the LNS finds it with LCP echoes.
             self.subscribers[subscriber] =
-                match is_up && self.is_ridden_through && self.dice.happens(NO_REDIAL_PER_MILLE) {
+                match is_up && self.in_ride_through && self.rng.happens(NO_REDIAL_PER_MILLE) {
                     true => SubscriberDialState::Away,
                     false => SubscriberDialState::Waiting {
-                        until: now + self.dice.millis(500, 4_000),
+                        until: now + self.rng.millis(500, 4_000),
                     },
                 };
         }
@@ -543,21 +549,21 @@ impl Lac {
 
     fn end_tunnel(&mut self, now: Duration, loss: LossReason) {
         self.end_calls(now, &loss);
-        if loss != LossReason::Wanted {
-            self.facts.push(ObservedEvent::TunnelLost {
+        if loss != LossReason::Intended {
+            self.events.push(ObservedEvent::TunnelLost {
                 lac: self.number,
                 attempt: self.attempt,
                 loss,
             });
         }
         self.established = false;
-        self.reopen_at = (!self.has_left).then(|| now + self.dice.millis(500, 3_000));
+        self.reopen_at = (!self.has_left).then(|| now + self.rng.millis(500, 3_000));
     }
 
     fn transmit(&mut self, now: Duration) {
         let first = self.out.len();
-        let mourned = self.mourned.iter_mut().map(|(_, connection)| connection);
-        for connection in mourned.chain([&mut self.line.connection]) {
+        let lingering = self.lingering.iter_mut().map(|(_, connection)| connection);
+        for connection in lingering.chain([&mut self.line.connection]) {
             // Discard the events of closed tunnels.
             while connection.poll_event().is_some() {}
             connection.accept(now, connection.progress());

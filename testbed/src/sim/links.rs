@@ -31,9 +31,9 @@ pub enum LossDirection {
 #[derive(Clone, Copy, Debug)]
 pub struct LinkFailure {
     pub lost: LossDirection,
-    pub lasts: Duration,
+    pub duration: Duration,
     /// Time until BFD detects the failure.
-    pub noticed_after: Duration,
+    pub detected_after: Duration,
     /// Time for BGP to restore the routes after the link recovers.
     pub settled_after: Duration,
 }
@@ -41,9 +41,9 @@ pub struct LinkFailure {
 #[derive(Debug, Default)]
 struct LinkFailureState {
     /// Packets to the node are dropped until this time.
-    deaf_until: Duration,
+    rx_down_until: Duration,
     /// Packets from the node are dropped until this time.
-    mute_until: Duration,
+    tx_down_until: Duration,
     /// Periods without routes, sorted and non-overlapping.
     gaps: Vec<RouteOutage>,
 }
@@ -68,17 +68,17 @@ pub struct RouterLinks(BTreeMap<(u64, UplinkNetwork), LinkFailureState>);
 impl RouterLinks {
     pub fn fail(&mut self, now: Duration, node: u64, side: UplinkNetwork, failure: LinkFailure) {
         let link = self.0.entry((node, side)).or_default();
-        let end = now + failure.lasts;
+        let end = now + failure.duration;
         if failure.lost != LossDirection::FromNode {
-            link.deaf_until = end.max(link.deaf_until);
+            link.rx_down_until = end.max(link.rx_down_until);
         }
         if failure.lost != LossDirection::ToNode {
-            link.mute_until = end.max(link.mute_until);
+            link.tx_down_until = end.max(link.tx_down_until);
         }
         // A failure that ends before BFD detects it does not remove routes.
-        if failure.noticed_after < failure.lasts {
+        if failure.detected_after < failure.duration {
             link.add(RouteOutage {
-                from: now + failure.noticed_after,
+                from: now + failure.detected_after,
                 until: end + failure.settled_after,
             });
         }
@@ -87,7 +87,7 @@ impl RouterLinks {
     /// Repairs all links.
     pub fn heal(&mut self, now: Duration) {
         for link in self.0.values_mut() {
-            (link.deaf_until, link.mute_until) = (Duration::ZERO, Duration::ZERO);
+            (link.rx_down_until, link.tx_down_until) = (Duration::ZERO, Duration::ZERO);
             link.gaps.retain(|gap| gap.from < now);
             link.gaps
                 .iter_mut()
@@ -111,9 +111,9 @@ impl RouterLinks {
         pause: Duration,
     ) -> Option<Duration> {
         let gaps = &self.0.get(&(node, side))?.gaps;
-        let mut begun = gaps.iter().rev().filter(|gap| gap.from <= now);
-        let last = begun.next()?.from;
-        Some(begun.fold(last, |from, gap| match gap.until + pause >= from {
+        let mut started = gaps.iter().rev().filter(|gap| gap.from <= now);
+        let last = started.next()?.from;
+        Some(started.fold(last, |from, gap| match gap.until + pause >= from {
             true => gap.from.min(from),
             false => from,
         }))
@@ -126,12 +126,12 @@ impl RouterLinks {
 
     pub fn carries_to_node(&self, now: Duration, node: u64, side: UplinkNetwork) -> bool {
         let link = self.0.get(&(node, side));
-        link.is_none_or(|link| link.deaf_until <= now && self.has_routes(now, node, side))
+        link.is_none_or(|link| link.rx_down_until <= now && self.has_routes(now, node, side))
     }
 
     pub fn carries_from_node(&self, now: Duration, node: u64, side: UplinkNetwork) -> bool {
         let link = self.0.get(&(node, side));
-        link.is_none_or(|link| link.mute_until <= now && self.has_routes(now, node, side))
+        link.is_none_or(|link| link.tx_down_until <= now && self.has_routes(now, node, side))
     }
 
     /// Returns when the last scheduled route outage ends.
@@ -163,11 +163,11 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    fn failure(lost: LossDirection, lasts: u64) -> LinkFailure {
+    fn failure(lost: LossDirection, duration: u64) -> LinkFailure {
         LinkFailure {
             lost,
-            lasts: ms(lasts),
-            noticed_after: ms(200),
+            duration: ms(duration),
+            detected_after: ms(200),
             settled_after: ms(1_000),
         }
     }

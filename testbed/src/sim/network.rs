@@ -24,31 +24,31 @@ pub struct Network {
     inside: NetworkConditions,
     outside: NetworkConditions,
     /// Blocked paths by (source, destination), each with the time at which it recovers.
-    cut: BTreeMap<(NetworkHost, NetworkHost), Duration>,
+    blocked: BTreeMap<(NetworkHost, NetworkHost), Duration>,
     /// Paths that are blocked only for datagrams.
     without_datagrams: BTreeMap<(NetworkHost, NetworkHost), Duration>,
     /// Paths that are blocked only for streams.
     without_streams: BTreeMap<(NetworkHost, NetworkHost), Duration>,
     /// Every packet between nodes takes this much longer.
-    distance: Duration,
+    extra_delay: Duration,
     /// Number of changes to the router's ECMP hash.
-    shuffles: u64,
-    dice: SimRng,
+    rehashes: u64,
+    rng: SimRng,
     /// Hash of all packets sent, in order. Two runs with the same seed have the same digest.
     digest: u64,
 }
 
 impl Network {
-    pub fn new(inside: NetworkConditions, outside: NetworkConditions, dice: SimRng) -> Self {
+    pub fn new(inside: NetworkConditions, outside: NetworkConditions, rng: SimRng) -> Self {
         Self {
             inside,
             outside,
-            cut: BTreeMap::new(),
+            blocked: BTreeMap::new(),
             without_datagrams: BTreeMap::new(),
             without_streams: BTreeMap::new(),
-            distance: Duration::ZERO,
-            shuffles: 0,
-            dice,
+            extra_delay: Duration::ZERO,
+            rehashes: 0,
+            rng,
             digest: 0xcbf2_9ce4_8422_2325,
         }
     }
@@ -59,12 +59,12 @@ impl Network {
 
     /// Every packet between nodes takes this much longer from now on.
     pub fn set_distance(&mut self, distance: Duration) {
-        self.distance = distance;
+        self.extra_delay = distance;
     }
 
     /// Blocks all traffic from `from` to `to` until `until`.
     pub fn cut(&mut self, from: NetworkHost, to: NetworkHost, until: Duration) {
-        let end = self.cut.entry((from, to)).or_default();
+        let end = self.blocked.entry((from, to)).or_default();
         *end = until.max(*end);
     }
 
@@ -82,7 +82,7 @@ impl Network {
 
     /// Returns when the last block between two endpoints ends, in either direction.
     pub fn restored_at(&self, one: NetworkHost, other: NetworkHost) -> Duration {
-        let cuts = [&self.cut, &self.without_datagrams, &self.without_streams];
+        let cuts = [&self.blocked, &self.without_datagrams, &self.without_streams];
         let ends = cuts
             .iter()
             .flat_map(|cut| [cut.get(&(one, other)), cut.get(&(other, one))]);
@@ -91,17 +91,17 @@ impl Network {
 
     /// Ends all partitions, loss, duplication and reordering.
     pub fn heal(&mut self) {
-        self.cut.clear();
+        self.blocked.clear();
         self.without_datagrams.clear();
         self.without_streams.clear();
-        for weather in [&mut self.inside, &mut self.outside] {
-            (weather.loss, weather.duplication, weather.reordering) = (0, 0, 0);
+        for conditions in [&mut self.inside, &mut self.outside] {
+            (conditions.loss, conditions.duplication, conditions.reordering) = (0, 0, 0);
         }
     }
 
     /// Changes the router's ECMP hash, which moves about half of the flows.
     pub fn shuffle(&mut self) {
-        self.shuffles += 1;
+        self.rehashes += 1;
     }
 
     /// Returns the announcing node to which ECMP sends a LAC's flow.
@@ -109,7 +109,7 @@ impl Network {
         let mut best = None;
         for node in announcing {
             let weight = fnv(
-                &[lac as u64, *node, self.shuffles].map(u64::to_be_bytes).concat(),
+                &[lac as u64, *node, self.rehashes].map(u64::to_be_bytes).concat(),
                 7,
             );
             best = best.max(Some((
@@ -132,10 +132,10 @@ impl Network {
     ) -> Vec<Duration> {
         self.update_digest(now, from, to, octets);
         let of_streams = self.without_streams.get(&(from, to)).filter(|_| stream);
-        let cut = self.cut.get(&(from, to)).max(of_streams);
+        let cut = self.blocked.get(&(from, to)).max(of_streams);
         if let Some(left) = cut.and_then(|until| until.checked_sub(now)) {
             // A connection survives a short partition, and delivers the data afterwards.
-            let late = left + self.dice.between(Duration::ZERO, RETRANSMIT_DELAY);
+            let late = left + self.rng.between(Duration::ZERO, RETRANSMIT_DELAY);
             return if stream && left < STREAM_TIMEOUT {
                 vec![late]
             } else {
@@ -147,20 +147,20 @@ impl Network {
             return Vec::new();
         }
         let inside = matches!((from, to), (NetworkHost::Node(_), NetworkHost::Node(_)));
-        let weather = if inside { self.inside } else { self.outside };
-        let distance = if inside { self.distance } else { Duration::ZERO };
-        let trip = distance + self.dice.between(weather.least, weather.most);
-        let lost = self.dice.happens(weather.loss);
-        let twice = self.dice.happens(weather.duplication);
-        let late = self.dice.happens(weather.reordering);
+        let conditions = if inside { self.inside } else { self.outside };
+        let distance = if inside { self.extra_delay } else { Duration::ZERO };
+        let trip = distance + self.rng.between(conditions.least, conditions.most);
+        let lost = self.rng.happens(conditions.loss);
+        let twice = self.rng.happens(conditions.duplication);
+        let late = self.rng.happens(conditions.reordering);
         match (stream, lost) {
             (true, true) => vec![trip + RETRANSMIT_DELAY],
             (false, true) => Vec::new(),
             (true, false) => vec![trip],
             (false, false) => {
-                let mut copies = vec![if late { trip + weather.most } else { trip }];
+                let mut copies = vec![if late { trip + conditions.most } else { trip }];
                 if twice {
-                    copies.push(trip + weather.most * 2);
+                    copies.push(trip + conditions.most * 2);
                 }
                 copies
             }
@@ -168,11 +168,11 @@ impl Network {
     }
 
     fn update_digest(&mut self, now: Duration, from: NetworkHost, to: NetworkHost, octets: &[u8]) {
-        let place = |place| match place {
+        let host = |host| match host {
             NetworkHost::Node(node) => node << 1,
             NetworkHost::Lac(lac) => (lac as u64) << 1 | 1,
         };
-        let head = [now.as_nanos() as u64, place(from), place(to)].map(u64::to_be_bytes);
+        let head = [now.as_nanos() as u64, host(from), host(to)].map(u64::to_be_bytes);
         self.digest = fnv(octets, fnv(&head.concat(), self.digest));
     }
 }

@@ -54,28 +54,28 @@ pub struct RemoteLns {
     pub line: usize,
     pub address: SocketAddr,
     /// `true` for the next LNS, which terminates subscriber sessions, and `false` for a site-to-site peer.
-    serves: bool,
+    is_next_lns: bool,
     /// Number of accepted calls, used to give each a unique address.
-    taken: u32,
+    accepted: u32,
     tunnels: Vec<Tunnel>,
     echoes: bool,
-    dice: SimRng,
+    rng: SimRng,
     out: Vec<Vec<u8>>,
-    facts: Vec<ObservedEvent>,
+    events: Vec<ObservedEvent>,
 }
 
 impl RemoteLns {
-    pub fn new(line: usize, serves: bool, echoes: bool, dice: SimRng) -> Self {
+    pub fn new(line: usize, is_next_lns: bool, echoes: bool, rng: SimRng) -> Self {
         Self {
             line,
             address: address(line),
-            serves,
-            taken: 0,
+            is_next_lns,
+            accepted: 0,
             tunnels: Vec::new(),
             echoes,
-            dice,
+            rng,
             out: Vec::new(),
-            facts: Vec::new(),
+            events: Vec::new(),
         }
     }
 
@@ -88,7 +88,7 @@ impl RemoteLns {
 
     /// Returns whether this is a site-to-site peer, which should have one open link.
     pub fn is_site_peer(&self) -> bool {
-        !self.serves
+        !self.is_next_lns
     }
 
     /// Processes a datagram from the cluster.
@@ -126,8 +126,8 @@ impl RemoteLns {
         let Ok(Message::Sccrq(sccrq)) = Message::decode(body, &Context::default()) else {
             return None;
         };
-        let is_its = |tunnel: &Tunnel| tunnel.connection.peer().tunnel == Some(sccrq.assigned_tunnel_id);
-        let known = self.tunnels.iter().position(is_its);
+        let matches = |tunnel: &Tunnel| tunnel.connection.peer().tunnel == Some(sccrq.assigned_tunnel_id);
+        let known = self.tunnels.iter().position(matches);
         if known.is_none() {
             self.open(now, &sccrq);
         }
@@ -139,7 +139,7 @@ impl RemoteLns {
             hello_interval: HELLO_INTERVAL,
             ..Settings::default()
         };
-        let local = TunnelId::new(self.dice.below(0xffff) as u16 + 1).expect("not zero");
+        let local = TunnelId::new(self.rng.below(0xffff) as u16 + 1).expect("not zero");
         if let Ok(mut connection) = Connection::respond(settings, now, local, sccrq) {
             connection.report_outgoing_calls();
             self.tunnels.push(Tunnel {
@@ -175,11 +175,11 @@ impl RemoteLns {
     }
 
     pub fn take_facts(&mut self) -> Vec<ObservedEvent> {
-        std::mem::take(&mut self.facts)
+        std::mem::take(&mut self.events)
     }
 
     fn process_events(&mut self, now: Duration) {
-        let method = match self.serves {
+        let method = match self.is_next_lns {
             true => AuthMethod::Pap,
             false => AuthMethod::ChapMd5,
         };
@@ -196,34 +196,35 @@ impl RemoteLns {
         for tunnel in &mut self.tunnels {
             let mut lost = Vec::new();
             while let Some(event) = tunnel.connection.poll_extended_event() {
-                let seed = self.dice.seed();
+                let seed = self.rng.seed();
                 match event {
                     ExtendedEvent::Basic(event) => {
                         if matches!(event, Event::Closed(CloseReason::NoAnswer)) {
-                            self.facts.push(ObservedEvent::FarGaveUp { line: self.line });
+                            self.events
+                                .push(ObservedEvent::RemoteTimedOut { line: self.line });
                         }
-                        self.taken += u32::from(matches!(event, Event::CallRequested { .. }));
-                        lost.extend(tunnel.on_event(now, event, &link, (seed, self.taken)));
+                        self.accepted += u32::from(matches!(event, Event::CallRequested { .. }));
+                        lost.extend(tunnel.on_event(now, event, &link, (seed, self.accepted)));
                     }
                     ExtendedEvent::OutgoingCallRequested { peer, .. } => {
-                        self.taken += 1;
+                        self.accepted += 1;
                         tunnel.answer(
                             now,
-                            Call::new(peer, self.taken),
+                            Call::new(peer, self.accepted),
                             Link::start(now, link.clone(), None, seed),
                         );
                     }
-                    other => panic!("the far end places no calls: {other:?}"),
+                    other => panic!("unexpected event at the remote LNS: {other:?}"),
                 }
             }
-            let (links, line) = (tunnel.poll_links(now, self.serves, &mut self.out), self.line);
-            if links.contains(&LossReason::GaveUp) {
-                self.facts.push(ObservedEvent::EchoesLost { line });
+            let (links, line) = (tunnel.poll_links(now, self.is_next_lns, &mut self.out), self.line);
+            if links.contains(&LossReason::TimedOut) {
+                self.events.push(ObservedEvent::EchoesLost { line });
             }
             // The LACs report losses of switched sessions, so the next LNS does not.
-            let told = lost.into_iter().chain(links).filter(|_| !self.serves);
-            self.facts
-                .extend(told.map(|loss| ObservedEvent::LineDown { line, loss }));
+            let reported = lost.into_iter().chain(links).filter(|_| !self.is_next_lns);
+            self.events
+                .extend(reported.map(|loss| ObservedEvent::SiteDown { line, loss }));
             tunnel.connection.accept(now, tunnel.connection.progress());
             while let Some(datagram) = tunnel.connection.poll_transmit(now) {
                 self.out.push(datagram);
@@ -294,7 +295,7 @@ impl Tunnel {
             Event::Closed(reason) => {
                 self.until = Some(now + CLOSED_TUNNEL_LINGER);
                 let loss = match reason {
-                    CloseReason::NoAnswer => LossReason::GaveUp,
+                    CloseReason::NoAnswer => LossReason::TimedOut,
                     other => LossReason::Closed(format!("{other:?}")),
                 };
                 self.end(&loss, |_| true)
@@ -331,7 +332,7 @@ impl Tunnel {
                         link.commit_accepted(now, serial);
                     }
                     Output::Finished(Cause::EchoTimeout) => {
-                        lost.push(LossReason::GaveUp);
+                        lost.push(LossReason::TimedOut);
                         over.push(call.local);
                     }
                     Output::Finished(_) if serves => over.push(call.local),

@@ -30,7 +30,7 @@ pub struct RunResult {
     pub time: Duration,
     pub steps: u64,
     /// Members that were added or removed.
-    pub orders: u64,
+    pub member_changes: u64,
     /// Hash of all packets sent.
     pub digest: u64,
     /// Metrics summed over all nodes.
@@ -59,7 +59,7 @@ pub fn run(setup: &SimulationParams) -> RunResult {
         at: world.now(),
         what,
         trail: world
-            .trail
+            .fault_log
             .iter()
             .rev()
             .take(REPORTED_FAULTS)
@@ -71,7 +71,7 @@ pub fn run(setup: &SimulationParams) -> RunResult {
         seed: setup.seed,
         time: world.now(),
         steps: world.steps(),
-        orders: world.membership_changes_done(),
+        member_changes: world.membership_changes_done(),
         digest: world.digest(),
         metrics: world.metrics.clone(),
         failure,
@@ -80,11 +80,11 @@ pub fn run(setup: &SimulationParams) -> RunResult {
 
 /// Prints all events except the very frequent `ObservedEvent::Turn`.
 fn print_facts(now: Duration, facts: &[ObservedEvent]) {
-    for fact in facts
+    for event in facts
         .iter()
-        .filter(|fact| !matches!(fact, ObservedEvent::Turn { .. }))
+        .filter(|event| !matches!(event, ObservedEvent::TableStep { .. }))
     {
-        println!("{:.6} {fact:?}", now.as_secs_f64());
+        println!("{:.6} {event:?}", now.as_secs_f64());
     }
 }
 
@@ -104,15 +104,15 @@ fn run_phases(world: &mut World, setup: &SimulationParams) -> Result<(), Violati
         }
         Ok(())
     };
-    until(world, setup.troubled)?;
+    until(world, setup.fault_phase)?;
     world.end_faults();
     let fresh = world.add_lac();
-    until(world, setup.troubled + NEW_CALL_TIMEOUT)?;
+    until(world, setup.fault_phase + NEW_CALL_TIMEOUT)?;
     // With a small pool, stale sessions may hold all addresses for longer than this.
-    if !setup.tight {
+    if !setup.small_pool {
         crate::invariants::service::new_calls(world, fresh)?;
     }
-    until(world, setup.troubled + QUIET_PERIOD)?;
+    until(world, setup.fault_phase + QUIET_PERIOD)?;
     crate::invariants::service::all_online(world)?;
     crate::invariants::service::sites_up(world)?;
     // If a node without a quorum has discarded a CDN, that session stays in the table until it has failed to
@@ -120,7 +120,7 @@ fn run_phases(world: &mut World, setup: &SimulationParams) -> Result<(), Violati
     if !world.discarded().is_empty() && crate::invariants::service::rows_match_subscribers(world).is_err() {
         until(
             world,
-            setup.troubled + QUIET_PERIOD + crate::invariants::AUDIT_DURATION,
+            setup.fault_phase + QUIET_PERIOD + crate::invariants::AUDIT_DURATION,
         )?;
     }
     crate::invariants::service::rows_match_subscribers(world)?;

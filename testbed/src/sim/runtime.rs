@@ -76,9 +76,9 @@ pub enum Event {
         /// The state machine's copy of the row, if the session's own state machine sent the frame.
         known: Option<Arc<SessionRow>>,
     },
-    AskRadius(SessionIds, Box<RadiusRequest>, OutcomeCallback),
+    RadiusRequest(SessionIds, Box<RadiusRequest>, OutcomeCallback),
     /// A session's state machine has been started from its row.
-    Begun(SessionIds),
+    Started(SessionIds),
     /// The table has rejected a session's change.
     Refused {
         ids: SessionIds,
@@ -158,7 +158,7 @@ impl Runtime {
             (0..config.node.shards).map(|_| ShardSender::channel()).unzip();
         let clock = Arc::new(VirtualClock::default());
         clock.0[0].store(start.now.as_nanos() as u64, Relaxed);
-        let surroundings = EngineHandles {
+        let handles = EngineHandles {
             config: Arc::new(ArcSwap::new(config.clone())),
             table,
             directory: Arc::new(TunnelSessionIndex::new(senders.len())),
@@ -167,7 +167,7 @@ impl Runtime {
             clock: clock.clone(),
             metrics: start.metrics,
         };
-        let shared = Arc::new(ControlPlaneState::new(surroundings, replica.table(), true));
+        let shared = Arc::new(ControlPlaneState::new(handles, replica.table(), true));
         let packets = SimulatedPacketPath::new(&config);
         let reach = RouteSync::default();
         let filters = Arc::new(Filters::new(&config.filters, &Filters::default()));
@@ -195,7 +195,7 @@ impl Runtime {
 
     /// Whether the forwarding table has a pseudowire attached to this VLAN.
     pub fn is_attached(&self, trunk: &str, vlan: Vlan) -> bool {
-        let table = self.packets.0.lock().expect("one thread");
+        let table = self.packets.0.lock().expect("not poisoned");
         table
             .circuits()
             .on_trunk(trunk, Some(Tag::of(vlan, None)))

@@ -32,12 +32,12 @@ pub struct SimulationParams {
     /// Whether members are added and removed.
     pub reconfigured: bool,
     /// Whether most crashes are too short for the other nodes to detect.
-    pub hasty: bool,
+    pub brief_crashes: bool,
     /// Whether the faults include failed router links, and blocked streams between nodes while datagrams
     /// pass.
-    pub wayward: bool,
+    pub link_faults: bool,
     /// Whether nodes become slow and timers change; see [`super::TimingFault`].
-    pub sick: bool,
+    pub timing_faults: bool,
     /// Whether nodes take their tunnel groups back after a restart or a period of stalls.
     pub reclaims: bool,
     /// Whether the faults are long losses of the quorum, instead of all other kinds.
@@ -47,21 +47,21 @@ pub struct SimulationParams {
     /// Shards per node.
     pub shards: usize,
     /// Whether actor panics, and CoA and Disconnect requests, are injected.
-    pub meddled: bool,
+    pub panics_and_coa: bool,
     pub lacs: usize,
     pub subscribers: usize,
     /// Number of site-to-site tunnels.
-    pub lines: usize,
+    pub sites: usize,
     /// Static Ethernet pseudowires, on the VLANs from 1 on.
     pub pseudowires: u16,
     /// Length of the fault phase in virtual time. A quiet phase follows.
-    pub troubled: Duration,
+    pub fault_phase: Duration,
     /// Network conditions between the nodes.
     pub inside: NetworkConditions,
     /// Network conditions between the LACs and the nodes.
     pub outside: NetworkConditions,
     /// Whether the first LAC's sessions are switched to a next LNS.
-    pub onward: bool,
+    pub switching: bool,
     /// Mean time between two faults.
     pub fault_every: Duration,
     /// Whether the LNS sends LCP echoes. Off on a lossy network, where some session would miss three in a
@@ -71,14 +71,14 @@ pub struct SimulationParams {
     /// Prefixes of the address pool.
     pub pool: Vec<Ipv4Net>,
     /// Whether the pool has hardly more addresses than there are subscribers.
-    pub tight: bool,
+    pub small_pool: bool,
     /// How long a node without a quorum keeps forwarding. Released addresses are not reused while a removed
     /// node might still forward for them, so with a small pool the limit is shorter, to free them before the
     /// run ends.
     pub isolation_limit: Duration,
     /// Whether all nodes pick addresses from the same block of the pool, so that the session table has to
     /// refuse many as duplicates.
-    pub crowded: bool,
+    pub shared_block: bool,
     /// Whether RADIUS authenticates half of the subscribers. Otherwise all are local users.
     pub radius: bool,
     /// Whether the members exchange their counters, the bills are checked, and all LACs leave in the end.
@@ -102,85 +102,85 @@ impl SimulationParams {
     /// Replaces the run's faults with long losses of the quorum, and triples the fault phase so that several
     /// fit.
     pub fn with_outages(self) -> Self {
-        let troubled = self.troubled * if self.outages { 1 } else { 3 };
+        let fault_phase = self.fault_phase * if self.outages { 1 } else { 3 };
         Self {
             outages: true,
-            sick: false,
-            wayward: false,
-            troubled,
+            timing_faults: false,
+            link_faults: false,
+            fault_phase,
             ..self
         }
     }
 
     fn with_short_faults(seed: u64, nodes: Option<u64>, minutes: u64, bug: Option<Bug>) -> Self {
-        let mut cast = SimRng::new(seed, 5);
-        let reconfigured = cast.happens(250);
-        let hasty = cast.happens(100);
-        let drawn = match cast.below(20) {
+        let mut cluster_rng = SimRng::new(seed, 5);
+        let reconfigured = cluster_rng.happens(250);
+        let brief_crashes = cluster_rng.happens(100);
+        let drawn = match cluster_rng.below(20) {
             0..14 => (3, None),
             14..17 => (3, Some(3)),
             _ => (5, None),
         };
         let (nodes, witness) = nodes.map_or(drawn, |nodes| (nodes, None));
-        let mut dice = SimRng::new(seed, 1);
+        let mut rng = SimRng::new(seed, 1);
         let millis = Duration::from_millis;
-        let rough = dice.happens(500);
-        let lossy = dice.happens(500);
-        let percent = |dice: &mut SimRng, yes: bool| if yes { dice.below(50) } else { 0 };
-        let (lacs, subscribers) = (2 + dice.index(4), 2 + dice.index(6));
+        let impaired = rng.happens(500);
+        let lossy = rng.happens(500);
+        let percent = |rng: &mut SimRng, yes: bool| if yes { rng.below(50) } else { 0 };
+        let (lacs, subscribers) = (2 + rng.index(4), 2 + rng.index(6));
         // Parameters that were added later use separate generators, so that they do not change the other
         // parameters of a seed.
-        let mut dice_of_pool = SimRng::new(seed, 4);
-        let tight = dice_of_pool.happens(500);
-        let mut dice_of_ways = SimRng::new(seed, 7);
-        let crowded = dice_of_pool.happens(300) || bug == Some(Bug::BlockLeasedTwice);
+        let mut pool_rng = SimRng::new(seed, 4);
+        let small_pool = pool_rng.happens(500);
+        let mut link_rng = SimRng::new(seed, 7);
+        let shared_block = pool_rng.happens(300) || bug == Some(Bug::BlockLeasedTwice);
         // Planted bugs unrelated to reachability are found in fewer seeds without link faults.
-        let wayward = bug.map_or(dice_of_ways.happens(700), Bug::affects_reachability);
+        let link_faults = bug.map_or(link_rng.happens(700), Bug::affects_reachability);
         Self {
             seed,
             nodes,
             witness,
             reconfigured,
-            hasty,
-            wayward,
+            brief_crashes,
+            link_faults,
             // The invariant for lost routes has deadlines that assume the default timers.
-            sick: !wayward && bug.is_none(),
+            timing_faults: !link_faults && bug.is_none(),
             // Enabled only for remainders that no recorded regression seed has, so that those seeds keep
             // their sequence of events.
             reclaims: bug.is_none() && matches!(seed % 16, 11 | 13),
             outages: false,
-            default_route: dice_of_ways.happens(500),
+            default_route: link_rng.happens(500),
             shards: 1 + SimRng::new(seed, 11).index(2),
-            meddled: true,
+            panics_and_coa: true,
             lacs,
             subscribers,
-            lines: SimRng::new(seed, 8).index(3),
+            sites: SimRng::new(seed, 8).index(3),
             pseudowires: 2 * u16::from(
                 bug.map_or(SimRng::new(seed, 12).happens(500), |bug| bug == Bug::TrunkShared),
             ),
-            onward: SimRng::new(seed, 9).happens(500),
-            troubled: Duration::from_secs(60 * minutes),
+            switching: SimRng::new(seed, 9).happens(500),
+            fault_phase: Duration::from_secs(60 * minutes),
             inside: NetworkConditions {
-                loss: percent(&mut dice, rough),
-                duplication: percent(&mut dice, rough),
-                reordering: percent(&mut dice, rough),
+                loss: percent(&mut rng, impaired),
+                duplication: percent(&mut rng, impaired),
+                reordering: percent(&mut rng, impaired),
                 least: Duration::from_micros(50),
-                most: Duration::from_micros(200 + dice.below(2000)),
+                most: Duration::from_micros(200 + rng.below(2000)),
             },
             outside: NetworkConditions {
-                loss: percent(&mut dice, lossy),
-                duplication: percent(&mut dice, lossy),
-                reordering: percent(&mut dice, lossy),
+                loss: percent(&mut rng, lossy),
+                duplication: percent(&mut rng, lossy),
+                reordering: percent(&mut rng, lossy),
                 least: millis(1),
-                most: millis(2 + dice.below(20)),
+                most: millis(2 + rng.below(20)),
             },
-            fault_every: millis(2_000 + dice.below(15_000)),
-            echoes: !lossy && dice.happens(500),
-            snapshot_entries: 50 + dice.index(400),
-            pool: vec![pool(tight, (lacs + 1) * (subscribers - 1))],
-            tight,
-            isolation_limit: Duration::from_secs(if tight { 60 } else { ISOLATION_LIMIT_S }),
-            crowded,
+            fault_every: millis(2_000 + rng.below(15_000)),
+            echoes: !lossy && rng.happens(500),
+            snapshot_entries: 50 + rng.index(400),
+            pool: vec![pool(small_pool, (lacs + 1) * (subscribers - 1))],
+            small_pool,
+            isolation_limit: Duration::from_secs(if small_pool { 60 } else { ISOLATION_LIMIT_S }),
+            shared_block,
             radius: SimRng::new(seed, 6).happens(500)
                 || matches!(
                     bug,
@@ -203,11 +203,11 @@ impl SimulationParams {
     }
 }
 
-/// Returns a pool for `subscribers` dynamic addresses: the smallest sufficient prefix if `tight`, otherwise a
+/// Returns a pool for `subscribers` dynamic addresses: the smallest sufficient prefix if `small_pool`, otherwise a
 /// /20.
 fn pool(tight: bool, subscribers: usize) -> Ipv4Net {
     let network = Ipv4Addr::new(100, 64, 0, 0);
     let fits = |length: &u8| (1 << (32 - length)) >= subscribers + 3;
     let length = (20..=30).rev().find(fits).filter(|_| tight).unwrap_or(20);
-    Ipv4Net::new(network, length).expect("not beyond 32")
+    Ipv4Net::new(network, length).expect("a valid prefix length")
 }

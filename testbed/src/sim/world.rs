@@ -64,19 +64,19 @@ enum ScheduledEvent {
         node: u64,
         boot: u64,
         to: u64,
-        wire: NodeMessage,
+        message: NodeMessage,
     },
     AtLac {
         lac: usize,
         octets: Vec<u8>,
-        about: DatagramOrigin,
+        origin: DatagramOrigin,
     },
     LacTimer(usize),
-    AtFar {
+    AtRemote {
         line: usize,
         octets: Vec<u8>,
     },
-    FarTimer(usize),
+    RemoteTimer(usize),
     /// The operator checks the progress of a membership change.
     Operator,
     /// A node that was removed is switched off.
@@ -87,16 +87,16 @@ enum ScheduledEvent {
     Resume(u64),
     DiskRecovers(u64),
     /// Every LAC sends LCP echoes and performs a random action.
-    Bustle,
+    LacActivity,
     /// The LACs begin to dial.
-    Lacs,
+    StartLacs,
     /// Periodic check, while links are down, of whether the failure still affects service.
-    Links,
-    Trouble,
-    Sickness(slow_nodes::TimingFaultStep),
+    CheckLinks,
+    Fault,
+    TimingFault(slow_nodes::TimingFaultStep),
     Outage(outages::OutageStep),
     /// An actor panics, or a CoA or Disconnect request arrives.
-    Meddling(SimRng),
+    PanicOrCoa(SimRng),
 }
 
 /// The complete state of one simulation run.
@@ -107,17 +107,17 @@ pub struct World {
     /// Metrics shared by all nodes.
     pub metrics: Arc<Metrics>,
     now: Duration,
-    agenda: EventQueue<ScheduledEvent>,
+    queue: EventQueue<ScheduledEvent>,
     machines: BTreeMap<u64, Machine>,
     /// When each dead or paused machine stopped responding to the router.
-    gone: BTreeMap<u64, Duration>,
+    down_since: BTreeMap<u64, Duration>,
     lacs: Vec<Lac>,
     /// The earliest timer of each LAC in the event queue.
     lac_timers: Vec<Option<Duration>>,
-    /// The remote LNSs of the site-to-site tunnels, followed by the next LNS. `far_timers` has their earliest
+    /// The remote LNSs of the site-to-site tunnels, followed by the next LNS. `remote_timers` has their earliest
     /// queued timers.
-    far: Vec<RemoteLns>,
-    far_timers: Vec<Option<Duration>>,
+    remotes: Vec<RemoteLns>,
+    remote_timers: Vec<Option<Duration>>,
     network: Network,
     links: RouterLinks,
     outages: outages::OutageState,
@@ -126,18 +126,18 @@ pub struct World {
     streams: BTreeMap<(u64, u64, u64), (Duration, Duration)>,
     /// Each heartbeat is sent as a datagram and then on the stream. This is the datagram's arrival time, kept
     /// until the stream copy is sent.
-    sooner: Option<Duration>,
-    dice: SimRng,
-    troubled: bool,
+    heartbeat_arrival: Option<Duration>,
+    rng: SimRng,
+    faults_active: bool,
     /// Pending membership changes. The first is in progress.
-    orders: VecDeque<MembershipCommand>,
-    orders_done: u64,
+    commands: VecDeque<MembershipCommand>,
+    commands_done: u64,
     /// Periods affected by faults, sorted and non-overlapping.
     disturbances: Vec<(Duration, Duration)>,
-    facts: Vec<ObservedEvent>,
+    events: Vec<ObservedEvent>,
     steps: u64,
     /// Log of injected faults, for failure reports.
-    pub trail: Vec<(Duration, String)>,
+    pub fault_log: Vec<(Duration, String)>,
 }
 
 impl World {
@@ -148,7 +148,7 @@ impl World {
             setup
                 .bug
                 .into_iter()
-                .chain(setup.crowded.then_some(Bug::SliceShared)),
+                .chain(setup.shared_block.then_some(Bug::SliceShared)),
         );
         let (config, metrics) = (
             Arc::new(configuration::for_setup(&setup)),
@@ -156,66 +156,66 @@ impl World {
         );
         let mut world = Self {
             now: Duration::ZERO,
-            agenda: EventQueue::default(),
+            queue: EventQueue::default(),
             machines: (1..=setup.nodes)
                 .map(|id| (id, Machine::new(id, &setup, config.clone(), metrics.clone())))
                 .collect(),
-            gone: BTreeMap::new(),
+            down_since: BTreeMap::new(),
             lacs: Vec::new(),
             lac_timers: Vec::new(),
-            far: (0..setup.lines + usize::from(setup.onward))
+            remotes: (0..setup.sites + usize::from(setup.switching))
                 .map(|line| {
-                    let dice = SimRng::new(seed, 0x3000 + line as u64);
-                    RemoteLns::new(line, line == setup.lines, setup.echoes, dice)
+                    let rng = SimRng::new(seed, 0x3000 + line as u64);
+                    RemoteLns::new(line, line == setup.sites, setup.echoes, rng)
                 })
                 .collect(),
-            far_timers: vec![None; setup.lines + usize::from(setup.onward)],
+            remote_timers: vec![None; setup.sites + usize::from(setup.switching)],
             network: Network::new(setup.inside, setup.outside, SimRng::new(seed, 2)),
             links: RouterLinks::default(),
             outages: outages::OutageState::default(),
             streams: BTreeMap::new(),
-            sooner: None,
-            dice: SimRng::new(seed, 3),
-            troubled: true,
-            orders: VecDeque::new(),
-            orders_done: 0,
+            heartbeat_arrival: None,
+            rng: SimRng::new(seed, 3),
+            faults_active: true,
+            commands: VecDeque::new(),
+            commands_done: 0,
             disturbances: vec![(Duration::ZERO, Duration::from_secs(5))],
-            facts: Vec::new(),
+            events: Vec::new(),
             steps: 0,
-            trail: Vec::new(),
+            fault_log: Vec::new(),
             config,
             metrics,
             setup,
         };
         for node in 1..=world.setup.nodes {
-            let at = world.dice.millis(0, 300);
-            world.agenda.schedule(at, ScheduledEvent::Start(node));
+            let at = world.rng.millis(0, 300);
+            world.queue.schedule(at, ScheduledEvent::Start(node));
         }
-        world.agenda.schedule(LAC_START_DELAY, ScheduledEvent::Lacs);
-        let first = world.dice.between(
+        world.queue.schedule(LAC_START_DELAY, ScheduledEvent::StartLacs);
+        let first = world.rng.between(
             Duration::from_secs(5),
             world.setup.fault_every * 2 + Duration::from_secs(5),
         );
         match world.setup.outages {
-            true => world.agenda.schedule(
+            true => world.queue.schedule(
                 first + 5 * LAC_START_DELAY,
                 ScheduledEvent::Outage(outages::OutageStep::Draw),
             ),
-            false => world.agenda.schedule(first, ScheduledEvent::Trouble),
+            false => world.queue.schedule(first, ScheduledEvent::Fault),
         }
         // Skip this in a run without faults, which would otherwise still get the final panics that follow the
         // fault phase.
-        if world.setup.meddled && !world.setup.troubled.is_zero() {
-            world.agenda.schedule(
+        if world.setup.panics_and_coa && !world.setup.fault_phase.is_zero() {
+            world.queue.schedule(
                 2 * LAC_START_DELAY,
-                ScheduledEvent::Meddling(SimRng::new(seed, 12)),
+                ScheduledEvent::PanicOrCoa(SimRng::new(seed, 12)),
             );
         }
-        if world.setup.sick {
+        if world.setup.timing_faults {
             let draw = slow_nodes::TimingFaultStep::Draw(SimRng::new(seed, 10));
             world
-                .agenda
-                .schedule(2 * LAC_START_DELAY, ScheduledEvent::Sickness(draw));
+                .queue
+                .schedule(2 * LAC_START_DELAY, ScheduledEvent::TimingFault(draw));
         }
         world
     }
@@ -230,7 +230,7 @@ impl World {
 
     /// Returns the number of completed membership changes.
     pub fn membership_changes_done(&self) -> u64 {
-        self.orders_done
+        self.commands_done
     }
 
     pub fn digest(&self) -> u64 {
@@ -238,7 +238,7 @@ impl World {
     }
 
     pub fn remote_lnss(&self) -> &[RemoteLns] {
-        &self.far
+        &self.remotes
     }
 
     pub fn lacs(&self) -> &[Lac] {
@@ -293,12 +293,12 @@ impl World {
     pub fn longest_calm(&self, during: Duration) -> Duration {
         let begin = self.now.saturating_sub(during);
         let recent = self.disturbances.iter().rev().take_while(|(_, end)| *end > begin);
-        let (mut calm_until, mut longest) = (self.now, Duration::ZERO);
+        let (mut quiet_until, mut longest) = (self.now, Duration::ZERO);
         for (from, to) in recent {
-            longest = longest.max(calm_until.saturating_sub(*to));
-            calm_until = *from;
+            longest = longest.max(quiet_until.saturating_sub(*to));
+            quiet_until = *from;
         }
-        longest.max(calm_until.saturating_sub(begin))
+        longest.max(quiet_until.saturating_sub(begin))
     }
 
     pub fn trunk_schedule(&self) -> super::node::trunks::TrunkFailureSchedule {
@@ -312,7 +312,7 @@ impl World {
 
     /// Returns the next LNS, if this LAC's sessions are switched.
     pub fn next_lns(&self, lac: usize) -> Option<&RemoteLns> {
-        self.far.last().filter(|_| self.setup.onward && lac == 0)
+        self.remotes.last().filter(|_| self.setup.switching && lac == 0)
     }
 
     /// Returns whether the network between LACs and nodes has random packet loss.
@@ -323,10 +323,10 @@ impl World {
     /// Adds a LAC whose subscribers start dialling at once. Returns its index.
     pub fn add_lac(&mut self) -> usize {
         let number = self.lacs.len();
-        let dice = SimRng::new(self.setup.seed, 0x2000 + number as u64);
-        let mut lac = Lac::new(self.now, number, self.setup.subscribers, dice);
+        let rng = SimRng::new(self.setup.seed, 0x2000 + number as u64);
+        let mut lac = Lac::new(self.now, number, self.setup.subscribers, rng);
         lac.is_like_xl2tpd = self.setup.outages && number % 2 == 1;
-        if !self.troubled {
+        if !self.faults_active {
             lac.stop_random_actions();
         }
         self.lacs.push(lac);
@@ -337,14 +337,14 @@ impl World {
 
     /// Ends the fault phase: restarts or resumes all nodes, repairs the network, and stops random hang-ups.
     pub fn end_faults(&mut self) {
-        self.troubled = false;
+        self.faults_active = false;
         self.network.heal();
         self.links.heal(self.now);
         let ids: Vec<u64> = self.machines.keys().copied().collect();
         for id in ids {
-            self.agenda.schedule(self.now, ScheduledEvent::Resume(id));
-            self.agenda.schedule(self.now, ScheduledEvent::Start(id));
-            self.agenda.schedule(self.now, ScheduledEvent::DiskRecovers(id));
+            self.queue.schedule(self.now, ScheduledEvent::Resume(id));
+            self.queue.schedule(self.now, ScheduledEvent::Start(id));
+            self.queue.schedule(self.now, ScheduledEvent::DiskRecovers(id));
         }
         for lac in &mut self.lacs {
             lac.stop_random_actions();
@@ -365,37 +365,42 @@ impl World {
     /// Handles the next event up to time `end` and returns its facts. Returns `None` if there is no such
     /// event.
     pub fn step(&mut self, end: Duration) -> Option<Vec<ObservedEvent>> {
-        let Some((at, happening)) = self.agenda.pop_until(end) else {
+        let Some((at, event)) = self.queue.pop_until(end) else {
             self.now = end;
             return None;
         };
         self.now = at;
         self.steps += 1;
-        self.handle(happening);
-        Some(std::mem::take(&mut self.facts))
+        self.handle(event);
+        Some(std::mem::take(&mut self.events))
     }
 
-    fn handle(&mut self, happening: ScheduledEvent) {
-        match happening {
+    fn handle(&mut self, event: ScheduledEvent) {
+        match event {
             ScheduledEvent::Tick { node, boot } => {
                 if self.process(node).is_some_and(|process| process.boot() == boot) {
-                    self.agenda
+                    self.queue
                         .schedule(self.now + TICK, ScheduledEvent::Tick { node, boot });
                     self.update_routes(node);
                     self.at_node(node, ProcessInput::Tick { boot });
                 }
             }
             ScheduledEvent::AtNode { node, arrival } => self.at_node(node, arrival),
-            ScheduledEvent::Departure { node, boot, to, wire } => {
+            ScheduledEvent::Departure {
+                node,
+                boot,
+                to,
+                message,
+            } => {
                 let machine = &self.machines[&node];
                 if machine.process().is_some_and(|process| process.boot() == boot) {
                     // Send even if the process has been paused since: it could already have passed the
                     // message to the kernel.
-                    self.send_wire(node, to, wire);
+                    self.send_wire(node, to, message);
                 }
             }
-            ScheduledEvent::AtLac { lac, octets, about } => {
-                self.lacs[lac].handle_input(self.now, &octets, about);
+            ScheduledEvent::AtLac { lac, octets, origin } => {
+                self.lacs[lac].handle_input(self.now, &octets, origin);
                 self.flush_lac(lac);
             }
             ScheduledEvent::LacTimer(lac) => {
@@ -405,60 +410,60 @@ impl World {
                 }
                 self.flush_lac(lac);
             }
-            ScheduledEvent::AtFar { line, octets } => {
-                self.far[line].handle_input(self.now, &octets);
+            ScheduledEvent::AtRemote { line, octets } => {
+                self.remotes[line].handle_input(self.now, &octets);
                 self.flush_remote_lns(line);
             }
-            ScheduledEvent::FarTimer(line) => {
-                self.far_timers[line] = None;
-                if self.far[line].poll_timeout().is_some_and(|at| at <= self.now) {
-                    self.far[line].handle_timeout(self.now);
+            ScheduledEvent::RemoteTimer(line) => {
+                self.remote_timers[line] = None;
+                if self.remotes[line].poll_timeout().is_some_and(|at| at <= self.now) {
+                    self.remotes[line].handle_timeout(self.now);
                 }
                 self.flush_remote_lns(line);
             }
-            ScheduledEvent::Lacs => {
+            ScheduledEvent::StartLacs => {
                 for _ in 0..self.setup.lacs {
                     self.add_lac();
                 }
             }
-            ScheduledEvent::Bustle => {
+            ScheduledEvent::LacActivity => {
                 for lac in 0..self.lacs.len() {
                     self.lacs[lac].send_burst(self.now);
                     self.flush_lac(lac);
                 }
             }
             ScheduledEvent::Operator => self.advance_membership_change(),
-            ScheduledEvent::Links => self.check_links(),
+            ScheduledEvent::CheckLinks => self.check_links(),
             ScheduledEvent::Retire(node) => self.retire(node),
             ScheduledEvent::Kill(node) => {
-                let back = self.dice.millis(20, 200);
+                let back = self.rng.millis(20, 200);
                 self.die(node, CrashKind::Killed, back);
             }
             ScheduledEvent::Start(node) => self.start(node),
             ScheduledEvent::Resume(node) => self.resume(node),
             ScheduledEvent::DiskRecovers(node) => {
                 let time = self
-                    .dice
+                    .rng
                     .between(Duration::from_micros(50), Duration::from_micros(1500));
                 self.machines[&node].disk().set_sync_time(time);
             }
-            ScheduledEvent::Trouble if self.troubled => {
-                let mut dice = self.dice.clone();
-                let fault = Fault::draw(&mut dice, self);
-                self.dice = dice;
+            ScheduledEvent::Fault if self.faults_active => {
+                let mut rng = self.rng.clone();
+                let fault = Fault::draw(&mut rng, self);
+                self.rng = rng;
                 self.inject_fault(fault);
                 let every = self.setup.fault_every;
                 // Faults often come in quick succession.
-                let next = match self.dice.happens(300) {
-                    true => self.now + self.dice.millis(0, 200),
-                    false => self.now + self.dice.between(every / 10, every * 2),
+                let next = match self.rng.happens(300) {
+                    true => self.now + self.rng.millis(0, 200),
+                    false => self.now + self.rng.between(every / 10, every * 2),
                 };
-                self.agenda.schedule(next, ScheduledEvent::Trouble);
+                self.queue.schedule(next, ScheduledEvent::Fault);
             }
-            ScheduledEvent::Trouble => {}
-            ScheduledEvent::Sickness(step) => self.continue_timing_fault(step),
+            ScheduledEvent::Fault => {}
+            ScheduledEvent::TimingFault(step) => self.continue_timing_fault(step),
             ScheduledEvent::Outage(step) => self.continue_outage(step),
-            ScheduledEvent::Meddling(dice) => self.inject_panic_or_coa(dice),
+            ScheduledEvent::PanicOrCoa(rng) => self.inject_panic_or_coa(rng),
         }
     }
 
@@ -475,11 +480,11 @@ impl World {
         };
         for out in out {
             match out {
-                ProcessOutput::Datagram { to, octets, about } => {
-                    if let DatagramOrigin::RideThrough(tunnel) = about {
+                ProcessOutput::Datagram { to, octets, origin } => {
+                    if let DatagramOrigin::RideThrough(tunnel) = origin {
                         self.outages.discarded.insert(tunnel);
                     }
-                    if let Some(line) = self.far.iter().position(|far| far.address == to) {
+                    if let Some(line) = self.remotes.iter().position(|far| far.address == to) {
                         self.send_to_remote_lns(node, line, &octets);
                         continue;
                     }
@@ -498,31 +503,36 @@ impl World {
                     );
                     // Do not duplicate PPP frames: the client would treat a duplicate request as a
                     // renegotiation by the LNS.
-                    let copies_max = if matches!(about, DatagramOrigin::Call(_)) {
+                    let copies_max = if matches!(origin, DatagramOrigin::Call(_)) {
                         1
                     } else {
                         copies.len()
                     };
                     for after in copies.into_iter().take(copies_max) {
                         let octets = octets.clone();
-                        let arrival = ScheduledEvent::AtLac { lac, octets, about };
-                        self.agenda.schedule(self.now + after, arrival);
+                        let arrival = ScheduledEvent::AtLac { lac, octets, origin };
+                        self.queue.schedule(self.now + after, arrival);
                     }
                 }
-                ProcessOutput::Wire { to, after, wire } if after == Duration::ZERO => {
-                    self.send_wire(node, to, wire)
+                ProcessOutput::Message { to, after, message } if after == Duration::ZERO => {
+                    self.send_wire(node, to, message)
                 }
-                ProcessOutput::Wire { to, after, wire } => {
-                    let departure = ScheduledEvent::Departure { node, boot, to, wire };
-                    self.agenda.schedule(self.now + after, departure);
+                ProcessOutput::Message { to, after, message } => {
+                    let departure = ScheduledEvent::Departure {
+                        node,
+                        boot,
+                        to,
+                        message,
+                    };
+                    self.queue.schedule(self.now + after, departure);
                 }
                 ProcessOutput::Resume { after } => {
                     let arrival = ProcessInput::Resume { boot };
-                    self.agenda
+                    self.queue
                         .schedule(self.now + after, ScheduledEvent::AtNode { node, arrival });
                 }
                 ProcessOutput::GroupsMove => self.record_disturbance(Duration::ZERO),
-                ProcessOutput::Fact(fact) => self.facts.push(fact),
+                ProcessOutput::Event(event) => self.events.push(event),
             }
         }
     }
@@ -530,7 +540,7 @@ impl World {
     fn send_wire(&mut self, from: u64, to: u64, wire: NodeMessage) {
         let stream = wire.is_stream();
         let sooner = self
-            .sooner
+            .heartbeat_arrival
             .take()
             .filter(|_| matches!(wire, NodeMessage::StreamProbe(_)));
         let boot = self.process(from).map_or(0, Process::boot);
@@ -559,11 +569,11 @@ impl World {
                 *delivered = at;
             }
             if matches!(wire, NodeMessage::Probe(_)) {
-                self.sooner = Some(self.sooner.map_or(at, |sooner| sooner.min(at)));
+                self.heartbeat_arrival = Some(self.heartbeat_arrival.map_or(at, |sooner| sooner.min(at)));
             }
             let arrival = ProcessInput::Wire { from, wire };
             if self.machines.get(&to).is_some_and(|machine| !machine.is_dead()) {
-                self.agenda
+                self.queue
                     .schedule(at, ScheduledEvent::AtNode { node: to, arrival });
             }
         }
@@ -573,28 +583,28 @@ impl World {
         for octets in self.lacs[lac].take_out() {
             self.send_from_lac(lac, octets);
         }
-        self.facts.extend(self.lacs[lac].take_facts());
+        self.events.extend(self.lacs[lac].take_facts());
         let due = self.lacs[lac].poll_timeout();
         let scheduled = self.lac_timers[lac];
         if let Some(due) = due.filter(|due| scheduled.is_none_or(|at| *due < at)) {
             let at = due.max(self.now);
             self.lac_timers[lac] = Some(at);
-            self.agenda.schedule(at, ScheduledEvent::LacTimer(lac));
+            self.queue.schedule(at, ScheduledEvent::LacTimer(lac));
         }
     }
 
     fn flush_remote_lns(&mut self, line: usize) {
-        let from = self.far[line].address;
-        for octets in self.far[line].take_out() {
+        let from = self.remotes[line].address;
+        for octets in self.remotes[line].take_out() {
             self.send_to_cluster(REMOTE_LNS_BASE_INDEX + line, from, octets);
         }
-        self.facts.extend(self.far[line].take_facts());
-        let due = self.far[line].poll_timeout();
-        let scheduled = self.far_timers[line];
+        self.events.extend(self.remotes[line].take_facts());
+        let due = self.remotes[line].poll_timeout();
+        let scheduled = self.remote_timers[line];
         if let Some(due) = due.filter(|due| scheduled.is_none_or(|at| *due < at)) {
             let at = due.max(self.now);
-            self.far_timers[line] = Some(at);
-            self.agenda.schedule(at, ScheduledEvent::FarTimer(line));
+            self.remote_timers[line] = Some(at);
+            self.queue.schedule(at, ScheduledEvent::RemoteTimer(line));
         }
     }
 
@@ -610,8 +620,8 @@ impl World {
         let copies_max = if octets[0] & 0x80 != 0 { copies.len() } else { 1 };
         for after in copies.into_iter().take(copies_max) {
             let octets = octets.to_vec();
-            self.agenda
-                .schedule(self.now + after, ScheduledEvent::AtFar { line, octets });
+            self.queue
+                .schedule(self.now + after, ScheduledEvent::AtRemote { line, octets });
         }
     }
 
@@ -643,27 +653,30 @@ impl World {
         for after in copies.into_iter().take(copies_max) {
             let octets = octets.clone();
             let arrival = ProcessInput::Datagram { from, octets };
-            self.agenda
+            self.queue
                 .schedule(self.now + after, ScheduledEvent::AtNode { node, arrival });
         }
     }
 
     /// Returns the next hops of the LACs' router, including failed nodes whose routes are not yet withdrawn.
     pub fn announcing(&self) -> Vec<u64> {
-        let is_heard = |id| self.links.has_routes(self.now, id, UplinkNetwork::Lacs);
-        let standing = |machine: &Machine| {
-            let process = machine.process().filter(|_| is_heard(machine.id()));
+        let has_routes = |id| self.links.has_routes(self.now, id, UplinkNetwork::Lacs);
+        let level = |machine: &Machine| {
+            let process = machine.process().filter(|_| has_routes(machine.id()));
             process.and_then(Process::route_preference)
         };
         // Last-resort routes are used only while no node is ready.
-        let best = self.machines.values().filter_map(standing).max();
+        let best = self.machines.values().filter_map(level).max();
         let announces = |(id, machine): (&u64, &Machine)| {
-            let gone = self.gone.get(id).map(|since| self.now.saturating_sub(*since));
+            let down_for = self
+                .down_since
+                .get(id)
+                .map(|since| self.now.saturating_sub(*since));
             let seen = match (machine.is_dead(), machine.is_stopped()) {
-                _ if !is_heard(*id) => false,
-                (true, _) => gone.is_some_and(|gone| gone < WITHDRAWN_DEAD),
-                (false, true) => gone.is_some_and(|gone| gone < WITHDRAWN_STOPPED),
-                (false, false) => standing(machine).is_some_and(|standing| Some(standing) == best),
+                _ if !has_routes(*id) => false,
+                (true, _) => down_for.is_some_and(|down_for| down_for < WITHDRAWN_DEAD),
+                (false, true) => down_for.is_some_and(|down_for| down_for < WITHDRAWN_STOPPED),
+                (false, false) => level(machine).is_some_and(|level| Some(level) == best),
             };
             seen.then_some(*id)
         };
@@ -671,7 +684,7 @@ impl World {
     }
 
     fn note(&mut self, what: &str) {
-        self.trail.push((self.now, what.to_owned()));
+        self.fault_log.push((self.now, what.to_owned()));
     }
 
     /// Returns the leader. If several nodes claim the leadership, returns the one with the highest term.

@@ -25,10 +25,10 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
 }
 
 fn measure(node: &Path) -> SuiteOutcome {
-    let Ok(folder) = tempfile::tempdir() else {
+    let Ok(dir) = tempfile::tempdir() else {
         return SuiteOutcome::single("bench --quick", Err("cannot create a temporary directory".into()));
     };
-    let file = folder.path().join("bench.json");
+    let file = dir.path().join("bench.json");
     let mut command = testbed_command(node, &["bench", "--quick"]);
     command.arg("--json").arg(&file);
     let (succeeded, transcript) = run_captured(&mut command, TIMEOUT);

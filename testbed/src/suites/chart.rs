@@ -191,10 +191,8 @@ impl HelmChart {
             for (name, section) in sections.as_object().expect("an object") {
                 values["config"][name] = section.clone();
             }
-            let has_it = self.render("helm", &values, &[])?.contains("PERFMON, NET_RAW]");
-            expect_that(has_it == expected, || {
-                format!("NET_RAW with {sections}: {has_it}")
-            })?;
+            let found = self.render("helm", &values, &[])?.contains("PERFMON, NET_RAW]");
+            expect_that(found == expected, || format!("NET_RAW with {sections}: {found}"))?;
         }
         Ok(())
     }
@@ -319,19 +317,19 @@ impl HelmChart {
         let text = map
             .and_then(|map| map["data"]["holdfast.toml"].as_str())
             .unwrap_or_default();
-        let folder = tempfile::tempdir().map_err(|source| Error::io("configuration", source))?;
+        let dir = tempfile::tempdir().map_err(|source| Error::io("configuration", source))?;
         for (name, text) in [
             ("holdfast.toml", text),
             ("carrier", "its secret\n"),
             ("radius", "its secret"),
         ] {
-            let file = folder.path().join(name);
+            let file = dir.path().join(name);
             fs::write(&file, text).map_err(|source| Error::io(&file, source))?;
         }
         let check = finish(
             Command::new(program)
                 .args(["check", "--elsewhere", "--config"])
-                .arg(folder.path().join("holdfast.toml"))
+                .arg(dir.path().join("holdfast.toml"))
                 .env("HOLDFAST_NODE__ID", "lns-4")
                 .env("HOLDFAST_CLUSTER__LISTEN", "10.0.0.5:1710")
                 .stdin(Stdio::null()),
@@ -365,7 +363,7 @@ impl HelmChart {
     }
 
     fn reports_invalid_values(&self) -> Result<()> {
-        let mistakes: [(&str, &[&str]); 15] = [
+        let bad_values: [(&str, &[&str]); 15] = [
             ("replicas=10", &["/replicas", "9"]),
             ("config.ppp.mrru=1500", &["/config/ppp", "mrru"]),
             ("config.ppp.mru=99999", &["/config/ppp/mru", "9"]),
@@ -391,14 +389,14 @@ impl HelmChart {
                 &["certificates.issuer.name is missing"],
             ),
         ];
-        for (mistake, words) in mistakes {
-            let error = match self.render("helm", &values(), &["--set", mistake]) {
-                Ok(_) => return Err(Error::unmet(format!("{mistake} is accepted"))),
+        for (bad_value, words) in bad_values {
+            let error = match self.render("helm", &values(), &["--set", bad_value]) {
+                Ok(_) => return Err(Error::unmet(format!("{bad_value} is accepted"))),
                 Err(error) => error.to_string(),
             };
             if let Some(missing) = words.iter().find(|word| !error.contains(**word)) {
                 return Err(Error::unmet(format!(
-                    "{mistake}: the error lacks {missing:?}: {error}"
+                    "{bad_value}: the error lacks {missing:?}: {error}"
                 )));
             }
         }

@@ -36,7 +36,7 @@ impl TestRunContext {
             .and_then(|json| serde_json::from_slice(&json).ok());
         stored.unwrap_or_else(|| {
             let result = work();
-            let json = serde_json::to_vec(&result).expect("it is plain data");
+            let json = serde_json::to_vec(&result).expect("serializable");
             // If this fails, the next suite repeats the work.
             let _ = fs::write(path, json);
             result

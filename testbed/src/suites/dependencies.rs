@@ -109,13 +109,13 @@ fn versions(packages: &[Package]) -> Result<(), String> {
         let versions = all.get(name).into_iter().flatten();
         versions.clone().count() > 1 && versions.into_iter().any(|version| version.starts_with(begins))
     };
-    let gone = ALLOWED_DUPLICATES
+    let stale = ALLOWED_DUPLICATES
         .iter()
         .filter(|(name, begins, _)| !has(name, begins));
-    let gone = gone.map(|(name, begins, who)| {
-        format!("{name} {begins} is no longer wanted by {who}: remove it from this list")
+    let stale = stale.map(|(name, begins, dependent)| {
+        format!("{name} {begins} is no longer wanted by {dependent}: remove it from this list")
     });
-    fail_if_any(twice.chain(gone))
+    fail_if_any(twice.chain(stale))
 }
 
 fn fail_if_any(wrong: impl Iterator<Item = String>) -> Result<(), String> {
@@ -161,7 +161,7 @@ mod tests {
         assert!(error.contains("new: 1.0.0, 2.0.0"), "{error}");
         assert!(
             error.contains("no longer wanted"),
-            "nothing of the list is there: {error}"
+            "stale entries are reported: {error}"
         );
     }
 }

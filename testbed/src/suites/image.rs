@@ -58,11 +58,11 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
 
 fn serves(program: &Path, case: &CapabilityCase) -> Result<()> {
     install_missing(&[("runc", "runc"), ("umoci", "umoci")])?;
-    let folder = holdfast_lab::cleanup::temporary_dir("holdfast-image-")
+    let dir = holdfast_lab::cleanup::temporary_dir("holdfast-image-")
         .map_err(|source| Error::io("temporary directory", source))?;
-    let (folder, image) = (folder.path(), folder.path().join("holdfast.tar"));
+    let (dir, image) = (dir.path(), dir.path().join("holdfast.tar"));
     image::build(program, "holdfast:test", &image)?;
-    let (layout, bundle) = (folder.join("layout"), folder.join("bundle"));
+    let (layout, bundle) = (dir.join("layout"), dir.join("bundle"));
     fs::create_dir(&layout).map_err(|source| Error::io(&layout, source))?;
     finish(Command::new("tar").arg("-xf").arg(&image).arg("-C").arg(&layout))?;
     finish(
@@ -71,23 +71,23 @@ fn serves(program: &Path, case: &CapabilityCase) -> Result<()> {
             .arg(format!("{}:test", layout.display()))
             .arg(&bundle),
     )?;
-    prepare(folder, &bundle.join("config.json"), case)?;
+    prepare(dir, &bundle.join("config.json"), case)?;
     let name = format!("hf-{}", std::process::id());
     let mut runc = Command::new("runc");
     runc.args(["run", "--bundle"])
         .arg(&bundle)
         .arg(&name)
         .stdin(Stdio::null());
-    let log = fs::File::create(folder.join("log")).map_err(|source| Error::io("log", source))?;
+    let log = fs::File::create(dir.join("log")).map_err(|source| Error::io("log", source))?;
     runc.stdout(log.try_clone().map_err(|source| Error::io("log", source))?)
         .stderr(log);
     let mut container = ProcessGroup::spawn(&mut runc)?;
-    let judged = check_container(&name, case);
+    let result = check_container(&name, case);
     let _ = finish(Command::new("runc").args(["kill", &name, "TERM"]));
     let ended = container.wait(TIMEOUT);
     let _ = finish(Command::new("runc").args(["delete", "--force", &name]));
-    let log = fs::read_to_string(folder.join("log")).unwrap_or_default();
-    let ended = judged
+    let log = fs::read_to_string(dir.join("log")).unwrap_or_default();
+    let ended = result
         .and(ended)
         .map_err(|error| Error::unmet(format!("{error}\n{log}")))?;
     expect_that(ended.success(), || {
@@ -96,7 +96,7 @@ fn serves(program: &Path, case: &CapabilityCase) -> Result<()> {
 }
 
 /// Edits the runc configuration to resemble a pod, with the configuration and data mounted from the host.
-fn prepare(folder: &Path, config: &Path, case: &CapabilityCase) -> Result<()> {
+fn prepare(dir: &Path, config: &Path, case: &CapabilityCase) -> Result<()> {
     let text = fs::read(config).map_err(|source| Error::io(config, source))?;
     let mut all: Value = serde_json::from_slice(&text).map_err(Error::unmet)?;
     let mounts = all["mounts"].as_array().into_iter().flatten();
@@ -104,9 +104,9 @@ fn prepare(folder: &Path, config: &Path, case: &CapabilityCase) -> Result<()> {
         .filter(|mount| mount["destination"] != "/sys/fs/cgroup")
         .cloned()
         .collect();
-    for place in ["etc/holdfast", "var/lib/holdfast", "run/holdfast"] {
-        let source = folder.join(place.replace('/', "-"));
-        let made = fs::create_dir(&source).and_then(|()| match place {
+    for path in ["etc/holdfast", "var/lib/holdfast", "run/holdfast"] {
+        let source = dir.join(path.replace('/', "-"));
+        let created = fs::create_dir(&source).and_then(|()| match path {
             "etc/holdfast" => {
                 let file = source.join("holdfast.toml");
                 fs::write(&file, holdfast_config::starter("secret", "password"))?;
@@ -115,9 +115,10 @@ fn prepare(folder: &Path, config: &Path, case: &CapabilityCase) -> Result<()> {
             }
             _ => Ok(()),
         });
-        made.and_then(|()| chown(&source, Some(USER), Some(USER)))
+        created
+            .and_then(|()| chown(&source, Some(USER), Some(USER)))
             .map_err(|error| Error::io(&source, error))?;
-        mounts.push(json!({ "destination": format!("/{place}"), "source": source, "type": "bind", "options": ["rbind", "rw"] }));
+        mounts.push(json!({ "destination": format!("/{path}"), "source": source, "type": "bind", "options": ["rbind", "rw"] }));
     }
     all["mounts"] = mounts.into();
     all["root"]["readonly"] = true.into();
@@ -137,12 +138,12 @@ fn prepare(folder: &Path, config: &Path, case: &CapabilityCase) -> Result<()> {
 fn check_container(name: &str, case: &CapabilityCase) -> Result<()> {
     let inside = |program: &[&str]| finish(Command::new("runc").args(["exec", name]).args(program));
     let until = Instant::now() + TIMEOUT;
-    let ask = || {
+    let query = || {
         let status = inside(&["/usr/bin/holdfast", "status", "--json"])?;
         serde_json::from_str::<Value>(&status).map_err(Error::unmet)
     };
     let status = loop {
-        match ask() {
+        match query() {
             Ok(status) if status["fast_path"]["text"] != NOT_LOADED || Instant::now() > until => {
                 break status;
             }

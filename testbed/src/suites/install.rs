@@ -17,8 +17,8 @@ const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
 const DEMO_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
-    let folder = target_dir().join("install");
-    let repository = match snapshot_repository(&context.workspace, &folder.join("repository")) {
+    let dir = target_dir().join("install");
+    let repository = match snapshot_repository(&context.workspace, &dir.join("repository")) {
         Ok(repository) => repository,
         Err(error) => return SuiteOutcome::single("a repository of the sources", Err(error)),
     };
@@ -31,7 +31,7 @@ pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
     if !context.long {
         return outcome;
     }
-    let installed = install(&context.workspace, &repository, &folder).and_then(|program| run_demo(&program));
+    let installed = install(&context.workspace, &repository, &dir).and_then(|program| run_demo(&program));
     // `cargo install` moves the binary out of the target directory, where other suites expect it.
     let restored = node_program::find_or_build(None).map_err(|error| error.to_string());
     outcome.add("cargo install --git", installed.and(restored.map(drop)));

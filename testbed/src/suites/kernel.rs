@@ -49,12 +49,12 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
 }
 
 /// Checks that Debian 12's compiler reproduces the committed BPF object byte for byte.
-fn check_committed_object(folder: &Path) -> Result<(), Box<dyn Error>> {
+fn check_committed_object(dir: &Path) -> Result<(), Box<dyn Error>> {
     install_missing(COMPILER)?;
     let scratch = tempfile::tempdir()?;
     let object = scratch.path().join(OBJECT);
-    holdfast_host::command::run(Command::new(folder.join("build.sh")).arg(&object))?;
-    match fs::read(object)? == fs::read(folder.join(OBJECT))? {
+    holdfast_host::command::run(Command::new(dir.join("build.sh")).arg(&object))?;
+    match fs::read(object)? == fs::read(dir.join(OBJECT))? {
         true => Ok(()),
         false => Err("the source compiles to a different object: run node/bpf/build.sh on Debian 12".into()),
     }
@@ -71,10 +71,10 @@ fn run_tests(context: &TestRunContext) -> Result<TestRun, String> {
     let tests = &program
         .ok_or(format!("cargo built no unit tests of {CRATE}"))?
         .file;
-    let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     let machine = Machine::prepare().map_err(|error| error.to_string())?;
     let names = if context.long { ALL_TESTS } else { QUICK_TESTS };
-    let command = machine.command(tests, &[names, &["--include-ignored"]].concat(), folder.path());
+    let command = machine.command(tests, &[names, &["--include-ignored"]].concat(), dir.path());
     let mut command = command.map_err(|error| error.to_string())?;
     Ok(parse_test_output(run_captured(&mut command, TIMEOUT), names))
 }

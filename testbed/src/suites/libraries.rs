@@ -54,8 +54,8 @@ fn compare(
     current: &BTreeSet<api::PublicApiProperty>,
 ) -> Result<(), String> {
     let mut broken: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for fact in released.difference(current) {
-        broken.entry(&fact.path).or_default().push(&fact.claim);
+    for item in released.difference(current) {
+        broken.entry(&item.path).or_default().push(&item.claim);
     }
     if broken.is_empty() {
         return Ok(());
@@ -99,7 +99,7 @@ impl ScratchWorkspace<'_> {
             .filter(|file| self.workspace.join(file).is_file())
         {
             let (from, to) = (self.workspace.join(file), self.sources().join(file));
-            fs::create_dir_all(to.parent().expect("it is below the sources")).map_err(failed_at(&to))?;
+            fs::create_dir_all(to.parent().expect("the path has a parent")).map_err(failed_at(&to))?;
             fs::write(&to, fs::read(&from).map_err(failed_at(&from))?).map_err(failed_at(&to))?;
         }
         Ok(())
@@ -164,7 +164,7 @@ impl ScratchWorkspace<'_> {
             let facts = api::facts(&serde_json::from_slice(&json).map_err(failed_at(&path))?);
             // Check that the parser found something. Otherwise a change of rustdoc's format would make every
             // comparison pass.
-            let has = |claim| facts.iter().any(|fact| fact.claim.starts_with(claim));
+            let has = |claim| facts.iter().any(|item| item.claim.starts_with(claim));
             if ![
                 "has exactly the fields",
                 "has exactly the variants",

@@ -35,7 +35,7 @@ const CLUSTER_ONLY_METRICS: &[&str] = &[
 const RADIUS_ONLY_METRICS: &[&str] = &["holdfast_radius_up", "holdfast_radius_response_seconds"];
 
 pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
-    let folder = context.workspace.join("helm/monitoring");
+    let dir = context.workspace.join("helm/monitoring");
     let promtool = match apt::unpacked("prometheus", &["prometheus"]) {
         Ok(tree) => tree.join("usr/bin/promtool"),
         Err(error) => return SuiteOutcome::single("promtool", Err(error.to_string())),
@@ -49,7 +49,7 @@ pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
         ),
     ] {
         let mut command = Command::new(&promtool);
-        let done = run(command.args(arguments).current_dir(&folder));
+        let done = run(command.args(arguments).current_dir(&dir));
         outcome.add(name, done.map(drop).map_err(|error| error.to_string()));
     }
     let page = context.workspace.join("docs/monitoring.md");
@@ -60,7 +60,7 @@ pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
     outcome.merge(context.with_node(|node| {
         SuiteOutcome::single(
             "a node exports every metric that the alerts and the dashboard use",
-            check_exported_metrics(node, &promtool, &folder),
+            check_exported_metrics(node, &promtool, &dir),
         )
     }));
     outcome
@@ -74,7 +74,7 @@ fn check_scrape_config(promtool: &Path, page: &Path) -> Result<(), String> {
         .nth(1)
         .and_then(|rest| rest.split("```").next());
     let file = tempfile::NamedTempFile::new().map_err(|error| error.to_string())?;
-    fs::write(file.path(), fragment.ok_or("there is none")?).map_err(|error| error.to_string())?;
+    fs::write(file.path(), fragment.ok_or("fragment not found")?).map_err(|error| error.to_string())?;
     let mut command = Command::new(promtool);
     command
         .args(["check", "config", "--syntax-only"])
@@ -84,7 +84,7 @@ fn check_scrape_config(promtool: &Path, page: &Path) -> Result<(), String> {
 
 /// Checks that a node with subscribers is ready, that its metrics are well-formed, and that the alerts and
 /// the dashboard use only existing metrics.
-fn check_exported_metrics(program: &Path, promtool: &Path, folder: &Path) -> Result<(), String> {
+fn check_exported_metrics(program: &Path, promtool: &Path, dir: &Path) -> Result<(), String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
     let port = unused_port().map_err(|error| text(&error))?;
     let settings = Settings {
@@ -124,7 +124,7 @@ fn check_exported_metrics(program: &Path, promtool: &Path, folder: &Path) -> Res
         return Err(format!("no line {expected:?} in\n{metrics}"));
     }
     let exported: BTreeSet<&str> = metric_names(&metrics).collect();
-    for file in ["alerts.yml", "dashboard.json"].map(|name| folder.join(name)) {
+    for file in ["alerts.yml", "dashboard.json"].map(|name| dir.join(name)) {
         every_name_is_known(&file, &exported)?;
     }
     Ok(())
@@ -139,16 +139,16 @@ fn lint_metrics(promtool: &Path, metrics: &str) -> Result<(), String> {
         .stdout(Stdio::piped())
         .spawn();
     let mut child = child.map_err(|error| error.to_string())?;
-    let mut input = child.stdin.take().expect("it is piped");
+    let mut input = child.stdin.take().expect("stdin is piped");
     input
         .write_all(metrics.as_bytes())
         .map_err(|error| error.to_string())?;
     drop(input);
     let output = child.wait_with_output().map_err(|error| error.to_string())?;
-    let said = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
+    let text = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
     match output.status.success() {
         true => Ok(()),
-        false => Err(format!("promtool check metrics: {said}")),
+        false => Err(format!("promtool check metrics: {text}")),
     }
 }
 
@@ -169,6 +169,6 @@ fn every_name_is_known(file: &PathBuf, exported: &BTreeSet<&str>) -> Result<(), 
 
 /// Returns the words in `text` that start with `holdfast_`.
 fn metric_names(text: &str) -> impl Iterator<Item = &str> {
-    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    let words = text.split(|ch: char| !ch.is_ascii_alphanumeric() && ch != '_');
     words.filter(|word| word.starts_with("holdfast_"))
 }

@@ -51,11 +51,11 @@ pub fn in_emulated_machine(node: &Path) {
 }
 
 fn on_igb(node: &Path) -> Result<()> {
-    let folder = tempfile::tempdir().map_err(|source| Error::io("temporary directory", source))?;
+    let dir = tempfile::tempdir().map_err(|source| Error::io("temporary directory", source))?;
     let machine = Machine::with_igb(topology::IGB_CABLES)?.with_program("holdfast", node);
     let arguments = ["test", "--in-emulated-machine", "/bin/holdfast"];
     let (_, transcript) = run_captured(
-        &mut machine.command(&current_executable(), &arguments, folder.path())?,
+        &mut machine.command(&current_executable(), &arguments, dir.path())?,
         TIMEOUT,
     );
     expect_that(transcript.contains(PASSED), || transcript.clone())?;

@@ -36,8 +36,8 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
         }
         if context.long && LATER_RELEASE.contains(&context.filter) {
             let next = node_program::build_next().map_err(Error::unmet);
-            let played = next.and_then(|next| run_upgrade_tests(node, &next));
-            outcome.merge(played.unwrap_or_else(|error| {
+            let result = next.and_then(|next| run_upgrade_tests(node, &next));
+            outcome.merge(result.unwrap_or_else(|error| {
                 SuiteOutcome::single("build of the packages", Err(error.to_string()))
             }));
         }
@@ -47,32 +47,32 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
 
 fn roll_back(node: &Path) -> Result<()> {
     let previous = node_program::build_release(node_program::PREVIOUS_RELEASE).map_err(Error::unmet)?;
-    let folder = cleanup::temporary_dir("holdfast-packages-").map_err(Error::unmet)?;
+    let dir = cleanup::temporary_dir("holdfast-packages-").map_err(Error::unmet)?;
     lifecycle::rollback(&[
-        package::build(&previous, PREVIOUS, folder.path())?,
-        package::build(node, FIRST, folder.path())?,
+        package::build(&previous, PREVIOUS, dir.path())?,
+        package::build(node, FIRST, dir.path())?,
     ])
 }
 
 /// Runs the two upgrade tests in parallel, because their VMs mostly wait.
 fn run_upgrade_tests(node: &Path, next: &Path) -> Result<SuiteOutcome> {
-    let folder = cleanup::temporary_dir("holdfast-packages-");
-    let folder = folder.map_err(|source| Error::io("a directory for packages", source))?;
+    let dir = cleanup::temporary_dir("holdfast-packages-");
+    let dir = dir.map_err(|source| Error::io("a directory for packages", source))?;
     let packages = [
-        package::build(node, FIRST, folder.path())?,
-        package::build(next, NEXT, folder.path())?,
+        package::build(node, FIRST, dir.path())?,
+        package::build(next, NEXT, dir.path())?,
     ];
     let text = |result: Result<()>| result.map_err(|error| error.to_string());
     scope(|scope| {
-        let turn = scope.spawn(|| text(rolling_restart::restart_waits_for_missing_member(&packages)));
+        let rolling = scope.spawn(|| text(rolling_restart::restart_waits_for_missing_member(&packages)));
         let mut outcome = SuiteOutcome::single(
             "from install to purge",
             text(lifecycle::install_to_purge(&packages)),
         );
-        let turn = turn
+        let rolling = rolling
             .join()
             .expect("a failing test returns an error instead of panicking");
-        outcome.add("a member waits for its turn to restart", turn);
+        outcome.add("a member waits for its turn to restart", rolling);
         Ok(outcome)
     })
 }
@@ -92,8 +92,8 @@ fn install(host: &Guest, version: &str) -> Result<()> {
 /// Waits until the newly installed binary runs. The service restarts automatically, some time after apt has
 /// exited.
 fn wait_for_new_binary(host: &Guest) -> Result<()> {
-    let look = "[ \"$(readlink /proc/$(systemctl show -P MainPID holdfast)/exe)\" = /usr/bin/holdfast ]";
-    wait_for(host, "the new binary to run", look)
+    let check = "[ \"$(readlink /proc/$(systemctl show -P MainPID holdfast)/exe)\" = /usr/bin/holdfast ]";
+    wait_for(host, "the new binary to run", check)
 }
 
 fn wait_for(guest: &Guest, what: &str, script: &str) -> Result<()> {

@@ -26,7 +26,7 @@ pub struct LabTest {
 /// Runs the tests whose name contains `filter` and prints a line for each as it ends.
 pub fn run_all(image: &Image, tests: &[LabTest], filter: &str) -> SuiteOutcome {
     let cores = thread::available_parallelism().map_or(2, std::num::NonZero::get);
-    let room = if cores > 2 {
+    let capacity = if cores > 2 {
         GUESTS_AT_ONCE + 1
     } else {
         GUESTS_AT_ONCE
@@ -38,15 +38,15 @@ pub fn run_all(image: &Image, tests: &[LabTest], filter: &str) -> SuiteOutcome {
         .collect();
     largest_first.sort_by_key(|test| std::cmp::Reverse(test.guests));
     let slots = Semaphore {
-        free: Mutex::new(room),
+        free: Mutex::new(capacity),
         freed: Condvar::new(),
-        all: room,
+        all: capacity,
     };
     let run = |test: &LabTest| {
         let _taken = slots.take(test.guests);
         SuiteOutcome::single(test.name, run_one(image, test))
     };
-    parallel_map(&largest_first, room, run).into_iter().collect()
+    parallel_map(&largest_first, capacity, run).into_iter().collect()
 }
 
 /// Applies `work` to the items in order, on `threads` threads. The results are unordered.

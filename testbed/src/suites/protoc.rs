@@ -18,7 +18,7 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
         return SuiteOutcome::single("built without protoc", Ok(()));
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let without = std::env::split_paths(&path).filter(|folder| !folder.join("protoc").exists());
+    let without = std::env::split_paths(&path).filter(|dir| !dir.join("protoc").exists());
     let Ok(path) = std::env::join_paths(without) else {
         return SuiteOutcome::single("build without protoc", Err("PATH cannot be split".to_owned()));
     };

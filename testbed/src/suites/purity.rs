@@ -101,30 +101,30 @@ fn impurities(workspace: &Path, directory: &str, except: &[&str]) -> Vec<String>
         findings.push(format!("{directory}: no source files found"));
     }
     for path in files {
-        let place = relative(workspace, &path);
-        if except.iter().any(|door| place.starts_with(door)) {
+        let location = relative(workspace, &path);
+        if except.iter().any(|exempt| location.starts_with(exempt)) {
             continue;
         }
         let code = without_tests(&code_of(&path));
-        findings.extend(find_words(&code, IMPURE, &place));
-        findings.extend(find_words(&code, FILES, &place));
+        findings.extend(find_words(&code, IMPURE, &location));
+        findings.extend(find_words(&code, FILES, &location));
     }
     findings
 }
 
 fn unsafe_code(workspace: &Path) -> Vec<String> {
     let all = MEMBERS.iter().flat_map(|member| sources(&workspace.join(member)));
-    let judged = all.map(|path| (relative(workspace, &path), path));
-    let outside = judged.filter(|(place, _)| !UNSAFE_ALLOWED.iter().any(|folder| place.starts_with(folder)));
+    let files = all.map(|path| (relative(workspace, &path), path));
+    let outside = files.filter(|(location, _)| !UNSAFE_ALLOWED.iter().any(|dir| location.starts_with(dir)));
     outside
-        .flat_map(|(place, path)| find_words(&code_of(&path), &["unsafe"], &place))
+        .flat_map(|(location, path)| find_words(&code_of(&path), &["unsafe"], &location))
         .collect()
 }
 
 /// Returns all Rust source files under a directory, sorted.
-pub fn sources(folder: &Path) -> Vec<PathBuf> {
+pub fn sources(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    let Ok(entries) = fs::read_dir(folder) else {
+    let Ok(entries) = fs::read_dir(dir) else {
         return found;
     };
     let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
@@ -174,9 +174,9 @@ pub fn without_tests(code: &str) -> String {
 }
 
 /// Every whole-word occurrence of the words, as `file:line: word`.
-fn find_words(code: &str, words: &[&str], place: &str) -> Vec<String> {
+fn find_words(code: &str, words: &[&str], location: &str) -> Vec<String> {
     let part_of_name = |character: char| character.is_alphanumeric() || character == '_';
-    let stands_alone = |line: &str, start: usize, word: &str| {
+    let is_whole_word = |line: &str, start: usize, word: &str| {
         !line[..start].ends_with(part_of_name) && !line[start + word.len()..].starts_with(part_of_name)
     };
     let mut found = Vec::new();
@@ -184,9 +184,9 @@ fn find_words(code: &str, words: &[&str], place: &str) -> Vec<String> {
         for word in words {
             if line
                 .match_indices(word)
-                .any(|(start, _)| stands_alone(line, start, word))
+                .any(|(start, _)| is_whole_word(line, start, word))
             {
-                found.push(format!("{place}:{}: {word}", number + 1));
+                found.push(format!("{location}:{}: {word}", number + 1));
             }
         }
     }

@@ -47,14 +47,14 @@ fn run_all(program: &Path, context: &TestRunContext) -> SuiteOutcome {
         .chain(bulk_coa::TESTS)
         .chain(if context.long { bulk_coa::LONG_TESTS } else { &[] });
     for test in tests.filter(|test| test.name.contains(&context.filter)) {
-        let begun = Instant::now();
+        let start = Instant::now();
         let result = catch_unwind(AssertUnwindSafe(|| (test.run)(program)));
         let result = result.unwrap_or_else(|_| Err(Error::unmet("the test panicked")));
         let word = if result.is_ok() { "ok    " } else { "FAILED" };
         println!(
             "    {word} {} ({:.1} s)",
             test.name,
-            begun.elapsed().as_secs_f32()
+            start.elapsed().as_secs_f32()
         );
         outcome.add(test.name, result.map_err(|error| error.to_string()));
     }

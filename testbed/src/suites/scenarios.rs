@@ -99,14 +99,14 @@ fn check_table(workspace: &Path, tests: &[NumberedTest]) -> Result<(), String> {
 
 fn check_numbers(tests: &[NumberedTest]) -> Result<(), String> {
     let unknown = |number: &String| cases().all(|(id, _)| id != *number);
-    let strange = tests.iter().filter(|test| test.numbers.iter().any(unknown));
-    let strange: Vec<_> = strange
+    let unmatched = tests.iter().filter(|test| test.numbers.iter().any(unknown));
+    let unmatched: Vec<_> = unmatched
         .map(|test| format!("{}: {} names no known case", test.file, test.name))
         .collect();
-    if strange.is_empty() {
+    if unmatched.is_empty() {
         Ok(())
     } else {
-        Err(strange.join("\n"))
+        Err(unmatched.join("\n"))
     }
 }
 

@@ -273,7 +273,7 @@ mod tests {
                  \"executable\":\"/x/target/quick/deps/cli-1\"}}"
             )
         };
-        let program = program_of(&message("true")).expect("holds tests");
+        let program = program_of(&message("true")).expect("a test binary");
         assert_eq!(
             (program.file.as_path(), program.folder.as_path()),
             ("/x/target/quick/deps/cli-1".as_ref(), "/x/node".as_ref())

@@ -97,7 +97,7 @@ mod tests {
         };
         assert_eq!(passed(Err(String::new())), 0);
         assert_eq!(passed(Ok(())), 1);
-        assert_eq!(passed(Err(String::new())), 1, "it is not run again");
+        assert_eq!(passed(Err(String::new())), 1, "the test is not run again");
         progress.clear().unwrap();
         assert_eq!(passed(Err(String::new())), 0);
     }

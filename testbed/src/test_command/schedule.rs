@@ -59,7 +59,11 @@ mod tests {
     use crate::suites::ALL;
 
     fn schedule(names: &[&str], jobs: usize) -> Schedule {
-        let find = |name: &&str| ALL.iter().find(|suite| suite.name == *name).expect("it exists");
+        let find = |name: &&str| {
+            ALL.iter()
+                .find(|suite| suite.name == *name)
+                .expect("a known suite")
+        };
         Schedule::new(names.iter().map(find).collect(), jobs)
     }
 

@@ -51,7 +51,7 @@ pub fn run_here(suite: &Suite, context: &TestRunContext) -> ExitCode {
         elapsed: start.elapsed(),
         cpu: cpu_time(),
     };
-    let json = serde_json::to_vec(&finished).expect("it is plain data");
+    let json = serde_json::to_vec(&finished).expect("serializable");
     match fs::write(result_file(&context.scratch, suite), json) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -277,7 +277,7 @@ impl Lns {
     }
 
     fn handle_event(&mut self, now: Duration, id: TunnelId, event: Event) {
-        let tunnel = self.tunnels.get_mut(&id).expect("it has just spoken");
+        let tunnel = self.tunnels.get_mut(&id).expect("the tunnel exists");
         match event {
             Event::CallRequested { peer, .. } => {
                 self.next_session += 1;
@@ -410,7 +410,7 @@ impl Lns {
             ns,
             ..DataHeader::short(peer, session.peer)
         };
-        let octets = header.message(frame).expect("it fits");
+        let octets = header.message(frame).expect("the frame fits");
         self.replies.push(Reply {
             lac: tunnel.lac,
             octets,

@@ -116,7 +116,7 @@ fn impaired_network_loses_no_sessions() {
         assert_eq!(
             world.lns.sessions(),
             0,
-            "seed {seed}: the server has forgotten them too"
+            "seed {seed}: the server has removed the sessions too"
         );
     }
 }

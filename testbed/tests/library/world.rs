@@ -50,7 +50,7 @@ impl World {
                 return checked;
             }
         }
-        panic!("a check ends in time");
+        panic!("the liveness check timed out");
     }
 
     pub fn run(&mut self, time: Duration) {

@@ -66,7 +66,7 @@ fn full_window_of_out_of_order_icrqs_is_accepted() {
         world.inject_ahead(0, None, icrq(100 + ahead), ahead);
     }
     world.run_for(seconds(1));
-    assert_eq!(world.table().session_count(), 0, "one is missing");
+    assert_eq!(world.table().session_count(), 0, "an earlier message is missing");
     let proposed = world.proposed;
     world.inject_message(0, None, icrq(100));
     world.run_for(std::time::Duration::from_millis(50));
@@ -148,12 +148,12 @@ fn call_cleared_while_its_setup_is_being_committed_leaves_no_state() {
     let mut world = World::new(1);
     world.add_lac(0x1001, 1);
     world.run_until(seconds(60), |world| world.authentications == 1);
-    world.way = ProposalDelivery::Held;
+    world.delivery = ProposalDelivery::Held;
     world.run_until(seconds(5), |world| world.held() > 0);
     world.at_lac(0, |lac, now| lac.hang_up(now, session(1)));
     world.run_for(std::time::Duration::from_millis(50));
     let held = world.held();
-    world.way = ProposalDelivery::Open;
+    world.delivery = ProposalDelivery::Open;
     world.release(held);
     world.run_for(seconds(5));
     assert_eq!(world.table().session_count(), 0);
@@ -199,7 +199,7 @@ fn sequence_numbers_are_reserved_at_iccn_and_once_after_a_restart() {
         let (_, row) = tunnel.sessions().next().expect("a session");
         row.sequence_reserved
     };
-    assert_eq!(reserved(&world), 4096, "a block with the ICCN");
+    assert_eq!(reserved(&world), 4096, "the ICCN reserves a sequence block");
     // After a restart, the process numbers its data messages from the end of the reserved block. Two packet
     // threads request the next block at once, and only one must be reserved.
     world.restart(InFlightProposalFate::Lost);

@@ -33,14 +33,14 @@ fn s_27_closed_tunnel_acknowledges_for_31_s_across_a_restart() {
     // Anything that the LNS sends during the restart is lost too.
     world.restart(InFlightProposalFate::Lost);
     world.impairment = Impairment::default();
-    let said = world.control_messages_sent();
+    let sent = world.control_messages_sent();
     world.run_for(seconds(5));
     assert!(
-        world.control_messages_sent() > said,
+        world.control_messages_sent() > sent,
         "the repeated StopCCN is acknowledged"
     );
     world.run_for(seconds(24));
-    assert_eq!(world.table().tunnel_count(), 1, "31 s are not over");
+    assert_eq!(world.table().tunnel_count(), 1, "31 s have not elapsed");
     world.run_for(seconds(15));
     assert_eq!(world.table().tunnel_count(), 0);
     assert!(world.tunnels().is_empty());
@@ -57,7 +57,10 @@ fn removal_of_a_closed_tunnel_is_retried_if_proposed_too_early() {
     world.stop_table_time();
     world.run_for(seconds(60));
     assert!(world.table().tunnel(tunnel).is_some());
-    assert!(world.tunnels().contains(&tunnel), "the core goes on asking");
+    assert!(
+        world.tunnels().contains(&tunnel),
+        "the tunnel retries its removal"
+    );
     world.start_table_time();
     world.run_for(seconds(40));
     assert_eq!(world.table().tunnel_count(), 0);
@@ -108,12 +111,12 @@ fn abandoned_tunnel_sends_nothing_even_after_a_restart() {
         core.disconnect(now, session.1, result, terminate_cause::ADMIN_RESET);
     });
     world.run_for(Duration::from_millis(100));
-    let said = world.said.len();
+    let sent = world.sent.len();
     world.at_tunnel(tunnel, |core, now| core.abandon(now));
     world.run_until(seconds(1), |world| world.state(tunnel) == TunnelState::Closed);
     world.restart(InFlightProposalFate::Lost);
     world.run_for(seconds(60));
-    assert_eq!(world.said.len(), said, "nothing is sent");
+    assert_eq!(world.sent.len(), sent, "nothing is sent");
     assert_eq!(
         (world.table().tunnel_count(), world.table().session_count()),
         (0, 0)

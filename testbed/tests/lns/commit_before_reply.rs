@@ -25,7 +25,7 @@ pub fn online() -> World {
 #[test]
 fn call_setup_waits_for_each_commit() {
     let mut world = World::new(1);
-    world.way = ProposalDelivery::Held;
+    world.delivery = ProposalDelivery::Held;
     world.add_lac(0x1001, 1);
     let (mut verdicts, mut rounds) = (0, 0);
     while !world.lacs[0].line.calls.values().any(|call| call.client.is_up()) {
@@ -55,12 +55,12 @@ fn ipcp_configure_ack_waits_for_the_commit() {
     let mut world = World::new(1);
     world.add_lac(0x1001, 1);
     world.run_until(seconds(60), |world| world.authentications == 1);
-    world.way = ProposalDelivery::Held;
+    world.delivery = ProposalDelivery::Held;
     world.run_for(seconds(5));
     assert!(!world.lacs[0].first().client.is_up());
     assert!(world.held() > 0);
     let held = world.held();
-    world.way = ProposalDelivery::Open;
+    world.delivery = ProposalDelivery::Open;
     world.release(held);
     world.run_for(seconds(5));
     let client = &world.lacs[0].first().client;
@@ -70,13 +70,13 @@ fn ipcp_configure_ack_waits_for_the_commit() {
 #[test]
 fn terminate_ack_waits_for_the_commit() {
     let mut world = online();
-    world.way = ProposalDelivery::Held;
-    let said = world.said.len();
+    world.delivery = ProposalDelivery::Held;
+    let sent = world.sent.len();
     world.at_client(0, 1, |client, now| client.hang_up(now));
     world.run_for(seconds(1));
-    assert_eq!(world.said.len(), said, "Terminate-Ack before the row was closed");
+    assert_eq!(world.sent.len(), sent, "Terminate-Ack before the row was closed");
     let held = world.held();
-    world.way = ProposalDelivery::Open;
+    world.delivery = ProposalDelivery::Open;
     world.release(held);
     world.run_for(seconds(10));
     assert!(world.lacs[0].first().over, "the call is cleared");
@@ -86,15 +86,15 @@ fn terminate_ack_waits_for_the_commit() {
 #[test]
 fn s_41_hello_is_acknowledged_after_the_commit() {
     let mut world = online();
-    world.way = ProposalDelivery::Held;
-    let said = world.control_messages_sent();
+    world.delivery = ProposalDelivery::Held;
+    let sent = world.control_messages_sent();
     world.inject_message(0, None, holdfast_protocol::message::Message::Hello);
     world.run_for(SHORT_WAIT);
-    assert_eq!(world.control_messages_sent(), said);
+    assert_eq!(world.control_messages_sent(), sent);
     let held = world.held();
     world.release(held);
     world.run_for(SHORT_WAIT);
-    assert_eq!(world.control_messages_sent(), said + 1);
+    assert_eq!(world.control_messages_sent(), sent + 1);
 }
 
 #[test]
@@ -102,11 +102,11 @@ fn lost_proposal_is_resent_after_100_ms_and_applied_once() {
     let mut world = online();
     let tunnel = world.tunnel();
     let revision = world.table().tunnel(tunnel).expect("a tunnel").row().revision;
-    world.way = ProposalDelivery::Cut;
+    world.delivery = ProposalDelivery::Cut;
     world.inject_message(0, None, holdfast_protocol::message::Message::Hello);
     world.run_for(Duration::from_millis(50));
     let proposed = world.proposed;
-    world.way = ProposalDelivery::Held;
+    world.delivery = ProposalDelivery::Held;
     world.run_for(Duration::from_millis(49));
     assert_eq!(world.proposed, proposed, "not before 100 ms");
     world.run_for(Duration::from_millis(320));

@@ -69,13 +69,13 @@ fn a_crash_after_any_input_loses_no_session() {
     for after in 0..inputs {
         for in_flight in [
             InFlightProposalFate::Lost,
-            InFlightProposalFate::Judged,
+            InFlightProposalFate::Applied,
             InFlightProposalFate::Late,
         ] {
-            for says_it in [false, true] {
+            for sends_output in [false, true] {
                 let crash = ScheduledCrash {
                     after,
-                    says_it,
+                    sends_output,
                     in_flight,
                 };
                 survives(crash);
@@ -88,7 +88,7 @@ fn a_crash_after_any_input_loses_no_session() {
 /// row is open.
 fn survives(crash: ScheduledCrash) {
     let mut world = dial_in(Some(crash));
-    let (asked, up_at) = (world.lacs[0].first().client.lcp_requests, world.now);
+    let (requests, up_at) = (world.lacs[0].first().client.lcp_requests, world.now);
     world.run_for(seconds(150));
     let call = world.lacs[0].first();
     let client = &call.client;
@@ -103,7 +103,7 @@ fn survives(crash: ScheduledCrash) {
         "{crash:?}: the interface flapped"
     );
     assert_eq!(
-        client.lcp_requests, asked,
+        client.lcp_requests, requests,
         "{crash:?}: renegotiated after {up_at:?}"
     );
     assert_eq!(world.table().session_count(), 1, "{crash:?}");
@@ -120,21 +120,21 @@ fn crash_during_hang_up_leaves_no_state() {
     for after in 0..40 {
         for in_flight in [
             InFlightProposalFate::Lost,
-            InFlightProposalFate::Judged,
+            InFlightProposalFate::Applied,
             InFlightProposalFate::Late,
         ] {
-            for says_it in [false, true] {
+            for sends_output in [false, true] {
                 let mut world = dial_in(None);
                 world.run_for(seconds(2));
                 world.crash = Some(ScheduledCrash {
                     after: world.steps + after,
-                    says_it,
+                    sends_output,
                     in_flight,
                 });
                 world.at_client(0, 1, |client, now| client.hang_up(now));
                 world.run_for(seconds(60));
-                let crash = (after, in_flight, says_it);
-                assert_eq!(world.table().session_count(), 0, "{crash:?}: the session stays");
+                let crash = (after, in_flight, sends_output);
+                assert_eq!(world.table().session_count(), 0, "{crash:?}: the session leaked");
                 assert!(world.sessions().is_empty(), "{crash:?}");
                 assert!(world.lacs[0].first().over, "{crash:?}: the LAC keeps the call");
                 assert!(world.lacs[0].closed.is_none(), "{crash:?}: the tunnel is lost");
@@ -151,15 +151,15 @@ fn crash_does_not_undo_a_committed_disconnect() {
     for after in 0..40 {
         for in_flight in [
             InFlightProposalFate::Lost,
-            InFlightProposalFate::Judged,
+            InFlightProposalFate::Applied,
             InFlightProposalFate::Late,
         ] {
-            for says_it in [false, true] {
+            for sends_output in [false, true] {
                 let mut world = dial_in(None);
                 world.run_for(seconds(2));
                 let crash = ScheduledCrash {
                     after: world.steps + after,
-                    says_it,
+                    sends_output,
                     in_flight,
                 };
                 match disconnect_with_crash(&mut world, crash) {
@@ -190,7 +190,7 @@ fn disconnect_with_crash(world: &mut World, crash: ScheduledCrash) -> bool {
     let state = (world.table().session_count(), call.client.is_up(), call.over);
     if decided {
         assert_eq!(state, (0, false, true), "{crash:?}");
-        let cause = world.table().outbox().last().map(|owed| owed.terminate_cause);
+        let cause = world.table().outbox().last().map(|record| record.terminate_cause);
         assert_eq!(cause, Some(terminate_cause::SESSION_TIMEOUT), "{crash:?}");
     } else {
         assert_eq!(state, (1, true, false), "{crash:?}");
@@ -203,14 +203,14 @@ fn crash_during_tunnel_teardown_leaves_no_state() {
     for after in 0..24 {
         for in_flight in [
             InFlightProposalFate::Lost,
-            InFlightProposalFate::Judged,
+            InFlightProposalFate::Applied,
             InFlightProposalFate::Late,
         ] {
             let mut world = dial_in(None);
             world.run_for(seconds(2));
             world.crash = Some(ScheduledCrash {
                 after: world.steps + after,
-                says_it: after % 2 == 0,
+                sends_output: after % 2 == 0,
                 in_flight,
             });
             let result = ResultCode::new(6);
@@ -237,19 +237,19 @@ fn repeated_crashes_lose_no_established_session() {
         for tunnel in 1..=10 {
             world.add_lac(0x1000 + tunnel, 10);
         }
-        let mut dice = SeededRng::new(seed);
+        let mut rng = SeededRng::new(seed);
         for _ in 0..40 {
             let in_flight = [
                 InFlightProposalFate::Lost,
-                InFlightProposalFate::Judged,
+                InFlightProposalFate::Applied,
                 InFlightProposalFate::Late,
-            ][dice.next_u64() as usize % 3];
+            ][rng.next_u64() as usize % 3];
             world.crash = Some(ScheduledCrash {
-                after: world.steps + dice.next_u64() as usize % 200,
-                says_it: dice.next_u64().is_multiple_of(2),
+                after: world.steps + rng.next_u64() as usize % 200,
+                sends_output: rng.next_u64().is_multiple_of(2),
                 in_flight,
             });
-            world.run_for(Duration::from_millis(dice.next_u64() % 1000));
+            world.run_for(Duration::from_millis(rng.next_u64() % 1000));
         }
         world.crash = None;
         world.run_for(seconds(120));

@@ -46,9 +46,9 @@ fn mark_after_restart(world: &mut World) -> Option<AuditDue> {
 #[test]
 fn lost_extension_change_is_retried_and_survives_a_restart() {
     let mut world = online();
-    world.way = ProposalDelivery::Cut;
+    world.delivery = ProposalDelivery::Cut;
     propose(&mut world, ExtensionChange::set(&AuditDue::new(7, 8)));
-    world.way = ProposalDelivery::Open;
+    world.delivery = ProposalDelivery::Open;
     world.run_for(seconds(2));
     assert_eq!(mark_after_restart(&mut world), Some(AuditDue::new(7, 8)));
     propose(&mut world, ExtensionChange::clear(AuditDue::TAG));
@@ -84,10 +84,10 @@ fn session_with_an_unknown_mandatory_extension_is_not_served_but_can_be_ended() 
             2,
             "once in each process"
         );
-        let said = world.said.len();
+        let sent = world.sent.len();
         world.at_client(0, 1, |client, now| client.renegotiate(now));
         world.run_for(seconds(5));
-        assert_eq!((world.said.len(), world.sessions().len()), (said, 0));
+        assert_eq!((world.sent.len(), world.sessions().len()), (sent, 0));
         assert_eq!(world.table().session_count(), 1);
 
         world.lns.shared.order_session(ids, order);
@@ -107,15 +107,15 @@ fn a_tunnel_with_an_unknown_mandatory_extension_ends_without_a_message() {
         &mut world,
         ExtensionChange::set_encoded(UNKNOWN, true, Vec::new()),
     );
-    let said = world.said.len();
+    let sent = world.sent.len();
     world.restart(InFlightProposalFate::Lost);
     world.run_for(seconds(10));
     assert_eq!(
         (
-            world.said.len(),
+            world.sent.len(),
             world.table().tunnel_count(),
             world.actor_restarts()
         ),
-        (said, 0, 0)
+        (sent, 0, 0)
     );
 }

@@ -82,7 +82,7 @@ fn call_deferred_for_a_handover_does_not_delay_later_messages() {
     let first = SessionId::new(1).expect("not zero");
     world.at_lac(0, |lac, now| lac.hang_up(now, first));
     world.run_for(SHORT_WAIT);
-    assert_eq!(world.table().session_count(), 1, "the one that waits");
+    assert_eq!(world.table().session_count(), 1, "only the waiting call remains");
 }
 
 #[test]
@@ -99,10 +99,7 @@ fn setup_is_in_progress_from_icrp_until_ppp_opens() {
     hold(&mut world, true);
     world.run_until(seconds(10), |world| world.authentications == 1);
     world.run_for(SHORT_WAIT);
-    assert!(
-        has_setup_in_progress(&world),
-        "the subscriber's server takes its time"
-    );
+    assert!(has_setup_in_progress(&world), "the RADIUS reply is still pending");
     world.radius_silent = false;
     world.at_client(0, 1, |client, now| client.dial(now));
     world.run_for(seconds(10));
@@ -120,5 +117,5 @@ fn renegotiation_is_tracked_as_a_setup_in_progress() {
     let first = SessionId::new(1).expect("not zero");
     world.at_lac(0, |lac, now| lac.hang_up(now, first));
     world.run_for(SHORT_WAIT);
-    assert!(!has_setup_in_progress(&world), "a call that is cleared is not");
+    assert!(!has_setup_in_progress(&world), "a cleared call is not in setup");
 }

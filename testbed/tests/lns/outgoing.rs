@@ -30,10 +30,10 @@ fn online(world: &World) -> usize {
 
 #[test]
 fn s_81_outgoing_call_survives_a_crash_after_any_input() {
-    let mut calm = World::new(1);
-    call(&mut calm, &["0800"]);
-    assert_eq!(calm.lacs[0].line.connection.peer().bearer, Some(3));
-    let tunnel = calm.table().tunnel(calm.tunnel()).expect("a tunnel");
+    let mut baseline = World::new(1);
+    call(&mut baseline, &["0800"]);
+    assert_eq!(baseline.lacs[0].line.connection.peer().bearer, Some(3));
+    let tunnel = baseline.table().tunnel(baseline.tunnel()).expect("a tunnel");
     let numbers: Vec<_> = tunnel
         .sessions()
         .map(|(_, row)| row.called_number.clone())
@@ -44,15 +44,15 @@ fn s_81_outgoing_call_survives_a_crash_after_any_input() {
             .sessions()
             .all(|(_, row)| (row.tx_speed, row.rx_speed) == (0, 0))
     );
-    for after in 0..calm.steps {
+    for after in 0..baseline.steps {
         for in_flight in [
             InFlightProposalFate::Lost,
-            InFlightProposalFate::Judged,
+            InFlightProposalFate::Applied,
             InFlightProposalFate::Late,
         ] {
             let crash = ScheduledCrash {
                 after,
-                says_it: true,
+                sends_output: true,
                 in_flight,
             };
             let mut world = World::new(1);

@@ -17,11 +17,11 @@ const TOTAL_LOSS: Impairment = Impairment {
 #[test]
 fn s_10_sccrq_repeated_before_the_commit_creates_one_tunnel() {
     let mut world = World::new(1);
-    world.way = ProposalDelivery::Held;
+    world.delivery = ProposalDelivery::Held;
     world.add_lac(0x1001, 1);
     world.run_for(seconds(4));
-    assert_eq!(world.held(), 1, "repeats propose nothing");
-    world.way = ProposalDelivery::Open;
+    assert_eq!(world.held(), 1, "retransmissions propose nothing");
+    world.delivery = ProposalDelivery::Open;
     world.release(1);
     world.run_for(seconds(20));
     assert_eq!(
@@ -58,7 +58,7 @@ fn s_11_late_sccrq_duplicates_leave_the_established_tunnel_intact() {
     world.run_for(seconds(1));
     assert_eq!(world.table().tunnel_count(), 2, "treated as a restarted LAC");
     world.run_for(seconds(80));
-    assert_eq!(world.table().tunnel_count(), 1, "which never came");
+    assert_eq!(world.table().tunnel_count(), 1, "the half-open tunnel expired");
     assert_eq!(world.state(tunnel), TunnelState::Established);
     let client = &world.lacs[0].first().client;
     assert_eq!((client.ups, client.downs), (1, 0));
@@ -97,13 +97,13 @@ fn restarted_lac(crash: bool) {
     if crash {
         world.restart(InFlightProposalFate::Lost);
     }
-    let before = world.said.len();
+    let before = world.sent.len();
     world.run_for(seconds(20));
     // The LAC is still connected, so all messages to its tunnel ID had the new tunnel's sequence numbers.
     assert!(world.lacs[0].closed.is_none());
     let client = &world.lacs[0].first().client;
     assert_eq!((client.ups, client.downs), (1, 0));
-    assert!(world.said.len() > before);
+    assert!(world.sent.len() > before);
     world.run_for(seconds(60));
     assert!(world.table().tunnel(old).is_none(), "the old tunnel is gone");
     assert_eq!(
@@ -173,14 +173,14 @@ fn s_26_stopccn_with_tunnel_id_0_ends_the_half_open_tunnel() {
 fn tunnel_whose_commit_result_is_lost_completes_or_times_out() {
     for (is_lac_gone, expected) in [(false, (1, 1)), (true, (0, 0))] {
         let mut world = World::new(1);
-        world.way = ProposalDelivery::Held;
+        world.delivery = ProposalDelivery::Held;
         world.add_lac(0x1001, 1);
         world.run_for(seconds(4));
         world.forget_held();
         if is_lac_gone {
             world.impairment = TOTAL_LOSS;
         }
-        world.way = ProposalDelivery::Open;
+        world.delivery = ProposalDelivery::Open;
         world.release(1);
         assert_eq!(world.table().tunnel_count(), 1);
         world.run_for(seconds(180));

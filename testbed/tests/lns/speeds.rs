@@ -31,13 +31,13 @@ fn speed_update_survives_a_crash_after_any_input() {
     for after in 0..8 {
         for in_flight in [
             InFlightProposalFate::Lost,
-            InFlightProposalFate::Judged,
+            InFlightProposalFate::Applied,
             InFlightProposalFate::Late,
         ] {
             let mut world = online();
             world.crash = Some(ScheduledCrash {
                 after: world.steps + after,
-                says_it: true,
+                sends_output: true,
                 in_flight,
             });
             report(&mut world, 8_000_000, 1_000_000);
@@ -54,7 +54,7 @@ fn speed_update_survives_a_crash_after_any_input() {
 #[test]
 fn speed_updates_and_login_commits_do_not_overwrite_each_other() {
     let mut world = World::new(1);
-    world.way = ProposalDelivery::Held;
+    world.delivery = ProposalDelivery::Held;
     world.add_lac(0x1001, 1);
     let mut speed = 1_000_000;
     // Send one update before each commit, so that an update follows every change of the login.
@@ -68,7 +68,7 @@ fn speed_updates_and_login_commits_do_not_overwrite_each_other() {
         world.release(usize::MAX);
         assert!(speed < 1_000_100, "the login does not complete");
     }
-    world.way = ProposalDelivery::Open;
+    world.delivery = ProposalDelivery::Open;
     world.run_for(seconds(5));
     assert_eq!(stored(&world), (speed, 100_000_000, true));
 

@@ -19,20 +19,20 @@ const STEP: Duration = Duration::from_millis(150);
 /// A subscriber's counts of received LCP Configure-Requests, link ups and link downs.
 type LinkEventCounts = (u32, u32, u32);
 
-/// Dials the good subscribers one after another. If `is_careless`, subscribers with bad RADIUS records dial
+/// Dials the good subscribers one after another. If `bad_records`, subscribers with bad RADIUS records dial
 /// in between.
-fn dial_in(seed: u64, is_careless: bool) -> (Vec<LinkEventCounts>, World) {
+fn dial_in(seed: u64, bad_records: bool) -> (Vec<LinkEventCounts>, World) {
     let mut world = World::new(seed);
-    let mut whims = SeededRng::new(seed);
-    world.is_careless = is_careless;
+    let mut rng = SeededRng::new(seed);
+    world.bad_records = bad_records;
     world.add_lac(0x1001, 0);
     world.run_for(seconds(1));
     for step in 0..100 {
         if step < GOOD {
             world.at_lac(0, |lac, now| lac.place_call(now, step + 1));
         }
-        if is_careless {
-            disturb(&mut world, FIRST_BAD_CALL + step, &mut whims);
+        if bad_records {
+            disturb(&mut world, FIRST_BAD_CALL + step, &mut rng);
         }
         world.run_for(STEP);
     }
@@ -45,16 +45,16 @@ fn dial_in(seed: u64, is_careless: bool) -> (Vec<LinkEventCounts>, World) {
 }
 
 /// Dials one more subscriber with a bad record, and has one such subscriber perform a random action.
-fn disturb(world: &mut World, call: u16, whims: &mut SeededRng) {
+fn disturb(world: &mut World, call: u16, rng: &mut SeededRng) {
     world.at_lac(0, |lac, now| lac.place_call(now, call));
     let of_them = u64::from(call - FIRST_BAD_CALL) + 1;
-    let one = FIRST_BAD_CALL + (whims.next_u64() % of_them) as u16;
-    match whims.next_u64() % 5 {
+    let one = FIRST_BAD_CALL + (rng.next_u64() % of_them) as u16;
+    match rng.next_u64() % 5 {
         0 => world.at_client(0, one, |client, now| client.hang_up(now)),
         1 => world.at_client(0, one, |client, now| client.dial(now)),
         2 => world.at_lac(0, |lac, now| lac.hang_up(now, id(one))),
         3 => {
-            let octets = whims.next_u64().to_be_bytes();
+            let octets = rng.next_u64().to_be_bytes();
             let frame = [&[0xc0, 0x21][..], &octets].concat();
             world.at_client(0, one, |client, _| client.out.push(frame));
         }
@@ -70,13 +70,13 @@ fn id(call: u16) -> SessionId {
 fn bad_subscribers_cause_no_renegotiation_for_others() {
     let mut refused = 0;
     for seed in 1..=20 {
-        let (alone, _) = dial_in(seed, false);
+        let (baseline, _) = dial_in(seed, false);
         assert!(
-            alone.iter().all(|(_, ups, downs)| (*ups, *downs) == (1, 0)),
-            "{alone:?}"
+            baseline.iter().all(|(_, ups, downs)| (*ups, *downs) == (1, 0)),
+            "{baseline:?}"
         );
         let (among_others, world) = dial_in(seed, true);
-        assert_eq!(among_others, alone, "seed {seed}");
+        assert_eq!(among_others, baseline, "seed {seed}");
         assert_eq!(world.actor_restarts(), 0, "seed {seed}");
         refused += world.refused.len();
     }
@@ -117,10 +117,10 @@ fn explicitly_reassigned_address_skips_the_reuse_delay() {
     assert_eq!((client.address().octets(), client.ups), (FIRST, 1));
     assert_eq!(client.lcp_requests, once);
     assert!(world.refused.is_empty(), "{:?}", world.refused);
-    let owed = world
+    let pending = world
         .table()
         .outbox()
-        .map(|owed| (owed.kind, owed.session.user()));
+        .map(|pending| (pending.kind, pending.session.user()));
     let (first, second) = (user(1).to_string(), user(2).to_string());
     let expected = [
         (AccountingKind::Start, &first),
@@ -129,7 +129,7 @@ fn explicitly_reassigned_address_skips_the_reuse_delay() {
     ];
     let expected = expected.map(|(kind, user)| (kind, Some(user.as_bytes())));
     assert_eq!(
-        owed.collect::<Vec<_>>(),
+        pending.collect::<Vec<_>>(),
         expected,
         "no session is accounted for in between"
     );
@@ -166,8 +166,8 @@ fn endless_renegotiation_is_throttled() {
         world.at_client(0, 1, |client, now| client.dial(now));
         world.run_for(Duration::from_millis(10));
     }
-    let (proposed, asked) = (world.proposed - before.0, world.authentications - before.1);
-    assert!((5..=10).contains(&asked), "{asked} requests in 20 s");
+    let (proposed, requests) = (world.proposed - before.0, world.authentications - before.1);
+    assert!((5..=10).contains(&requests), "{requests} requests in 20 s");
     assert!(proposed <= 60, "{proposed} changes in 20 s");
     world.run_for(seconds(20));
     assert!(

@@ -81,7 +81,7 @@ pub enum InFlightProposalFate {
     /// The proposals never reach the table.
     Lost,
     /// The proposals are applied, but their results are lost.
-    Judged,
+    Applied,
     /// The proposals arrive after the new process has taken over.
     Late,
 }
@@ -92,7 +92,7 @@ pub struct ScheduledCrash {
     /// Zero-based index of the input after which the LNS crashes.
     pub after: usize,
     /// Whether the outputs of the last input are sent before the crash.
-    pub says_it: bool,
+    pub sends_output: bool,
     pub in_flight: InFlightProposalFate,
 }
 
@@ -122,7 +122,7 @@ pub struct World {
     /// Metrics summed across all restarts of the LNS.
     pub metrics: Arc<Metrics>,
     pub lacs: Vec<Lac>,
-    pub way: ProposalDelivery,
+    pub delivery: ProposalDelivery,
     pub crash: Option<ScheduledCrash>,
     pub impairment: Impairment,
     /// Whether the LACs require sequenced data messages.
@@ -130,7 +130,7 @@ pub struct World {
     /// Number of inputs that the LNS has handled.
     pub steps: usize,
     /// Control messages and PPP frames that left the LNS.
-    pub said: Vec<Vec<u8>>,
+    pub sent: Vec<Vec<u8>>,
     /// Changes proposed, resubmissions included.
     pub proposed: usize,
     /// What the table has rejected, and for which user.
@@ -139,7 +139,7 @@ pub struct World {
     /// Overrides of the default authorization, by subscriber number.
     pub records: BTreeMap<u32, fn(&mut AuthorizedLogin)>,
     /// Whether some subscribers get conflicting or invalid authorizations.
-    pub is_careless: bool,
+    pub bad_records: bool,
     /// Whether the RADIUS server ignores Access-Requests.
     pub radius_silent: bool,
     held: Vec<TableProposal>,
@@ -147,7 +147,7 @@ pub struct World {
     order: BinaryHeap<Reverse<(Duration, u64)>>,
     next_arrival: u64,
     timers: TimerTable<Timer>,
-    entropy: SeededRng,
+    rng: SeededRng,
     disk: SimulatedDisk,
     process: u64,
     table_time_runs: bool,
@@ -166,24 +166,24 @@ impl World {
             lns: process::open(now, &disk, &config, &metrics, seed),
             metrics,
             lacs: Vec::new(),
-            way: ProposalDelivery::Open,
+            delivery: ProposalDelivery::Open,
             crash: None,
             impairment: Impairment::default(),
             sequencing: false,
             steps: 0,
-            said: Vec::new(),
+            sent: Vec::new(),
             proposed: 0,
             refused: Vec::new(),
             authentications: 0,
             records: BTreeMap::new(),
-            is_careless: false,
+            bad_records: false,
             radius_silent: false,
             held: Vec::new(),
             arrivals: BTreeMap::new(),
             order: BinaryHeap::new(),
             next_arrival: 0,
             timers: TimerTable::default(),
-            entropy: SeededRng::new(seed),
+            rng: SeededRng::new(seed),
             disk,
             process: 0,
             table_time_runs: true,
@@ -341,13 +341,13 @@ impl World {
     /// Returns the number of control messages that the LNS has sent.
     pub fn control_messages_sent(&self) -> usize {
         let control = |octets: &&Vec<u8>| matches!(header::decode(octets), Ok(Packet::Control(_)));
-        self.said.iter().filter(control).count()
+        self.sent.iter().filter(control).count()
     }
 
     /// Raises the tunnel's generation (its fencing token) in the table, as if another actor had taken the
     /// tunnel over.
     pub fn reclaim_by_other_actor(&mut self, tunnel: TunnelId) {
-        let life = self
+        let generation = self
             .lns
             .shared
             .new_life(tunnel)
@@ -360,14 +360,14 @@ impl World {
             reply,
             Reclaim {
                 tunnel_id,
-                life: life.get(),
+                life: generation.get(),
             }
             .into(),
         );
         self.tick_table();
         assert_eq!(
             self.table().tunnel(tunnel).expect("in the table").row().life,
-            life.get()
+            generation.get()
         );
     }
 
@@ -497,7 +497,7 @@ impl World {
             duplication,
             reordering,
         } = self.impairment;
-        let mut chance = |percent: u64| percent > 0 && self.entropy.next_u64() % 100 < percent;
+        let mut chance = |percent: u64| percent > 0 && self.rng.next_u64() % 100 < percent;
         let (lost, twice, late) = (chance(loss), chance(duplication), chance(reordering));
         if lost {
             return;

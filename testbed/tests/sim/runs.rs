@@ -61,7 +61,7 @@ fn runs_without_planted_bugs_violate_no_invariant() {
 fn rejoining_node_does_not_revive_sessions_moved_to_another_node() {
     for seed in [25_132, 41_422] {
         let run = run(&SimulationParams {
-            wayward: false,
+            link_faults: false,
             ..SimulationParams::of_seed(seed, None, MINUTES, None)
         });
         assert!(run.failure.is_none(), "{:?}", run.failure);
@@ -99,8 +99,8 @@ fn tunnels_restored_from_a_snapshot_never_reuse_a_generation_number() {
     let failure = |bug, seed| {
         let setup = SimulationParams {
             bug,
-            sick: true,
-            wayward: false,
+            timing_faults: true,
+            link_faults: false,
             snapshot_entries: 2,
             ..SimulationParams::of_seed(seed, None, 1, None)
         };
@@ -115,40 +115,40 @@ fn tunnels_restored_from_a_snapshot_never_reuse_a_generation_number() {
 
 /// Runs three nodes with only this fault, until just before it ends. A new LAC dials meanwhile, and no
 /// session may be lost. Returns the world, and whether all of the new LAC's calls came up.
-fn run_with_timing_fault(sickness: TimingFault, lasts: Duration) -> (World, bool) {
-    let mut calm = SimulationParams::of_seed(1, Some(3), 0, None);
-    calm.reclaims = true;
+fn run_with_timing_fault(fault: TimingFault, duration: Duration) -> (World, bool) {
+    let mut params = SimulationParams::of_seed(1, Some(3), 0, None);
+    params.reclaims = true;
     let mut world = World::new(SimulationParams {
         fault_every: Duration::from_secs(1_000_000),
-        sick: false,
-        meddled: false,
-        tight: false,
+        timing_faults: false,
+        panics_and_coa: false,
+        small_pool: false,
         pool: vec!["100.64.0.0/20".parse().expect("a prefix")],
         inside: NetworkConditions {
             loss: 0,
-            ..calm.inside
+            ..params.inside
         },
         outside: NetworkConditions {
             loss: 0,
-            ..calm.outside
+            ..params.outside
         },
-        ..calm
+        ..params
     });
     let start = Duration::from_secs(20);
     while world.step(start).is_some() {}
-    world.inject_timing_fault(sickness, lasts);
+    world.inject_timing_fault(fault, duration);
     let lac = world.add_lac();
     let mut online = std::collections::BTreeSet::new();
-    while let Some(facts) = world.step(start + lasts - Duration::from_millis(1)) {
-        for fact in facts {
-            match fact {
-                ObservedEvent::ClientDown { loss, .. } => assert_eq!(loss, LossReason::Wanted),
+    while let Some(facts) = world.step(start + duration - Duration::from_millis(1)) {
+        for event in facts {
+            match event {
+                ObservedEvent::ClientDown { loss, .. } => assert_eq!(loss, LossReason::Intended),
                 ObservedEvent::ClientUp { lac: of, serial, .. } if of == lac => drop(online.insert(serial)),
                 _ => {}
             }
         }
     }
-    (world, online.len() >= calm.subscribers)
+    (world, online.len() >= params.subscribers)
 }
 
 /// The number of nodes that own groups.
@@ -189,7 +189,7 @@ fn recovered_node_takes_its_tunnel_groups_back() {
 fn calls_connect_with_150_ms_latency_between_nodes() {
     let round_trip = Duration::from_millis(150);
     let (world, has_calls) =
-        run_with_timing_fault(TimingFault::FarApart { round_trip }, Duration::from_secs(60));
+        run_with_timing_fault(TimingFault::HighLatency { round_trip }, Duration::from_secs(60));
     let timers = world.furthest_table().expect("a node runs").timers();
     assert_eq!(
         (owners(&world), has_calls, timers.timeout().as_millis()),
@@ -210,8 +210,8 @@ fn rejected_address_affects_only_its_own_session() {
     let mut refusals = 0;
     for seed in 1..=10 {
         let mut world = World::new(SimulationParams {
-            crowded: true,
-            tight: false,
+            shared_block: true,
+            small_pool: false,
             lacs: 6,
             subscribers: 10,
             ..SimulationParams::of_seed(seed, Some(3), 0, None)
@@ -219,9 +219,9 @@ fn rejected_address_affects_only_its_own_session() {
         world.end_faults();
         let mut sessions: BTreeMap<_, (u32, u32)> = BTreeMap::new();
         while let Some(facts) = world.step(Duration::from_secs(30)) {
-            for fact in facts {
-                match fact {
-                    ObservedEvent::Begun { tunnel, session } => {
+            for event in facts {
+                match event {
+                    ObservedEvent::PppStarted { tunnel, session } => {
                         sessions.entry((tunnel, session)).or_default().0 += 1
                     }
                     ObservedEvent::Refused { tunnel, session } => {
@@ -231,9 +231,9 @@ fn rejected_address_affects_only_its_own_session() {
                 }
             }
         }
-        for (session, (begun, refused)) in sessions {
+        for (session, (started, refused)) in sessions {
             // A call is cleared after its third consecutive rejection.
-            assert_eq!(begun, (1 + refused).min(3), "seed {seed}, session {session:?}");
+            assert_eq!(started, (1 + refused).min(3), "seed {seed}, session {session:?}");
             refusals += refused;
         }
     }
@@ -287,8 +287,8 @@ fn unplugged_trunk_interrupts_a_pseudowire_for_under_a_second() {
         pseudowires: 2,
         fault_every: Duration::from_secs(100_000),
         inside: Default::default(),
-        sick: false,
-        wayward: false,
+        timing_faults: false,
+        link_faults: false,
         reconfigured: false,
         ..SimulationParams::of_seed(1, Some(3), MINUTES, None)
     });
@@ -351,8 +351,8 @@ mod long {
         let runs: Vec<RunResult> = (1..=5).map(|seed| run(&setup(seed))).collect();
         let failed = runs.iter().find_map(|run| run.failure.as_ref());
         assert!(failed.is_none(), "{failed:?}");
-        let orders: u64 = runs.iter().map(|run| run.orders).sum();
-        assert!(orders > 10, "{orders} members were added or removed");
+        let changes: u64 = runs.iter().map(|run| run.member_changes).sum();
+        assert!(changes > 10, "{changes} members were added or removed");
     }
 
     #[test]
@@ -378,8 +378,8 @@ mod long {
     fn slow_nodes_and_changing_timers_violate_no_invariant() {
         for seed in 1..=4 {
             let run = run(&SimulationParams {
-                sick: true,
-                wayward: false,
+                timing_faults: true,
+                link_faults: false,
                 ..SimulationParams::of_seed(seed, None, MINUTES, None)
             });
             assert!(run.failure.is_none(), "seed {seed}: {:?}", run.failure);
@@ -408,11 +408,11 @@ mod long {
     #[test]
     #[ignore = "slow: run by test --long"]
     fn simulation_detects_an_incarnation_number_reused_after_a_restart() {
-        let hasty = |seed| SimulationParams {
-            hasty: true,
+        let brief_crashes = |seed| SimulationParams {
+            brief_crashes: true,
             ..SimulationParams::of_seed(seed, None, MINUTES, Some(Bug::IncarnationKept))
         };
-        let found = (1..=10).any(|seed| run(&hasty(seed)).failure.is_some());
+        let found = (1..=10).any(|seed| run(&brief_crashes(seed)).failure.is_some());
         assert!(found);
     }
 

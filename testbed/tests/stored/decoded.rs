@@ -93,7 +93,12 @@ fn session(text: &mut String, row: &SessionRow) {
 }
 
 fn ppp(text: &mut String, row: &PppRow) {
-    let networks = |all: &[Prefix]| Vec::from_iter(all.iter().filter_map(|it| Some((it.ip()?, it.length))));
+    let networks = |all: &[Prefix]| {
+        Vec::from_iter(
+            all.iter()
+                .filter_map(|prefix| Some((prefix.ip()?, prefix.length))),
+        )
+    };
     show!(text,
         "link": rows::open_link(row),
         "addresses": networks(&row.addresses),

@@ -41,8 +41,8 @@ fn extension_encoding_of_table_version_12_is_unchanged() {
     let mut restore = Restore::default();
     restore
         .part(&[head_and_tunnel, AUDIT_DUE, session_with_entry].concat())
-        .expect("it decodes");
-    let table = restore.finish().expect("it is complete");
+        .expect("the snapshot decodes");
+    let table = restore.finish().expect("the snapshot is complete");
     let (_, tunnel) = table.tunnels().next().expect("a tunnel");
     assert_eq!(tunnel.extensions().get(), Some(AuditDue::new(7, 8)));
     assert_eq!(
@@ -85,7 +85,7 @@ fn cluster_recovery_preserves_stored_extension_fields() {
             ..ConfState::default()
         },
     )
-    .expect("it is new");
+    .expect("the log is new");
     log.set_hard_state(&HardState {
         term: 1,
         vote: 2,
@@ -102,8 +102,8 @@ fn cluster_recovery_preserves_stored_extension_fields() {
     log.sync().expect("the disk works");
     drop(log);
 
-    let survivor = Survivor::read(open(), NodeId::new(1)).expect("it was a member");
-    survivor.begin_alone(9).expect("it recovers");
+    let survivor = Survivor::read(open(), NodeId::new(1)).expect("the node was a member");
+    survivor.begin_alone(9).expect("recovery succeeds");
     let recovered = crate::decoded::open(directory.path());
     let (_, tunnel) = recovered.table().tunnels().next().expect("a tunnel");
     assert_eq!(tunnel.extensions().get(), Some(mark));

@@ -40,12 +40,12 @@ fn reassign(from: u64, incarnation: u64) -> Reassign {
 }
 
 fn due(
-    takeover: &mut FailoverPlanner,
+    planner: &mut FailoverPlanner,
     now: Duration,
-    judgement: &Judgement,
+    assessment: &Judgement,
     groups: &[Ownership],
 ) -> Vec<Reassign> {
-    takeover.due_reassignments(now, judgement, groups, context_with_witnesses(&BTreeSet::new()))
+    planner.due_reassignments(now, assessment, groups, context_with_witnesses(&BTreeSet::new()))
 }
 
 /// Returns a context in which all members are healthy.
@@ -59,42 +59,42 @@ fn context_with_witnesses(witnesses: &BTreeSet<NodeId>) -> FailoverContext<'_> {
 
 #[test]
 fn only_one_reassignment_per_failed_node_is_pending() {
-    let mut takeover = FailoverPlanner::default();
+    let mut planner = FailoverPlanner::default();
     let groups = [owned_by(1, 7), owned_by(3, 6), owned_by(3, 7)];
-    assert_eq!(due(&mut takeover, T0, &node_3_down(), &groups), [reassign(3, 7)]);
+    assert_eq!(due(&mut planner, T0, &node_3_down(), &groups), [reassign(3, 7)]);
     assert_eq!(
-        due(&mut takeover, T0 + ms(999), &node_3_down(), &groups),
+        due(&mut planner, T0 + ms(999), &node_3_down(), &groups),
         [],
-        "one under way"
+        "a proposal is pending"
     );
     assert_eq!(
-        due(&mut takeover, T0 + ms(1_000), &node_3_down(), &groups),
+        due(&mut planner, T0 + ms(1_000), &node_3_down(), &groups),
         [reassign(3, 7)],
-        "taken for lost"
+        "the proposal is presumed lost"
     );
 }
 
 #[test]
 fn reassignment_that_moved_no_groups_is_retried_after_100_ms() {
-    let mut takeover = FailoverPlanner::default();
+    let mut planner = FailoverPlanner::default();
     let groups = [owned_by(3, 7)];
-    assert_eq!(due(&mut takeover, T0, &node_3_down(), &groups).len(), 1);
-    takeover.handle_verdict(NodeId::new(3));
-    assert_eq!(due(&mut takeover, T0 + ms(99), &node_3_down(), &groups), []);
-    assert_eq!(due(&mut takeover, T0 + ms(100), &node_3_down(), &groups).len(), 1);
+    assert_eq!(due(&mut planner, T0, &node_3_down(), &groups).len(), 1);
+    planner.handle_verdict(NodeId::new(3));
+    assert_eq!(due(&mut planner, T0 + ms(99), &node_3_down(), &groups), []);
+    assert_eq!(due(&mut planner, T0 + ms(100), &node_3_down(), &groups).len(), 1);
     assert_eq!(
-        due(&mut takeover, T0 + ms(200), &node_3_down(), &groups),
+        due(&mut planner, T0 + ms(200), &node_3_down(), &groups),
         [],
-        "again one under way"
+        "the retry is pending"
     );
 }
 
 #[test]
 fn no_reassignment_without_a_failed_owner_or_a_candidate() {
-    let mut takeover = FailoverPlanner::default();
+    let mut planner = FailoverPlanner::default();
     assert_eq!(
         due(
-            &mut takeover,
+            &mut planner,
             T0,
             &node_3_down(),
             &[owned_by(1, 7), owned_by(2, 7)]
@@ -107,7 +107,7 @@ fn no_reassignment_without_a_failed_owner_or_a_candidate() {
     };
     let witnesses = NodeId::each([2]);
     assert_eq!(
-        takeover.due_reassignments(T0, &none, &[owned_by(3, 7)], context_with_witnesses(&witnesses)),
+        planner.due_reassignments(T0, &none, &[owned_by(3, 7)], context_with_witnesses(&witnesses)),
         [],
         "unregistered, and a witness"
     );
@@ -115,8 +115,8 @@ fn no_reassignment_without_a_failed_owner_or_a_candidate() {
 
 #[test]
 fn witness_gets_no_groups() {
-    let mut takeover = FailoverPlanner::default();
-    let due = takeover.due_reassignments(
+    let mut planner = FailoverPlanner::default();
+    let due = planner.due_reassignments(
         T0,
         &node_3_down(),
         &[owned_by(3, 7)],
@@ -133,89 +133,89 @@ fn witness_gets_no_groups() {
 
 #[test]
 fn unowned_groups_wait_for_starting_members() {
-    let mut takeover = FailoverPlanner::default();
+    let mut planner = FailoverPlanner::default();
     let groups = [owned_by(0, 0)];
     let starting = Judgement {
         undecided: NodeId::each([4]),
         ..node_3_down()
     };
-    assert_eq!(due(&mut takeover, T0, &starting, &groups), []);
+    assert_eq!(due(&mut planner, T0, &starting, &groups), []);
     let unregistered = Judgement {
         alive: by_node([(1, 7), (2, 0)]),
         ..node_3_down()
     };
-    assert_eq!(due(&mut takeover, T0 + ms(10), &unregistered, &groups), []);
+    assert_eq!(due(&mut planner, T0 + ms(10), &unregistered, &groups), []);
     assert_eq!(
-        due(&mut takeover, T0 + ms(20), &node_3_down(), &groups),
+        due(&mut planner, T0 + ms(20), &node_3_down(), &groups),
         [reassign(0, 0)]
     );
 
-    let mut takeover = FailoverPlanner::default();
-    assert_eq!(due(&mut takeover, T0, &starting, &groups), []);
-    let patience = ms(START_GRACE_MS);
+    let mut planner = FailoverPlanner::default();
+    assert_eq!(due(&mut planner, T0, &starting, &groups), []);
+    let grace = ms(START_GRACE_MS);
     assert_eq!(
-        due(&mut takeover, T0 + patience, &starting, &groups),
+        due(&mut planner, T0 + grace, &starting, &groups),
         [reassign(0, 0)],
-        "not for ever"
+        "the grace period has ended"
     );
 }
 
 #[test]
 fn restarted_process_has_one_second_to_answer() {
-    let mut takeover = FailoverPlanner::default();
+    let mut planner = FailoverPlanner::default();
     let groups = [owned_by(3, 8)];
-    assert_eq!(due(&mut takeover, T0, &node_3_down(), &groups), []);
-    assert_eq!(due(&mut takeover, T0 + ms(999), &node_3_down(), &groups), []);
+    assert_eq!(due(&mut planner, T0, &node_3_down(), &groups), []);
+    assert_eq!(due(&mut planner, T0 + ms(999), &node_3_down(), &groups), []);
     assert_eq!(
-        due(&mut takeover, T0 + ms(1_000), &node_3_down(), &groups),
+        due(&mut planner, T0 + ms(1_000), &node_3_down(), &groups),
         [reassign(3, 8)]
     );
 }
 
 #[test]
 fn never_seen_or_removed_owner_loses_its_groups() {
-    let mut takeover = FailoverPlanner::default();
+    let mut planner = FailoverPlanner::default();
     let never = Judgement {
         down: by_node([(3, 0)]),
         ..node_3_down()
     };
     let groups = [owned_by(3, 5), owned_by(9, 4)];
     assert_eq!(
-        due(&mut takeover, T0, &never, &groups),
+        due(&mut planner, T0, &never, &groups),
         [reassign(3, 5), reassign(9, 4)]
     );
-    let mut takeover = FailoverPlanner::default();
+    let mut planner = FailoverPlanner::default();
     let undecided = Judgement {
         down: BTreeMap::new(),
         undecided: NodeId::each([3, 9]),
         ..node_3_down()
     };
-    assert_eq!(due(&mut takeover, T0, &undecided, &groups), []);
+    assert_eq!(due(&mut planner, T0, &undecided, &groups), []);
 }
 
 const LEASE_WAIT: Duration = Duration::from_millis(LEASE_MS + LEASE_MARGIN_MS);
 
-/// Returns service levels for nodes that have lost their routes (`wayless`) or may have lost them
-/// (`in_doubt`).
-fn services(wayless: &[u64], in_doubt: &[u64]) -> BTreeMap<NodeId, Service> {
-    let service = |perhaps| Service {
+/// Returns service levels for nodes that have lost their routes (`no_route`) or may have lost them
+/// (`uncertain`).
+fn services(no_route: &[u64], uncertain: &[u64]) -> BTreeMap<NodeId, Service> {
+    let service = |best_case| Service {
         surely: Extent::Nothing,
-        perhaps,
+        perhaps: best_case,
     };
-    let doubts = in_doubt
+    let unsure = uncertain
         .iter()
         .map(|node| (NodeId::new(*node), service(Extent::Whole)));
-    let losses = wayless
+    let losses = no_route
         .iter()
         .map(|node| (NodeId::new(*node), service(Extent::Nothing)));
-    doubts.chain(losses).collect()
+    unsure.chain(losses).collect()
 }
 
-/// Returns a state in which nodes 1 to 3 are alive, and those in `wayless` have lost their routes.
-fn with_lost_routes(wayless: &[u64]) -> Judgement {
+/// Returns a state in which nodes 1 to 3 are alive, and those in `no_route` have lost their routes.
+fn with_lost_routes(no_route: &[u64]) -> Judgement {
     Judgement {
         alive: by_node([(1, 7), (2, 7), (3, 7)]),
-        services: services(wayless, &[]),
+        services: services(no_route, &[]),
         ..Judgement::default()
     }
 }
@@ -230,102 +230,102 @@ fn reassign_degraded(from: u64, alive: &[u64]) -> Reassign {
 
 #[test]
 fn degraded_node_loses_its_groups_after_its_lease_expires() {
-    let mut takeover = FailoverPlanner::default();
-    let (judgement, groups) = (with_lost_routes(&[3]), [owned_by(1, 7), owned_by(3, 7)]);
-    assert_eq!(due(&mut takeover, T0, &judgement, &groups), []);
-    assert!(takeover.is_losing_groups(NodeId::new(3)) && !takeover.is_losing_groups(NodeId::new(1)));
+    let mut planner = FailoverPlanner::default();
+    let (assessment, groups) = (with_lost_routes(&[3]), [owned_by(1, 7), owned_by(3, 7)]);
+    assert_eq!(due(&mut planner, T0, &assessment, &groups), []);
+    assert!(planner.is_losing_groups(NodeId::new(3)) && !planner.is_losing_groups(NodeId::new(1)));
     let over = T0 + LEASE_WAIT;
-    assert_eq!(due(&mut takeover, over - ms(1), &judgement, &groups), []);
+    assert_eq!(due(&mut planner, over - ms(1), &assessment, &groups), []);
     assert_eq!(
-        due(&mut takeover, over, &judgement, &groups),
+        due(&mut planner, over, &assessment, &groups),
         [reassign_degraded(3, &[1, 2])]
     );
     assert_eq!(
-        due(&mut takeover, over + ms(999), &judgement, &groups),
+        due(&mut planner, over + ms(999), &assessment, &groups),
         [],
-        "one under way"
+        "a proposal is pending"
     );
     assert_eq!(
-        due(&mut takeover, over + ms(999), &judgement, &[owned_by(1, 7)]),
+        due(&mut planner, over + ms(999), &assessment, &[owned_by(1, 7)]),
         []
     );
     assert!(
-        !takeover.is_losing_groups(NodeId::new(3)),
+        !planner.is_losing_groups(NodeId::new(3)),
         "it owns nothing any more"
     );
 }
 
 #[test]
 fn restored_route_cancels_failover_and_resets_the_wait() {
-    let mut takeover = FailoverPlanner::default();
+    let mut planner = FailoverPlanner::default();
     let groups = [owned_by(3, 7)];
-    assert_eq!(due(&mut takeover, T0, &with_lost_routes(&[3]), &groups), []);
+    assert_eq!(due(&mut planner, T0, &with_lost_routes(&[3]), &groups), []);
     assert_eq!(
-        due(&mut takeover, T0 + ms(200), &with_lost_routes(&[]), &groups),
+        due(&mut planner, T0 + ms(200), &with_lost_routes(&[]), &groups),
         []
     );
-    assert!(!takeover.is_losing_groups(NodeId::new(3)));
+    assert!(!planner.is_losing_groups(NodeId::new(3)));
     assert_eq!(
-        due(&mut takeover, T0 + ms(210), &with_lost_routes(&[3]), &groups),
-        []
-    );
-    assert_eq!(
-        due(&mut takeover, T0 + ms(429), &with_lost_routes(&[3]), &groups),
+        due(&mut planner, T0 + ms(210), &with_lost_routes(&[3]), &groups),
         []
     );
     assert_eq!(
-        due(&mut takeover, T0 + ms(430), &with_lost_routes(&[3]), &groups).len(),
+        due(&mut planner, T0 + ms(429), &with_lost_routes(&[3]), &groups),
+        []
+    );
+    assert_eq!(
+        due(&mut planner, T0 + ms(430), &with_lost_routes(&[3]), &groups).len(),
         1
     );
 }
 
 #[test]
 fn only_dead_nodes_lose_groups_if_all_nodes_lack_routes() {
-    let mut takeover = FailoverPlanner::default();
+    let mut planner = FailoverPlanner::default();
     let all = with_lost_routes(&[1, 2, 3]);
     let groups = [owned_by(1, 7), owned_by(2, 7), owned_by(3, 7)];
     for after in [ms(0), LEASE_WAIT, ms(60_000)] {
-        assert_eq!(due(&mut takeover, T0 + after, &all, &groups), []);
-        assert!((1..=3).all(|node| !takeover.is_losing_groups(NodeId::new(node))));
+        assert_eq!(due(&mut planner, T0 + after, &all, &groups), []);
+        assert!((1..=3).all(|node| !planner.is_losing_groups(NodeId::new(node))));
     }
     let dead = Judgement {
         services: services(&[1, 2], &[]),
         ..node_3_down()
     };
     assert_eq!(
-        due(&mut takeover, T0 + ms(60_000), &dead, &groups),
+        due(&mut planner, T0 + ms(60_000), &dead, &groups),
         [reassign(3, 7)]
     );
 }
 
 #[test]
 fn nodes_with_uncertain_routes_do_not_replace_a_degraded_node() {
-    let mut takeover = FailoverPlanner::default();
+    let mut planner = FailoverPlanner::default();
     let groups = [owned_by(1, 7), owned_by(2, 7), owned_by(3, 7)];
-    let doubts = |wayless: &[u64], in_doubt: &[u64]| Judgement {
-        services: services(wayless, in_doubt),
-        ..with_lost_routes(wayless)
+    let unsure = |no_route: &[u64], uncertain: &[u64]| Judgement {
+        services: services(no_route, uncertain),
+        ..with_lost_routes(no_route)
     };
     // The shared router has failed. Node 3 has detected it, and node 2 is about to. Node 1 reports its routes
     // as uncertain just before it would get node 3's groups.
-    assert_eq!(due(&mut takeover, T0, &doubts(&[3], &[2, 3]), &groups), []);
-    let nobody = doubts(&[3], &[1, 2, 3]);
-    assert_eq!(due(&mut takeover, T0 + ms(200), &nobody, &groups), []);
-    assert_eq!(due(&mut takeover, T0 + ms(60_000), &nobody, &groups), []);
+    assert_eq!(due(&mut planner, T0, &unsure(&[3], &[2, 3]), &groups), []);
+    let all_uncertain = unsure(&[3], &[1, 2, 3]);
+    assert_eq!(due(&mut planner, T0 + ms(200), &all_uncertain, &groups), []);
+    assert_eq!(due(&mut planner, T0 + ms(60_000), &all_uncertain, &groups), []);
     assert!(
-        !takeover.is_losing_groups(NodeId::new(3)),
-        "it serves as well as anybody"
+        !planner.is_losing_groups(NodeId::new(3)),
+        "no other node has better routes"
     );
 }
 
 #[test]
 fn witnesses_and_unregistered_nodes_do_not_replace_a_degraded_node() {
     let (groups, late) = ([owned_by(3, 7)], T0 + ms(60_000));
-    let mut takeover = FailoverPlanner::default();
+    let mut planner = FailoverPlanner::default();
     let lost = with_lost_routes(&[2, 3]);
     for now in [T0, late] {
         assert_eq!(
-            takeover.due_reassignments(now, &lost, &groups, context_with_witnesses(&NodeId::each([1]))),
+            planner.due_reassignments(now, &lost, &groups, context_with_witnesses(&NodeId::each([1]))),
             []
         );
     }
@@ -334,19 +334,19 @@ fn witnesses_and_unregistered_nodes_do_not_replace_a_degraded_node() {
         ..with_lost_routes(&[2, 3])
     };
     for now in [T0, late] {
-        assert_eq!(due(&mut takeover, now, &unregistered, &groups), []);
+        assert_eq!(due(&mut planner, now, &unregistered, &groups), []);
     }
 }
 
 #[test]
 fn failover_prefers_nodes_with_confirmed_routes() {
-    let mut takeover = FailoverPlanner::default();
-    let judgement = Judgement {
+    let mut planner = FailoverPlanner::default();
+    let assessment = Judgement {
         services: services(&[], &[2]),
         ..node_3_down()
     };
     assert_eq!(
-        due(&mut takeover, T0, &judgement, &[owned_by(3, 7)]),
+        due(&mut planner, T0, &assessment, &[owned_by(3, 7)]),
         [Reassign {
             alive: vec![NodeId::new(1)],
             ..reassign(3, 7)
@@ -356,11 +356,11 @@ fn failover_prefers_nodes_with_confirmed_routes() {
 
 #[test]
 fn several_degraded_nodes_lose_their_groups_at_once() {
-    let mut takeover = FailoverPlanner::default();
-    let (judgement, groups) = (with_lost_routes(&[2, 3]), [owned_by(2, 7), owned_by(3, 7)]);
-    assert_eq!(due(&mut takeover, T0, &judgement, &groups), []);
+    let mut planner = FailoverPlanner::default();
+    let (assessment, groups) = (with_lost_routes(&[2, 3]), [owned_by(2, 7), owned_by(3, 7)]);
+    assert_eq!(due(&mut planner, T0, &assessment, &groups), []);
     assert_eq!(
-        due(&mut takeover, T0 + LEASE_WAIT, &judgement, &groups),
+        due(&mut planner, T0 + LEASE_WAIT, &assessment, &groups),
         [reassign_degraded(2, &[1]), reassign_degraded(3, &[1])]
     );
 }
@@ -393,9 +393,9 @@ fn node_without_core_route_ranks_between_healthy_and_no_lac_route() {
         ([part, part, part], vec![]),
     ];
     for (extents, expected) in cases {
-        let mut takeover = FailoverPlanner::default();
-        assert_eq!(due(&mut takeover, T0, &by_extent(extents), &groups), []);
-        let given = due(&mut takeover, T0 + LEASE_WAIT, &by_extent(extents), &groups);
+        let mut planner = FailoverPlanner::default();
+        assert_eq!(due(&mut planner, T0, &by_extent(extents), &groups), []);
+        let given = due(&mut planner, T0 + LEASE_WAIT, &by_extent(extents), &groups);
         assert_eq!(given, expected, "{extents:?}");
     }
 }

@@ -13,7 +13,7 @@ fn run_rounds_with_full_disk(liveness: &mut Liveness, from: u64, to: u64, full: 
         let sequence = liveness.next_sequence - 1;
         for node in [2, 3] {
             let Body::Ack(mut answer) = ack(sequence, 1, 0) else {
-                unreachable!("an acknowledgement");
+                unreachable!("expected an ack");
             };
             answer.standing = Some(Standing {
                 full: node == full,
@@ -57,7 +57,7 @@ fn leader_with_full_disk_steps_down_after_its_groups_moved() {
     let pass = |liveness: &mut Liveness, now: u64, groups: &[Ownership]| {
         liveness.pass_lead_to(at(now), groups, &[NodeId::new(2), NodeId::new(3)])
     };
-    assert_eq!(pass(&mut liveness, 1_000, &groups()), None, "its own has space");
+    assert_eq!(pass(&mut liveness, 1_000, &groups()), None, "own disk has space");
     liveness.set_full(true);
     assert_eq!(pass(&mut liveness, 1_000, &groups()), None, "groups first");
     let moved = &groups()[1..];
@@ -66,11 +66,11 @@ fn leader_with_full_disk_steps_down_after_its_groups_moved() {
         Some(NodeId::new(3)),
         "node 2 is full as well"
     );
-    assert_eq!(pass(&mut liveness, 1_120, moved), None, "under way");
+    assert_eq!(pass(&mut liveness, 1_120, moved), None, "pending");
     run_rounds_with_full_disk(&mut liveness, 1_000, 3_000, 2);
     assert_eq!(
         pass(&mut liveness, 3_000, &groups()),
         Some(NodeId::new(3)),
-        "nobody took the groups"
+        "no node took the groups"
     );
 }

@@ -110,26 +110,26 @@ fn cluster_wide_applied_index_follows_the_slowest_member() {
     liveness.handle_timeout(at(0));
     deliver_message(&mut liveness, at(1), 2, ack_at(1, 2, 0, 9, 0));
     liveness.handle_timeout(at(20));
-    assert_eq!(liveness.horizon(), 0, "the third was never heard");
+    assert_eq!(liveness.horizon(), 0, "node 3 never reported");
     deliver_message(&mut liveness, at(21), 3, ack_at(2, 2, 0, 7, 0));
     liveness.handle_timeout(at(40));
     assert_eq!(liveness.horizon(), 7);
     deliver_message(&mut liveness, at(41), 3, ack_at(3, 2, 0, 4, 0));
     liveness.handle_timeout(at(60));
-    assert_eq!(liveness.horizon(), 7, "it began anew, and what was so stays so");
+    assert_eq!(liveness.horizon(), 7, "a restart does not lower the horizon");
     deliver_message(&mut liveness, at(61), 2, ack_at(4, 2, 0, 9, 8));
-    assert_eq!(liveness.horizon(), 8, "another member knows better");
+    assert_eq!(liveness.horizon(), 8, "a member reports a higher horizon");
     let sent = |body: &Body| match body {
-        Body::Probe(probe) => probe.standing.map(|standing| standing.horizon),
+        Body::Probe(probe) => probe.standing.map(|status| status.horizon),
         Body::Ack(_) => None,
     };
     drain(&mut liveness);
     liveness.handle_timeout(at(80));
-    let told: Vec<_> = sent_messages(&drain(&mut liveness))
+    let reported: Vec<_> = sent_messages(&drain(&mut liveness))
         .iter()
         .map(|(_, body)| sent(body))
         .collect();
-    assert_eq!(told, [Some(8), Some(8)]);
+    assert_eq!(reported, [Some(8), Some(8)]);
 }
 
 /// Runs a probe round every 20 ms until `second`. Node 2 acknowledges each probe with applied index 10.

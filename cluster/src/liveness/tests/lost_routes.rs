@@ -10,24 +10,24 @@ const LACS_UNREACHABLE: Ways = Ways {
     core: Way::There,
 };
 
-/// Returns a member's status, with the LACs unreachable if `wayless` is set.
-fn status_with_reachability(wayless: bool) -> Standing {
-    let mut standing = status_with_leader(1);
-    let lacs = if wayless { Way::Lost } else { Way::There };
-    let ways = Ways {
+/// Returns a member's status, with the LACs unreachable if `no_route` is set.
+fn status_with_reachability(no_route: bool) -> Standing {
+    let mut status = status_with_leader(1);
+    let lacs = if no_route { Way::Lost } else { Way::There };
+    let reachability = Ways {
         lacs,
         core: Way::There,
     };
-    ways.write_to_status(&mut standing);
-    standing
+    reachability.write_to_status(&mut status);
+    status
 }
 
 /// Delivers a probe in which node 3 reports its reachability. Returns the granted lease in milliseconds.
-fn request_lease(liveness: &mut Liveness, now: u64, wayless: bool) -> u32 {
+fn request_lease(liveness: &mut Liveness, now: u64, no_route: bool) -> u32 {
     let probe = Probe {
         sequence: now,
         boot: 1,
-        standing: Some(status_with_reachability(wayless)),
+        standing: Some(status_with_reachability(no_route)),
     };
     deliver_message(liveness, at(now), 3, Body::Probe(probe));
     let granted = sent_messages(&drain(liveness))
@@ -40,25 +40,25 @@ fn request_lease(liveness: &mut Liveness, now: u64, wayless: bool) -> u32 {
 }
 
 /// Runs a probe round in which node 3 reports its reachability. Returns the reassignments that are then due.
-fn run_round_and_reassign(liveness: &mut Liveness, now: u64, wayless: bool) -> Vec<Reassign> {
-    run_probe_round(liveness, now, wayless);
+fn run_round_and_reassign(liveness: &mut Liveness, now: u64, no_route: bool) -> Vec<Reassign> {
+    run_probe_round(liveness, now, no_route);
     liveness.reassign(at(now), &groups(), &BTreeSet::new())
 }
 
 /// Runs a probe round in which node 3 reports its reachability.
-fn run_probe_round(liveness: &mut Liveness, now: u64, wayless: bool) {
+fn run_probe_round(liveness: &mut Liveness, now: u64, no_route: bool) {
     liveness.handle_timeout(at(now));
     let sequence = liveness.next_sequence - 1;
     deliver_message(liveness, at(now), 2, ack(sequence, 1, 0));
     let Body::Ack(of_3) = ack(sequence, 1, 0) else {
-        unreachable!("an acknowledgement")
+        unreachable!("expected an ack")
     };
     deliver_message(
         liveness,
         at(now),
         3,
         Body::Ack(ProbeAck {
-            standing: Some(status_with_reachability(wayless)),
+            standing: Some(status_with_reachability(no_route)),
             ..of_3
         }),
     );
@@ -69,11 +69,11 @@ fn run_probe_round(liveness: &mut Liveness, now: u64, wayless: bool) {
 fn every_probe_and_ack_reports_reachability() {
     let mut liveness = one_of_three(2);
     for (sequence, lacs) in (9..).zip([Way::Lost, Way::InDoubt, Way::There]) {
-        let ways = Ways {
+        let reachability = Ways {
             lacs,
             core: Way::There,
         };
-        liveness.set_ways(ways);
+        liveness.set_ways(reachability);
         liveness.handle_timeout(liveness.poll_timeout());
         let probe = Probe {
             sequence,
@@ -81,16 +81,16 @@ fn every_probe_and_ack_reports_reachability() {
             standing: Some(status_with_leader(2)),
         };
         deliver_message(&mut liveness, at(0), 3, Body::Probe(probe));
-        let said: Vec<Ways> = sent_messages(&drain(&mut liveness))
+        let reported: Vec<Ways> = sent_messages(&drain(&mut liveness))
             .iter()
             .map(|(_, body)| match body {
                 Body::Probe(probe) => probe.standing,
                 Body::Ack(ack) => ack.standing,
             })
-            .map(|standing| Ways::from_status(&standing.expect("always")))
+            .map(|status| Ways::from_status(&status.expect("always")))
             .collect();
-        assert_eq!(said, [ways; 3]);
-        assert_eq!(liveness.ways()[&NodeId::new(1)], ways);
+        assert_eq!(reported, [reachability; 3]);
+        assert_eq!(liveness.ways()[&NodeId::new(1)], reachability);
     }
 }
 
@@ -118,7 +118,7 @@ fn node_without_routes_loses_its_lease_and_then_its_groups() {
     assert_eq!(
         request_lease(&mut liveness, 1_241, false),
         0,
-        "it may not know of its loss"
+        "the node may not know that it lost its groups"
     );
     liveness.handle_verdict(NodeId::new(3), 10);
     assert_eq!(run_round_and_reassign(&mut liveness, 1_260, false), []);
@@ -138,7 +138,7 @@ fn leader_without_routes_drops_its_lease_and_reassigns_its_groups() {
     }
     assert!(
         request_lease(&mut liveness, 1_239, false) > 0,
-        "it leads, and vouches for others"
+        "the leader still grants leases"
     );
     let expected = Reassign {
         from: NodeId::new(1),

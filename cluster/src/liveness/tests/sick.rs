@@ -19,7 +19,7 @@ fn run_leader_with_health(health: [Health; 3]) -> (Liveness, Vec<(u64, Vec<u64>)
         let sequence = liveness.next_sequence - 1;
         for (node, health) in [(2, health[1]), (3, health[2])] {
             let Body::Ack(mut answer) = ack(sequence, 1, 0) else {
-                unreachable!("an acknowledgement");
+                unreachable!("expected an ack");
             };
             answer.standing = Some(Standing {
                 health: ReportedHealth::from(health).into(),
@@ -104,7 +104,7 @@ fn recovered_leader_has_no_lease_while_its_reassignment_is_pending() {
 
 #[test]
 fn only_a_started_member_with_a_leader_is_a_failover_candidate() {
-    let can_stand_in = |leader, incarnation| {
+    let is_candidate = |leader, incarnation| {
         let probe = Probe {
             standing: Some(Standing {
                 incarnation,
@@ -115,5 +115,5 @@ fn only_a_started_member_with_a_leader_is_a_failover_candidate() {
         let body = Some(Body::Probe(probe));
         crate::liveness::Report::of_probe(&Datagram { body }.encode_to_vec()).is_some()
     };
-    assert!(can_stand_in(2, 5) && !can_stand_in(0, 5) && !can_stand_in(2, 0));
+    assert!(is_candidate(2, 5) && !is_candidate(0, 5) && !is_candidate(2, 0));
 }

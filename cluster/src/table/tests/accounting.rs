@@ -18,16 +18,16 @@ fn start_and_stop_are_queued_once_despite_renegotiation() {
     assert!(bench.put(0x0301, connected(1)).is_accepted());
     bench.advance_seconds(3);
     assert!(bench.remove(0x0301, 1).is_accepted());
-    let owed: Vec<_> = bench
+    let record: Vec<_> = bench
         .table
         .outbox()
-        .map(|owed| {
+        .map(|record| {
             (
-                owed.sequence,
-                owed.kind,
-                owed.event_ms,
-                owed.event_unix_s,
-                owed.session.user().map(<[u8]>::to_vec),
+                record.sequence,
+                record.kind,
+                record.event_ms,
+                record.event_unix_s,
+                record.session.user().map(<[u8]>::to_vec),
             )
         })
         .collect();
@@ -36,10 +36,14 @@ fn start_and_stop_are_queued_once_despite_renegotiation() {
         (0, AccountingKind::Start, 2_000, 2, user.clone()),
         (1, AccountingKind::Stop, 5_000, 5, user),
     ];
-    assert_eq!(owed, expected);
+    assert_eq!(record, expected);
     assert!(bench.run(Acknowledge { sequences: vec![0] }).is_accepted());
     assert_eq!(
-        bench.table.outbox().map(|owed| owed.sequence).collect::<Vec<_>>(),
+        bench
+            .table
+            .outbox()
+            .map(|record| record.sequence)
+            .collect::<Vec<_>>(),
         [1]
     );
 }
@@ -54,7 +58,7 @@ fn new_acct_session_id_queues_a_stop_and_a_start() {
     let ids: Vec<_> = bench
         .table
         .outbox()
-        .map(|owed| owed.session.acct_session_id.clone())
+        .map(|record| record.session.acct_session_id.clone())
         .collect();
     assert_eq!(ids, ["acct-1", "acct-1", "another"]);
 }
@@ -123,14 +127,14 @@ fn s_161_final_counters_are_stored_once_in_the_stop() {
     for (sequence, octets) in [(0, 5), (1, 1 << 33), (1, 9), (7, 1)] {
         assert!(bench.run(finalize(sequence, octets)).is_accepted());
     }
-    let told = |sequence| {
-        let owed = bench.table.owed(sequence).expect("nobody has acknowledged it");
-        owed.traffic.as_ref().map(|traffic| traffic.input_octets)
+    let reported = |sequence| {
+        let record = bench.table.owed(sequence).expect("record is still pending");
+        record.traffic.as_ref().map(|traffic| traffic.input_octets)
     };
     assert_eq!(
-        (told(0), told(1)),
+        (reported(0), reported(1)),
         (None, Some(1 << 33)),
-        "a Start has none, and the first word counts"
+        "a Start has no counters, and the first report wins"
     );
 }
 
@@ -143,6 +147,6 @@ fn records_have_the_local_address_from_table_version_4() {
     assert!(bench.remove(0x0301, 1).is_accepted());
     let ours = row(&bench, 0x0301).local;
     assert!(ours.is_some());
-    let locals: Vec<_> = bench.table.outbox().map(|owed| owed.local.clone()).collect();
+    let locals: Vec<_> = bench.table.outbox().map(|record| record.local.clone()).collect();
     assert_eq!(locals, [None, ours]);
 }

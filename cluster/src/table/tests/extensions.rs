@@ -29,7 +29,7 @@ fn extend(bench: &mut TableFixture, changes: Vec<ExtensionChange>) -> Verdict {
 
 /// The tags of the tunnel's list and of the list of session 1.
 fn tags(bench: &TableFixture) -> [Vec<u32>; 2] {
-    let tunnel = bench.table.tunnel(tunnel(TUNNEL)).expect("it exists");
+    let tunnel = bench.table.tunnel(tunnel(TUNNEL)).expect("tunnel exists");
     [Some(tunnel.extensions()), tunnel.session_extensions(session(1))].map(|list| {
         list.into_iter()
             .flat_map(Extensions::entries)
@@ -94,7 +94,7 @@ fn unknown_extensions_survive_other_changes_and_a_snapshot() {
     let list = bench
         .table
         .tunnel(tunnel(TUNNEL))
-        .expect("it exists")
+        .expect("tunnel exists")
         .extensions();
     assert_eq!((list.get(), list.check()), (Some(AuditDue::new(7, 8)), Ok(())));
 }

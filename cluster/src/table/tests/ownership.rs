@@ -75,7 +75,7 @@ fn take_command_from_a_superseded_process_is_refused() {
     assert_eq!(refusal(bench.run(take([3], 1, 1))), expected);
     assert!(
         bench.run(take([3], 2, 1)).is_accepted(),
-        "another node counts for itself"
+        "incarnations are per node"
     );
 }
 
@@ -92,7 +92,7 @@ fn change_by_a_former_owner_is_refused() {
     let next = bench.next_change(0x0301);
     assert!(
         bench.run(next).is_accepted(),
-        "the new owner goes on with the revision"
+        "the new owner continues the revision"
     );
 }
 
@@ -107,7 +107,7 @@ fn tunnel_change_from_before_an_actor_restart_is_refused() {
     assert!(bench.run(reclaim).is_accepted());
     assert!(bench.run(reclaim).is_accepted(), "a repeat");
     assert!(matches!(refusal(bench.run(late)), Refusal::Deposed { .. }));
-    assert_eq!(bench.next_change(0x0301).revision, 3, "the revision goes on");
+    assert_eq!(bench.next_change(0x0301).revision, 3, "the revision continues");
     let next = bench.next_change(0x0301);
     assert!(bench.run(next).is_accepted());
     let earlier = Reclaim {
@@ -121,7 +121,7 @@ fn tunnel_change_from_before_an_actor_restart_is_refused() {
     };
     assert!(
         matches!(refusal(bench.run(foreign)), Refusal::Deposed { .. }),
-        "an epoch that never was"
+        "an epoch that never existed"
     );
 }
 
@@ -155,9 +155,9 @@ fn dead_nodes_groups_are_spread_over_live_nodes() {
     let mut bench = three_nodes();
     let late = bench.next_change(0x0301);
     assert!(bench.run(assign(1, 1, &[1, 2, 3])).is_accepted());
-    assert_eq!(bench.effects.len(), 256, "each group is told of");
+    assert_eq!(bench.effects.len(), 256, "one effect per group");
     let shares = [1, 2, 3].map(|node| bench.table.groups_of(NodeId::new(node)).count());
-    assert_eq!(shares[0], 0, "the dead one keeps nothing, though it is named");
+    assert_eq!(shares[0], 0, "the dead node gets no groups, although listed");
     assert!(shares[1] > 100 && shares[2] > 100, "{shares:?}");
     for group in Group::all() {
         let group = bench.table.ownership(group);
@@ -201,7 +201,7 @@ fn assign_command_without_a_source_node_moves_only_unowned_groups() {
             fresh.table.ownership(Group::new(6)).epoch
         ),
         (Epoch::new(1), Epoch::new(1)),
-        "what it had keeps its epoch"
+        "groups already owned keep their epoch"
     );
 }
 
@@ -250,7 +250,7 @@ fn move_transfers_groups_and_is_idempotent() {
     assert_eq!(
         bench.effects,
         [taken(Group::new(5), Epoch::new(2))],
-        "what is there already stays as it is"
+        "groups already on the node are unchanged"
     );
     let next = bench.next_change(0x0301);
     assert!(
@@ -298,7 +298,7 @@ fn groups_move_to_registered_nodes_only() {
     assert_eq!(
         bench.table.groups_of(NodeId::new(1)).count(),
         256,
-        "nothing of it was done"
+        "no part of the command was applied"
     );
 }
 

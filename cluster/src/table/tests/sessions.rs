@@ -149,9 +149,9 @@ fn s_153_redial_replaces_the_users_stale_session() {
     assert!(bench.run(create(0x0402)).is_accepted());
     bench.establish(0x0402);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
-    let thief = bench.put_replacing(0x0402, open(9, "bob", address(1)), Some((0x0301, 1)));
+    let conflicting = bench.put_replacing(0x0402, open(9, "bob", address(1)), Some((0x0301, 1)));
     assert!(matches!(
-        refusal(thief),
+        refusal(conflicting),
         Refusal::Address {
             why: AddressRefusal::OtherUser,
             ..
@@ -167,7 +167,7 @@ fn s_153_redial_replaces_the_users_stale_session() {
         bench.table.holder(address(1).into()),
         Some((tunnel(0x0402), session(9)))
     );
-    let tells_of_ann = |effect: &Effect| match effect {
+    let mentions_ann = |effect: &Effect| match effect {
         Effect::SessionReplaced {
             tunnel: from,
             session: which,
@@ -175,7 +175,7 @@ fn s_153_redial_replaces_the_users_stale_session() {
         } => (*from, *which, row.user()) == (tunnel(0x0301), session(1), Some(&b"ann"[..])) && row.is_open(),
         _ => false,
     };
-    assert!(bench.effects.iter().any(tells_of_ann));
+    assert!(bench.effects.iter().any(mentions_ann));
     assert!(bench.session(0x0301, 1).is_some_and(|row| !row.is_open()));
     assert_eq!(
         refusal(bench.put(0x0301, open(1, "ann", address(1)))),
@@ -188,7 +188,7 @@ fn s_153_redial_replaces_the_users_stale_session() {
             .is_some_and(|tunnel| tunnel.is_replaced(session(1)))
     );
     assert!(bench.remove(0x0301, 1).is_accepted());
-    let kinds: Vec<AccountingKind> = bench.table.outbox().map(|owed| owed.kind).collect();
+    let kinds: Vec<AccountingKind> = bench.table.outbox().map(|record| record.kind).collect();
     assert_eq!(
         kinds,
         [AccountingKind::Start, AccountingKind::Stop, AccountingKind::Start]

@@ -299,7 +299,7 @@ fn outbound_tunnels_need_table_version_8() {
     let encoded = bench.table.image().encode(|part| restore.part(part));
     encoded.expect("decodes");
     let table = restore.finish().expect("whole");
-    let row = table.tunnel(tunnel(0x0301)).expect("it is there").row();
+    let row = table.tunnel(tunnel(0x0301)).expect("tunnel exists").row();
     assert_eq!((row.peer_tunnel_id, &*row.host_name), (9, &b"next"[..]));
     assert_eq!(
         table.tunnel(tunnel(0x0302)).map(|found| found.row().state()),

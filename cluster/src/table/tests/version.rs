@@ -31,7 +31,10 @@ fn only_the_owner_may_change_a_tunnel_from_table_version_3() {
     let known = Raise { version: 2 };
     assert!(bench.run(known).is_accepted());
     let foreign = bench.next_change(0x0301);
-    assert!(bench.run_from(2, foreign).is_accepted(), "as older nodes judge");
+    assert!(
+        bench.run_from(2, foreign).is_accepted(),
+        "same result as on older nodes"
+    );
 
     let known = Raise {
         version: PROPOSER_CHECKED_FROM,

@@ -48,12 +48,12 @@ pub struct FinalCounterTracker {
 impl FinalCounterTracker {
     /// Registers a pending accounting record of the session table. A Stop without final counters stays open
     /// (its counters may still change) until [`Self::close_records`] returns it.
-    pub fn note_record(&mut self, now: Duration, owed: &Arc<Owed>) {
-        let is_open = owed.kind == AccountingKind::Stop && owed.traffic.is_none();
-        if is_open && owed.sequence >= self.seen_before {
-            self.records.insert(owed.sequence, owed.clone());
+    pub fn note_record(&mut self, now: Duration, record: &Arc<Owed>) {
+        let is_open = record.kind == AccountingKind::Stop && record.traffic.is_none();
+        if is_open && record.sequence >= self.seen_before {
+            self.records.insert(record.sequence, record.clone());
         }
-        self.note(now, owed.sequence, is_open);
+        self.note(now, record.sequence, is_open);
     }
 
     /// Like [`Self::close`], but returns the records.
@@ -132,9 +132,9 @@ impl FinalCounterTracker {
             return Vec::new();
         }
         let own = self.closed_before();
-        let everybody = members.iter().copied().min().unwrap_or(u64::MAX);
+        let lowest = members.iter().copied().min().unwrap_or(u64::MAX);
         let is_final = |sequence: u64, since: Duration| {
-            sequence < own && (sequence < everybody || self.deadline(since) <= now)
+            sequence < own && (sequence < lowest || self.deadline(since) <= now)
         };
         let found: Vec<u64> = self
             .wanted
@@ -210,7 +210,7 @@ mod tests {
         closing.want(ms(0), 4);
         assert!(
             closing.take_final(ms(100), &[9, 9]).is_empty(),
-            "we ourselves are not done"
+            "this node is not done"
         );
         closing.close(ms(500));
         assert!(

@@ -180,8 +180,8 @@ mod tests {
     use super::*;
 
     fn ids(session: u16) -> SessionIds {
-        let tunnel = TunnelId::new(0x0301).expect("not zero");
-        (tunnel, SessionId::new(session).expect("not zero"))
+        let tunnel = TunnelId::new(0x0301).expect("nonzero ID");
+        (tunnel, SessionId::new(session).expect("nonzero ID"))
     }
 
     fn session(name: &str, interval_s: u32) -> ScheduleParams<'_> {
@@ -285,7 +285,7 @@ mod tests {
         };
         interims.put(5_000, ids(1), &both);
         assert_eq!(interims.take_due(5_000, 9), [ids(1)]);
-        let next = interims.poll_timeout().expect("it is open");
+        let next = interims.poll_timeout().expect("session is open");
         interims.put(6_000, ids(1), &both);
         assert_eq!(interims.poll_timeout(), Some(next), "nothing has changed");
         interims.put(6_000, ids(1), &session("a", 60));

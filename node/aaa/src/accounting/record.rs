@@ -70,9 +70,9 @@ fn write(packet: &mut Builder, nas: &NasAccountingSettings, request: &Request) {
     match request {
         Request::On { unix_s } => write_nas(packet, nas, (status::ACCOUNTING_ON, "on"), *unix_s),
         Request::Off { unix_s } => write_nas(packet, nas, (status::ACCOUNTING_OFF, "off"), *unix_s),
-        Request::Owed(owed, traffic) => {
-            let is_stop = owed.kind == AccountingKind::Stop;
-            let is_link = nas.tunnel_links && is_tunnel_link(&owed.session);
+        Request::Owed(record, traffic) => {
+            let is_stop = record.kind == AccountingKind::Stop;
+            let is_link = nas.tunnel_links && is_tunnel_link(&record.session);
             let status = match (is_stop, is_link) {
                 (false, false) => status::START,
                 (true, false) => status::STOP,
@@ -80,17 +80,17 @@ fn write(packet: &mut Builder, nas: &NasAccountingSettings, request: &Request) {
                 (true, true) => status::TUNNEL_LINK_STOP,
             };
             let facts = ReportedSessionInfo {
-                tunnel: owed.tunnel,
-                row: &owed.session,
-                lac: endpoint(&owed.peer),
-                local: endpoint(&owed.local),
-                lac_name: &owed.host_name,
+                tunnel: record.tunnel,
+                row: &record.session,
+                lac: endpoint(&record.peer),
+                local: endpoint(&record.local),
+                lac_name: &record.host_name,
                 own_name: &nas.host_name,
             };
-            write_session(packet, nas, status, &facts, owed.event_unix_s);
+            write_session(packet, nas, status, &facts, record.event_unix_s);
             if is_stop {
-                write_usage(packet, traffic.as_ref(), owed.lasted());
-                packet.u32(attribute::ACCT_TERMINATE_CAUSE, owed.terminate_cause);
+                write_usage(packet, traffic.as_ref(), record.lasted());
+                packet.u32(attribute::ACCT_TERMINATE_CAUSE, record.terminate_cause);
             }
         }
         Request::Interim(interim) => {
@@ -140,9 +140,9 @@ fn write_session(
 
 /// Writes tagged attributes for the tunnel to the next LNS (RFC 2868 §3). The attributes of the LAC's tunnel
 /// have no tag.
-fn write_next_lns(packet: &mut Builder, onward: &Onward) {
+fn write_next_lns(packet: &mut Builder, next_lns: &Onward) {
     const TAG: u8 = 1;
-    let endpoint = endpoint(&onward.endpoint).map(|endpoint| endpoint.ip().to_string());
+    let endpoint = endpoint(&next_lns.endpoint).map(|endpoint| endpoint.ip().to_string());
     packet
         .tagged_u24(attribute::TUNNEL_TYPE, TAG, TUNNEL_TYPE_L2TP)
         .tagged_octets(
@@ -150,19 +150,19 @@ fn write_next_lns(packet: &mut Builder, onward: &Onward) {
             TAG,
             endpoint.unwrap_or_default().as_bytes(),
         )
-        .tagged_octets(attribute::TUNNEL_ASSIGNMENT_ID, TAG, onward.name.as_bytes());
+        .tagged_octets(attribute::TUNNEL_ASSIGNMENT_ID, TAG, next_lns.name.as_bytes());
 }
 
-fn write_subscriber(packet: &mut Builder, ppp: &PppRow, onward: Option<&Onward>) {
-    if let Some(onward) = onward {
-        write_next_lns(packet, onward);
+fn write_subscriber(packet: &mut Builder, ppp: &PppRow, next_lns: Option<&Onward>) {
+    if let Some(next_lns) = next_lns {
+        write_next_lns(packet, next_lns);
     }
     let identity = ppp.identity.clone().unwrap_or_default();
     let user = match identity.accounted_user.is_empty() {
         true => &ppp.user,
         false => &identity.accounted_user,
     };
-    let granted_by = match (onward, identity.server_group.is_empty()) {
+    let granted_by = match (next_lns, identity.server_group.is_empty()) {
         (Some(_), _) => authentic::REMOTE,
         (None, true) => authentic::LOCAL,
         (None, false) => authentic::RADIUS,

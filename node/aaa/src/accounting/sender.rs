@@ -141,18 +141,18 @@ pub struct DeliveryCounts {
 
 #[derive(Debug)]
 struct QueuedRecord {
-    owed: Arc<Owed>,
+    record: Arc<Owed>,
     group: Arc<str>,
     traffic: Option<Traffic>,
     /// Backoff state, if the servers have ignored this record while answering others.
-    left_out: Option<RecordBackoff>,
+    backoff: Option<RecordBackoff>,
     /// Whether the record is waiting for its backoff to expire.
-    rests: bool,
+    in_backoff: bool,
 }
 
 impl QueuedRecord {
     fn is_complete(&self) -> bool {
-        self.owed.kind == AccountingKind::Start || self.traffic.is_some()
+        self.record.kind == AccountingKind::Start || self.traffic.is_some()
     }
 }
 
@@ -170,10 +170,10 @@ struct ServerGroup {
     ready: BTreeSet<u64>,
     interims: BTreeSet<u64>,
     /// Records that the servers ignored, ordered by retry time.
-    resting: BTreeSet<(Duration, u64)>,
-    under_way: usize,
+    retries: BTreeSet<(Duration, u64)>,
+    in_flight: usize,
     answered_at: Option<Duration>,
-    silent: Option<GroupBackoff>,
+    backoff: Option<GroupBackoff>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -190,15 +190,15 @@ pub struct Sender {
     groups: BTreeMap<Arc<str>, ServerGroup>,
     interims: BTreeMap<u64, (Arc<str>, Arc<InterimSnapshot>)>,
     /// The server group and send time of each request in flight.
-    under_way: BTreeMap<RequestKey, (Arc<str>, Duration)>,
+    in_flight: BTreeMap<RequestKey, (Arc<str>, Duration)>,
     next_number: u64,
     /// Delivered records whose removal has not been proposed to the table yet.
-    unasked: BTreeSet<u64>,
-    unasked_since: Option<Duration>,
+    unproposed: BTreeSet<u64>,
+    unproposed_since: Option<Duration>,
     /// Delivered records whose removal has been proposed.
-    asked: BTreeSet<u64>,
-    tally: DeliveryCounts,
-    notices: Vec<IgnoredRecordWarning>,
+    proposed: BTreeSet<u64>,
+    counts: DeliveryCounts,
+    warnings: Vec<IgnoredRecordWarning>,
 }
 
 impl Sender {
@@ -212,9 +212,9 @@ impl Sender {
 
     /// Queues a pending Start or Stop from one of this node's tunnel groups. Without a server `group`, the
     /// record is acknowledged unsent. Duplicates are ignored.
-    pub fn owe(&mut self, now: Duration, owed: &Arc<Owed>, group: Option<&str>) {
-        let sequence = owed.sequence;
-        let is_delivered = self.unasked.contains(&sequence) || self.asked.contains(&sequence);
+    pub fn owe(&mut self, now: Duration, pending: &Arc<Owed>, group: Option<&str>) {
+        let sequence = pending.sequence;
+        let is_delivered = self.unproposed.contains(&sequence) || self.proposed.contains(&sequence);
         if is_delivered || self.records.contains_key(&sequence) {
             return;
         }
@@ -223,22 +223,22 @@ impl Sender {
         };
         let (group, state) = self.group(group);
         if state.on.take().is_some() {
-            self.tally.on_given_up += 1;
+            self.counts.on_given_up += 1;
         }
-        let name = owed.session.acct_session_id.clone();
+        let name = pending.session.acct_session_id.clone();
         let record = QueuedRecord {
-            owed: owed.clone(),
+            record: pending.clone(),
             group,
-            traffic: owed.traffic.filter(|_| !is_planted(Bug::StopsDiffer)),
-            left_out: None,
-            rests: false,
+            traffic: pending.traffic.filter(|_| !is_planted(Bug::StopsDiffer)),
+            backoff: None,
+            in_backoff: false,
         };
         self.records.insert(sequence, record);
         let queue = self.queues.entry(name.clone()).or_default();
         queue.records.insert(sequence);
         if let Some(number) = queue
             .interim
-            .filter(|number| !self.under_way.contains_key(&RequestKey::Interim(*number)))
+            .filter(|number| !self.in_flight.contains_key(&RequestKey::Interim(*number)))
         {
             self.drop_interim(number);
         }
@@ -261,7 +261,7 @@ impl Sender {
         if record.traffic.is_none() {
             record.traffic = Some(traffic);
         }
-        let name = record.owed.session.acct_session_id.clone();
+        let name = record.record.session.acct_session_id.clone();
         self.advance_session_queue(&name);
     }
 
@@ -269,7 +269,7 @@ impl Sender {
     /// adopts its event time, which may have been backdated.
     pub fn finalize_from(&mut self, last: &Arc<Owed>) {
         if let Some(record) = self.records.get_mut(&last.sequence) {
-            record.owed = last.clone();
+            record.record = last.clone();
         }
         self.finalize(last.sequence, last.traffic.unwrap_or_default());
     }
@@ -280,21 +280,21 @@ impl Sender {
         let (group, state) = self.group(group);
         // An unresponsive group still gets one Interim-Update if it has no other request. Nothing else would
         // detect that its servers are back.
-        let is_idle = state.under_way == 0 && state.ready.is_empty() && state.interims.is_empty();
-        let has_room =
-            state.interims.len() < INTERIMS_MAX && (state.silent.is_none() || is_idle) && state.on.is_none();
+        let is_idle = state.in_flight == 0 && state.ready.is_empty() && state.interims.is_empty();
+        let has_capacity =
+            state.interims.len() < INTERIMS_MAX && (state.backoff.is_none() || is_idle) && state.on.is_none();
         let queue = self.queues.entry(name.clone()).or_default();
         match queue.interim {
             // The previous update is still in flight.
-            Some(number) if self.under_way.contains_key(&RequestKey::Interim(number)) => {
-                self.tally.interims_dropped += 1;
+            Some(number) if self.in_flight.contains_key(&RequestKey::Interim(number)) => {
+                self.counts.interims_dropped += 1;
             }
             Some(number) => {
-                self.tally.interims_dropped += 1;
+                self.counts.interims_dropped += 1;
                 self.interims.insert(number, (group, Arc::new(interim)));
             }
-            None if !has_room || !queue.records.is_empty() => {
-                self.tally.interims_dropped += 1;
+            None if !has_capacity || !queue.records.is_empty() => {
+                self.counts.interims_dropped += 1;
                 self.remove_queue_if_empty(&name);
             }
             None => {
@@ -310,8 +310,11 @@ impl Sender {
     /// Drops the requests of tunnels that have moved to another node. A request in flight may still arrive,
     /// in addition to the new owner's copy.
     pub fn retain(&mut self, is_own: impl Fn(TunnelId) -> bool) {
-        let dropped = self.records.values().filter(|record| !is_own(record.owed.tunnel));
-        let dropped: Vec<u64> = dropped.map(|record| record.owed.sequence).collect();
+        let dropped = self
+            .records
+            .values()
+            .filter(|record| !is_own(record.record.tunnel));
+        let dropped: Vec<u64> = dropped.map(|record| record.record.sequence).collect();
         for sequence in dropped {
             self.drop_record(sequence);
         }
@@ -342,7 +345,7 @@ impl Sender {
 
     /// Returns the undelivered record with this sequence number.
     pub fn owed(&self, sequence: u64) -> Option<&Arc<Owed>> {
-        self.records.get(&sequence).map(|record| &record.owed)
+        self.records.get(&sequence).map(|record| &record.record)
     }
 
     /// Returns the number of undelivered records.
@@ -352,18 +355,18 @@ impl Sender {
 
     /// Returns the names of the unresponsive server groups.
     pub fn silent(&self) -> impl Iterator<Item = &str> {
-        let silent = self.groups.iter().filter(|(_, group)| group.silent.is_some());
+        let silent = self.groups.iter().filter(|(_, group)| group.backoff.is_some());
         silent.map(|(name, _)| &**name)
     }
 
     /// Returns and resets the event counts.
     pub fn take_tally(&mut self) -> DeliveryCounts {
-        std::mem::take(&mut self.tally)
+        std::mem::take(&mut self.counts)
     }
 
     /// Takes the warnings about records that the servers keep ignoring.
     pub fn take_notices(&mut self) -> Vec<IgnoredRecordWarning> {
-        std::mem::take(&mut self.notices)
+        std::mem::take(&mut self.warnings)
     }
 
     /// Returns the next action for the caller.
@@ -378,7 +381,7 @@ impl Sender {
             .find_map(|(name, group)| Some((name.clone(), group.next(now)?)))?;
         let request = self.request(&name, key);
         let group = self.groups.get_mut(&name).expect("it was just found");
-        group.under_way += 1;
+        group.in_flight += 1;
         match key {
             RequestKey::On(_) => {}
             RequestKey::Owed(sequence) => {
@@ -388,7 +391,7 @@ impl Sender {
                 group.interims.remove(&number);
             }
         }
-        self.under_way.insert(key, (name.clone(), now));
+        self.in_flight.insert(key, (name.clone(), now));
         Some(Command::Send {
             key,
             group: name,
@@ -400,7 +403,7 @@ impl Sender {
     pub fn poll_timeout(&self) -> Option<Duration> {
         let retries = self.groups.values().filter_map(ServerGroup::retry_at);
         let acknowledging = self.acknowledge_at();
-        let resting = self.groups.values().filter_map(|group| group.resting.first());
+        let resting = self.groups.values().filter_map(|group| group.retries.first());
         let due = resting.map(|(at, _)| *at);
         retries.chain(acknowledging).chain(due).min()
     }
@@ -408,25 +411,25 @@ impl Sender {
 
 impl ServerGroup {
     fn next(&self, now: Duration) -> Option<RequestKey> {
-        let room = match self.silent {
+        let capacity = match self.backoff {
             Some(silence) if now < silence.until => 0,
             Some(_) => 1,
             None if self.on.is_some() => 1,
             None => WINDOW,
         };
-        if self.under_way >= room {
+        if self.in_flight >= capacity {
             return None;
         }
         let on = self.on.map(|(number, _)| RequestKey::On(number));
-        let owed = || self.ready.first().map(|sequence| RequestKey::Owed(*sequence));
+        let pending = || self.ready.first().map(|sequence| RequestKey::Owed(*sequence));
         let interim = || self.interims.first().map(|number| RequestKey::Interim(*number));
-        on.or_else(owed).or_else(interim)
+        on.or_else(pending).or_else(interim)
     }
 
     fn retry_at(&self) -> Option<Duration> {
         let has_work = self.on.is_some() || !self.ready.is_empty() || !self.interims.is_empty();
-        self.silent
-            .filter(|_| has_work && self.under_way == 0)
+        self.backoff
+            .filter(|_| has_work && self.in_flight == 0)
             .map(|silence| silence.until)
     }
 }
@@ -451,11 +454,11 @@ impl Sender {
                     .map_or(0, |(_, unix_s)| unix_s),
             },
             RequestKey::Owed(sequence) => {
-                let record = self.records.get(&sequence).expect("what is ready is there");
-                Request::Owed(record.owed.clone(), record.traffic)
+                let record = self.records.get(&sequence).expect("ready records exist");
+                Request::Owed(record.record.clone(), record.traffic)
             }
             RequestKey::Interim(number) => {
-                let (_, interim) = self.interims.get(&number).expect("what waits is there");
+                let (_, interim) = self.interims.get(&number).expect("queued interims exist");
                 Request::Interim(interim.clone())
             }
         }
@@ -472,8 +475,9 @@ impl Sender {
         let record = self
             .records
             .get(&head)
-            .expect("a line names records that are there");
-        if record.is_complete() && !record.rests && !self.under_way.contains_key(&RequestKey::Owed(head)) {
+            .expect("a session queue lists only existing records");
+        if record.is_complete() && !record.in_backoff && !self.in_flight.contains_key(&RequestKey::Owed(head))
+        {
             self.groups
                 .entry(record.group.clone())
                 .or_default()
@@ -495,11 +499,11 @@ impl Sender {
         };
         if let Some(group) = self.groups.get_mut(&record.group) {
             group.ready.remove(&sequence);
-            if let Some(left_out) = record.left_out {
-                group.resting.remove(&(left_out.until, sequence));
+            if let Some(left_out) = record.backoff {
+                group.retries.remove(&(left_out.until, sequence));
             }
         }
-        let name = &record.owed.session.acct_session_id;
+        let name = &record.record.session.acct_session_id;
         if let Some(queue) = self.queues.get_mut(name) {
             queue.records.remove(&sequence);
         }
@@ -508,7 +512,7 @@ impl Sender {
 
     /// Drops a queued Interim-Update without sending it.
     fn drop_interim(&mut self, number: u64) {
-        self.tally.interims_dropped += 1;
+        self.counts.interims_dropped += 1;
         if let Some((group, _)) = self.interims.get(&number)
             && let Some(group) = self.groups.get_mut(group)
         {

@@ -104,9 +104,9 @@ mod tests {
             .octets(24, b"state")
             .text(1, "bob")
             .octets(33, b"two");
-        let request = request.finish_request(SECRET).expect("it fits");
+        let request = request.finish_request(SECRET).expect("packet fits");
         let request = verify_request(&request, SECRET).expect("signed");
-        let answer = encode(&request, outcome, SECRET).expect("it fits");
+        let answer = encode(&request, outcome, SECRET).expect("packet fits");
         let signature = crate::radius::authenticator::signature(&answer, &request.authenticator(), SECRET);
         let packet = Packet::parse(&answer).expect("well-formed");
         assert_eq!(packet.authenticator(), signature);

@@ -117,7 +117,7 @@ mod tests {
         for pair in pairs {
             builder.vendor(9, 1, pair.as_bytes());
         }
-        let bytes = builder.finish_request(b"s").expect("it fits");
+        let bytes = builder.finish_request(b"s").expect("packet fits");
         let context = AttributeContext {
             policies: &policies,
             ..AttributeContext::default()

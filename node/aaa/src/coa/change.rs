@@ -46,8 +46,8 @@ pub fn parse_coa<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) -> Pars
         service::RateAndFilterCollector::new(context),
     );
     let mut repeated = Vec::new();
-    let mut findings = collect_results(packet, context, |place, item| {
-        match (service.take(place, item), item.action) {
+    let mut findings = collect_results(packet, context, |index, item| {
+        match (service.take(index, item), item.action) {
             // Reject instead of ignoring, because an ACK would wrongly confirm the change.
             (Some(Outcome::Ignored(why)), Action::Service(RateOrFilterAttribute::OptionalFilter)) => {
                 Outcome::Rejected(why)
@@ -132,10 +132,10 @@ fn collect_results<'a>(
             || is_constant(item)
             || (is_standard && (is_identification_attribute(item.whole.kind) || item.whole.value.is_empty()))
     };
-    let finding = |(place, item): (usize, ClassifiedAttribute<'a>)| AttributeResult {
+    let finding = |(index, item): (usize, ClassifiedAttribute<'a>)| AttributeResult {
         outcome: match context.settings.ignores(&item.name) {
             true => Outcome::IgnoredOnPurpose,
-            false => take(place, &item),
+            false => take(index, &item),
         },
         item,
     };
@@ -241,7 +241,7 @@ mod tests {
             .u32(55, 7)
             .u32(5, 9);
         fill(&mut builder);
-        let octets = builder.finish_request(b"s").expect("it fits");
+        let octets = builder.finish_request(b"s").expect("packet fits");
         let packet = Packet::parse(&octets).expect("well-formed");
         read(&packet, AttributeContext::default())
             .change
@@ -253,12 +253,12 @@ mod tests {
     }
 
     fn rates(up: u64, down: u64) -> SessionSettingsChange {
-        let said = |rate| Some(rate).filter(|rate| *rate > 0);
+        let nonzero = |rate| Some(rate).filter(|rate| *rate > 0);
         SessionSettingsChange {
-            rate_up: said(up),
-            rate_down: said(down),
-            burst_up: said(up).map(|_| 0),
-            burst_down: said(down).map(|_| 0),
+            rate_up: nonzero(up),
+            rate_down: nonzero(down),
+            burst_up: nonzero(up).map(|_| 0),
+            burst_down: nonzero(down).map(|_| 0),
             ..SessionSettingsChange::default()
         }
     }
@@ -341,7 +341,7 @@ mod tests {
         assert_eq!(
             coa(|b| _ = b.u32(27, 60).octets(26, &[0, 0, 1, 55, 1, 0])),
             unknown,
-            "no usual form"
+            "unrecognised format"
         );
         let known = [&[0, 0, 0x37, 0x2a, 8, 6][..], &2_000_000_u32.to_be_bytes()].concat();
         let with = |tail: &[u8]| coa(|b| _ = b.octets(26, &[&known, tail].concat()));
@@ -383,7 +383,7 @@ mod tests {
         };
         let mut builder = Builder::new(Code::COA_REQUEST, 1);
         builder.text(1, "bob").text(88, "other-pool").text(25, "gold");
-        let octets = builder.finish_request(b"s").expect("it fits");
+        let octets = builder.finish_request(b"s").expect("packet fits");
         let packet = Packet::parse(&octets).expect("well-formed");
         for read in [parse_coa, parse_disconnect] {
             let classes = read(&packet, context).change.map(|change| change.classes);
@@ -404,7 +404,7 @@ mod tests {
         let wrong = Err(ErrorCause::InvalidAttributeValue);
         assert_eq!(coa(|b| _ = b.octets(27, &[1])), wrong);
         assert_eq!(coa(|b| _ = b.u32(7, 2)), wrong);
-        assert_eq!(coa(|b| _ = b.text(11, "0/999999999")), wrong, "no rate");
+        assert_eq!(coa(|b| _ = b.text(11, "0/999999999")), wrong, "not a rate");
         assert_eq!(coa(|b| _ = b.vendor(14122, 7, &[0, 0, 0, 9])), wrong);
         assert_eq!(coa(|b| _ = b.octets(11, b"\xff")), wrong);
         assert_eq!(
@@ -419,16 +419,19 @@ mod tests {
 
     #[test]
     fn disconnect_request_can_change_only_class() {
-        let ask = |fill: fn(&mut Builder)| parse_request(parse_disconnect, fill);
+        let parse = |fill: fn(&mut Builder)| parse_request(parse_disconnect, fill);
         assert_eq!(
-            ask(|b| _ = b.u32(49, 6).text(18, "bye")),
+            parse(|b| _ = b.u32(49, 6).text(18, "bye")),
             Ok(SessionSettingsChange::default())
         );
-        let classes = ask(|b| _ = b.text(25, "last")).map(|change| change.classes);
+        let classes = parse(|b| _ = b.text(25, "last")).map(|change| change.classes);
         assert_eq!(classes, Ok(Some(vec![b"last".to_vec()])));
-        assert_eq!(ask(|b| _ = b.u32(27, 60)), Err(ErrorCause::UnsupportedAttribute));
         assert_eq!(
-            ask(|b| _ = b.u32(6, 17)),
+            parse(|b| _ = b.u32(27, 60)),
+            Err(ErrorCause::UnsupportedAttribute)
+        );
+        assert_eq!(
+            parse(|b| _ = b.u32(6, 17)),
             Err(ErrorCause::UnsupportedAttribute),
             "405 is never for a Disconnect"
         );

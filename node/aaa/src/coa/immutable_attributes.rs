@@ -302,7 +302,7 @@ mod tests {
         };
         let mut builder = Builder::new(Code::COA_REQUEST, 1);
         fill(&mut builder);
-        let bytes = builder.finish_request(b"s").expect("it fits");
+        let bytes = builder.finish_request(b"s").expect("packet fits");
         let packet = Packet::parse(&bytes).expect("well-formed");
         let reading = parse_coa(&packet, AttributeContext::default());
         reading.change.is_ok_and(|change| {

@@ -84,24 +84,24 @@ pub enum CoaAction {
 pub struct Request {
     key: CacheKey,
     /// The Event-Timestamp in seconds since 1970, if the request has one.
-    made_at: Option<u64>,
-    octets: Vec<u8>,
+    timestamp: Option<u64>,
+    bytes: Vec<u8>,
     secret: Secret,
-    was_passed_on: bool,
+    was_relayed: bool,
 }
 
 impl Request {
     /// Records that the request is being sent to the session's owner. From now on, it can take effect at any
     /// time.
     pub fn mark_sent_to_owner(&mut self) {
-        self.was_passed_on = true;
+        self.was_relayed = true;
     }
 
     /// Returns the reply to a request that cannot be executed now, or `None` if a NAK could be wrong because
     /// the request may still take effect.
     pub fn reply_to_refusal(&self, cause: ErrorCause) -> Option<Result<(), ErrorCause>> {
         match cause {
-            _ if !self.was_passed_on => Some(Err(cause)),
+            _ if !self.was_relayed => Some(Err(cause)),
             ErrorCause::SessionContextNotFound if self.is_disconnect() => Some(Ok(())),
             _ => None,
         }
@@ -109,7 +109,7 @@ impl Request {
 
     /// Returns the parsed packet.
     pub fn packet(&self) -> Packet<'_> {
-        Packet::parse(&self.octets).expect("it was verified")
+        Packet::parse(&self.bytes).expect("it was verified")
     }
 
     /// Returns whether this is a Disconnect-Request.
@@ -120,14 +120,14 @@ impl Request {
     /// Returns a cluster-wide identifier of the request for replay detection, or `None` if the request has no
     /// Event-Timestamp.
     pub fn mark(&self) -> Option<CoaRequestId> {
-        let made_at = u32::try_from(self.made_at?).ok()?;
-        Some(CoaRequestId::new(made_at, self.key.authenticator))
+        let timestamp = u32::try_from(self.timestamp?).ok()?;
+        Some(CoaRequestId::new(timestamp, self.key.authenticator))
     }
 
     /// Returns whether the request predates a session, and so cannot refer to it. `session_age` is measured
     /// on the cluster's replicated clock.
     pub fn is_older_than(&self, session_age: Duration, unix_s: u64) -> bool {
-        let age = self.made_at.map(|made_at| unix_s.saturating_sub(made_at));
+        let age = self.timestamp.map(|timestamp| unix_s.saturating_sub(timestamp));
         age.is_some_and(|age| Duration::from_secs(age) > session_age + AGE_TOLERANCE)
     }
 
@@ -184,7 +184,7 @@ impl Server {
             Some(CachedRequestState::Answered(answer)) => return CoaAction::Again(answer.clone()),
             Some(CachedRequestState::Running) => return CoaAction::Drop(CoaDropReason::UnderWay),
             Some(&CachedRequestState::Unanswered { was_passed_on }) => {
-                request.was_passed_on = was_passed_on;
+                request.was_relayed = was_passed_on;
                 self.set_progress(&request, CachedRequestState::Running);
                 return CoaAction::Work(request);
             }
@@ -210,7 +210,7 @@ impl Server {
 
     /// Records that the outcome of a request is unknown, so that a retransmission is executed again.
     pub fn leave_unanswered(&mut self, request: &Request) {
-        let was_passed_on = request.was_passed_on;
+        let was_passed_on = request.was_relayed;
         self.set_progress(request, CachedRequestState::Unanswered { was_passed_on });
     }
 
@@ -251,30 +251,30 @@ fn authenticate(
     if policy.require_message_authenticator && !has_message_authenticator(&packet) {
         return Err(CoaDropReason::MessageAuthenticatorMissing);
     }
-    let made_at = event_timestamp(&packet)?;
-    if made_at.is_none() && policy.require_event_timestamp {
+    let timestamp = event_timestamp(&packet)?;
+    if timestamp.is_none() && policy.require_event_timestamp {
         return Err(CoaDropReason::TimestampMissing);
     }
-    let keep = match made_at {
+    let keep = match timestamp {
         None => policy.window,
-        Some(made_at) if made_at.abs_diff(unix_s) > policy.window.as_secs() => {
+        Some(timestamp) if timestamp.abs_diff(unix_s) > policy.window.as_secs() => {
             return Err(CoaDropReason::OutOfWindow);
         }
         // A timestamp from a client whose clock is ahead stays within the window longer.
-        Some(made_at) => policy.window + Duration::from_secs(made_at.saturating_sub(unix_s) + 1),
+        Some(timestamp) => policy.window + Duration::from_secs(timestamp.saturating_sub(unix_s) + 1),
     };
     let key = CacheKey {
         address: from.ip().to_canonical(),
-        port: if made_at.is_some() { 0 } else { from.port() },
+        port: if timestamp.is_some() { 0 } else { from.port() },
         id: packet.id(),
         authenticator: packet.authenticator(),
     };
     let request = Request {
         key,
-        made_at,
-        octets: packet.octets().to_vec(),
+        timestamp,
+        bytes: packet.octets().to_vec(),
         secret: client.secret.clone(),
-        was_passed_on: false,
+        was_relayed: false,
     };
     Ok((request, keep))
 }
@@ -286,7 +286,7 @@ fn event_timestamp(packet: &Packet<'_>) -> Result<Option<u64>, CoaDropReason> {
         (None, _) => Ok(None),
         (Some(a), None) => a
             .u32()
-            .map(|made_at| Some(u64::from(made_at)))
+            .map(|timestamp| Some(u64::from(timestamp)))
             .map_err(|_| CoaDropReason::TimestampMissing),
         (Some(_), Some(_)) => Err(CoaDropReason::TimestampMissing),
     }
@@ -326,7 +326,7 @@ mod tests {
         let mut builder = Builder::new(Code::DISCONNECT_REQUEST, id);
         builder.text(1, "bob");
         fill(&mut builder);
-        builder.finish_request(SECRET).expect("it fits")
+        builder.finish_request(SECRET).expect("packet fits")
     }
 
     fn stamped(id: u8, at: u64) -> Vec<u8> {
@@ -369,39 +369,39 @@ mod tests {
     #[test]
     fn only_authenticated_requests_from_known_clients_are_accepted() {
         let mut server = Server::default();
-        let mut ask =
+        let mut send =
             |policy: &Policy, from: SocketAddr, octets: &[u8]| dropped(&mut server, policy, from, octets);
         let plain = policy();
         let good = stamped(1, UNIX);
         assert_eq!(
-            ask(&plain, ([192, 0, 2, 1], 5).into(), &good),
+            send(&plain, ([192, 0, 2, 1], 5).into(), &good),
             Some(CoaDropReason::UnknownClient)
         );
         // This address belongs to a client with a different secret.
         assert_eq!(
-            ask(&plain, ([10, 0, 0, 6], 5).into(), &good),
+            send(&plain, ([10, 0, 0, 6], 5).into(), &good),
             Some(CoaDropReason::Unverified)
         );
-        assert_eq!(ask(&plain, from(5), &good[..19]), Some(CoaDropReason::Malformed));
+        assert_eq!(send(&plain, from(5), &good[..19]), Some(CoaDropReason::Malformed));
         let mut forged = good.clone();
         forged[21] ^= 1;
-        assert!(ask(&plain, from(5), &forged).is_some());
+        assert!(send(&plain, from(5), &forged).is_some());
         let accounting = Builder::new(Code::ACCOUNTING_REQUEST, 1)
             .u32(55, UNIX as u32)
             .finish_request(SECRET);
         assert_eq!(
-            ask(&plain, from(5), &accounting.expect("it fits")),
+            send(&plain, from(5), &accounting.expect("packet fits")),
             Some(CoaDropReason::Malformed)
         );
         let unsigned = request(2, |b| _ = b.octets(80, &[0; 16]).u32(55, UNIX as u32));
-        assert_eq!(ask(&plain, from(5), &unsigned), Some(CoaDropReason::Unverified));
+        assert_eq!(send(&plain, from(5), &unsigned), Some(CoaDropReason::Unverified));
         assert_eq!(
-            ask(&plain, from(5), &request(3, |_| ())),
+            send(&plain, from(5), &request(3, |_| ())),
             Some(CoaDropReason::TimestampMissing)
         );
         let twice = request(4, |b| _ = b.u32(55, UNIX as u32).u32(55, UNIX as u32));
         assert_eq!(
-            ask(&plain, from(5), &twice),
+            send(&plain, from(5), &twice),
             Some(CoaDropReason::TimestampMissing)
         );
         let strict = Policy {
@@ -409,15 +409,15 @@ mod tests {
             ..policy()
         };
         assert_eq!(
-            ask(&strict, from(5), &good),
+            send(&strict, from(5), &good),
             Some(CoaDropReason::MessageAuthenticatorMissing)
         );
         let signed = request(5, |b| _ = b.message_authenticator().u32(55, UNIX as u32));
-        assert_eq!(ask(&strict, from(5), &signed), None);
-        assert_eq!(ask(&plain, from(5), &good), None);
+        assert_eq!(send(&strict, from(5), &signed), None);
+        assert_eq!(send(&plain, from(5), &good), None);
         // An IPv4-mapped source address, as a dual-stack socket reports it.
-        let mapped: SocketAddr = "[::ffff:10.0.0.5]:5".parse().expect("an address");
-        assert_eq!(ask(&plain, mapped, &stamped(9, UNIX)), None);
+        let mapped: SocketAddr = "[::ffff:10.0.0.5]:5".parse().expect("valid address");
+        assert_eq!(send(&plain, mapped, &stamped(9, UNIX)), None);
     }
 
     /// A request outside the window is dropped. A request within it is executed once, and all duplicates get
@@ -434,17 +434,17 @@ mod tests {
         }
         let octets = stamped(1, UNIX - 300);
         let CoaAction::Work(first) = server.handle_input(&policy, NOW, UNIX, from(5), &octets) else {
-            panic!("it is heard")
+            panic!("expected the request to be accepted")
         };
         assert_eq!(
             dropped(&mut server, &policy, from(5), &octets),
             Some(CoaDropReason::UnderWay)
         );
-        let answer = server.answer(&first, Ok(())).expect("it fits");
+        let answer = server.answer(&first, Ok(())).expect("packet fits");
         assert_eq!(answer[0], Code::DISCONNECT_ACK.0);
         for port in [5, 6] {
             let CoaAction::Again(again) = server.handle_input(&policy, NOW, UNIX, from(port), &octets) else {
-                panic!("it was here, from whichever port")
+                panic!("expected a duplicate, regardless of source port")
             };
             assert_eq!(again, answer);
         }
@@ -461,14 +461,14 @@ mod tests {
         let policy = policy();
         // The client's clock is five minutes ahead, so the timestamp stays valid for ten minutes.
         let octets = stamped(1, UNIX + 300);
-        let mut ask = |after: u64| {
+        let mut send = |after: u64| {
             let after_s = Duration::from_secs(after);
             server.handle_input(&policy, NOW + after_s, UNIX + after, from(5), &octets)
         };
-        assert!(matches!(ask(0), CoaAction::Work(_)));
-        assert!(matches!(ask(301), CoaAction::Drop(CoaDropReason::UnderWay)));
-        assert!(matches!(ask(600), CoaAction::Drop(CoaDropReason::UnderWay)));
-        assert!(matches!(ask(601), CoaAction::Drop(CoaDropReason::OutOfWindow)));
+        assert!(matches!(send(0), CoaAction::Work(_)));
+        assert!(matches!(send(301), CoaAction::Drop(CoaDropReason::UnderWay)));
+        assert!(matches!(send(600), CoaAction::Drop(CoaDropReason::UnderWay)));
+        assert!(matches!(send(601), CoaAction::Drop(CoaDropReason::OutOfWindow)));
         assert_eq!(server.remembered(), 0);
     }
 
@@ -492,26 +492,26 @@ mod tests {
     #[test]
     fn s_157_request_does_not_apply_to_a_later_session() {
         let mut server = Server::default();
-        let mut ask =
+        let mut send =
             |policy: &Policy, octets: &[u8]| match server.handle_input(policy, NOW, UNIX, from(5), octets) {
                 CoaAction::Work(request) => request,
                 other => panic!("{other:?}"),
             };
         let policy = policy();
-        let request = ask(&policy, &stamped(1, UNIX - 100));
+        let request = send(&policy, &stamped(1, UNIX - 100));
         let seconds = Duration::from_secs;
         assert!(request.is_older_than(seconds(0), UNIX));
         assert!(request.is_older_than(seconds(94), UNIX));
         assert!(!request.is_older_than(seconds(95), UNIX));
-        assert!(!ask(&policy, &stamped(2, UNIX + 100)).is_older_than(seconds(0), UNIX));
-        let mark = request.mark().expect("it has a time");
+        assert!(!send(&policy, &stamped(2, UNIX + 100)).is_older_than(seconds(0), UNIX));
+        let mark = request.mark().expect("timestamp is set");
         assert_eq!(u64::from(mark.made_at), UNIX - 100);
-        assert_ne!(Some(mark), ask(&policy, &stamped(3, UNIX - 100)).mark());
+        assert_ne!(Some(mark), send(&policy, &stamped(3, UNIX - 100)).mark());
         let lenient = Policy {
             require_event_timestamp: false,
             ..policy
         };
-        let undated = ask(&lenient, &self::request(4, |_| ()));
+        let undated = send(&lenient, &self::request(4, |_| ()));
         assert!(undated.mark().is_none() && !undated.is_older_than(seconds(0), UNIX));
     }
 

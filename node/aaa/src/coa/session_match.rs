@@ -256,10 +256,7 @@ impl SessionSelector {
         let mut other = self.clone();
         for criterion in &mut other.0 {
             if let Criterion::UserName(name) = criterion {
-                *name = users
-                    .spellings(name)
-                    .pop()
-                    .expect("the name itself is a spelling");
+                *name = users.spellings(name).pop().expect("the name matches itself");
             }
         }
         let mut both = vec![self, other];
@@ -320,12 +317,12 @@ mod tests {
         NasIdentity {
             identifier: "lns".to_owned(),
             ipv4: Some([10, 0, 0, 9].into()),
-            ipv6: Some("2001:db8::9".parse().expect("an address")),
+            ipv6: Some("2001:db8::9".parse().expect("valid address")),
         }
     }
 
     fn tunnel() -> TunnelId {
-        TunnelId::new(0x0102).expect("not zero")
+        TunnelId::new(0x0102).expect("nonzero ID")
     }
 
     fn row() -> SessionRow {
@@ -338,7 +335,7 @@ mod tests {
         let prefix = Prefix {
             address: "2001:db8:1::"
                 .parse::<Ipv6Addr>()
-                .expect("an address")
+                .expect("valid address")
                 .octets()
                 .to_vec(),
             length: 64,
@@ -373,13 +370,13 @@ mod tests {
     fn selector_from(fill: impl FnOnce(&mut Builder)) -> Result<SessionSelector, ErrorCause> {
         let mut builder = Builder::new(Code::DISCONNECT_REQUEST, 1);
         fill(&mut builder);
-        let octets = builder.finish_request(b"s").expect("it fits");
+        let octets = builder.finish_request(b"s").expect("packet fits");
         let packet = Packet::parse(&octets).expect("well-formed");
         parse_selector(&packet, &nas(), HERE).map_err(|refusal| refusal.cause)
     }
 
     fn matches_row(fill: impl FnOnce(&mut Builder)) -> bool {
-        let wanted = selector_from(fill).expect("it identifies");
+        let wanted = selector_from(fill).expect("valid selector");
         let fits = wanted.fits(tunnel(), &row());
         let has = identifier_hashes(&row());
         assert!(!fits || wanted.names().iter().all(|name| has.contains(name)));
@@ -392,7 +389,7 @@ mod tests {
         assert!(matches_row(|b| _ = b.text(1, "bob")) && !matches_row(|b| _ = b.text(1, "eve")));
         assert!(
             matches_row(|b| _ = b.text(1, "bob@isp")),
-            "as accounting names him"
+            "the user name used in accounting"
         );
         assert!(matches_row(|b| _ = b.u32(5, 0x0102_0005)) && !matches_row(|b| _ = b.u32(5, 0x0102_0006)));
         assert!(
@@ -440,7 +437,7 @@ mod tests {
         assert_eq!(
             of(|b| _ = b.ipv4(4, [192, 0, 2, 1].into())),
             Ok(()),
-            "where it was sent to"
+            "the request's destination address"
         );
         assert_eq!(of(|b| _ = b.ipv4(4, [10, 0, 0, 8].into())), foreign);
         assert_eq!(of(|b| _ = b.text(32, "lns")), Ok(()));
@@ -472,9 +469,9 @@ mod tests {
     #[test]
     fn selector_provides_keys_for_direct_lookup() {
         let ids = selector_from(|b| _ = b.text(1, "bob").u32(5, 0x0102_0005)).map(|wanted| wanted.ids());
-        assert_eq!(ids, Ok(Some((tunnel(), SessionId::new(5).expect("not zero")))));
+        assert_eq!(ids, Ok(Some((tunnel(), SessionId::new(5).expect("nonzero ID")))));
         let ids = selector_from(|b| _ = b.text(87, "258/5")).map(|wanted| wanted.ids());
-        assert_eq!(ids, Ok(Some((tunnel(), SessionId::new(5).expect("not zero")))));
+        assert_eq!(ids, Ok(Some((tunnel(), SessionId::new(5).expect("nonzero ID")))));
         assert_eq!(
             selector_from(|b| _ = b.u32(5, 7)).map(|wanted| wanted.ids()),
             Ok(None)

@@ -17,7 +17,7 @@ pub(super) struct FreeAddresses {
     prefixes: Vec<Ipv4Net>,
     bins: FreeList<u32>,
     /// Addresses that end in .0 or .255, which are used last. `None` if the pool skips them.
-    odd: Option<FreeList<u32>>,
+    edges: Option<FreeList<u32>>,
 }
 
 impl FreeAddresses {
@@ -26,7 +26,7 @@ impl FreeAddresses {
         let mut this = Self {
             prefixes: config.prefixes.clone(),
             bins: FreeList::default(),
-            odd: (!config.skip_0_and_255).then(FreeList::default),
+            edges: (!config.skip_0_and_255).then(FreeList::default),
         };
         this.prefixes.sort_unstable();
         for prefix in &config.prefixes {
@@ -46,10 +46,10 @@ impl FreeAddresses {
                 self.bins.take(part, end.into());
             }
         }
-        let odd = (first >> 8..=last >> 8).flat_map(|net| [net << 8, net << 8 | 0xff]);
-        for address in odd.filter(|odd| (first..=last).contains(odd)) {
+        let edge = (first >> 8..=last >> 8).flat_map(|net| [net << 8, net << 8 | 0xff]);
+        for address in edge.filter(|edge| (first..=last).contains(edge)) {
             self.bins.take(part, address);
-            if let Some(bins) = &mut self.odd
+            if let Some(bins) = &mut self.edges
                 && is_host(prefix, address.into())
             {
                 bins.add(part, address, address);
@@ -83,16 +83,16 @@ impl FreeAddresses {
         &self,
         now: Duration,
         wait: Duration,
-        seat: AllocationRequest<'_>,
+        request: AllocationRequest<'_>,
     ) -> Option<Ipv4Addr> {
-        let mut bins = std::iter::once(&self.bins).chain(&self.odd);
-        let picked = bins.find_map(|bins| bins.pick(now, wait, seat, &|_| None));
+        let mut bins = std::iter::once(&self.bins).chain(&self.edges);
+        let picked = bins.find_map(|bins| bins.pick(now, wait, request, &|_| None));
         picked.map(Ipv4Addr::from)
     }
 
     /// See [`FreeList::has_expired_hold_down`].
     pub(super) fn has_expired_hold_down(&self, now: Duration) -> bool {
-        let mut bins = std::iter::once(&self.bins).chain(&self.odd);
+        let mut bins = std::iter::once(&self.bins).chain(&self.edges);
         bins.any(|bins| bins.has_expired_hold_down(now))
     }
 
@@ -106,7 +106,7 @@ impl FreeAddresses {
             .get(at)
             .filter(|prefix| is_host(**prefix, address))?;
         let bins = match ends_in_0_or_255(address) {
-            true => self.odd.as_mut()?,
+            true => self.edges.as_mut()?,
             false => &mut self.bins,
         };
         Some((PoolPartition::of(*prefix, address), bins))

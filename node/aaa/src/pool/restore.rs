@@ -13,12 +13,12 @@ impl Pools {
     /// Loads the released addresses, which the table refuses to assign to another user during the hold-down.
     /// Addresses in use are loaded later, when the forwarding tables are built.
     pub fn seed(&mut self, table: &Table, now: Duration) {
-        for (address, rests_ms, user) in table.released() {
+        for (address, hold_ms, user) in table.released() {
             if let IpAddr::V4(address) = address {
                 let user = names::text(&user);
                 let rest = self
-                    .resting
-                    .restore(now, address, &user, rests_ms, table.applied());
+                    .hold_down
+                    .restore(now, address, &user, hold_ms, table.applied());
                 self.restore_released(address, &user, rest.free_at, rest.index);
             }
         }
@@ -26,12 +26,12 @@ impl Pools {
 
     /// Reserves every address that was or will be released for its previous user, at least until `end`.
     pub fn extend_hold_down(&mut self, table: &Table, now: Duration, end: Duration) {
-        self.resting.not_before = end;
+        self.hold_down.not_before = end;
         self.seed(table, now);
     }
 
     /// The end given to [`Self::extend_hold_down`], or zero.
     pub fn extended_hold_down(&self) -> Duration {
-        self.resting.not_before
+        self.hold_down.not_before
     }
 }

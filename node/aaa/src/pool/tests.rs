@@ -51,13 +51,13 @@ fn claim(user: &str) -> FixedAddressClaim<'_> {
 }
 
 fn address(text: &str) -> Ipv4Addr {
-    text.parse().expect("an address")
+    text.parse().expect("valid address")
 }
 
 fn key(session: u16) -> SessionIds {
     (
-        TunnelId::new(256).expect("not zero"),
-        SessionId::new(session).expect("not zero"),
+        TunnelId::new(256).expect("nonzero ID"),
+        SessionId::new(session).expect("nonzero ID"),
     )
 }
 
@@ -129,7 +129,7 @@ fn returning_user_gets_the_previous_address_immediately() {
     assert_eq!(
         reserve(&mut pools, 2, "ada").as_deref(),
         Ok("10.0.0.4"),
-        "his second session has another"
+        "a second session gets another address"
     );
 }
 
@@ -195,20 +195,24 @@ fn fixed_address_survives_the_end_of_the_replaced_session() {
         Ok("10.0.0.3"),
         "kept for its user"
     );
-    let her = address("10.0.0.2");
-    pools.reserve_fixed(T(0), her, claim("ada")).unwrap();
-    pools.confirm(her, "ada", key(1));
-    pools.reserve_fixed(T(5), her, claim("ada")).unwrap();
-    pools.confirm(her, "ada", key(2));
-    pools.release(T(5), 0, her, key(1));
-    assert_eq!(pools.holder(her), Some("ada"));
+    let ada_ip = address("10.0.0.2");
+    pools.reserve_fixed(T(0), ada_ip, claim("ada")).unwrap();
+    pools.confirm(ada_ip, "ada", key(1));
+    pools.reserve_fixed(T(5), ada_ip, claim("ada")).unwrap();
+    pools.confirm(ada_ip, "ada", key(2));
+    pools.release(T(5), 0, ada_ip, key(1));
+    assert_eq!(pools.holder(ada_ip), Some("ada"));
     let taken = AllocationError::Taken {
-        address: her,
+        address: ada_ip,
         user: "ada".to_owned(),
     };
-    assert_eq!(pools.reserve_fixed(T(6), her, claim("bob")), Err(taken));
-    pools.release(T(7), 0, her, key(2));
-    assert_eq!(pools.reserve_fixed(T(7), her, claim("ada")), Ok(None), "at once");
+    assert_eq!(pools.reserve_fixed(T(6), ada_ip, claim("bob")), Err(taken));
+    pools.release(T(7), 0, ada_ip, key(2));
+    assert_eq!(
+        pools.reserve_fixed(T(7), ada_ip, claim("ada")),
+        Ok(None),
+        "at once"
+    );
 }
 
 #[test]
@@ -224,8 +228,12 @@ fn named_pool_allocates_from_all_its_prefixes() {
             .map(|address| address.to_string())
     };
     assert_eq!(pick("a").as_deref(), Ok("10.1.0.2"));
-    assert_eq!(pick("b").as_deref(), Ok("10.2.0.2"), "a slice of all groups");
-    assert_eq!(pick("c").as_deref(), Ok("10.1.0.3"), "a slice of the others");
+    assert_eq!(
+        pick("b").as_deref(),
+        Ok("10.2.0.2"),
+        "a slice shared by all groups"
+    );
+    assert_eq!(pick("c").as_deref(), Ok("10.1.0.3"), "a slice of other groups");
     assert!(matches!(pick("d"), Err(AllocationError::Exhausted { .. })));
     assert_eq!(
         pools.reserve(T(0), Some("r"), "a", STANDALONE_REQUEST),
@@ -251,7 +259,7 @@ fn reload_keeps_existing_assignments() {
     assert_eq!(
         picked,
         ["10.5.0.7", "10.0.0.5", "10.0.0.6"],
-        "neither ada's, nor resting, nor eve's"
+        "excludes ada's, eve's and those in hold-down"
     );
     assert_eq!(reserve(&mut pools, 33, "u3").as_deref(), Ok("10.0.0.3"));
     pools.configure(&[pool("other", &["10.7.0.0/30"], "10.7.0.1")], &[]);
@@ -300,13 +308,13 @@ fn allocate_many(
     is_own: &dyn Fn(Group) -> bool,
     count: usize,
 ) -> Vec<Ipv4Addr> {
-    let seat = AllocationRequest {
+    let request = AllocationRequest {
         group,
         is_own,
         horizon: u64::MAX,
     };
     let user = |index: usize| format!("{group}-{index}");
-    let pick = |index| pools.reserve(T(0), None, &user(index), seat).expect("free");
+    let pick = |index| pools.reserve(T(0), None, &user(index), request).expect("free");
     (0..count).map(pick).collect()
 }
 
@@ -386,16 +394,16 @@ fn tiny_pools_are_used_to_the_last_address_whatever_the_group() {
                     .into_iter()
                     .collect();
                 assert_eq!(picked.len(), size);
-                let seat = AllocationRequest {
+                let request = AllocationRequest {
                     group,
                     is_own,
                     horizon: u64::MAX,
                 };
-                assert!(pools.reserve(T(0), None, "late", seat).is_err());
-                let any = *picked.first().expect("there are some");
+                assert!(pools.reserve(T(0), None, "late", request).is_err());
+                let any = *picked.first().expect("not empty");
                 pools.confirm(any, "u", key(1));
                 pools.release(T(1), 0, any, key(1));
-                assert_eq!(pools.reserve(T(33), None, "late", seat), Ok(any));
+                assert_eq!(pools.reserve(T(33), None, "late", request), Ok(any));
             }
         }
     }
@@ -404,14 +412,14 @@ fn tiny_pools_are_used_to_the_last_address_whatever_the_group() {
 #[test]
 fn assignments_and_releases_by_other_members_are_tracked() {
     let mut pools = Pools::new(&[pool("p", &["100.64.0.0/20"], "100.64.0.1")], &[]);
-    let seat = AllocationRequest {
+    let request = AllocationRequest {
         group: Group::new(5),
         is_own: &|group| group == Group::new(5),
         horizon: u64::MAX,
     };
     // Slice 5 is .80 to .95. Another member has assigned one of these addresses.
     pools.confirm(address("100.64.0.81"), "theirs", key(1));
-    let pick = |pools: &mut Pools, now, user: &str| pools.reserve(T(now), None, user, seat).expect("free");
+    let pick = |pools: &mut Pools, now, user: &str| pools.reserve(T(now), None, user, request).expect("free");
     assert_eq!(pick(&mut pools, 0, "a"), address("100.64.0.80"));
     assert_eq!(pick(&mut pools, 0, "b"), address("100.64.0.82"));
     pools.release(T(1), 0, address("100.64.0.81"), key(1));
@@ -421,12 +429,12 @@ fn assignments_and_releases_by_other_members_are_tracked() {
     assert_eq!(
         pick(&mut pools, 33, "c"),
         address("100.64.0.81"),
-        "rested, in the own slice"
+        "hold-down expired, in the group's own slice"
     );
     assert_eq!(
         pick(&mut pools, 33, "d"),
         address("100.64.0.111"),
-        "the far end of the next"
+        "the far end of the next slice"
     );
 }
 
@@ -453,7 +461,7 @@ fn address_is_reassigned_only_after_members_stop_forwarding_to_it() {
         // A cancelled reconnect does not affect the hold-down.
         assert_eq!(pools.reserve(T(100), None, "ada", STANDALONE_REQUEST), Ok(only));
         pools.cancel(only);
-        let seat = AllocationRequest {
+        let request = AllocationRequest {
             horizon,
             ..STANDALONE_REQUEST
         };
@@ -465,7 +473,7 @@ fn address_is_reassigned_only_after_members_stop_forwarding_to_it() {
                 waiting: since >= 32,
             }),
         };
-        let picked = pools.reserve(T(100 + since), None, user, seat);
+        let picked = pools.reserve(T(100 + since), None, user, request);
         assert_eq!(picked, expected, "{since} s, horizon {horizon}, {user}");
     }
 }
@@ -494,11 +502,11 @@ fn fixed_address_is_held_down_only_until_all_members_apply_the_release() {
         horizon: 6,
         ..claim(user)
     };
-    let rests = Err(AllocationError::Resting {
+    let held_down = Err(AllocationError::Resting {
         address: at,
         user: "ada".to_owned(),
     });
-    assert_eq!(pools.reserve_fixed(T(11), at, behind("bob")), rests);
+    assert_eq!(pools.reserve_fixed(T(11), at, behind("bob")), held_down);
     assert_eq!(pools.reserve_fixed(T(11), at, behind("ada")), Ok(None));
     assert_eq!(pools.inherited_from(T(11), at, "ada"), None);
     pools.cancel(at);
@@ -510,7 +518,7 @@ fn fixed_address_is_held_down_only_until_all_members_apply_the_release() {
     assert_eq!(pools.inherited_from(T(12), at, "eve"), Some("ada"));
     pools.cancel(at);
     assert_eq!(pools.reserve_fixed(T(42), at, behind("bob")), Ok(None));
-    assert_eq!(pools.inherited_from(T(42), at, "bob"), None, "it has rested");
+    assert_eq!(pools.inherited_from(T(42), at, "bob"), None, "hold-down expired");
 }
 
 #[test]

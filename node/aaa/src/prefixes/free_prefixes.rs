@@ -67,18 +67,18 @@ impl FreePrefixes {
         &self,
         now: Duration,
         wait: Duration,
-        seat: AllocationRequest<'_>,
+        request: AllocationRequest<'_>,
         blocked: impl Fn(Ipv6Net) -> Option<Ipv6Net>,
     ) -> Option<Ipv6Net> {
         let units = |net: Ipv6Net| (self.number(net.network()), self.number(net.broadcast()));
         let blocked = |number| blocked(self.prefix(number)).map(units);
-        let number = self.bins.pick(now, wait, seat, &blocked)?;
+        let number = self.bins.pick(now, wait, request, &blocked)?;
         Some(self.prefix(number))
     }
 
     fn prefix(&self, number: u128) -> Ipv6Net {
         let address = Ipv6Addr::from(number << (128 - self.length));
-        Ipv6Net::new(address, self.length).expect("not beyond 128")
+        Ipv6Net::new(address, self.length).expect("length <= 128")
     }
 
     fn number(&self, address: Ipv6Addr) -> u128 {

@@ -39,7 +39,7 @@ impl PrefixAllocator {
             Some(displaced) => displaced.session == holder.session,
             None => claim.may_replace(&self.users, &holder.user),
         };
-        let in_the_way = |(net, holder): &(&Ipv6Net, &PrefixOwner)| {
+        let conflicts = |(net, holder): &(&Ipv6Net, &PrefixOwner)| {
             // Even the session's own prefix blocks a prefix of another length once it is in the table,
             // because releasing it starts a hold-down.
             let yields = match holder.session == claim.session {
@@ -48,16 +48,16 @@ impl PrefixAllocator {
             };
             !yields && !self.is_nested_in_same_session(**net, holder)
         };
-        if let Some((_, holder)) = overlapping(&self.held, prefix).find(in_the_way) {
+        if let Some((_, holder)) = overlapping(&self.held, prefix).find(conflicts) {
             let user = holder.user.to_string();
             return Some(PrefixError::Taken { prefix, user });
         }
-        let rests = |(net, last): &(&Ipv6Net, &HoldDownEntry)| {
+        let in_hold_down = |(net, last): &(&Ipv6Net, &HoldDownEntry)| {
             let passes_on = self.users.matches(&last.user, claim.user)
-                || last.can_be_reassigned(self.resting.horizon(now, claim.horizon));
+                || last.can_be_reassigned(self.hold_down.horizon(now, claim.horizon));
             last.is_active(now) && !(**net == prefix && passes_on)
         };
-        let (_, last) = overlapping(self.resting.all(), prefix).find(rests)?;
+        let (_, last) = overlapping(self.hold_down.all(), prefix).find(in_hold_down)?;
         let user = last.user.clone();
         Some(PrefixError::Resting { prefix, user })
     }
@@ -65,7 +65,7 @@ impl PrefixAllocator {
     /// Returns the previous user of a prefix that is reserved for `user`, if the session table still holds
     /// the prefix down under that other name.
     pub fn inherited_from(&self, now: Duration, prefix: Ipv6Net, user: &str) -> Option<&str> {
-        let last = self.resting.all().get(&prefix)?;
+        let last = self.hold_down.all().get(&prefix)?;
         (last.is_active(now) && last.user != user).then_some(last.user.as_str())
     }
 
@@ -74,8 +74,8 @@ impl PrefixAllocator {
     pub(super) fn blocking_network(&self, now: Duration, prefix: Ipv6Net) -> Option<Ipv6Net> {
         let other = |net: &Ipv6Net| net.prefix_len() != prefix.prefix_len();
         let held = overlapping(&self.held, prefix).map(|(net, _)| *net);
-        let resting = overlapping(self.resting.all(), prefix).filter(|(_, last)| last.is_active(now));
-        held.chain(resting.map(|(net, _)| *net)).find(other)
+        let hold_down = overlapping(self.hold_down.all(), prefix).filter(|(_, last)| last.is_active(now));
+        held.chain(hold_down.map(|(net, _)| *net)).find(other)
     }
 
     /// Returns whether `net` lies inside the same session's other prefix. The table then tracks only the

@@ -24,31 +24,31 @@ pub fn prefixes_of_row(row: &SessionRow) -> SessionPrefixes {
 impl PrefixAllocator {
     /// Reserves every prefix that was or will be released for its previous user, at least until `end`.
     pub fn extend_hold_down(&mut self, table: &Table, now: Duration, end: Duration) {
-        self.resting.not_before = end;
+        self.hold_down.not_before = end;
         self.seed(table, now);
     }
 
     /// Loads the released prefixes, which the table refuses to assign to another user during the hold-down.
     /// Prefixes in use are loaded later, when the forwarding tables are built.
     pub fn seed(&mut self, table: &Table, now: Duration) {
-        for (prefix, rests_ms, user) in table.released_prefixes() {
+        for (prefix, hold_ms, user) in table.released_prefixes() {
             let Some(prefix) = to_ipv6_net(Some(&prefix)) else {
                 continue;
             };
             let user = names::text(&user);
             let rest = self
-                .resting
-                .restore(now, prefix, &user, rests_ms, table.applied());
+                .hold_down
+                .restore(now, prefix, &user, hold_ms, table.applied());
             let is_free = !self.fixed.contains_key(&prefix) && !self.held.contains_key(&prefix);
             let earlier = self.released.get(&prefix).map(|released| released.rest);
-            let Some(shelf) = self.pool_of(prefix).filter(|_| is_free) else {
+            let Some(pool) = self.pool_of(prefix).filter(|_| is_free) else {
                 continue;
             };
             if let Some(earlier) = earlier {
-                shelf.stock.remove_released(earlier, prefix);
+                pool.free.remove_released(earlier, prefix);
             }
-            shelf.stock.add_released(rest, prefix);
-            let purpose: PrefixKind = shelf.purpose;
+            pool.free.add_released(rest, prefix);
+            let purpose: PrefixKind = pool.kind;
             self.last.insert((purpose, self.users.key(&user)), prefix);
             self.released.insert(
                 prefix,

@@ -51,8 +51,8 @@ fn user(name: &str, delegated: &str) -> UserConfig {
 
 fn key(session: u16) -> SessionIds {
     (
-        TunnelId::new(256).expect("not zero"),
-        SessionId::new(session).expect("not zero"),
+        TunnelId::new(256).expect("nonzero ID"),
+        SessionId::new(session).expect("nonzero ID"),
     )
 }
 
@@ -87,12 +87,14 @@ impl PrefixAllocator {
         session: SessionIds,
         user: &str,
         purpose: PrefixKind,
-        wish: &PrefixAssignment,
-        seat: AllocationRequest<'_>,
+        assignment: &PrefixAssignment,
+        request: AllocationRequest<'_>,
     ) -> Result<Option<Ipv6Net>, PrefixError> {
         let claim = claim(session, user, AddressConflict::default());
-        match wish {
-            PrefixAssignment::Pool(pool) => self.reserve(now, session, user, purpose, pool.as_deref(), seat),
+        match assignment {
+            PrefixAssignment::Pool(pool) => {
+                self.reserve(now, session, user, purpose, pool.as_deref(), request)
+            }
             PrefixAssignment::Fixed(net) => self
                 .reserve_fixed(now, purpose, *net, claim, None)
                 .map(|_| Some(*net)),
@@ -168,13 +170,13 @@ fn repeated_request_of_a_session_returns_the_same_prefix() {
 #[test]
 fn missing_prefix_pool_is_an_error_only_if_it_was_named() {
     let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/48"], &[])], &[]);
-    let mut assign = |wish: &PrefixAssignment| {
+    let mut assign = |assignment: &PrefixAssignment| {
         prefixes.assign(
             T(0),
             key(1),
             "ada",
             PrefixKind::Delegated,
-            wish,
+            assignment,
             request_for_group(Group::new(1)),
         )
     };
@@ -254,7 +256,8 @@ fn prefix_is_not_reassigned_before_all_nodes_apply_the_release() {
         horizon: 6,
         ..request_for_group(Group::new(1))
     };
-    let mut other = |now: u64, seat| prefixes.assign(T(now), key(2), "bob", PrefixKind::Link, &ANY, seat);
+    let mut other =
+        |now: u64, request| prefixes.assign(T(now), key(2), "bob", PrefixKind::Link, &ANY, request);
     assert!(other(60, behind).is_err());
     assert!(other(60, AllocationRequest { horizon: 7, ..behind }).is_ok());
     prefixes.abandon(key(2));
@@ -319,29 +322,32 @@ fn fixed_prefix_is_exclusive_and_moves_to_the_users_new_session() {
     let fixed = net("2001:db8:200::/56");
     let pools = [pool("p", &[], &["2001:db8:200::/55"])];
     let mut prefixes = PrefixAllocator::new(&pools, &[user("ada", "2001:db8:200::/56")]);
-    let wish = PrefixAssignment::Fixed(fixed);
-    let mut assign = |session: u16, user: &str, wish: &PrefixAssignment| {
+    let assignment = PrefixAssignment::Fixed(fixed);
+    let mut assign = |session: u16, user: &str, assignment: &PrefixAssignment| {
         prefixes.assign(
             T(0),
             key(session),
             user,
             PrefixKind::Delegated,
-            wish,
+            assignment,
             request_for_group(Group::new(1)),
         )
     };
     // Others get the rest of the pool.
     assert_eq!(assign(1, "bob", &ANY), Ok(Some(net("2001:db8:200:100::/56"))));
     assert!(assign(2, "eve", &ANY).is_err());
-    assert_eq!(assign(3, "ada", &wish), Ok(Some(fixed)));
-    assert!(matches!(assign(4, "eve", &wish), Err(PrefixError::Taken { .. })));
+    assert_eq!(assign(3, "ada", &assignment), Ok(Some(fixed)));
+    assert!(matches!(
+        assign(4, "eve", &assignment),
+        Err(PrefixError::Taken { .. })
+    ));
     prefixes.settle(T(1), 1, key(3), "ada", NONE, [None, Some(fixed)]);
     let again = prefixes.assign(
         T(2),
         key(5),
         "ada",
         PrefixKind::Delegated,
-        &wish,
+        &assignment,
         request_for_group(Group::new(1)),
     );
     assert_eq!((again, prefixes.user_of(fixed)), (Ok(Some(fixed)), Some(key(3))));
@@ -370,15 +376,15 @@ fn fixed(
     now: u64,
     session: u16,
     user: &str,
-    wish: &str,
+    assignment: &str,
 ) -> Result<(), PrefixError> {
-    let wish = PrefixAssignment::Fixed(net(wish));
+    let assignment = PrefixAssignment::Fixed(net(assignment));
     let assigned = prefixes.assign(
         T(now),
         key(session),
         user,
         PrefixKind::Delegated,
-        &wish,
+        &assignment,
         request_for_group(Group::new(1)),
     );
     assigned.map(drop)
@@ -387,30 +393,30 @@ fn fixed(
 #[test]
 fn prefix_overlapping_another_session_is_rejected() {
     let mut prefixes = PrefixAllocator::new(&[], &[]);
-    let his = [Some(net("2001:db8:5:1::/64")), Some(net("2001:db8:5::/56"))];
-    prefixes.settle(T(0), 1, key(1), "ada", NONE, his);
-    for wish in ["2001:db8:5:2::/64", "2001:db8:5:1::/64", "2001:db8::/40"] {
-        let outcome = fixed(&mut prefixes, 1, 2, "bob", wish);
+    let owned = [Some(net("2001:db8:5:1::/64")), Some(net("2001:db8:5::/56"))];
+    prefixes.settle(T(0), 1, key(1), "ada", NONE, owned);
+    for assignment in ["2001:db8:5:2::/64", "2001:db8:5:1::/64", "2001:db8::/40"] {
+        let outcome = fixed(&mut prefixes, 1, 2, "bob", assignment);
         assert!(
             matches!(outcome, Err(PrefixError::Taken { .. })),
-            "{wish}: {outcome:?}"
+            "{assignment}: {outcome:?}"
         );
     }
     assert_eq!(fixed(&mut prefixes, 1, 2, "bob", "2001:db8:5:100::/56"), Ok(()));
     assert_eq!(
         fixed(&mut prefixes, 1, 3, "ada", "2001:db8:5::/56"),
         Ok(()),
-        "he dials again"
+        "the same user reconnects"
     );
     // The table holds down only the larger prefix, and reassigns it only with the same length.
-    prefixes.settle(T(2), 2, key(1), "", his, NONE);
-    for (wish, user) in [("2001:db8:5:1::/64", "ada"), ("2001:db8::/40", "eve")] {
-        let outcome = fixed(&mut prefixes, 3, 4, user, wish);
-        let rests = matches!(
+    prefixes.settle(T(2), 2, key(1), "", owned, NONE);
+    for (assignment, user) in [("2001:db8:5:1::/64", "ada"), ("2001:db8::/40", "eve")] {
+        let outcome = fixed(&mut prefixes, 3, 4, user, assignment);
+        let held_down = matches!(
             outcome,
             Err(PrefixError::Resting { .. } | PrefixError::Taken { .. })
         );
-        assert!(rests, "{wish}: {outcome:?}");
+        assert!(held_down, "{assignment}: {outcome:?}");
     }
     prefixes.abandon(key(3));
     assert_eq!(fixed(&mut prefixes, 3, 5, "eve", "2001:db8:5::/56"), Ok(()));
@@ -455,28 +461,28 @@ fn pool_skips_prefixes_that_overlap_a_fixed_prefix() {
 #[test]
 fn fixed_prefix_is_given_up_after_two_table_rejections() {
     let mut prefixes = PrefixAllocator::new(&[], &[]);
-    let wish = "2001:db8:5::/56";
-    assert_eq!(fixed(&mut prefixes, 0, 1, "ada", wish), Ok(()));
+    let assignment = "2001:db8:5::/56";
+    assert_eq!(fixed(&mut prefixes, 0, 1, "ada", assignment), Ok(()));
     prefixes.refused(T(0), 1, key(1));
     assert_eq!(
-        fixed(&mut prefixes, 0, 1, "ada", wish),
+        fixed(&mut prefixes, 0, 1, "ada", assignment),
         Ok(()),
-        "it may have been about the IPv4 address"
+        "the rejection may have been for the IPv4 address"
     );
     prefixes.refused(T(0), 1, key(1));
     assert_eq!(
-        fixed(&mut prefixes, 1, 1, "ada", wish),
-        Err(PrefixError::Refused(net(wish)))
+        fixed(&mut prefixes, 1, 1, "ada", assignment),
+        Err(PrefixError::Refused(net(assignment)))
     );
     assert_eq!(
-        fixed(&mut prefixes, 1, 2, "ada", wish),
+        fixed(&mut prefixes, 1, 2, "ada", assignment),
         Ok(()),
-        "her next session"
+        "the same user's next session"
     );
     prefixes.abandon(key(1));
     prefixes.abandon(key(2));
     assert_eq!(
-        fixed(&mut prefixes, 2, 1, "bob", wish),
+        fixed(&mut prefixes, 2, 1, "bob", assignment),
         Ok(()),
         "ids are used again"
     );
@@ -486,7 +492,7 @@ fn fixed_prefix_is_given_up_after_two_table_rejections() {
 fn conflict_policy_replaces_identical_but_not_overlapping_prefixes() {
     use AddressConflict::{Refuse, Replace, ReplaceSameUser};
     let (held, wider, narrower) = ("2001:db8:5::/56", "2001:db8:5::/48", "2001:db8:5::/60");
-    for (conflict, user, wish, replaces) in [
+    for (conflict, user, assignment, replaces) in [
         (ReplaceSameUser, "ada", held, true),
         (ReplaceSameUser, "ADA", held, true),
         (ReplaceSameUser, "bob", held, false),
@@ -503,10 +509,12 @@ fn conflict_policy_replaces_identical_but_not_overlapping_prefixes() {
                 prefixes.settle(T(0), 1, key(1), "ada", NONE, [None, Some(net(held))]);
             }
             let claim = claim(key(2), user, conflict);
-            let outcome = prefixes.reserve_fixed(T(1), PrefixKind::Delegated, net(wish), claim, None);
-            let displaced = outcome.ok().map(|it| it.map(|it| (it.session, it.is_pending)));
+            let outcome = prefixes.reserve_fixed(T(1), PrefixKind::Delegated, net(assignment), claim, None);
+            let displaced = outcome
+                .ok()
+                .map(|old| old.map(|old| (old.session, old.is_pending)));
             let expected = replaces.then_some(Some((key(1), is_pending)));
-            assert_eq!(displaced, expected, "{conflict:?}, {user}, {wish}");
+            assert_eq!(displaced, expected, "{conflict:?}, {user}, {assignment}");
         }
     }
 }
@@ -525,10 +533,10 @@ fn a_login_replaces_one_session_at_most() {
 
 #[test]
 fn local_users_that_differ_only_in_letter_case_are_two_users() {
-    let wish = "2001:db8:5::/56";
-    let mut prefixes = PrefixAllocator::new(&[], &[user("ada", wish), user("Ada", "2001:db8:6::/56")]);
-    prefixes.settle(T(0), 1, key(1), "Ada", NONE, [None, Some(net(wish))]);
-    let outcome = fixed(&mut prefixes, 1, 2, "ada", wish);
+    let assignment = "2001:db8:5::/56";
+    let mut prefixes = PrefixAllocator::new(&[], &[user("ada", assignment), user("Ada", "2001:db8:6::/56")]);
+    prefixes.settle(T(0), 1, key(1), "Ada", NONE, [None, Some(net(assignment))]);
+    let outcome = fixed(&mut prefixes, 1, 2, "ada", assignment);
     assert!(matches!(outcome, Err(PrefixError::Taken { .. })), "{outcome:?}");
 }
 
@@ -536,7 +544,7 @@ fn local_users_that_differ_only_in_letter_case_are_two_users() {
 fn rejected_prefix_gets_the_extended_hold_down() {
     let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/63"], &[])], &[]);
     let prefix = link(&mut prefixes, 0, 1, "ada");
-    prefixes.resting.not_before = T(600);
+    prefixes.hold_down.not_before = T(600);
     prefixes.refused(T(0), 9, key(1));
     assert_eq!(prefixes.released[&prefix].rest.free_at, T(600));
 }

@@ -57,7 +57,7 @@ mod tests {
         let mut builder = Builder::new(Code::ACCESS_REQUEST, 1);
         append_attributes(&mut builder, &line);
         append_attributes(&mut builder, &[attribute(254, &[0; 4])]);
-        let octets = builder.finish_request(b"s").expect("it fits");
+        let octets = builder.finish_request(b"s").expect("packet fits");
         let packet = Packet::parse(&octets).expect("well formed");
         let sent: Vec<(u8, Vec<u8>)> = packet
             .attributes()

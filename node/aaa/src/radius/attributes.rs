@@ -343,7 +343,7 @@ mod tests {
             .vendor(311, 28, &[10, 0, 0, 53])
             .octets(25, b"")
             .finish_reply(secret, &[0; 16])
-            .expect("it fits");
+            .expect("packet fits");
         let packet = Packet::parse(&octets).expect("well-formed");
         let a: Vec<_> = packet.attributes().collect();
         assert_eq!(a.len(), 10, "the empty one is left out");
@@ -435,7 +435,7 @@ mod tests {
             for (kind, value) in &attributes {
                 builder.octets(*kind, value);
             }
-            let octets = builder.finish_request(b"secret").expect("it fits");
+            let octets = builder.finish_request(b"secret").expect("packet fits");
             let packet = Packet::parse(&octets).expect("well-formed");
             prop_assert_eq!(packet.id(), id);
             let read: Vec<_> = packet.attributes().map(|a| (a.kind, a.value.to_vec())).collect();
@@ -445,7 +445,7 @@ mod tests {
         #[test]
         fn ipv6_prefixes_round_trip(address: u128, bits in 0..=128_u8) {
             let net = Ipv6Net::new(address.into(), bits).expect("a length").trunc();
-            let octets = Builder::new(Code::ACCESS_ACCEPT, 0).prefix(97, net).finish_request(b"s").expect("it fits");
+            let octets = Builder::new(Code::ACCESS_ACCEPT, 0).prefix(97, net).finish_request(b"s").expect("packet fits");
             let read = Packet::parse(&octets).expect("well-formed").first(97).expect("one").prefix();
             prop_assert_eq!(read, Ok(net));
         }

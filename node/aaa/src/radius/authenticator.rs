@@ -207,11 +207,11 @@ pub fn reveal_salted(reply: &Packet<'_>, secret: &[u8], request_authenticator: &
             .filter(|_| outer.kind == attribute::TUNNEL_PASSWORD);
         for hidden in outer.of_vendor().filter(is_key).map(|a| a.value).chain(password) {
             let at = hidden.as_ptr().addr() - reply.octets().as_ptr().addr();
-            let place = &mut octets[at..at + hidden.len()];
-            place.fill(0);
+            let field = &mut octets[at..at + hidden.len()];
+            field.fill(0);
             if let Some(plain) = reveal_tunnel_password(hidden, secret, request_authenticator) {
-                place[2] = plain.len() as u8;
-                place[3..3 + plain.len()].copy_from_slice(&plain);
+                field[2] = plain.len() as u8;
+                field[3..3 + plain.len()].copy_from_slice(&plain);
             }
         }
     }
@@ -291,24 +291,24 @@ mod tests {
         );
         let mut reply = Builder::new(Code::ACCESS_ACCEPT, 0);
         reply.u32(6, 1).u32(15, 0).ipv4(14, [192, 168, 1, 3].into());
-        let reply = reply.finish_reply(RFC_SECRET, &random).expect("it fits");
+        let reply = reply.finish_reply(RFC_SECRET, &random).expect("packet fits");
         assert_eq!(reply[4..20], octets("86fe220e7624ba2a1005f6bf9b55e0b2"));
         assert!(verify_reply(&reply, RFC_SECRET, &random, false).is_ok());
     }
 
     #[test]
     fn status_server_matches_rfc_5997_test_vector() {
-        let asked = octets("0cda00268a54f4686fb394c52866e302185d062350125a665e2e1e8411f3e243822097c84fa3");
-        let packet = verify_request(&asked, RFC_SECRET).expect("signed");
+        let request = octets("0cda00268a54f4686fb394c52866e302185d062350125a665e2e1e8411f3e243822097c84fa3");
+        let packet = verify_request(&request, RFC_SECRET).expect("signed");
         assert_eq!(packet.code(), Code::STATUS_SERVER);
         let mut again = Builder::new(Code::STATUS_SERVER, 0xda);
         assert_eq!(
             again.finish_access(RFC_SECRET, packet.authenticator()),
-            Ok(asked.clone())
+            Ok(request.clone())
         );
         let answer = octets("02da0014ef0d552a4bf2d693ec2b6fe8b5411d66");
         assert!(verify_reply(&answer, RFC_SECRET, &packet.authenticator(), false).is_ok());
-        let unsigned = &[&asked[..2], &[0, 20], &asked[4..20]].concat();
+        let unsigned = &[&request[..2], &[0, 20], &request[4..20]].concat();
         assert_eq!(
             verify_request(unsigned, RFC_SECRET),
             Err(VerifyError::MessageAuthenticatorMissing)
@@ -360,7 +360,7 @@ mod tests {
         let signed = signed
             .octets(80, &[0; 16])
             .finish_request(SECRET)
-            .expect("it fits");
+            .expect("packet fits");
         assert_eq!(
             verify_request(&signed, SECRET),
             Err(VerifyError::MessageAuthenticator)
@@ -410,7 +410,7 @@ mod tests {
             for (kind, value) in attributes {
                 builder.octets(*kind, value);
             }
-            builder.finish_reply(SECRET, &RANDOM).expect("it fits")
+            builder.finish_reply(SECRET, &RANDOM).expect("packet fits")
         };
         let plain = reply(&[(18, b"hi")]);
         assert!(verify_reply(&plain, SECRET, &RANDOM, false).is_ok());
@@ -431,7 +431,7 @@ mod tests {
         }
         let mut twice = Builder::new(Code::ACCESS_ACCEPT, 1);
         twice.message_authenticator().octets(80, &[0; 16]);
-        let twice = twice.finish_reply(SECRET, &RANDOM).expect("it fits");
+        let twice = twice.finish_reply(SECRET, &RANDOM).expect("packet fits");
         assert_eq!(
             verify_reply(&twice, SECRET, &RANDOM, false),
             Err(VerifyError::MessageAuthenticator)

@@ -229,7 +229,7 @@ mod tests {
     use super::*;
 
     fn rule(text: &str, family: Family) -> ParseResult<String> {
-        AclEntry::parse(text, family).map(|entry| entry.expect("no remark").rule(Direction::Up, None))
+        AclEntry::parse(text, family).map(|entry| entry.expect("not a remark").rule(Direction::Up, None))
     }
 
     #[test]

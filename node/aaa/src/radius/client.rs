@@ -198,12 +198,12 @@ pub struct Client {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
     /// The server has capacity again, so send its queued requests.
-    Room(EndpointId),
+    Capacity(EndpointId),
     /// The server's health has changed, so redistribute its queued requests.
     Health(EndpointId),
     Exchange(u64),
     Probe(EndpointId),
-    Watch(EndpointId),
+    Watchdog(EndpointId),
 }
 
 impl Client {
@@ -223,23 +223,24 @@ impl Client {
                 }
             }
         }
-        for gone in old {
-            self.remove(now, gone);
+        for removed in old {
+            self.remove(now, removed);
         }
         self.configure_measurements();
     }
 
-    fn remove(&mut self, now: Duration, gone: EndpointId) {
-        let endpoint = self.endpoints.remove(&gone);
-        let of_gone = [Timer::Probe, Timer::Watch, Timer::Room, Timer::Health].map(|timer| timer(gone));
-        self.timers.retain(|(_, timer)| !of_gone.contains(timer));
+    fn remove(&mut self, now: Duration, removed: EndpointId) {
+        let endpoint = self.endpoints.remove(&removed);
+        let its_timers =
+            [Timer::Probe, Timer::Watchdog, Timer::Capacity, Timer::Health].map(|timer| timer(removed));
+        self.timers.retain(|(_, timer)| !its_timers.contains(timer));
         for token in endpoint
             .into_iter()
             .flat_map(|endpoint| endpoint.waiting.into_tokens())
         {
             let exchange = self.exchanges.get_mut(&token);
-            if let Some(exchange) = exchange.filter(|exchange| exchange.waits_at == Some(gone)) {
-                exchange.waits_at = None;
+            if let Some(exchange) = exchange.filter(|exchange| exchange.queued_on == Some(removed)) {
+                exchange.queued_on = None;
                 self.set_exchange_timer(token, now);
             }
         }
@@ -248,35 +249,43 @@ impl Client {
             let Some(exchange) = self.exchanges.get_mut(&token) else {
                 continue;
             };
-            let asked_there = exchange.active().is_some_and(|attempt| attempt.endpoint == gone);
-            exchange.attempts.retain(|attempt| attempt.endpoint != gone);
-            if asked_there && exchange.waits_at.is_none() {
+            let is_affected = exchange
+                .active()
+                .is_some_and(|attempt| attempt.endpoint == removed);
+            exchange.attempts.retain(|attempt| attempt.endpoint != removed);
+            if is_affected && exchange.queued_on.is_none() {
                 self.set_exchange_timer(token, now);
             }
         }
-        self.outputs.push_back(Output::Close(gone));
+        self.outputs.push_back(Output::Close(removed));
     }
 
     /// Submits a request. The result is reported as [`Output::Answered`] or [`Output::Unanswered`].
-    pub fn ask(&mut self, now: Duration, random: Random<'_>, ask: RadiusRequest) -> Result<(), SubmitError> {
-        if let Some(known) = self.exchanges.get_mut(&ask.token) {
-            if known.ask.purpose == ask.purpose && known.ask.content.is_same(&ask.content) {
-                known.ask.wanted = ask.wanted;
+    pub fn ask(
+        &mut self,
+        now: Duration,
+        random: Random<'_>,
+        request: RadiusRequest,
+    ) -> Result<(), SubmitError> {
+        if let Some(known) = self.exchanges.get_mut(&request.token) {
+            if known.request.purpose == request.purpose && known.request.content.is_same(&request.content) {
+                known.request.wanted = request.wanted;
                 return Ok(());
             }
-            self.forget(ask.token);
+            self.forget(request.token);
         }
         if self.exchanges.len() >= EXCHANGES_MAX {
             return Err(SubmitError::TooMany);
         }
-        let serves = |endpoint: &Endpoint| exchange::serves(&ask, endpoint);
+        let serves = |endpoint: &Endpoint| exchange::serves(&request, endpoint);
         if !self.endpoints.values().any(serves) {
             return Err(SubmitError::NoServer);
         }
         // Check the size with a dummy secret, because the size does not depend on the server.
-        ask.content.encode(0, b"any", [0; 16])?;
-        let token = ask.token;
-        self.exchanges.insert(token, PendingRadiusRequest::new(now, ask));
+        request.content.encode(0, b"any", [0; 16])?;
+        let token = request.token;
+        self.exchanges
+            .insert(token, PendingRadiusRequest::new(now, request));
         self.next_attempt(now, random, token);
         Ok(())
     }
@@ -291,7 +300,7 @@ impl Client {
         for attempt in exchange.attempts.into_iter().filter(|attempt| !attempt.is_lost) {
             if let Some(endpoint) = self.endpoints.get_mut(&attempt.endpoint) {
                 endpoint.release(attempt.slot);
-                self.schedule_dequeue(attempt.endpoint, Timer::Room);
+                self.schedule_dequeue(attempt.endpoint, Timer::Capacity);
             }
         }
     }
@@ -384,7 +393,7 @@ impl Client {
             endpoint.release(attempt.slot);
         }
         let active_is_lost = exchange.active().is_some_and(|attempt| attempt.is_lost);
-        if active_is_lost && exchange.waits_at.is_none() {
+        if active_is_lost && exchange.queued_on.is_none() {
             self.set_exchange_timer(token, now);
         }
     }
@@ -394,11 +403,11 @@ impl Client {
         while let Some((at, timer)) = self.timers.first().copied().filter(|(at, _)| *at <= now) {
             self.timers.remove(&(at, timer));
             match timer {
-                Timer::Room(endpoint) => self.dequeue_requests(now, random, endpoint, false),
+                Timer::Capacity(endpoint) => self.dequeue_requests(now, random, endpoint, false),
                 Timer::Health(endpoint) => self.dequeue_requests(now, random, endpoint, true),
                 Timer::Exchange(token) => self.on_exchange_timer(now, random, token),
                 Timer::Probe(endpoint) => self.on_probe_timer(now, random, endpoint),
-                Timer::Watch(endpoint) => self.on_watchdog_timer(now, random, endpoint),
+                Timer::Watchdog(endpoint) => self.on_watchdog_timer(now, random, endpoint),
             }
         }
     }

@@ -88,8 +88,8 @@ pub struct GrantedSettings {
 }
 
 /// Reads a verified reply as a login would.
-pub fn report(packet: &Packet<'_>, asked: &AccessRequestInfo<'_>, config: &Config, lac: &str) -> Report {
-    let reading = reply::read(packet, asked);
+pub fn report(packet: &Packet<'_>, request: &AccessRequestInfo<'_>, config: &Config, lac: &str) -> Report {
+    let reading = reply::read(packet, request);
     let fallback = config.aaa.unknown_policy.as_deref();
     let (reply, attributes) = match packet.code() {
         Code::ACCESS_ACCEPT => (
@@ -104,7 +104,7 @@ pub fn report(packet: &Packet<'_>, asked: &AccessRequestInfo<'_>, config: &Confi
         _ => ("Access-Reject", reject_attribute_reports(packet)),
     };
     let granted = match reading.decision {
-        LoginDecision::Accept(profile) => granted(*profile, asked, config, lac),
+        LoginDecision::Accept(profile) => granted(*profile, request, config, lac),
         LoginDecision::Refuse(refusal) => Err(refusal
             .why
             .unwrap_or("the server rejected the user name or the password")
@@ -159,7 +159,7 @@ fn reject_attribute_reports(packet: &Packet<'_>) -> Vec<AttributeReport> {
 
 fn granted(
     mut profile: SubscriberProfile,
-    asked: &AccessRequestInfo<'_>,
+    request: &AccessRequestInfo<'_>,
     config: &Config,
     lac: &str,
 ) -> Result<GrantedSettings, String> {
@@ -173,7 +173,7 @@ fn granted(
         _ => {}
     }
     if is_local {
-        asked
+        request
             .context
             .policies
             .complete_login(&mut profile)
@@ -203,7 +203,7 @@ fn granted(
     };
     let until_expiry = profile
         .expires_unix_s
-        .map(|date| u32::try_from(date.saturating_sub(asked.context.time.unix_s)).unwrap_or(u32::MAX));
+        .map(|date| u32::try_from(date.saturating_sub(request.context.time.unix_s)).unwrap_or(u32::MAX));
     let timeouts = until_expiry.into_iter().chain([profile.session_timeout_s]);
     Ok(GrantedSettings {
         switched_to: profile
@@ -239,19 +239,19 @@ fn format_value(item: &ClassifiedAttribute<'_>) -> String {
     let typed = match item.action {
         Action::Network(
             AddressingAttribute::Address | AddressingAttribute::Netmask | AddressingAttribute::Dns { .. },
-        ) => a.ipv4().map(|it| it.to_string()).ok(),
+        ) => a.ipv4().map(|value| value.to_string()).ok(),
         Action::Network(AddressingAttribute::Address6 | AddressingAttribute::Dns6 { .. }) => {
-            a.ipv6().map(|it| it.to_string()).ok()
+            a.ipv6().map(|value| value.to_string()).ok()
         }
         Action::Network(AddressingAttribute::LinkPrefix | AddressingAttribute::DelegatedPrefix) => {
-            a.prefix().map(|it| it.to_string()).ok()
+            a.prefix().map(|value| value.to_string()).ok()
         }
         Action::Service(
             RateOrFilterAttribute::Rate(..)
             | RateOrFilterAttribute::PeakRate(_)
             | RateOrFilterAttribute::ZteRate(_)
             | RateOrFilterAttribute::AscendDataRate,
-        ) => a.u32().map(|it| it.to_string()).ok(),
+        ) => a.u32().map(|value| value.to_string()).ok(),
         Action::Service(RateOrFilterAttribute::FilterRules) => {
             Some(names::text(a.value).replace("\\x{00}", "; "))
         }
@@ -260,7 +260,7 @@ fn format_value(item: &ClassifiedAttribute<'_>) -> String {
     };
     typed
         .or_else(|| a.text().map(str::to_owned).ok())
-        .or_else(|| a.u32().map(|it| it.to_string()).ok())
+        .or_else(|| a.u32().map(|value| value.to_string()).ok())
         .unwrap_or_else(|| hexadecimal(a.value))
 }
 

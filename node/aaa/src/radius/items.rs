@@ -195,7 +195,7 @@ mod tests {
     fn formatted_items(write: impl FnOnce(&mut Builder)) -> Vec<String> {
         let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
         write(&mut builder);
-        let octets = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
+        let octets = builder.finish_reply(b"s", &[0; 16]).expect("packet fits");
         let shown = |item: ClassifiedAttribute<'_>| {
             let name = item.name.to_string().replace("Cisco-AVPair ", "");
             format!("{name} <{}>", item.value.value.escape_ascii())

@@ -281,8 +281,16 @@ mod tests {
 
     #[test]
     fn cisco_rate_limit_output_is_downstream() {
-        let read =
-            |text| rate_limit(text).map(|it| (it.direction, it.limit.rate, it.limit.burst, it.traffic));
+        let read = |text| {
+            rate_limit(text).map(|parsed| {
+                (
+                    parsed.direction,
+                    parsed.limit.rate,
+                    parsed.limit.burst,
+                    parsed.traffic,
+                )
+            })
+        };
         assert_eq!(
             read("output access-group 101 20000000 256000 512000 conform-action transmit exceed-action drop"),
             Ok((Direction::Down, 20 * MEGA, 256_000, RateLimitScope::AccessGroup))
@@ -298,8 +306,10 @@ mod tests {
 
     #[test]
     fn qos_class_shape_and_police_actions_are_parsed() {
-        let read =
-            |text| qos_class(text, Direction::Up, 1).map(|it| it.map(|it| (it.limit.rate, it.traffic)));
+        let read = |text| {
+            qos_class(text, Direction::Up, 1)
+                .map(|parsed| parsed.map(|parsed| (parsed.limit.rate, parsed.traffic)))
+        };
         for (text, expected) in [
             (
                 "add-class(sub, (class-default), shape(2000000))",

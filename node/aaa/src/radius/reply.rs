@@ -89,9 +89,9 @@ pub struct AccessRejectReason {
 }
 
 /// Interprets a verified reply.
-pub fn read<'a>(packet: &Packet<'a>, asked: &AccessRequestInfo<'_>) -> ParsedReply<'a> {
+pub fn read<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> ParsedReply<'a> {
     let why = match packet.code() {
-        Code::ACCESS_ACCEPT => return read_accept(packet, asked),
+        Code::ACCESS_ACCEPT => return read_accept(packet, request),
         Code::ACCESS_CHALLENGE => {
             Some("the server sent an Access-Challenge, which PAP and CHAP cannot answer")
         }
@@ -114,9 +114,9 @@ pub fn interim_interval(a: &Attribute<'_>) -> Result<u32, AttributeValueError> {
     })
 }
 
-fn read_accept<'a>(packet: &Packet<'a>, asked: &AccessRequestInfo<'_>) -> ParsedReply<'a> {
+fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> ParsedReply<'a> {
     let finding = |item: ClassifiedAttribute<'a>| AttributeResult {
-        outcome: match asked.context.settings.ignores(&item.name) {
+        outcome: match request.context.settings.ignores(&item.name) {
             true => Outcome::IgnoredOnPurpose,
             false => Outcome::Applied,
         },
@@ -124,37 +124,37 @@ fn read_accept<'a>(packet: &Packet<'a>, asked: &AccessRequestInfo<'_>) -> Parsed
     };
     let mut findings: Vec<AttributeResult<'a>> = items(packet).into_iter().map(finding).collect();
     let mut profile = SubscriberProfile {
-        user: asked.user.to_owned(),
-        next: switching::read(&mut findings, asked.passes_on),
+        user: request.user.to_owned(),
+        next: switching::read(&mut findings, request.passes_on),
         ..SubscriberProfile::default()
     };
-    profile.identity.server_group = asked.group.to_owned();
+    profile.identity.server_group = request.group.to_owned();
     let is_switched = !profile.next.is_empty();
     let (mut service, mut network) = (
-        service::RateAndFilterCollector::new(asked.context),
+        service::RateAndFilterCollector::new(request.context),
         AddressCollector::default(),
     );
     let mut mppe = mppe::MppeCollector::default();
-    for (place, AttributeResult { item, outcome }) in findings.iter_mut().enumerate() {
+    for (index, AttributeResult { item, outcome }) in findings.iter_mut().enumerate() {
         if *outcome != Outcome::Applied {
             continue;
         }
         let as_service = if is_switched {
             None
         } else {
-            service.take(place, item)
+            service.take(index, item)
         };
         *outcome = match (item.action, as_service) {
             (_, Some(rejected @ Outcome::Rejected(_))) => rejected,
-            (Action::Session(kind), _) => apply_session_attribute(&mut profile, &item.value, kind, asked),
+            (Action::Session(kind), _) => apply_session_attribute(&mut profile, &item.value, kind, request),
             (Action::Tunnel { .. }, _) => Outcome::Applied,
             (Action::Network(_) | Action::Service(_) | Action::Mppe(_) | Action::Unsupported(_), _)
                 if is_switched =>
             {
                 Outcome::Ignored(SWITCHED)
             }
-            (Action::Network(kind), _) => network.apply(place, &item.value, kind, &mut profile),
-            (Action::Mppe(kind), _) => mppe.add_attribute(place, &item.value, kind),
+            (Action::Network(kind), _) => network.apply(index, &item.value, kind, &mut profile),
+            (Action::Mppe(kind), _) => mppe.add_attribute(index, &item.value, kind),
             (_, Some(outcome)) => outcome,
             (Action::Unsupported(kind), None) => unsupported::outcome(item, kind),
             (Action::Ignore | Action::Harmless | Action::Service(_), None) => Outcome::Ignored(item.effect),
@@ -165,17 +165,17 @@ fn read_accept<'a>(packet: &Packet<'a>, asked: &AccessRequestInfo<'_>) -> Parsed
     mppe.finish(&mut profile, &mut findings);
     unsupported::join_volumes(&mut findings);
     profile.message.truncate(LONGEST_MESSAGE);
-    let decision = decide(packet, asked, profile, &findings);
+    let decision = decide(packet, request, profile, &findings);
     ParsedReply { decision, findings }
 }
 
 fn decide(
     packet: &Packet<'_>,
-    asked: &AccessRequestInfo<'_>,
+    request: &AccessRequestInfo<'_>,
     profile: SubscriberProfile,
     findings: &[AttributeResult<'_>],
 ) -> LoginDecision {
-    let has_fallback = asked.context.policies.has_fallback();
+    let has_fallback = request.context.policies.has_fallback();
     let refused = findings.iter().find_map(|finding| match &finding.outcome {
         // An Accept for a service that Holdfast does not offer is treated as a Reject (RFC 2865 §5.6, §5.7).
         Outcome::Rejected(why @ (OTHER_SERVICE | OTHER_PROTOCOL)) => {
@@ -194,7 +194,7 @@ fn decide(
         _ => None,
     });
     // A switched session needs no MS-CHAP2-Success, because the next LNS authenticates it.
-    let lacks_proof = asked.ms_chap && profile.next.is_empty() && profile.ms_chap_success.is_none();
+    let lacks_proof = request.ms_chap && profile.next.is_empty() && profile.ms_chap_success.is_none();
     match refused {
         Some(decision) => decision,
         None if lacks_proof => {
@@ -209,7 +209,7 @@ fn apply_session_attribute(
     profile: &mut SubscriberProfile,
     a: &Attribute<'_>,
     kind: SessionAttribute,
-    asked: &AccessRequestInfo<'_>,
+    request: &AccessRequestInfo<'_>,
 ) -> Outcome {
     let is_switched = !profile.next.is_empty();
     let identity = &mut profile.identity;
@@ -226,7 +226,7 @@ fn apply_session_attribute(
                 FRAMED_PROTOCOL_PPP => {}
                 _ => return Err(Outcome::Rejected(OTHER_PROTOCOL)),
             },
-            SessionAttribute::UserName if a.value == asked.name => {}
+            SessionAttribute::UserName if a.value == request.name => {}
             SessionAttribute::UserName => identity.accounted_user = a.value.to_vec(),
             SessionAttribute::Class => identity.classes.push(a.value.to_vec()),
             SessionAttribute::State => identity.state = a.value.to_vec(),
@@ -241,7 +241,7 @@ fn apply_session_attribute(
                 }
             }
             SessionAttribute::MsChapSuccess if is_switched => return Err(Outcome::Ignored(SWITCHED)),
-            SessionAttribute::MsChapSuccess if !asked.ms_chap => {
+            SessionAttribute::MsChapSuccess if !request.ms_chap => {
                 return Err(Outcome::Ignored("the login did not use MS-CHAPv2"));
             }
             SessionAttribute::MsChapSuccess => {
@@ -251,7 +251,7 @@ fn apply_session_attribute(
                 merge_timeout(&mut profile.session_timeout_s, a).map_err(Outcome::rejected)?
             }
             SessionAttribute::Expiry => {
-                let time = asked.context.time;
+                let time = request.context.time;
                 if merge_expiry(&mut profile.expires_unix_s, a, time.zone).map_err(Outcome::rejected)?
                     <= time.unix_s
                 {

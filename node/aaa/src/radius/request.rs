@@ -358,7 +358,7 @@ mod tests {
 
     fn facts(row: &SessionRow) -> ReportedSessionInfo<'_> {
         ReportedSessionInfo {
-            tunnel: TunnelId::new(513).expect("not zero"),
+            tunnel: TunnelId::new(513).expect("nonzero ID"),
             row,
             lac: Some(([198, 51, 100, 7], 1701).into()),
             local: Some(([192, 0, 2, 1], 1701).into()),
@@ -372,8 +372,8 @@ mod tests {
             name: b"bob".to_vec(),
             credential,
         };
-        let content = RequestContent::access(&request, &nas(), &facts(&row())).expect("it fits");
-        let (octets, field) = content.encode(9, SECRET, RANDOM).expect("it fits");
+        let content = RequestContent::access(&request, &nas(), &facts(&row())).expect("packet fits");
+        let (octets, field) = content.encode(9, SECRET, RANDOM).expect("packet fits");
         assert_eq!(field, RANDOM);
         octets
     }
@@ -481,8 +481,8 @@ mod tests {
             name: b"bob".to_vec(),
             credential: pap(),
         };
-        let content = RequestContent::access(&request, &nas(), &facts).expect("it fits");
-        let (octets, _) = content.encode(1, SECRET, RANDOM).expect("it fits");
+        let content = RequestContent::access(&request, &nas(), &facts).expect("packet fits");
+        let (octets, _) = content.encode(1, SECRET, RANDOM).expect("packet fits");
         let packet = Packet::parse(&octets).expect("well-formed");
         assert_eq!(packet.first(31).map(|a| a.value.len()), Some(253));
         assert_eq!(packet.first(90).map(|a| a.value.len()), Some(252));
@@ -494,7 +494,7 @@ mod tests {
             name: b"bob".to_vec(),
             credential: pap(),
         };
-        let content = RequestContent::access(&request, &nas(), &facts(&row())).expect("it fits");
+        let content = RequestContent::access(&request, &nas(), &facts(&row())).expect("packet fits");
         assert!(!format!("{content:?}").contains("hello"));
         assert!(content.is_same(&content.clone()));
     }
@@ -502,7 +502,7 @@ mod tests {
     #[test]
     fn status_server_is_signed_and_identifies_the_nas() {
         let content = RequestContent::status(&nas());
-        let (octets, _) = content.encode(3, SECRET, RANDOM).expect("it fits");
+        let (octets, _) = content.encode(3, SECRET, RANDOM).expect("packet fits");
         let packet = verify_request(&octets, SECRET).expect("signed");
         assert_eq!(packet.code(), Code::STATUS_SERVER);
         assert_eq!(packet.first(32).map(|a| a.value), Some(&b"isp-1"[..]));

@@ -85,16 +85,16 @@ impl<'c> RateAndFilterCollector<'c> {
     }
 
     /// Applies an attribute that sets a rate limit, policy or filter according to the attribute table or a
-    /// `[[rate_attribute]]`. Returns `None` for any other attribute. `place` is its index in the `findings`
+    /// `[[rate_attribute]]`. Returns `None` for any other attribute. `index` is its index in the `findings`
     /// that `finish` receives.
-    pub fn take(&mut self, place: usize, item: &ClassifiedAttribute<'_>) -> Option<Outcome> {
+    pub fn take(&mut self, index: usize, item: &ClassifiedAttribute<'_>) -> Option<Outcome> {
         self.rates.source = RateLimitSource {
-            place,
+            place: index,
             is_configured: false,
         };
         let taken = match (self.apply_configured_rate(item), item.action) {
             (Some(taken), _) => taken,
-            (None, Action::Service(kind)) => self.apply_known_format(place, item, kind),
+            (None, Action::Service(kind)) => self.apply_known_format(index, item, kind),
             (None, _) => return None,
         };
         Some(taken.unwrap_or_else(Outcome::Rejected))
@@ -102,9 +102,9 @@ impl<'c> RateAndFilterCollector<'c> {
 
     /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
     pub fn finish(self, findings: &mut [AttributeResult<'_>]) -> RequestedRatesAndFilters {
-        let mut correct = |place: usize, outcome| {
-            if !matches!(findings[place].outcome, Outcome::Rejected(_)) {
-                findings[place].outcome = outcome;
+        let mut correct = |index: usize, outcome| {
+            if !matches!(findings[index].outcome, Outcome::Rejected(_)) {
+                findings[index].outcome = outcome;
             }
         };
         let [up, down] = self.rates.finish(&mut correct);
@@ -180,7 +180,7 @@ impl<'c> RateAndFilterCollector<'c> {
     // This function is long because it has one match arm per format.
     fn apply_known_format(
         &mut self,
-        place: usize,
+        index: usize,
         item: &ClassifiedAttribute<'_>,
         kind: Kind,
     ) -> ApplyResult {
@@ -239,11 +239,11 @@ impl<'c> RateAndFilterCollector<'c> {
             Kind::ServicePolicy => return self.service_policy(text(item)?),
             Kind::Filter => return self.filter(text(item)?, FilterScope::ALL),
             Kind::OptionalFilter => return self.optional_filters(item),
-            Kind::FilterRules => self.access.add_filter_rule(place, item.value.value),
+            Kind::FilterRules => self.access.add_filter_rule(index, item.value.value),
             Kind::Acl(direction, family) => match text(item)? {
                 entry if super::cisco_acl::is_entry(entry) => {
                     self.access
-                        .add_entry(place, (direction, family), item.sequence, entry)?;
+                        .add_entry(index, (direction, family), item.sequence, entry)?;
                 }
                 name => return self.filter(name, FilterScope::of(direction, family)),
             },

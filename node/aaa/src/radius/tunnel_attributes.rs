@@ -45,8 +45,8 @@ pub type InvalidAttribute = (usize, &'static str);
 /// Returns the usable LNSs in order of preference, and the unusable attributes.
 pub fn read<'a>(attributes: impl Iterator<Item = Attribute<'a>>) -> (Vec<NextLns>, Vec<InvalidAttribute>) {
     let mut reply = TunnelCollector::default();
-    for (place, a) in attributes.enumerate() {
-        reply.place = place;
+    for (position, a) in attributes.enumerate() {
+        reply.index = position;
         match a.vendor {
             None => reply.add_standard(&a),
             Some(_) => reply.add_cisco(&a),
@@ -90,9 +90,9 @@ struct TaggedTunnelAttributes {
 #[derive(Default)]
 struct TunnelCollector {
     tags: BTreeMap<u8, TaggedTunnelAttributes>,
-    wrong: Vec<InvalidAttribute>,
+    invalid: Vec<InvalidAttribute>,
     /// The index of the attribute that is being read, and of the last one with endpoints.
-    place: usize,
+    index: usize,
     last_endpoints: usize,
 }
 
@@ -157,7 +157,7 @@ impl TunnelCollector {
                 endpoints.extend(endpoint.map(|endpoint| (group, endpoint)));
             }
         }
-        self.last_endpoints = self.place;
+        self.last_endpoints = self.index;
         self.tag_group(tag).endpoints.push(endpoints);
     }
 
@@ -190,9 +190,9 @@ impl TunnelCollector {
 
     /// Returns `value`, and records the current attribute as invalid if it is `None`.
     fn check<T>(&mut self, value: Option<T>, expected: &'static str) -> Option<T> {
-        let wrong = (self.place, expected);
-        if value.is_none() && !self.wrong.contains(&wrong) {
-            self.wrong.push(wrong);
+        let wrong = (self.index, expected);
+        if value.is_none() && !self.invalid.contains(&wrong) {
+            self.invalid.push(wrong);
         }
         value
     }
@@ -211,7 +211,7 @@ impl TunnelCollector {
         let mut found: Vec<NextLns> = Vec::new();
         for next in all {
             if found.len() == LNS_MAX {
-                self.wrong.push((
+                self.invalid.push((
                     self.last_endpoints,
                     "names more than 32 LNSs; the least preferred ones are not used",
                 ));
@@ -221,7 +221,7 @@ impl TunnelCollector {
                 found.push(next);
             }
         }
-        (found, self.wrong)
+        (found, self.invalid)
     }
 }
 
@@ -229,13 +229,13 @@ impl TaggedTunnelAttributes {
     fn lns_candidates(&self, defaults: &Self) -> Vec<NextLns> {
         let lists = own_or(&self.endpoints, &defaults.endpoints);
         let of_list = |(index, list): (usize, &Vec<(u8, LnsAddressOrHostname)>)| {
-            let place = (index, lists.len());
-            usable(own_or(&self.types, &defaults.types), place)?;
-            usable(own_or(&self.media, &defaults.media), place)?;
-            let secret = usable(own_or(&self.secrets, &defaults.secrets), place)?;
-            let host_name = usable(own_or(&self.host_names, &defaults.host_names), place)?;
-            let assignment = usable(own_or(&self.assignments, &defaults.assignments), place)?;
-            let preference = instance(own_or(&self.preferences, &defaults.preferences), place);
+            let position = (index, lists.len());
+            usable(own_or(&self.types, &defaults.types), position)?;
+            usable(own_or(&self.media, &defaults.media), position)?;
+            let secret = usable(own_or(&self.secrets, &defaults.secrets), position)?;
+            let host_name = usable(own_or(&self.host_names, &defaults.host_names), position)?;
+            let assignment = usable(own_or(&self.assignments, &defaults.assignments), position)?;
+            let preference = instance(own_or(&self.preferences, &defaults.preferences), position);
             let lnss = list.iter().map(|(group, endpoint)| NextLns {
                 endpoint: endpoint.clone(),
                 priority: LnsPriority {
@@ -264,8 +264,8 @@ fn instance<T>(instances: &[T], (index, count): (usize, usize)) -> Option<&T> {
 }
 
 /// Like [`instance`], but returns `None` if the instance is unusable and `Some(None)` if it is absent.
-fn usable<T: Clone>(instances: &[Option<T>], place: (usize, usize)) -> Option<Option<T>> {
-    instance(instances, place).map_or(Some(None), |found| found.clone().map(Some))
+fn usable<T: Clone>(instances: &[Option<T>], position: (usize, usize)) -> Option<Option<T>> {
+    instance(instances, position).map_or(Some(None), |found| found.clone().map(Some))
 }
 
 /// Decodes text, without the NULs and white space that some servers and databases append.

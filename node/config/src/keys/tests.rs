@@ -293,7 +293,10 @@ fn errors_name_the_ranges_and_choices() {
             let found = errors("7");
             for choice in key.named_values() {
                 let choice = choice.trim_matches(['[', ']', '"']);
-                assert!(found.contains(choice), "{name}: {choice} is no choice: {found}");
+                assert!(
+                    found.contains(choice),
+                    "{name}: {choice} is not a valid choice: {found}"
+                );
             }
         }
     }

@@ -87,9 +87,9 @@ impl Reader {
 
     /// Discards the "is missing" error of `key`, because the key is present but misspelt.
     fn found_misspelt(&self, key: &str) {
-        let mut mistakes = self.mistakes.borrow_mut();
-        if mistakes.get(key).is_some_and(|text| text.starts_with(MISSING)) {
-            mistakes.remove(key);
+        let mut errors = self.mistakes.borrow_mut();
+        if errors.get(key).is_some_and(|text| text.starts_with(MISSING)) {
+            errors.remove(key);
         }
     }
 
@@ -115,9 +115,9 @@ impl Reader {
             key,
             text,
         };
-        let mut mistakes: Vec<ValidationError> = self.mistakes.take().into_iter().map(placed).collect();
-        mistakes.sort_by(|a, b| (&a.place, &a.key).cmp(&(&b.place, &b.key)));
-        mistakes
+        let mut errors: Vec<ValidationError> = self.mistakes.take().into_iter().map(placed).collect();
+        errors.sort_by(|a, b| (&a.place, &a.key).cmp(&(&b.place, &b.key)));
+        errors
     }
 
     fn place(&self, lines: &LineNumbers, key: &str) -> Location {

@@ -25,8 +25,8 @@ impl SecretFileAccess {
     /// Returns the file's full path and the secret in it.
     pub fn read(&self, path: &Path) -> (PathBuf, Result<Secret, String>) {
         match self {
-            Self::Below(folder) => {
-                let whole = folder.join(path);
+            Self::Below(dir) => {
+                let whole = dir.join(path);
                 let secret = read(&whole);
                 (whole, secret)
             }
@@ -85,11 +85,11 @@ mod tests {
 
     #[test]
     fn a_secret_comes_from_its_file() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("written");
+        let dir = tempfile::tempdir().expect("a folder");
+        let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).expect("written");
         write("carrier", "s3cret\r\n");
         write("empty", "\n");
-        let file = folder.path().join("holdfast.toml");
+        let file = dir.path().join("holdfast.toml");
         let load = |lac: &str| {
             let text = format!(
                 "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"l\"\nhost_name = \"*\"\n{lac}\n"
@@ -100,9 +100,9 @@ mod tests {
         let config = load("secret_file = \"carrier\"").expect("right");
         assert_eq!(config.lacs[0].secret, Some(Secret::new("s3cret")));
         assert!(config.lacs[0].require_challenge);
-        let absolute = format!("secret_file = \"{}\"", folder.path().join("carrier").display());
+        let absolute = format!("secret_file = \"{}\"", dir.path().join("carrier").display());
         assert_eq!(load(&absolute).expect("right").lacs, config.lacs);
-        for (lac, says) in [
+        for (lac, expected) in [
             ("secret_file = \"empty\"", "empty is empty"),
             ("secret_file = \"none\"", "none cannot be read"),
             (
@@ -110,15 +110,15 @@ mod tests {
                 "cannot be set together with secret",
             ),
         ] {
-            let Err(LoadError::Mistakes(mistakes)) = load(lac) else {
-                panic!("{lac} is taken");
+            let Err(LoadError::Mistakes(errors)) = load(lac) else {
+                panic!("{lac} was accepted");
             };
-            let text = mistakes[0].to_string();
+            let text = errors[0].to_string();
             assert!(
-                text.contains(says) && text.contains("lac[0].secret_file"),
+                text.contains(expected) && text.contains("lac[0].secret_file"),
                 "{text}"
             );
-            assert_eq!(mistakes.len(), 1, "{mistakes:?}");
+            assert_eq!(errors.len(), 1, "{errors:?}");
         }
     }
 }

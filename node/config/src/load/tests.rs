@@ -8,8 +8,8 @@ use crate::values::pem;
 
 #[test]
 fn oversized_and_endless_files_are_rejected() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let sparse = folder.path().join("large");
+    let dir = tempfile::tempdir().expect("a folder");
+    let sparse = dir.path().join("large");
     let file = File::create(&sparse).expect("a file");
     file.set_len((FILE_MIB_MAX << 20) + 1).expect("a hole");
     for path in [&sparse, Path::new("/dev/zero")] {
@@ -31,10 +31,10 @@ fn conflicts_are_found_with_their_lines_among_many_entries() {
         .collect();
     text += &user("inside", "2001:db8:10:100::/56");
     text += &user("around", "2001:db8:20::/44");
-    let Err(LoadError::Mistakes(mistakes)) = test_config::parse(&text) else {
+    let Err(LoadError::Mistakes(errors)) = test_config::parse(&text) else {
         panic!("the overlaps are not reported");
     };
-    let found: Vec<String> = mistakes.iter().map(ToString::to_string).collect();
+    let found: Vec<String> = errors.iter().map(ToString::to_string).collect();
     assert_eq!(found.len(), 2, "{found:?}");
     for (at, other) in ["\"u16\"", "\"u32\""].into_iter().enumerate() {
         let line = format!("h.toml:{}:", 6 + 4 * (ENTRIES + at + 1));

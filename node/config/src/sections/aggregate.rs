@@ -111,9 +111,9 @@ impl Config {
         let mut membership = AggregateMembership::default();
         let realm = self.aggregate_realm(session.user);
         for aggregate in &self.aggregates {
-            let place = &mut membership.numbers[aggregate.kind() as usize];
-            if *place == 0 && aggregate.selects(session, realm) {
-                *place = number_of(&aggregate.name);
+            let slot = &mut membership.numbers[aggregate.kind() as usize];
+            if *slot == 0 && aggregate.selects(session, realm) {
+                *slot = number_of(&aggregate.name);
             }
         }
         if !membership.is_empty() {
@@ -155,18 +155,18 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     let lacs: HashSet<&String> = config.lacs.iter().map(|lac| &lac.name).collect();
     let policies: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
     for (index, aggregate) in config.aggregates.iter().enumerate() {
-        let mistake = |key: &str, text: String| reader.mistake(&format!("aggregate[{index}].{key}"), text);
+        let report = |key: &str, text: String| reader.mistake(&format!("aggregate[{index}].{key}"), text);
         if index == AGGREGATES_MAX {
-            return mistake(
+            return report(
                 "name",
                 format!("there are more than {AGGREGATES_MAX} [[aggregate]] sections"),
             );
         }
         for name in aggregate.lacs.iter().filter(|name| !lacs.contains(name)) {
-            mistake("lacs", format!("there is no [[lac]] named \"{name}\""));
+            report("lacs", format!("there is no [[lac]] named \"{name}\""));
         }
         for name in aggregate.policies.iter().filter(|name| !policies.contains(name)) {
-            mistake("policies", format!("there is no [[policy]] named \"{name}\""));
+            report("policies", format!("there is no [[policy]] named \"{name}\""));
         }
         if let Some(earlier) = config.aggregates[..index]
             .iter()
@@ -176,7 +176,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
                 "selects sessions that the aggregate \"{}\" already has; merge the two, or select different sessions",
                 earlier.name
             );
-            mistake("name", text);
+            report("name", text);
         }
     }
 }

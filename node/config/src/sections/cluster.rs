@@ -167,8 +167,8 @@ fn this_node(config: &Config, cluster: &ClusterConfig, reader: &Reader) {
     }
     // DNS names are not resolved here, so only a literal address is compared.
     let is_other = |ip| !listen.ip().is_unspecified() && listen.ip() != ip;
-    let elsewhere = own.address.ip().is_some_and(is_other);
-    if elsewhere || listen.port() != own.address.port() {
+    let differs = own.address.ip().is_some_and(is_other);
+    if differs || listen.port() != own.address.port() {
         let text = format!(
             "{listen} does not match this node's [[member]] address {}, which the other members connect to",
             own.address

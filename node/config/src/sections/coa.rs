@@ -52,8 +52,8 @@ impl Policy {
     /// The client with this address. The longest prefix wins.
     pub fn client(&self, address: IpAddr) -> Option<&Client> {
         let address = address.to_canonical();
-        let meant = self.clients.iter().filter(|client| client.net.contains(&address));
-        meant.max_by_key(|client| client.net.prefix_len())
+        let matching = self.clients.iter().filter(|client| client.net.contains(&address));
+        matching.max_by_key(|client| client.net.prefix_len())
     }
 }
 
@@ -117,7 +117,7 @@ mod tests {
     fn parse(text: &str) -> Result<Config, Vec<String>> {
         let text = format!("{BASE}{text}");
         Config::parse(Path::new("h.toml"), &text, []).map_err(|error| match error {
-            LoadError::Mistakes(mistakes) => mistakes.iter().map(ToString::to_string).collect(),
+            LoadError::Mistakes(errors) => errors.iter().map(ToString::to_string).collect(),
             LoadError::Read { .. } => unreachable!("parse reads nothing"),
         })
     }
@@ -136,12 +136,12 @@ mod tests {
 
     #[test]
     fn coa_is_off_by_default_and_its_keys_are_parsed() {
-        assert_eq!(parse("").expect("no mistake").coa, CoaConfig::default());
+        assert_eq!(parse("").expect("valid config").coa, CoaConfig::default());
         let text = "[coa]\nlisten = [\"0.0.0.0:3799\"]\nwindow = \"60s\"\nrequire_event_timestamp = false\n\
                     [[coa_client]]\naddress = \"10.0.0.5\"\nsecret = \"s\"\n\
                     [[coa_client]]\naddress = \"10.1.0.0/16\"\nsecret = \"t\"\n";
-        let coa = parse(text).expect("no mistake").coa;
-        assert_eq!(coa.listen, ["0.0.0.0:3799".parse().expect("an address")]);
+        let coa = parse(text).expect("valid config").coa;
+        assert_eq!(coa.listen, ["0.0.0.0:3799".parse().expect("valid address")]);
         assert_eq!(coa.policy.window, Duration::from_secs(60));
         assert!(!coa.policy.require_event_timestamp);
         let nets: Vec<_> = coa
@@ -166,8 +166,8 @@ mod tests {
                 "listed twice",
             ),
         ] {
-            let mistakes = parse(text).expect_err(text).join("\n");
-            assert!(mistakes.contains(expected), "{text}: {mistakes}");
+            let errors = parse(text).expect_err(text).join("\n");
+            assert!(errors.contains(expected), "{text}: {errors}");
         }
     }
 
@@ -177,7 +177,7 @@ mod tests {
             let text = format!(
                 "[coa]\nlisten = [\"0.0.0.0:{port}\"]\n[[coa_client]]\naddress = \"10.0.0.5\"\nsecret = \"{secret}\"\n"
             );
-            parse(&text).expect("no mistake")
+            parse(&text).expect("valid config")
         };
         let reload = ReloadDiff::between(&of(3799, "old-secret"), &of(3800, "new-secret"));
         assert_eq!(reload.config.coa.listen[0].port(), 3799);
@@ -185,13 +185,16 @@ mod tests {
             reload.config.coa.policy.clients[0].secret,
             Secret::new("new-secret")
         );
-        let told = [reload.applied, reload.needs_restart].concat().join("\n");
-        assert!(told.contains("coa_client 10.0.0.5/32: secret changed"), "{told}");
-        assert!(told.contains("coa.listen"), "{told}");
-        assert!(!told.contains("secret\""), "{told}");
+        let report = [reload.applied, reload.needs_restart].concat().join("\n");
         assert!(
-            !told.contains("new-secret") && !told.contains("old-secret"),
-            "{told}"
+            report.contains("coa_client 10.0.0.5/32: secret changed"),
+            "{report}"
+        );
+        assert!(report.contains("coa.listen"), "{report}");
+        assert!(!report.contains("secret\""), "{report}");
+        assert!(
+            !report.contains("new-secret") && !report.contains("old-secret"),
+            "{report}"
         );
     }
 }

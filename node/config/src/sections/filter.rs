@@ -82,7 +82,7 @@ impl FilterConfig {
         let Some(portal) = &self.portal else {
             return Vec::new();
         };
-        let names_it = |rule: &&Rule| {
+        let matches = |rule: &&Rule| {
             let Rule {
                 action,
                 direction,
@@ -94,14 +94,9 @@ impl FilterConfig {
         };
         let server = portal.server().map(|(address, port)| {
             let rule = format!("permit in tcp from any to {address} {port}");
-            rule.parse().expect("a rule as the manual has them")
+            rule.parse().expect("valid rule")
         });
-        self.rules
-            .iter()
-            .filter(names_it)
-            .cloned()
-            .chain(server)
-            .collect()
+        self.rules.iter().filter(matches).cloned().chain(server).collect()
     }
 
     /// Whether the rules permit a TCP connection from a subscriber to this address and port.
@@ -128,9 +123,9 @@ impl FilterConfig {
             transport,
         };
         // Test a SYN from an ephemeral port, and the SYN-ACK.
-        let there = flow(any, server, segment(50_000, port, 0x02));
+        let outbound = flow(any, server, segment(50_000, port, 0x02));
         let back = flow(server, any, segment(port, 50_000, 0x12));
-        filter.passes(Direction::In, &there) && filter.passes(Direction::Out, &back)
+        filter.passes(Direction::In, &outbound) && filter.passes(Direction::Out, &back)
     }
 }
 
@@ -243,9 +238,9 @@ mod tests {
              [[filter]]\nname = \"none\"\nrules = []\nanswer = \"none\"\n\
              [[policy]]\nname = \"unpaid\"\nfilters = [\"garden\", \"none\"]\n",
         )
-        .expect("no mistake");
+        .expect("valid config");
         let [garden, none] = &config.filters[..] else {
-            panic!("two filters")
+            panic!("expected two filters")
         };
         assert_eq!((garden.rules.len(), config.policies[0].filters.len()), (2, 2));
         assert!(matches!(garden.answer(), DenyReply::Portal(_)));

@@ -187,7 +187,7 @@ mod tests {
              [[forward]]\nname = \"realm\"\nrealms = [\"Shop.example\"]\nendpoints = [\"192.0.2.7\"]\n\
              [[forward]]\nname = \"all of b\"\nlacs = [\"b\"]\nendpoints = [\"192.0.2.8:1702\", \"2001:db8::8\", \"lns.invalid\"]\n",
         )
-        .expect("it is right");
+        .expect("valid config");
         let name = |lac, user: Option<&str>| {
             config
                 .forward(lac, user.map(str::as_bytes))
@@ -212,12 +212,12 @@ mod tests {
 
     #[test]
     fn invalid_forward_sections_are_reported() {
-        let mistakes = |keys: &str| {
+        let errors = |keys: &str| {
             parse(&format!("[[forward]]\nname = \"x\"\n{keys}"))
                 .map(|_| ())
                 .unwrap_err()
         };
-        for (keys, said) in [
+        for (keys, expected) in [
             ("endpoints = [\"192.0.2.7\"]", "set realms, users or lacs"),
             ("realms = [\"a\"]", "from 1 to 16 LNSs"),
             ("realms = [\"a\"]\nendpoints = [\"0.0.0.0\"]", "cannot be dialled"),
@@ -230,8 +230,8 @@ mod tests {
                 "cannot be dialled",
             ),
         ] {
-            let told = mistakes(keys);
-            assert!(told.contains(said), "{keys}: {told}");
+            let error = errors(keys);
+            assert!(error.contains(expected), "{keys}: {error}");
         }
     }
 }

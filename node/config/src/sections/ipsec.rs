@@ -113,14 +113,14 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     addresses(config, reader);
     let rules = config.ipsec_rules();
     for (index, lac) in config.lacs.iter().enumerate() {
-        let mistake = |text: &str| reader.mistake(&format!("lac[{index}].ipsec"), text);
+        let report = |text: &str| reader.mistake(&format!("lac[{index}].ipsec"), text);
         let is_ipv4 = !lac.addresses.is_empty() && lac.addresses.iter().all(|net| net.addr().is_ipv4());
         match lac.ipsec {
-            LacIpsec::Routed if !is_ipv4 => mistake(ROUTED_NEEDS_IPV4),
+            LacIpsec::Routed if !is_ipv4 => report(ROUTED_NEEDS_IPV4),
             LacIpsec::Required if config.cluster.is_some() && config.ipsec.addresses.is_empty() => {
-                mistake("needs [ipsec] addresses in a cluster, because only one node can hold a client's SA")
+                report("needs [ipsec] addresses in a cluster, because only one node can hold a client's SA")
             }
-            _ if lac.allowed && config.is_enforced_by_source(lac) && is_overruled(lac, &rules) => mistake(
+            _ if lac.allowed && config.is_enforced_by_source(lac) && is_overruled(lac, &rules) => report(
                 "differs from that of an earlier [[lac]] that covers the same addresses, and the first one \
                  decides for all host names; give the profiles different addresses, or set [ipsec] addresses",
             ),
@@ -156,17 +156,17 @@ fn addresses(config: &Config, reader: &Reader) {
     // Skip these checks on a witness. It only votes, so it needs neither [anycast] nor a socket for LACs.
     let addresses = config.ipsec.addresses.iter().filter(|_| !config.is_witness());
     for (index, address) in addresses.enumerate() {
-        let mistake = |text: String| reader.mistake(&format!("ipsec.addresses[{index}]"), text);
+        let report = |text: String| reader.mistake(&format!("ipsec.addresses[{index}]"), text);
         let mut listened = config.node.listen.iter().map(|listen| listen.ip());
         let covers =
             |own: IpAddr| own == *address || own.is_unspecified() && own.is_ipv4() == address.is_ipv4();
         let mut anycast = config.anycast.iter().flat_map(|anycast| &anycast.addresses);
         if address.is_unspecified() || !listened.any(covers) {
-            mistake(format!(
+            report(format!(
                 "{address} is not an address on which the node listens; check node.listen"
             ));
         } else if config.cluster.is_some() && !anycast.any(|shared| shared == address) {
-            mistake(format!(
+            report(format!(
                 "add {address} to [anycast] addresses too, so that a node can announce it"
             ));
         }
@@ -242,18 +242,18 @@ mod tests {
         let by_name = "[[lac]]\nname = \"named\"\nhost_name = \"bras-*\"\n";
         let narrow = REMOTE.replace('*', "vpn-*");
         let over_ipv6 = ROUTED.replace("10.0.0.0/8", "2001:db8::/32");
-        let elsewhere = "[node]\nlisten = [\"192.0.2.1:1701\"]\n";
+        let other_listen = "[node]\nlisten = [\"192.0.2.1:1701\"]\n";
         for (parts, error) in [
             ([by_name, REMOTE], "differs from that of an earlier"),
             ([&narrow, CARRIER], "differs from that of an earlier"),
             ([&over_ipv6, ""], "needs the peers' IPv4 addresses"),
             (
-                [elsewhere, OWN_ADDRESS],
+                [other_listen, OWN_ADDRESS],
                 "not an address on which the node listens",
             ),
         ] {
-            let said = parse(&parts).unwrap_err();
-            assert!(said.contains(error), "{said}");
+            let message = parse(&parts).unwrap_err();
+            assert!(message.contains(error), "{message}");
         }
         assert!(parse(&[OWN_ADDRESS, by_name, REMOTE]).is_ok());
     }

@@ -173,13 +173,13 @@ fn users(config: &Config, own: &BTreeSet<IpAddr>, reader: &Reader) {
         ] {
             let Some(prefix) = prefix else { continue };
             let key = format!("user[{index}].{key}");
-            let unfit = length_or_address_error(own, prefix, ipv6.link_prefix == Some(prefix));
-            if let Some(text) = unfit.or_else(|| pool_overlap_error(&pools, prefix)) {
+            let error = length_or_address_error(own, prefix, ipv6.link_prefix == Some(prefix));
+            if let Some(text) = error.or_else(|| pool_overlap_error(&pools, prefix)) {
                 reader.mistake(&key, text);
             }
             // A user's link prefix may lie inside the same user's delegated prefix.
-            let anothers = |(_, (holder, _)): &(IpNet, &(usize, &str))| *holder != index;
-            if let Some((_, (_, other))) = fixed.overlapping(prefix).find(anothers) {
+            let is_foreign = |(_, (holder, _)): &(IpNet, &(usize, &str))| *holder != index;
+            if let Some((_, (_, other))) = fixed.overlapping(prefix).find(is_foreign) {
                 reader.mistake(
                     &key,
                     format!("{prefix} overlaps a prefix of the user \"{other}\""),
@@ -238,7 +238,7 @@ mod tests {
              [[user]]\nname = \"ada\"\npassword = \"p\"\n{user}\n"
         );
         Config::parse(Path::new("test.toml"), &text, std::iter::empty()).map_err(|error| match error {
-            LoadError::Mistakes(mistakes) => mistakes.into_iter().map(|mistake| mistake.text).collect(),
+            LoadError::Mistakes(errors) => errors.into_iter().map(|mistake| mistake.text).collect(),
             other => vec![other.to_string()],
         })
     }
@@ -269,7 +269,7 @@ mod tests {
                 .expect_err("a mistake")
                 .join("\n")
         };
-        for (keys, said) in [
+        for (keys, expected) in [
             ("", "is missing; a pool needs"),
             ("link_prefixes = [\"2001:db8:9::/65\"]", "is too small"),
             ("delegated_prefixes = [\"2001:db8:9::/60\"]", "is too small"),
@@ -290,7 +290,7 @@ mod tests {
             ),
         ] {
             let text = pool(keys);
-            assert!(text.contains(said), "{keys}: {text}");
+            assert!(text.contains(expected), "{keys}: {text}");
         }
     }
 
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn invalid_user_prefixes_are_reported() {
-        for (user, said) in [
+        for (user, expected) in [
             ("link_prefix = \"2001:db8:f::/60\"", "must be a /64"),
             (
                 "delegated_prefix = \"2001:db8:200::/48\"",
@@ -330,9 +330,9 @@ mod tests {
             ),
         ] {
             let text = parse(DUAL_STACK_POOL, user).expect_err("a mistake").join("\n");
-            assert!(text.contains(said), "{user}: {text}");
+            assert!(text.contains(expected), "{user}: {text}");
         }
         let one_number = "link_prefix = \"2001:db8:f::/64\"\ndelegated_prefix = \"2001:db8:f::/56\"";
-        parse(DUAL_STACK_POOL, one_number).expect("a part of his own is his");
+        parse(DUAL_STACK_POOL, one_number).expect("a user's own prefixes may overlap");
     }
 }

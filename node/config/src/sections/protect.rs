@@ -50,7 +50,7 @@ impl Config {
     pub fn open_to_subscribers(&self) -> Vec<Rule> {
         let gateways = self.ipv4_pools().map(|pool| {
             let rule = format!("permit in icmp from any to {} icmptypes 8", pool.gateway);
-            rule.parse().expect("a rule as the manual has them")
+            rule.parse().expect("valid rule")
         });
         let portals = self
             .filters

@@ -304,7 +304,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     let mut trunks: HashMap<&str, HashMap<Option<u16>, &str>> = HashMap::new();
     let mut identities = HashSet::new();
     for (index, wire) in config.pseudowires.iter().enumerate() {
-        let mistake = |key: &str, text: String| reader.mistake(&format!("pseudowire[{index}].{key}"), text);
+        let report = |key: &str, text: String| reader.mistake(&format!("pseudowire[{index}].{key}"), text);
         let used = trunks.entry(&wire.trunk).or_default();
         let overlapping = used
             .get(&wire.vlan)
@@ -315,11 +315,11 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
                 "{} is already used by the pseudowire \"{other}\"; each needs a VLAN of its own",
                 wire.attachment()
             );
-            mistake("trunk", text);
+            report("trunk", text);
         }
         used.insert(wire.vlan, &wire.name);
         if config.tun.name == wire.trunk {
-            mistake(
+            report(
                 "trunk",
                 format!(
                     "{} is the TUN device; use a separate interface as the trunk",
@@ -335,13 +335,13 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
             Signalling::Keyed => ("source", format!("{:?}", wire.source)),
         };
         if !identities.insert((wire.peer, identity.clone())) {
-            mistake(
+            report(
                 identity.0,
                 "is already used by another pseudowire of the same peer".to_owned(),
             );
         }
-        references(config, wire, mistake);
-        peer(config, wire, mistake);
+        references(config, wire, report);
+        peer(config, wire, report);
     }
     if trunks.len() > TRUNKS_MAX {
         reader.mistake(
@@ -351,11 +351,11 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     }
 }
 
-fn references(config: &Config, wire: &PseudowireConfig, mistake: impl Fn(&str, String)) {
+fn references(config: &Config, wire: &PseudowireConfig, report: impl Fn(&str, String)) {
     if let Some(name) = &wire.policy {
         match config.policies.iter().find(|policy| policy.name == *name) {
-            None => mistake("policy", format!("there is no [[policy]] named \"{name}\"")),
-            Some(policy) if policy.follows_line() => mistake(
+            None => report("policy", format!("there is no [[policy]] named \"{name}\"")),
+            Some(policy) if policy.follows_line() => report(
                 "policy",
                 format!(
                     "\"{name}\" follows the speed of the line, which does not apply to Ethernet; use a policy with fixed rates"
@@ -365,7 +365,7 @@ fn references(config: &Config, wire: &PseudowireConfig, mistake: impl Fn(&str, S
                 if policy.filters.is_empty()
                     && policy.session_timeout.is_zero()
                     && policy.idle_timeout.is_zero() => {}
-            Some(_) => mistake(
+            Some(_) => report(
                 "policy",
                 format!(
                     "\"{name}\" has filters or timeouts, which do not apply to Ethernet; use a policy with rates only"
@@ -380,26 +380,26 @@ fn references(config: &Config, wire: &PseudowireConfig, mistake: impl Fn(&str, S
             .any(|server| server.group == **group && server.acct_port != 0)
     };
     if let Some(group) = wire.accounting.as_ref().filter(|group| !is_group(group)) {
-        mistake(
+        report(
             "accounting",
             format!("there is no [[radius]] with group = \"{group}\" and an accounting port"),
         );
     }
 }
 
-fn peer(config: &Config, wire: &PseudowireConfig, mistake: impl Fn(&str, String)) {
+fn peer(config: &Config, wire: &PseudowireConfig, report: impl Fn(&str, String)) {
     if let Some(name) = &wire.lac {
         match config.lac_named(name) {
-            None => mistake("lac", format!("there is no [[lac]] named \"{name}\"")),
+            None => report("lac", format!("there is no [[lac]] named \"{name}\"")),
             Some(lac) if !lac.versions.contains(&Version::V3) => {
-                mistake("lac", format!("add 3 to versions in the [[lac]] \"{name}\""))
+                report("lac", format!("add 3 to versions in the [[lac]] \"{name}\""))
             }
-            Some(lac) if wire.peer.is_some_and(|peer| !lac.matches_address(peer)) => mistake(
+            Some(lac) if wire.peer.is_some_and(|peer| !lac.matches_address(peer)) => report(
                 "peer",
                 format!("is not among the addresses of the [[lac]] \"{name}\""),
             ),
             Some(lac) if wire.signalling == Signalling::Dial && lac.ipsec == LacIpsec::Required => {
-                mistake(
+                report(
                     "signalling",
                     "a peer that uses IPsec in transport mode cannot be dialled; use \"answer\"".to_owned(),
                 );
@@ -415,13 +415,13 @@ fn peer(config: &Config, wire: &PseudowireConfig, mistake: impl Fn(&str, String)
                 .is_none_or(|source| listen.ip().is_unspecified() || listen.ip() == source)
     };
     if !config.node.listen.iter().any(listens) {
-        mistake(
+        report(
             "peer",
             "[node] listen has no address of this family, or does not include source".to_owned(),
         );
     }
     if wire.is_static() && config.ipsec_mode(wire.source.unwrap_or(peer), peer).is_some() {
-        mistake("peer", "a [[lac]] demands IPsec of this address, and a static pseudowire cannot use IPsec; use signalling".to_owned());
+        report("peer", "a [[lac]] demands IPsec of this address, and a static pseudowire cannot use IPsec; use signalling".to_owned());
     }
 }
 

@@ -95,11 +95,11 @@ mod tests {
     fn quality_monitoring_defaults_to_off_if_echoes_and_history_are_off() {
         let off = "[ppp]\necho_interval = '0s'\n[history]\ndays = 0\n";
         let of = |text: &str| {
-            parse(text).map(|it| {
+            parse(text).map(|config| {
                 (
-                    it.probe_interval(Some("a")).as_secs(),
-                    it.quality.hours,
-                    it.quality.days,
+                    config.probe_interval(Some("a")).as_secs(),
+                    config.quality.hours,
+                    config.quality.days,
                 )
             })
         };

@@ -345,14 +345,14 @@ mod tests {
 
     fn parse(text: &str) -> Result<Config, Vec<String>> {
         Config::parse(Path::new("h.toml"), text, []).map_err(|error| match error {
-            LoadError::Mistakes(mistakes) => mistakes.iter().map(ToString::to_string).collect(),
+            LoadError::Mistakes(errors) => errors.iter().map(ToString::to_string).collect(),
             LoadError::Read { .. } => unreachable!("parse reads nothing"),
         })
     }
 
     #[test]
     fn server_group_is_chosen_by_realm_then_lac_then_default() {
-        let config = parse(&format!("{BASE}{SERVERS}[aaa]\nradius = [\"default\"]\n")).expect("no mistake");
+        let config = parse(&format!("{BASE}{SERVERS}[aaa]\nradius = [\"default\"]\n")).expect("valid config");
         let groups = |profile: &str, name: &str| config.radius_groups(profile, name.as_bytes()).to_vec();
         assert_eq!(groups("b", "bob"), ["default"]);
         assert_eq!(groups("a", "bob"), ["of-lac"]);
@@ -365,14 +365,14 @@ mod tests {
     #[test]
     fn only_local_users_apply_without_radius_servers() {
         let text = BASE.replace("radius = [\"of-lac\"]\n", "");
-        let config = parse(&text).expect("no mistake");
+        let config = parse(&text).expect("valid config");
         assert_eq!(config.aaa.local, LocalUse::Only);
         assert!(config.radius_groups("b", b"bob").is_empty());
     }
 
     #[test]
     fn default_is_all_server_groups_in_file_order() {
-        let config = parse(&format!("{BASE}{SERVERS}")).expect("no mistake");
+        let config = parse(&format!("{BASE}{SERVERS}")).expect("valid config");
         assert_eq!(config.aaa.radius, ["default", "of-lac", "of-realm"]);
     }
 
@@ -410,7 +410,7 @@ mod tests {
 
     #[test]
     fn debug_output_hides_the_radius_secret() {
-        let config = parse(&format!("{BASE}{}", SERVERS.replace("\"s\"", "\"hush\""))).expect("no mistake");
+        let config = parse(&format!("{BASE}{}", SERVERS.replace("\"s\"", "\"hush\""))).expect("valid config");
         assert!(!format!("{config:?}").contains("hush"));
     }
 }

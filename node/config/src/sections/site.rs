@@ -151,54 +151,54 @@ pub(crate) fn check(config: &Config, own: &InfrastructureAddresses, reader: &Rea
     let lacs: HashSet<&String> = config.lacs.iter().map(|lac| &lac.name).collect();
     let listen: HashSet<_> = config.node.listen.iter().collect();
     for (index, site) in config.sites.iter().enumerate() {
-        let mistake = |key: &str, text: String| reader.mistake(&format!("site[{index}].{key}"), text);
+        let report = |key: &str, text: String| reader.mistake(&format!("site[{index}].{key}"), text);
         if forwards.contains(&site.name) {
-            mistake(
+            report(
                 "name",
                 format!("\"{}\" is already used by a [[forward]]", site.name),
             );
         }
         if super::forward::is_radius_tunnel_name(&site.name) {
-            mistake("name", super::forward::RESERVED_NAME_MESSAGE.to_owned());
+            report("name", super::forward::RESERVED_NAME_MESSAGE.to_owned());
         }
         let addresses = || site.endpoints.iter().filter_map(LnsAddressOrHostname::address);
         if let Some(own) = addresses().find(|end| listen.contains(end)) {
-            mistake("endpoints", format!("{own} is this node's own listen address"));
+            report("endpoints", format!("{own} is this node's own listen address"));
         }
         if let Some(name) = site.lac.as_ref().filter(|name| !lacs.contains(name)) {
-            mistake("lac", format!("there is no [[lac]] named \"{name}\""));
+            report("lac", format!("there is no [[lac]] named \"{name}\""));
         }
         let policy = site.policy.as_ref();
         if let Some(name) = policy.filter(|name| !policies.contains(name)) {
-            mistake("policy", format!("there is no [[policy]] named \"{name}\""));
+            report("policy", format!("there is no [[policy]] named \"{name}\""));
         }
         if config
             .policies
             .iter()
-            .any(|it| Some(&it.name) == policy && it.follows_line())
+            .any(|entry| Some(&entry.name) == policy && entry.follows_line())
         {
-            mistake(
+            report(
                 "policy",
                 "follows the speed of the line, which a site does not have; use a policy with fixed rates"
                     .to_owned(),
             );
         }
         if site.routes.len() > ROUTES_MAX {
-            mistake("routes", format!("has more than {ROUTES_MAX} routes"));
+            report("routes", format!("has more than {ROUTES_MAX} routes"));
         }
         for (position, route) in site.routes.iter().enumerate().take(ROUTES_MAX) {
             let key = format!("routes[{position}]");
             let net = route.net;
             if let Some(end) = addresses().find(|end| net.contains(&end.ip())) {
                 let end = end.ip();
-                mistake(
+                report(
                     &key,
                     format!("{net} contains {end}, the tunnel endpoint of this site"),
                 );
             } else if let Some(why) = own.forbids(&net) {
-                mistake(&key, format!("{net} cannot be routed to a remote site: {why}"));
+                report(&key, format!("{net} cannot be routed to a remote site: {why}"));
             } else if site.routes[..position].iter().any(|earlier| earlier.net == net) {
-                mistake(&key, format!("{net} is listed twice"));
+                report(&key, format!("{net} is listed twice"));
             }
         }
     }
@@ -229,16 +229,16 @@ mod tests {
     #[test]
     fn site_section_is_parsed() {
         let keys = "name = \"berlin\"\nendpoints = [\"192.0.2.8\"]\nroutes = [\"10.2.0.0/16\", \"2001:db8:2::/48\"]\n";
-        let config = parse(keys).expect("it is right");
-        let site = config.site("berlin").expect("it is there");
-        assert_eq!(site.endpoints, ["192.0.2.8:1701".parse().expect("an address")]);
+        let config = parse(keys).expect("valid config");
+        let site = config.site("berlin").expect("site exists");
+        assert_eq!(site.endpoints, ["192.0.2.8:1701".parse().expect("valid address")]);
         assert_eq!((site.routes.len(), site.ipv4, site.prefix), (2, true, false));
     }
 
     #[test]
     fn invalid_site_settings_are_reported() {
         let end = "endpoints = [\"192.0.2.8\"]\n";
-        for (keys, said) in [
+        for (keys, expected) in [
             ("name = \"a\"\n".to_owned(), "from 1 to 16 addresses"),
             (
                 format!("name = \"taken\"\n{end}"),
@@ -275,8 +275,8 @@ mod tests {
                 "would carry no traffic",
             ),
         ] {
-            let told = parse(&keys).map(|_| ()).expect_err(&keys);
-            assert!(told.contains(said), "{keys}: {told}");
+            let error = parse(&keys).map(|_| ()).expect_err(&keys);
+            assert!(error.contains(expected), "{keys}: {error}");
         }
     }
 }

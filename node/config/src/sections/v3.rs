@@ -224,8 +224,8 @@ mod tests {
             ("", "sequencing = true", "applies only to L2TPv3"),
             ("", "versions = [2, 3]\ntransport = 'ip'", "needs versions = [3]"),
         ] {
-            let said = parse(lac, site).expect_err(error);
-            assert!(said.contains(error), "{said}");
+            let message = parse(lac, site).expect_err(error);
+            assert!(message.contains(error), "{message}");
         }
     }
 

@@ -250,10 +250,10 @@ mod tests {
         test_config::with("[web]\nlisten = [\"[::1]:80\", \"127.1.2.3:80\"]\n");
         test_config::with("[web]\nlisten = [\"0.0.0.0:80\"]\ncertificate = \"/a\"\nkey = \"/b\"\n");
         for address in ["0.0.0.0:80", "[::]:80", "192.0.2.1:80"] {
-            let said = test_config::parse(&format!("[web]\nlisten = [\"{address}\"]\n"))
+            let error = test_config::parse(&format!("[web]\nlisten = [\"{address}\"]\n"))
                 .unwrap_err()
                 .to_string();
-            assert!(said.contains("clear text"), "{said}");
+            assert!(error.contains("clear text"), "{error}");
         }
     }
 
@@ -277,8 +277,8 @@ mod tests {
             ),
         ];
         for (text, hint) in wrong {
-            let said = test_config::parse(&text).unwrap_err().to_string();
-            assert!(said.contains(hint) && !said.contains("my secret"), "{said}");
+            let error = test_config::parse(&text).unwrap_err().to_string();
+            assert!(error.contains(hint) && !error.contains("my secret"), "{error}");
         }
         let config = test_config::with(&account("a", &token()));
         assert!(

@@ -125,7 +125,7 @@ mod tests {
         let text = with("[ppp]\naddress_conflict = \"replace\"\n")
             + "[[user]]\nname = \"ada\"\npassword = \"x\"\naddress = \"203.0.113.7\"\n\
                routes = [\"192.0.2.0/28 5\", \"2001:db8::/48\"]\n";
-        let config = parse(&text).expect("no mistake");
+        let config = parse(&text).expect("valid config");
         assert_eq!(config.ppp.address_conflict, AddressConflict::Replace);
         let routes: Vec<_> = config.users[0]
             .routes
@@ -151,7 +151,7 @@ mod tests {
         };
         for block in ["100.64.0.0/10", "2001:db8::/32"] {
             assert_eq!(
-                with_block(block).expect("no mistake").whole_networks()[1].to_string(),
+                with_block(block).expect("valid config").whole_networks()[1].to_string(),
                 block
             );
         }

@@ -10,19 +10,18 @@ const UNITS: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3
 
 /// Parses a duration. The error message shows the valid forms.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let mistake =
-        || format!("must be a duration such as \"500ms\", \"60s\", \"5m\" or \"1h\", not \"{text}\"");
+    let error = || format!("must be a duration such as \"500ms\", \"60s\", \"5m\" or \"1h\", not \"{text}\"");
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().map_err(|_| mistake())?;
+    let number: u64 = number.parse().map_err(|_| error())?;
     let (_, factor) = UNITS
         .iter()
         .find(|(name, _)| *name == unit.trim())
-        .ok_or_else(mistake)?;
+        .ok_or_else(error)?;
     number
         .checked_mul(*factor)
         .map(Duration::from_millis)
-        .ok_or_else(mistake)
+        .ok_or_else(error)
 }
 
 /// The inverse of [`parse`]. Uses the largest unit that is exact, and drops fractions of a millisecond.

@@ -112,7 +112,7 @@ mod tests {
             assert_eq!(parse(text).as_deref(), Ok(text));
         }
         assert_eq!(parse("LNS-1.Example.:1710").as_deref(), Ok("lns-1.example.:1710"));
-        for (text, says) in [
+        for (text, expected) in [
             ("10.0.0.1", "needs a port: \"10.0.0.1:1710\""),
             ("2001:db8::1", "needs a port: \"[2001:db8::1]:1710\""),
             ("lns-1", "needs a port: \"lns-1:1710\""),
@@ -126,7 +126,7 @@ mod tests {
             ("", "must be"),
         ] {
             let error = parse(text).expect_err(text);
-            assert!(error.contains(says), "{text}: {error}");
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 }

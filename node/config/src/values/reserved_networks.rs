@@ -154,7 +154,7 @@ pub fn overlapping_reserved_range(net: &IpNet) -> Option<&'static str> {
 
 /// Returns all reserved ranges.
 pub fn reserved_ranges() -> impl Iterator<Item = IpNet> {
-    let parse = |net: &str| net.parse().expect("the table of them is well formed");
+    let parse = |net: &str| net.parse().expect("built-in networks are valid");
     RESERVED_RANGES.iter().map(move |(net, _)| parse(net))
 }
 
@@ -215,7 +215,10 @@ mod tests {
     fn own() -> InfrastructureAddresses {
         InfrastructureAddresses::default()
             .and([192, 0, 2, 1].into(), "the anycast address")
-            .and("2001:db8::1".parse().expect("an address"), "the anycast address")
+            .and(
+                "2001:db8::1".parse().expect("valid address"),
+                "the anycast address",
+            )
     }
 
     fn with_route(net: &str) -> SubscriberProfile {
@@ -279,13 +282,13 @@ mod tests {
     #[test]
     fn netmask_that_covers_a_pool_fixed_block_or_own_address_creates_no_route() {
         let text = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/16\"]\n[[lac]]\nname = \"a\"\nhost_name = \"a*\"\n";
-        let mut config = Config::parse(std::path::Path::new("h.toml"), text, []).expect("no mistake");
+        let mut config = Config::parse(std::path::Path::new("h.toml"), text, []).expect("valid config");
         config.login.fixed_blocks = vec!["198.51.100.0/24".parse().expect("a network")];
         let route = |net: &str| route_of_netmask(&config, &own(), net.parse().expect("a network"));
-        assert_eq!(route("100.64.3.0/24"), None, "of a pool");
-        assert_eq!(route("100.0.0.0/8"), None, "around a pool");
-        assert_eq!(route("198.51.100.0/24"), None, "of a block");
-        assert_eq!(route("192.0.2.0/24"), None, "with an address of ours");
+        assert_eq!(route("100.64.3.0/24"), None, "inside a pool");
+        assert_eq!(route("100.0.0.0/8"), None, "covers a pool");
+        assert_eq!(route("198.51.100.0/24"), None, "inside a block");
+        assert_eq!(route("192.0.2.0/24"), None, "contains a local address");
         let net = "198.51.100.8/29".parse().expect("a network");
         assert_eq!(route("198.51.100.8/29"), Some(Route { net, metric: 0 }));
     }

@@ -70,8 +70,8 @@ impl OutputExecutor {
                         .insert(ids, SessionActor::start(self.clone(), ids))
                 }
                 Output::StopSession(ids) => _ = self.sessions.borrow_mut().remove(&ids),
-                Output::Deliver(mail) => self.deliver(mail, false),
-                Output::Offer(mail) => self.deliver(mail, true),
+                Output::Deliver(message) => self.deliver(message, false),
+                Output::Offer(message) => self.deliver(message, true),
                 Output::Later(..) | Output::Restart => own(output),
                 // If the packet thread's queue is full, the drop is counted there.
                 Output::Control {
@@ -91,7 +91,7 @@ impl OutputExecutor {
                     let _ = node.dataplane.queue_ppp(route, frame, fresh_until);
                     self.wake_soon();
                 }
-                Output::AskRadius(ask, taker) => node.radius.ask(*ask, taker),
+                Output::AskRadius(request, callback) => node.radius.ask(*request, callback),
                 Output::InspectRadius(ids, login) => {
                     let input = SessionInput::RadiusPending(login, node.radius.discarded(radius_token(ids)));
                     self.deliver(ActorMessage::Session(ids, input), false);
@@ -101,8 +101,8 @@ impl OutputExecutor {
         }
     }
 
-    fn deliver(&self, mail: ActorMessage, may_drop: bool) {
-        let is_dropped = match mail {
+    fn deliver(&self, message: ActorMessage, may_drop: bool) {
+        let is_dropped = match message {
             ActorMessage::Tunnel(id, input) => send_or_drop(self.tunnels.borrow().get(&id), input, may_drop),
             ActorMessage::Session(ids, input) => {
                 send_or_drop(self.sessions.borrow().get(&ids), input, may_drop)

@@ -51,7 +51,7 @@ impl Handler<SessionInput> for SessionActor {
         self.shell.run(work, |own| match own {
             Output::Later(delay, ActorMessage::Session(_, input)) => _ = ctx.notify_later(input, delay),
             Output::Restart => ctx.stop(),
-            _ => unreachable!("a session schedules mail only for itself"),
+            _ => unreachable!("a session schedules messages only for itself"),
         });
     }
 }

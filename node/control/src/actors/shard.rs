@@ -70,10 +70,10 @@ impl tokio_stream::Stream for InboxStream {
 #[derive(Debug)]
 pub struct ShardActor {
     engine: ShardEngine,
-    shell: Rc<OutputExecutor>,
+    executor: Rc<OutputExecutor>,
     inbox: Arc<Mutex<Inbox>>,
     /// Reports this thread's progress to the health monitor.
-    pulse: Arc<ProgressReporter>,
+    progress: Arc<ProgressReporter>,
     /// Dropped with the actor, which signals its end to the server.
     _alive: oneshot::Sender<()>,
 }
@@ -85,23 +85,23 @@ impl ShardActor {
         index: usize,
         inbox: Arc<Mutex<Inbox>>,
         alive: oneshot::Sender<()>,
-        pulse: Arc<ProgressReporter>,
+        progress: Arc<ProgressReporter>,
     ) -> Self {
-        let shell = OutputExecutor::new(node, index);
+        let executor = OutputExecutor::new(node, index);
         Self {
-            engine: ShardEngine::new(shell.context.clone()),
-            shell,
+            engine: ShardEngine::new(executor.context.clone()),
+            executor,
             inbox,
-            pulse,
+            progress,
             _alive: alive,
         }
     }
 
     fn run(&mut self, work: impl FnOnce(&mut ShardEngine)) {
-        self.pulse.beat(clock::since_boot());
-        self.shell.run(
+        self.progress.beat(clock::since_boot());
+        self.executor.run(
             || work(&mut self.engine),
-            |_| unreachable!("only tunnels and sessions restart or schedule mail"),
+            |_| unreachable!("only tunnels and sessions restart or schedule messages"),
         );
     }
 }

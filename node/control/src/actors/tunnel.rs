@@ -51,7 +51,7 @@ impl Handler<TunnelInput> for TunnelActor {
         self.shell.run(work, |own| match own {
             Output::Later(delay, ActorMessage::Tunnel(_, input)) => _ = ctx.notify_later(input, delay),
             Output::Restart => ctx.stop(),
-            _ => unreachable!("a tunnel schedules mail only for itself"),
+            _ => unreachable!("a tunnel schedules messages only for itself"),
         });
     }
 }

@@ -73,8 +73,8 @@ pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram
         busy.filter(|_| over == ExceededLimit::TableBusy)
             .unwrap_or(limit(over))
     };
-    let judgement = admission(shared).judge(shared.now().monotonic, &request, busy.is_some());
-    match judgement {
+    let decision = admission(shared).judge(shared.now().monotonic, &request, busy.is_some());
+    match decision {
         AdmissionDecision::Admitted => on_admitted(shard, &request),
         AdmissionDecision::Waits(over) => {
             shared.metrics.count(Counter::SccrqWaited);
@@ -141,20 +141,20 @@ pub fn evict_half_open(shard: &ShardContext) {
     if admission(shared).waiting() == 0 || exceeded_backlog_limit(shard).is_some() {
         return;
     }
-    half_open.retain(|(born, tunnel)| {
-        if *born + HALF_OPEN_EVICTION_TIMEOUT > now {
+    half_open.retain(|(created, tunnel)| {
+        if *created + HALF_OPEN_EVICTION_TIMEOUT > now {
             return true;
         }
         let Some(source) = source(*tunnel) else {
             return false;
         };
-        let gives_way = admission(shared).needs_place_of(source);
-        if gives_way {
+        let evict = admission(shared).needs_place_of(source);
+        if evict {
             shared.metrics.count(Counter::HalfOpenGaveWay);
             let (tunnel, order) = (*tunnel, TunnelCommand::GiveWay);
             shared.order_tunnel(tunnel, order);
         }
-        !gives_way
+        !evict
     });
 }
 
@@ -175,7 +175,10 @@ fn exceeded_backlog_limit(shard: &ShardContext) -> Option<Limit> {
 fn on_admitted(shard: &ShardContext, request: &PendingSccrq) {
     if open_tunnel(shard, request) {
         let now = shard.now().monotonic;
-        shard.starts.borrow_mut().note_tunnel(now, shard.table_took.get());
+        shard
+            .starts
+            .borrow_mut()
+            .note_tunnel(now, shard.commit_time.get());
     } else {
         admission(&shard.shared).half_open_ended(request.from.ip());
     }
@@ -193,9 +196,9 @@ fn open_tunnel(shard: &ShardContext, request: &PendingSccrq) -> bool {
     } = *request;
     let shared = &shard.shared;
     let config = shared.config.load();
-    let mut place = shared.directory.place();
+    let mut reservation = shared.directory.place();
     let mode = config.ipsec_mode(to.ip(), from.ip());
-    let Some(local) = draw_tunnel_id(shard, &mut place, mode) else {
+    let Some(local) = draw_tunnel_id(shard, &mut reservation, mode) else {
         // With IPsec transport mode, the SCCRQ cannot be relayed, because only this node has the client's
         // security association.
         if relayed || shared.cluster.is_none() || mode == Some(Mode::Transport) {
@@ -215,7 +218,7 @@ fn open_tunnel(shard: &ShardContext, request: &PendingSccrq) -> bool {
         Ok(InitialMessage::Request(candidate)) => {
             let claimed = on_candidate(shard, &config, local, &candidate, from, to, datagram);
             if claimed {
-                place.keep();
+                reservation.keep();
             }
             return claimed;
         }
@@ -304,8 +307,11 @@ fn on_candidate(
             if claimed {
                 let epoch = shared.table.published().own_epoch(local.group());
                 let proposed = epoch.is_some_and(|epoch| {
-                    let life = Life::first_of(epoch).get();
-                    let create = CreateTunnel { life, row: Some(row) };
+                    let generation = Life::first_of(epoch).get();
+                    let create = CreateTunnel {
+                        life: generation,
+                        row: Some(row),
+                    };
                     let reply = ProposalReplyTarget::Birth {
                         tunnel: local,
                         key: Some(key),
@@ -424,11 +430,11 @@ fn capacity_refusal(
     }
 }
 
-/// Picks an unpredictable free tunnel ID that maps to the shard of `place`, and to a tunnel group that this
+/// Picks an unpredictable free tunnel ID that maps to the shard of `reservation`, and to a tunnel group that this
 /// node owns. If few IDs are free, it takes the first one after a random ID.
 pub(super) fn draw_tunnel_id(
     shard: &ShardContext,
-    place: &mut TunnelReservation<'_>,
+    reservation: &mut TunnelReservation<'_>,
     ipsec: Option<Mode>,
 ) -> Option<TunnelId> {
     // Skip the tunnel groups that are about to move to another node.
@@ -437,11 +443,17 @@ pub(super) fn draw_tunnel_id(
         .filter(|group| !shard.shared.gate.departures.is_going(*group))
         .collect();
     let tiers = ipsec::preferred_groups(&shard.shared, ipsec, groups);
-    tiers.iter().find_map(|groups| draw_from(shard, place, groups))
+    tiers
+        .iter()
+        .find_map(|groups| draw_from(shard, reservation, groups))
 }
 
-fn draw_from(shard: &ShardContext, place: &mut TunnelReservation<'_>, groups: &[Group]) -> Option<TunnelId> {
-    let wanted = place.shard();
+fn draw_from(
+    shard: &ShardContext,
+    reservation: &mut TunnelReservation<'_>,
+    groups: &[Group],
+) -> Option<TunnelId> {
+    let wanted = reservation.shard();
     let shards = shard.shared.shards.len();
     let now_ms = shard.now().table_ms;
     let mut entropy = shard.entropy.borrow_mut();
@@ -455,13 +467,13 @@ fn draw_from(shard: &ShardContext, place: &mut TunnelReservation<'_>, groups: &[
                 & 0xff;
             TunnelId::new((group as u16) << 8 | index as u16)
         })
-        .find(|id| id.shard(shards) == wanted && place.draw(*id, now_ms));
+        .find(|id| id.shard(shards) == wanted && reservation.draw(*id, now_ms));
     drawn.or_else(|| {
         let ids = shard.shared.directory.ids();
         let random = entropy.next_u16();
         // Another shard may take the ID first. The search then continues.
         std::iter::from_fn(|| ids.find(groups, random, now_ms, |id| id.shard(shards) == wanted))
-            .find(|id| place.draw(*id, now_ms))
+            .find(|id| reservation.draw(*id, now_ms))
     })
 }
 

@@ -44,7 +44,7 @@ pub struct ShardContext {
     /// The tunnels that have an actor.
     pub(super) tunnels: RefCell<BTreeSet<TunnelId>>,
     /// The stored state of the tunnels that are still waiting to be restored from the session table.
-    pub(super) takeover: RefCell<RestoreQueue>,
+    pub(super) restores: RefCell<RestoreQueue>,
     /// The sessions that have an actor, or wait for one in `starts`.
     pub(super) sessions: RefCell<BTreeSet<SessionIds>>,
     pub(super) starts: RefCell<SetupPacer>,
@@ -55,11 +55,11 @@ pub struct ShardContext {
     /// Frames that arrived before their session had an actor.
     pub(super) early: RefCell<EarlyFrames>,
     /// When this process took over each tunnel group (a range of tunnel IDs) from another node.
-    pub(super) taken: RefCell<HashMap<Group, Now>>,
+    pub(super) taken_at: RefCell<HashMap<Group, Now>>,
     /// Packets that wait until a node owns their tunnel group.
     pub(super) held: owner_relay::HeldPackets,
     /// How long the session table took to accept the latest change from a tunnel of this shard.
-    pub(super) table_took: Cell<Duration>,
+    pub(super) commit_time: Cell<Duration>,
     /// About this many packets of admitted tunnels wait for this shard.
     pub(super) backlog: Cell<usize>,
     pub(super) entropy: RefCell<SeededRng>,
@@ -78,15 +78,15 @@ impl ShardContext {
             index,
             timers: RefCell::default(),
             tunnels: RefCell::default(),
-            takeover: RefCell::default(),
+            restores: RefCell::default(),
             sessions: RefCell::default(),
             starts: RefCell::default(),
             closing: RefCell::default(),
             half_open: RefCell::default(),
             early: RefCell::default(),
-            taken: RefCell::default(),
+            taken_at: RefCell::default(),
             held: RefCell::default(),
-            table_took: Cell::default(),
+            commit_time: Cell::default(),
             backlog: Cell::default(),
             entropy: RefCell::new(SeededRng::new(seed)),
             sites: RefCell::default(),
@@ -107,7 +107,7 @@ impl ShardContext {
 
     /// The earliest time at which a deadline of a tunnel or session can be due.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        let has_waiting = self.starts.borrow().has_waiting() || self.takeover.borrow().has_waiting();
+        let has_waiting = self.starts.borrow().has_waiting() || self.restores.borrow().has_waiting();
         let turn = has_waiting.then(|| self.now().monotonic + ShardEngine::TURN);
         turn.into_iter().chain(self.timers.borrow().poll_timeout()).min()
     }
@@ -118,7 +118,7 @@ impl ShardContext {
         match &output {
             Output::Deliver(ActorMessage::Tunnel(tunnel, _))
             | Output::Offer(ActorMessage::Tunnel(tunnel, _)) => {
-                let image = self.takeover.borrow_mut().take(*tunnel);
+                let image = self.restores.borrow_mut().take(*tunnel);
                 image
                     .into_iter()
                     .for_each(|image| self.send_to_tunnel(*tunnel, TunnelInput::Restore(image)));
@@ -139,11 +139,11 @@ impl ShardContext {
     }
 
     pub(super) fn send_to_session(&self, ids: SessionIds, input: impl Into<SessionInput>) {
-        let mail = match self.takeover.borrow().is_waiting(ids.0) {
+        let message = match self.restores.borrow().is_waiting(ids.0) {
             true => ActorMessage::Tunnel(ids.0, TunnelInput::ForSession(ids.1, Box::new(input.into()))),
             false => ActorMessage::Session(ids, input.into()),
         };
-        self.emit(Output::Deliver(mail));
+        self.emit(Output::Deliver(message));
     }
 
     pub(super) fn set_timer(&self, key: TimerKey, deadline: Option<Duration>) {

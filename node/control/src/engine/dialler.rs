@@ -97,10 +97,10 @@ fn shared_tunnel(shard: &ShardContext, target: &TargetLns, address: SocketAddr) 
     // A tunnel that was just opened is waited for, unless it is established and full already.
     let is_full = |tunnel: TunnelId| {
         let facts = shared.directory.tunnel(tunnel);
-        let with_room = shared
+        let available = shared
             .directory
             .dialled(&target.name, address, |id| id == tunnel, most);
-        facts.is_some_and(|facts| facts.state == TunnelState::Established) && with_room.is_none()
+        facts.is_some_and(|facts| facts.state == TunnelState::Established) && available.is_none()
     };
     if known.opening(now, &destination).is_none_or(is_full) {
         open(shard, &mut known, (target, address), None);
@@ -110,10 +110,7 @@ fn shared_tunnel(shard: &ShardContext, target: &TargetLns, address: SocketAddr) 
 
 /// Locks this process's health records of remote LNSs.
 pub fn endpoints(shared: &ControlPlaneState) -> MutexGuard<'_, EndpointHealth> {
-    shared
-        .endpoints
-        .lock()
-        .expect("nothing panics with the endpoints locked")
+    shared.endpoints.lock().expect("lock is not poisoned")
 }
 
 fn open(
@@ -130,8 +127,8 @@ fn open(
     }
     // The reservation is released on return. The table thread counts the tunnel once its row exists, and rejects an ID
     // that is in use by then.
-    let mut place = shared.directory.place();
-    let Some(local) = accept::draw_tunnel_id(shard, &mut place, mode) else {
+    let mut reservation = shared.directory.place();
+    let Some(local) = accept::draw_tunnel_id(shard, &mut reservation, mode) else {
         return;
     };
     let destination = TunnelDestination::new(&target.name, address, &target.offer);
@@ -153,8 +150,8 @@ fn open(
 
 /// Creates the tunnel that holds a static pseudowire.
 pub(super) fn open_static(shard: &ShardContext, name: &str, ends: (Option<SocketAddr>, SocketAddr)) {
-    let mut place = shard.shared.directory.place();
-    if let Some(local) = accept::draw_tunnel_id(shard, &mut place, None) {
+    let mut reservation = shard.shared.directory.place();
+    if let Some(local) = accept::draw_tunnel_id(shard, &mut reservation, None) {
         create(
             &shard.shared,
             local,
@@ -246,7 +243,7 @@ pub fn on_closed(
     let endpoint = facts.map_or(peer, |facts| facts.dialled_address());
     let cause = relayed_avps::describe_tunnel_close(closed);
     let is_late = |result: &ResultCode| result.text == NOT_IN_TIME.as_bytes();
-    let is_wished = |result: &ResultCode| {
+    let is_deliberate = |result: &ResultCode| {
         [stop_result::GENERAL_REQUEST, stop_result::SHUTTING_DOWN].contains(&result.result)
             && !is_late(result)
     };
@@ -255,7 +252,7 @@ pub fn on_closed(
         other => matches!(other, CloseReason::NoAnswer),
     };
     let is_expected = match closed {
-        CloseReason::Local(result) => is_wished(result),
+        CloseReason::Local(result) => is_deliberate(result),
         other => matches!(other, CloseReason::TieLost),
     };
     let now = shared.now().monotonic;

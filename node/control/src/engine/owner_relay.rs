@@ -160,11 +160,11 @@ pub fn receive_relayed(shard: &ShardContext, epoch: Epoch, packet: InboundMessag
 /// Whether a packet for one of this node's tunnels arrives too late: its group is being handed over, and the table
 /// would reject any further change from this node.
 pub fn is_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: &InboundMessage) -> bool {
-    let is_said_by_lac = matches!(
+    let is_from_lac = matches!(
         packet,
         InboundMessage::Control { .. } | InboundMessage::Ppp { .. }
     );
-    is_said_by_lac
+    is_from_lac
         && shard.shared.gate.departures.is_leaving(tunnel.group())
         && shard.shared.table.published().owns(tunnel)
 }
@@ -308,7 +308,7 @@ mod tests {
         let moved = first.iter().zip(&again).filter(|(first, again)| first != again);
         assert!(
             moved.count() <= 2,
-            "only where the last ids of a group were given away"
+            "an ID changes only if its group ran out of IDs"
         );
         assert_eq!(BTreeSet::from_iter(first), BTreeSet::from(groups));
     }

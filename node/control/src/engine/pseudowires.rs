@@ -40,7 +40,7 @@ const RECONCILE_INTERVAL: Duration = Duration::from_secs(5);
 /// starts without it.
 #[derive(Debug, Default)]
 pub struct PseudowireDialState {
-    next_look: Duration,
+    next_poll: Duration,
     next_comparison: Duration,
     /// The configuration and the circuit index's change counter at the last comparison.
     compared: (Weak<Config>, u64),
@@ -53,10 +53,10 @@ pub struct PseudowireDialState {
 pub fn poll(shard: &ShardContext) {
     let (shared, now) = (&shard.shared, shard.now().monotonic);
     let mut state = shard.pseudowires.borrow_mut();
-    if now < state.next_look {
+    if now < state.next_poll {
         return;
     }
-    state.next_look = now + POLL_INTERVAL;
+    state.next_poll = now + POLL_INTERVAL;
     let (config, circuits) = (shared.config.load_full(), shared.directory.circuits());
     let changes = circuits.changes();
     let is_same = state.compared.1 == changes && Weak::as_ptr(&state.compared.0) == Arc::as_ptr(&config);
@@ -111,8 +111,7 @@ pub fn carrying_tunnel(
 impl PseudowireDialState {
     fn open(&mut self, shard: &ShardContext, config: &Config, wire: &PseudowireConfig) {
         let (shared, now) = (&shard.shared, shard.now().monotonic);
-        let is_due =
-            |patience: &mut RedialBackoff| patience.dials(now, shard.entropy.borrow_mut().next_u16());
+        let is_due = |backoff: &mut RedialBackoff| backoff.dials(now, shard.entropy.borrow_mut().next_u16());
         let Some(peer) = wire.peer else { return };
         match carrying_tunnel(shared, config, wire) {
             Some((tunnel, facts)) => {
@@ -182,7 +181,7 @@ impl PseudowireDialState {
                     .get_mut(&name)
                     .into_iter()
                     .chain(of_tunnel)
-                    .for_each(|patience| patience.note_up(now));
+                    .for_each(|backoff| backoff.note_up(now));
             }
         }
     }

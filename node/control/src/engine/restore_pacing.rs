@@ -67,7 +67,9 @@ mod tests {
 
     #[test]
     fn large_failover_is_restored_in_batches_and_delays_no_new_tunnel() {
-        let (mut takeover, id) = (RestoreQueue::default(), |id| TunnelId::new(id).expect("not zero"));
+        let (mut queue, id) = (RestoreQueue::default(), |id| {
+            TunnelId::new(id).expect("nonzero ID")
+        });
         let half = SESSIONS_PER_TURN / 2;
         let at_once = [
             (1, half),
@@ -87,12 +89,12 @@ mod tests {
                 resting: Vec::new(),
                 replaced: Vec::new(),
             };
-            takeover.offer(id(number), Box::new(image)).is_some()
+            queue.offer(id(number), Box::new(image)).is_some()
         });
         assert_eq!(at_once, [true, true, false, false, true, false, false]);
-        assert!(takeover.take(id(6)).is_some());
-        let turns = [(); 2].map(|()| Vec::from_iter(takeover.take_due().iter().map(|(id, _)| id.get())));
+        assert!(queue.take(id(6)).is_some());
+        let turns = [(); 2].map(|()| Vec::from_iter(queue.take_due().iter().map(|(id, _)| id.get())));
         assert_eq!(turns, [vec![3], vec![4, 7]]);
-        assert!(!takeover.has_waiting());
+        assert!(!queue.has_waiting());
     }
 }

@@ -50,8 +50,8 @@ pub(super) fn refresh_state(shard: &ShardContext) {
     let mut state = shard.ride_through.borrow_mut();
     let resumes = state.decision.mode.pauses_tunnels() && !decision.mode.pauses_tunnels();
     if resumes || (outage.is_some() && outage != state.outage) {
-        let (tunnels, takeover) = (shard.tunnels.borrow(), shard.takeover.borrow());
-        for (index, tunnel) in (0..).zip(tunnels.iter().filter(|tunnel| !takeover.is_waiting(**tunnel))) {
+        let (tunnels, restores) = (shard.tunnels.borrow(), shard.restores.borrow());
+        for (index, tunnel) in (0..).zip(tunnels.iter().filter(|tunnel| !restores.is_waiting(**tunnel))) {
             shard.set_timer(
                 TimerKey::Tunnel(*tunnel),
                 Some(now.monotonic + WAKE_SPACING * index),

@@ -106,14 +106,14 @@ pub struct SessionEngine {
     /// others.
     data_packets_seen: (u64, u64),
     /// When the last frame from the subscriber arrived, as time since boot.
-    heard: Option<Duration>,
+    last_received: Option<Duration>,
     panics: PanicHistory,
     /// How many changes the table has rejected since it last accepted one.
     refusals: u32,
     traced: TraceBuffer,
     /// Set when the table has rejected a change. The tunnel then ignores this session's updates until the
     /// restored core sends [`SessionRequest::BegunAnew`].
-    begins_anew: bool,
+    restarting: bool,
     /// The core keeps panicking, so the session waits for its tunnel to clear it.
     given_up: bool,
     /// Whether this session was reported to the tunnel as stuck in IPCP or IPV6CP.
@@ -121,7 +121,7 @@ pub struct SessionEngine {
     /// The session is being ended because of its expiry date.
     has_expired: bool,
     /// Set if the session is switched to another LNS, or the search for one is running.
-    passed_on: Option<Box<SwitchedSession>>,
+    switched: Option<Box<SwitchedSession>>,
 }
 
 /// Restores a session from its row, and has an actor started for it if it has none. `is_new` means that its
@@ -153,7 +153,7 @@ pub(super) fn start(
 
 /// Starts the actors of the sessions whose turn it is.
 pub(super) fn start_due(shard: &ShardContext, now: Duration) {
-    let due = shard.starts.borrow_mut().take_due(now, shard.table_took.get());
+    let due = shard.starts.borrow_mut().take_due(now, shard.commit_time.get());
     due.into_iter()
         .for_each(|(ids, start)| start_actor(shard, ids, start));
 }
@@ -228,15 +228,15 @@ impl SessionEngine {
             shared: None,
             path: None,
             data_packets_seen: (0, 0),
-            heard: None,
+            last_received: None,
             panics: PanicHistory::default(),
             refusals: 0,
             traced: TraceBuffer::default(),
-            begins_anew: false,
+            restarting: false,
             given_up: false,
             is_stuck_in_ncp: false,
             has_expired: false,
-            passed_on: None,
+            switched: None,
         }
     }
 
@@ -247,7 +247,7 @@ impl SessionEngine {
             SessionInput::Recover(row) if self.core.is_none() => self.restore(row, None, false),
             SessionInput::Recover(_) => {}
             SessionInput::Restarted => self.on_restarted(),
-            SessionInput::Frame(frame) if self.passed_on.is_some() => self.on_switched_frame(frame),
+            SessionInput::Frame(frame) if self.switched.is_some() => self.on_switched_frame(frame),
             SessionInput::Frame(frame) => {
                 self.trace(|| SessionEvent::Came(&frame));
                 // If the frame was relayed, no packet thread of this node has seen it.
@@ -258,8 +258,8 @@ impl SessionEngine {
                 {
                     shared.note_received(self.shard.now().monotonic.as_millis() as u64);
                 }
-                let complained = self.shared.as_ref().filter(|_| mppe::is_decryption_error(&frame));
-                let sent = complained.map(|shared| shared.totals().sent_packets);
+                let on_error = self.shared.as_ref().filter(|_| mppe::is_decryption_error(&frame));
+                let sent = on_error.map(|shared| shared.totals().sent_packets);
                 self.run(|core, now| {
                     core.handle_input(now, &frame);
                     if let Some(sent) = sent {
@@ -286,11 +286,11 @@ impl SessionEngine {
         let now = self.shard.now();
         let carried = self.max_packet_size();
         let reported_until = self.shard.shared.traffic_reported_until();
-        let ((data, traffic), heard) = (self.poll_traffic(core.row()), self.poll_last_received());
+        let ((data, traffic), last_rx) = (self.poll_traffic(core.row()), self.poll_last_received());
         let survived = catch_panic(|| {
             core.set_carried(carried);
             core.note_reports(reported_until);
-            if let Some(at) = heard {
+            if let Some(at) = last_rx {
                 core.note_heard(at);
             }
             if data {
@@ -317,13 +317,13 @@ impl SessionEngine {
 
     /// The largest packet for the subscriber that this node may send, regardless of the subscriber's MRU.
     fn max_packet_size(&self) -> u16 {
-        let room = self
+        let max_mtu = self
             .path
             .as_ref()
             .map_or(path_mtu::UNLIMITED, |(tunnel, overhead)| {
                 path_mtu::inner_mtu(tunnel.path_mtu(), *overhead)
             });
-        room.min(self.shard.shared.config.load().ppp.mtu)
+        max_mtu.min(self.shard.shared.config.load().ppp.mtu)
     }
 
     /// Whether the subscriber has sent data since the last call, and whether there was traffic in either direction.
@@ -332,8 +332,8 @@ impl SessionEngine {
             return (false, false);
         };
         let totals = shared.totals();
-        let either_way = totals.sent_packets + self.packets_elsewhere(row);
-        let packets = (totals.received_packets, either_way);
+        let other_packets = totals.sent_packets + self.packets_elsewhere(row);
+        let packets = (totals.received_packets, other_packets);
         let seen = std::mem::replace(&mut self.data_packets_seen, packets);
         (seen.0 != packets.0, seen != packets)
     }
@@ -343,17 +343,17 @@ impl SessionEngine {
         let limited = row.ppp.as_ref().is_some_and(|ppp| ppp.idle_timeout > 0);
         let members = self.shard.shared.cluster.as_ref().filter(|_| limited);
         members.map_or(0, |members| {
-            let told = members.traffic_elsewhere(&row.acct_session_id);
-            told.rx_packets + told.tx_packets
+            let reported = members.traffic_elsewhere(&row.acct_session_id);
+            reported.rx_packets + reported.tx_packets
         })
     }
 
     /// When the subscriber's last frame arrived, if that has changed since the last call. The packet threads answer
     /// echoes without the core.
     fn poll_last_received(&mut self) -> Option<Duration> {
-        let heard = self.shared.as_ref()?.last_received();
-        let before = std::mem::replace(&mut self.heard, heard);
-        heard.filter(|_| before != heard)
+        let last_rx = self.shared.as_ref()?.last_received();
+        let before = std::mem::replace(&mut self.last_received, last_rx);
+        last_rx.filter(|_| before != last_rx)
     }
 
     /// Enters the session's log span. That costs as much as handling a frame, so it is done only where something is
@@ -442,13 +442,13 @@ impl SessionEngine {
     }
 
     /// Reports an event to the traces of this session. Without an active trace, it only reads a flag.
-    fn trace<'a>(&mut self, said: impl FnOnce() -> SessionEvent<'a>) {
+    fn trace<'a>(&mut self, event: impl FnOnce() -> SessionEvent<'a>) {
         let shared = &self.shard.shared;
         if !shared.table.published().tracer.is_active() {
             return;
         }
         if let Some(core) = &self.core {
-            self.traced.note(shared, (self.tunnel, self.id), core, &said());
+            self.traced.note(shared, (self.tunnel, self.id), core, &event());
         }
     }
 
@@ -512,8 +512,8 @@ impl SessionEngine {
 
     fn on_wake(&mut self) {
         match () {
-            () if self.passed_on.is_some() && self.is_past_expiry() => self.expire(),
-            () if self.passed_on.is_some() => self.on_switching_timeout(),
+            () if self.switched.is_some() && self.is_past_expiry() => self.expire(),
+            () if self.switched.is_some() => self.on_switching_timeout(),
             () if self.core.is_none() => self.ask_for_row(),
             () if self.shard.is_paused() => self.wake_at(Some(self.shard.now().monotonic + PAUSED_RETRY)),
             () if self.is_lease_expired() => self.wake_at(Some(self.shard.now().monotonic + NO_LEASE_RETRY)),
@@ -523,9 +523,9 @@ impl SessionEngine {
     }
 
     fn on_session_command(&mut self, order: SessionCommand) {
-        let is_switched = self.passed_on.is_some();
+        let is_switched = self.switched.is_some();
         match order {
-            SessionCommand::Onwards(told) => self.on_outbound_call_result(*told),
+            SessionCommand::Onwards(reported) => self.on_outbound_call_result(*reported),
             SessionCommand::Accepted(serial) => {
                 self.run(|core, now| core.handle_accepted(now, serial));
                 self.share_row();

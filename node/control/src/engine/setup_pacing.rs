@@ -163,7 +163,7 @@ impl SetupPacer {
     }
 
     /// Counts a tunnel that was opened.
-    pub(super) fn note_tunnel(&mut self, now: Duration, table_took: Duration) {
+    pub(super) fn note_tunnel(&mut self, now: Duration, commit_time: Duration) {
         if now >= self.period_ends {
             self.new_tunnels = 0;
             let least = if now < self.busy_until {
@@ -171,7 +171,7 @@ impl SetupPacer {
             } else {
                 ShardEngine::TURN
             };
-            self.period_ends = now + table_took.clamp(least, TUNNEL_PERIOD_MAX);
+            self.period_ends = now + commit_time.clamp(least, TUNNEL_PERIOD_MAX);
         }
         self.new_tunnels += 1;
     }
@@ -196,20 +196,20 @@ impl SetupPacer {
         !self.open.is_empty() || !self.calls.is_empty()
     }
 
-    /// Returns the sessions that start in this turn. `table_took` is the current commit latency.
+    /// Returns the sessions that start in this turn. `commit_time` is the current commit latency.
     pub(super) fn take_due(
         &mut self,
         now: Duration,
-        table_took: Duration,
+        commit_time: Duration,
     ) -> Vec<(SessionIds, SessionStartParams)> {
-        if table_took >= self.slowest || now >= self.slowest_until {
-            (self.slowest, self.slowest_until) = (table_took, now + BUSY_HOLD_TIME);
+        if commit_time >= self.slowest || now >= self.slowest_until {
+            (self.slowest, self.slowest_until) = (commit_time, now + BUSY_HOLD_TIME);
         }
         if self.is_full() {
             self.busy_until = now + BUSY_HOLD_TIME;
         }
-        let patience = (self.slowest * WINDOW_TIMEOUT_COMMITS).clamp(WINDOW_TIMEOUT_MIN, WINDOW_TIMEOUT_MAX);
-        while let Some((_, ids)) = self.entered.pop_front_if(|(since, _)| *since + patience <= now) {
+        let timeout = (self.slowest * WINDOW_TIMEOUT_COMMITS).clamp(WINDOW_TIMEOUT_MIN, WINDOW_TIMEOUT_MAX);
+        while let Some((_, ids)) = self.entered.pop_front_if(|(since, _)| *since + timeout <= now) {
             self.finish(ids);
         }
         let mut due: Vec<_> = std::iter::from_fn(|| self.open.pop_first())
@@ -244,7 +244,7 @@ mod tests {
     fn ids(number: usize) -> SessionIds {
         TunnelId::new(1)
             .zip(SessionId::new(number as u16))
-            .expect("not zero")
+            .expect("nonzero ID")
     }
 
     /// Offers sessions, and returns how many start immediately.
@@ -260,9 +260,9 @@ mod tests {
             .count()
     }
 
-    fn due(starts: &mut SetupPacer, now: Duration, table_took: Duration) -> Vec<SessionIds> {
+    fn due(starts: &mut SetupPacer, now: Duration, commit_time: Duration) -> Vec<SessionIds> {
         starts
-            .take_due(now, table_took)
+            .take_due(now, commit_time)
             .into_iter()
             .map(|(ids, _)| ids)
             .collect()
@@ -281,14 +281,14 @@ mod tests {
         );
         assert!(starts.is_full() && due(&mut starts, T0, T0).is_empty());
         assert!(starts.delays_tunnels(T0) && !starts.delays_tunnels(TUNNEL_DELAY_MAX));
-        assert!(starts.take(ids(3)).is_some(), "it hangs up");
+        assert!(starts.take(ids(3)).is_some(), "the caller hangs up");
         [100, 101]
             .into_iter()
             .for_each(|number| starts.finish(ids(number)));
         assert_eq!(
             offer(&mut starts, SessionRow::default(), 9_000..9_001),
             0,
-            "no call overtakes"
+            "calls start in order"
         );
         assert_eq!(due(&mut starts, T0, T0), [4, 2].map(ids));
     }
@@ -320,14 +320,14 @@ mod tests {
 
     #[test]
     fn stuck_calls_free_their_setup_slot_sooner_on_an_idle_node() {
-        for (table_took, patience) in [
+        for (commit_time, timeout) in [
             (T0, WINDOW_TIMEOUT_MIN),
             (Duration::from_secs(9), WINDOW_TIMEOUT_MAX),
         ] {
             let mut starts = SetupPacer::default();
             offer(&mut starts, SessionRow::default(), 1..=NEGOTIATIONS_MAX + 1);
-            assert!(due(&mut starts, patience / 2, table_took).is_empty());
-            assert_eq!(due(&mut starts, patience, table_took).len(), 1);
+            assert!(due(&mut starts, timeout / 2, commit_time).is_empty());
+            assert_eq!(due(&mut starts, timeout, commit_time).len(), 1);
             assert!(!starts.is_full() && !starts.has_waiting());
         }
     }
@@ -350,11 +350,11 @@ mod tests {
 
     #[test]
     fn tunnel_admission_slows_down_as_commit_latency_rises() {
-        for (table_took_ms, periods) in [(1, 200), (100, 20), (9_000, 5)] {
+        for (commit_ms, periods) in [(1, 200), (100, 20), (9_000, 5)] {
             let (mut starts, mut opened) = (SetupPacer::default(), 0);
             for now in (0..2_000).map(Duration::from_millis) {
                 while starts.admits_tunnel(now) {
-                    starts.note_tunnel(now, Duration::from_millis(table_took_ms));
+                    starts.note_tunnel(now, Duration::from_millis(commit_ms));
                     opened += 1;
                 }
             }

@@ -171,8 +171,8 @@ impl ShardEngine {
     fn on_tunnel_command(&self, tunnel: TunnelId, order: TunnelCommand) {
         match order {
             // The table has the tunnel, but the input that starts its actor has not arrived yet.
-            TunnelCommand::Bring(bring) if !self.context.has_tunnel(tunnel) => {
-                tunnel::report_call_not_placed(&self.context.shared, &bring.caller, Reason::default());
+            TunnelCommand::Bring(call) if !self.context.has_tunnel(tunnel) => {
+                tunnel::report_call_not_placed(&self.context.shared, &call.caller, Reason::default());
             }
             order => self.context.send_to_tunnel(tunnel, order),
         }
@@ -251,8 +251,8 @@ impl ShardEngine {
                 {
                     return self.buffer_early_frame(tunnel, session, frame);
                 }
-                let mail = ActorMessage::Session((tunnel, session), SessionInput::Frame(frame));
-                self.context.emit(Output::Offer(mail));
+                let message = ActorMessage::Session((tunnel, session), SessionInput::Frame(frame));
+                self.context.emit(Output::Offer(message));
             }
             InboundMessage::Mppe {
                 tunnel,
@@ -293,7 +293,7 @@ impl ShardEngine {
             }
             return;
         }
-        if self.context.takeover.borrow().is_waiting(tunnel)
+        if self.context.restores.borrow().is_waiting(tunnel)
             && facts.as_ref().is_some_and(|facts| facts.row.is_open())
         {
             // Drop Echo-Replies. No actor awaits one yet, and replies to probes would trigger the restore of
@@ -318,13 +318,16 @@ impl ShardEngine {
     fn on_group_taken(&self, group: Group) {
         let published = self.context.shared.table.published();
         if published.own_groups().any(|own| own == group) {
-            self.context.taken.borrow_mut().insert(group, self.context.now());
+            self.context
+                .taken_at
+                .borrow_mut()
+                .insert(group, self.context.now());
         } else if is_planted(Bug::EpochUnchecked) {
             return;
         } else {
             self.relay_early_frames(group);
         }
-        let first = TunnelId::new((u16::from(group.get()) << 8).max(1)).expect("not zero");
+        let first = TunnelId::new((u16::from(group.get()) << 8).max(1)).expect("nonzero ID");
         let tunnels = self.context.tunnels.borrow();
         let of_group: Vec<_> = tunnels
             .range(first..)
@@ -367,8 +370,8 @@ impl ShardEngine {
         match image {
             Some(image) => {
                 if image.row.state() == TunnelState::HalfOpen && image.row.initiator() == Initiator::Peer {
-                    let born = (self.context.now().monotonic, tunnel);
-                    self.context.half_open.borrow_mut().push_back(born);
+                    let created = (self.context.now().monotonic, tunnel);
+                    self.context.half_open.borrow_mut().push_back(created);
                 }
                 tunnel::start(&self.context, image);
             }
@@ -433,12 +436,12 @@ pub fn restore_tunnels(
 /// Proposes a new generation (a fencing token) for a tunnel. The shard restores the tunnel once the table has
 /// accepted it.
 pub(super) fn reclaim_tunnel(shared: &ControlPlaneState, tunnel: TunnelId) {
-    let Some(life) = shared.new_life(tunnel) else {
+    let Some(generation) = shared.new_life(tunnel) else {
         return;
     };
     let command = Reclaim {
         tunnel_id: u32::from(tunnel.get()),
-        life: life.get(),
+        life: generation.get(),
     };
     shared
         .table

@@ -44,13 +44,13 @@ const ECHO_FAILURES: u32 = 3;
 /// without it.
 #[derive(Debug, Default)]
 pub struct SiteDialState {
-    next_look: Duration,
+    next_poll: Duration,
     attempts: BTreeMap<String, SiteDialBackoff>,
 }
 
 #[derive(Debug, Default)]
 struct SiteDialBackoff {
-    patience: RedialBackoff,
+    backoff: RedialBackoff,
     /// The address of the last attempt.
     endpoint: Option<SocketAddr>,
 }
@@ -59,10 +59,10 @@ struct SiteDialBackoff {
 pub fn poll(shard: &ShardContext) {
     let (shared, now) = (&shard.shared, shard.now().monotonic);
     let mut sites = shard.sites.borrow_mut();
-    if now < sites.next_look {
+    if now < sites.next_poll {
         return;
     }
-    sites.next_look = now + POLL_INTERVAL;
+    sites.next_poll = now + POLL_INTERVAL;
     let config = shared.config.load();
     let callable = OutgoingCallTunnels::default();
     for site in &config.sites {
@@ -73,7 +73,7 @@ pub fn poll(shard: &ShardContext) {
         } else if let Some(attempts) = sites.attempts.get_mut(&site.name)
             && open_session(shared, &site.name).is_some()
         {
-            attempts.patience.note_up(now);
+            attempts.backoff.note_up(now);
         }
         behind_lac::clear_surplus(shard, site, sessions.into_iter());
         for (tunnel, _) in &tunnels {
@@ -111,9 +111,9 @@ impl SiteDialState {
 /// Whether this shard owns the group into which the name hashes.
 pub(super) fn is_responsible_for(shard: &ShardContext, name: &str) -> bool {
     let shared = &shard.shared;
-    let home = group_of_name(name);
-    let is_ours = shared.table.published().own_epoch(home).is_some();
-    is_ours && !shared.gate.departures.is_going(home) && home.index() % shared.shards.len() == shard.index
+    let group = group_of_name(name);
+    let is_ours = shared.table.published().own_epoch(group).is_some();
+    is_ours && !shared.gate.departures.is_going(group) && group.index() % shared.shards.len() == shard.index
 }
 
 fn group_of_name(name: &str) -> Group {
@@ -135,10 +135,7 @@ fn dial_if_due(shard: &ShardContext, site: &SiteConfig, attempts: &mut SiteDialB
     let Some(target) = targets.iter().find(|target| target.address == next) else {
         return;
     };
-    if !attempts
-        .patience
-        .dials(now, shard.entropy.borrow_mut().next_u16())
-    {
+    if !attempts.backoff.dials(now, shard.entropy.borrow_mut().next_u16()) {
         return;
     }
     attempts.endpoint = next;
@@ -263,8 +260,8 @@ fn is_surplus(
 fn yields_to_peer(shared: &ControlPlaneState, site: &SiteConfig, is_open: bool) -> bool {
     let lower = |name: &str| name.to_ascii_lowercase();
     let is_lower = |peer: &String| lower(peer) < lower(&site.user);
-    let gives_way = !is_open || site.peer_user.as_ref().is_some_and(is_lower);
-    gives_way && is_called_by_peer(shared, site)
+    let yields = !is_open || site.peer_user.as_ref().is_some_and(is_lower);
+    yields && is_called_by_peer(shared, site)
 }
 
 /// Closes the tunnel if it belongs to this shard and is not being closed already.
@@ -303,14 +300,14 @@ pub fn link_config(config: &Config, name: &str) -> LinkConfig {
     let common = accept::link_config(config, name);
     let site = config.site(name);
     let login = site.map(|site| Login::new(site.user.as_bytes(), Secret::new(site.password.expose())));
-    let nobody = || Login::new(Vec::new(), Secret::new(Vec::new())).expect("nothing is short enough");
+    let empty_login = || Login::new(Vec::new(), Secret::new(Vec::new())).expect("an empty login is valid");
     LinkConfig {
         auth: Vec::new(),
         echo_interval: site.map_or(common.echo_interval, |site| site.keepalive),
         echo_failures: ECHO_FAILURES,
         accept_proxy: false,
         calling: Some(Calling {
-            login: login.and_then(Result::ok).unwrap_or_else(nobody),
+            login: login.and_then(Result::ok).unwrap_or_else(empty_login),
             address: site.and_then(|site| site.address),
             peer: display_name(name).into_bytes(),
         }),
@@ -321,14 +318,14 @@ pub fn link_config(config: &Config, name: &str) -> LinkConfig {
 /// The addresses, routes and policy of a site's session.
 pub fn grant(shared: &ControlPlaneState, name: &str) -> Result<AuthorizedLogin, LoginDenial> {
     let config = shared.config.load();
-    let gone = || {
+    let removed = || {
         LoginDenial::new(
             "",
             Why::Misconfigured,
             "the [[site]] was removed from the configuration",
         )
     };
-    let site = config.site(name).ok_or_else(gone)?;
+    let site = config.site(name).ok_or_else(removed)?;
     let mut profile = SubscriberProfile {
         user: display_name(name),
         ipv4: site.ipv4.then_some(AddressAssignment::Pool(None)),
@@ -367,14 +364,14 @@ mod tests {
         let tried: Vec<_> = (0..5)
             .map(|_| {
                 last = next_endpoint(&all, last);
-                last.expect("there are some")
+                last.expect("not empty")
             })
             .collect();
         assert_eq!(tried, [all[0], all[1], all[2], all[0], all[1]]);
         assert_eq!(
             next_endpoint(&all[1..], Some(all[0])),
             Some(all[1]),
-            "that one is gone"
+            "the last endpoint was removed"
         );
         assert_eq!(next_endpoint(&[], Some(all[0])), None);
     }

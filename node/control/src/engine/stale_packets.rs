@@ -12,7 +12,7 @@ use holdfast_io::inbound::{SETUP_MESSAGE_MAX_AGE, is_setup_frame};
 #[derive(Debug, Default)]
 pub struct StalePacketFilter {
     /// When the thread last ran.
-    ran: Option<Duration>,
+    last_run: Option<Duration>,
     /// The end of a stall whose packets have not been counted yet.
     resumed: Option<Duration>,
     /// The packets at the front of the inbox that arrived during a stall.
@@ -25,7 +25,7 @@ impl StalePacketFilter {
     /// Records that the thread is running. It must be called regularly, even while no packets arrive.
     pub fn note_running(&mut self, now: Duration) {
         if self
-            .ran
+            .last_run
             .replace(now)
             .is_some_and(|ran| now >= ran + SETUP_MESSAGE_MAX_AGE)
         {

@@ -79,7 +79,7 @@ pub struct EngineHandles {
 /// dereferences to its [`EngineHandles`].
 #[derive(Debug)]
 pub struct ControlPlaneState {
-    surroundings: EngineHandles,
+    handles: EngineHandles,
     /// Users, policies and pools.
     pub subscribers: UsersPoliciesAndPools,
     /// Admission of new tunnels and calls.
@@ -90,7 +90,7 @@ pub struct ControlPlaneState {
     pub(super) started: Duration,
     /// The counter that forms the low 32 bits of the next generation (fencing token) for a restarted tunnel
     /// actor.
-    next_life: AtomicU32,
+    next_generation: AtomicU32,
 }
 
 /// Users, policies and pools.
@@ -117,16 +117,12 @@ pub struct UsersPoliciesAndPools {
 impl UsersPoliciesAndPools {
     /// The unknown policy and filter names, locked.
     pub fn unknown_names(&self) -> MutexGuard<'_, UnknownPolicyCounts> {
-        self.unknown_names
-            .lock()
-            .expect("nothing panics with the names locked")
+        self.unknown_names.lock().expect("lock is not poisoned")
     }
 
     /// The counts of RADIUS attributes, locked.
     pub fn attribute_counts(&self) -> MutexGuard<'_, AttributeCounts> {
-        self.attribute_counts
-            .lock()
-            .expect("nothing panics with the counts locked")
+        self.attribute_counts.lock().expect("lock is not poisoned")
     }
 }
 
@@ -160,7 +156,7 @@ impl std::ops::Deref for ControlPlaneState {
     type Target = EngineHandles;
 
     fn deref(&self) -> &EngineHandles {
-        &self.surroundings
+        &self.handles
     }
 }
 
@@ -175,11 +171,10 @@ impl ControlPlaneState {
 
     /// Builds the state at process start, from the `table` loaded from disk. For `carries`, see
     /// [`AdmissionState::carries`].
-    pub fn new(surroundings: EngineHandles, table: &Table, carries: bool) -> Self {
-        let (config, now) = (surroundings.config.load_full(), surroundings.clock.since_boot());
-        let AddressPools { pools, prefixes } =
-            build_pools(&config, surroundings.cluster.as_deref(), table, now);
-        surroundings.metrics.set_limit(
+    pub fn new(handles: EngineHandles, table: &Table, carries: bool) -> Self {
+        let (config, now) = (handles.config.load_full(), handles.clock.since_boot());
+        let AddressPools { pools, prefixes } = build_pools(&config, handles.cluster.as_deref(), table, now);
+        handles.metrics.set_limit(
             Limit::RideThroughReplies,
             super::ride_through::REPLIES_PER_SECOND_MAX.into(),
         );
@@ -202,12 +197,12 @@ impl ControlPlaneState {
             carries,
         };
         Self {
-            surroundings,
+            handles,
             subscribers,
             gate: Arc::new(gate),
             endpoints: Mutex::default(),
             started: now,
-            next_life: AtomicU32::new(1),
+            next_generation: AtomicU32::new(1),
         }
     }
 
@@ -219,7 +214,7 @@ impl ControlPlaneState {
         reach: RouteSync,
         filters: Arc<Filters>,
     ) -> ForwardingUpdater {
-        let stocks = AddressPools {
+        let pools = AddressPools {
             pools: self.subscribers.pools.clone(),
             prefixes: self.subscribers.prefixes.clone(),
         };
@@ -227,7 +222,7 @@ impl ControlPlaneState {
             packets,
             self.directory.clone(),
             self.gate.admission.clone(),
-            stocks,
+            pools,
             self.config.clone(),
             reach,
             FilterCombinations::new(filters, self.metrics.clone()),
@@ -271,11 +266,11 @@ impl ControlPlaneState {
         if let Some(known) = self.subscribers.link_configs.get(profile) {
             return known.clone();
         }
-        let made = accept::link_config(&self.config.load(), profile);
+        let built = accept::link_config(&self.config.load(), profile);
         self.subscribers
             .link_configs
-            .insert(profile.to_owned(), made.clone());
-        made
+            .insert(profile.to_owned(), built.clone());
+        built
     }
 
     /// Publishes the configured limits as metrics.
@@ -334,7 +329,7 @@ impl ControlPlaneState {
     /// over the tunnel. `None` if another node owns the tunnel.
     pub fn new_life(&self, tunnel: TunnelId) -> Option<Life> {
         let epoch = self.table.published().own_epoch(tunnel.group())?;
-        Some(Life::within(epoch, self.next_life.fetch_add(1, Relaxed)))
+        Some(Life::within(epoch, self.next_generation.fetch_add(1, Relaxed)))
     }
 
     /// Why a tunnel of `profile` must refuse new calls now, if it must.
@@ -372,7 +367,7 @@ impl ControlPlaneState {
         ];
         reasons
             .into_iter()
-            .filter(|(is_so, _)| *is_so)
+            .filter(|(applies, _)| *applies)
             .map(|(_, why)| why)
     }
 }

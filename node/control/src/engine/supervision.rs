@@ -26,7 +26,7 @@ pub fn catch_panic<R>(work: impl FnOnce() -> R) -> Option<R> {
 #[derive(Debug, Default)]
 pub struct PanicHistory {
     recent: Vec<Duration>,
-    births_failed: u32,
+    failed_restores: u32,
 }
 
 impl PanicHistory {
@@ -34,13 +34,13 @@ impl PanicHistory {
     pub fn panicked(&mut self, now: Duration) -> bool {
         self.recent.retain(|at| now.saturating_sub(*at) < PANIC_WINDOW);
         self.recent.push(now);
-        self.births_failed += 1;
-        self.recent.len() > PANICS_MAX || self.births_failed > FAILED_RESTORES_MAX
+        self.failed_restores += 1;
+        self.recent.len() > PANICS_MAX || self.failed_restores > FAILED_RESTORES_MAX
     }
 
     /// Records that the core has handled an input without a panic.
     pub fn handled(&mut self) {
-        self.births_failed = 0;
+        self.failed_restores = 0;
     }
 }
 

@@ -78,7 +78,7 @@ impl TraceBuffer {
         shared: &ControlPlaneState,
         ids: SessionIds,
         core: &Session,
-        said: &SessionEvent<'_>,
+        event: &SessionEvent<'_>,
     ) {
         let row = core.row();
         let mut subject = subscriber(shared, ids.0, row);
@@ -91,7 +91,7 @@ impl TraceBuffer {
             self.early = VecDeque::new();
             return;
         }
-        let line = line(shared, ids, row, &subject, said);
+        let line = line(shared, ids, row, &subject, event);
         if is_watched {
             let early = std::mem::take(&mut self.early).into_iter();
             // Skip old lines that an earlier trace has left in the buffer.
@@ -114,12 +114,12 @@ fn line(
     ids: SessionIds,
     row: &SessionRow,
     subject: &TraceSubject,
-    said: &SessionEvent<'_>,
+    event: &SessionEvent<'_>,
 ) -> TraceEvent {
     let tunnel = shared.directory.tunnel(ids.0);
     // The frames of an L2TPv3 session get an L2TPv2 header too, which Wireshark decodes without the session's setup.
     let theirs = tunnel.as_ref().map_or(0, |tunnel| tunnel.peer_tunnel as u16);
-    let (text, datagram) = match said {
+    let (text, datagram) = match event {
         SessionEvent::Words(text) => (text.clone(), Vec::new()),
         SessionEvent::Came(frame) => {
             let octets = data_message(ids.0.get(), ids.1.get(), &frame_without_secrets(frame));
@@ -132,7 +132,7 @@ fn line(
     };
     TraceEvent {
         session: ids.1.get().into(),
-        came: matches!(said, SessionEvent::Came(_)),
+        came: matches!(event, SessionEvent::Came(_)),
         text,
         datagram,
         ..of_tunnel(shared, ids.0, subject)
@@ -149,7 +149,7 @@ pub fn trace_packet(shared: &ControlPlaneState, copy: &CapturedPacket) {
         _ => protocol::IPV4,
     };
     let frame = frame::encode(protocol, &copy.packet);
-    let said = if copy.came {
+    let event = if copy.came {
         SessionEvent::Came(&frame)
     } else {
         SessionEvent::Sent(&frame)
@@ -157,7 +157,7 @@ pub fn trace_packet(shared: &ControlPlaneState, copy: &CapturedPacket) {
     let subject = subscriber(shared, copy.session.0, &facts.row);
     let line = TraceEvent {
         at_us: copy.at_us,
-        ..line(shared, copy.session, &facts.row, &subject, &said)
+        ..line(shared, copy.session, &facts.row, &subject, &event)
     };
     shared.table.published().tracer.tell_packet(&subject, &line);
 }
@@ -175,8 +175,8 @@ pub fn report_missed_packets(shared: &ControlPlaneState, packets: u64) {
 }
 
 /// Traces a tunnel's control message. It must be called only while a trace is active.
-pub fn trace_control(shared: &ControlPlaneState, tunnel: TunnelId, came: bool, datagram: &[u8]) {
-    trace_decoded_control(shared, tunnel, came, TracedControlMessage::read(datagram));
+pub fn trace_control(shared: &ControlPlaneState, tunnel: TunnelId, inbound: bool, datagram: &[u8]) {
+    trace_decoded_control(shared, tunnel, inbound, TracedControlMessage::read(datagram));
 }
 
 /// Traces a control message that was acknowledged and discarded because the node has no quorum
@@ -194,7 +194,7 @@ pub(super) fn trace_discarded(shared: &ControlPlaneState, tunnel: TunnelId, data
 fn trace_decoded_control(
     shared: &ControlPlaneState,
     tunnel: TunnelId,
-    came: bool,
+    inbound: bool,
     call: TracedControlMessage,
 ) {
     let Some(text) = call.text else { return };
@@ -203,7 +203,7 @@ fn trace_decoded_control(
         ..subject(shared, tunnel)
     };
     let line = TraceEvent {
-        came,
+        came: inbound,
         text,
         datagram: call.datagram,
         ..of_tunnel(shared, tunnel, &subject)
@@ -216,7 +216,7 @@ pub fn trace_initial_message(
     shared: &ControlPlaneState,
     lac: SocketAddr,
     local: SocketAddr,
-    came: bool,
+    inbound: bool,
     datagram: &[u8],
 ) {
     let tracer = &shared.table.published().tracer;
@@ -226,7 +226,7 @@ pub fn trace_initial_message(
     let call = TracedControlMessage::read(datagram);
     let Some(text) = call.text else { return };
     let subject = TraceSubject {
-        lac: if came { call.host_name } else { Vec::new() },
+        lac: if inbound { call.host_name } else { Vec::new() },
         lac_address: Some(lac.ip()),
         ..TraceSubject::default()
     };
@@ -234,7 +234,7 @@ pub fn trace_initial_message(
         at_us: shared.clock.unix().as_micros() as u64,
         node: shared.config.load().node.id.get(),
         who: subject.name(),
-        came,
+        came: inbound,
         text,
         datagram: call.datagram,
         lac: lac.to_string(),

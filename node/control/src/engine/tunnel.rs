@@ -96,7 +96,7 @@ pub struct TunnelEngine {
     core: Option<Box<Tunnel>>,
     /// The generation of the latest core, even if that core was dropped. Results for other generations are
     /// ignored.
-    life: Option<Life>,
+    generation: Option<Life>,
     peer: SocketAddr,
     local: Option<SocketAddr>,
     profile: String,
@@ -105,9 +105,9 @@ pub struct TunnelEngine {
     panics: PanicHistory,
     give_up: bool,
     /// Whether the tunnel has work in progress that another owner would have to start again.
-    under_way: BusyTunnelGuard,
+    busy: BusyTunnelGuard,
     /// Sessions whose PPP negotiation was under way when the tunnel was restored.
-    begun: BTreeSet<SessionId>,
+    negotiating: BTreeSet<SessionId>,
     /// Commands that arrived while there was no core.
     waiting: Vec<TunnelCommand>,
     /// The tunnel's subscribers are being sent Terminate-Requests.
@@ -123,7 +123,7 @@ pub(super) fn start(shard: &ShardContext, image: Box<TunnelSnapshot>) {
     let Some(id) = image.row.id() else { return };
     let at_once = match shard.has_tunnel(id) {
         true => Some(image),
-        false => shard.takeover.borrow_mut().offer(id, image),
+        false => shard.restores.borrow_mut().offer(id, image),
     };
     start_actor(shard, id);
     if let Some(image) = at_once {
@@ -133,7 +133,7 @@ pub(super) fn start(shard: &ShardContext, image: Box<TunnelSnapshot>) {
 
 /// Restores the tunnels whose turn it is.
 pub(super) fn start_due(shard: &ShardContext) {
-    let due = shard.takeover.borrow_mut().take_due();
+    let due = shard.restores.borrow_mut().take_due();
     for (id, image) in due {
         shard.send_to_tunnel(id, TunnelInput::Restore(image));
     }
@@ -156,16 +156,16 @@ fn start_actor(shard: &ShardContext, id: TunnelId) {
 pub(super) fn stop(shard: &ShardContext, tunnel: TunnelId) {
     shard.set_timer(TimerKey::Tunnel(tunnel), None);
     shard.tunnels.borrow_mut().remove(&tunnel);
-    shard.takeover.borrow_mut().take(tunnel);
+    shard.restores.borrow_mut().take(tunnel);
     shard.emit(Output::StopTunnel(tunnel));
     shard.closing.borrow_mut().remove(&tunnel);
     stop_sessions(shard, tunnel, |_| true);
 }
 
-/// Stops the actors of the tunnel's sessions for which `gone` is true.
-fn stop_sessions(shard: &ShardContext, tunnel: TunnelId, gone: impl Fn(SessionId) -> bool) {
+/// Stops the actors of the tunnel's sessions for which `is_removed` is true.
+fn stop_sessions(shard: &ShardContext, tunnel: TunnelId, is_removed: impl Fn(SessionId) -> bool) {
     for (_, session) in shard.sessions_of(tunnel) {
-        if gone(session) {
+        if is_removed(session) {
             session::stop(shard, tunnel, session);
         }
     }
@@ -188,16 +188,16 @@ impl TunnelEngine {
     pub fn new(shard: Rc<ShardContext>, id: TunnelId) -> Self {
         let departures = shard.shared.gate.departures.clone();
         Self {
-            under_way: BusyTunnelGuard::new(departures, id.group()),
+            busy: BusyTunnelGuard::new(departures, id.group()),
             shard,
             id,
-            begun: BTreeSet::new(),
+            negotiating: BTreeSet::new(),
             waiting: Vec::new(),
             closing: false,
             audit: None,
             outage_ms: 0,
             core: None,
-            life: None,
+            generation: None,
             peer: SocketAddr::from(([0, 0, 0, 0], 0)),
             local: None,
             profile: String::new(),
@@ -228,7 +228,7 @@ impl TunnelEngine {
                     core.handle_input_from(now, from, &datagram);
                 });
             }
-            TunnelInput::Verdict { life, .. } if self.life != Some(life) => {}
+            TunnelInput::Verdict { life, .. } if self.generation != Some(life) => {}
             TunnelInput::Verdict {
                 revision, refusal, ..
             } => {
@@ -250,7 +250,7 @@ impl TunnelEngine {
             }
             TunnelInput::Order(order) => self.on_tunnel_command(order),
             TunnelInput::ForSession(session, input) => self.shard.send_to_session((self.id, session), *input),
-            TunnelInput::Goodbye(goodbye) => self.continue_teardown(goodbye),
+            TunnelInput::Goodbye(teardown) => self.continue_teardown(teardown),
         }
         self.audit_after_outage();
     }
@@ -277,9 +277,9 @@ impl TunnelEngine {
             }
             core.hold_calls(holds_calls);
             core.set_max_sessions(max_sessions);
-            core.set_table_took(self.shard.table_took.get());
-            if let Some(heard) = shared.and_then(|shared| shared.last_received()) {
-                core.note_received(heard);
+            core.set_table_took(self.shard.commit_time.get());
+            if let Some(last_rx) = shared.and_then(|shared| shared.last_received()) {
+                core.note_received(last_rx);
             }
             work(&mut core, now);
             let commands: Vec<_> = std::iter::from_fn(|| core.poll_output()).collect();
@@ -290,8 +290,8 @@ impl TunnelEngine {
             return;
         };
         self.panics.handled();
-        self.under_way.set(core.has_under_way());
-        self.shard.table_took.set(core.table_took());
+        self.busy.set(core.has_under_way());
+        self.shard.commit_time.set(core.table_took());
         if let Some(peer) = core.dialled_peer() {
             self.peer = peer;
             dialler::endpoints(&self.shard.shared).set_stalls_at(self.id, core.stalls_at());
@@ -338,7 +338,7 @@ impl TunnelEngine {
             }
             Command::ProposeRemoval => self.propose_removal(),
             Command::StartSession { session, row, proxy } => {
-                let begins = !self.begun.remove(&session);
+                let begins = !self.negotiating.remove(&session);
                 match self
                     .shard
                     .shared
@@ -406,10 +406,10 @@ impl TunnelEngine {
         if is_planted(Bug::NrNotReplicated) {
             change.received = None;
         }
-        let (life, revision) = (Life::new(change.life), change.revision);
+        let (generation, revision) = (Life::new(change.life), change.revision);
         let reply = ProposalReplyTarget::Change {
             tunnel: self.id,
-            life,
+            life: generation,
             revision,
         };
         let command = ExtendedCommand::from(change).with_extensions(extensions);
@@ -419,7 +419,7 @@ impl TunnelEngine {
             self.shard.send_to_tunnel(
                 self.id,
                 TunnelInput::Verdict {
-                    life,
+                    life: generation,
                     revision,
                     refusal,
                 },
@@ -428,10 +428,10 @@ impl TunnelEngine {
     }
 
     fn propose_removal(&self) {
-        let life = self.core.as_ref().map_or(0, |core| core.life().get());
+        let generation = self.core.as_ref().map_or(0, |core| core.life().get());
         let command = RemoveTunnel {
             tunnel_id: u32::from(self.id.get()),
-            life,
+            life: generation,
         };
         self.shard
             .shared
@@ -491,15 +491,15 @@ impl TunnelEngine {
         }
     }
 
-    fn continue_teardown(&mut self, mut goodbye: Box<TunnelTeardown>) {
-        match goodbye.send_batch(&self.shard) {
+    fn continue_teardown(&mut self, mut teardown: Box<TunnelTeardown>) {
+        match teardown.send_batch(&self.shard) {
             Some(pause) => {
-                let mail = ActorMessage::Tunnel(self.id, TunnelInput::Goodbye(goodbye));
-                self.shard.emit(Output::Later(pause, mail));
+                let message = ActorMessage::Tunnel(self.id, TunnelInput::Goodbye(teardown));
+                self.shard.emit(Output::Later(pause, message));
             }
             None => {
                 self.closing = false;
-                self.run(|core, now| core.close(now, goodbye.result, goodbye.cause));
+                self.run(|core, now| core.close(now, teardown.result, teardown.cause));
             }
         }
     }
@@ -546,7 +546,7 @@ impl TunnelEngine {
                 };
                 self.clear(session, text, end);
             }
-            TunnelCommand::Bring(bring) => self.run(|core, now| core.bring(now, *bring)),
+            TunnelCommand::Bring(call) => self.run(|core, now| core.bring(now, *call)),
             TunnelCommand::GiveUpBrought(caller) => self.run(|core, now| core.give_up_brought(now, caller)),
             TunnelCommand::ClearBrought(session, reason) => {
                 self.clear_outbound_leg(session, reason.as_deref())

@@ -20,8 +20,8 @@ pub struct XdpFlowSlot {
 impl XdpFlowSlot {
     /// Overwrites an unused slot with the bytes of a [`crate::xdp::FlowEntry`].
     pub fn fill(&self, bytes: [u8; 64]) {
-        let (way, rest) = bytes.split_at(self.way.len());
-        for (field, byte) in self.way.iter().zip(way) {
+        let (flow, rest) = bytes.split_at(self.way.len());
+        for (field, byte) in self.way.iter().zip(flow) {
             field.store(*byte, Relaxed);
         }
         for (field, word) in self
@@ -97,10 +97,10 @@ impl XdpCounters {
     /// Releases `slots` and returns the sum over all released slots, or `None` if `slots` do not belong to
     /// this session.
     pub(super) fn end(&mut self, slots: SessionXdpSlots) -> Option<TrafficCounts> {
-        let is_meant = |known: &mut SessionXdpSlots| std::ptr::eq(known.policed, slots.policed);
-        if self.current.take_if(is_meant).is_none() {
+        let matches = |known: &mut SessionXdpSlots| std::ptr::eq(known.policed, slots.policed);
+        if self.current.take_if(matches).is_none() {
             let retiring = &mut self.earlier.as_mut()?.retiring;
-            retiring.extract_if(.., is_meant).next()?;
+            retiring.extract_if(.., matches).next()?;
             retiring.shrink_to_fit();
         }
         let earlier = self.earlier.get_or_insert_default();

@@ -43,7 +43,7 @@ pub struct EthernetPseudowire {
     attached: Option<u64>,
     /// The current one-second window, and the number of broadcasts to and from the trunk in that window.
     broadcasts: (u64, [u32; 2]),
-    asked: Duration,
+    requested_at: Duration,
 }
 
 /// All Ethernet pseudowires of a shard, indexed by session, by static key and by VLAN.
@@ -64,7 +64,7 @@ impl EthernetPseudowire {
             entry,
             attached: None,
             broadcasts: Default::default(),
-            asked: Duration::ZERO,
+            requested_at: Duration::ZERO,
         }
     }
 
@@ -120,9 +120,9 @@ impl EthernetPseudowire {
 
     /// Whether it is time to repeat the request for sequence numbers, which may have been lost.
     pub fn asks_again(&mut self, now: Duration) -> bool {
-        let is_due = now >= self.asked + SEQUENCE_REQUEST_RETRY_INTERVAL;
+        let is_due = now >= self.requested_at + SEQUENCE_REQUEST_RETRY_INTERVAL;
         if is_due {
-            self.asked = now;
+            self.requested_at = now;
         }
         is_due
     }

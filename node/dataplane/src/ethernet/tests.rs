@@ -86,14 +86,14 @@ fn classify_static_message(
         match uplink::classify_static(
             table,
             &POLICY,
-            (from, to.parse().expect("an address")),
+            (from, to.parse().expect("valid address")),
             &mut message,
             1,
         )? {
             UplinkAction::Ethernet {
                 session,
-                frame: place,
-            } if message[place.clone()] == frame(UNICAST, &[]) => {
+                frame: range,
+            } if message[range.clone()] == frame(UNICAST, &[]) => {
                 Ok(table.tunnel_of(table.session(session)).id.get())
             }
             UplinkAction::Drop(reason) => Err(reason),
@@ -183,12 +183,12 @@ fn v_44_tags_from_the_peer_cannot_select_another_vlan() {
 fn v_47_keyed_ipv6_accepts_any_session_id_and_either_cookie() {
     let (mut table, from) = (
         ForwardingTable::new(&[]),
-        "[2001:db8::1]:0".parse::<SocketAddr>().expect("an address"),
+        "[2001:db8::1]:0".parse::<SocketAddr>().expect("valid address"),
     );
     let circuit = EthernetPseudowireEntry {
         fixed: Some(StaticPseudowireKey::Keyed(
             from.ip(),
-            "2001:db8::2".parse().expect("an address"),
+            "2001:db8::2".parse().expect("valid address"),
         )),
         previous_cookie: Some(format(8, 0xb0, false).cookie),
         ..entry(7, false)
@@ -219,8 +219,8 @@ fn v_47_keyed_ipv6_accepts_any_session_id_and_either_cookie() {
 #[test]
 fn v_48_two_static_peers_may_use_the_same_session_id() {
     let mut table = ForwardingTable::new(&[]);
-    let peers =
-        ["192.0.2.7:1701", "192.0.2.8:1701", "192.0.2.9:1701"].map(|peer| peer.parse().expect("an address"));
+    let peers = ["192.0.2.7:1701", "192.0.2.8:1701", "192.0.2.9:1701"]
+        .map(|peer| peer.parse().expect("valid address"));
     for (id, peer) in [(5, peers[0]), (6, peers[1])] {
         add(
             &mut table,
@@ -305,7 +305,7 @@ fn mac_table_is_bounded_and_entries_expire() {
     let later = NOW + Duration::from_secs(3_000);
     assert!(
         stations.learn(mac(9_999), later) && stations.learn(mac(9_998), later),
-        "idle addresses make room"
+        "idle addresses are evicted"
     );
     stations.expire(later + Duration::from_secs(1_000));
     stations.forget(mac(9_998));
@@ -351,13 +351,13 @@ fn tagged_gro_frame_is_segmented_correctly() {
         checksum_offset: 16,
         ..VnetHeader::default()
     };
-    let received = ReceivedFrame::new(&offload, &mut merged).expect("it can be cut");
+    let received = ReceivedFrame::new(&offload, &mut merged).expect("can be segmented");
     assert_eq!(received.frames(), 2);
     for (number, payload) in [&b"012345"[..], b"6789"].into_iter().enumerate() {
         let mut out = [0; 100];
         let length = received
             .write(number, Some(Tag([0x81, 0, 0, 7])), &mut out)
-            .expect("it fits");
+            .expect("packet fits");
         assert_eq!(
             (&out[12..22], &out[62..length]),
             (&[&[0x81, 0, 0, 7][..], &inner].concat()[..], payload)

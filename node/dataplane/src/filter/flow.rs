@@ -169,7 +169,7 @@ mod tests {
             .tcp(4000, 80, 1, 1000)
             .syn()
             .write(&mut packet, &[])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         packet
     }
 
@@ -180,7 +180,7 @@ mod tests {
         PacketBuilder::ipv6([0x20; 16], [0x2a; 16], 64)
             .udp(5, 53)
             .write(&mut packet, &[1, 2, 3])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         let mut headers = Vec::new();
         for (at, (_, octets)) in extensions.iter().enumerate() {
             headers.push(extensions.get(at + 1).map_or(UDP, |next| next.0));
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn extracts_ports_tcp_flags_and_icmp_types() {
-        let syn = flow(&tcp_v4()).expect("it hides nothing");
+        let syn = flow(&tcp_v4()).expect("headers are complete");
         let tcp = TransportFields::Tcp {
             source: 4000,
             destination: 80,
@@ -211,7 +211,7 @@ mod tests {
         PacketBuilder::ipv4([10, 0, 0, 1], [192, 0, 2, 9], 64)
             .icmpv4_echo_request(1, 1)
             .write(&mut echo, &[])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         assert_eq!(
             flow(&echo).map(|flow| flow.transport),
             Some(TransportFields::Icmp(8))
@@ -238,7 +238,7 @@ mod tests {
             ],
             &[(DESTINATION, hop); EXTENSIONS_MAX],
         ] {
-            let found = flow(&udp_with_extension_headers(extensions)).expect("it hides nothing");
+            let found = flow(&udp_with_extension_headers(extensions)).expect("headers are complete");
             assert_eq!(
                 (found.protocol, found.ports()),
                 (UDP, Some((5, 53))),

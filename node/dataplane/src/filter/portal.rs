@@ -93,13 +93,13 @@ impl Redirect {
 
     /// Writes the packet that answers a segment.
     pub fn answer(&self, segment: &Segment<'_>, out: &mut [u8; MAX_ANSWER]) -> Option<PortalReplyInfo> {
-        let asks = segment.acknowledged == INITIAL_SEQUENCE.wrapping_add(1)
+        let is_request = segment.acknowledged == INITIAL_SEQUENCE.wrapping_add(1)
             && segment.payload.first().is_some_and(u8::is_ascii_uppercase);
         let (flags, number, payload): (u8, u32, &[u8]) = match segment.flags {
             flags if flags & RST != 0 => return None,
             flags if flags & (SYN | ACK) == SYN => (SYN | ACK, INITIAL_SEQUENCE, &[]),
             flags if flags & ACK == 0 || flags & SYN != 0 => return None,
-            _ if asks => (PSH | FIN | ACK, segment.acknowledged, &self.response),
+            _ if is_request => (PSH | FIN | ACK, segment.acknowledged, &self.response),
             flags if flags & FIN != 0 || !segment.payload.is_empty() => (ACK, segment.acknowledged, &[]),
             _ => return None,
         };
@@ -196,14 +196,14 @@ mod tests {
                 .tcp_header(tcp)
                 .write(&mut packet, payload),
         };
-        written.expect("a vector takes it");
+        written.expect("write to a Vec");
         packet
     }
 
     /// Returns the TCP header and payload of the reply, after checking its addresses and checksums.
     fn reply_to(packet: &[u8]) -> Option<(TcpHeader, Vec<u8>)> {
         let view = IpHeaderView::parse(packet).expect("well formed");
-        let segment = Segment::of(&view, packet).expect("one for port 80");
+        let segment = Segment::of(&view, packet).expect("a segment to port 80");
         let mut out = [0xee; MAX_ANSWER];
         let PortalReplyInfo { length, redirects } = Redirect::new(LOCATION).answer(&segment, &mut out)?;
         let back = IpHeaderView::parse(&out[..length]).expect("well formed");
@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn handles_handshake_redirect_and_close() {
         for v6 in [false, true] {
-            let (syn_ack, _) = reply_to(&segment(v6, |tcp| tcp.syn = true, &[])).expect("he may connect");
+            let (syn_ack, _) = reply_to(&segment(v6, |tcp| tcp.syn = true, &[])).expect("SYN is answered");
             assert!(syn_ack.syn && syn_ack.ack && syn_ack.acknowledgment_number == 78);
             assert_eq!((syn_ack.source_port, syn_ack.destination_port), (80, 4000));
             let first = syn_ack.sequence_number.wrapping_add(1);
@@ -258,7 +258,7 @@ mod tests {
             assert!(body.starts_with("HTTP/1.1 302 Found\r\n") && body.ends_with("\r\n\r\n"));
             assert!(body.contains("\r\nLocation: http://portal.example.net/pay\r\n"));
             let end = first.wrapping_add(body.len() as u32 + 1);
-            let (last, rest) = reply_to(&segment(v6, then(true, end), &[])).expect("his end is acknowledged");
+            let (last, rest) = reply_to(&segment(v6, then(true, end), &[])).expect("FIN is acknowledged");
             assert_eq!((last.sequence_number, last.acknowledgment_number), (end, 79));
             assert!(!last.fin && rest.is_empty());
         }
@@ -277,7 +277,7 @@ mod tests {
         assert!(!piece(b"GET / HT", acknowledged).1.is_empty());
         assert!(piece(b"cookie: x", acknowledged).1.is_empty());
         let (again, body) = piece(b"GET / HT", acknowledged + 200);
-        assert!(body.is_empty() && !again.fin, "he has had it");
+        assert!(body.is_empty() && !again.fin, "the page is sent only once");
     }
 
     #[test]
@@ -295,7 +295,7 @@ mod tests {
         assert!(other(|_| {}));
         assert!(!other(|packet| packet[23] = 81), "another port");
         assert!(!other(|packet| packet[9] = 17), "another protocol");
-        assert!(!other(|packet| packet[6] = 0x20), "not all of it");
+        assert!(!other(|packet| packet[6] = 0x20), "a fragment");
         assert!(!other(|packet| packet[32] = 0xf0), "a header beyond the end");
         assert!(!other(|packet| packet[3] = 30), "cut");
     }

@@ -96,12 +96,12 @@ impl Rule {
     fn matches_transport(&self, from: &End, to: &End, flow: &Flow) -> bool {
         let options = &self.options;
         if flow.transport == TransportFields::Elsewhere {
-            let looks_closer = !(from.ports.is_empty()
+            let needs_l4 = !(from.ports.is_empty()
                 && to.ports.is_empty()
                 && options.icmp_types.is_empty()
                 && !options.established
                 && !options.setup);
-            return !looks_closer || self.action == Action::Permit;
+            return !needs_l4 || self.action == Action::Permit;
         }
         let flags = match flow.transport {
             TransportFields::Tcp { flags, .. } => Some(flags),
@@ -144,8 +144,8 @@ mod tests {
 
     fn flow(source: &str, destination: &str, protocol: u8, transport: TransportFields) -> Flow {
         Flow {
-            source: source.parse().expect("an address"),
-            destination: destination.parse().expect("an address"),
+            source: source.parse().expect("valid address"),
+            destination: destination.parse().expect("valid address"),
             protocol,
             transport,
         }
@@ -214,10 +214,10 @@ mod tests {
     fn bidirectional_rule_swaps_source_and_destination_downstream() {
         let rule = "permit both udp from any to 192.0.2.53 53";
         let udp = |source, destination| TransportFields::Udp { source, destination };
-        let asks = flow(SUBSCRIBER, "192.0.2.53", UDP, udp(4000, 53));
+        let query = flow(SUBSCRIBER, "192.0.2.53", UDP, udp(4000, 53));
         let answers = flow("192.0.2.53", SUBSCRIBER, UDP, udp(53, 4000));
-        assert!(rule_matches(rule, Direction::In, &asks) && rule_matches(rule, Direction::Out, &answers));
-        assert!(!rule_matches(rule, Direction::Out, &asks) && !rule_matches(rule, Direction::In, &answers));
+        assert!(rule_matches(rule, Direction::In, &query) && rule_matches(rule, Direction::Out, &answers));
+        assert!(!rule_matches(rule, Direction::Out, &query) && !rule_matches(rule, Direction::In, &answers));
         let other = flow("192.0.2.53", SUBSCRIBER, UDP, udp(54, 53));
         assert!(
             !rule_matches(rule, Direction::Out, &other),

@@ -13,7 +13,7 @@ use super::{Cipher, KeyCheckpoint, KeySearchBudget};
 pub struct Ciphers {
     by_group: Vec<BTreeMap<SessionIds, Cipher>>,
     is_anchor: [bool; Group::COUNT],
-    debt: KeySearchBudget,
+    budget: KeySearchBudget,
 }
 
 impl Default for Ciphers {
@@ -21,7 +21,7 @@ impl Default for Ciphers {
         Self {
             by_group: vec![BTreeMap::new(); Group::COUNT],
             is_anchor: [false; Group::COUNT],
-            debt: KeySearchBudget::default(),
+            budget: KeySearchBudget::default(),
         }
     }
 }
@@ -37,7 +37,7 @@ impl Ciphers {
     pub fn get(&mut self, ids: SessionIds) -> Option<(&mut Cipher, &mut KeySearchBudget)> {
         let is_anchor = self.is_anchor(ids.0);
         let cipher = self.by_group[ids.0.group().index()].get_mut(&ids)?;
-        is_anchor.then_some((cipher, &mut self.debt))
+        is_anchor.then_some((cipher, &mut self.budget))
     }
 
     pub(crate) fn set_anchor(&mut self, group: Group, is_anchor: bool) {

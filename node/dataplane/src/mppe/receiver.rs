@@ -64,9 +64,9 @@ pub struct Receiver {
     position: KeyChain,
     valid_ms: Option<u64>,
     /// Progress of the key search beyond the next [`COUNTS`] packets. A valid packet ends the search.
-    scout: Option<KeyChain>,
+    search: Option<KeyChain>,
     sweep: u64,
-    debt: KeySearchBudget,
+    budget: KeySearchBudget,
 }
 
 /// How well decrypted bytes prove that the key was right.
@@ -86,9 +86,9 @@ impl Receiver {
         Self {
             position,
             valid_ms: None,
-            scout: None,
+            search: None,
             sweep: FIRST_SWEEP,
-            debt: KeySearchBudget::default(),
+            budget: KeySearchBudget::default(),
         }
     }
 
@@ -98,14 +98,14 @@ impl Receiver {
     }
 
     /// Decrypts a packet in place; its protocol field then follows the [`chain::HEADER`]. `is_own` checks
-    /// whether the peer may use a source address, and `shard_debt` is the packet thread's search budget.
+    /// whether the peer may use a source address, and `shard_budget` is the packet thread's search budget.
     ///
     /// # Errors
     /// The reason to drop the packet.
     pub fn decrypt(
         &mut self,
         now_ms: u64,
-        shard_debt: &mut KeySearchBudget,
+        shard_budget: &mut KeySearchBudget,
         packet: &mut [u8],
         is_own: impl Fn(IpAddr) -> bool,
     ) -> Result<(), DropReason> {
@@ -115,8 +115,8 @@ impl Receiver {
         if is_recent && gap >= COUNTS - LATE_PACKETS {
             return Err(DropReason::SequenceOld);
         }
-        let may_search =
-            self.debt.allows(now_ms, SESSION_SEARCH_LIMIT) && shard_debt.allows(now_ms, THREAD_SEARCH_LIMIT);
+        let may_search = self.budget.allows(now_ms, SESSION_SEARCH_LIMIT)
+            && shard_budget.allows(now_ms, THREAD_SEARCH_LIMIT);
         if gap > FREE_STEPS && !may_search {
             return Err(DropReason::Undecryptable);
         }
@@ -129,8 +129,8 @@ impl Receiver {
         let mut is_valid = try_key(&mut tried, count, body, needed, &is_own);
         if !is_valid && may_search {
             tried = self
-                .scout
-                .filter(|scout| scout.next() > tried.next())
+                .search
+                .filter(|search| search.next() > tried.next())
                 .unwrap_or(tried);
             // Skip ahead. Otherwise the peer's next packet would be tried in the same wrong cycle of the
             // 12-bit count as its last one.
@@ -139,35 +139,35 @@ impl Receiver {
             is_valid = try_key(&mut tried, count, body, KeyMatchConfidence::Strong, &is_own);
             self.save_search_position(tried);
         }
-        shard_debt.steps += steps as i64;
-        self.debt.steps += (steps / if is_valid { VALID_DISCOUNT } else { 1 }) as i64;
+        shard_budget.steps += steps as i64;
+        self.budget.steps += (steps / if is_valid { VALID_DISCOUNT } else { 1 }) as i64;
         if !is_valid {
             return Err(DropReason::Undecryptable);
         }
         (self.position, self.valid_ms) = (tried, Some(now_ms));
-        (self.scout, self.sweep) = (None, FIRST_SWEEP);
+        (self.search, self.sweep) = (None, FIRST_SWEEP);
         Ok(())
     }
 
     /// Saves the search progress. A forged packet can lead the search past the peer's position, so it
     /// restarts after each sweep.
-    fn save_search_position(&mut self, scout: KeyChain) {
-        self.scout = (scout.next() - self.position.next() < self.sweep).then_some(scout);
-        if self.scout.is_none() {
+    fn save_search_position(&mut self, search: KeyChain) {
+        self.search = (search.next() - self.position.next() < self.sweep).then_some(search);
+        if self.search.is_none() {
             self.sweep = self.sweep.saturating_mul(2);
         }
     }
 }
 
 impl KeySearchBudget {
-    fn allows(&mut self, now_ms: u64, ration: KeySearchLimit) -> bool {
+    fn allows(&mut self, now_ms: u64, limit: KeySearchLimit) -> bool {
         let elapsed = i64::try_from(now_ms.saturating_sub(self.at_ms)).unwrap_or(i64::MAX);
         self.steps = self
             .steps
-            .saturating_sub(elapsed.saturating_mul(ration.per_ms))
+            .saturating_sub(elapsed.saturating_mul(limit.per_ms))
             .max(0);
         self.at_ms = now_ms;
-        self.steps < ration.most
+        self.steps < limit.most
     }
 }
 

@@ -22,7 +22,7 @@ fn plaintext_packet(source: IpAddr) -> Vec<u8> {
     builder
         .udp(5, 5)
         .write(&mut packet, &[7; 90])
-        .expect("a vector takes it");
+        .expect("write to a Vec");
     packet
 }
 
@@ -74,7 +74,7 @@ impl TestLink {
 #[test]
 fn decrypts_ipv4_and_ipv6_across_gaps_and_count_wraparound() {
     let mut line = TestLink::new();
-    let link_local = plaintext_packet("fe80::7".parse().expect("an address"));
+    let link_local = plaintext_packet("fe80::7".parse().expect("valid address"));
     let foreign = plaintext_packet([198, 51, 100, 1].into());
     let mut compressed = plaintext_packet(SUBSCRIBER.into());
     compressed.remove(HEADER);
@@ -91,7 +91,7 @@ fn decrypts_ipv4_and_ipv6_across_gaps_and_count_wraparound() {
 fn large_coherency_count_jump_is_rejected_for_a_foreign_ipv6_source() {
     let (mut line, foreign) = (
         TestLink::new(),
-        plaintext_packet("2001:db8::1".parse().expect("an address")),
+        plaintext_packet("2001:db8::1".parse().expect("valid address")),
     );
     assert_eq!(line.send(3, &foreign), Ok(()));
     assert_eq!(line.send(100, &foreign), Err(DropReason::Undecryptable));

@@ -171,16 +171,16 @@ impl Coalescer {
     /// buffer until the coalescer is drained.
     ///
     /// # Panics
-    /// If `place` is out of bounds, or `octets` is 4 GiB or larger.
-    pub fn add(&mut self, octets: &[u8], place: Range<usize>) {
+    /// If `at` is out of bounds, or `octets` is 4 GiB or larger.
+    pub fn add(&mut self, octets: &[u8], at: Range<usize>) {
         debug_assert!(!self.is_full() && self.taken == 0);
-        let packet = &octets[place.clone()];
+        let packet = &octets[at.clone()];
         let layout = match classify_packet(packet) {
             PacketClass::Flow(layout) => layout,
-            PacketClass::Other => return self.add_single(place),
+            PacketClass::Other => return self.add_single(at),
             PacketClass::Hidden => {
                 self.close_all();
-                return self.add_single(place);
+                return self.add_single(at);
             }
         };
         let slot = self.find_slot(octets, packet, layout);
@@ -188,22 +188,22 @@ impl Coalescer {
             let first = self.pieces[usize::from(run.first)];
             let head = &octets[first.start as usize..first.end as usize];
             if run.can_append(head, packet, layout) {
-                let start = place.start + layout.headers;
-                let piece = u16::try_from(self.pieces.len()).expect("there is room for few");
+                let start = at.start + layout.headers;
+                let piece = u16::try_from(self.pieces.len()).expect("piece count fits u16");
                 self.pieces[usize::from(run.last)].next = piece;
                 run.grow(packet, piece);
                 if run.is_complete(packet) {
                     self.open[slot] = NONE;
                 }
-                return self.push_piece(start..place.end);
+                return self.push_piece(start..at.end);
             }
         }
         self.open[slot] = if self.can_start_run(packet, layout) {
-            u16::try_from(self.runs.len()).expect("there is room for few")
+            u16::try_from(self.runs.len()).expect("piece count fits u16")
         } else {
             NONE
         };
-        self.start_run(place, CoalescingGroup::new(packet, layout, slot));
+        self.start_run(at, CoalescingGroup::new(packet, layout, slot));
     }
 
     /// Takes the next packet to write, and finalizes its header in `octets`, the buffer passed to
@@ -231,19 +231,19 @@ impl Coalescer {
     /// Returns the slot of the open run of the packet's flow, or the slot to use for a new run.
     fn find_slot(&self, octets: &[u8], packet: &[u8], layout: HeaderLayout) -> usize {
         let first = bucket_start(packet, layout);
-        let places = first..first + BUCKET_SLOTS;
-        let is_its = |place: &usize| {
-            let run = self.runs.get(usize::from(self.open[*place]));
+        let slots = first..first + BUCKET_SLOTS;
+        let same_flow = |at: &usize| {
+            let run = self.runs.get(usize::from(self.open[*at]));
             run.is_some_and(|run| {
                 let head = self.pieces[usize::from(run.first)];
                 run.is_of_flow(&octets[head.start as usize..head.end as usize], packet, layout)
             })
         };
         // Otherwise use a free slot (NONE wraps to 0), or the slot of the oldest run.
-        places.clone().find(is_its).unwrap_or_else(|| {
-            places
-                .min_by_key(|place| self.open[*place].wrapping_add(1))
-                .expect("there are places")
+        slots.clone().find(same_flow).unwrap_or_else(|| {
+            slots
+                .min_by_key(|at| self.open[*at].wrapping_add(1))
+                .expect("a bucket has slots")
         })
     }
 
@@ -274,30 +274,30 @@ impl Coalescer {
     }
 
     /// Adds a packet that cannot be coalesced.
-    fn add_single(&mut self, place: Range<usize>) {
+    fn add_single(&mut self, at: Range<usize>) {
         let layout = HeaderLayout {
             kind: GsoType::Whole,
             ip: 0,
             headers: 0,
         };
-        self.start_run(place, CoalescingGroup::single(layout));
+        self.start_run(at, CoalescingGroup::single(layout));
     }
 
-    fn start_run(&mut self, place: Range<usize>, run: CoalescingGroup) {
-        let piece = u16::try_from(self.pieces.len()).expect("there is room for few");
+    fn start_run(&mut self, at: Range<usize>, run: CoalescingGroup) {
+        let piece = u16::try_from(self.pieces.len()).expect("piece count fits u16");
         self.runs.push(CoalescingGroup {
             first: piece,
             last: piece,
             ..run
         });
-        self.push_piece(place);
+        self.push_piece(at);
     }
 
-    fn push_piece(&mut self, place: Range<usize>) {
-        let octet = |at| u32::try_from(at).expect("the receive buffers are smaller");
+    fn push_piece(&mut self, location: Range<usize>) {
+        let octet = |at| u32::try_from(at).expect("buffer offsets fit u32");
         self.pieces.push(PacketSlice {
-            start: octet(place.start),
-            end: octet(place.end),
+            start: octet(location.start),
+            end: octet(location.end),
             next: NONE,
         });
     }
@@ -441,7 +441,7 @@ impl CoalescingGroup {
 
 fn length_field(length: usize) -> [u8; 2] {
     u16::try_from(length)
-        .expect("a run is held to what the field has")
+        .expect("a run's length fits the field")
         .to_be_bytes()
 }
 

@@ -182,10 +182,10 @@ pub fn finish_checksum(header: &VnetHeader, packet: &mut [u8]) -> Result<(), Dro
     let offset = usize::from(header.checksum_offset);
     let summed = packet.get_mut(start..).ok_or(DropReason::MalformedIp)?;
     let sum = checksum::sum(summed);
-    let place = summed
+    let field = summed
         .get_mut(offset..offset + 2)
         .ok_or(DropReason::MalformedIp)?;
-    place.copy_from_slice(&inverted(sum, offset == UDP_CHECKSUM).to_be_bytes());
+    field.copy_from_slice(&inverted(sum, offset == UDP_CHECKSUM).to_be_bytes());
     Ok(())
 }
 

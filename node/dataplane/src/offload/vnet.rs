@@ -85,8 +85,8 @@ impl VnetHeader {
             self.checksum_start,
             self.checksum_offset,
         ];
-        for (word, place) in words.iter().zip(octets[2..].chunks_exact_mut(2)) {
-            place.copy_from_slice(&word.to_ne_bytes());
+        for (word, field) in words.iter().zip(octets[2..].chunks_exact_mut(2)) {
+            field.copy_from_slice(&word.to_ne_bytes());
         }
         octets
     }

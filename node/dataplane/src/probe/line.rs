@@ -18,10 +18,10 @@ enum ProbeStatus {
     /// No probe was sent at that visit.
     #[default]
     None,
-    Awaited,
+    Pending,
     Answered,
     /// Excluded from the loss statistics. A reply still gives a round-trip time.
-    Excused,
+    Excluded,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,15 +52,15 @@ pub enum ReplyAction {
 pub struct LineProber {
     /// The in-flight probes, newest first.
     probes: [Probe; IN_FLIGHT],
-    judge: LossClassifier,
+    classifier: LossClassifier,
     /// Counts visits. It starts from a different value on each line, so that lines with intervals above a
     /// second are not all probed in the same second.
     visits: u32,
     /// Visits since the last probe.
     idle: u16,
     next_id: u8,
-    passed: u8,
-    owes_keepalive: bool,
+    relayed: u8,
+    keepalive_due: bool,
     /// Whether the CPE is known to copy the data of a request into its reply.
     copies_data: bool,
 }
@@ -70,12 +70,12 @@ impl LineProber {
     pub(super) fn new(seed: u16) -> Self {
         Self {
             probes: Default::default(),
-            judge: LossClassifier::default(),
+            classifier: LossClassifier::default(),
             visits: seed.into(),
             idle: u16::MAX,
             next_id: seed as u8,
-            passed: 0,
-            owes_keepalive: false,
+            relayed: 0,
+            keepalive_due: false,
             copies_data: false,
         }
     }
@@ -87,11 +87,11 @@ impl LineProber {
         let oldest = std::mem::take(&mut self.probes[0]);
         self.finalize_probe(oldest, plan, meter);
         (self.visits, self.idle) = (self.visits.wrapping_add(1), self.idle.saturating_add(1));
-        self.passed = 0;
-        self.owes_keepalive |= plan.keepalive_s > 0 && self.visits.is_multiple_of(plan.keepalive_s.into());
+        self.relayed = 0;
+        self.keepalive_due |= plan.keepalive_s > 0 && self.visits.is_multiple_of(plan.keepalive_s.into());
         plan.interval_s > 0
             && self.visits.is_multiple_of(plan.interval_s.into())
-            && self.idle >= self.judge.period_s().into()
+            && self.idle >= self.classifier.period_s().into()
     }
 
     /// A cheap substitute for [`Self::visit`] that needs no session lookup. Returns `true` if no probe is in
@@ -100,7 +100,7 @@ impl LineProber {
         let is_idle =
             plan.interval_s == 0 && self.probes.iter().all(|probe| probe.outcome == ProbeStatus::None);
         if is_idle {
-            (self.idle, self.passed) = (self.idle.saturating_add(1), 0);
+            (self.idle, self.relayed) = (self.idle.saturating_add(1), 0);
         }
         is_idle
     }
@@ -111,7 +111,7 @@ impl LineProber {
         self.probes[0] = Probe {
             sent_us: now.as_micros() as u32,
             id: self.next_id,
-            outcome: ProbeStatus::Awaited,
+            outcome: ProbeStatus::Pending,
             is_outdated: false,
         };
         self.next_id
@@ -130,8 +130,8 @@ impl LineProber {
             None if !self.copies_data && self.measure(now, reply.id, meter) => ReplyAction::Measured,
             None => ReplyAction::Keepalive,
             Some(node) if node == plan.node && self.measure(now, reply.id, meter) => ReplyAction::Measured,
-            Some(node) if node != plan.node && self.passed < PASSED_PER_SECOND => {
-                self.passed += 1;
+            Some(node) if node != plan.node && self.relayed < PASSED_PER_SECOND => {
+                self.relayed += 1;
                 ReplyAction::Pass(node)
             }
             Some(_) => ReplyAction::Stray,
@@ -140,14 +140,14 @@ impl LineProber {
 
     /// Records that the reply with this Identifier arrived at `now`. Returns `false` if no such probe is awaited.
     pub fn measure(&mut self, now: Duration, id: u8, meter: &LineQualityMeter) -> bool {
-        let is_meant = |probe: &&mut Probe| {
-            matches!(probe.outcome, ProbeStatus::Awaited | ProbeStatus::Excused) && probe.id == id
+        let matches = |probe: &&mut Probe| {
+            matches!(probe.outcome, ProbeStatus::Pending | ProbeStatus::Excluded) && probe.id == id
         };
-        let Some(probe) = self.probes.iter_mut().find(is_meant) else {
+        let Some(probe) = self.probes.iter_mut().find(matches) else {
             return false;
         };
         probe.outcome = match probe.outcome {
-            ProbeStatus::Excused => ProbeStatus::None,
+            ProbeStatus::Excluded => ProbeStatus::None,
             _ => ProbeStatus::Answered,
         };
         // `now` is an estimate for a reply that another node has passed here, and can lie before the send time.
@@ -158,7 +158,7 @@ impl LineProber {
 
     /// Whether the session's owner should see the reply that has just arrived; see [`ProbeSettings::keepalive_s`].
     pub fn take_keepalive(&mut self) -> bool {
-        std::mem::take(&mut self.owes_keepalive)
+        std::mem::take(&mut self.keepalive_due)
     }
 
     /// Forgets the probes in flight, because this node may have missed their replies.
@@ -172,21 +172,24 @@ impl LineProber {
         let awaited = self
             .probes
             .iter_mut()
-            .filter(|probe| probe.outcome == ProbeStatus::Awaited);
-        awaited.for_each(|probe| probe.outcome = ProbeStatus::Excused);
+            .filter(|probe| probe.outcome == ProbeStatus::Pending);
+        awaited.for_each(|probe| probe.outcome = ProbeStatus::Excluded);
     }
 
     fn finalize_probe(&mut self, probe: Probe, plan: ProbeSettings, meter: &LineQualityMeter) {
-        let is_lost = probe.outcome == ProbeStatus::Awaited;
-        if matches!(probe.outcome, ProbeStatus::None | ProbeStatus::Excused) {
+        let is_lost = probe.outcome == ProbeStatus::Pending;
+        if matches!(probe.outcome, ProbeStatus::None | ProbeStatus::Excluded) {
             return;
         }
         if probe.is_outdated {
-            return self.judge.record_outdated(is_lost);
+            return self.classifier.record_outdated(is_lost);
         }
-        let period = self.judge.period_s();
-        meter.note_outcomes(self.judge.record(is_lost, plan.interval_s), self.judge.echoes());
-        if self.judge.period_s() != period {
+        let period = self.classifier.period_s();
+        meter.note_outcomes(
+            self.classifier.record(is_lost, plan.interval_s),
+            self.classifier.echoes(),
+        );
+        if self.classifier.period_s() != period {
             self.probes.iter_mut().for_each(|probe| probe.is_outdated = true);
         }
     }

@@ -125,12 +125,12 @@ impl LossClassifier {
             ClassifierPhase::Confirming => self.confirm(),
             ClassifierPhase::Unanswered | ClassifierPhase::Trusted | ClassifierPhase::Limited => {}
         }
-        let is_in_doubt = match self.phase {
+        let is_uncertain = match self.phase {
             ClassifierPhase::Watching => self.rest == 0 && self.held.lost > 0,
             ClassifierPhase::Trial { .. } | ClassifierPhase::Confirming => true,
             ClassifierPhase::Unanswered | ClassifierPhase::Trusted | ClassifierPhase::Limited => false,
         };
-        match is_in_doubt {
+        match is_uncertain {
             true => ProbeLossCounts::default(),
             false => std::mem::take(&mut self.held),
         }

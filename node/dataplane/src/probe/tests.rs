@@ -182,23 +182,23 @@ fn cpe_rate_limit_with_a_large_burst_is_eventually_detected() {
 
 #[test]
 fn real_loss_is_reported_at_its_true_value() {
-    let mut mistaken = 0;
+    let mut misclassified = 0;
     for (percent, seed) in [1, 4, 10, 25, 50, 80]
         .into_iter()
         .flat_map(|percent| (0..40).map(move |seed| (percent, seed)))
     {
-        let mut dice = random_percent(seed);
-        let reading = LineFixture::new().run(3_000, |_| (dice() >= percent).then_some(10));
+        let mut roll = random_percent(seed);
+        let reading = LineFixture::new().run(3_000, |_| (roll() >= percent).then_some(10));
         let measured = 100.0 * reading.lost as f64 / reading.probes as f64;
-        mistaken += u32::from(reading.echoes != EchoBehaviour::Normal);
+        misclassified += u32::from(reading.echoes != EchoBehaviour::Normal);
         assert!(
             (measured - percent as f64).abs() < 5.0,
             "{percent} {seed}: {reading:?}"
         );
     }
     assert!(
-        mistaken <= 2,
-        "{mistaken} of 240 lines were taken for rate-limited"
+        misclassified <= 2,
+        "{misclassified} of 240 lines were misclassified as rate-limited"
     );
 }
 
@@ -256,11 +256,11 @@ fn session_owner_gets_one_probe_reply_per_keepalive_period() {
             ..PLAN
         },
     );
-    let mut owes_keepalive = || {
+    let mut keepalive_due = || {
         line.visit(plan, &LineQualityMeter::default());
         line.take_keepalive()
     };
-    assert_eq!((0..100).filter(|_| owes_keepalive()).count(), 5);
+    assert_eq!((0..100).filter(|_| keepalive_due()).count(), 5);
     assert_eq!(ProbeSettings::unpack(plan.pack()), plan);
 }
 

@@ -80,15 +80,15 @@ impl Arena {
     /// was queued.
     pub(super) fn pop(&mut self, list: &mut PacketList, to: impl FnOnce(&[u8])) -> Option<(usize, Duration)> {
         let at = list.head;
-        let place = *self.slots.get(at as usize)?;
-        list.head = place.next;
+        let slot = *self.slots.get(at as usize)?;
+        list.head = slot.next;
         if list.head == NONE {
             list.tail = NONE;
         }
-        let (start, length) = (at as usize * SLOT_BYTES, usize::from(place.length));
+        let (start, length) = (at as usize * SLOT_BYTES, usize::from(slot.length));
         to(&self.octets[start..start + length]);
         self.free.push(at);
-        Some((length, place.since))
+        Some((length, slot.since))
     }
 }
 
@@ -118,7 +118,7 @@ mod tests {
         assert!(arena.push(&mut lists[0], &[0; SLOT_BYTES], now));
         assert!(
             !arena.push(&mut lists[0], &[0; SLOT_BYTES + 1], now),
-            "too long to wait"
+            "too large to queue"
         );
     }
 }

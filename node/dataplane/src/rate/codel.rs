@@ -2,12 +2,19 @@
 
 use std::time::Duration;
 
-/// The target queue delay. It is raised if two full-size packets take longer at the session's rate.
-pub(super) const TARGET: Duration = Duration::from_millis(5);
+use super::limit::Limit;
+
+/// The target queue delay on a fast line.
+const TARGET: Duration = Duration::from_millis(5);
 /// How long the delay may stay above the target before the first drop.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Nothing is dropped while the backlog is at most one full-size packet.
 const MIN_BACKLOG_BYTES: usize = 1_514;
+
+/// Returns the target queue delay, which on a slow line is the time of two full-size packets.
+pub(super) fn target(limit: Option<&Limit>) -> Duration {
+    limit.map_or(TARGET, |limit| limit.time_of(2 * MIN_BACKLOG_BYTES).max(TARGET))
+}
 
 /// The state of one flow.
 #[derive(Debug, Default)]
@@ -36,8 +43,8 @@ impl Codel {
         }
         if !self.dropping {
             self.dropping = true;
-            let lately = now.saturating_sub(self.drop_next) < interval * 16;
-            self.count = if lately && self.count > 2 {
+            let recently = now.saturating_sub(self.drop_next) < interval * 16;
+            self.count = if recently && self.count > 2 {
                 self.count - 2
             } else {
                 1

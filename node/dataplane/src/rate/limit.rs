@@ -240,7 +240,7 @@ pub struct Bucket {
     /// at the rate.
     until: AtomicU64,
     /// The virtual clock in the XDP map, which replaces `until` while the fast path also charges this bucket.
-    elsewhere: ArcSwapOption<&'static AtomicU64>,
+    xdp_clock: ArcSwapOption<&'static AtomicU64>,
     /// A separate virtual clock for the packets that bypass the queue.
     priority_until: AtomicU64,
     /// The value of [`Limit::packed`], or 0 for unlimited.
@@ -260,7 +260,7 @@ impl Bucket {
     }
 
     fn virtual_clock(&self) -> &AtomicU64 {
-        self.elsewhere.load().as_deref().copied().unwrap_or(&self.until)
+        self.xdp_clock.load().as_deref().copied().unwrap_or(&self.until)
     }
 
     /// Moves the bucket's state to `clock`, which the XDP program shares. Does nothing without a limit.
@@ -269,14 +269,14 @@ impl Bucket {
             return;
         }
         clock.store(self.virtual_clock().load(Relaxed), Relaxed);
-        self.elsewhere.store(Some(Arc::new(clock)));
+        self.xdp_clock.store(Some(Arc::new(clock)));
     }
 
     /// Moves the bucket's state back from `clock`, if that is the clock in use.
     pub fn keep(&self, clock: &'static AtomicU64) {
         if std::ptr::eq(self.virtual_clock(), clock) {
             self.until.store(clock.load(Relaxed), Relaxed);
-            self.elsewhere.store(None);
+            self.xdp_clock.store(None);
         }
     }
 
@@ -477,7 +477,7 @@ mod tests {
         assert!(bucket.take_all(&limit, now, 50_000, 1_000));
         assert!(
             !bucket.take_all(&limit, now, 50_000, 1_000),
-            "nothing of it is taken"
+            "no tokens are consumed"
         );
         assert!(bucket.take_all(&limit, now, 30_000, 1_000));
         assert!(!bucket.take_all(&limit, now, 1, 1_000));
@@ -488,16 +488,16 @@ mod tests {
     fn xdp_fixed_point_cost_matches_the_exact_cost() {
         for rate in [30, 64_000, 1_000_000, 99_999_999, 10_000_000_000, RATE_MAX] {
             let limit = Limit::new(rate, 0).expect("a rate");
-            let tariff = limit.tariff().expect("it can");
+            let xdp_limit = limit.tariff().expect("XDP supports the limit");
             for octets in [20, 1500, 65_535] {
-                let cost = (octets as u64 * u64::from(tariff.price)) >> tariff.shift;
+                let cost = (octets as u64 * u64::from(xdp_limit.price)) >> xdp_limit.shift;
                 let exact = limit.cost(octets);
                 assert!(
                     cost.abs_diff(exact) <= 1 + exact / 1_000_000,
                     "{rate} bit/s: {cost}, not {exact}"
                 );
             }
-            assert!(limit.burst.abs_diff(u64::from(tariff.burst) << 16) < 1 << 16);
+            assert!(limit.burst.abs_diff(u64::from(xdp_limit.burst) << 16) < 1 << 16);
         }
         assert_eq!(Limit::new(29, 0).and_then(|limit| limit.tariff()), None);
         assert_eq!(Limit::new(30, u32::MAX).and_then(|limit| limit.tariff()), None);
@@ -513,7 +513,7 @@ mod tests {
         bucket.share(&CLOCK);
         assert!(!bucket.take(&limit, now, 500));
         CLOCK.store(steps(now), Relaxed);
-        assert!(bucket.take(&limit, now, 5_000), "it looks at this one");
+        assert!(bucket.take(&limit, now, 5_000), "the XDP clock is used");
         bucket.keep(&CLOCK);
         CLOCK.store(0, Relaxed);
         assert!(!bucket.take(&limit, now, 500));

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::arena::{Arena, PacketList};
-use super::codel::{Codel, TARGET};
+use super::codel::{self, Codel};
 use super::flow::FlowId;
 use super::limit::Limit;
 use crate::ecn;
@@ -13,8 +13,6 @@ use crate::ecn;
 pub(super) const FLOWS: usize = u64::BITS as usize;
 /// Bytes that a flow may send in its turn: one full-size packet.
 const QUANTUM: i32 = 1_514;
-/// CoDel's target is at least the time of this many full-size packets.
-const TARGET_PACKETS: usize = 2;
 
 /// The result of taking the next packet from a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -109,21 +107,21 @@ impl Queue {
     pub(super) fn push(&mut self, arena: &mut Arena, id: FlowId, packet: &[u8], now: Duration) -> bool {
         let number = self.find(id).unwrap_or_else(|| self.assign(id));
         let flow = &mut self.flows[number];
-        let has_room = arena.push(&mut flow.list, packet, now);
-        if has_room {
+        let queued = arena.push(&mut flow.list, packet, now);
+        if queued {
             flow.bytes += packet.len() as u32;
             self.bytes += packet.len();
             self.packets += 1;
         }
-        has_room
+        queued
     }
 
     /// Drops the oldest packet of the flow with the most bytes, and returns whether there was one.
     pub(super) fn drop_fattest(&mut self, arena: &mut Arena) -> bool {
-        let fattest = self
+        let largest = self
             .numbers_in_use()
             .max_by_key(|number| self.flows[*number].bytes);
-        fattest.is_some_and(|number| self.remove(arena, number, |_| {}).is_some())
+        largest.is_some_and(|number| self.remove(arena, number, |_| {}).is_some())
     }
 
     /// Copies the next packet to the start of `out`.
@@ -134,9 +132,7 @@ impl Queue {
         limit: Option<&Limit>,
         out: &mut [u8],
     ) -> DequeueResult {
-        let target = limit.map_or(TARGET, |limit| {
-            limit.time_of(TARGET_PACKETS * QUANTUM as usize).max(TARGET)
-        });
+        let target = codel::target(limit);
         let mut popped = DequeueResult::default();
         while let Some(number) = self.next_flow() {
             let copy = |packet: &[u8]| out[..packet.len()].copy_from_slice(packet);
@@ -159,13 +155,13 @@ impl Queue {
     fn next_flow(&mut self) -> Option<usize> {
         loop {
             let is_new = self.new.len > 0;
-            let turns = if is_new { &mut self.new } else { &mut self.old };
-            let number = turns.front()?;
+            let list = if is_new { &mut self.new } else { &mut self.old };
+            let number = list.front()?;
             let flow = &mut self.flows[number];
             if flow.deficit > 0 && flow.bytes > 0 {
                 return Some(number);
             }
-            turns.remove_front();
+            list.remove_front();
             if flow.deficit <= 0 {
                 flow.deficit += QUANTUM;
                 self.old.push_back(number);

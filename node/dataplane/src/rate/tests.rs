@@ -36,7 +36,7 @@ impl ConstantRateFlow {
         let (mut packet, mut payload) = (Vec::new(), vec![0; self.bytes - 28]);
         payload[..8].copy_from_slice(&(now.as_micros() as u64).to_be_bytes());
         let builder = PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, 1], 64).udp(self.port, 53);
-        builder.write(&mut packet, &payload).expect("a vector has room");
+        builder.write(&mut packet, &payload).expect("write to a Vec");
         packet[1] = self.tos;
         ip::set_checksum(&mut packet[..20]);
         let view = IpHeaderView::parse(&packet).expect("a whole packet");

@@ -6,7 +6,7 @@ use crate::samples::entries::{SHARDS, session, session_id, tunnel, tunnel_id};
 use crate::sequence::SendSequence;
 
 fn table() -> ForwardingTable {
-    let mut table = ForwardingTable::new(&["0.0.0.0:1701".parse().expect("an address")]);
+    let mut table = ForwardingTable::new(&["0.0.0.0:1701".parse().expect("valid address")]);
     table.apply(TableUpdate::Tunnel(tunnel(1)));
     table.apply(TableUpdate::Tunnel(tunnel(2)));
     for (id, last) in [(10, 1), (11, 2), (12, 3)] {
@@ -61,7 +61,7 @@ fn an_update_replaces_addresses_and_keeps_the_receive_sequence() {
     let mut table = table();
     let mut entry = session(1, 20, [10, 0, 0, 20]);
     table.apply(TableUpdate::Session(entry.clone()));
-    let index = table.find_session(1, 20).expect("it exists");
+    let index = table.find_session(1, 20).expect("session exists");
     assert!(table.session_mut(index).receive.accept(500));
     entry.address = Some([10, 0, 0, 21].into());
     entry.routes = vec!["10.0.0.64/28".parse().expect("a prefix")];
@@ -75,7 +75,7 @@ fn an_update_replaces_addresses_and_keeps_the_receive_sequence() {
     table.apply(TableUpdate::Session(entry));
     assert!(
         table.session_mut(index).receive.accept(499),
-        "another session begins anew"
+        "a new session resets the sequence"
     );
 }
 
@@ -125,7 +125,7 @@ fn lower_metric_wins_a_shared_route_and_the_other_is_the_backup() {
     }
     let mut table = shared_route((1, 1), (2, 1));
     table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(20)));
-    assert_eq!(holder(&table), Some(10), "the loser's end changes nothing");
+    assert_eq!(holder(&table), Some(10), "removing the backup changes nothing");
     table.apply(TableUpdate::Session(session(1, 10, [10, 0, 0, 1])));
     assert_eq!(holder(&table), None, "a session may lose a route and stay");
 }
@@ -152,8 +152,8 @@ fn endpoints_live_as_long_as_a_tunnel_uses_them() {
 #[test]
 fn session_mtu_follows_the_path_mtu_to_the_lac() {
     let mut table = table();
-    let way = tunnel(1);
-    table.apply(TableUpdate::Tunnel(way.clone()));
+    let entry = tunnel(1);
+    table.apply(TableUpdate::Tunnel(entry.clone()));
     let mut numbered = session(1, 11, [10, 0, 0, 2]);
     numbered.sequencing = true;
     table.apply(TableUpdate::Session(numbered));
@@ -170,12 +170,12 @@ fn session_mtu_follows_the_path_mtu_to_the_lac() {
         (1500, [1400; 3]),
         (50, [MIN_MTU, MIN_MTU, 1400]),
     ] {
-        way.shared.set_path_mtu(takes);
+        entry.shared.set_path_mtu(takes);
         table.apply(TableUpdate::Path(tunnel_id(1)));
         assert_eq!(mtu(&table), expected);
     }
     table.apply(TableUpdate::Session(session(1, 10, [10, 0, 0, 1])));
-    assert_eq!(mtu(&table)[0], MIN_MTU, "a change of the session changes no way");
+    assert_eq!(mtu(&table)[0], MIN_MTU, "a session update keeps the path MTU");
     table.apply(TableUpdate::Path(tunnel_id(77)));
 }
 

@@ -19,8 +19,8 @@ fn effective_mtu(tunnel: &Tunnel, session: &Session, encapsulation: &Encapsulati
     let takes = session.shared.takes();
     let overhead = encapsulation.overhead(&tunnel.peer, session.sequencing)
         + if session.encrypted { mppe::OVERHEAD } else { 0 };
-    let room = path_mtu::inner_mtu(tunnel.shared.path_mtu(), overhead);
-    takes.min(room).max(MIN_MTU)
+    let max_mtu = path_mtu::inner_mtu(tunnel.shared.path_mtu(), overhead);
+    takes.min(max_mtu).max(MIN_MTU)
 }
 
 impl ForwardingTable {
@@ -42,9 +42,9 @@ impl ForwardingTable {
             TableUpdate::Circuit(ids, entry) => self.circuits.put(ids, *entry),
             TableUpdate::Attach(ids, is_attached) => self.circuits.attach(ids, is_attached),
             TableUpdate::RemoveSession(tunnel, session) => self.remove_session(tunnel, session),
-            TableUpdate::Onward((tunnel, session), onward) => {
+            TableUpdate::Onward((tunnel, session), target) => {
                 if let Some(index) = self.find_session(tunnel.get(), session.get()) {
-                    self.session(index).shared.set_onward(onward);
+                    self.session(index).shared.set_onward(target);
                 }
             }
         }
@@ -169,7 +169,7 @@ impl ForwardingTable {
             address: entry.address,
             routes: entry.routes.iter().map(|route| route.net).collect(),
             shared: entry.shared,
-            place: tunnel.sessions.len() as u16,
+            position: tunnel.sessions.len() as u16,
         };
         session.mtu = effective_mtu(tunnel, &session, &entry.encapsulation);
         let index = match self.session_index.get(&key) {
@@ -178,7 +178,7 @@ impl ForwardingTable {
                     .sessions
                     .get_mut(*index)
                     .expect("the index names sessions that exist");
-                session.place = known.place;
+                session.position = known.position;
                 if Arc::ptr_eq(&known.shared, &session.shared) {
                     session.receive = known.receive;
                 } else {
@@ -216,12 +216,12 @@ impl ForwardingTable {
             .tunnels
             .get_mut(removed.tunnel.into())
             .expect("a tunnel outlives its sessions");
-        tunnel.sessions.swap_remove(removed.place as usize);
-        if let Some(moved) = tunnel.sessions.get(removed.place as usize) {
+        tunnel.sessions.swap_remove(removed.position as usize);
+        if let Some(moved) = tunnel.sessions.get(removed.position as usize) {
             self.sessions
                 .get_mut(*moved)
                 .expect("a tunnel lists sessions that exist")
-                .place = removed.place;
+                .position = removed.position;
         }
     }
 

@@ -8,6 +8,7 @@ use crate::TableUpdate;
 use crate::samples::entries::{SHARDS, peer, session, session_id, tunnel, tunnel_id};
 use crate::table::Session;
 
+mod address_checks;
 mod v3;
 
 const OWN: Ipv4Addr = Ipv4Addr::new(10, 9, 9, 9);
@@ -27,7 +28,7 @@ struct UplinkFixture {
 
 impl UplinkFixture {
     fn new() -> Self {
-        let mut table = ForwardingTable::new(&["0.0.0.0:1701".parse().expect("an address")]);
+        let mut table = ForwardingTable::new(&["0.0.0.0:1701".parse().expect("valid address")]);
         table.apply(TableUpdate::Tunnel(tunnel(4)));
         table.apply(TableUpdate::Session(session(4, 10, SUBSCRIBER)));
         let mut closed = session(4, 11, [10, 0, 0, 2]);
@@ -64,12 +65,16 @@ impl UplinkFixture {
 
     fn session(&self, id: u16) -> &Session {
         self.table
-            .session(self.table.find_session(4, id).expect("it exists"))
+            .session(self.table.find_session(4, id).expect("session exists"))
     }
 
     /// Returns when the last datagram arrived from the tunnel's peer.
     fn tunnel_last_received(&self) -> Option<std::time::Duration> {
-        self.table.tunnel(4).expect("it exists").shared.last_received()
+        self.table
+            .tunnel(4)
+            .expect("session exists")
+            .shared
+            .last_received()
     }
 
     fn dropped(&self, id: u16, reason: DropReason) -> u64 {
@@ -89,7 +94,7 @@ fn ipv4(source: [u8; 4], destination: [u8; 4], port: u16) -> Vec<u8> {
     PacketBuilder::ipv4(source, destination, 64)
         .udp(5000, port)
         .write(&mut packet, &[1, 2, 3])
-        .expect("a vector takes it");
+        .expect("write to a Vec");
     packet
 }
 
@@ -107,7 +112,7 @@ fn user_data_goes_to_the_tun_without_padding() {
     let mut frame = from_subscriber();
     frame.extend_from_slice(&[0; 9]);
     let UplinkAction::Packet { session, packet } = bench.input(&data(10, None, &frame)) else {
-        panic!("it is for the TUN")
+        panic!("expected a packet for the TUN")
     };
     assert_eq!((bench.table.session(session).id.get(), packet), (10, 10..41));
     let now = Some(std::time::Duration::from_millis(5));
@@ -140,10 +145,10 @@ fn control_message_goes_to_the_control_plane_without_padding() {
     let mut bench = UplinkFixture::new();
     let zlb = [0xc8, 2, 0, 12, 0, 4, 0, 0, 0, 1, 0, 1, 0xee];
     assert_eq!(bench.input(&zlb), UplinkAction::Control { tunnel: 4, end: 12 });
-    let stranger = "203.0.113.9:4444".parse().expect("an address");
+    let unknown_peer = "203.0.113.9:4444".parse().expect("valid address");
     let sccrq = [0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0];
     assert_eq!(
-        bench.input_from(stranger, &sccrq),
+        bench.input_from(unknown_peer, &sccrq),
         UplinkAction::Control { tunnel: 0, end: 12 }
     );
 }
@@ -162,7 +167,7 @@ fn s_8_datagram_from_another_address_or_port_is_dropped_as_spoofed() {
     let ppp = data(10, None, &[0xff, 3, 0xc0, 0x21, 9, 1, 0, 8, 0, 0, 0, 0]);
     for datagram in [zlb, ppp, data(10, None, &from_subscriber())] {
         for from in ["192.0.2.1:1702", "192.0.2.2:1701"] {
-            let verdict = bench.input_from(from.parse().expect("an address"), &datagram);
+            let verdict = bench.input_from(from.parse().expect("valid address"), &datagram);
             assert_eq!(verdict, UplinkAction::Drop(DropReason::Spoof));
         }
     }
@@ -177,7 +182,7 @@ fn only_the_first_reply_on_an_outbound_tunnel_may_change_port() {
     bench.table.apply(TableUpdate::Tunnel(entry));
     let zlb = [0xc8, 2, 0, 12, 0, 4, 0, 0, 0, 1, 0, 1];
     let mut from =
-        |from: &str, datagram: &[u8]| bench.input_from(from.parse().expect("an address"), datagram);
+        |from: &str, datagram: &[u8]| bench.input_from(from.parse().expect("valid address"), datagram);
     let spoof = UplinkAction::Drop(DropReason::Spoof);
     assert_eq!(
         from("192.0.2.1:1702", &zlb),
@@ -352,242 +357,6 @@ fn s_98_nr_of_data_is_ignored() {
 }
 
 #[test]
-fn client_broadcasts_are_counted_as_harmless_link_scope_drops() {
-    let mut bench = UplinkFixture::new();
-    let nets = ["224.0.0.0/3", "192.0.2.9/32"].map(|net| net.parse().expect("a prefix"));
-    let protected = crate::protect::ProtectedAddresses::new(nets, [], Vec::new());
-    bench.table.apply(TableUpdate::Protected(protected.into()));
-    for (source, to, reason) in [
-        (SUBSCRIBER, [255; 4], DropReason::LinkScope),
-        (SUBSCRIBER, [224, 0, 0, 252], DropReason::LinkScope),
-        ([0; 4], [255; 4], DropReason::LinkScope),
-        ([192, 168, 1, 2], [239, 255, 255, 250], DropReason::LinkScope),
-        (SUBSCRIBER, [192, 0, 2, 9], DropReason::Protected),
-    ] {
-        let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, to, 67));
-        assert_eq!(
-            bench.input(&data(10, None, &frame)),
-            UplinkAction::Drop(reason),
-            "{to:?}"
-        );
-    }
-}
-
-#[test]
-fn s_99_a_foreign_source_address_drops() {
-    let mut bench = UplinkFixture::new();
-    let mut verdict = |session: u16, source: [u8; 4]| {
-        let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, [192, 0, 2, 9], 53));
-        bench.input(&data(session, None, &frame))
-    };
-    assert_eq!(
-        verdict(10, [10, 0, 0, 2]),
-        UplinkAction::Drop(DropReason::SourceAddress)
-    );
-    assert_eq!(
-        verdict(10, [10, 8, 0, 7]),
-        UplinkAction::Drop(DropReason::SourceAddress)
-    );
-    assert!(
-        matches!(verdict(13, [10, 8, 0, 7]), UplinkAction::Packet { .. }),
-        "a prefix behind the subscriber"
-    );
-    assert_eq!(bench.dropped(10, DropReason::SourceAddress), 2);
-}
-
-#[test]
-fn s_99_source_address_belongs_to_the_most_specific_route() {
-    let mut bench = UplinkFixture::new();
-    let mut inside = session(4, 14, [10, 8, 0, 7]);
-    inside.ipv6 = true;
-    inside.routes = vec![
-        "2001:db8:0:7::/64".parse().expect("a prefix"),
-        "10.8.0.16/28".parse().expect("a prefix"),
-        "10.0.0.0/8".parse().expect("a prefix"),
-    ];
-    bench.table.apply(TableUpdate::Session(inside));
-    let mut may = |session: u16, source: &str| {
-        let frame = match source.parse().expect("an address") {
-            std::net::IpAddr::V4(source) => {
-                in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source.octets(), [192, 0, 2, 9], 53))
-            }
-            std::net::IpAddr::V6(source) => in_ppp(&[0xff, 3, 0, 0x57], &udp6(source.octets(), FAR, 53)),
-        };
-        matches!(
-            bench.input(&data(session, None, &frame)),
-            UplinkAction::Packet { .. }
-        )
-    };
-    for (source, wide, narrow) in [
-        ("10.8.0.7", false, true),
-        ("10.8.0.17", false, true),
-        ("10.8.0.9", true, false),
-        ("10.0.0.4", true, false),
-        ("10.9.0.1", false, true),
-        ("2001:db8:0:7::1", false, true),
-        ("2001:db8:0:8::1", true, false),
-    ] {
-        assert_eq!((may(13, source), may(14, source)), (wide, narrow), "{source}");
-    }
-}
-
-#[test]
-fn s_99_ipv6_source_check_allows_link_local_dhcpv6_and_rs() {
-    let mut bench = UplinkFixture::new();
-    let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
-    let outside = [0x20, 1, 0x0d, 0xb8, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1];
-    let mut udp = |session: u16, source: [u8; 16], to: [u8; 16], port: u16| {
-        let packet = udp6(source, to, port);
-        bench.input(&data(session, None, &in_ppp(&[0xff, 3, 0, 0x57], &packet)))
-    };
-    assert!(matches!(udp(13, inside, FAR, 53), UplinkAction::Packet { .. }));
-    assert!(
-        matches!(udp(13, outside, FAR, 53), UplinkAction::ForeignSource { .. }),
-        "he is told"
-    );
-    assert!(
-        matches!(udp(13, LINK_LOCAL, GROUP, 547), UplinkAction::Ppp { .. }),
-        "DHCPv6"
-    );
-    assert_eq!(
-        udp(10, LINK_LOCAL, GROUP, 547),
-        UplinkAction::Drop(DropReason::NotOpen),
-        "no IPv6 there"
-    );
-    for source in [LINK_LOCAL, [0; 16]] {
-        let frame = in_ppp(&[0x57], &icmp6(source, GROUP, 133));
-        assert!(matches!(
-            bench.input(&data(13, None, &frame)),
-            UplinkAction::Ppp { .. }
-        ));
-    }
-    assert_eq!(bench.dropped(13, DropReason::SourceAddress), 1);
-}
-
-#[test]
-fn s_99_ipv6_gateway_answers_pings_only_from_valid_sources() {
-    let mut bench = UplinkFixture::new();
-    let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
-    let outside = [0x20, 1, 0x0d, 0xb8, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1];
-    let subscriber = [0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9];
-    let mut ping = |source, to| bench.input(&data(13, None, &in_ppp(&[0x57], &icmp6(source, to, 128))));
-    for source in [subscriber, inside] {
-        let verdict = ping(source, LINK_LOCAL);
-        assert!(matches!(verdict, UplinkAction::Echo { .. }), "{verdict:?}");
-    }
-    assert_eq!(
-        ping(outside, LINK_LOCAL),
-        UplinkAction::Drop(DropReason::SourceAddress)
-    );
-    assert_eq!(
-        ping(LINK_LOCAL, subscriber),
-        UplinkAction::Drop(DropReason::LinkScope)
-    );
-}
-
-#[test]
-fn link_scope_ipv6_never_reaches_the_core() {
-    let mut bench = UplinkFixture::new();
-    let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
-    let other = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1];
-    let cases = [
-        (LINK_LOCAL, GROUP, "to a group"),
-        (LINK_LOCAL, FAR, "from the link"),
-        (inside, LINK_LOCAL, "to the link"),
-        (inside, GROUP, "from an address of its own to a group"),
-        ([0; 16], FAR, "from nowhere"),
-        (inside, [0; 16], "to nowhere"),
-        (inside, other, "to a prefix of its own"),
-    ];
-    for (source, to, what) in cases {
-        let frame = in_ppp(&[0x57], &udp6(source, to, 53));
-        let verdict = bench.input(&data(13, None, &frame));
-        assert_eq!(verdict, UplinkAction::Drop(DropReason::LinkScope), "{what}");
-    }
-}
-
-#[test]
-fn s_139_subscriber_cannot_act_as_ipv6_router_or_dhcpv6_server() {
-    let mut bench = UplinkFixture::new();
-    let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
-    for packet in [
-        icmp6(LINK_LOCAL, GROUP, 134),
-        icmp6(inside, FAR, 134),
-        icmp6(LINK_LOCAL, GROUP, 137),
-        udp6(LINK_LOCAL, GROUP, 546),
-        udp6(inside, FAR, 546),
-    ] {
-        let verdict = bench.input(&data(13, None, &in_ppp(&[0x57], &packet)));
-        assert_eq!(verdict, UplinkAction::Drop(DropReason::Guard));
-    }
-}
-
-fn udp6(source: [u8; 16], to: [u8; 16], port: u16) -> Vec<u8> {
-    let mut packet = Vec::new();
-    PacketBuilder::ipv6(source, to, 1)
-        .udp(546, port)
-        .write(&mut packet, &[1])
-        .expect("a vector takes it");
-    packet
-}
-
-fn icmp6(source: [u8; 16], to: [u8; 16], kind: u8) -> Vec<u8> {
-    let mut packet = Vec::new();
-    PacketBuilder::ipv6(source, to, 255)
-        .icmpv6_raw(kind, 0, [0; 4])
-        .write(&mut packet, &[])
-        .expect("a vector takes it");
-    packet
-}
-
-#[test]
-fn the_ppp_protocol_and_the_ip_version_must_agree() {
-    let mut bench = UplinkFixture::new();
-    let frame = in_ppp(&[0x57], &ipv4(SUBSCRIBER, [192, 0, 2, 9], 53));
-    assert_eq!(
-        bench.input(&data(10, None, &frame)),
-        UplinkAction::Drop(DropReason::MalformedIp)
-    );
-    assert_eq!(
-        bench.input(&data(10, None, &[0x21, 0x45, 0, 0])),
-        UplinkAction::Drop(DropReason::MalformedIp)
-    );
-}
-
-#[test]
-fn s_100_subscriber_packets_to_a_tunnel_endpoint_are_dropped() {
-    let mut bench = UplinkFixture::new();
-    let to = |destination: [u8; 4], port: u16| {
-        data(10, None, &in_ppp(&[0x21], &ipv4(SUBSCRIBER, destination, port)))
-    };
-    assert_eq!(
-        bench.input(&to(ENDPOINT, 1701)),
-        UplinkAction::Drop(DropReason::Recursion)
-    );
-    assert_eq!(
-        bench.input(&to(ENDPOINT, 53)),
-        UplinkAction::Drop(DropReason::Recursion)
-    );
-    assert_eq!(bench.dropped(10, DropReason::Recursion), 2);
-    assert!(
-        matches!(
-            bench.input(&to([192, 0, 2, 9], 1701)),
-            UplinkAction::Packet { .. }
-        ),
-        "somebody else's LNS"
-    );
-    bench.policy.own_address = ENDPOINT.into();
-    assert_eq!(
-        bench.input(&to(ENDPOINT, 1701)),
-        UplinkAction::Drop(DropReason::Recursion)
-    );
-    assert!(
-        matches!(bench.input(&to(ENDPOINT, 53)), UplinkAction::Packet { .. }),
-        "it is our address inside too"
-    );
-}
-
-#[test]
 fn without_a_tun_only_pings_to_the_node_are_answered() {
     let mut bench = UplinkFixture::new();
     bench.policy.has_tun = false;
@@ -596,7 +365,7 @@ fn without_a_tun_only_pings_to_the_node_are_answered() {
         PacketBuilder::ipv4(SUBSCRIBER, destination, 64)
             .icmpv4_echo_request(1, 2)
             .write(&mut packet, &[7; 8])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         data(10, None, &in_ppp(&[0xff, 3, 0, 0x21], &packet))
     };
     assert!(
@@ -616,9 +385,9 @@ fn upstream_syn_has_its_mss_clamped_if_enabled() {
         .tcp(4000, 80, 1, 65000)
         .syn()
         .options(&[TcpOptionElement::MaximumSegmentSize(1460)])
-        .expect("it fits")
+        .expect("packet fits")
         .write(&mut packet, &[])
-        .expect("a vector takes it");
+        .expect("write to a Vec");
     let mss_after = |bench: &mut UplinkFixture| {
         let mut datagram = data(10, None, &in_ppp(&[0x21], &packet));
         classify(&mut bench.table, &bench.policy, peer(), &mut datagram, 5);
@@ -669,7 +438,7 @@ fn lcp_echo(code: u8, magic: u32) -> Vec<u8> {
 #[test]
 fn lcp_echo_on_an_open_link_is_answered_in_the_data_plane() {
     let mut bench = UplinkFixture::new();
-    let index = bench.table.find_session(4, 10).expect("it exists");
+    let index = bench.table.find_session(4, 10).expect("session exists");
     let answered = |packet| UplinkAction::LcpEcho {
         session: index,
         packet,

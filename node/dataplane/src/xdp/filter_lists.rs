@@ -95,9 +95,9 @@ impl RuleListAllocator {
 
     fn allocate(&mut self) -> Option<u32> {
         self.unused.pop().or_else(|| {
-            let is_there = self.drawn + 1 < LISTS_MAX;
-            self.drawn += u32::from(is_there);
-            is_there.then_some(self.drawn)
+            let has_space = self.drawn + 1 < LISTS_MAX;
+            self.drawn += u32::from(has_space);
+            has_space.then_some(self.drawn)
         })
     }
 
@@ -162,11 +162,11 @@ fn translate(rule: &Rule, direction: Direction, v6: bool) -> Option<Vec<XdpRule>
     let (Some((near_net, not_near)), Some((far_net, not_far))) = (address(near, v6), address(far, v6)) else {
         return Some(Vec::new());
     };
-    let looks_at_type = !rule.options.icmp_types.is_empty();
-    if looks_at_type && !rule.protocol.is_some_and(|protocol| ICMP.contains(&protocol)) {
+    let checks_type = !rule.options.icmp_types.is_empty();
+    if checks_type && !rule.protocol.is_some_and(|protocol| ICMP.contains(&protocol)) {
         return None;
     }
-    let passes = rule.action == Action::Permit && !looks_at_type;
+    let passes = rule.action == Action::Permit && !checks_type;
     let options = &rule.options;
     let entry = XdpRule {
         near: near_net,
@@ -210,10 +210,10 @@ fn address(end: &End, v6: bool) -> Option<([[u8; 16]; 2], bool)> {
     Some((both, end.except && end.net.is_some()))
 }
 
-/// Returns the port ranges of `end`. If `is_asked` is set, only packets that have ports match.
-fn ports(end: &End, is_asked: bool) -> Vec<[u32; 2]> {
+/// Returns the port ranges of `end`. If `needs_ports` is set, only packets that have ports match.
+fn ports(end: &End, needs_ports: bool) -> Vec<[u32; 2]> {
     if end.ports.is_empty() {
-        return vec![[0, if is_asked { NO_PORT - 1 } else { NO_PORT }]];
+        return vec![[0, if needs_ports { NO_PORT - 1 } else { NO_PORT }]];
     }
     let ranges = end.ports.iter();
     ranges

@@ -111,10 +111,10 @@ impl FlowEntryPair {
     /// Builds the flow entries of a session, or returns `None` if it must use the slow path. `port` is the
     /// listen port. [`super::pseudowires::XdpPseudowireIndex::complete`] adds the fields of an Ethernet pseudowire.
     pub(super) fn for_session(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
-        let onward = session.shared.onward();
+        let switched = session.shared.onward();
         let is_subscriber = !session.shared.is_line() || table.is_ethernet(session);
         let is_plain = session.open && is_subscriber && session.filters < FILTERS_MAX;
-        if session.is_anchored() || !(is_plain || onward.is_some()) || !table.is_active(session) {
+        if session.is_anchored() || !(is_plain || switched.is_some()) || !table.is_active(session) {
             return None;
         }
         let tunnel = table.tunnel_of(session);
@@ -129,7 +129,7 @@ impl FlowEntryPair {
         };
         let (theirs, words, extras, version) = match table.encapsulation(session) {
             Encapsulation::V2(tunnel, session) => (key((tunnel, session)), [0; 2], None, 0),
-            Encapsulation::V3(wire) if onward.is_some() || wire.receive.sequencing => return None,
+            Encapsulation::V3(wire) if switched.is_some() || wire.receive.sequencing => return None,
             Encapsulation::V3(wire) => {
                 let [(up, from), (down, to)] = [wire.receive, wire.send].map(extra_words);
                 (
@@ -143,7 +143,7 @@ impl FlowEntryPair {
         let membership = session.shared.buckets.membership();
         let flags = (u32::from(!membership.is_empty()) * IS_MEMBER)
             | (u32::from(session.shared.buckets.is_policed()) * IS_POLICED);
-        let ways = |entry| {
+        let flows = |entry| {
             let (up, down) = (
                 with_rate_limit(entry, session.up_limit())?,
                 with_rate_limit(entry, session.down_limit())?,
@@ -167,18 +167,18 @@ impl FlowEntryPair {
                 tunnel: tunnel.id.get(),
             })
         };
-        if let Some(to) = onward {
-            let room = path_mtu::inner_mtu(tunnel.shared.path_mtu(), path_mtu::overhead(&tunnel.peer));
-            let onward = FlowEntry {
+        if let Some(to) = switched {
+            let max_mtu = path_mtu::inner_mtu(tunnel.shared.path_mtu(), path_mtu::overhead(&tunnel.peer));
+            let switched = FlowEntry {
                 inner: key(to).to_be_bytes(),
-                mtu: room.saturating_add(path_mtu::PPP_HEADER as u16),
+                mtu: max_mtu.saturating_add(path_mtu::PPP_HEADER as u16),
                 traits: entry.traits | ONWARD,
                 ..entry
             };
-            return ways(onward);
+            return flows(switched);
         }
         let special = [(session.ipv6, IPV6), (session.mss_clamp, CLAMP)];
-        let special = special.iter().filter(|(is_so, _)| *is_so);
+        let special = special.iter().filter(|(applies, _)| *applies);
         let entry = FlowEntry {
             inner: session.address.map_or([0; 4], |address| address.octets()),
             mtu: session.mtu,
@@ -186,7 +186,7 @@ impl FlowEntryPair {
             traits: special.fold(entry.traits, |all, (_, one)| all | one),
             ..entry
         };
-        ways(entry)
+        flows(entry)
     }
 
     /// Returns a hash for detecting changed entries. It takes a twentieth of the memory of a copy.

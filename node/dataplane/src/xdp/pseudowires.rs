@@ -46,11 +46,11 @@ impl XdpPseudowireIndex {
         &self,
         table: &ForwardingTable,
         session: &Session,
-        mut ways: FlowEntryPair,
+        mut flows: FlowEntryPair,
     ) -> Option<FlowEntryPair> {
         let tunnel = table.tunnel_of(session);
         let Some(circuit) = table.circuits().get((tunnel.id, session.id)) else {
-            return Some(ways);
+            return Some(flows);
         };
         let (attachment, wire) = (
             &circuit.entry.attachment,
@@ -63,28 +63,28 @@ impl XdpPseudowireIndex {
             .filter(|_| circuit.is_attached())?;
         let headers = path_mtu::outer_headers(&tunnel.peer) + wire.send.header_len(wire.transport);
         let carries_tag = circuit.entry.carries_tag && attachment.vlan.is_some();
-        for way in &mut ways.both {
-            way.inner = (number as u32).to_ne_bytes();
-            way.filters = attachment.vlan.map_or(0, Vlan::get);
-            way.mtu = path_mtu::inner_mtu(tunnel.shared.path_mtu(), headers as u16);
-            way.traits |= ETHERNET | if carries_tag { CARRIES_TAG } else { 0 };
+        for flow in &mut flows.both {
+            flow.inner = (number as u32).to_ne_bytes();
+            flow.filters = attachment.vlan.map_or(0, Vlan::get);
+            flow.mtu = path_mtu::inner_mtu(tunnel.shared.path_mtu(), headers as u16);
+            flow.traits |= ETHERNET | if carries_tag { CARRIES_TAG } else { 0 };
         }
         match circuit.entry.fixed {
-            Some(StaticPseudowireKey::Id(_, id)) => ways.both[0].ids = id.to_be_bytes(),
-            Some(StaticPseudowireKey::Keyed(..)) => ways.both[0].ids = [0; 4],
+            Some(StaticPseudowireKey::Id(_, id)) => flows.both[0].ids = id.to_be_bytes(),
+            Some(StaticPseudowireKey::Keyed(..)) => flows.both[0].ids = [0; 4],
             None => {}
         }
-        Some(ways)
+        Some(flows)
     }
 
     /// Adds the map keys for a pseudowire whose slots have just been written.
     pub fn add_keys(
         &mut self,
         circuit: &EthernetPseudowire,
-        ways: &FlowEntryPair,
+        flows: &FlowEntryPair,
         changes: &mut Vec<MapUpdate>,
     ) {
-        let (down, pair) = (&ways.both[1], ways.pair());
+        let (down, pair) = (&flows.both[1], flows.pair());
         let vlan = XdpPseudowireKey::Vlan(u32::from_ne_bytes(down.inner) << 16 | u32::from(down.filters));
         let peer = circuit.entry.fixed.map(|key| (peer_key(key), pair * 2));
         for (key, slot) in peer.into_iter().chain([(vlan, pair * 2 + 1)]) {

@@ -9,7 +9,7 @@ use crate::samples::entries::{session, session_id, tunnel, tunnel_id};
 /// A model of the kernel's maps.
 #[derive(Debug, Default)]
 struct MockXdpMaps {
-    ways: HashMap<u32, FlowEntryPair>,
+    flows: HashMap<u32, FlowEntryPair>,
     ids: HashMap<[u8; 4], u32>,
     addresses: HashMap<Ipv4Addr, u32>,
     prefixes: HashMap<IpNet, u32>,
@@ -29,18 +29,18 @@ impl MockXdpMaps {
     /// in use.
     fn apply(&mut self, change: MapUpdate) -> Option<u32> {
         match change {
-            MapUpdate::Write(ways, _) => {
+            MapUpdate::Write(flows, _) => {
                 assert!(
-                    !self.is_referenced(ways.pair()),
-                    "a slot is written while it has names"
+                    !self.is_referenced(flows.pair()),
+                    "a slot is written while referenced"
                 );
-                self.ways.insert(ways.pair(), *ways);
+                self.flows.insert(flows.pair(), *flows);
             }
             MapUpdate::Ids(ids, slot) => set(&mut self.ids, ids, slot),
             MapUpdate::Address(address, slot) => set(&mut self.addresses, address, slot),
             MapUpdate::Prefix(prefix, slot) => set(&mut self.prefixes, prefix, slot),
             MapUpdate::Retire(pair, _) => {
-                assert!(!self.is_referenced(pair), "a slot is retired while it has names");
+                assert!(!self.is_referenced(pair), "a slot is retired while referenced");
                 return Some(pair);
             }
             MapUpdate::Circuit(..)
@@ -50,7 +50,7 @@ impl MockXdpMaps {
             | MapUpdate::RetireList(_) => {}
         }
         for slot in self.slots().filter(|slot| *slot != SLOW_PATH) {
-            assert!(self.ways.contains_key(&(slot / 2)));
+            assert!(self.flows.contains_key(&(slot / 2)));
         }
         None
     }
@@ -84,7 +84,7 @@ impl MockXdpMaps {
             .flatten();
         slots
             .filter(|slot| *slot != SLOW_PATH)
-            .map(|slot| self.ways[&(slot / 2)].both[0].ids)
+            .map(|slot| self.flows[&(slot / 2)].both[0].ids)
     }
 }
 
@@ -124,7 +124,7 @@ fn update() -> impl Strategy<Value = TableUpdate> {
 
 fn plan() -> XdpUpdateTranslator {
     XdpUpdateTranslator::new(
-        &["0.0.0.0:1701".parse().expect("an address")],
+        &["0.0.0.0:1701".parse().expect("valid address")],
         XdpSessionCapacity::new(1_000),
     )
 }
@@ -178,11 +178,11 @@ fn check(plan: &XdpUpdateTranslator, maps: &MockXdpMaps) -> Result<(), TestCaseE
     for session in (4..6).flat_map(|tunnel| plan.table.sessions_of(tunnel)) {
         let ids = (plan.table.tunnel_of(session).id, session.id);
         let pair = maps.ids.get(&key(ids).to_be_bytes()).map(|slot| slot / 2);
-        let ways = FlowEntryPair::for_session(&plan.table, session, plan.port);
-        let expected = ways.filter(|_| !plan.left_out.contains(&ids));
+        let flows = FlowEntryPair::for_session(&plan.table, session, plan.port);
+        let expected = flows.filter(|_| !plan.left_out.contains(&ids));
         prop_assert_eq!(
-            pair.map(|pair| maps.ways[&pair]),
-            expected.map(|ways| ways.with_pair(pair.unwrap_or(0)))
+            pair.map(|pair| maps.flows[&pair]),
+            expected.map(|flows| flows.with_pair(pair.unwrap_or(0)))
         );
     }
     let prefixes = maps.prefixes.iter();
@@ -216,7 +216,7 @@ proptest! {
                 }
                 for (number, address) in addresses().into_iter().enumerate() {
                     let has_it = |ids| [before[number], after[number]].contains(&Some(ids));
-                    prop_assert!(maps.receivers(address).all(has_it), "{} goes astray", address);
+                    prop_assert!(maps.receivers(address).all(has_it), "{} is misrouted", address);
                 }
             }
             check(&plan, &maps)?;
@@ -232,15 +232,15 @@ fn flow_entries_of_rate_limited_and_switched_sessions_are_correct() {
     entry.limits = Limits::new((0, 0), (8_000_000, 0));
     let written = |changes: Vec<MapUpdate>| {
         changes.into_iter().find_map(|change| match change {
-            MapUpdate::Write(ways, _) => Some(ways.both),
+            MapUpdate::Write(flows, _) => Some(flows.both),
             _ => None,
         })
     };
-    let [up, down] = written(plan.apply(TableUpdate::Session(entry))).expect("it is taken");
+    let [up, down] = written(plan.apply(TableUpdate::Session(entry))).expect("session is offloaded");
     assert_eq!((up.price, down.price > 0, down.inner), (0, true, [10, 0, 0, 1]));
     let to = (tunnel_id(5), session_id(11));
-    let onward = TableUpdate::Onward((tunnel_id(4), session_id(10)), Some(to));
-    let [up, down] = written(plan.apply(onward)).expect("it is taken");
+    let switched = TableUpdate::Onward((tunnel_id(4), session_id(10)), Some(to));
+    let [up, down] = written(plan.apply(switched)).expect("session is offloaded");
     assert_eq!((up.ids, down.ids[2..].to_vec()), ([0, 4, 0, 10], vec![0x70, 10]));
     assert_eq!(
         (down.inner, down.price > 0),

@@ -26,13 +26,13 @@ const CAPABILITIES: [u8; 20] = {
 /// A directory, file or symbolic link in the image.
 #[derive(Debug)]
 enum Entry {
-    Folder {
+    Directory {
         mode: u32,
         owner: u32,
     },
     File {
         mode: u32,
-        octets: Vec<u8>,
+        bytes: Vec<u8>,
         privileged: bool,
     },
     Link(String),
@@ -46,7 +46,7 @@ pub struct FileTree(BTreeMap<String, Entry>);
 impl FileTree {
     /// Adds a directory with the given mode and owner.
     pub fn directory(&mut self, path: &str, mode: u32, owner: u32) {
-        self.add(&format!("{path}/"), Entry::Folder { mode, owner });
+        self.add(&format!("{path}/"), Entry::Directory { mode, owner });
     }
 
     /// Adds a world-readable file.
@@ -55,7 +55,7 @@ impl FileTree {
             path,
             Entry::File {
                 mode: 0o644,
-                octets: text.into(),
+                bytes: text.into(),
                 privileged: false,
             },
         );
@@ -69,24 +69,24 @@ impl FileTree {
             path,
             Entry::File {
                 mode: 0o755,
-                octets,
+                bytes: octets,
                 privileged,
             },
         );
-        let said = run(Command::new("ldd").arg(from))?;
+        let output = run(Command::new("ldd").arg(from))?;
         let mut libraries = Vec::new();
-        for library in said.lines().filter_map(parse_ldd_line) {
+        for library in output.lines().filter_map(parse_ldd_line) {
             let name = Path::new(library)
                 .file_name()
                 .unwrap_or_default()
                 .to_string_lossy();
-            let place = library_path(&name);
+            let target = library_path(&name);
             let octets = read(Path::new(library))?;
             self.add(
-                &place,
+                &target,
                 Entry::File {
                     mode: 0o755,
-                    octets,
+                    bytes: octets,
                     privileged: false,
                 },
             );
@@ -102,15 +102,13 @@ impl FileTree {
 
     fn add(&mut self, path: &str, entry: Entry) {
         let mut above = Path::new(path).parent();
-        while let Some(folder) = above.filter(|folder| !folder.as_os_str().is_empty()) {
-            let folder_entry = Entry::Folder {
+        while let Some(dir) = above.filter(|dir| !dir.as_os_str().is_empty()) {
+            let dir_entry = Entry::Directory {
                 mode: 0o755,
                 owner: 0,
             };
-            self.0
-                .entry(format!("{}/", folder.display()))
-                .or_insert(folder_entry);
-            above = folder.parent();
+            self.0.entry(format!("{}/", dir.display())).or_insert(dir_entry);
+            above = dir.parent();
         }
         self.0.insert(path.to_owned(), entry);
     }
@@ -125,7 +123,7 @@ impl FileTree {
             header.set_gid(0);
             header.set_size(0);
             match entry {
-                Entry::Folder { mode, owner } => {
+                Entry::Directory { mode, owner } => {
                     header.set_entry_type(EntryType::Directory);
                     header.set_mode(*mode);
                     header.set_uid((*owner).into());
@@ -139,7 +137,7 @@ impl FileTree {
                 }
                 Entry::File {
                     mode,
-                    octets,
+                    bytes,
                     privileged,
                 } => {
                     if *privileged {
@@ -150,8 +148,8 @@ impl FileTree {
                     }
                     header.set_entry_type(EntryType::Regular);
                     header.set_mode(*mode);
-                    header.set_size(octets.len() as u64);
-                    archive.append_data(&mut header, path, octets.as_slice())?;
+                    header.set_size(bytes.len() as u64);
+                    archive.append_data(&mut header, path, bytes.as_slice())?;
                 }
             }
         }
@@ -205,7 +203,7 @@ mod tests {
             tree.text("etc/passwd", "root:x:0:0::/:\n");
             tree.directory("var/lib/holdfast", 0o700, USER);
             tree.link("lib64", "usr/lib64");
-            tree.archive(7).expect("memory takes it")
+            tree.archive(7).expect("write to memory")
         };
         let archive = tree();
         assert_eq!(archive, tree());

@@ -51,8 +51,11 @@ pub fn generate(libraries: &[Package], files: &[PathBuf]) -> Result<String> {
 /// of `/usr/lib` under `/lib`.
 fn owning_package(file: &Path) -> Result<String> {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let said = run(Command::new("dpkg-query").args(["--search", &format!("*/{name}")]))?;
-    let package = said.lines().next().and_then(|line| line.split([':', ',']).next());
+    let output = run(Command::new("dpkg-query").args(["--search", &format!("*/{name}")]))?;
+    let package = output
+        .lines()
+        .next()
+        .and_then(|line| line.split([':', ',']).next());
     Ok(package.unwrap_or_default().to_owned())
 }
 

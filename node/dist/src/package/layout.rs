@@ -49,8 +49,8 @@ const FISH: &str = "usr/share/fish/vendor_completions.d";
 /// Installs the package's files under `root`, except the `DEBIAN` directory.
 pub fn lay_out(root: &Path, sources: &Path, program: &Path) -> Result<()> {
     let from = sources.join("node/package");
-    for (name, place, is_run) in FILES {
-        install_file(&from.join(name), &root.join(place), *is_run)?;
+    for (name, path, is_run) in FILES {
+        install_file(&from.join(name), &root.join(path), *is_run)?;
     }
     let installed = root.join("usr/bin/holdfast");
     install_file(program, &installed, true)?;
@@ -103,14 +103,14 @@ fn write_man_pages_and_completions(root: &Path) -> Result<()> {
     let pages = fs::read_dir(&man).map_err(|source| Error::io(&man, source))?;
     let pages: Vec<_> = pages.flatten().map(|entry| entry.path()).collect();
     run(Command::new("gzip").args(["-9n"]).args(pages))?;
-    for (shell, place) in [(Shell::Bash, BASH), (Shell::Zsh, ZSH), (Shell::Fish, FISH)] {
-        let place = root.join(place);
-        create_directory(&place)?;
-        let written = generate_to(shell, &mut commands.clone(), "holdfast", &place);
-        let written = written.map_err(|source| Error::io(&place, source))?;
+    for (shell, path) in [(Shell::Bash, BASH), (Shell::Zsh, ZSH), (Shell::Fish, FISH)] {
+        let path = root.join(path);
+        create_directory(&path)?;
+        let written = generate_to(shell, &mut commands.clone(), "holdfast", &path);
+        let written = written.map_err(|source| Error::io(&path, source))?;
         if shell == Shell::Bash {
             // bash-completion looks for the command's own name.
-            fs::rename(&written, place.join("holdfast")).map_err(|source| Error::io(&written, source))?;
+            fs::rename(&written, path.join("holdfast")).map_err(|source| Error::io(&written, source))?;
         }
     }
     Ok(())
@@ -174,10 +174,10 @@ pub fn write_control_files(
 }
 
 /// Returns all files below a directory, sorted by path.
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+fn files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder)
-        .map_err(|source| Error::io(folder, source))?
+    for entry in fs::read_dir(dir)
+        .map_err(|source| Error::io(dir, source))?
         .flatten()
     {
         match entry.path() {

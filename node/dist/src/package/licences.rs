@@ -138,7 +138,7 @@ fn transitive_dependencies<'a>(resolve: &'a DependencyGraph, program: &str) -> B
 
 /// Reads the licence files in the directory of a crate's manifest.
 fn notices(manifest: &Path) -> Vec<String> {
-    let beside = manifest.parent().and_then(|folder| fs::read_dir(folder).ok());
+    let siblings = manifest.parent().and_then(|dir| fs::read_dir(dir).ok());
     let is_notice = |path: &PathBuf| {
         let name = path
             .file_name()
@@ -149,7 +149,7 @@ fn notices(manifest: &Path) -> Vec<String> {
             .iter()
             .any(|start| name.starts_with(start))
     };
-    let files = beside
+    let files = siblings
         .into_iter()
         .flatten()
         .flatten()

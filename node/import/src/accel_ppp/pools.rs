@@ -77,15 +77,15 @@ struct Pool {
 
 /// Returns the pool with this name, and creates it if necessary.
 fn get_or_insert_pool<'p>(pools: &'p mut Vec<Pool>, name: &str) -> &'p mut Pool {
-    let place = pools.iter().position(|pool| pool.name == name);
-    let place = place.unwrap_or_else(|| {
+    let index = pools.iter().position(|pool| pool.name == name);
+    let index = index.unwrap_or_else(|| {
         pools.push(Pool {
             name: name.to_owned(),
             ..Pool::default()
         });
         pools.len() - 1
     });
-    &mut pools[place]
+    &mut pools[index]
 }
 
 /// The value of `,name=VALUE` in a line.

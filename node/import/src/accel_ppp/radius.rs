@@ -148,10 +148,10 @@ impl OptionConverter<'_> {
     fn servers(&mut self) -> Vec<Server> {
         let is_server =
             |setting: &Setting| ["server", "auth-server", "acct-server"].contains(&setting.name.as_str());
-        let (mut servers, mut places) = (Vec::new(), BTreeSet::new());
+        let (mut servers, mut endpoints) = (Vec::new(), BTreeSet::new());
         for setting in self.settings.take_all("radius", is_server) {
             match Server::read(&setting) {
-                Some(server) if places.insert(server.identity()) => servers.push(server),
+                Some(server) if endpoints.insert(server.identity()) => servers.push(server),
                 Some(_) => self
                     .draft
                     .leave(setting.origin, "repeats an earlier server with the same ports"),

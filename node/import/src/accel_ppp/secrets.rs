@@ -209,20 +209,20 @@ fn amount(text: &str, multiplier: f64) -> Option<u64> {
 /// Splits a line into fields at whitespace. Inside quotes, a backslash escapes the next character.
 fn fields(line: &str) -> Vec<String> {
     let mut fields = Vec::new();
-    let mut letters = line.chars().peekable();
+    let mut chars = line.chars().peekable();
     loop {
-        while letters.next_if(|c| c.is_ascii_whitespace()).is_some() {}
-        let Some(first) = letters.next() else {
+        while chars.next_if(|c| c.is_ascii_whitespace()).is_some() {}
+        let Some(first) = chars.next() else {
             return fields;
         };
         let mut field = String::new();
         if matches!(first, '"' | '\'') {
-            while let Some(c) = letters.next().filter(|c| *c != first) {
-                field.extend(if c == '\\' { letters.next() } else { Some(c) });
+            while let Some(c) = chars.next().filter(|c| *c != first) {
+                field.extend(if c == '\\' { chars.next() } else { Some(c) });
             }
         } else {
             field.push(first);
-            while let Some(c) = letters.next_if(|c| !c.is_ascii_whitespace()) {
+            while let Some(c) = chars.next_if(|c| !c.is_ascii_whitespace()) {
                 field.push(c);
             }
         }

@@ -174,19 +174,19 @@ impl OptionConverter<'_> {
         let mut lac = DraftTable::new("lac", None);
         lac.set("name", ValueWithOrigin::own("any"));
         lac.set("host_name", ValueWithOrigin::own("*"));
-        let mut obstacles = Vec::new();
+        let mut blockers = Vec::new();
         match self.client_ranges() {
             Some(ranges) if ranges.is_empty() => {
-                obstacles.push((SourceLocation::default_of("[client-ip-range]"), NO_RANGE))
+                blockers.push((SourceLocation::default_of("[client-ip-range]"), NO_RANGE))
             }
             Some(ranges) => drop(lac.list("addresses", ranges)),
             None => {}
         }
         if !self.modules.has("l2tp") {
-            obstacles.push((SourceLocation::default_of("[modules] l2tp"), NO_L2TP));
+            blockers.push((SourceLocation::default_of("[modules] l2tp"), NO_L2TP));
         }
-        obstacles.extend(self.mppe(&mut lac).map(|origin| (origin, MPPE_REQUIRED)));
-        for (origin, why) in obstacles {
+        blockers.extend(self.mppe(&mut lac).map(|origin| (origin, MPPE_REQUIRED)));
+        for (origin, why) in blockers {
             lac.set("allowed", ValueWithOrigin::own(false))
                 .remark("The notes at the top of this file give the reason.");
             self.draft.warn(origin, why);

@@ -285,20 +285,20 @@ impl UnconvertedVariables<'_> {
         let secret = self.secret("radius_secret");
         let accounting = self.boolean("radius_accounting").is_some_and(|(yes, _)| yes);
         let servers = ["primary_radius", "secondary_radius"].map(|name| self.address(name));
-        let is_asked = servers.iter().any(Option::is_some);
+        let is_used = servers.iter().any(Option::is_some);
         let ports = self.radius_ports(servers.each_ref().map(Option::is_some));
         let mut known = Vec::new();
         for (server, port) in servers.into_iter().zip(ports) {
             let Some((address, origin)) = server else { continue };
-            let place = (address, port.as_ref().map_or(RADIUS_PORT, |(port, _)| *port));
-            if known.contains(&place) {
+            let endpoint = (address, port.as_ref().map_or(RADIUS_PORT, |(port, _)| *port));
+            if known.contains(&endpoint) {
                 self.draft.leave(origin, "repeats the primary server");
                 continue;
             }
-            known.push(place);
+            known.push(endpoint);
             self.server((address, origin), port, secret.as_ref(), accounting);
         }
-        if is_asked {
+        if is_used {
             if let Some((address, origin)) = listen.first() {
                 let address = ValueWithOrigin::new(address.to_string(), origin.clone());
                 self.draft.section("aaa").set("nas_ip_address", address);

@@ -22,7 +22,7 @@ fn import_with_modules(modules: &str, rest: &str, users: &str) -> ImportResult {
         &mut find,
         Path::new("n"),
     )
-    .expect("of this format")
+    .expect("format matches")
 }
 
 fn import_with_options(rest: &str) -> ImportResult {

@@ -17,7 +17,7 @@ fn import_with_commands(lines: &str) -> ImportResult {
         &mut find,
         Path::new("n"),
     )
-    .expect("of this format")
+    .expect("format matches")
 }
 
 #[test]

@@ -181,9 +181,9 @@ mod tests {
             announced: 4,
         };
         let expected = [
-            ("10.1.1.1".parse().expect("an address"), up),
+            ("10.1.1.1".parse().expect("valid address"), up),
             (
-                "fe80::1".parse().expect("an address"),
+                "fe80::1".parse().expect("valid address"),
                 BgpNeighbourState::default(),
             ),
         ];
@@ -203,10 +203,10 @@ mod tests {
 
     #[test]
     fn client_reuses_its_connection_and_reconnects_after_a_restart() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("bird.ctl");
+        let dir = tempfile::tempdir().expect("a folder");
+        let path = dir.path().join("bird.ctl");
         let mut speaker = BirdClient::new(path.clone());
-        assert!(speaker.ask().is_err(), "there is nobody");
+        assert!(speaker.ask().is_err(), "BIRD is not running");
         for _ in 0..2 {
             let listener = UnixListener::bind(&path).expect("a socket");
             let bird = std::thread::spawn(move || {
@@ -222,7 +222,7 @@ mod tests {
                 assert_eq!(speaker.ask().expect("answered").len(), 2);
             }
             bird.join().expect("no panic");
-            assert!(speaker.ask().is_err(), "it has gone");
+            assert!(speaker.ask().is_err(), "BIRD has exited");
             std::fs::remove_file(&path).expect("removed");
         }
     }

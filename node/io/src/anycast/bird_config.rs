@@ -248,9 +248,9 @@ mod tests {
             configuration(&config(""), "syslog"),
             Err(BirdConfigError::NoAnycast)
         );
-        let lonely =
+        let no_v6_router =
             config("[anycast]\naddresses = [\"192.0.2.1\", \"2001:db8::1\"]\nneighbours = [\"10.1.1.1\"]\n");
-        let error = configuration(&lonely, "syslog").expect_err("no IPv6 router");
+        let error = configuration(&no_v6_router, "syslog").expect_err("no IPv6 router");
         assert_eq!(
             error.to_string(),
             "anycast.neighbours has no IPv6 router to announce 2001:db8::1 to; add the router's IPv6 address, or \

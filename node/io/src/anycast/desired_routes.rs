@@ -152,9 +152,9 @@ mod tests {
         .map(net);
         let [address, pool, slice, first, second] = all;
         let (mut wanted, mut kernel) = (DesiredRoutes::new(vec![address]), BTreeMap::new());
-        let mut metrics = |standing, own| {
+        let mut metrics = |level, own| {
             let announcement = Announcement {
-                standing,
+                standing: level,
                 wholes: [pool].into(),
                 slices: [slice].into(),
                 owned: [Group::new(own)].into(),

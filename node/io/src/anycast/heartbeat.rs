@@ -27,24 +27,24 @@ pub struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Starts sending heartbeats to the parent process (over `leash`) and to the watch process, as long as no
-    /// thread in `pulses` is hung. Sets `link` up again after either process has set it down.
+    /// Starts sending heartbeats to the parent process (over `parent`) and to the watch process, as long as no
+    /// thread in `progress` is hung. Sets `link` up again after either process has set it down.
     ///
     /// # Errors
     /// The thread cannot be started, or the interface does not exist.
     pub fn start(
-        leash: ParentConnection,
+        parent: ParentConnection,
         link: TunInterfaceHandle,
-        pulses: Arc<ThreadProgressRegistry>,
+        progress: Arc<ThreadProgressRegistry>,
     ) -> io::Result<Self> {
         let device = if_indextoname(link.index())?;
         let restored = Arc::new(AtomicU64::new(0));
         let stop = Arc::new(AtomicBool::new(false));
         let mut beating = HeartbeatSender {
-            leash,
+            parent,
             watch: WatchProcessConnection::new(&device.to_string_lossy()),
             link,
-            pulses,
+            progress,
             restored: restored.clone(),
             down: false,
             late: false,
@@ -55,7 +55,7 @@ impl Heartbeat {
                 beating.tick(clock::since_boot());
                 std::thread::park_timeout(HEARTBEAT_INTERVAL);
             }
-            beating.leash.farewell();
+            beating.parent.farewell();
             beating.watch.farewell();
         })?;
         Ok(Self {
@@ -82,10 +82,10 @@ impl Drop for Heartbeat {
 }
 
 struct HeartbeatSender {
-    leash: ParentConnection,
+    parent: ParentConnection,
     watch: WatchProcessConnection,
     link: TunInterfaceHandle,
-    pulses: Arc<ThreadProgressRegistry>,
+    progress: Arc<ThreadProgressRegistry>,
     restored: Arc<AtomicU64>,
     /// The parent or watch process has set the link down, and it has not been restored yet.
     down: bool,
@@ -95,7 +95,7 @@ struct HeartbeatSender {
 
 impl HeartbeatSender {
     fn tick(&mut self, now: Duration) {
-        if let Some((thread, silent)) = self.pulses.fatal(now) {
+        if let Some((thread, silent)) = self.progress.fatal(now) {
             if !self.late {
                 tracing::error!(
                     target: LOG_TARGET,
@@ -110,14 +110,14 @@ impl HeartbeatSender {
         self.late = false;
         let beat = HeartbeatMessage {
             interface: self.link.index(),
-            is_indispensable: self.pulses.condition().is_indispensable,
+            is_indispensable: self.progress.condition().is_indispensable,
         };
-        self.leash.beat(beat);
+        self.parent.beat(beat);
         self.watch.beat(beat);
-        self.pulses.set_watched(now, self.watch.is_connected());
+        self.progress.set_watched(now, self.watch.is_connected());
         // Rely on the notifications of the parent and watch processes, not on our own timing: either may have
         // set the link down just before this heartbeat.
-        self.down |= self.leash.link_was_set_down();
+        self.down |= self.parent.link_was_set_down();
         self.down |= self.watch.link_was_set_down();
         if !self.down {
             return;

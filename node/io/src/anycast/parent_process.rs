@@ -116,12 +116,12 @@ impl ParentConnection {
 
     /// Whether the parent has set our link down since the last call.
     pub fn link_was_set_down(&self) -> bool {
-        let mut said = false;
+        let mut received = false;
         let mut message = [0; 8];
         while self.socket.recv(&mut message).is_ok() {
-            said = true;
+            received = true;
         }
-        said
+        received
     }
 }
 
@@ -145,7 +145,7 @@ pub fn run() -> Result<ExitCode, ParentError> {
     let signals = auxiliary_process::signals(&handled_signals()).map_err(failed("signalfd"))?;
     let io = |step| move |source| ParentError::Io { step, source };
     let netlink = Netlink::open().map_err(io("netlink"))?;
-    let (line, childs) = UnixDatagram::pair().map_err(io("heartbeat socket"))?;
+    let (line, child_end) = UnixDatagram::pair().map_err(io("heartbeat socket"))?;
     line.set_nonblocking(true).map_err(io("heartbeat socket"))?;
     let child = Command::new("/proc/self/exe")
         .args(std::env::args_os().skip(1))
@@ -153,7 +153,7 @@ pub fn run() -> Result<ExitCode, ParentError> {
         .arg(std::process::id().to_string())
         // The service manager's watchdog must apply to the child; see sd_watchdog_enabled(3).
         .env_remove("WATCHDOG_PID")
-        .stdin(Stdio::from(OwnedFd::from(childs)))
+        .stdin(Stdio::from(OwnedFd::from(child_end)))
         .spawn()
         .map_err(ParentError::Spawn)?;
     let mut parent = Parent {

@@ -29,15 +29,15 @@ const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 /// Owns the heartbeat and announcer threads. Dropping it withdraws all routes and stops them.
 #[derive(Debug)]
 pub struct AnycastService {
-    heart: Option<Heartbeat>,
-    wishes: Arc<SharedDesiredState>,
+    heartbeat: Option<Heartbeat>,
+    shared: Arc<SharedDesiredState>,
     thread: Option<JoinHandle<()>>,
 }
 
 /// Passes the desired announcements to the announcer thread.
 #[derive(Debug, Default)]
 struct SharedDesiredState {
-    wish: Mutex<DesiredState>,
+    desired: Mutex<DesiredState>,
     changed: Condvar,
 }
 
@@ -73,95 +73,97 @@ struct DesiredState {
 
 impl SharedDesiredState {
     fn lock(&self) -> MutexGuard<'_, DesiredState> {
-        self.wish.lock().unwrap_or_else(PoisonError::into_inner)
+        self.desired.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl AnycastService {
-    /// Starts the threads, with nothing announced. If `leash` is set, heartbeats are sent to the parent
-    /// process while the threads in `pulses` make progress.
+    /// Starts the threads, with nothing announced. If `parent` is set, heartbeats are sent to the parent
+    /// process while the threads in `progress` make progress.
     ///
     /// # Errors
     /// A thread or the netlink socket cannot be created.
     pub fn start(
         config: &Config,
         link: &TunInterfaceHandle,
-        leash: Option<ParentConnection>,
-        pulses: &Arc<ThreadProgressRegistry>,
+        parent: Option<ParentConnection>,
+        progress: &Arc<ThreadProgressRegistry>,
     ) -> io::Result<Option<Self>> {
         let Some(anycast) = &config.anycast else {
             return Ok(None);
         };
-        let heart = leash
-            .map(|leash| Heartbeat::start(leash, link.clone(), pulses.clone()))
+        let heartbeat = parent
+            .map(|parent| Heartbeat::start(parent, link.clone(), progress.clone()))
             .transpose()?;
-        let restored = heart.as_ref().map_or_else(Default::default, Heartbeat::restored);
+        let restored = heartbeat
+            .as_ref()
+            .map_or_else(Default::default, Heartbeat::restored);
         let mut addresses = bird_config::addresses(config);
         // Only one node announces the IPsec addresses. It gets them through `NetworksToAnnounce::slices`
         // instead.
         addresses.retain(|address| !config.ipsec.addresses.contains(&address.addr()));
         let announcer = BirdTableAnnouncer::open(link.clone(), anycast.table, addresses, restored.clone())?;
-        let wishes = Arc::new(SharedDesiredState::default());
-        wishes.lock().awaits_networks = true;
-        let at_desk = wishes.clone();
+        let shared = Arc::new(SharedDesiredState::default());
+        shared.lock().awaits_networks = true;
+        let for_thread = shared.clone();
         let thread = std::thread::Builder::new()
             .name("announcer".into())
-            .spawn(move || serve(&at_desk, announcer, &restored))?;
+            .spawn(move || serve(&for_thread, announcer, &restored))?;
         Ok(Some(Self {
-            heart,
-            wishes,
+            heartbeat,
+            shared,
             thread: Some(thread),
         }))
     }
 
     /// Sets the announcement level. The caller must repeat this about every 100 ms, because a level that was
     /// set before the link was restored is ignored.
-    pub fn set_standing(&self, standing: AnnouncementLevel) {
-        let mut wish = self.wishes.lock();
-        wish.confirmed = clock::since_boot();
-        if wish.announcement.standing != standing {
-            let name = match standing {
+    pub fn set_standing(&self, level: AnnouncementLevel) {
+        let mut desired = self.shared.lock();
+        desired.confirmed = clock::since_boot();
+        if desired.announcement.standing != level {
+            let name = match level {
                 AnnouncementLevel::Withdrawn => "withdrawn",
                 AnnouncementLevel::LastResort => "last resort",
                 AnnouncementLevel::Ready => "ready",
             };
             tracing::info!(target: LOG_TARGET, standing = name, "route announcement state changed");
-            wish.announcement.standing = standing;
-            wish.revision += 1;
-            self.wishes.changed.notify_all();
+            desired.announcement.standing = level;
+            desired.revision += 1;
+            self.shared.changed.notify_all();
         }
     }
 
     /// Withdraws all routes while `is_held` is set, regardless of [`Self::set_standing`].
     pub fn hold_withdrawn(&self, is_held: bool) {
-        let mut wish = self.wishes.lock();
-        wish.is_held = is_held;
-        wish.revision += 1;
-        self.wishes.changed.notify_all();
+        let mut desired = self.shared.lock();
+        desired.is_held = is_held;
+        desired.revision += 1;
+        self.shared.changed.notify_all();
     }
 
     /// Sets the networks that `holdfast_runtime::table::forwarding::route_sync` derives from the session table.
     pub fn set_networks(&self, networks: NetworksToAnnounce) {
-        let mut wish = self.wishes.lock();
+        let mut desired = self.shared.lock();
         let announcement = Announcement {
-            standing: wish.announcement.standing,
+            standing: desired.announcement.standing,
             wholes: networks.wholes,
             slices: networks.slices,
             owned: networks.owned,
         };
-        wish.announcement = announcement;
-        match wish.outside.is_empty() {
-            true => wish.outside = networks.outside,
-            false => wish.outside.extend(networks.outside),
+        desired.announcement = announcement;
+        match desired.outside.is_empty() {
+            true => desired.outside = networks.outside,
+            false => desired.outside.extend(networks.outside),
         }
-        wish.awaits_networks = false;
-        wish.revision += 1;
-        self.wishes.changed.notify_all();
+        desired.awaits_networks = false;
+        desired.revision += 1;
+        self.shared.changed.notify_all();
     }
 
     /// Returns a counter of how often the link was set up again. The link has lost its routes each time.
     pub fn restored(&self) -> Arc<AtomicU64> {
-        self.heart
+        self.heartbeat
             .as_ref()
             .map_or_else(Default::default, Heartbeat::restored)
     }
@@ -169,20 +171,22 @@ impl AnycastService {
     /// Stops the announcer and leaves the current routes in place for as long as the TUN device exists, even
     /// after `self` is dropped.
     pub fn leave_standing(&self) {
-        self.wishes.lock().over = true;
-        self.wishes.changed.notify_all();
+        self.shared.lock().over = true;
+        self.shared.changed.notify_all();
     }
 
     /// Withdraws all routes, and blocks until the kernel table is updated. The node keeps serving.
     pub fn withdraw(&self) {
         self.set_standing(AnnouncementLevel::Withdrawn);
-        let wish = self.wishes.lock();
-        let (wish, timeout) = self
-            .wishes
+        let desired = self.shared.lock();
+        let (desired, timeout) = self
+            .shared
             .changed
-            .wait_timeout_while(wish, WITHDRAW_TIMEOUT, |wish| wish.done < wish.revision)
+            .wait_timeout_while(desired, WITHDRAW_TIMEOUT, |desired| {
+                desired.done < desired.revision
+            })
             .unwrap_or_else(PoisonError::into_inner);
-        drop(wish);
+        drop(desired);
         if timeout.timed_out() {
             tracing::warn!(
                 target: LOG_TARGET,
@@ -194,7 +198,7 @@ impl AnycastService {
 
 impl Drop for AnycastService {
     fn drop(&mut self) {
-        if !self.wishes.lock().over {
+        if !self.shared.lock().over {
             self.withdraw();
             self.leave_standing();
         }
@@ -205,40 +209,40 @@ impl Drop for AnycastService {
 }
 
 /// The main loop of the announcer thread.
-fn serve(wishes: &SharedDesiredState, mut announcer: impl Announcer, restored: &AtomicU64) {
+fn serve(shared: &SharedDesiredState, mut announcer: impl Announcer, restored: &AtomicU64) {
     let mut seen = restored.load(Ordering::Acquire);
     let mut restored_at = Duration::ZERO;
     let mut failing = false;
-    let mut wish = wishes.lock();
-    while !wish.over {
+    let mut desired = shared.lock();
+    while !desired.over {
         let now_restored = restored.load(Ordering::Acquire);
         if now_restored != seen {
             seen = now_restored;
             restored_at = clock::since_boot();
         }
-        let mut announcement = wish.announcement.clone();
-        if wish.is_held || wish.awaits_networks || wish.confirmed < restored_at {
+        let mut announcement = desired.announcement.clone();
+        if desired.is_held || desired.awaits_networks || desired.confirmed < restored_at {
             announcement.standing = AnnouncementLevel::Withdrawn;
         }
-        let (revision, outside) = (wish.revision, std::mem::take(&mut wish.outside));
-        drop(wish);
+        let (revision, outside) = (desired.revision, std::mem::take(&mut desired.outside));
+        drop(desired);
         let outcome = announcer.announce(&announcement, outside);
-        wish = wishes.lock();
+        desired = shared.lock();
         match &outcome {
             Ok(false) => continue,
             Ok(true) => {
-                wish.done = revision;
-                wishes.changed.notify_all();
+                desired.done = revision;
+                shared.changed.notify_all();
             }
             // Log only the first failure: while the link is down, this fails ten times per second.
             Err(error) if !failing => tracing::warn!(target: LOG_TARGET, "{error}; retrying"),
             Err(_) => {}
         }
         failing = outcome.is_err();
-        if !wish.over && (wish.revision == revision || failing) {
-            wish = wishes
+        if !desired.over && (desired.revision == revision || failing) {
+            desired = shared
                 .changed
-                .wait_timeout(wish, RETRY_INTERVAL)
+                .wait_timeout(desired, RETRY_INTERVAL)
                 .unwrap_or_else(PoisonError::into_inner)
                 .0;
         }
@@ -276,7 +280,7 @@ mod tests {
                     source: io::ErrorKind::NetworkDown.into(),
                 });
             }
-            *self.last.lock().expect("no panic") = Some(wanted.clone());
+            *self.last.lock().expect("not poisoned") = Some(wanted.clone());
             Ok(true)
         }
     }
@@ -290,12 +294,12 @@ mod tests {
     impl AnycastFixture {
         fn new() -> Self {
             let (notes, restored) = (MockAnnouncer::default(), Arc::new(AtomicU64::new(0)));
-            let wishes = Arc::new(SharedDesiredState::default());
-            let (at_desk, announcer, count) = (wishes.clone(), notes.clone(), restored.clone());
-            let thread = std::thread::spawn(move || serve(&at_desk, announcer, &count));
+            let shared = Arc::new(SharedDesiredState::default());
+            let (for_thread, announcer, count) = (shared.clone(), notes.clone(), restored.clone());
+            let thread = std::thread::spawn(move || serve(&for_thread, announcer, &count));
             let presence = AnycastService {
-                heart: None,
-                wishes,
+                heartbeat: None,
+                shared,
                 thread: Some(thread),
             };
             Self {
@@ -306,15 +310,15 @@ mod tests {
         }
 
         #[track_caller]
-        fn wait_for(&self, standing: AnnouncementLevel, slices: usize) {
+        fn wait_for(&self, level: AnnouncementLevel, slices: usize) {
             for _ in 0..1000 {
-                let last = self.notes.last.lock().expect("no panic").clone();
-                if last.is_some_and(|last| last.standing == standing && last.slices.len() == slices) {
+                let last = self.notes.last.lock().expect("not poisoned").clone();
+                if last.is_some_and(|last| last.standing == level && last.slices.len() == slices) {
                     return;
                 }
                 std::thread::sleep(Duration::from_millis(10));
             }
-            panic!("{standing:?} with {slices} slices was waited for in vain");
+            panic!("timed out waiting for {level:?} with {slices} slices");
         }
     }
 
@@ -361,7 +365,7 @@ mod tests {
         let AnycastFixture { presence, notes, .. } = AnycastFixture::new();
         presence.set_standing(AnnouncementLevel::Ready);
         drop(presence);
-        let last = notes.last.lock().expect("no panic").clone();
+        let last = notes.last.lock().expect("not poisoned").clone();
         assert_eq!(last.expect("announced").standing, AnnouncementLevel::Withdrawn);
     }
 }

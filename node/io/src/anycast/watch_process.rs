@@ -61,21 +61,21 @@ pub enum WatchProcessError {
 struct WatchProcess {
     device: String,
     listener: Listener,
-    server: Option<DaemonConnection>,
+    daemon: Option<DaemonConnection>,
     /// A connection that has sent no heartbeat yet. It may be a second watch process that only checks whether
     /// this one exists.
-    newcomer: Option<DaemonConnection>,
+    pending: Option<DaemonConnection>,
     /// Whether the daemon's connection has been logged.
-    greeted: bool,
+    logged_connect: bool,
     /// Whether a connection from another user has been logged. That is logged only once.
-    refused: bool,
-    watch: HeartbeatWatchdog,
+    logged_refusal: bool,
+    watchdog: HeartbeatWatchdog,
     netlink: Netlink,
     /// The index of the daemon's TUN device, from its heartbeats.
     interface: u32,
     /// The time of the last heartbeat before the link was set down. Cleared by the next heartbeat.
     silent_since: Option<Duration>,
-    heard: Duration,
+    last_heartbeat: Duration,
 }
 
 /// Monitors the daemon with this TUN device until SIGTERM or SIGINT.
@@ -98,23 +98,23 @@ pub fn run(device: &str) -> Result<(), WatchProcessError> {
         },
     })?;
     let now = clock::since_boot();
-    let mut beside = WatchProcess {
+    let mut process = WatchProcess {
         device: device.to_owned(),
         listener,
-        server: None,
-        newcomer: None,
-        greeted: false,
-        refused: false,
-        watch: HeartbeatWatchdog::new(WatchdogTimeouts::BESIDE_BIRD, now),
+        daemon: None,
+        pending: None,
+        logged_connect: false,
+        logged_refusal: false,
+        watchdog: HeartbeatWatchdog::new(WatchdogTimeouts::BESIDE_BIRD, now),
         netlink,
         interface: 0,
         silent_since: None,
-        heard: now,
+        last_heartbeat: now,
     };
     log_to_stderr(format_args!(
         "waiting for heartbeats from the daemon with TUN device {device} in this network namespace"
     ));
-    beside.serve(&signals)
+    process.serve(&signals)
 }
 
 /// Opens a netlink socket and verifies that it may set links down. The test uses a nonexistent interface,
@@ -143,8 +143,8 @@ impl WatchProcess {
             self.accept();
             self.read_heartbeats();
             self.read_pending_connection();
-            self.watch.handle_timeout(clock::since_boot());
-            match self.watch.poll_output() {
+            self.watchdog.handle_timeout(clock::since_boot());
+            match self.watchdog.poll_output() {
                 Some(Action::LinkDown) => self.set_link_down(),
                 // The watch process has no kill timeout.
                 Some(Action::Kill) | None => {}
@@ -158,9 +158,9 @@ impl WatchProcess {
             PollFd::new(signals.as_fd(), PollFlags::POLLIN),
             PollFd::new(self.listener.as_fd(), PollFlags::POLLIN),
         ];
-        let servers = self.server.iter().chain(&self.newcomer);
+        let servers = self.daemon.iter().chain(&self.pending);
         fds.extend(servers.map(|server| PollFd::new(server.as_fd(), PollFlags::POLLIN)));
-        match poll(&mut fds, poll_timeout_until(self.watch.poll_timeout())) {
+        match poll(&mut fds, poll_timeout_until(self.watchdog.poll_timeout())) {
             Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(error) => Err(failed("poll")(error)),
         }
@@ -170,12 +170,12 @@ impl WatchProcess {
     fn accept(&mut self) {
         match self.listener.accept() {
             // A daemon whose connection is dropped here reconnects with its next heartbeat.
-            Some(Ok(newcomer)) => {
+            Some(Ok(pending)) => {
                 self.read_pending_connection();
-                self.newcomer = Some(newcomer);
+                self.pending = Some(pending);
             }
-            Some(Err(uid)) if !self.refused => {
-                self.refused = true;
+            Some(Err(uid)) if !self.logged_refusal => {
+                self.logged_refusal = true;
                 log_to_stderr(format_args!(
                     "ignoring a process of user {uid}, which is neither root nor the user of this watch \
                      process; if that process is the daemon, run the watch process as the same user"
@@ -186,15 +186,15 @@ impl WatchProcess {
     }
 
     fn read_heartbeats(&mut self) {
-        while let Some(server) = &self.server {
+        while let Some(server) = &self.daemon {
             match server.hear() {
                 None => return,
                 Some(DaemonMessage::Beat(beat)) => self.handle_beat(beat),
                 Some(DaemonMessage::Farewell) => {
                     // The TUN device disappears with the daemon, so there is nothing to do or log.
-                    self.watch.handle_farewell();
+                    self.watchdog.handle_farewell();
                     self.silent_since = None;
-                    self.server = None;
+                    self.daemon = None;
                 }
             }
         }
@@ -203,12 +203,12 @@ impl WatchProcess {
     /// Reads from the pending connection. A daemon reconnects only after its previous connection or process
     /// has ended, so the first heartbeat makes this connection replace the old one.
     fn read_pending_connection(&mut self) {
-        match self.newcomer.as_ref().and_then(DaemonConnection::hear) {
+        match self.pending.as_ref().and_then(DaemonConnection::hear) {
             None => {}
-            Some(DaemonMessage::Farewell) => self.newcomer = None,
+            Some(DaemonMessage::Farewell) => self.pending = None,
             Some(DaemonMessage::Beat(beat)) => {
                 self.read_heartbeats();
-                (self.server, self.greeted) = (self.newcomer.take(), false);
+                (self.daemon, self.logged_connect) = (self.pending.take(), false);
                 self.handle_beat(beat);
             }
         }
@@ -216,23 +216,23 @@ impl WatchProcess {
 
     fn handle_beat(&mut self, beat: HeartbeatMessage) {
         self.interface = beat.interface;
-        self.heard = clock::since_boot();
-        self.watch.handle_beat(self.heard, beat);
+        self.last_heartbeat = clock::since_boot();
+        self.watchdog.handle_beat(self.last_heartbeat, beat);
         self.log_heartbeat_start();
     }
 
     /// Logs the first heartbeat of a connection, and the resumption of heartbeats after a timeout.
     fn log_heartbeat_start(&mut self) {
         if let Some(since) = self.silent_since.take() {
-            let seconds = (self.heard - since).as_secs_f64();
+            let seconds = (self.last_heartbeat - since).as_secs_f64();
             log_to_stderr(format_args!(
                 "heartbeats resumed after {seconds:.1} s; the daemon will set its link up again"
             ));
         }
-        let Some(server) = self.server.as_ref().filter(|_| !self.greeted) else {
+        let Some(server) = self.daemon.as_ref().filter(|_| !self.logged_connect) else {
             return;
         };
-        self.greeted = true;
+        self.logged_connect = true;
         let device = &self.device;
         match server.pid {
             // The daemon is in another PID namespace.
@@ -247,11 +247,11 @@ impl WatchProcess {
 
     fn set_link_down(&mut self) {
         let outcome = self.netlink.set_link(self.interface, false);
-        if let Some(server) = &self.server {
+        if let Some(server) = &self.daemon {
             server.tell_link_is_down();
         }
-        self.silent_since = Some(self.heard);
-        let silence = self.watch.silence().as_millis();
+        self.silent_since = Some(self.last_heartbeat);
+        let silence = self.watchdog.silence().as_millis();
         let device = &self.device;
         match outcome {
             Ok(()) => log_to_stderr(format_args!(

@@ -98,13 +98,13 @@ impl WatchProcessConnection {
 
     /// Returns whether the watch process has set the link down since the last call.
     pub fn link_was_set_down(&mut self) -> bool {
-        let mut said = false;
+        let mut received = false;
         let mut message = [0; 8];
         while let Some(mut socket) = self.socket.as_ref() {
             match socket.read(&mut message) {
                 // The watch process has exited. All its messages have been read.
                 Ok(0) => self.socket = None,
-                Ok(_) => said = true,
+                Ok(_) => received = true,
                 Err(error) => match error.kind() {
                     io::ErrorKind::WouldBlock => break,
                     // The watch process exited with unread heartbeats. The kernel reports that once, ahead of
@@ -114,7 +114,7 @@ impl WatchProcessConnection {
                 },
             }
         }
-        said
+        received
     }
 
     fn send(&self, beat: HeartbeatMessage) {
@@ -228,8 +228,8 @@ mod tests {
     }
 
     fn accepted(listener: &Listener) -> DaemonConnection {
-        let server = listener.accept().expect("it has connected");
-        server.expect("it is our own user's")
+        let server = listener.accept().expect("the daemon has connected");
+        server.expect("the peer has the same UID")
     }
 
     /// Sends heartbeats until the daemon has connected. Several may be needed while it searches for the
@@ -242,7 +242,7 @@ mod tests {
             }
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
-        panic!("the server does not find the watch");
+        panic!("the daemon cannot find the watch process");
     }
 
     #[test]
@@ -251,7 +251,7 @@ mod tests {
         let taken = unix_socket::open().expect("a socket");
         let address = unix_socket::address(&name(&device)).expect("a name");
         taken.bind(&address).expect("the name is free");
-        let listener = Listener::open(&device).expect("it uses another name");
+        let listener = Listener::open(&device).expect("the listener falls back to another name");
         let watch = connected(&mut WatchProcessConnection::new(&device), &listener);
         assert_eq!(watch.hear(), Some(DaemonMessage::Beat(HeartbeatMessage::of(7))));
     }
@@ -289,7 +289,7 @@ mod tests {
         let device = device("again");
         let mut server = WatchProcessConnection::new(&device);
         server.beat(HeartbeatMessage::of(7));
-        assert!(!server.link_was_set_down(), "nobody listens");
+        assert!(!server.link_was_set_down(), "no watch process is listening");
         for _ in 0..2 {
             let listener = Listener::open(&device).expect("the name is free again");
             let watch = connected(&mut server, &listener);

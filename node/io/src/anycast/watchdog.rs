@@ -96,47 +96,47 @@ pub enum Action {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    Unheard,
+    Starting,
     Alive,
-    Silent,
+    Unresponsive,
     Killed,
 }
 
 /// Tracks a daemon's heartbeats and detects timeouts.
 #[derive(Debug)]
 pub struct HeartbeatWatchdog {
-    patience: WatchdogTimeouts,
+    timeouts: WatchdogTimeouts,
     state: State,
     /// The start of the current timeout: the last heartbeat, or this process's own late wake-up.
-    heard: Duration,
+    timer_start: Duration,
     /// Whether the current timeout has been restarted. That happens only once, so that it still fires on an
     /// overloaded machine.
     extended: bool,
     /// The flag from the last heartbeat.
     is_indispensable: bool,
-    order: Option<Action>,
+    action: Option<Action>,
 }
 
 impl HeartbeatWatchdog {
     /// Creates the state for a daemon that has not sent a heartbeat yet.
-    pub fn new(patience: WatchdogTimeouts, now: Duration) -> Self {
+    pub fn new(timeouts: WatchdogTimeouts, now: Duration) -> Self {
         Self {
-            patience,
-            state: State::Unheard,
-            heard: now,
+            timeouts,
+            state: State::Starting,
+            timer_start: now,
             extended: false,
             is_indispensable: false,
-            order: None,
+            action: None,
         }
     }
 
     /// Records a heartbeat.
     pub fn handle_beat(&mut self, now: Duration, beat: HeartbeatMessage) {
         self.is_indispensable = beat.is_indispensable;
-        self.heard = now;
+        self.timer_start = now;
         self.extended = false;
         self.state = match self.state {
-            State::Unheard | State::Alive | State::Silent => State::Alive,
+            State::Starting | State::Alive | State::Unresponsive => State::Alive,
             State::Killed => State::Killed,
         };
     }
@@ -145,7 +145,7 @@ impl HeartbeatWatchdog {
     /// any time.
     pub fn handle_farewell(&mut self) {
         self.state = match self.state {
-            State::Unheard | State::Alive | State::Silent => State::Unheard,
+            State::Starting | State::Alive | State::Unresponsive => State::Starting,
             State::Killed => State::Killed,
         };
     }
@@ -160,14 +160,14 @@ impl HeartbeatWatchdog {
         }
         if now - due > LATE_WAKEUP_THRESHOLD && !self.extended {
             // This process or the whole machine was paused, so the daemon may have been paused too.
-            self.heard = now;
+            self.timer_start = now;
             self.extended = true;
             return;
         }
-        (self.state, self.order) = match self.state {
-            State::Alive => (State::Silent, Some(Action::LinkDown)),
-            State::Silent => (State::Killed, Some(Action::Kill)),
-            state @ (State::Unheard | State::Killed) => (state, None),
+        (self.state, self.action) = match self.state {
+            State::Alive => (State::Unresponsive, Some(Action::LinkDown)),
+            State::Unresponsive => (State::Killed, Some(Action::Kill)),
+            state @ (State::Starting | State::Killed) => (state, None),
         };
     }
 
@@ -175,22 +175,22 @@ impl HeartbeatWatchdog {
     pub fn silence(&self) -> Duration {
         match self.is_indispensable {
             true => INDISPENSABLE_TIMEOUT,
-            false => self.patience.silence,
+            false => self.timeouts.silence,
         }
     }
 
     /// Returns the next deadline.
     pub fn poll_timeout(&self) -> Option<Duration> {
         match self.state {
-            State::Alive => Some(self.heard + self.silence()),
-            State::Silent => self.patience.dead.map(|dead| self.heard + dead),
-            State::Unheard | State::Killed => None,
+            State::Alive => Some(self.timer_start + self.silence()),
+            State::Unresponsive => self.timeouts.dead.map(|dead| self.timer_start + dead),
+            State::Starting | State::Killed => None,
         }
     }
 
     /// Takes the pending action, if any.
     pub fn poll_output(&mut self) -> Option<Action> {
-        self.order.take()
+        self.action.take()
     }
 }
 
@@ -204,26 +204,30 @@ mod tests {
 
     /// Handles every timeout up to `end`, and returns the actions with their times.
     fn run(watch: &mut HeartbeatWatchdog, end: Duration) -> Vec<(Duration, Action)> {
-        let mut orders = Vec::new();
+        let mut actions = Vec::new();
         while let Some(due) = watch.poll_timeout().filter(|due| *due <= end) {
             watch.handle_timeout(due);
-            orders.extend(watch.poll_output().map(|order| (due, order)));
+            actions.extend(watch.poll_output().map(|order| (due, order)));
         }
-        orders
+        actions
     }
 
     #[test]
     fn missing_heartbeats_set_the_link_down_and_then_kill_the_daemon() {
         let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, ms(0));
-        assert_eq!(run(&mut watch, ms(1_000_000)), [], "a start may take any time");
-        watch.handle_beat(ms(1_000), HeartbeatMessage::of(7));
-        let orders = run(&mut watch, ms(1_000_000));
         assert_eq!(
-            orders,
+            run(&mut watch, ms(1_000_000)),
+            [],
+            "there is no timeout during startup"
+        );
+        watch.handle_beat(ms(1_000), HeartbeatMessage::of(7));
+        let actions = run(&mut watch, ms(1_000_000));
+        assert_eq!(
+            actions,
             [(ms(1_300), Action::LinkDown), (ms(61_000), Action::Kill)]
         );
         watch.handle_beat(ms(61_001), HeartbeatMessage::of(7));
-        assert_eq!(run(&mut watch, ms(1_000_000)), [], "it is killed already");
+        assert_eq!(run(&mut watch, ms(1_000_000)), [], "the daemon is already killed");
     }
 
     #[test]
@@ -245,7 +249,7 @@ mod tests {
         assert_eq!(run(&mut watch, ms(1_000_000)), [(ms(1_500), Action::LinkDown)]);
         watch.handle_beat(ms(2_000_000), HeartbeatMessage::of(7));
         watch.handle_farewell();
-        assert_eq!(run(&mut watch, ms(9_000_000)), [], "it has ended");
+        assert_eq!(run(&mut watch, ms(9_000_000)), [], "the daemon has exited");
         watch.handle_beat(ms(9_000_000), HeartbeatMessage::of(7));
         assert_eq!(
             run(&mut watch, ms(10_000_000)),

@@ -303,18 +303,18 @@ mod tests {
         assert_eq!(receive.receive(&socket).expect("a socket"), 0);
         let octets: Vec<u8> = (0..250u8).collect();
         send(&lac, &octets, 60, socket.address);
-        lac.send_to(b"alone", socket.address).expect("loopback takes it");
-        lac.send_to(b"", socket.address).expect("loopback takes it");
+        lac.send_to(b"alone", socket.address).expect("send on loopback");
+        lac.send_to(b"", socket.address).expect("send on loopback");
         assert_eq!(receive.receive(&socket).expect("a socket"), 3);
         assert_eq!((receive.datagrams(), receive.lost()), (5 + 1 + 1, 0));
-        let from = lac.local_addr().expect("it is bound");
+        let from = lac.local_addr().expect("a bound socket");
         let expected: [Vec<&[u8]>; 3] = [octets.chunks(60).collect(), vec![b"alone"], vec![b""]];
         for (at, expected) in expected.iter().enumerate() {
-            let message = receive.get(at).expect("it has an address");
+            let message = receive.get(at).expect("a source address");
             assert_eq!((message.from, message.to), (from, Some(socket.address.ip())));
             assert!(!message.truncated);
             let buffer = receive.octets();
-            let datagrams: Vec<&[u8]> = message.segments.map(|place| &buffer[place]).collect();
+            let datagrams: Vec<&[u8]> = message.segments.map(|range| &buffer[range]).collect();
             assert_eq!(&datagrams, expected);
         }
     }
@@ -338,18 +338,18 @@ mod tests {
             for size in [40u16, 7] {
                 send(&lac, &[1; 80], size, socket.address);
                 assert_eq!(receive.receive(&socket).expect("a socket"), 1);
-                let message = receive.get(0).expect("it has an address");
+                let message = receive.get(0).expect("a source address");
                 assert_eq!(message.segments.size(), usize::from(size));
                 let flags = receive.vectors.headers[0].msg_hdr.msg_flags;
                 assert_eq!(
                     flags & libc::MSG_CTRUNC,
                     0,
-                    "there is room for what the kernel says"
+                    "the control messages are not truncated"
                 );
             }
-            lac.send_to(&[1; 80], socket.address).expect("loopback takes it");
+            lac.send_to(&[1; 80], socket.address).expect("send on loopback");
             assert_eq!(receive.receive(&socket).expect("a socket"), 1);
-            let message = receive.get(0).expect("it has an address");
+            let message = receive.get(0).expect("a source address");
             assert_eq!(
                 (message.segments.size(), message.to),
                 (80, Some(socket.address.ip()))
@@ -371,9 +371,13 @@ mod tests {
             let counts = std::iter::from_fn(|| receive.receive(&socket).ok().filter(|count| *count > 0));
             counts.collect::<Vec<usize>>()
         };
-        assert_eq!(received(true, 10), [10], "nobody knew");
+        assert_eq!(received(true, 10), [10], "the batch size has not adapted yet");
         assert_eq!(received(true, 50), [32, 16, 2]);
-        assert_eq!(received(true, 20), [16, 4], "two large ones ask for more again");
+        assert_eq!(
+            received(true, 20),
+            [16, 4],
+            "two large messages raise the batch size"
+        );
         assert_eq!(received(true, 20), [8, 4, 4, 4]);
         assert_eq!(received(false, 130), [4, 8, 16, 32, 64, 6]);
     }
@@ -383,7 +387,7 @@ mod tests {
         let (socket, lac) = sockets("127.0.0.1:0");
         let mut receive = ReceiveBatch::new();
         for number in 0..3u8 {
-            lac.send_to(&[number], socket.address).expect("loopback takes it");
+            lac.send_to(&[number], socket.address).expect("send on loopback");
         }
         receive.limit_next_to_one();
         assert_eq!(receive.receive(&socket).expect("a socket"), 1);
@@ -395,18 +399,18 @@ mod tests {
     #[test]
     fn socket_overflows_are_reported_with_the_next_message() {
         let (socket, lac) = sockets("127.0.0.1:0");
-        setsockopt(&socket, sockopt::RcvBuf, &4096).expect("less is always allowed");
+        setsockopt(&socket, sockopt::RcvBuf, &4096).expect("the buffer can shrink");
         let mut receive = ReceiveBatch::new();
         for count in [40, 30] {
             for _ in 0..count {
-                lac.send_to(&[7; 500], socket.address).expect("loopback takes it");
+                lac.send_to(&[7; 500], socket.address).expect("send on loopback");
             }
             let taken = receive.receive(&socket).expect("a socket");
-            assert!(taken < count, "not all had room");
-            let told = receive.lost();
-            lac.send_to(&[7; 500], socket.address).expect("loopback takes it");
+            assert!(taken < count, "the receive buffer overflowed");
+            let reported = receive.lost();
+            lac.send_to(&[7; 500], socket.address).expect("send on loopback");
             assert_eq!(receive.receive(&socket).expect("a socket"), 1);
-            assert_eq!(told + receive.lost(), (count - taken) as u64);
+            assert_eq!(reported + receive.lost(), (count - taken) as u64);
         }
     }
 }

@@ -12,11 +12,11 @@ pub(crate) struct Segments {
 }
 
 impl Segments {
-    /// Splits the range `place` into datagrams of `size` bytes.
-    pub(crate) fn new(place: Range<usize>, size: usize) -> Self {
+    /// Splits the range `range` into datagrams of `size` bytes.
+    pub(crate) fn new(range: Range<usize>, size: usize) -> Self {
         Self {
-            empty: place.is_empty(),
-            left: place,
+            empty: range.is_empty(),
+            left: range,
             size: size.max(1),
         }
     }
@@ -51,8 +51,8 @@ mod tests {
 
     #[test]
     fn message_is_split_into_the_original_datagrams() {
-        let cut = |place, size| {
-            let segments = Segments::new(place, size);
+        let cut = |range, size| {
+            let segments = Segments::new(range, size);
             let count = segments.datagrams();
             let cut: Vec<Range<usize>> = segments.collect();
             assert_eq!(cut.len(), count);
@@ -64,7 +64,7 @@ mod tests {
         assert_eq!(
             cut(10..10, 0),
             std::slice::from_ref(&(10..10)),
-            "an empty datagram is one"
+            "an empty datagram is one segment"
         );
     }
 }

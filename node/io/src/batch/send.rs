@@ -115,7 +115,7 @@ pub(crate) struct FlushResult {
     /// Datagrams that the kernel refused for another reason. None is tried again.
     pub(crate) failed: u64,
     /// Bursts that had to be sent datagram by datagram.
-    pub(crate) taken_apart: u64,
+    pub(crate) split_bursts: u64,
 }
 
 impl SendBatch {
@@ -337,7 +337,7 @@ impl SendBatch {
             all.for_each(|datagram| record_failure(&self.data, &datagram, error, flushed, &mut self.too_big));
             return;
         }
-        flushed.taken_apart += 1;
+        flushed.split_bursts += 1;
         let mut refused: Option<(usize, io::Error)> = None;
         let mut sent = 0;
         for datagram in burst.iter_datagrams(self.bursts.sorted()) {

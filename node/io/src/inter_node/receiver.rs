@@ -16,9 +16,9 @@ const CONFIRM_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The receiving side of inter-node forwarding in one packet thread.
 pub(crate) struct Receiver {
-    passage: Arc<dyn InterNodeTransport>,
+    transport: Arc<dyn InterNodeTransport>,
     /// Only authentic datagrams add an entry, so there is at most one for each packet thread of another member.
-    lanes: BTreeMap<(NodeId, SenderThreadId), PerSenderState>,
+    senders: BTreeMap<(NodeId, SenderThreadId), PerSenderState>,
     has_gap: bool,
 }
 
@@ -34,10 +34,10 @@ struct PerSenderState {
 pub(crate) struct RejectedDatagram;
 
 impl Receiver {
-    pub(crate) fn new(passage: Arc<dyn InterNodeTransport>) -> Self {
+    pub(crate) fn new(transport: Arc<dyn InterNodeTransport>) -> Self {
         Self {
-            passage,
-            lanes: BTreeMap::new(),
+            transport,
+            senders: BTreeMap::new(),
             has_gap: false,
         }
     }
@@ -60,9 +60,9 @@ impl Receiver {
         // to a forged datagram.
         let is_ours = |header: &Header| usize::from(header.lane) % policy.shards == policy.shard;
         let header = Header::parse(datagram).filter(is_ours).ok_or(RejectedDatagram)?;
-        let (node, key) = self.passage.source(header.key).ok_or(RejectedDatagram)?;
+        let (node, key) = self.transport.source(header.key).ok_or(RejectedDatagram)?;
         let body = header.open(&key, datagram).ok_or(RejectedDatagram)?;
-        let lane = self.lanes.entry((node, header.lane)).or_default();
+        let lane = self.senders.entry((node, header.lane)).or_default();
         if lane.key != header.key {
             *lane = PerSenderState {
                 key: header.key,
@@ -77,7 +77,7 @@ impl Receiver {
         // firewall.
         if is_full_size && lane.confirmed.is_none_or(|last| now >= last + CONFIRM_INTERVAL) {
             lane.confirmed = Some(now);
-            self.passage.confirm(node, header.lane);
+            self.transport.confirm(node, header.lane);
         }
         Ok(())
     }

@@ -35,11 +35,11 @@ pub(crate) enum Transport {
 
 /// The sending side of inter-node forwarding in one packet thread.
 pub(crate) struct Sender {
-    passage: Arc<dyn InterNodeTransport>,
-    wire: SendingSocket,
+    transport: Arc<dyn InterNodeTransport>,
+    socket: SendingSocket,
     /// One for each member that this thread has had packets for.
     outboxes: Vec<Outbox>,
-    by_stream: PerSecondLimiter,
+    stream_limit: PerSecondLimiter,
 }
 
 struct SendingSocket {
@@ -72,7 +72,11 @@ struct UdpReachability {
 }
 
 impl Sender {
-    pub(crate) fn new(passage: Arc<dyn InterNodeTransport>, socket: UdpSocket, lane: SenderThreadId) -> Self {
+    pub(crate) fn new(
+        transport: Arc<dyn InterNodeTransport>,
+        socket: UdpSocket,
+        lane: SenderThreadId,
+    ) -> Self {
         let wire = SendingSocket {
             is_segmented: sockets::set_segmented(&socket, true),
             socket,
@@ -81,10 +85,10 @@ impl Sender {
             refused: 0,
         };
         Self {
-            passage,
-            wire,
+            transport,
+            socket: wire,
             outboxes: Vec::new(),
-            by_stream: PerSecondLimiter::default(),
+            stream_limit: PerSecondLimiter::default(),
         }
     }
 
@@ -95,13 +99,13 @@ impl Sender {
         tunnel: TunnelId,
         packet: &[u8],
     ) -> Result<Transport, InterNodeError> {
-        let node = self.passage.owner(tunnel).ok_or(InterNodeError::NoOwner)?;
+        let node = self.transport.owner(tunnel).ok_or(InterNodeError::NoOwner)?;
         self.send_to(now, node, tunnel, packet)
     }
 
     /// See [`InterNodeTransport::round_trip`].
     pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        self.passage.round_trip(node)
+        self.transport.round_trip(node)
     }
 
     /// Like [`Self::send`], but sends to `node` instead of the tunnel's owner.
@@ -119,15 +123,15 @@ impl Sender {
         });
         let outbox = &mut self.outboxes[at];
         if outbox.batch.packets() == 0 && outbox.chosen.replace(now) != Some(now) {
-            outbox.choose_transport(now, self.passage.destination(node), &mut self.wire);
+            outbox.choose_transport(now, self.transport.destination(node), &mut self.socket);
         }
         if outbox.transport == Transport::Stream {
-            let is_sent = self.by_stream.take(now, STREAM_PACKETS_PER_SECOND)
-                && self.passage.send_by_stream(node, tunnel, packet);
+            let is_sent = self.stream_limit.take(now, STREAM_PACKETS_PER_SECOND)
+                && self.transport.send_by_stream(node, tunnel, packet);
             return is_sent.then_some(Transport::Stream).ok_or(InterNodeError::Full);
         }
         if !outbox.batch.has_room(packet) {
-            outbox.send(&mut self.wire);
+            outbox.send(&mut self.socket);
         }
         outbox.batch.push(tunnel.get(), packet);
         Ok(Transport::Datagram)
@@ -137,10 +141,10 @@ impl Sender {
     pub(crate) fn flush(&mut self) -> u64 {
         for outbox in &mut self.outboxes {
             if outbox.batch.packets() > 0 {
-                outbox.send(&mut self.wire);
+                outbox.send(&mut self.socket);
             }
         }
-        std::mem::take(&mut self.wire.refused)
+        std::mem::take(&mut self.socket.refused)
     }
 }
 

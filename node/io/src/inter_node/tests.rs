@@ -32,11 +32,14 @@ impl LoopbackCluster {
         let any: SocketAddr = "127.0.0.1:0".parse().expect("an address");
         // Set SO_REUSEPORT only after binding, so that the kernel does not choose the port of another test.
         socket.bind(&any.into()).expect("a free port");
-        socket.set_reuse_port(true).expect("an option");
+        socket.set_reuse_port(true).expect("SO_REUSEPORT is supported");
         let socket = UdpSocket::from(socket);
         let key = Arc::new(wire::Key::new(9, &[4; wire::KEY_BYTES]));
         Arc::new(Self {
-            destination: Arc::new(Destination::new(socket.local_addr().expect("it is bound"), key)),
+            destination: Arc::new(Destination::new(
+                socket.local_addr().expect("a bound socket"),
+                key,
+            )),
             socket,
             is_old_release: AtomicBool::new(false),
             by_stream: Mutex::default(),
@@ -117,8 +120,8 @@ impl InterNodeFixture {
         let (mut batch, mut datagrams) = (ReceiveBatch::new(), Vec::new());
         while let count @ 1.. = batch.receive(&self.sockets[1]).expect("a socket") {
             for at in 0..count {
-                let message = batch.get(at).expect("it has an address");
-                datagrams.extend(message.segments.map(|place| batch.octets()[place].to_vec()));
+                let message = batch.get(at).expect("a source address");
+                datagrams.extend(message.segments.map(|range| batch.octets()[range].to_vec()));
             }
         }
         datagrams
@@ -216,15 +219,15 @@ fn other_datagrams_still_reach_the_cluster_socket() {
     let socket = &bed.cluster.socket;
     socket
         .set_read_timeout(Some(Duration::from_secs(20)))
-        .expect("an option");
+        .expect("SO_REUSEPORT is supported");
     for length in 1..40 {
         let member = UdpSocket::bind("127.0.0.1:0").expect("a socket");
-        let to = socket.local_addr().expect("it is bound");
+        let to = socket.local_addr().expect("a bound socket");
         member
             .send_to(&vec![length; length.into()], to)
-            .expect("loopback takes it");
+            .expect("send on loopback");
         assert_eq!(
-            socket.recv(&mut [0; 64]).expect("it arrives"),
+            socket.recv(&mut [0; 64]).expect("a datagram arrives"),
             usize::from(length)
         );
     }

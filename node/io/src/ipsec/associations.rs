@@ -108,8 +108,8 @@ fn check(
     let mark = Mark::new(policy.mark.0).filter(|_| policy.mark.1 == u32::MAX);
     let mark = mark.filter(|mark| inbound.iter().any(|state| state.set_mark == mark.get()));
     let sent_to = outbound.iter().map(|state| state.nat_ports.map(|(_, to)| to));
-    let heard_from = inbound.iter().map(|state| state.nat_ports.map(|(from, _)| from));
-    let mut nat_ports = sent_to.chain(heard_from);
+    let source_ports = inbound.iter().map(|state| state.nat_ports.map(|(from, _)| from));
+    let mut nat_ports = sent_to.chain(source_ports);
     let first = nat_ports.next();
     match mark {
         None => Err(UnusablePolicyReason::NoMark),

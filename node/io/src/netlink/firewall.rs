@@ -65,7 +65,7 @@ impl Netlink {
     pub(crate) fn find_firewall(&mut self, tun: &str) -> io::Result<Option<HostFirewall>> {
         let own = [table_name(tun), port_guard::table_name(tun)];
         let mut found = None;
-        let asked = self.request_dump(
+        let result = self.request_dump(
             netfilter_dump_request(libc::AF_UNSPEC, GET_CHAINS),
             |_, message| {
                 found = found
@@ -73,7 +73,7 @@ impl Netlink {
                     .or_else(|| parse_filtering_chain(message).filter(|(table, _)| !own.contains(table)));
             },
         );
-        match asked {
+        match result {
             // The kernel has no nf_tables.
             Err(error) if is_unsupported(&error) => {}
             outcome => outcome?,
@@ -86,27 +86,27 @@ impl Netlink {
 
     /// Detects tables of iptables-legacy, including empty ones.
     fn find_legacy_iptables(&mut self) -> io::Result<Option<HostFirewall>> {
-        let mut is_there = false;
+        let mut exists = false;
         for family in [libc::AF_INET, libc::AF_INET6] {
             for hook in [PREROUTING, FORWARD, POSTROUTING] {
                 let mut question = netfilter_dump_request(family, GET_HOOKS);
                 question.attribute(HOOK_NUMBER, &hook.to_be_bytes());
-                let asked = self.request_dump(question, |_, message| {
+                let result = self.request_dump(question, |_, message| {
                     let function = message
                         .get(MESSAGE_HEADER..)
                         .and_then(|attributes| attribute(attributes, HOOK_FUNCTION));
-                    is_there |= function.is_some_and(|function| {
+                    exists |= function.is_some_and(|function| {
                         let name = function.strip_suffix(&[0]).unwrap_or(function);
                         LEGACY_HOOK_FUNCTIONS.contains(&name)
                     });
                 });
-                match asked {
+                match result {
                     Err(error) if is_unsupported(&error) => return Ok(find_legacy_tables_in_proc()),
                     outcome => outcome?,
                 }
             }
         }
-        Ok(is_there.then_some(HostFirewall::Legacy))
+        Ok(exists.then_some(HostFirewall::Legacy))
     }
 }
 
@@ -180,12 +180,12 @@ mod tests {
 
     /// Builds the message for chain `c` of table `t`.
     fn chain(family: i32, hook: u32, policy: u32, uses: u32) -> Vec<u8> {
-        let mut place = Request(Vec::new());
-        place.attribute(1, &hook.to_be_bytes());
+        let mut hook_attrs = Request(Vec::new());
+        hook_attrs.attribute(1, &hook.to_be_bytes());
         let mut message = Request(vec![family as u8, 0, 0, 0]);
         message.attribute(CHAIN_TABLE, b"t\0");
         message.attribute(CHAIN_NAME, b"c\0");
-        message.attribute(CHAIN_HOOK, &place.0);
+        message.attribute(CHAIN_HOOK, &hook_attrs.0);
         message.attribute(CHAIN_POLICY, &policy.to_be_bytes());
         message.attribute(CHAIN_USES, &uses.to_be_bytes());
         message.0
@@ -198,7 +198,7 @@ mod tests {
             LEGACY_MODULES.map(|module| is_unused(module, modules)),
             [true, false]
         );
-        assert!(!is_unused("ip_tables", ""), "it is built in");
+        assert!(!is_unused("ip_tables", ""), "the module is built in");
     }
 
     #[test]

@@ -99,17 +99,17 @@ impl Netlink {
             links.iter_mut().map(|link| (link.index, link)).collect();
         let mut question = Request::new(libc::RTM_GETQDISC, libc::NLM_F_DUMP);
         question.push_bytes(&[0; QDISC_HEADER]);
-        let asked = self.request_dump(question, |_, message| {
+        let result = self.request_dump(question, |_, message| {
             if let Some((index, kind)) = parse_qdisc(message)
                 && let Some(link) = by_index.get_mut(&index)
             {
                 link.qdiscs.insert(kind);
             }
         });
-        match asked {
+        match result {
             // A kernel without traffic control.
             Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(()),
-            asked => asked,
+            result => result,
         }
     }
 }
@@ -276,9 +276,9 @@ mod tests {
 
     #[test]
     fn loopback_is_listed_without_a_mac_address() {
-        let mut netlink = Netlink::open().expect("anybody may ask");
+        let mut netlink = Netlink::open().expect("needs no privileges");
         let links = netlink.links().expect("answered");
-        let loopback = links.iter().find(|link| link.name == "lo").expect("each has one");
+        let loopback = links.iter().find(|link| link.name == "lo").expect("lo exists");
         assert!(loopback.has_carrier);
         assert!(loopback.index > 0 && loopback.address.is_none(), "{loopback:?}");
     }

@@ -93,17 +93,17 @@ impl Netlink {
     }
 
     /// Returns all next hops towards `to`, or an empty list if there is no route. `from` is a local address,
-    /// or the source of a packet that arrives on the interface `came_by`.
+    /// or the source of a packet that arrives on the interface `ingress`.
     ///
     /// # Errors
     /// The netlink request failed or timed out.
     pub fn find_hops(
         &mut self,
         from: Option<IpAddr>,
-        came_by: Option<u32>,
+        ingress: Option<u32>,
         to: IpAddr,
     ) -> io::Result<Vec<Hop>> {
-        let found = self.look_up(lookup_request(from, to, came_by), |answer, sequence| {
+        let found = self.look_up(lookup_request(from, to, ingress), |answer, sequence| {
             parse_route(answer, sequence)?;
             Some(Some(hops(&answer[HEADER + ROUTE_HEADER..])))
         });
@@ -190,33 +190,33 @@ fn parse_route(answer: &[u8], sequence: u32) -> Option<Option<MatchedRoute>> {
 fn next_hop_attributes(attributes: &[u8]) -> Vec<(Option<u32>, &[u8])> {
     let interface = attribute(attributes, libc::RTA_OIF).and_then(parse_u32);
     let mut found = vec![(interface, attributes)];
-    let mut ways = attribute(attributes, libc::RTA_MULTIPATH).unwrap_or_default();
+    let mut hops = attribute(attributes, libc::RTA_MULTIPATH).unwrap_or_default();
     // struct rtnexthop: length with its attributes, flags, weight, interface.
-    while let Some(length) = ways
+    while let Some(length) = hops
         .first_chunk()
         .map(|length| usize::from(u16::from_ne_bytes(*length)))
     {
-        let Some(way) = ways.get(NEXT_HOP_HEADER..length) else {
+        let Some(hop) = hops.get(NEXT_HOP_HEADER..length) else {
             break;
         };
-        found.push((parse_u32(&ways[4..NEXT_HOP_HEADER]), way));
-        ways = ways.get(length.next_multiple_of(4)..).unwrap_or_default();
+        found.push((parse_u32(&hops[4..NEXT_HOP_HEADER]), hop));
+        hops = hops.get(length.next_multiple_of(4)..).unwrap_or_default();
     }
     found
 }
 
 fn hops(attributes: &[u8]) -> Vec<Hop> {
-    let ways = next_hop_attributes(attributes).into_iter();
-    ways.filter_map(|(interface, way)| {
-        let router = parse_gateway(way);
+    let hops = next_hop_attributes(attributes).into_iter();
+    hops.filter_map(|(interface, hop)| {
+        let router = parse_gateway(hop);
         interface.map(|interface| Hop { interface, router })
     })
     .collect()
 }
 
 fn routers(attributes: &[u8]) -> Vec<IpAddr> {
-    let ways = next_hop_attributes(attributes).into_iter();
-    ways.filter_map(|(_, way)| parse_gateway(way)).collect()
+    let hops = next_hop_attributes(attributes).into_iter();
+    hops.filter_map(|(_, hop)| parse_gateway(hop)).collect()
 }
 
 /// Parses the gateway. A gateway of the other address family is in RTA_VIA, after a two-byte family field.
@@ -300,7 +300,7 @@ mod tests {
         assert_eq!(
             parse_route(&route_reply(libc::RTN_UNICAST, 0), 4),
             None,
-            "another question's"
+            "a reply to another request is ignored"
         );
     }
 
@@ -312,22 +312,22 @@ mod tests {
             octets.resize(octets.len().next_multiple_of(4), 0);
             octets
         };
-        let way = |attributes: Vec<u8>| {
+        let next_hop = |attributes: Vec<u8>| {
             let length = (NEXT_HOP_HEADER + attributes.len()) as u16;
             let interface = 7u32.to_ne_bytes();
             [&length.to_ne_bytes()[..], &[0; 2], &interface, &attributes].concat()
         };
         let far: IpAddr = "fe80::7".parse().expect("an address");
         let IpAddr::V6(of_ipv6) = far else {
-            panic!("it is IPv6")
+            panic!("expected an IPv6 address")
         };
         let via = [&(libc::AF_INET6 as u16).to_ne_bytes()[..], &of_ipv6.octets()].concat();
-        let ways = [
-            way(attribute(libc::RTA_GATEWAY, &ROUTER)),
-            way(Vec::new()),
-            way(attribute(libc::RTA_VIA, &via)),
+        let next_hops = [
+            next_hop(attribute(libc::RTA_GATEWAY, &ROUTER)),
+            next_hop(Vec::new()),
+            next_hop(attribute(libc::RTA_VIA, &via)),
         ];
-        let several = attribute(libc::RTA_MULTIPATH, &ways.concat());
+        let several = attribute(libc::RTA_MULTIPATH, &next_hops.concat());
         assert_eq!(routers(&several), [ROUTER.into(), far]);
         let hop = |router| Hop { interface: 7, router };
         assert_eq!(hops(&several), [Some(ROUTER.into()), None, Some(far)].map(hop));
@@ -351,16 +351,19 @@ mod tests {
 
     #[test]
     fn lookup_finds_loopback_route_but_not_from_non_local_source() {
-        let mut netlink = Netlink::open().expect("anybody may ask");
-        let (home, stranger) = ([127, 0, 0, 1].into(), [192, 0, 2, 77].into());
-        for from in [None, Some(home)] {
-            let found = netlink.find_route(from, home).expect("answered");
+        let mut netlink = Netlink::open().expect("needs no privileges");
+        let (loopback, foreign) = ([127, 0, 0, 1].into(), [192, 0, 2, 77].into());
+        for from in [None, Some(loopback)] {
+            let found = netlink.find_route(from, loopback).expect("answered");
             assert!(found.is_some_and(|found| found.prefix >= 8), "{found:?}");
         }
-        assert_eq!(netlink.find_route(Some(stranger), home).expect("answered"), None);
-        let home = std::net::Ipv6Addr::LOCALHOST.into();
+        assert_eq!(
+            netlink.find_route(Some(foreign), loopback).expect("answered"),
+            None
+        );
+        let loopback = std::net::Ipv6Addr::LOCALHOST.into();
         assert!(
-            netlink.find_route(Some(stranger), home).is_ok(),
+            netlink.find_route(Some(foreign), loopback).is_ok(),
             "another family's source is left out"
         );
     }

@@ -61,12 +61,12 @@ impl Netlink {
         let mut question = Request::new(libc::RTM_GETROUTE, libc::NLM_F_DUMP);
         question.push_bytes(&which);
         question.push_bytes(&0u32.to_ne_bytes());
-        let asked = self.request_dump(question, |kind, route| {
+        let result = self.request_dump(question, |kind, route| {
             if kind == libc::RTM_NEWROUTE {
                 take(route);
             }
         });
-        match asked {
+        match result {
             // A host without IPv6 has no such table.
             Err(error)
                 if matches!(
@@ -96,9 +96,9 @@ fn parse_holdfast_route(route: &[u8], interface: u32, table: u32) -> Option<(IpN
     let (length, protocol) = (head[1], head[5]);
     let number = |kind| attribute(attributes, kind).and_then(parse_u32);
     let to = IpNet::new(parse_address(attribute(attributes, libc::RTA_DST)?)?, length).ok()?;
-    let is_meant =
+    let is_match =
         (protocol, number(libc::RTA_OIF)?, number(libc::RTA_TABLE)?) == (ROUTE_PROTOCOL, interface, table);
-    is_meant.then(|| (to, number(libc::RTA_PRIORITY).unwrap_or(0)))
+    is_match.then(|| (to, number(libc::RTA_PRIORITY).unwrap_or(0)))
 }
 
 #[cfg(test)]
@@ -126,12 +126,12 @@ mod tests {
 
     #[test]
     fn local_networks_include_loopback_and_socket_is_reusable() {
-        let mut netlink = Netlink::open().expect("anybody may ask");
-        let home = std::net::IpAddr::from([127, 0, 0, 1]);
+        let mut netlink = Netlink::open().expect("needs no privileges");
+        let loopback = std::net::IpAddr::from([127, 0, 0, 1]);
         for _ in 0..2 {
             let own = netlink.own_networks().expect("answered");
-            assert!(own.iter().any(|net| net.contains(&home)), "{own:?}");
+            assert!(own.iter().any(|net| net.contains(&loopback)), "{own:?}");
         }
-        assert!(netlink.find_route(None, home).expect("answered").is_some());
+        assert!(netlink.find_route(None, loopback).expect("answered").is_some());
     }
 }

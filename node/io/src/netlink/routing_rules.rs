@@ -61,14 +61,14 @@ impl Netlink {
     fn any_rule(&mut self, mut matches: impl FnMut(&[u8]) -> bool) -> io::Result<bool> {
         let mut question = Request::new(libc::RTM_GETRULE, libc::NLM_F_DUMP);
         question.push_bytes(&[0; RULE_HEADER]);
-        let mut is_so = false;
-        let asked = self.request_dump(question, |_, rule| {
-            is_so |= matches(rule.get(RULE_HEADER..).unwrap_or_default());
+        let mut found = false;
+        let result = self.request_dump(question, |_, rule| {
+            found |= matches(rule.get(RULE_HEADER..).unwrap_or_default());
         });
-        match asked {
+        match result {
             // The kernel does not support policy routing.
             Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(false),
-            asked => asked.map(|()| is_so),
+            result => result.map(|()| found),
         }
     }
 }

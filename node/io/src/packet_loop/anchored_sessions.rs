@@ -48,12 +48,12 @@ pub(super) struct InterNodeIo {
 
 impl InterNodeIo {
     pub(super) fn new(
-        (passage, sockets): (Arc<dyn InterNodeTransport>, Sockets),
+        (transport, sockets): (Arc<dyn InterNodeTransport>, Sockets),
         policy: &ShardSettings,
     ) -> Self {
         Self {
-            sender: Sender::new(passage.clone(), sockets.sending, policy.shard as SenderThreadId),
-            receiver: Receiver::new(passage),
+            sender: Sender::new(transport.clone(), sockets.sending, policy.shard as SenderThreadId),
+            receiver: Receiver::new(transport),
             socket: sockets.receiving,
         }
     }
@@ -69,7 +69,7 @@ impl Worker {
         }
         let packet = &self.send.slot()[HEADROOM..HEADROOM + length];
         let tunnel = self.table.tunnel_of(session).id;
-        let members = self.members.as_mut().ok_or(InterNodeError::NoOwner);
+        let members = self.inter_node.as_mut().ok_or(InterNodeError::NoOwner);
         match members.and_then(|members| members.sender.send(self.now, tunnel, packet)) {
             Ok(transport) => {
                 self.shard.counters.count_passed_on(1);
@@ -119,30 +119,30 @@ impl Worker {
     /// from two shards would reorder packets, because they flush at different times, and the peer would drop
     /// the late ones.
     pub(super) fn forward_to_shard(&mut self, shard: usize, tunnel: TunnelId, length: usize) {
-        self.parcels[shard].push(tunnel.get(), &self.send.slot()[HEADROOM..HEADROOM + length]);
-        if self.parcels[shard].is_full() {
+        self.bundles[shard].push(tunnel.get(), &self.send.slot()[HEADROOM..HEADROOM + length]);
+        if self.bundles[shard].is_full() {
             self.send_bundle(shard);
         }
     }
 
     /// Sends the packets that have been collected for other shards and other members.
     pub(super) fn flush_forwarded(&mut self) {
-        let own = self.shard.policy.shard;
-        for shard in (0..self.parcels.len()).filter(|shard| *shard != own) {
-            if self.parcels[shard].packets > 0 {
+        let own = self.shard.settings.shard;
+        for shard in (0..self.bundles.len()).filter(|shard| *shard != own) {
+            if self.bundles[shard].packets > 0 {
                 self.send_bundle(shard);
             }
         }
-        if let Some(members) = &mut self.members {
+        if let Some(members) = &mut self.inter_node {
             let refused = members.sender.flush();
             self.shard.counters.count_drops(DropReason::PassFull, refused);
         }
     }
 
     fn send_bundle(&mut self, shard: usize) {
-        let parcel = std::mem::take(&mut self.parcels[shard]);
-        let (packets, neighbour) = (parcel.packets, &self.shard.shards[shard]);
-        if neighbour.passed.try_send(parcel).is_ok() {
+        let bundle = std::mem::take(&mut self.bundles[shard]);
+        let (packets, neighbour) = (bundle.packets, &self.shard.shards[shard]);
+        if neighbour.passed.try_send(bundle).is_ok() {
             neighbour.wake.notify();
             self.shard.counters.count_passed_on(packets);
         } else {
@@ -152,7 +152,7 @@ impl Worker {
 
     /// Handles one batch of datagrams from other members, and returns the number of its messages.
     pub(super) fn receive_from_members(&mut self, receive: &mut ReceiveBatch) -> usize {
-        let Some(members) = &self.members else { return 0 };
+        let Some(members) = &self.inter_node else { return 0 };
         let Ok(count) = receive.receive(&members.socket) else {
             return 0;
         };
@@ -161,8 +161,8 @@ impl Worker {
             .counters
             .count_drops(DropReason::PassFull, receive.lost());
         for at in 0..count {
-            for place in receive.get(at).into_iter().flat_map(|message| message.segments) {
-                self.unpack(&mut receive.octets()[place]);
+            for range in receive.get(at).into_iter().flat_map(|message| message.segments) {
+                self.unpack(&mut receive.octets()[range]);
             }
         }
         self.handle_own_bundle();
@@ -172,13 +172,15 @@ impl Worker {
     /// Decrypts a datagram from another member, and adds each of its packets to the bundle for the packet's
     /// shard.
     fn unpack(&mut self, datagram: &mut [u8]) {
-        let Some(members) = &mut self.members else { return };
-        let (policy, parcels) = (self.shard.policy, &mut self.parcels);
+        let Some(members) = &mut self.inter_node else {
+            return;
+        };
+        let (policy, bundles) = (self.shard.settings, &mut self.bundles);
         let unpacked = members
             .receiver
             .receive(self.now, &policy, datagram, |tunnel, packet| {
                 let shard = TunnelId::new(tunnel).map_or(policy.shard, |tunnel| tunnel.shard(policy.shards));
-                parcels[shard].push(tunnel, packet);
+                bundles[shard].push(tunnel, packet);
             });
         if members.receiver.take_gap() {
             self.probing.note_inter_node_loss(self.now);
@@ -187,7 +189,7 @@ impl Worker {
             self.shard.counters.count_drop(DropReason::PassRefused);
         }
         for shard in 0..policy.shards {
-            match self.parcels[shard].is_full() {
+            match self.bundles[shard].is_full() {
                 true if shard == policy.shard => self.handle_own_bundle(),
                 true => self.send_bundle(shard),
                 false => {}
@@ -196,48 +198,48 @@ impl Worker {
     }
 
     fn handle_own_bundle(&mut self) {
-        let own = self.shard.policy.shard;
-        let mut parcel = std::mem::take(&mut self.parcels[own]);
-        self.handle_bundle(&mut parcel);
-        parcel.clear();
-        self.parcels[own] = parcel;
+        let own = self.shard.settings.shard;
+        let mut bundle = std::mem::take(&mut self.bundles[own]);
+        self.handle_bundle(&mut bundle);
+        bundle.clear();
+        self.bundles[own] = bundle;
     }
 
     /// Handles the packet bundles from other shards, and the packets that arrived over the TLS connections.
     pub(super) fn receive_forwarded(&mut self) {
         let mut packets = 0;
         while packets < PASSED_PER_ROUND
-            && let Ok(mut parcel) = self.shard.mailbox.passed.try_recv()
+            && let Ok(mut bundle) = self.shard.mailbox.passed.try_recv()
         {
             self.apply_table_updates();
-            self.handle_bundle(&mut parcel);
-            packets += parcel.packets;
+            self.handle_bundle(&mut bundle);
+            packets += bundle.packets;
         }
     }
 
-    fn handle_bundle(&mut self, parcel: &mut PacketBundle) {
-        self.shard.counters.count_passed_in(parcel.packets);
-        if self.clearing.is_some() {
+    fn handle_bundle(&mut self, bundle: &mut PacketBundle) {
+        self.shard.counters.count_passed_in(bundle.packets);
+        if self.backlog.is_some() {
             return self
                 .shard
                 .counters
-                .count_drops(DropReason::Backlog, parcel.packets);
+                .count_drops(DropReason::Backlog, bundle.packets);
         }
         if !self.forwards {
             return self
                 .shard
                 .counters
-                .count_drops(DropReason::Isolated, parcel.packets);
+                .count_drops(DropReason::Isolated, bundle.packets);
         }
-        let (bytes, mut at) = (&mut parcel.bytes, 0);
-        while let Some((_, place)) = bundle::record(bytes, at) {
-            at = place.end;
-            let taken = match bytes[place.clone()].first().map(|first| first >> 4) {
-                Some(SWITCHED) => self.handle_forwarded_switched_frame(&bytes[place]),
-                Some(UPSTREAM) => self.handle_forwarded_mppe(bytes, place),
-                Some(ETHERNET) => self.handle_forwarded_ethernet(&bytes[place]),
-                Some(PROBE_REPLY) => self.handle_forwarded_probe_reply(&bytes[place]),
-                _ => self.handle_forwarded_downstream(&bytes[place]),
+        let (bytes, mut at) = (&mut bundle.bytes, 0);
+        while let Some((_, range)) = bundle::record(bytes, at) {
+            at = range.end;
+            let taken = match bytes[range.clone()].first().map(|first| first >> 4) {
+                Some(SWITCHED) => self.handle_forwarded_switched_frame(&bytes[range]),
+                Some(UPSTREAM) => self.handle_forwarded_mppe(bytes, range),
+                Some(ETHERNET) => self.handle_forwarded_ethernet(&bytes[range]),
+                Some(PROBE_REPLY) => self.handle_forwarded_probe_reply(&bytes[range]),
+                _ => self.handle_forwarded_downstream(&bytes[range]),
             };
             if let Err(reason) = taken {
                 self.shard.counters.count_drop(reason);
@@ -246,14 +248,14 @@ impl Worker {
         self.write_coalesced(bytes);
     }
 
-    fn handle_forwarded_mppe(&mut self, bytes: &mut [u8], place: Range<usize>) -> Result<(), DropReason> {
-        let start = place.start + UPSTREAM_HEADER;
-        let split = bytes[place].split_first_chunk_mut::<UPSTREAM_HEADER>();
+    fn handle_forwarded_mppe(&mut self, bytes: &mut [u8], range: Range<usize>) -> Result<(), DropReason> {
+        let start = range.start + UPSTREAM_HEADER;
+        let split = bytes[range].split_first_chunk_mut::<UPSTREAM_HEADER>();
         let (&mut [_, tos, a, b, c, d], frame) = split.ok_or(DropReason::Runt)?;
         let ids = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
         let now_ms = self.now.as_millis() as u64;
-        let judged = uplink::classify_forwarded(&mut self.table, &self.shard.policy, ids, frame, now_ms);
-        if let Some(packet) = self.dispatch(judged, tos, frame) {
+        let action = uplink::classify_forwarded(&mut self.table, &self.shard.settings, ids, frame, now_ms);
+        if let Some(packet) = self.dispatch(action, tos, frame) {
             self.coalesce(bytes, start + packet.start..start + packet.end);
         }
         Ok(())
@@ -282,7 +284,7 @@ impl Worker {
         let (index, view) = downlink::route(&self.table, packet)?;
         let session = self.table.session(index);
         if downlink::is_anchored_elsewhere(&self.table, session)
-            || downlink::anchor_shard(&self.table, session, &self.shard.policy).is_some()
+            || downlink::anchor_shard(&self.table, session, &self.shard.settings).is_some()
         {
             return Err(DropReason::PassAstray);
         }

@@ -89,7 +89,7 @@ impl Worker {
         throttled!(
             warn,
             target: LOG_TARGET,
-            shard = self.shard.policy.shard,
+            shard = self.shard.settings.shard,
             stalled_ms = stalled.as_millis() as u64,
             datagrams,
             tun_packets,
@@ -109,7 +109,7 @@ impl Worker {
         self.flush();
         let dropped = |worker: &Self| worker.shard.counters.totals().dropped(DropReason::Backlog);
         let before = dropped(self);
-        self.clearing = Some(keep);
+        self.backlog = Some(keep);
         self.ethernet.mark_backlog_stale();
         for socket in 0..self.shard.sockets.len() {
             let mut messages = 0;
@@ -132,7 +132,7 @@ impl Worker {
         for _ in 0..self.shard.mailbox.passed.len() {
             self.receive_forwarded();
         }
-        self.clearing = None;
+        self.backlog = None;
         let passed = dropped(self) - before - datagrams;
         let tun = self.shard.tun.as_ref();
         let from_tun = tun.map_or(0, |tun| drain_tun(tun, self.send.read_buffer()));
@@ -144,22 +144,22 @@ impl Worker {
 }
 
 /// Discards packets until the TUN queue is empty or [`BACKLOG_LIMIT`] is reached. Returns their number,
-/// counting each segment of a GSO packet. `room` must be large enough for any packet.
-fn drain_tun(tun: &TunQueue, room: &mut [u8]) -> u64 {
-    let mut gone = 0;
+/// counting each segment of a GSO packet. `buffer` must be large enough for any packet.
+fn drain_tun(tun: &TunQueue, buffer: &mut [u8]) -> u64 {
+    let mut dropped = 0;
     for _ in 0..BACKLOG_LIMIT {
-        let split = match tun.read(room) {
+        let split = match tun.read(buffer) {
             Ok((header, length)) => {
-                GsoSplitLayout::new(&header, &room[VNET_HEADER..VNET_HEADER + length]).ok()
+                GsoSplitLayout::new(&header, &buffer[VNET_HEADER..VNET_HEADER + length]).ok()
             }
             // A packet with an unsupported GSO type. The read has consumed it, so continue with the next
             // packet.
             Err(Errno::EINVAL) => None,
             Err(_) => break,
         };
-        gone += split.map_or(1, |split| split.packets() as u64);
+        dropped += split.map_or(1, |split| split.packets() as u64);
     }
-    gone
+    dropped
 }
 
 #[cfg(test)]
@@ -202,7 +202,7 @@ pub(super) mod tests {
         .expect("a pair");
         let (mailbox, remote) = mailbox::open().expect("an eventfd");
         let shard = PacketThreadResources {
-            policy: ShardSettings {
+            settings: ShardSettings {
                 shard: 0,
                 shards: 1,
                 own_address: [10, 255, 0, 1].into(),
@@ -210,20 +210,20 @@ pub(super) mod tests {
             },
             sockets,
             tun: Some(TunQueue::new(tun, EnabledOffloads::default())),
-            coming_ring: crossbeam_channel::never(),
+            ring_receiver: crossbeam_channel::never(),
             has_backlog: false,
             mailbox,
             shards: vec![remote.clone()],
             inbound: inbound::channels(1).0,
-            passage: None,
+            transport: None,
             counters: Arc::new(ShardCounters::default()),
             stop: Arc::new(AtomicBool::new(false)),
             forward_until_ms: Arc::new(AtomicU64::new(u64::MAX)),
-            knows_until_ms: Arc::new(AtomicU64::new(u64::MAX)),
+            synced_until_ms: Arc::new(AtomicU64::new(u64::MAX)),
             accepted: AcceptedSources::default(),
             trunks: Arc::default(),
-            tap: Arc::default(),
-            pulse: ThreadProgressRegistry::default().sign_on("shard-0", Duration::MAX, Duration::ZERO),
+            capture: Arc::default(),
+            progress: ThreadProgressRegistry::default().sign_on("shard-0", Duration::MAX, Duration::ZERO),
         };
         (Worker::new(shard), remote, core)
     }
@@ -231,12 +231,12 @@ pub(super) mod tests {
     /// Puts `count` items into each socket, the TUN queue and each mailbox channel.
     fn fill_queues(worker: &Worker, remote: &MailboxSender, core: &OwnedFd, count: usize) {
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
-        let from = lac.local_addr().expect("it is bound");
+        let from = lac.local_addr().expect("a bound socket");
         for _ in 0..count {
             for socket in &worker.shard.sockets {
-                lac.send_to(b"old", socket.address).expect("loopback takes it");
+                lac.send_to(b"old", socket.address).expect("send on loopback");
             }
-            send(core.as_raw_fd(), b"old", MsgFlags::empty()).expect("there is room");
+            send(core.as_raw_fd(), b"old", MsgFlags::empty()).expect("not full");
             let handed_over = CrossShardDatagrams {
                 via: Default::default(),
                 from,
@@ -245,20 +245,20 @@ pub(super) mod tests {
                 segment: 3,
                 tos: 0,
             };
-            remote.handed_over.try_send(handed_over).expect("there is room");
+            remote.handed_over.try_send(handed_over).expect("not full");
             remote
                 .passed
                 .try_send(crate::inter_node::bundle::PacketBundle::with_packet(1, b"old"))
-                .expect("there is room");
+                .expect("not full");
             let outgoing = OutgoingMessage::Control {
                 tunnel: None,
                 local: None,
                 peer: from,
                 datagram: b"new".to_vec(),
             };
-            remote.outgoing.try_send(outgoing).expect("there is room");
+            remote.outgoing.try_send(outgoing).expect("not full");
             let update = TableUpdate::RemoveTunnel(TunnelId::new(1).expect("not zero"));
-            remote.updates.try_send(update).expect("there is room");
+            remote.updates.try_send(update).expect("not full");
         }
     }
 
@@ -295,15 +295,15 @@ pub(super) mod tests {
         let (header, packet) = udp_gso_packet(1);
         for _ in 0..3 {
             let octets = [&header.encode()[..], &packet].concat();
-            nix::unistd::write(&core, &octets).expect("there is room");
+            nix::unistd::write(&core, &octets).expect("not full");
         }
-        let tun = worker.shard.tun.as_ref().expect("it has one");
+        let tun = worker.shard.tun.as_ref().expect("a TUN queue");
         assert_eq!(drain_tun(tun, &mut [0; 2048]), 3 * 7);
     }
 
     #[test]
     fn backlog_clearing_is_bounded_under_continuous_input() {
-        let endless = std::fs::File::open("/dev/zero").expect("every Linux has it");
+        let endless = std::fs::File::open("/dev/zero").expect("/dev/zero exists");
         let endless = TunQueue::new(endless.into(), EnabledOffloads::default());
         assert_eq!(drain_tun(&endless, &mut [0; 64]), BACKLOG_LIMIT);
     }

@@ -34,10 +34,10 @@ pub(super) struct ReceiveMetadata {
 impl Worker {
     /// Buffers a datagram of the current message for another shard, until [`Self::flush_cross_shard`] is called.
     pub(super) fn buffer_for_shard(&mut self, shard: usize, origin: ReceiveMetadata, datagram: &[u8]) {
-        if self.leaving[shard].len() + datagram.len() > MAX_MESSAGE_LEN {
+        if self.redirected[shard].len() + datagram.len() > MAX_MESSAGE_LEN {
             self.flush_cross_shard_to(shard, origin);
         }
-        let leaving = &mut self.leaving[shard];
+        let leaving = &mut self.redirected[shard];
         if leaving.capacity() == 0 {
             leaving.reserve_exact(MAX_MESSAGE_LEN);
         }
@@ -46,15 +46,15 @@ impl Worker {
 
     /// Sends the buffered datagrams of the current message to their shards.
     pub(super) fn flush_cross_shard(&mut self, origin: ReceiveMetadata) {
-        for shard in 0..self.leaving.len() {
-            if !self.leaving[shard].is_empty() {
+        for shard in 0..self.redirected.len() {
+            if !self.redirected[shard].is_empty() {
                 self.flush_cross_shard_to(shard, origin);
             }
         }
     }
 
     fn flush_cross_shard_to(&mut self, shard: usize, origin: ReceiveMetadata) {
-        let octets = std::mem::take(&mut self.leaving[shard]);
+        let octets = std::mem::take(&mut self.redirected[shard]);
         let datagrams = Segments::new(0..octets.len(), origin.segment).datagrams() as u64;
         let neighbour = &self.shard.shards[shard];
         let message = CrossShardDatagrams {

@@ -43,7 +43,7 @@ impl Worker {
 
     /// Answers a ping of the node's own address, or a Neighbour Solicitation for it.
     pub(super) fn answer_echo(&mut self, session: u32, request: &[u8]) {
-        let shard = self.shard.policy.shard;
+        let shard = self.shard.settings.shard;
         self.table
             .session(session)
             .shared
@@ -74,9 +74,9 @@ impl Worker {
     pub(super) fn send_reply(&mut self, session: u32, length: usize) {
         let view =
             IpHeaderView::parse(&self.send.slot()[HEADROOM..HEADROOM + length]).expect("it was just written");
-        if self.tapping.is_on() {
+        if self.tracer.is_on() {
             let packet = &self.send.slot()[HEADROOM..HEADROOM + length];
-            self.tapping.note_answer(self.now, &self.table, session, packet);
+            self.tracer.note_answer(self.now, &self.table, session, packet);
         }
         let entry = self.table.session(session);
         if downlink::is_anchored_elsewhere(&self.table, entry) && !entry.owns(view.destination) {

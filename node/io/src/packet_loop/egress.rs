@@ -143,9 +143,9 @@ impl Worker {
         let destination = destination(&self.shard.sockets, route.local, egress, tos)?;
         let mut ns = None;
         if route.sequencing {
-            let number = downlink::next_sequence_number(&route.shared, self.shard.policy.shard);
-            let (Ok((_, ask)) | Err(ask)) = number;
-            self.request_sequence_numbers(route.tunnel, route.session, &route.shared, ask);
+            let number = downlink::next_sequence_number(&route.shared, self.shard.settings.shard);
+            let (Ok((_, refill)) | Err(refill)) = number;
+            self.request_sequence_numbers(route.tunnel, route.session, &route.shared, refill);
             ns = number.map_err(|_| DropReason::SequenceExhausted)?.0;
         }
         let slot = self.free_slot();
@@ -163,7 +163,7 @@ impl Worker {
         if downlink::is_anchored_elsewhere(&self.table, entry) || downlink::lacks_ipsec(&self.table, entry) {
             return self.forward_to_owner(session, view.length);
         }
-        match downlink::anchor_shard(&self.table, entry, &self.shard.policy) {
+        match downlink::anchor_shard(&self.table, entry, &self.shard.settings) {
             Some(shard) => self.forward_to_shard(shard, self.table.tunnel_of(entry).id, view.length),
             None => self.deliver_here(session, view),
         }
@@ -180,7 +180,7 @@ impl Worker {
     /// Checks the packet in the free slot against the session's MTU, and then sends, fragments or drops it.
     pub(super) fn send_or_fragment(&mut self, session: u32, view: IpHeaderView) {
         let packet = &mut self.send.slot()[HEADROOM..HEADROOM + view.length];
-        match downlink::choose_action(self.table.session(session), &self.shard.policy, packet, view) {
+        match downlink::choose_action(self.table.session(session), &self.shard.settings, packet, view) {
             DownlinkAction::Send(view) => self.transmit(session, HEADROOM, view.length, view.dscp_bits),
             DownlinkAction::Fragment { view, mtu } => self.fragment(session, view, mtu),
             DownlinkAction::TooBig { view, mtu } => {
@@ -207,21 +207,21 @@ impl Worker {
             Ok(destination) => destination,
             Err(reason) => return self.shard.counters.count_drop(reason),
         };
-        let policy = &self.shard.policy;
+        let policy = &self.shard.settings;
         let result = downlink::encapsulate(&self.table, session, policy, self.send.slot(), at, length);
-        let ask = match result {
+        let refill = match result {
             Ok(encapsulated) => {
                 let octets = encapsulated.start..at + length;
                 self.send.push(&destination, octets, session.sequencing);
                 self.shard.counters.count_downlink();
                 encapsulated.ask
             }
-            Err(ask) => {
+            Err(refill) => {
                 self.shard.counters.count_drop(DropReason::SequenceExhausted);
-                ask
+                refill
             }
         };
-        self.request_sequence_numbers(tunnel.id, session.id, &session.shared, ask);
+        self.request_sequence_numbers(tunnel.id, session.id, &session.shared, refill);
     }
 
     fn fragment(&mut self, session: u32, view: IpHeaderView, mtu: u16) {
@@ -243,10 +243,10 @@ impl Worker {
         tunnel: TunnelId,
         session: SessionId,
         shared: &SharedSessionState,
-        ask: Option<u64>,
+        refill: Option<u64>,
     ) {
-        let Some(reserved) = ask else { return };
-        let control = &self.shard.inbound[tunnel.shard(self.shard.policy.shards)];
+        let Some(reserved) = refill else { return };
+        let control = &self.shard.inbound[tunnel.shard(self.shard.settings.shards)];
         if control
             .try_send(InboundMessage::SequenceLow {
                 tunnel,
@@ -279,7 +279,7 @@ impl Worker {
         self.shard
             .counters
             .count_drops(DropReason::SendFailed, flushed.failed);
-        self.shard.counters.count_fallbacks(flushed.taken_apart);
+        self.shard.counters.count_fallbacks(flushed.split_bursts);
     }
 }
 
@@ -350,7 +350,10 @@ pub(super) mod tests {
         let sockets = sockets::open(cluster.socket(), 1)
             .expect("the sockets open")
             .remove(0);
-        worker.members = Some(InterNodeIo::new((cluster.clone(), sockets), &worker.shard.policy));
+        worker.inter_node = Some(InterNodeIo::new(
+            (cluster.clone(), sockets),
+            &worker.shard.settings,
+        ));
     }
 
     /// Creates a worker with a sequenced session that is anchored on another node, and an unsequenced
@@ -376,7 +379,7 @@ pub(super) mod tests {
         PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, 1], 64)
             .udp(53, 53)
             .write(&mut packet, &[7; 1_400])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         worker.table.apply(TableUpdate::RemoveSession(
             tunnel(4).tunnel,
             session(4, 11, [0; 4]).session,
@@ -390,7 +393,7 @@ pub(super) mod tests {
             worker.now = Duration::from_millis(ms);
             for _ in 0..packets {
                 worker.free_slot()[HEADROOM..][..packet.len()].copy_from_slice(&packet);
-                worker.deliver(sequenced, IpHeaderView::parse(&packet).expect("it is whole"));
+                worker.deliver(sequenced, IpHeaderView::parse(&packet).expect("a valid packet"));
             }
             worker.flush();
             while worker.receive_from_members(&mut receive) > 0 {}
@@ -412,9 +415,9 @@ pub(super) mod tests {
         let (mut batch, mut seen) = (ReceiveBatch::new(), Vec::new());
         while seen.len() < count {
             for at in 0..batch.receive(lac).expect("a socket") {
-                let message = batch.get(at).expect("it has an address");
-                for place in message.segments.clone() {
-                    seen.push((message.tos, batch.octets()[place.start]));
+                let message = batch.get(at).expect("a source address");
+                for range in message.segments.clone() {
+                    seen.push((message.tos, batch.octets()[range.start]));
                 }
             }
         }
@@ -459,7 +462,7 @@ pub(super) mod tests {
             let (_, mut packet) = udp_gso_packet(last);
             packet[1] = tos;
             let octets = [&VnetHeader::default().encode()[..], &packet].concat();
-            nix::unistd::write(&core, &octets).expect("there is room");
+            nix::unistd::write(&core, &octets).expect("not full");
             worker.read_tun();
         }
         worker.flush();
@@ -487,8 +490,8 @@ pub(super) mod tests {
                 peer,
                 datagram: vec![0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0],
             };
-            remote.updates.try_send(update).expect("there is room");
-            remote.outgoing.try_send(message).expect("there is room");
+            remote.updates.try_send(update).expect("not full");
+            remote.outgoing.try_send(message).expect("not full");
             worker.send_outgoing();
         }
         let totals = worker.shard.counters.totals();
@@ -503,7 +506,7 @@ pub(super) mod tests {
             PacketBuilder::ipv4(from, to, 64)
                 .udp(53, 53)
                 .write(&mut packet, b"data")
-                .expect("a vector takes it");
+                .expect("write to a Vec");
             packet
         };
         let down = packet([192, 0, 2, 9], [10, 0, 0, 1]);
@@ -512,9 +515,9 @@ pub(super) mod tests {
         remote
             .passed
             .try_send(PacketBundle::with_packet(4, &down))
-            .expect("there is room");
+            .expect("not full");
         worker.receive_forwarded();
-        nix::unistd::write(core, &down).expect("there is room");
+        nix::unistd::write(core, &down).expect("not full");
         worker.read_tun();
         let (from, to) = (peer(), worker.shard.sockets[0].address);
         for (protocol, information) in [([0, 0x21], &up[..]), ([0xc0, 0x21], &[9, 1, 0, 8, 0, 0, 0, 9])] {

@@ -63,7 +63,7 @@ impl Worker {
         self.flush_trunks();
         poller.truncate(fixed);
         let queue = |trunk: &Trunk| {
-            poller.add(&trunk.socket(self.shard.policy.shard));
+            poller.add(&trunk.socket(self.shard.settings.shard));
             TrunkQueue {
                 writer: FrameBatchWriter::new(),
                 fresh_for: 0,
@@ -103,7 +103,7 @@ impl Worker {
             self.shard
                 .counters
                 .count_drops(DropReason::TrunkDown, queued as u64);
-        } else if ids.0.shard(self.shard.policy.shards) == self.shard.policy.shard {
+        } else if ids.0.shard(self.shard.settings.shards) == self.shard.settings.shard {
             self.ethernet.announcements.begin(ids);
         }
     }
@@ -157,7 +157,7 @@ impl Worker {
                 }
                 _ => queue
                     .writer
-                    .send(trunk.socket(self.shard.policy.shard), |reason| {
+                    .send(trunk.socket(self.shard.settings.shard), |reason| {
                         counters.count_drop(reason)
                     }),
             }
@@ -183,7 +183,7 @@ impl Worker {
         writer.push(length);
         session
             .shared
-            .count_received(self.shard.policy.shard, frame.len());
+            .count_received(self.shard.settings.shard, frame.len());
         self.shard.counters.count_uplink(1);
         Ok(())
     }
@@ -193,7 +193,7 @@ impl Worker {
         let Some(mut reader) = self.ethernet.reader.take() else {
             return false;
         };
-        let received = reader.receive(self.ethernet.trunks[trunk].socket(self.shard.policy.shard));
+        let received = reader.receive(self.ethernet.trunks[trunk].socket(self.shard.settings.shard));
         if let Ok(count @ 1..) = received {
             // Flush all other datagrams first: they must not be sent while IP fragmentation is enabled on the
             // sockets for these frames.
@@ -250,9 +250,9 @@ impl Worker {
         let Some((_, _, circuit)) = self.table.circuit_mut(index) else {
             return;
         };
-        let judged = circuit.to_peer(self.now, received.bytes(), tag);
+        let action = circuit.to_peer(self.now, received.bytes(), tag);
         for number in 0..received.frames() {
-            if let Err(reason) = judged.and_then(|tag| self.send_to_peer(index, &received, number, tag)) {
+            if let Err(reason) = action.and_then(|tag| self.send_to_peer(index, &received, number, tag)) {
                 self.count_drops_of(index, reason, 1);
             }
         }
@@ -313,7 +313,7 @@ impl Worker {
         self.table
             .session(index)
             .shared
-            .count_sent(self.shard.policy.shard, length);
+            .count_sent(self.shard.settings.shard, length);
         self.shard.counters.count_downlink();
         Ok(())
     }

@@ -64,7 +64,7 @@ mod tests {
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
         lac.set_nonblocking(true).expect("a flag");
         let mut tunnel = tunnel(4);
-        (tunnel.peer, tunnel.local) = (lac.local_addr().expect("it is bound"), None);
+        (tunnel.peer, tunnel.local) = (lac.local_addr().expect("a bound socket"), None);
         worker.table.apply(TableUpdate::Tunnel(tunnel));
         let rules = ["permit both udp from any to 192.0.2.53 53"];
         let set = FilterSet::Filters(vec![filter(&rules, DenyReply::Prohibited)]);
@@ -79,7 +79,7 @@ mod tests {
         let mut datagram = vec![0, 2, 0, 4, 0, 11, 0xff, 3, 0, 0x21];
         datagram.extend_from_slice(packet);
         let to = worker.shard.sockets[0].address;
-        worker.handle_datagram(&mut datagram, lac.local_addr().expect("it is bound"), to);
+        worker.handle_datagram(&mut datagram, lac.local_addr().expect("a bound socket"), to);
         worker.flush();
     }
 
@@ -123,7 +123,7 @@ mod tests {
     fn denied_downstream_gso_packet_is_counted_per_segment() {
         let (mut worker, lac, core) = worker_with_filter();
         let (header, packet) = udp_gso_packet(1);
-        nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("there is room");
+        nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("not full");
         worker.read_tun();
         worker.flush();
         assert_eq!(worker.shard.counters.totals().dropped(DropReason::Filter), 7);
@@ -133,7 +133,7 @@ mod tests {
             let mut entry = session(4, 11, SUBSCRIBER);
             entry.filters = filters;
             worker.table.apply(TableUpdate::Session(entry));
-            nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("there is room");
+            nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("not full");
             worker.read_tun();
             assert_eq!(worker.shard.counters.totals().downlink, passed, "{filters}");
         }

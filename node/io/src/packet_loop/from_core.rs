@@ -97,14 +97,14 @@ impl Worker {
         let routed = if self.forwards {
             let table = &self.table;
             downlink::route(table, packet).and_then(|(session, view)| {
-                if self.tapping.is_on() {
+                if self.tracer.is_on() {
                     let packet = &packet[..view.length];
-                    self.tapping
+                    self.tracer
                         .note_downlink(self.now, (table, session), (header, split.as_ref()), packet);
                 }
                 downlink::apply_filters(table, session, &view, packet, packets).inspect_err(|reason| {
                     let shared = &table.session(session).shared;
-                    shared.count_drops(self.shard.policy.shard, *reason, packets as u32);
+                    shared.count_drops(self.shard.settings.shard, *reason, packets as u32);
                 })?;
                 Ok((session, view))
             })
@@ -184,7 +184,7 @@ impl Worker {
             }
             let length = self.send.push_segment(&destination, lead, split, number, at);
             let shared = &self.table.session(session).shared;
-            shared.count_sent(self.shard.policy.shard, length);
+            shared.count_sent(self.shard.settings.shard, length);
             self.shard.counters.count_downlink();
         }
     }
@@ -251,7 +251,7 @@ pub(super) mod tests {
         PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, last], 64)
             .udp(53, 53)
             .write(&mut packet, &[7; 650])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         let header = VnetHeader {
             kind: GsoType::Udp,
             needs_checksum: true,
@@ -268,7 +268,7 @@ pub(super) mod tests {
         let (mut worker, core) = worker_with_offload();
         let read = |worker: &mut Worker, header: VnetHeader, packet: &[u8]| {
             let octets = [&header.encode(), packet].concat();
-            nix::unistd::write(&core, &octets).expect("there is room");
+            nix::unistd::write(&core, &octets).expect("not full");
             worker.read_tun();
             worker.shard.counters.totals()
         };
@@ -308,7 +308,7 @@ pub(super) mod tests {
         read(&mut worker, too_large, &jumbo);
         let mut unknown = header.encode();
         unknown[1] = 3; // UDP fragmentation offload, which is never enabled
-        nix::unistd::write(&core, &[&unknown[..], &packet].concat()).expect("there is room");
+        nix::unistd::write(&core, &[&unknown[..], &packet].concat()).expect("not full");
         worker.read_tun();
         let totals = worker.shard.counters.totals();
         assert_eq!(totals.dropped(DropReason::MalformedIp), 4);
@@ -318,7 +318,7 @@ pub(super) mod tests {
     #[test]
     fn packet_trace_shows_each_downstream_gso_segment() {
         let (mut worker, core) = worker_with_offload();
-        let tap = Arc::clone(&worker.shard.tap);
+        let tap = Arc::clone(&worker.shard.capture);
         let mut copies = tap.copies().expect("once");
         let tunnel = tunnel(4).tunnel;
         let session = |id| (tunnel, SessionId::new(id).expect("not 0"));
@@ -326,7 +326,7 @@ pub(super) mod tests {
             for last in [1, 2] {
                 let (header, packet) = udp_gso_packet(last);
                 let octets = [&header.encode(), &packet[..]].concat();
-                nix::unistd::write(&core, &octets).expect("there is room");
+                nix::unistd::write(&core, &octets).expect("not full");
             }
             worker.read_tun();
         };
@@ -335,11 +335,11 @@ pub(super) mod tests {
         read(&mut worker);
         tap.choose(None);
         read(&mut worker);
-        let told: Vec<_> = std::iter::from_fn(|| copies.try_recv().ok()).collect();
-        assert_eq!(told.len(), 7);
-        for copy in told {
+        let captured: Vec<_> = std::iter::from_fn(|| copies.try_recv().ok()).collect();
+        assert_eq!(captured.len(), 7);
+        for copy in captured {
             assert_eq!((copy.session, copy.came), (session(11), false));
-            let packet = etherparse::PacketHeaders::from_ip_slice(&copy.packet).expect("it is whole");
+            let packet = etherparse::PacketHeaders::from_ip_slice(&copy.packet).expect("a valid packet");
             let Some(etherparse::TransportHeader::Udp(udp)) = packet.transport else {
                 panic!("no UDP");
             };
@@ -355,7 +355,7 @@ pub(super) mod tests {
         lac.set_read_timeout(Some(Duration::from_secs(5)))
             .expect("a timeout");
         let mut tunnel = tunnel(4);
-        (tunnel.peer, tunnel.local) = (lac.local_addr().expect("it is bound"), None);
+        (tunnel.peer, tunnel.local) = (lac.local_addr().expect("a bound socket"), None);
         worker.table.apply(TableUpdate::Tunnel(tunnel));
         let mut numbered = session(4, 13, [10, 0, 0, 3]);
         numbered.sequencing = true;
@@ -368,13 +368,13 @@ pub(super) mod tests {
             packet[1] = *tos;
             packet[28] = number as u8;
             let octets = [&VnetHeader::default().encode()[..], &packet].concat();
-            nix::unistd::write(&core, &octets).expect("there is room");
+            nix::unistd::write(&core, &octets).expect("not full");
         }
         worker.read_tun();
         worker.flush();
         let mut buffer = [0; 1500];
         for number in 0..tos.len() as u8 {
-            let length = lac.recv(&mut buffer).expect("it comes");
+            let length = lac.recv(&mut buffer).expect("a datagram arrives");
             assert_eq!((length, buffer[7], buffer[14 + 28]), (14 + 678, number, number));
         }
     }
@@ -393,10 +393,10 @@ pub(super) mod tests {
             .map(|worker| worker.shard.shards[0].clone())
             .collect();
         for (at, worker) in workers.iter_mut().enumerate() {
-            (worker.shard.policy.shard, worker.shard.policy.shards) = (at, 2);
+            (worker.shard.settings.shard, worker.shard.settings.shards) = (at, 2);
             worker.shard.shards = remotes.clone();
             let mut tunnel = tunnel(4);
-            (tunnel.peer, tunnel.local) = (lac.local_addr().expect("it is bound"), None);
+            (tunnel.peer, tunnel.local) = (lac.local_addr().expect("a bound socket"), None);
             worker.table.apply(TableUpdate::Tunnel(tunnel));
             let mut numbered = session(4, 13, [10, 0, 0, 3]);
             (numbered.sequencing, numbered.shared) = (true, shared.clone());
@@ -412,7 +412,7 @@ pub(super) mod tests {
         let octets = [&VnetHeader::default().encode()[..], &udp_gso_packet(3).1].concat();
         for (core, count) in cores.iter().zip([6, 2]) {
             for _ in 0..count {
-                nix::unistd::write(core, &octets).expect("there is room");
+                nix::unistd::write(core, &octets).expect("not full");
             }
         }
         // The first shard has not flushed its batch yet when the second shard reads its packets and flushes.
@@ -423,7 +423,7 @@ pub(super) mod tests {
         first.flush();
         let mut buffer = [0; 1500];
         for number in 0..8 {
-            lac.recv(&mut buffer).expect("it comes");
+            lac.recv(&mut buffer).expect("a datagram arrives");
             assert_eq!(buffer[7], number);
         }
         let (first, second) = (first.shard.counters.totals(), second.shard.counters.totals());
@@ -434,7 +434,7 @@ pub(super) mod tests {
     #[test]
     fn tun_reads_per_iteration_are_bounded() {
         let (mut worker, _core) = worker_with_offload();
-        let endless = std::fs::File::open("/dev/zero").expect("every Linux has it");
+        let endless = std::fs::File::open("/dev/zero").expect("/dev/zero exists");
         worker.shard.tun = Some(TunQueue::new(endless.into(), EnabledOffloads::default()));
         worker.read_tun();
         let dropped = worker.shard.counters.totals().dropped(DropReason::MalformedIp);

@@ -55,7 +55,7 @@ impl IcmpErrorGenerator {
             return Some(self.own.into());
         }
         let second = now.as_secs();
-        let known = self.own6.filter(|(asked, _)| *asked == second);
+        let known = self.own6.filter(|(cached_at, _)| *cached_at == second);
         let (_, own) = *self
             .own6
             .insert(known.unwrap_or_else(|| (second, icmp_source::source_address_for(to))));
@@ -83,7 +83,7 @@ impl Worker {
     /// Sends ICMP Unreachable for the packet of `length` bytes that was just read from the TUN device. Does
     /// nothing unless this node is in sync with its cluster, because the address might be assigned after all.
     pub(super) fn send_icmp_unreachable(&mut self, length: usize) {
-        if self.now.as_millis() as u64 >= self.shard.knows_until_ms.load(Relaxed) {
+        if self.now.as_millis() as u64 >= self.shard.synced_until_ms.load(Relaxed) {
             return;
         }
         let packet = &self.send.read_buffer()[VNET_HEADER..VNET_HEADER + length];
@@ -155,7 +155,7 @@ mod tests {
     fn icmp_reply_for(worker: &mut Worker, core: &OwnedFd, last: u8) -> Option<(u8, u8, IpAddr)> {
         let (_, packet) = udp_gso_packet(last);
         let octets = [&VnetHeader::default().encode()[..], &packet].concat();
-        nix::unistd::write(core, &octets).expect("there is room");
+        nix::unistd::write(core, &octets).expect("not full");
         worker.read_tun();
         let mut buffer = [0; 1500];
         let length = recv(core.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT).ok()?;
@@ -170,7 +170,11 @@ mod tests {
         let (mut worker, core) = worker_with_offload();
         let called = IpAddr::from([10, 0, 0, 9]);
         assert_eq!(icmp_reply_for(&mut worker, &core, 9), Some((3, 1, called)));
-        assert_eq!(icmp_reply_for(&mut worker, &core, 2), None, "not open");
+        assert_eq!(
+            icmp_reply_for(&mut worker, &core, 2),
+            None,
+            "the session is not open"
+        );
         worker.errors.accepted = AcceptedSources::Device;
         let own = worker.errors.own.into();
         assert_eq!(icmp_reply_for(&mut worker, &core, 9), Some((3, 1, own)));
@@ -182,11 +186,11 @@ mod tests {
     fn out_of_sync_node_sends_no_icmp_unreachable() {
         let (mut worker, core) = worker_with_offload();
         worker.now = Duration::from_secs(7);
-        for (until_ms, told) in [(0, false), (7000, false), (7001, true)] {
-            worker.shard.knows_until_ms.store(until_ms, Relaxed);
+        for (until_ms, replied) in [(0, false), (7000, false), (7001, true)] {
+            worker.shard.synced_until_ms.store(until_ms, Relaxed);
             assert_eq!(
                 icmp_reply_for(&mut worker, &core, 9).is_some(),
-                told,
+                replied,
                 "{until_ms}"
             );
         }
@@ -196,8 +200,8 @@ mod tests {
     fn icmp_errors_are_rate_limited_per_kind() {
         let (mut worker, core) = worker_with_offload();
         worker.now = Duration::from_secs(7);
-        let told = (0..PER_SECOND + 3).filter(|_| icmp_reply_for(&mut worker, &core, 9).is_some());
-        assert_eq!(told.count(), PER_SECOND as usize);
+        let replied = (0..PER_SECOND + 3).filter(|_| icmp_reply_for(&mut worker, &core, 9).is_some());
+        assert_eq!(replied.count(), PER_SECOND as usize);
         assert_eq!(worker.shard.counters.totals().icmp_errors_withheld, 3);
         let mut small = session(4, 11, [10, 0, 0, 1]);
         small.mtu = 100;
@@ -219,7 +223,7 @@ mod tests {
         let (mut worker, _core) = worker_with_offload();
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
         lac.set_nonblocking(true).expect("a flag");
-        let from = lac.local_addr().expect("it is bound");
+        let from = lac.local_addr().expect("a bound socket");
         let mut tunnel = tunnel(4);
         (tunnel.peer, tunnel.local) = (from, None);
         worker.table.apply(TableUpdate::Tunnel(tunnel));
@@ -231,7 +235,7 @@ mod tests {
         let mut ping = |source: [u8; 16], to: [u8; 16]| {
             let mut datagram = vec![0, 2, 0, 4, 0, 11, 0xff, 3, 0, 0x57];
             let builder = etherparse::PacketBuilder::ipv6(source, to, 64).icmpv6_echo_request(1, 2);
-            builder.write(&mut datagram, b"data").expect("a vector takes it");
+            builder.write(&mut datagram, b"data").expect("write to a Vec");
             let to = worker.shard.sockets[0].address;
             worker.handle_datagram(&mut datagram, from, to);
             worker.flush();

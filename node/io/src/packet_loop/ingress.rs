@@ -91,9 +91,9 @@ impl Worker {
     /// Classifies and dispatches each datagram of the GRO message in `octets`. Packets for the TUN device are
     /// coalesced by flow until [`Self::write_coalesced`] is called.
     pub(super) fn handle_message(&mut self, origin: ReceiveMetadata, datagrams: Segments, octets: &mut [u8]) {
-        for place in datagrams {
-            let start = place.start;
-            let Some(packet) = self.classify_and_dispatch(origin, &mut octets[place]) else {
+        for range in datagrams {
+            let start = range.start;
+            let Some(packet) = self.classify_and_dispatch(origin, &mut octets[range]) else {
                 continue;
             };
             self.coalesce(octets, start + packet.start..start + packet.end);
@@ -156,7 +156,7 @@ impl Worker {
             self.shard.counters.count_fallbacks(1);
             tracing::info!(
                 target: LOG_TARGET,
-                shard = self.shard.policy.shard,
+                shard = self.shard.settings.shard,
                 "the kernel does not support io_uring writes to the TUN device (added in Linux 6.4): \
                  upstream packets of different flows need one system call each"
             );
@@ -173,12 +173,12 @@ impl Worker {
         let ReceiveMetadata {
             from, to, tos, via, ..
         } = origin;
-        let (policy, now_ms) = (&self.shard.policy, self.now.as_millis() as u64);
+        let (policy, now_ms) = (&self.shard.settings, self.now.as_millis() as u64);
         let has_static = self.table.circuits().has_static();
-        let judged = match has_static
+        let action = match has_static
             .then(|| uplink::classify_static(&mut self.table, policy, (from, to.ip()), octets, now_ms))
         {
-            Some(Some(judged)) => judged,
+            Some(Some(action)) => action,
             _ if self.table.ipsec().is_in_use()
                 && !ipsec::admits(&self.table, (from, via), to.ip(), octets) =>
             {
@@ -187,11 +187,11 @@ impl Worker {
             }
             _ => uplink::classify(&mut self.table, policy, from, octets, now_ms),
         };
-        if self.clearing.is_some_and(|keep| !keep.allows(&judged, octets)) {
+        if self.backlog.is_some_and(|keep| !keep.allows(&action, octets)) {
             self.shard.counters.count_drop(DropReason::Backlog);
             return None;
         }
-        match judged {
+        match action {
             UplinkAction::Control { tunnel, end } => {
                 let datagram = octets[header::control_start(header::transport(&from))..end].to_vec();
                 if self.send_to_control_plane(InboundMessage::Control {
@@ -204,7 +204,7 @@ impl Worker {
                 }
             }
             UplinkAction::Foreign { shard } => self.buffer_for_shard(shard, origin, octets),
-            judged => return self.dispatch(judged, tos, octets),
+            action => return self.dispatch(action, tos, octets),
         }
         None
     }
@@ -214,19 +214,19 @@ impl Worker {
     #[inline]
     pub(super) fn dispatch(
         &mut self,
-        judged: UplinkAction,
+        action: UplinkAction,
         tos: u8,
         octets: &mut [u8],
     ) -> Option<Range<usize>> {
-        if let UplinkAction::Packet { session, .. } | UplinkAction::Echo { session, .. } = judged
+        if let UplinkAction::Packet { session, .. } | UplinkAction::Echo { session, .. } = action
             && self.table.session(session).encrypted
         {
             self.request_checkpoint(session);
         }
-        if self.tapping.is_on() {
-            self.tapping.note_uplink(self.now, &self.table, &judged, octets);
+        if self.tracer.is_on() {
+            self.tracer.note_uplink(self.now, &self.table, &action, octets);
         }
-        match judged {
+        match action {
             UplinkAction::Packet { session, .. }
             | UplinkAction::Echo { session, .. }
             | UplinkAction::LcpEcho { session, .. }
@@ -239,7 +239,7 @@ impl Worker {
             UplinkAction::Packet { session, .. }
             | UplinkAction::Onward { session, .. }
             | UplinkAction::Ethernet { session, .. }
-                if tos & ECN != 0 && !propagate_ecn(&judged, tos, octets) =>
+                if tos & ECN != 0 && !propagate_ecn(&action, tos, octets) =>
             {
                 self.count_drops_of(session, DropReason::Congestion, 1);
             }
@@ -247,7 +247,7 @@ impl Worker {
                 let bytes = &octets[packet.clone()];
                 if self.apply_upstream_filters(session, bytes) && self.shape_upstream(session, bytes) {
                     let shared = &self.table.session(session).shared;
-                    shared.count_received(self.shard.policy.shard, bytes.len());
+                    shared.count_received(self.shard.settings.shard, bytes.len());
                     return Some(packet);
                 }
             }
@@ -339,7 +339,8 @@ impl Worker {
     /// Sends a PPP frame of an unknown session to the control plane, because the tunnel's owner may already
     /// have the session. A standalone node has all sessions, so it drops the frame.
     fn report_early_frame(&mut self, tunnel: TunnelId, session: SessionId, frame: &[u8]) {
-        let may_be_known = self.members.is_some() && self.early.take(self.now, EARLY_FRAMES_PER_SECOND);
+        let may_be_known =
+            self.inter_node.is_some() && self.early_frames.take(self.now, EARLY_FRAMES_PER_SECOND);
         if !may_be_known {
             return self.shard.counters.count_drop(DropReason::UnknownSession);
         }
@@ -355,21 +356,21 @@ impl Worker {
 
     /// Sends a message to this shard's control thread. Returns false if the channel is too full.
     pub(super) fn send_to_control_plane(&self, message: InboundMessage) -> bool {
-        let control = &self.shard.inbound[self.shard.policy.shard];
-        let (room, all) = (control.capacity(), control.max_capacity());
+        let control = &self.shard.inbound[self.shard.settings.shard];
+        let (free, all) = (control.capacity(), control.max_capacity());
         let is_setup = matches!(message, InboundMessage::Control { tunnel: 0, .. });
-        if is_setup && room <= all / 2 {
+        if is_setup && free <= all / 2 {
             self.shard.counters.count_drop(DropReason::SetupFull);
             return false;
         }
         // Reserve a quarter of the channel, so that one subscriber's flood of PPP frames cannot block L2TP
         // control messages.
         let is_ppp = matches!(message, InboundMessage::Ppp { .. });
-        let told = (!is_ppp || room > all / 4) && control.try_send(message).is_ok();
-        if !told {
+        let sent = (!is_ppp || free > all / 4) && control.try_send(message).is_ok();
+        if !sent {
             self.shard.counters.count_drop(DropReason::InboundFull);
         }
-        told
+        sent
     }
 
     /// Writes one packet to the TUN device. Returns false if there is no device or the kernel's queue is
@@ -384,9 +385,9 @@ impl Worker {
 
 /// Propagates the ECN field of the outer header to the inner packet. Returns false if the packet must be
 /// dropped.
-fn propagate_ecn(judged: &UplinkAction, tos: u8, datagram: &mut [u8]) -> bool {
+fn propagate_ecn(action: &UplinkAction, tos: u8, datagram: &mut [u8]) -> bool {
     let is_marked = tos & ECN == ecn::CE;
-    match judged {
+    match action {
         UplinkAction::Packet { packet, .. } => ecn::propagate(&mut datagram[packet.clone()], tos),
         UplinkAction::Onward { frame, .. } if is_marked => ecn::mark_ppp(&mut datagram[frame.clone()]),
         UplinkAction::Ethernet { frame, .. } if is_marked => ecn::mark_ethernet(&mut datagram[frame.clone()]),

@@ -27,9 +27,9 @@ pub(super) struct LineProbingState {
     /// The end of the last batch whose replies were charged to the CPU budget.
     charged_until: Duration,
     /// Until this time, a missing reply may have been dropped by this thread's own socket.
-    doubt_until: Duration,
+    local_loss_until: Duration,
     /// Until this time, a missing reply may have been lost in inter-node forwarding.
-    passage_doubt_until: Duration,
+    relay_loss_until: Duration,
     /// When a line was last checked for a due probe (visited) rather than skipped.
     active_at: Duration,
     /// When [`Worker::skip_probing_if_idle`] last checked the tunnels.
@@ -53,8 +53,8 @@ impl LineProbingState {
             schedule: Schedule::new(now),
             replies: 0,
             charged_until: now,
-            doubt_until: Duration::ZERO,
-            passage_doubt_until: Duration::ZERO,
+            local_loss_until: Duration::ZERO,
+            relay_loss_until: Duration::ZERO,
             active_at: now,
             checked_at: now,
         }
@@ -63,13 +63,13 @@ impl LineProbingState {
     /// Records the loss of a datagram from another member. This affects sequenced sessions, whose probe
     /// replies regularly use inter-node forwarding.
     pub(super) fn note_inter_node_loss(&mut self, now: Duration) {
-        self.passage_doubt_until = now + Duration::from_secs(1);
+        self.relay_loss_until = now + Duration::from_secs(1);
     }
 
     /// Records a socket overflow, so that the replies that it dropped are not counted as line loss. This
     /// holds for one second, which is enough to visit every line.
     pub(super) fn note_overflow(&mut self, now: Duration) {
-        self.doubt_until = now + Duration::from_secs(1);
+        self.local_loss_until = now + Duration::from_secs(1);
     }
 }
 
@@ -77,7 +77,7 @@ impl Worker {
     /// Applies a table update to the probe schedule, which holds each open session of this shard that has
     /// probing enabled.
     pub(super) fn update_probe_schedule(&mut self, update: &TableUpdate) {
-        let (policy, schedule) = (&self.shard.policy, &mut self.probing.schedule);
+        let (policy, schedule) = (&self.shard.settings, &mut self.probing.schedule);
         match update {
             TableUpdate::Session(entry) if entry.tunnel.shard(policy.shards) != policy.shard => {}
             TableUpdate::Session(entry) => {
@@ -133,7 +133,10 @@ impl Worker {
 
     /// Visits the lines of one round, and returns the probes that they need.
     fn visit_lines(&mut self, began: Duration) -> [Option<DueProbe>; VISITS_PER_ROUND] {
-        let (table, has_doubt) = (&self.table, !self.forwards || self.now < self.probing.doubt_until);
+        let (table, is_uncertain) = (
+            &self.table,
+            !self.forwards || self.now < self.probing.local_loss_until,
+        );
         let lines = self
             .probing
             .schedule
@@ -155,12 +158,12 @@ impl Worker {
             let (ids, line, index) = it?;
             let session = table.session(index);
             let (shared, plan) = (&session.shared, table.tunnel_of(session).shared.plan());
-            if has_doubt {
+            if is_uncertain {
                 line.forget_probes();
             }
-            let is_excused = !table.tunnel_of(session).shared.counts_loss(self.now)
-                || (session.sequencing && self.now < self.probing.passage_doubt_until);
-            if is_excused {
+            let ignore_loss = !table.tunnel_of(session).shared.counts_loss(self.now)
+                || (session.sequencing && self.now < self.probing.relay_loss_until);
+            if ignore_loss {
                 line.exclude_probes_from_loss();
             }
             let is_ours = if session.sequencing {
@@ -171,7 +174,7 @@ impl Worker {
             let is_due =
                 line.visit(plan, &shared.meter) && self.forwards && is_ours && shared.onward().is_none();
             let (id, node) = (is_due.then(|| line.send(began))?, plan.node);
-            if is_excused {
+            if ignore_loss {
                 line.exclude_probes_from_loss();
             }
             Some(DueProbe { ids, index, id, node })
@@ -216,7 +219,7 @@ impl Worker {
         // A reply may carry any data (RFC 1661 §5.8), so accept the sender field only if it is the ID of a
         // member.
         let is_member = |node: u32| {
-            self.members
+            self.inter_node
                 .as_ref()
                 .is_some_and(|it| it.sender.round_trip(NodeId::new(node.into())).is_some())
         };
@@ -254,7 +257,7 @@ impl Worker {
     /// Forwards a reply to the node that sent the probe. Returns false if that node is not a live member. The
     /// record holds the kind, the Identifier, the local IDs, and the forwarding delay in microseconds.
     fn forward_probe_reply(&mut self, node: NodeId, (tunnel, session): SessionIds, id: u8) -> bool {
-        let Some(members) = &mut self.members else {
+        let Some(members) = &mut self.inter_node else {
             return false;
         };
         let Some(round_trip) = members.sender.round_trip(node) else {
@@ -277,8 +280,8 @@ impl Worker {
         let ids = TunnelId::new(tunnel).zip(SessionId::new(session));
         let line = ids.and_then(|ids| self.probing.schedule.get_mut(ids));
         let (index, line) = index.zip(line).ok_or(DropReason::UnknownSession)?;
-        let detour = Duration::from_micros(u32::from_be_bytes([e, f, g, h]).into());
-        let arrived = clock::since_boot().saturating_sub(detour);
+        let relay_delay = Duration::from_micros(u32::from_be_bytes([e, f, g, h]).into());
+        let arrived = clock::since_boot().saturating_sub(relay_delay);
         let is_measured = line.measure(arrived, id, &self.table.session(index).shared.meter);
         is_measured.then_some(()).ok_or(DropReason::StrayProbeReply)
     }

@@ -86,7 +86,7 @@ impl Worker {
     /// Whether the next queued packet of an encrypted session can leave. Requests keys if it cannot.
     pub(super) fn wait_for_key(&mut self, index: u32) -> KeyAvailability {
         let is_own =
-            downlink::anchor_shard(&self.table, self.table.session(index), &self.shard.policy).is_none();
+            downlink::anchor_shard(&self.table, self.table.session(index), &self.shard.settings).is_none();
         let has_lease = self.now < self.keys_until();
         let Some(cipher) = self.table.cipher(index).filter(|_| is_own) else {
             return KeyAvailability::Expired;
@@ -123,7 +123,7 @@ impl Worker {
             self.request_sequence_numbers(tunnel.id, session.id, &session.shared, drawn.ask);
             ns = Some(drawn.ns.ok_or(DropReason::SequenceExhausted)?);
         }
-        let (policy, slot) = (&self.shard.policy, self.send.slot());
+        let (policy, slot) = (&self.shard.settings, self.send.slot());
         let start = downlink::encapsulate_encrypted(&mut self.table, index, policy, slot, length, ns);
         let start = start.ok_or(DropReason::NoKey)?;
         self.send

@@ -54,20 +54,20 @@ fn any_anomaly() -> impl Strategy<Value = Option<Anomaly>> {
 }
 
 /// Applies the anomaly to `packet`, and wraps the result in a data message for session 11 of tunnel 4.
-fn data_message(mut packet: Vec<u8>, odd: Option<Anomaly>) -> Vec<u8> {
+fn data_message(mut packet: Vec<u8>, anomaly: Option<Anomaly>) -> Vec<u8> {
     let is_v4 = packet[0] >> 4 == 4;
     let mut padding = 0;
     let mut protocol = if is_v4 { 0x21 } else { 0x57 };
-    match odd {
+    match anomaly {
         Some(Anomaly::Icmp4) => {
             (packet, protocol) = (Vec::new(), 0x21);
             let builder = PacketBuilder::ipv4([10, 0, 0, 1], [192, 0, 2, 9], 64).icmpv4_echo_request(7, 1);
-            builder.write(&mut packet, &[9; 33]).expect("a vector takes it");
+            builder.write(&mut packet, &[9; 33]).expect("write to a Vec");
         }
         Some(Anomaly::Icmp6) => {
             (packet, protocol) = (Vec::new(), 0x57);
             let builder = PacketBuilder::ipv6([0x20; 16], [0x21; 16], 64).icmpv6_echo_request(7, 1);
-            builder.write(&mut packet, &[9; 33]).expect("a vector takes it");
+            builder.write(&mut packet, &[9; 33]).expect("write to a Vec");
         }
         Some(Anomaly::IpOptions) if is_v4 => {
             packet.splice(20..20, [1; 4]);
@@ -90,7 +90,7 @@ fn data_message(mut packet: Vec<u8>, odd: Option<Anomaly>) -> Vec<u8> {
 /// Adds session 11 with an IPv4 address and IPv6 prefixes on a tunnel to `lac`, and enables forwarding.
 fn with_session(worker: &mut Worker, lac: &UdpSocket, change: impl Fn(&mut SessionEntry)) {
     let mut tunnel = tunnel(4);
-    (tunnel.peer, tunnel.local) = (lac.local_addr().expect("it is bound"), None);
+    (tunnel.peer, tunnel.local) = (lac.local_addr().expect("a bound socket"), None);
     worker.table.apply(TableUpdate::Tunnel(tunnel));
     let mut entry = session(4, 11, [10, 0, 0, 1]);
     entry.routes = ["2020::/16", "2001:db8:0:2::/64"]
@@ -127,12 +127,12 @@ fn simulate_gro(datagrams: &[Vec<u8>]) -> (Vec<u8>, Vec<(Range<usize>, usize)>) 
         let (start, end) = (octets.len(), octets.len() + datagram.len());
         octets.extend(datagram);
         match messages.last_mut() {
-            Some((place, size))
+            Some((range, size))
                 if datagram.len() <= *size
-                    && place.len() % *size == 0
-                    && place.len() / *size < LONGEST_MESSAGE =>
+                    && range.len() % *size == 0
+                    && range.len() / *size < LONGEST_MESSAGE =>
             {
-                place.end = end;
+                range.end = end;
             }
             _ => messages.push((start..end, datagram.len())),
         }
@@ -151,12 +151,12 @@ fn read(core: &OwnedFd) -> Vec<Vec<u8>> {
 
 /// Segments TUN writes according to their virtio-net headers, as the kernel does.
 fn segment_tun_writes(written: &[Vec<u8>]) -> Vec<Vec<u8>> {
-    let apart = |octets: &Vec<u8>| {
+    let split = |octets: &Vec<u8>| {
         let (header, packet) = octets.split_at(VNET_HEADER);
-        let header = VnetHeader::decode(*header.first_chunk().expect("a header")).expect("of a known kind");
+        let header = VnetHeader::decode(*header.first_chunk().expect("a header")).expect("a valid header");
         segments(&(header, packet.to_vec()))
     };
-    written.iter().flat_map(apart).collect()
+    written.iter().flat_map(split).collect()
 }
 
 fn assert_upstream_parity(steps: &[(PacketSpec, Option<Anomaly>)]) {
@@ -165,9 +165,9 @@ fn assert_upstream_parity(steps: &[(PacketSpec, Option<Anomaly>)]) {
     let datagrams: Vec<_> = packets(&inner)
         .into_iter()
         .zip(steps)
-        .map(|(packet, (_, odd))| data_message(packet, *odd))
+        .map(|(packet, (_, anomaly))| data_message(packet, *anomaly))
         .collect();
-    let (from, to) = (lac.local_addr().expect("it is bound"), "127.0.0.1:1701");
+    let (from, to) = (lac.local_addr().expect("a bound socket"), "127.0.0.1:1701");
     let to = to.parse().expect("an address");
 
     let (mut plain, _, plain_core) = worker();
@@ -182,7 +182,7 @@ fn assert_upstream_parity(steps: &[(PacketSpec, Option<Anomaly>)]) {
     offloaded.ring = UringWriter::open();
     with_session(&mut offloaded, &lac, |_| {});
     let (mut octets, messages) = simulate_gro(&datagrams);
-    for (place, segment) in messages {
+    for (range, segment) in messages {
         let origin = ReceiveMetadata {
             via: Default::default(),
             from,
@@ -190,7 +190,7 @@ fn assert_upstream_parity(steps: &[(PacketSpec, Option<Anomaly>)]) {
             segment,
             tos: 0,
         };
-        offloaded.handle_message(origin, Segments::new(place, segment), &mut octets);
+        offloaded.handle_message(origin, Segments::new(range, segment), &mut octets);
     }
     offloaded.write_coalesced(&mut octets);
 
@@ -234,7 +234,7 @@ fn run_downstream(
             flow.packets()
         };
         for octets in reads {
-            nix::unistd::write(&core, &octets).expect("there is room");
+            nix::unistd::write(&core, &octets).expect("not full");
             worker.read_tun();
         }
     }

@@ -105,7 +105,7 @@ impl Worker {
             session
                 .shared
                 .buckets
-                .count_held(self.shard.policy.shard, direction, bytes);
+                .count_held(self.shard.settings.shard, direction, bytes);
         }
         true
     }
@@ -187,7 +187,7 @@ impl Worker {
                 return;
             };
             let buckets = &self.table.session(index).shared.buckets;
-            buckets.count_held(self.shard.policy.shard, Direction::Down, length);
+            buckets.count_held(self.shard.settings.shard, Direction::Down, length);
             match IpHeaderView::parse(&self.send.slot()[HEADROOM..HEADROOM + length]) {
                 Ok(view) => self.send_or_fragment(index, view),
                 Err(reason) => self.shard.counters.count_drop(reason),
@@ -212,11 +212,11 @@ impl Worker {
             let Some(length) = self.count_popped(index, popped, DropReason::RateUp) else {
                 return end;
             };
-            session.shared.count_received(self.shard.policy.shard, length);
+            session.shared.count_received(self.shard.settings.shard, length);
             session
                 .shared
                 .buckets
-                .count_held(self.shard.policy.shard, Direction::Up, length);
+                .count_held(self.shard.settings.shard, Direction::Up, length);
             self.coalesce(released, end..end + length);
             end += length;
         }
@@ -271,7 +271,7 @@ mod tests {
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
         lac.set_nonblocking(true).expect("a flag");
         let mut tunnel = tunnel(4);
-        (tunnel.peer, tunnel.local) = (lac.local_addr().expect("it is bound"), None);
+        (tunnel.peer, tunnel.local) = (lac.local_addr().expect("a bound socket"), None);
         worker.table.apply(TableUpdate::Tunnel(tunnel));
         let mut entry = session(4, 11, [10, 0, 0, 1]);
         entry.limits = slow_limits();
@@ -280,7 +280,7 @@ mod tests {
         worker.table.apply(TableUpdate::Session(entry));
 
         let (header, packet) = udp_gso_packet(1);
-        nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("there is room");
+        nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("not full");
         worker.read_tun();
         worker.send_shaped();
         worker.flush();
@@ -319,7 +319,7 @@ mod tests {
         use_up_priority(&entry, worker.now);
         worker.table.apply(TableUpdate::Session(entry));
         let (header, packet) = udp_gso_packet(1);
-        nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("there is room");
+        nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("not full");
         worker.read_tun();
         worker.table.apply(TableUpdate::RemoveSession(
             tunnel(4).tunnel,
@@ -345,7 +345,7 @@ mod tests {
             etherparse::PacketBuilder::ipv4([10, 0, 0, 1], [192, 0, 2, 9], 64)
                 .udp(port, 53)
                 .write(&mut datagram, &vec![0; bytes - 28])
-                .expect("a vector has room");
+                .expect("write to a Vec");
             let to = worker.shard.sockets[0].address;
             (0..count).for_each(|_| worker.handle_datagram(&mut datagram.clone(), peer(), to));
             shared.totals().received_packets

@@ -36,12 +36,12 @@ impl PacketTracer {
         &mut self,
         now: Duration,
         table: &ForwardingTable,
-        judged: &UplinkAction,
+        action: &UplinkAction,
         octets: &[u8],
     ) {
         if let UplinkAction::Packet { session, packet }
         | UplinkAction::Echo { session, packet }
-        | UplinkAction::ForeignSource { session, packet } = judged
+        | UplinkAction::ForeignSource { session, packet } = action
             && let Some(ids) = self.ids_if_traced(table, *session)
         {
             self.copy(now, ids, true, || octets[packet.clone()].to_vec());
@@ -96,9 +96,9 @@ impl PacketTracer {
         self.tap.is_traced(ids).then_some(ids)
     }
 
-    fn copy(&mut self, now: Duration, ids: SessionIds, came: bool, packet: impl FnOnce() -> Vec<u8>) {
+    fn copy(&mut self, now: Duration, ids: SessionIds, inbound: bool, packet: impl FnOnce() -> Vec<u8>) {
         match self.copied.take(now, CAPTURES_PER_SECOND) {
-            true => self.tap.copy(ids, came, packet()),
+            true => self.tap.copy(ids, inbound, packet()),
             false => self.tap.count_missed(),
         }
     }

@@ -17,7 +17,7 @@ impl Worker {
     /// Switches a PPP frame from the session at index `from` to session `to`. `tos` is the outer TOS of the
     /// received datagram.
     pub(super) fn switch_frame(&mut self, from: u32, to: SessionIds, frame: &[u8], tos: u8) {
-        let shard = self.shard.policy.shard;
+        let shard = self.shard.settings.shard;
         if !self.police(
             from,
             Direction::Up,
@@ -52,10 +52,10 @@ impl Worker {
         let to = self.table.find_session(tunnel.get(), session.get());
         let to = to.ok_or(DropReason::UnknownSession)?;
         let entry = self.table.session(to);
-        let is_elsewhere =
+        let is_remote =
             downlink::is_anchored_elsewhere(&self.table, entry) || downlink::lacks_ipsec(&self.table, entry);
-        let shard = downlink::anchor_shard(&self.table, entry, &self.shard.policy);
-        if !is_elsewhere && shard.is_none() {
+        let shard = downlink::anchor_shard(&self.table, entry, &self.shard.settings);
+        if !is_remote && shard.is_none() {
             return self.send_frame(to, frame, tos);
         }
         let at = HEADROOM + DATA_HEADER;
@@ -65,7 +65,7 @@ impl Worker {
             .copy_from_slice(frame);
         header::write_data(slot, at, tunnel.get(), session.get(), None);
         let length = DATA_HEADER + frame.len();
-        match shard.filter(|_| !is_elsewhere) {
+        match shard.filter(|_| !is_remote) {
             Some(shard) => self.forward_to_shard(shard, tunnel, length),
             None => self.forward_to_owner(to, length),
         }
@@ -105,17 +105,17 @@ impl Worker {
             self.count_drops_of(to, DropReason::RateDown, 1);
             return Err(DropReason::RateDown);
         }
-        let shard = self.shard.policy.shard;
+        let shard = self.shard.settings.shard;
         let entry = self.table.session(to);
-        let way = self.table.tunnel_of(entry);
+        let tunnel = self.table.tunnel_of(entry);
         // Do not fragment: several nodes send from one address, so the peer could not reassemble the
         // fragments reliably.
         let encapsulation = self.table.encapsulation(entry);
-        let room = path_mtu::inner_mtu(
-            way.shared.path_mtu(),
-            encapsulation.overhead(&way.peer, entry.sequencing),
+        let mtu = path_mtu::inner_mtu(
+            tunnel.shared.path_mtu(),
+            encapsulation.overhead(&tunnel.peer, entry.sequencing),
         );
-        if frame.len() > usize::from(room) + path_mtu::PPP_HEADER {
+        if frame.len() > usize::from(mtu) + path_mtu::PPP_HEADER {
             return Err(DropReason::TooBig);
         }
         if !encapsulation.is_active() {
@@ -127,11 +127,11 @@ impl Worker {
             Encapsulation::V2(..) => encapsulation.lead(is_numbered) - path_mtu::PPP_HEADER,
             Encapsulation::V3(wire) => wire.send.header_len(wire.transport),
         };
-        let destination = self.destination_of(way, tos)?;
+        let destination = self.destination_of(tunnel, tos)?;
         if is_numbered {
             let number = downlink::next_sequence_number(&entry.shared, shard);
-            let (Ok((_, ask)) | Err(ask)) = number;
-            self.request_sequence_numbers(way.id, entry.id, &entry.shared, ask);
+            let (Ok((_, refill)) | Err(refill)) = number;
+            self.request_sequence_numbers(tunnel.id, entry.id, &entry.shared, refill);
             ns = number.map_err(|_| DropReason::SequenceExhausted)?.0;
         }
         let slot = self.free_slot();
@@ -182,13 +182,13 @@ mod tests {
             worker.table.apply(TableUpdate::Session(entry.clone()));
             (worker, cluster, (entry.tunnel, entry.session))
         };
-        let (mut hears, cluster, to) = of_node(SendSequence::elsewhere(4096));
-        hears.forwards = true;
-        assert_eq!(hears.route_switched_frame(to, &FRAME, 0xb8), Ok(()));
-        let passed = cluster.by_stream.lock().expect("one thread").remove(0);
+        let (mut ingress, cluster, to) = of_node(SendSequence::elsewhere(4096));
+        ingress.forwards = true;
+        assert_eq!(ingress.route_switched_frame(to, &FRAME, 0xb8), Ok(()));
+        let passed = cluster.by_stream.lock().expect("not poisoned").remove(0);
         assert_eq!(passed[0], 0, "older releases know this as a frame too");
         assert_eq!(
-            hears.handle_forwarded_switched_frame(&passed),
+            ingress.handle_forwarded_switched_frame(&passed),
             Err(DropReason::PassAstray)
         );
 
@@ -197,16 +197,16 @@ mod tests {
         owner.flush();
         let mut datagram = [0; 64];
         let length = lac.recv(&mut datagram).expect("it was sent");
-        assert_eq!(datagram[..2], [0x08, 2], "with a number");
+        assert_eq!(datagram[..2], [0x08, 2], "the frame is sequenced");
         assert_eq!(datagram[6..8], [0, 7]);
         assert_eq!(datagram[10..length], FRAME);
-        assert!(cluster.by_stream.lock().expect("one thread").is_empty());
+        assert!(cluster.by_stream.lock().expect("not poisoned").is_empty());
     }
 
     #[test]
     fn switched_session_obeys_its_aggregate_rate_limit_except_for_lcp() {
         let (mut worker, _core) = worker_with_offload();
-        let aggregates = Arc::new(Aggregates::new(worker.shard.policy.shard + 1));
+        let aggregates = Arc::new(Aggregates::new(worker.shard.settings.shard + 1));
         let [mut inbound, outbound] = [11, 12].map(|id| session(4, id, [10, 0, 0, id as u8]));
         let (ids, shared) = (
             [&inbound, &outbound].map(|leg| (leg.tunnel, leg.session)),

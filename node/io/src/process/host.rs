@@ -47,8 +47,10 @@ pub fn missing_fast_path_capabilities() -> Vec<&'static str> {
         (Capability::CAP_BPF, "CAP_BPF"),
         (Capability::CAP_PERFMON, "CAP_PERFMON"),
     ];
-    let lacks = |capability| !caps::has_cap(None, CapSet::Effective, capability).unwrap_or(true);
-    let missing = named.into_iter().filter(|(capability, _)| lacks(*capability));
+    let is_missing = |capability| !caps::has_cap(None, CapSet::Effective, capability).unwrap_or(true);
+    let missing = named
+        .into_iter()
+        .filter(|(capability, _)| is_missing(*capability));
     missing.map(|(_, name)| name).collect()
 }
 

@@ -27,10 +27,10 @@ pub fn watchdog_timeout() -> Option<Duration> {
     sd_notify::watchdog_enabled()
 }
 
-/// Extends the stop timeout by `patience`, and shows `text` as the reason for the delay. Call this again
+/// Extends the stop timeout by `timeout`, and shows `text` as the reason for the delay. Call this again
 /// before the extension expires.
-pub fn extend_stop_timeout(text: &str, patience: Duration) {
-    let microseconds = u32::try_from(patience.as_micros()).unwrap_or(u32::MAX);
+pub fn extend_stop_timeout(text: &str, timeout: Duration) {
+    let microseconds = u32::try_from(timeout.as_micros()).unwrap_or(u32::MAX);
     send_notification(&[
         NotifyState::ExtendTimeoutUsec(microseconds),
         NotifyState::Status(&one_line(text)),

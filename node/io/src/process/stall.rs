@@ -123,8 +123,8 @@ mod tests {
         for start in [1000, 5000, 9000] {
             detector.begin_wait(ms(start), ms(50));
             assert_eq!(detector.check(ms(start + 650)), Some(ms(600)));
-            assert_eq!(detector.check(ms(start + 650)), None, "told already");
-            assert_eq!(detector.check(ms(start + 1250)), Some(ms(600)), "another one");
+            assert_eq!(detector.check(ms(start + 650)), None, "already reported");
+            assert_eq!(detector.check(ms(start + 1250)), Some(ms(600)), "a second stall");
             assert_eq!(detector.check(ms(start + 1251)), None);
         }
     }

@@ -100,7 +100,7 @@ mod tests {
         ));
         assert!(
             !is_detected("", &[(70, "holdfast"), (1, "systemd")]),
-            "its shell has gone"
+            "the parent shell has exited"
         );
     }
 

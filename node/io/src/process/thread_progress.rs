@@ -214,73 +214,76 @@ mod tests {
 
     #[test]
     fn thread_without_progress_is_reported_as_late() {
-        let pulses = ThreadProgressRegistry::default();
-        let table = pulses.sign_on("table", LIMIT, at(0));
-        let shard = pulses.sign_on("shard-0", LIMIT, at(0));
+        let progress = ThreadProgressRegistry::default();
+        let table = progress.sign_on("table", LIMIT, at(0));
+        let shard = progress.sign_on("shard-0", LIMIT, at(0));
         table.beat(at(100));
-        assert_eq!(pulses.late(at(200)), None);
-        assert_eq!(pulses.late(at(250)), Some(("shard-0".into(), at(250))));
+        assert_eq!(progress.late(at(200)), None);
+        assert_eq!(progress.late(at(250)), Some(("shard-0".into(), at(250))));
         shard.beat(at(260));
-        assert_eq!(pulses.late(at(300)), None);
-        assert_eq!(pulses.late(at(301)), Some(("table".into(), at(201))));
+        assert_eq!(progress.late(at(300)), None);
+        assert_eq!(progress.late(at(301)), Some(("table".into(), at(201))));
     }
 
     #[test]
     fn hung_control_thread_is_fatal_after_60_s_unless_node_is_indispensable() {
-        let pulses = ThreadProgressRegistry::default();
-        let _table = pulses.sign_on_control("table", LIMIT, at(0));
-        let shard = pulses.sign_on("shard-0", LIMIT, at(0));
-        assert_eq!(pulses.fatal(at(250)), Some(("shard-0".into(), at(250))));
+        let progress = ThreadProgressRegistry::default();
+        let _table = progress.sign_on_control("table", LIMIT, at(0));
+        let shard = progress.sign_on("shard-0", LIMIT, at(0));
+        assert_eq!(progress.fatal(at(250)), Some(("shard-0".into(), at(250))));
         shard.beat(at(19_900));
-        assert_eq!(pulses.dead(at(19_999)), None);
-        assert_eq!(pulses.dead(at(20_000)), Some(("table".into(), at(20_000))));
-        assert_eq!(pulses.fatal(at(20_000)), None);
+        assert_eq!(progress.dead(at(19_999)), None);
+        assert_eq!(progress.dead(at(20_000)), Some(("table".into(), at(20_000))));
+        assert_eq!(progress.fatal(at(20_000)), None);
         shard.beat(at(59_900));
-        assert_eq!(pulses.fatal(at(60_000)), Some(("table".into(), at(60_000))));
-        pulses.set_condition(HealthAssessment {
+        assert_eq!(progress.fatal(at(60_000)), Some(("table".into(), at(60_000))));
+        progress.set_condition(HealthAssessment {
             health: Health::Hung,
             is_indispensable: true,
         });
-        assert_eq!((pulses.dead(at(60_000)), pulses.fatal(at(60_000))), (None, None));
+        assert_eq!(
+            (progress.dead(at(60_000)), progress.fatal(at(60_000))),
+            (None, None)
+        );
     }
 
     #[test]
     fn long_thread_pause_is_reported_only_once() {
-        let pulses = ThreadProgressRegistry::default();
-        let shard = pulses.sign_on("shard-0", LIMIT, at(1_000));
+        let progress = ThreadProgressRegistry::default();
+        let shard = progress.sign_on("shard-0", LIMIT, at(1_000));
         for now in [1_149, 1_400, 1_410] {
             shard.beat(at(now));
         }
-        assert_eq!(pulses.take_pauses().first(), Some(&(at(1_149)..at(1_400))));
-        assert!(pulses.take_pauses().is_empty());
+        assert_eq!(progress.take_pauses().first(), Some(&(at(1_149)..at(1_400))));
+        assert!(progress.take_pauses().is_empty());
     }
 
     #[test]
     fn thread_is_unregistered_on_exit_but_not_on_panic() {
-        let pulses = Arc::new(ThreadProgressRegistry::default());
-        drop(pulses.sign_on("ends", LIMIT, at(0)));
-        assert_eq!(pulses.late(at(1000)), None);
-        let of_thread = pulses.clone();
+        let progress = Arc::new(ThreadProgressRegistry::default());
+        drop(progress.sign_on("ends", LIMIT, at(0)));
+        assert_eq!(progress.late(at(1000)), None);
+        let of_thread = progress.clone();
         let ended = std::thread::spawn(move || {
-            let _pulse = of_thread.sign_on("panics", LIMIT, at(0));
+            let _reporter = of_thread.sign_on("panics", LIMIT, at(0));
             std::panic::resume_unwind(Box::new(()));
         });
         assert!(ended.join().is_err());
-        assert_eq!(pulses.late(at(1000)), Some(("panics".into(), at(1000))));
+        assert_eq!(progress.late(at(1000)), Some(("panics".into(), at(1000))));
     }
 
     #[test]
     fn panicked_thread_can_be_unregistered_explicitly() {
-        let pulses = Arc::new(ThreadProgressRegistry::default());
-        let pulse = Arc::new(pulses.sign_on("panics", LIMIT, at(0)));
-        let of_thread = pulse.clone();
+        let progress = Arc::new(ThreadProgressRegistry::default());
+        let reporter = Arc::new(progress.sign_on("panics", LIMIT, at(0)));
+        let of_thread = reporter.clone();
         let ended = std::thread::spawn(move || {
-            let _pulse = of_thread;
+            let _reporter = of_thread;
             std::panic::resume_unwind(Box::new(()));
         });
         assert!(ended.join().is_err());
-        assert!(pulses.late(at(1000)).is_some());
-        pulse.sign_off();
-        assert_eq!(pulses.late(at(1000)), None);
+        assert!(progress.late(at(1000)).is_some());
+        reporter.sign_off();
+        assert_eq!(progress.late(at(1000)), None);
     }
 }

@@ -82,9 +82,9 @@ mod tests {
     /// Negotiates with a mock kernel that supports `features`. Returns the result and the requested feature
     /// sets.
     fn negotiate_with_mock(wanted: bool, header: bool, features: c_uint) -> (EnabledOffloads, Vec<c_uint>) {
-        let asked = RefCell::new(Vec::new());
+        let requested = RefCell::new(Vec::new());
         let offload = negotiate(wanted, header, |all| {
-            asked.borrow_mut().push(all);
+            requested.borrow_mut().push(all);
             let refused = || io::Error::from_raw_os_error(libc::EINVAL);
             if all & !features == 0 {
                 Ok(())
@@ -92,7 +92,7 @@ mod tests {
                 Err(refused())
             }
         });
-        (offload, asked.into_inner())
+        (offload, requested.into_inner())
     }
 
     #[test]

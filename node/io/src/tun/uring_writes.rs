@@ -34,16 +34,16 @@ pub(crate) struct UringWriter {
     ring: IoUring,
     writes: Vec<PendingTunWrite>,
     /// Ranges of the packets' pieces in the caller's buffer.
-    places: Vec<Range<usize>>,
+    ranges: Vec<Range<usize>>,
     /// The iovecs for the kernel, rebuilt before each system call.
-    vectors: Vec<iovec>,
+    iovecs: Vec<iovec>,
     broken: bool,
 }
 
 struct PendingTunWrite {
     header: [u8; VNET_HEADER],
-    /// Range of this write's pieces in `places`.
-    places: Range<usize>,
+    /// Range of this write's pieces in `ranges`.
+    ranges: Range<usize>,
     /// Number of packets coalesced into this write.
     packets: usize,
 }
@@ -52,7 +52,7 @@ impl PendingTunWrite {
     /// Returns the range of iovecs for the write at index `at`. Every write has one iovec per piece, and one
     /// for its header.
     fn vectors(&self, at: usize) -> Range<usize> {
-        self.places.start + at..self.places.end + at + 1
+        self.ranges.start + at..self.ranges.end + at + 1
     }
 }
 
@@ -92,8 +92,8 @@ impl UringWriter {
         Ok(Self {
             ring: IoUring::builder().dontfork().build(MAX_WRITES as u32)?,
             writes: Vec::with_capacity(MAX_WRITES),
-            places: Vec::with_capacity(MAX_IOVECS),
-            vectors: Vec::with_capacity(MAX_IOVECS),
+            ranges: Vec::with_capacity(MAX_IOVECS),
+            iovecs: Vec::with_capacity(MAX_IOVECS),
             broken: false,
         })
     }
@@ -106,16 +106,16 @@ impl UringWriter {
 
     /// Whether [`UringWriter::write`] must come before `large` is added.
     pub(crate) fn is_full(&self, large: &CoalescedPacket<'_>) -> bool {
-        self.writes.len() == MAX_WRITES || self.places.len() + large.packets > CAPACITY
+        self.writes.len() == MAX_WRITES || self.ranges.len() + large.packets > CAPACITY
     }
 
     /// Adds a packet. Its pieces must be in the buffer that is later passed to [`UringWriter::write`].
     pub(crate) fn add(&mut self, large: &CoalescedPacket<'_>) {
-        let start = self.places.len();
-        self.places.extend(large.pieces());
+        let start = self.ranges.len();
+        self.ranges.extend(large.pieces());
         self.writes.push(PendingTunWrite {
             header: large.header.encode(),
-            places: start..self.places.len(),
+            ranges: start..self.ranges.len(),
             packets: large.packets,
         });
     }
@@ -141,7 +141,7 @@ impl UringWriter {
                 Some(result) if result != -libc::EOPNOTSUPP => result >= 0,
                 _ => {
                     self.broken = true;
-                    write_without_ring(tun, &self.vectors[write.vectors(at)])
+                    write_without_ring(tun, &self.iovecs[write.vectors(at)])
                 }
             };
             let count = if taken {
@@ -152,7 +152,7 @@ impl UringWriter {
             *count += write.packets as u64;
         }
         self.writes.clear();
-        self.places.clear();
+        self.ranges.clear();
         written
     }
 
@@ -161,7 +161,7 @@ impl UringWriter {
         let descriptor = types::Fd(tun.as_fd().as_raw_fd());
         let mut queue = self.ring.submission();
         for (at, write) in self.writes.iter().enumerate() {
-            let own = &self.vectors[write.vectors(at)];
+            let own = &self.iovecs[write.vectors(at)];
             let entry = opcode::Writev::new(descriptor, own.as_ptr(), own.len() as u32);
             // Without RWF_NOWAIT, io_uring would wait for buffer space.
             let entry = entry.rw_flags(libc::RWF_NOWAIT).build().user_data(at as u64);
@@ -169,7 +169,7 @@ impl UringWriter {
             // move until this function returns. It returns only when no write is in progress. An entry that
             // the kernel has not consumed by then is never submitted again.
             let pushed = unsafe { queue.push(&entry) };
-            pushed.expect("the ring has room for as many as there may be");
+            pushed.expect("the ring holds a full batch");
         }
         drop(queue);
         let mut attempts = 0;
@@ -189,12 +189,12 @@ impl UringWriter {
 
     /// Builds the iovecs for the header and the pieces of each write, in order.
     fn build_iovecs(&mut self, octets: &[u8]) {
-        self.vectors.clear();
+        self.iovecs.clear();
         for write in &self.writes {
-            self.vectors.push(vector(&write.header));
-            let parts = self.places[write.places.clone()].iter();
-            self.vectors
-                .extend(parts.map(|place| vector(&octets[place.clone()])));
+            self.iovecs.push(vector(&write.header));
+            let parts = self.ranges[write.ranges.clone()].iter();
+            self.iovecs
+                .extend(parts.map(|range| vector(&octets[range.clone()])));
         }
     }
 }
@@ -295,7 +295,7 @@ mod tests {
     #[test]
     fn writes_to_a_full_queue_fail_and_later_writes_succeed() {
         let ((tun, core), mut ring) = (pair(), ring());
-        setsockopt(&tun, sockopt::SndBuf, &4096).expect("less is always allowed");
+        setsockopt(&tun, sockopt::SndBuf, &4096).expect("the buffer can shrink");
         let written = write(&mut ring, &tun, MAX_WRITES);
         assert!(written.taken > 0 && written.refused > 0, "{written:?}");
         assert_eq!(written.taken + written.refused, MAX_WRITES as u64);

@@ -59,7 +59,7 @@ impl ArpRequest {
 ///
 /// # Errors
 /// The kernel refused to send the requests.
-pub fn test(ports: &mut NicAttachments, card: u32, requests: &[ArpRequest]) -> io::Result<ProbeResult> {
+pub fn test(ports: &mut NicAttachments, nic: u32, requests: &[ArpRequest]) -> io::Result<ProbeResult> {
     let Some(first) = requests.first() else {
         return Ok(ProbeResult::NoNextHop);
     };
@@ -67,8 +67,8 @@ pub fn test(ports: &mut NicAttachments, card: u32, requests: &[ArpRequest]) -> i
     next_hops().for_each(|next_hop| ports.count_answers(next_hop));
     let sent = requests
         .iter()
-        .try_for_each(|request| ports.probe(card, &request.frame(), BURST));
-    let asked = sent.map(|()| {
+        .try_for_each(|request| ports.probe(nic, &request.frame(), BURST));
+    let result = sent.map(|()| {
         let until = clock::since_boot() + WINDOW;
         while next_hops().all(|next_hop| ports.answers(next_hop) < REPLIES_NEEDED) {
             if clock::since_boot() >= until {
@@ -79,7 +79,7 @@ pub fn test(ports: &mut NicAttachments, card: u32, requests: &[ArpRequest]) -> i
         ProbeResult::Answered
     });
     next_hops().for_each(|next_hop| ports.forget_answers(next_hop));
-    asked
+    result
 }
 
 #[cfg(test)]

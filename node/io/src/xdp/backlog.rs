@@ -11,7 +11,7 @@ const WAITING_MAX: usize = 262_144;
 pub struct Backlog<T> {
     /// The queued items, or `None` after the release.
     waiting: Mutex<Option<Vec<T>>>,
-    has_room: Condvar,
+    not_full: Condvar,
 }
 
 impl<T> Backlog<T> {
@@ -19,7 +19,7 @@ impl<T> Backlog<T> {
     pub fn new() -> Self {
         Self {
             waiting: Mutex::new(Some(Vec::new())),
-            has_room: Condvar::new(),
+            not_full: Condvar::new(),
         }
     }
 
@@ -30,7 +30,7 @@ impl<T> Backlog<T> {
                 .as_ref()
                 .is_some_and(|waiting| waiting.len() >= WAITING_MAX)
         };
-        let waited = self.has_room.wait_while(self.lock(), is_full);
+        let waited = self.not_full.wait_while(self.lock(), is_full);
         match &mut *waited.unwrap_or_else(PoisonError::into_inner) {
             Some(waiting) => {
                 waiting.push(item);
@@ -49,7 +49,7 @@ impl<T> Backlog<T> {
                 *waiting = Some(Vec::new());
             }
             drop(waiting);
-            self.has_room.notify_all();
+            self.not_full.notify_all();
             match next {
                 Some(next) => next.into_iter().for_each(&mut take),
                 None => return,
@@ -70,9 +70,9 @@ mod tests {
     fn items_are_neither_lost_nor_reordered() {
         const ITEMS: usize = WAITING_MAX + 1000;
         let (backlog, taken) = (Backlog::new(), Mutex::new(Vec::new()));
-        let take = |item: usize| taken.lock().expect("nobody panics").push(item);
+        let take = |item: usize| taken.lock().expect("not poisoned").push(item);
         std::thread::scope(|scope| {
-            let giver = scope.spawn(|| (0..ITEMS).filter_map(|item| backlog.enqueue(item)).for_each(take));
+            let producer = scope.spawn(|| (0..ITEMS).filter_map(|item| backlog.enqueue(item)).for_each(take));
             while backlog
                 .lock()
                 .as_ref()
@@ -80,10 +80,10 @@ mod tests {
             {
                 std::thread::yield_now();
             }
-            assert!(!giver.is_finished(), "it has to wait itself");
+            assert!(!producer.is_finished(), "the producer is blocked");
             backlog.release(take);
         });
-        let taken = taken.into_inner().expect("nobody panics");
+        let taken = taken.into_inner().expect("not poisoned");
         assert!(taken.into_iter().eq(0..ITEMS));
     }
 }

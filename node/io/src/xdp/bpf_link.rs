@@ -26,10 +26,10 @@ pub struct XdpAttachment {
 
 impl XdpAttachment {
     /// Attaches a program. Most drivers reset the link for this.
-    pub(super) fn new(card: u32, program: impl AsFd) -> io::Result<Self> {
-        let link = bpf(LINK_CREATE, &[fd_number(&program), card, XDP, IN_DRIVER])?;
+    pub(super) fn new(nic: u32, program: impl AsFd) -> io::Result<Self> {
+        let link = bpf(LINK_CREATE, &[fd_number(&program), nic, XDP, IN_DRIVER])?;
         Ok(Self {
-            card,
+            card: nic,
             // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
             link: Arc::new(unsafe { File::from_raw_fd(link) }),
             is_open: false,

@@ -166,10 +166,10 @@ impl RouteResolver {
     fn find_network(
         &mut self,
         from: Option<IpAddr>,
-        came_by: Option<u32>,
+        ingress: Option<u32>,
         to: IpAddr,
     ) -> io::Result<Vec<Hop>> {
-        let hops = self.netlink.find_hops(from, came_by, to)?;
+        let hops = self.netlink.find_hops(from, ingress, to)?;
         self.next_hops.extend(hops.iter().filter_map(|hop| {
             let interface = hop.interface;
             hop.router.map(|address| NextHop { interface, address })

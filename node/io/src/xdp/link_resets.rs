@@ -54,19 +54,19 @@ impl LinksBeforeReset {
 }
 
 /// Whether attaching or detaching a program resets a NIC, or a member of a bond.
-pub fn on_attach(card: &Link, links: &[Link]) -> bool {
-    drivers(card, links).any(|driver| !NEVER_RESET.contains(&driver.as_str()))
+pub fn on_attach(nic: &Link, links: &[Link]) -> bool {
+    drivers(nic, links).any(|driver| !NEVER_RESET.contains(&driver.as_str()))
 }
 
 /// Returns whether replacing the XDP program resets the link.
-pub fn on_replace(card: &Link, links: &[Link]) -> bool {
-    drivers(card, links).any(|driver| RESET_ON_REPLACE.contains(&driver.as_str()))
+pub fn on_replace(nic: &Link, links: &[Link]) -> bool {
+    drivers(nic, links).any(|driver| RESET_ON_REPLACE.contains(&driver.as_str()))
 }
 
 /// Returns whether closing one of these BPF links would reset a NIC's link.
 pub fn on_detach(config: FastPathConfig<'_>, hooks: &[XdpAttachment]) -> bool {
     let links = if hooks.is_empty() { Vec::new() } else { links() };
-    attached_nics(hooks, &links).any(|card| config.simulates_resets || on_attach(card, &links))
+    attached_nics(hooks, &links).any(|nic| config.simulates_resets || on_attach(nic, &links))
 }
 
 /// Returns whether a starting process may have to reset a link. The check needs no loaded program, so it does
@@ -75,29 +75,29 @@ pub fn on_detach(config: FastPathConfig<'_>, hooks: &[XdpAttachment]) -> bool {
 /// A process that inherits BPF links and selects its NICs automatically attaches nothing at the start.
 pub fn are_due_at_start(config: FastPathConfig<'_>, inherited: &[XdpAttachment]) -> bool {
     let links = links();
-    let is_candidate = |card: &Link| {
+    let is_candidate = |nic: &Link| {
         let is_nic =
-            nic_selection::underlying_nic(card.index, &links).is_ok_and(|below| below.index == card.index);
+            nic_selection::underlying_nic(nic.index, &links).is_ok_and(|below| below.index == nic.index);
         is_nic
-            && card.program == 0
-            && (config.simulates_resets || on_attach(card, &links))
-            && driver_features::supports_native_xdp(card.index) != Some(false)
+            && nic.program == 0
+            && (config.simulates_resets || on_attach(nic, &links))
+            && driver_features::supports_native_xdp(nic.index) != Some(false)
     };
-    let mut candidates = links.iter().filter(|card| is_candidate(card));
+    let mut candidates = links.iter().filter(|nic| is_candidate(nic));
     let may_attach = match config.interfaces {
         [] => {
             inherited.is_empty()
                 && candidates.next().is_some()
                 && !matches!(bypass_checks::find(config.tun), Ok(Some(_)))
         }
-        named => candidates.any(|card| nic_selection::is_listed(card.index, named, &links)),
+        named => candidates.any(|nic| nic_selection::is_listed(nic.index, named, &links)),
     };
-    let is_detached = |card: &Link| {
+    let is_detached = |nic: &Link| {
         !config.interfaces.is_empty()
-            && !nic_selection::is_listed(card.index, config.interfaces, &links)
-            && (config.simulates_resets || on_attach(card, &links))
+            && !nic_selection::is_listed(nic.index, config.interfaces, &links)
+            && (config.simulates_resets || on_attach(nic, &links))
     };
-    may_attach || attached_nics(inherited, &links).any(|card| on_replace(card, &links) || is_detached(card))
+    may_attach || attached_nics(inherited, &links).any(|nic| on_replace(nic, &links) || is_detached(nic))
 }
 
 fn attached_nics<'a>(hooks: &[XdpAttachment], links: &'a [Link]) -> impl Iterator<Item = &'a Link> {
@@ -113,9 +113,9 @@ fn links() -> Vec<Link> {
     links.unwrap_or_default()
 }
 
-fn drivers(card: &Link, links: &[Link]) -> impl Iterator<Item = String> {
-    let ears = nic_selection::ingress_interfaces(card, links);
-    let physical = links.iter().filter(move |link| ears.contains(&link.index));
+fn drivers(nic: &Link, links: &[Link]) -> impl Iterator<Item = String> {
+    let ingress = nic_selection::ingress_interfaces(nic, links);
+    let physical = links.iter().filter(move |link| ingress.contains(&link.index));
     physical.map(|link| driver(&link.name).unwrap_or_default())
 }
 

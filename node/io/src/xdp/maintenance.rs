@@ -63,10 +63,10 @@ impl ActivityTracker {
 
 /// Runs the maintenance loop until the fast path is dropped.
 pub(super) fn run(seen: &Weak<FastPathInner>) {
-    let (mut looked, mut watched) = (Duration::ZERO, ActivityTrackers::new());
+    let (mut polled_at, mut watched) = (Duration::ZERO, ActivityTrackers::new());
     let mut last_known_uses = 0;
     while let Some(shared) = seen.upgrade() {
-        let state = shared.state.get().expect("it is loaded before");
+        let state = shared.state.get().expect("the program is loaded");
         shared.renew();
         exclude_traced_sessions(&shared, &mut lock(state));
         reclaim_retired(state, &mut watched);
@@ -78,8 +78,8 @@ pub(super) fn run(seen: &Weak<FastPathInner>) {
             shared.wake();
         }
         let now = clock::since_boot();
-        if now >= looked + ACTIVITY_POLL_INTERVAL {
-            looked = now;
+        if now >= polled_at + ACTIVITY_POLL_INTERVAL {
+            polled_at = now;
             record_activity(state, &mut watched, now.as_millis() as u64);
         }
         drop(shared);
@@ -88,7 +88,7 @@ pub(super) fn run(seen: &Weak<FastPathInner>) {
 }
 
 fn exclude_traced_sessions(shared: &FastPathInner, state: &mut BpfMapState) {
-    let changes = state.plan.leave_out(&shared.tap.traced_sessions());
+    let changes = state.plan.leave_out(&shared.capture.traced_sessions());
     state.apply_map_updates(changes);
 }
 

@@ -65,8 +65,8 @@ impl NextHop {
 
 impl NeighbourCache {
     pub fn take(kernel: &mut XdpProgram) -> Result<Self, FastPathError> {
-        let program = kernel.program.as_mut().expect("it has not been taken yet");
-        let map = program.take_map("last_known").expect("the object has it");
+        let program = kernel.program.as_mut().expect("the program is not taken yet");
+        let map = program.take_map("last_known").expect("defined in the BPF object");
         Ok(Self {
             map: map.try_into().map_err(load_error)?,
             copy: NeighbourMapCopy::default(),

@@ -53,7 +53,7 @@ pub struct NicAttachments {
 struct AttachedNic {
     hook: XdpAttachment,
     /// The ingress interfaces on which the program sees the NIC's frames. `address` is the NIC's MAC address.
-    ears: Vec<u32>,
+    ingress: Vec<u32>,
     address: Option<[u8; 6]>,
 }
 
@@ -62,7 +62,7 @@ impl AttachedNic {
     fn from_attachment(hook: XdpAttachment) -> Self {
         Self {
             hook,
-            ears: Vec::new(),
+            ingress: Vec::new(),
             address: None,
         }
     }
@@ -72,8 +72,8 @@ impl NicAttachments {
     /// Takes the program from `kernel`. The `inherited` BPF links run the previous process's program until
     /// [`Self::replace_inherited`].
     pub fn take(kernel: &mut XdpProgram, inherited: Vec<XdpAttachment>) -> Result<Self, FastPathError> {
-        let mut program = kernel.program.take().expect("it has not been taken yet");
-        let mut take = |name: &str| program.take_map(name).expect("the object has it");
+        let mut program = kernel.program.take().expect("the program is not taken yet");
+        let mut take = |name: &str| program.take_map(name).expect("defined in the BPF object");
         let [own, ports, exits, answers]: [Map; 4] = ["own", "ports", "exits", "answers"].map(&mut take);
         Ok(Self {
             own: own.try_into().map_err(load_error)?,
@@ -121,64 +121,71 @@ impl NicAttachments {
     }
 
     /// Sets whether subscriber packets can be routed only while the TUN device exists.
-    pub fn set_needs_tun(&mut self, is_so: bool) {
+    pub fn set_needs_tun(&mut self, needs_tun: bool) {
         // An in-bounds write to an array map cannot fail.
-        let _ = self.needs_tun.set(0, u32::from(is_so), 0);
+        let _ = self.needs_tun.set(0, u32::from(needs_tun), 0);
     }
 
     /// Attaches the program to a NIC, which may reset its link.
     ///
     /// # Errors
     /// Why the kernel or the driver refuses.
-    pub fn attach(&mut self, card: u32) -> Result<(), String> {
-        let hook = XdpAttachment::new(card, self.descriptor()).map_err(explain_attach_error)?;
-        self.attached.insert(card, AttachedNic::from_attachment(hook));
+    pub fn attach(&mut self, nic: u32) -> Result<(), String> {
+        let hook = XdpAttachment::new(nic, self.descriptor()).map_err(explain_attach_error)?;
+        self.attached.insert(nic, AttachedNic::from_attachment(hook));
         Ok(())
     }
 
-    /// Sets the ingress interfaces (`ears`) and the MAC address of a NIC. Without an address, the XDP program
+    /// Sets the ingress interfaces (`ingress`) and the MAC address of a NIC. Without an address, the XDP program
     /// handles no IP packets from it.
     ///
     /// # Errors
     /// A map is full.
-    pub fn set_ingress(&mut self, card: u32, ears: Vec<u32>, address: Option<[u8; 6]>) -> Result<(), String> {
-        let Some(attached) = self.attached.get_mut(&card) else {
+    pub fn set_ingress(
+        &mut self,
+        nic: u32,
+        ingress: Vec<u32>,
+        address: Option<[u8; 6]>,
+    ) -> Result<(), String> {
+        let Some(attached) = self.attached.get_mut(&nic) else {
             return Ok(());
         };
-        if attached.ears == ears && attached.address == address {
+        if attached.ingress == ingress && attached.address == address {
             return Ok(());
         }
-        for gone in attached.ears.iter().filter(|ear| !ears.contains(ear)) {
-            remove_interface(&mut self.own, &mut self.ports, *gone);
+        for removed in attached
+            .ingress
+            .iter()
+            .filter(|ifindex| !ingress.contains(ifindex))
+        {
+            remove_interface(&mut self.own, &mut self.ports, *removed);
         }
-        for ear in &ears {
+        for ifindex in &ingress {
             match address {
                 Some([a, b, c, d, e, f]) => self
                     .own
-                    .insert(ear, u64::from_ne_bytes([a, b, c, d, e, f, 0, 0]), 0)
+                    .insert(ifindex, u64::from_ne_bytes([a, b, c, d, e, f, 0, 0]), 0)
                     .map_err(format_error_chain)?,
-                None => _ = self.own.remove(ear),
+                None => _ = self.own.remove(ifindex),
             }
             // Probes are injected on an ingress interface, because a bond has no receive queues.
             self.ports
-                .insert(*ear, card, None, 0)
+                .insert(*ifindex, nic, None, 0)
                 .map_err(format_error_chain)?;
         }
-        self.ports
-            .insert(card, card, None, 0)
-            .map_err(format_error_chain)?;
-        (attached.ears, attached.address) = (ears, address);
+        self.ports.insert(nic, nic, None, 0).map_err(format_error_chain)?;
+        (attached.ingress, attached.address) = (ingress, address);
         Ok(())
     }
 
     /// Detaches the program from a NIC, which may reset its link. Its egress interfaces must be closed.
-    pub fn detach(&mut self, card: u32) {
-        let Some(attached) = self.attached.remove(&card) else {
+    pub fn detach(&mut self, nic: u32) {
+        let Some(attached) = self.attached.remove(&nic) else {
             return;
         };
         attached.hook.release();
-        for ear in attached.ears.into_iter().chain([card]) {
-            remove_interface(&mut self.own, &mut self.ports, ear);
+        for ifindex in attached.ingress.into_iter().chain([nic]) {
+            remove_interface(&mut self.own, &mut self.ports, ifindex);
         }
     }
 
@@ -227,16 +234,16 @@ impl NicAttachments {
     ///
     /// # Errors
     /// The kernel rejected the request, as some kernels always do.
-    pub fn probe(&mut self, card: u32, frame: &[u8], copies: u32) -> io::Result<()> {
-        let Some(ear) = self
+    pub fn probe(&mut self, nic: u32, frame: &[u8], copies: u32) -> io::Result<()> {
+        let Some(ifindex) = self
             .attached
-            .get(&card)
-            .and_then(|attached| attached.ears.first())
+            .get(&nic)
+            .and_then(|attached| attached.ingress.first())
         else {
             return Ok(());
         };
         // `struct xdp_md`: data, data_end, data_meta, ingress_ifindex, rx_queue_index, egress_ifindex.
-        let context = [0, frame.len() as u32, 0, *ear, 0, 0];
+        let context = [0, frame.len() as u32, 0, *ifindex, 0, 0];
         let context = context.map(u32::to_ne_bytes).concat();
         let options = TestRunOptions {
             data_in: Some(frame),
@@ -253,7 +260,7 @@ impl NicAttachments {
     }
 
     fn descriptor(&mut self) -> &ProgramFd {
-        self.program_by_name(PROGRAM).fd().expect("it is loaded")
+        self.program_by_name(PROGRAM).fd().expect("XDP is loaded")
     }
 
     fn program_by_name(&mut self, name: &str) -> &mut Xdp {
@@ -262,14 +269,14 @@ impl NicAttachments {
 }
 
 pub(super) fn xdp_program<'a>(program: &'a mut Ebpf, name: &str) -> &'a mut Xdp {
-    let program = program.program_mut(name).expect("the object has it");
-    program.try_into().expect("it is one of XDP")
+    let program = program.program_mut(name).expect("defined in the BPF object");
+    program.try_into().expect("an XDP program")
 }
 
 /// Removes an interface from the maps. Errors are ignored, because an entry may have disappeared with its
 /// interface.
-fn remove_interface(own: &mut HashMap<MapData, u32, u64>, ports: &mut DevMapHash<MapData>, ear: u32) {
-    let _ = (own.remove(&ear), ports.remove(ear));
+fn remove_interface(own: &mut HashMap<MapData, u32, u64>, ports: &mut DevMapHash<MapData>, ifindex: u32) {
+    let _ = (own.remove(&ifindex), ports.remove(ifindex));
 }
 
 /// The usual reasons why a driver refuses an XDP program.

@@ -39,13 +39,13 @@ impl NicHealth {
     ///
     /// # Errors
     /// The reason why the NIC must not be used.
-    pub fn record_probe(&mut self, asked: &ProbeResult, sends: Option<bool>) -> Result<(), String> {
-        self.silent = match asked {
+    pub fn record_probe(&mut self, result: &ProbeResult, sends: Option<bool>) -> Result<(), String> {
+        self.silent = match result {
             ProbeResult::Answered => Some(0),
             ProbeResult::Silent(_) => self.silent.map(|silent| silent.saturating_add(1)),
             ProbeResult::NoNextHop | ProbeResult::NotYet | ProbeResult::Refused(_) => self.silent,
         };
-        match asked {
+        match result {
             _ if self.silent.is_some_and(|silent| silent < UNANSWERED_PROBES_MAX) => Ok(()),
             ProbeResult::Answered => Ok(()),
             ProbeResult::Silent(first) => {
@@ -69,12 +69,12 @@ mod tests {
     fn nic_is_usable_from_the_first_reply_until_repeated_failures() {
         let mut trial = NicHealth::default();
         let mut is_open = |is_answered| {
-            let asked = match is_answered {
+            let result = match is_answered {
                 1 => ProbeResult::Answered,
                 _ => ProbeResult::Silent(Ipv4Addr::new(10, 0, 0, 1)),
             };
             // The driver's flag does not override a failed probe.
-            u8::from(trial.record_probe(&asked, Some(true)).is_ok())
+            u8::from(trial.record_probe(&result, Some(true)).is_ok())
         };
         assert_eq!(
             [0, 0, 1, 0, 0, 0, 0, 0, 1].map(&mut is_open),
@@ -84,20 +84,20 @@ mod tests {
 
     #[test]
     fn only_previously_verified_nics_are_usable_before_the_first_probe() {
-        let judge = |mut trial: NicHealth| trial.record_probe(&ProbeResult::NotYet, Some(true)).is_ok();
+        let passes = |mut trial: NicHealth| trial.record_probe(&ProbeResult::NotYet, Some(true)).is_ok();
         assert_eq!(
-            [NicHealth::already_verified(), NicHealth::default()].map(judge),
+            [NicHealth::already_verified(), NicHealth::default()].map(passes),
             [true, false]
         );
     }
 
     #[test]
     fn unprobeable_nic_is_usable_if_verified_before_or_driver_supported() {
-        for asked in [ProbeResult::NoNextHop, ProbeResult::Refused("no".to_owned())] {
-            let judge = |sends| NicHealth::default().record_probe(&asked, sends).is_ok();
-            assert_eq!([Some(true), Some(false), None].map(judge), [true, false, false]);
+        for result in [ProbeResult::NoNextHop, ProbeResult::Refused("no".to_owned())] {
+            let passes = |sends| NicHealth::default().record_probe(&result, sends).is_ok();
+            assert_eq!([Some(true), Some(false), None].map(passes), [true, false, false]);
             let mut passed = NicHealth::already_verified();
-            assert!((0..=UNANSWERED_PROBES_MAX).all(|_| passed.record_probe(&asked, None).is_ok()));
+            assert!((0..=UNANSWERED_PROBES_MAX).all(|_| passed.record_probe(&result, None).is_ok()));
         }
     }
 }

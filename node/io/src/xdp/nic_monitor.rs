@@ -37,23 +37,23 @@ const SINGLE_BUFFER_MTU: u32 = 3000;
 /// Keeps the XDP program attached to, and enabled on, the right NICs.
 pub struct NicMonitor {
     /// The interfaces that the operator has listed. If empty, the routes decide.
-    named: Vec<String>,
+    listed: Vec<String>,
     expected: ConfiguredAddresses,
     tun: String,
     tun_index: u32,
     simulates_resets: bool,
     ports: NicAttachments,
     trunks: TrunkBpfMaps,
-    last_known: NeighbourCache,
+    neighbours: NeighbourCache,
     /// The NICs that have the program.
-    cards: BTreeMap<u32, MonitoredNic>,
+    nics: BTreeMap<u32, MonitoredNic>,
     refused: BTreeMap<u32, AttachFailure>,
     /// The NICs whose links were reset since [`Self::take_reset`].
     reset: Vec<String>,
     /// The error, once the kernel has denied permission to send ARP probes.
-    no_probes: Option<String>,
+    probe_error: Option<String>,
     /// Consecutive polls without an answer from the kernel.
-    blind: u32,
+    failed_polls: u32,
     /// Consecutive polls that left a NIC closed or a next hop unresolved.
     unsettled: u32,
 }
@@ -90,7 +90,7 @@ impl NicMonitor {
         config: FastPathConfig<'_>,
         ports: NicAttachments,
         trunks: TrunkBpfMaps,
-        last_known: NeighbourCache,
+        neighbours: NeighbourCache,
     ) -> Result<Self, FastPathError> {
         let inherit = |hook: &XdpAttachment| MonitoredNic {
             resets: true,
@@ -102,19 +102,19 @@ impl NicMonitor {
             exits: BTreeSet::new(),
         };
         Ok(Self {
-            named: config.interfaces.to_vec(),
+            listed: config.interfaces.to_vec(),
             expected: config.expected.clone(),
             tun: config.tun.to_owned(),
             tun_index: index_of(config.tun)?,
             simulates_resets: config.simulates_resets,
-            cards: ports.bpf_links().map(|hook| (hook.card, inherit(hook))).collect(),
+            nics: ports.bpf_links().map(|hook| (hook.card, inherit(hook))).collect(),
             ports,
             trunks,
-            last_known,
+            neighbours,
             refused: BTreeMap::new(),
             reset: Vec::new(),
-            no_probes: None,
-            blind: 0,
+            probe_error: None,
+            failed_polls: 0,
             unsettled: 0,
         })
     }
@@ -124,13 +124,13 @@ impl NicMonitor {
         // A starting process cannot wait for the next poll.
         let is_urgent = self.ports.is_inherited() || resets == LinkResetPolicy::Allowed;
         let attempts = if is_urgent { FAILED_POLLS_MAX } else { 1 };
-        let standing = (0..attempts).find_map(|_| self.reconcile(callers, resets))?;
+        let status = (0..attempts).find_map(|_| self.reconcile(callers, resets))?;
         // Replace the inherited program last, so that the first packet in the new one finds its egress
         // interface open.
         for refusing in self.ports.replace_inherited() {
             self.detach(refusing);
         }
-        Some(standing)
+        Some(status)
     }
 
     /// Applies a new configuration.
@@ -151,10 +151,7 @@ impl NicMonitor {
     /// Returns the BPF links of all NICs that have the XDP program.
     pub fn bpf_links(&self) -> Vec<XdpAttachment> {
         let with_state = |hook: &XdpAttachment| XdpAttachment {
-            is_open: self
-                .cards
-                .get(&hook.card)
-                .is_some_and(|card| !card.exits.is_empty()),
+            is_open: self.nics.get(&hook.card).is_some_and(|nic| !nic.exits.is_empty()),
             ..hook.clone()
         };
         self.ports.bpf_links().map(with_state).collect()
@@ -162,7 +159,7 @@ impl NicMonitor {
 
     /// Returns whether detaching the XDP program would reset any link.
     pub fn resets_on_detach(&self) -> bool {
-        self.cards.values().any(|card| card.resets)
+        self.nics.values().any(|nic| nic.resets)
     }
 
     /// The NICs whose links were reset since the last call.
@@ -181,47 +178,47 @@ impl NicMonitor {
     fn reconcile(&mut self, callers: &ActiveAddresses, resets: LinkResetPolicy) -> Option<FastPathStatus> {
         let around = HostNetwork::read(callers, &self.expected, self.tun_index).and_then(|around| {
             self.bypassed_setting(&around.links)
-                .map(|obstacle| (around, obstacle))
+                .map(|blocker| (around, blocker))
         });
-        self.blind = if around.is_err() { self.blind + 1 } else { 0 };
-        let (around, obstacle) = match around {
+        self.failed_polls = if around.is_err() { self.failed_polls + 1 } else { 0 };
+        let (around, blocker) = match around {
             Ok(found) => found,
-            Err(_) if self.blind < FAILED_POLLS_MAX => return None,
+            Err(_) if self.failed_polls < FAILED_POLLS_MAX => return None,
             Err(error) => {
                 let why = format!("cannot read the network configuration from the kernel: {error}");
                 return Some(self.close_all(why));
             }
         };
         self.sync_links(&around);
-        if let Some(obstacle) = obstacle {
+        if let Some(blocker) = blocker {
             return Some(self.close_all(format!(
-                "{obstacle}; the fast path would bypass this (to enable it anyway, list the interfaces in \
+                "{blocker}; the fast path would bypass this (to enable it anyway, list the interfaces in \
                  [tun] fast_path)"
             )));
         }
-        let standing = match self.attach_all(&around, resets) {
+        let status = match self.attach_all(&around, resets) {
             Ok(choice) => self.open_all(&around, choice),
             Err(why) => self.close_all(why),
         };
-        let exits = self.cards.values().flat_map(|card| &card.exits);
+        let exits = self.nics.values().flat_map(|nic| &nic.exits);
         let interfaces = exits.map(|exit| exit.interface).collect();
-        let is_settled = self.last_known.refresh(&around, &interfaces)
+        let is_settled = self.neighbours.refresh(&around, &interfaces)
             && self
-                .cards
+                .nics
                 .iter()
-                .all(|(index, card)| !card.exits.is_empty() || self.trunks.is_open(*index));
+                .all(|(index, nic)| !nic.exits.is_empty() || self.trunks.is_open(*index));
         self.unsettled = if is_settled {
             0
         } else {
             self.unsettled.saturating_add(1)
         };
-        Some(standing)
+        Some(status)
     }
 
     /// Describes a host setting that the fast path would bypass, if any. An operator who lists the interfaces
     /// accepts the bypass.
     fn bypassed_setting(&self, links: &[Link]) -> io::Result<Option<String>> {
-        match self.named.is_empty() {
+        match self.listed.is_empty() {
             true => {
                 Ok(bypass_checks::find(&self.tun)?.or_else(|| nic_selection::shaping(self.tun_index, links)))
             }
@@ -234,12 +231,14 @@ impl NicMonitor {
     fn sync_links(&mut self, around: &HostNetwork) {
         self.refused.retain(|index, _| around.link(*index).is_some());
         let (links, is_inherited) = (&around.links, self.ports.is_inherited());
-        for index in self.cards.keys().copied().collect::<Vec<_>>() {
+        for index in self.nics.keys().copied().collect::<Vec<_>>() {
             let Some(link) = around.link(index) else {
                 self.detach(index);
                 continue;
             };
-            if is_inherited && !self.named.is_empty() && !nic_selection::is_listed(index, &self.named, links)
+            if is_inherited
+                && !self.listed.is_empty()
+                && !nic_selection::is_listed(index, &self.listed, links)
             {
                 if self.attach_resets_link(link, links) {
                     self.reset.push(link.name.clone());
@@ -251,12 +250,12 @@ impl NicMonitor {
                 self.reset.push(link.name.clone());
             }
             let resets = self.attach_resets_link(link, links);
-            self.cards.entry(index).and_modify(|card| card.resets = resets);
+            self.nics.entry(index).and_modify(|nic| nic.resets = resets);
         }
     }
 
-    fn attach_resets_link(&self, card: &Link, links: &[Link]) -> bool {
-        self.simulates_resets || link_resets::on_attach(card, links)
+    fn attach_resets_link(&self, nic: &Link, links: &[Link]) -> bool {
+        self.simulates_resets || link_resets::on_attach(nic, links)
     }
 
     /// Attaches the XDP program to the selected NICs. Selects again after each attempt, because one failure
@@ -283,25 +282,25 @@ impl NicMonitor {
         let lacking = choice
             .used
             .union(&choice.expected)
-            .filter(|index| !self.cards.contains_key(index));
+            .filter(|index| !self.nics.contains_key(index));
         lacking.filter_map(|index| around.link(*index))
     }
 
     fn choose(&self, around: &HostNetwork) -> Result<SelectedNics, String> {
-        let (links, unfit) = (&around.links, |card: &Link| {
-            self.unusable_reason(card, &around.links)
+        let (links, unsupported) = (&around.links, |nic: &Link| {
+            self.unusable_reason(nic, &around.links)
         });
         let mut expected = BTreeSet::new();
-        if !self.named.is_empty() {
-            let (used, why) = nic_selection::listed_nics(&self.named, links, unfit);
+        if !self.listed.is_empty() {
+            let (used, why) = nic_selection::listed_nics(&self.listed, links, unsupported);
             return Ok(SelectedNics { used, expected, why });
         }
-        let (used, mut why) = (nic_selection::choose(&around.sides, links, unfit)?, None);
+        let (used, mut why) = (nic_selection::choose(&around.sides, links, unsupported)?, None);
         // An address in `[node] listen` can be on the TUN or on the loopback interface.
         let is_ethernet = |index: &&u32| around.link(**index).is_some_and(|link| link.address.is_some());
         for interface in around.expected.iter().filter(is_ethernet) {
-            match nic_selection::usable_nic(*interface, links, unfit) {
-                Ok(card) => drop(expected.insert(card)),
+            match nic_selection::usable_nic(*interface, links, unsupported) {
+                Ok(nic) => drop(expected.insert(nic)),
                 // Once there are tunnels, their routes show which NICs matter.
                 Err(_) if around.sides[0].is_in_use => {}
                 Err(reason) => why = Some(reason),
@@ -311,33 +310,33 @@ impl NicMonitor {
     }
 
     /// Why a NIC cannot be used, as far as that is known without a new attempt.
-    fn unusable_reason(&self, card: &Link, links: &[Link]) -> Option<String> {
+    fn unusable_reason(&self, nic: &Link, links: &[Link]) -> Option<String> {
         if let Some(why) = self
             .trunks
-            .unsupported_reason(card, &self.expected.trunks)
-            .filter(|_| self.has_trunk(card, links))
+            .unsupported_reason(nic, &self.expected.trunks)
+            .filter(|_| self.has_trunk(nic, links))
         {
             return Some(why);
         }
-        let has_ours = self.cards.contains_key(&card.index);
-        if card.program != 0 && !has_ours {
+        let has_ours = self.nics.contains_key(&nic.index);
+        if nic.program != 0 && !has_ours {
             return Some("another XDP program is attached".to_owned());
         }
         // Drivers other than veth report this feature only while they have a program.
-        if (has_ours || card.kind == "veth") && driver_features::sends_redirected(card.index) == Some(false) {
-            return Some(redirect_unsupported_reason(card));
+        if (has_ours || nic.kind == "veth") && driver_features::sends_redirected(nic.index) == Some(false) {
+            return Some(redirect_unsupported_reason(nic));
         }
-        if !has_ours && driver_features::supports_native_xdp(card.index) == Some(false) {
+        if !has_ours && driver_features::supports_native_xdp(nic.index) == Some(false) {
             return Some(format!(
                 "the driver reports no support for native XDP; {LIKELY_CAUSES}"
             ));
         }
-        let refusal = self.refused.get(&card.index)?;
-        (refusal.settings == (card.mtu, card.bond)).then(|| refusal.why.clone())
+        let refusal = self.refused.get(&nic.index)?;
+        (refusal.settings == (nic.mtu, nic.bond)).then(|| refusal.why.clone())
     }
 
-    fn has_trunk(&self, card: &Link, links: &[Link]) -> bool {
-        trunks::is_carried_by(card, &self.expected.trunks, links)
+    fn has_trunk(&self, nic: &Link, links: &[Link]) -> bool {
+        trunks::is_carried_by(nic, &self.expected.trunks, links)
     }
 
     /// Tries to attach the XDP program, and records either the NIC or the failure.
@@ -357,7 +356,7 @@ impl NicMonitor {
         }
         let Err(mut why) = attached else {
             self.refused.remove(&link.index);
-            self.cards.insert(
+            self.nics.insert(
                 link.index,
                 MonitoredNic {
                     resets,
@@ -388,33 +387,37 @@ impl NicMonitor {
             pending.join(", ")
         );
         let mut why = (!pending.is_empty()).then_some(waiting).or(choice.why);
-        if let Some(missing) = around.missing_route().filter(|_| self.named.is_empty()) {
+        if let Some(missing) = around.missing_route().filter(|_| self.listed.is_empty()) {
             let why = why.map_or(missing.clone(), |why| format!("{missing}; {why}"));
             return FastPathStatus {
                 pending,
                 ..self.close_all(why)
             };
         }
-        let mut cards = Vec::new();
-        for index in self.cards.keys().copied().collect::<Vec<_>>() {
+        let mut nics = Vec::new();
+        for index in self.nics.keys().copied().collect::<Vec<_>>() {
             let link = around.link(index).expect("removed NICs have been forgotten");
             // Listing interfaces disables the bypass checks, so unlisted NICs must stay closed.
-            if !self.named.is_empty() && !nic_selection::is_listed(index, &self.named, &around.links) {
+            if !self.listed.is_empty() && !nic_selection::is_listed(index, &self.listed, &around.links) {
                 self.set_egress_interfaces(index, Vec::new())
                     .expect("closing cannot fail");
                 continue;
             }
             match self.open(link, around) {
-                Ok(()) => cards.push(link.name.clone()),
+                Ok(()) => nics.push(link.name.clone()),
                 Err(reason) if choice.used.contains(&index) => drop(why.get_or_insert(reason)),
                 Err(_) => {}
             }
         }
         self.ports.set_needs_tun(around.routes_by_interface);
-        if cards.is_empty() {
+        if nics.is_empty() {
             why.get_or_insert_with(|| "no subscriber is online".to_owned());
         }
-        FastPathStatus { cards, pending, why }
+        FastPathStatus {
+            cards: nics,
+            pending,
+            why,
+        }
     }
 
     /// Opens the egress interfaces of a NIC, or closes them and returns the reason.
@@ -454,12 +457,12 @@ impl NicMonitor {
             return Err(why);
         }
         let mut exits = nic_selection::egress_interfaces(link.index, &around.links);
-        if self.named.is_empty() {
+        if self.listed.is_empty() {
             exits.retain(|exit| nic_selection::shaping(exit.interface, &around.links).is_none());
-            let asked = self.probe(link.index, &around.probes(&exits));
-            let card = self.cards.get_mut(&link.index).expect("it has the program");
-            card.trial
-                .record_probe(&asked, driver_features::sends_redirected(link.index))?;
+            let result = self.probe(link.index, &around.probes(&exits));
+            let nic = self.nics.get_mut(&link.index).expect("the NIC is attached");
+            nic.trial
+                .record_probe(&result, driver_features::sends_redirected(link.index))?;
         }
         match exits.is_empty() {
             true => Err("the fast path can use neither the interface nor a VLAN on it".to_owned()),
@@ -467,20 +470,20 @@ impl NicMonitor {
         }
     }
 
-    fn probe(&mut self, card: u32, requests: &[arp_probe::ArpRequest]) -> ProbeResult {
+    fn probe(&mut self, nic: u32, requests: &[arp_probe::ArpRequest]) -> ProbeResult {
         // Do not probe while the previous process's program is attached: it would count the replies instead
         // of ours, and the start must not wait.
         if self.ports.is_inherited() {
             return ProbeResult::NotYet;
         }
-        if let Some(why) = &self.no_probes {
+        if let Some(why) = &self.probe_error {
             return ProbeResult::Refused(why.clone());
         }
-        arp_probe::test(&mut self.ports, card, requests).unwrap_or_else(|error| {
+        arp_probe::test(&mut self.ports, nic, requests).unwrap_or_else(|error| {
             let why = format!("cannot send ARP probes: {error}");
             if error.kind() == io::ErrorKind::PermissionDenied {
                 tracing::info!(target: LOG_TARGET, "fast path: {why}");
-                self.no_probes = Some(why.clone());
+                self.probe_error = Some(why.clone());
             }
             ProbeResult::Refused(why)
         })
@@ -488,14 +491,14 @@ impl NicMonitor {
 
     /// Opens exactly these egress interfaces of a NIC, and closes its others.
     fn set_egress_interfaces(&mut self, index: u32, exits: Vec<EgressInterface>) -> Result<(), String> {
-        let card = self.cards.get_mut(&index).expect("it has the program");
+        let nic = self.nics.get_mut(&index).expect("the NIC is attached");
         let exits = BTreeSet::from_iter(exits);
-        self.ports.close(card.exits.difference(&exits).copied());
-        card.exits.retain(|exit| exits.contains(exit));
+        self.ports.close(nic.exits.difference(&exits).copied());
+        nic.exits.retain(|exit| exits.contains(exit));
         for exit in exits {
-            if !card.exits.contains(&exit) {
+            if !nic.exits.contains(&exit) {
                 self.ports.open(exit).map_err(format_error_chain)?;
-                card.exits.insert(exit);
+                nic.exits.insert(exit);
             }
         }
         Ok(())
@@ -504,24 +507,24 @@ impl NicMonitor {
     /// Sends all packets to the slow path. The XDP program stays attached.
     fn close_all(&mut self, why: String) -> FastPathStatus {
         let open = self
-            .cards
+            .nics
             .values_mut()
-            .flat_map(|card| std::mem::take(&mut card.exits));
+            .flat_map(|nic| std::mem::take(&mut nic.exits));
         self.ports.close(open.collect::<Vec<_>>());
-        self.cards.keys().for_each(|card| self.trunks.close(*card));
+        self.nics.keys().for_each(|nic| self.trunks.close(*nic));
         FastPathStatus::off(why)
     }
 
     fn detach(&mut self, index: u32) {
-        let card = self.cards.remove(&index).unwrap_or_default();
-        self.ports.close(card.exits);
+        let nic = self.nics.remove(&index).unwrap_or_default();
+        self.ports.close(nic.exits);
         self.trunks.close(index);
         self.ports.detach(index);
     }
 }
 
-fn redirect_unsupported_reason(card: &Link) -> String {
-    match card.kind.as_str() {
+fn redirect_unsupported_reason(nic: &Link) -> String {
+    match nic.kind.as_str() {
         "veth" => "the veth peer does not accept XDP-redirected frames (enable GRO on the peer: \
                    ethtool -K PEER gro on)"
             .to_owned(),

@@ -50,7 +50,7 @@ pub struct EgressInterface {
     pub vlan: Option<u16>,
 }
 
-/// Returns the usable NICs for the routes of all sides. `unfit` returns the reason if a NIC cannot be used.
+/// Returns the usable NICs for the routes of all sides. `unsupported` returns the reason if a NIC cannot be used.
 ///
 /// # Errors
 /// A side has routes, but none through a usable NIC. All packets then take the slow path, so the XDP program
@@ -58,16 +58,16 @@ pub struct EgressInterface {
 pub fn choose(
     sides: &[LacOrInternetRoutes],
     links: &[Link],
-    unfit: impl Fn(&Link) -> Option<String>,
+    unsupported: impl Fn(&Link) -> Option<String>,
 ) -> Result<BTreeSet<u32>, String> {
-    let mut cards = BTreeSet::new();
+    let mut nics = BTreeSet::new();
     for side in sides {
         let (mut why, mut is_served) = (None, false);
         let interfaces: BTreeSet<u32> = side.hops.iter().map(|hop| hop.interface).collect();
         for interface in interfaces {
-            match usable_nic(interface, links, &unfit) {
-                Ok(card) => {
-                    cards.insert(card);
+            match usable_nic(interface, links, &unsupported) {
+                Ok(nic) => {
+                    nics.insert(nic);
                     is_served = true;
                 }
                 Err(reason) => why = Some(reason),
@@ -77,26 +77,26 @@ pub fn choose(
             return Err(why);
         }
     }
-    Ok(cards)
+    Ok(nics)
 }
 
 /// The NICs below the interfaces that the operator has listed, and the first reason why one of them cannot be used.
 pub fn listed_nics(
     names: &[String],
     links: &[Link],
-    unfit: impl Fn(&Link) -> Option<String>,
+    unsupported: impl Fn(&Link) -> Option<String>,
 ) -> (BTreeSet<u32>, Option<String>) {
     let (mut found, mut why) = (BTreeSet::new(), None);
     for name in names {
         let link = links.iter().find(|link| link.name == *name);
-        let card = link.map_or_else(
+        let nic = link.map_or_else(
             || Err(format!("{name}: no such interface")),
             |link| underlying_nic(link.index, links),
         );
-        match card.and_then(|card| check_nic(card, &unfit)) {
-            Ok(card) => {
-                found.insert(card);
-                why = why.or_else(|| unusable_vlan(card, links));
+        match nic.and_then(|nic| check_nic(nic, &unsupported)) {
+            Ok(nic) => {
+                found.insert(nic);
+                why = why.or_else(|| unusable_vlan(nic, links));
             }
             Err(refusal) => drop(why.get_or_insert(refusal)),
         }
@@ -105,9 +105,9 @@ pub fn listed_nics(
 }
 
 /// Whether the operator has listed a NIC or a VLAN on it.
-pub fn is_listed(card: u32, names: &[String], links: &[Link]) -> bool {
+pub fn is_listed(nic: u32, names: &[String], links: &[Link]) -> bool {
     let mut listed = links.iter().filter(|link| names.contains(&link.name));
-    listed.any(|link| link.index == card || link.vlan.is_some() && link.below == Some(card))
+    listed.any(|link| link.index == nic || link.vlan.is_some() && link.below == Some(nic))
 }
 
 /// Returns the underlying NIC of an interface, if the fast path can use it.
@@ -117,19 +117,19 @@ pub fn is_listed(card: u32, names: &[String], links: &[Link]) -> bool {
 pub fn usable_nic(
     interface: u32,
     links: &[Link],
-    unfit: impl Fn(&Link) -> Option<String>,
+    unsupported: impl Fn(&Link) -> Option<String>,
 ) -> Result<u32, String> {
-    let card = underlying_nic(interface, links)?;
+    let nic = underlying_nic(interface, links)?;
     if let Some(shaping) = shaping(interface, links) {
         return Err(format!("{shaping}; the fast path would bypass this"));
     }
-    check_nic(card, unfit)
+    check_nic(nic, unsupported)
 }
 
-fn check_nic(card: &Link, unfit: impl Fn(&Link) -> Option<String>) -> Result<u32, String> {
-    match unfit(card) {
-        Some(why) => Err(format!("{}: {why}", card.name)),
-        None => Ok(card.index),
+fn check_nic(nic: &Link, unsupported: impl Fn(&Link) -> Option<String>) -> Result<u32, String> {
+    match unsupported(nic) {
+        Some(why) => Err(format!("{}: {why}", nic.name)),
+        None => Ok(nic.index),
     }
 }
 
@@ -160,15 +160,15 @@ pub fn underlying_nic(interface: u32, links: &[Link]) -> Result<&Link, String> {
     }
     match link.below.and_then(find) {
         None => refuse("the VLAN's parent interface is in another network namespace"),
-        Some(card) if card.vlan.is_some() => refuse("stacked VLANs (QinQ) are not supported"),
-        Some(card) if card.kind == "bridge" => refuse("VLANs on a bridge are not supported"),
-        Some(card) => bond_problem(card, true).map_or(Ok(card), Err),
+        Some(nic) if nic.vlan.is_some() => refuse("stacked VLANs (QinQ) are not supported"),
+        Some(nic) if nic.kind == "bridge" => refuse("VLANs on a bridge are not supported"),
+        Some(nic) => bond_problem(nic, true).map_or(Ok(nic), Err),
     }
 }
 
 /// Why frames that XDP sends cannot use a bond, or cannot use all of its members.
-fn bond_problem(card: &Link, is_tagged: bool) -> Option<String> {
-    let (Bond { mode, hash_policy }, name) = (card.bond?, &card.name);
+fn bond_problem(nic: &Link, is_tagged: bool) -> Option<String> {
+    let (Bond { mode, hash_policy }, name) = (nic.bond?, &nic.name);
     let change_policy = |problem: &str, policy: &str| {
         Some(format!(
             "with xmit_hash_policy {hash_policy}, {problem}; run: ip link set {name} type bond xmit_hash_policy {policy}"
@@ -214,22 +214,22 @@ pub fn shaping(interface: u32, links: &[Link]) -> Option<String> {
 }
 
 /// Returns the reason if any VLAN on the NIC is missing from its [`egress_interfaces`].
-fn unusable_vlan(card: u32, links: &[Link]) -> Option<String> {
+fn unusable_vlan(nic: u32, links: &[Link]) -> Option<String> {
     let mut vlans = links
         .iter()
-        .filter(|link| link.vlan.is_some() && link.below == Some(card));
+        .filter(|link| link.vlan.is_some() && link.below == Some(nic));
     vlans.find_map(|vlan| underlying_nic(vlan.index, links).err())
 }
 
 /// Returns the egress interfaces of a NIC: the NIC itself and its VLANs.
-pub fn egress_interfaces(card: u32, links: &[Link]) -> Vec<EgressInterface> {
-    let on_it = links
+pub fn egress_interfaces(nic: u32, links: &[Link]) -> Vec<EgressInterface> {
+    let stacked = links
         .iter()
-        .filter(|link| underlying_nic(link.index, links).is_ok_and(|below| below.index == card));
-    on_it
+        .filter(|link| underlying_nic(link.index, links).is_ok_and(|below| below.index == nic));
+    stacked
         .map(|link| EgressInterface {
             interface: link.index,
-            card,
+            card: nic,
             vlan: link.vlan.map(|vlan| vlan.id),
         })
         .collect()
@@ -237,11 +237,11 @@ pub fn egress_interfaces(card: u32, links: &[Link]) -> Vec<EgressInterface> {
 
 /// Returns the interfaces on which the XDP program sees a NIC's frames: the members of a bond, or else the
 /// NIC itself.
-pub fn ingress_interfaces(card: &Link, links: &[Link]) -> Vec<u32> {
-    if card.kind != "bond" {
-        return vec![card.index];
+pub fn ingress_interfaces(nic: &Link, links: &[Link]) -> Vec<u32> {
+    if nic.kind != "bond" {
+        return vec![nic.index];
     }
-    let members = links.iter().filter(|link| link.master == Some(card.index));
+    let members = links.iter().filter(|link| link.master == Some(nic.index));
     members.map(|link| link.index).collect()
 }
 
@@ -277,8 +277,8 @@ mod tests {
             address: None,
             ..link(1, "lo", "")
         };
-        let mut elsewhere = vlan(8, 30, 2);
-        elsewhere.below = None;
+        let mut orphan = vlan(8, 30, 2);
+        orphan.below = None;
         let mut member = link(10, "eth5", "");
         member.master = Some(11);
         vec![
@@ -289,7 +289,7 @@ mod tests {
             vlan(5, 10, 2),
             vlan(6, 20, 2),
             vlan(7, 21, 6),
-            elsewhere,
+            orphan,
             vlan(9, 40, 4),
             member,
             link(11, "bond0", "bond"),
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn nics_are_selected_from_the_routes_to_lacs_and_internet() {
-        let unfit = |link: &Link| (link.index == 3).then(|| "it is old".to_owned());
+        let unsupported = |link: &Link| (link.index == 3).then(|| "it is old".to_owned());
         const SHAPED: &str = "a tc qdisc (htb) shapes the traffic of vlan50; the fast path would bypass this";
         type NicSelectionCase<'a> = (&'a [u32], &'a [u32], Result<&'a [u32], &'a str>);
         let cases: [NicSelectionCase<'_>; 10] = [
@@ -333,8 +333,8 @@ mod tests {
             (&[2], &[4], Err("br0: bridges are not supported")),
         ];
         for (lacs, core, expected) in cases {
-            let chosen = choose(&sides(lacs, core), &links(), unfit);
-            let expected = expected.map(|cards| cards.iter().copied().collect());
+            let chosen = choose(&sides(lacs, core), &links(), unsupported);
+            let expected = expected.map(|nics| nics.iter().copied().collect());
             assert_eq!(chosen, expected.map_err(str::to_owned), "{lacs:?} {core:?}");
         }
     }
@@ -385,7 +385,7 @@ mod tests {
             let links = bonded(mode, policy);
             for (interface, remedy) in [11, 13].into_iter().zip(remedies) {
                 match (underlying_nic(interface, &links), remedy) {
-                    (Ok(card), None) => assert_eq!(card.index, 11),
+                    (Ok(nic), None) => assert_eq!(nic.index, 11),
                     (Err(why), Some(remedy)) => assert!(why.ends_with(remedy), "{why}"),
                     (found, _) => panic!("{mode} {policy} {interface}: {found:?}"),
                 }
@@ -411,7 +411,7 @@ mod tests {
     #[test]
     fn configuring_a_vlan_or_bond_selects_its_underlying_nic() {
         let names = ["vlan10", "bond0"].map(str::to_owned);
-        let listed = [2, 3, 11].map(|card| is_listed(card, &names, &links()));
+        let listed = [2, 3, 11].map(|nic| is_listed(nic, &names, &links()));
         assert_eq!(listed, [true, false, true]);
     }
 

@@ -199,8 +199,8 @@ impl XdpProgram {
             .override_global("tun", &tun, true)
             .load(OBJECT)
             .map_err(load_error)?;
-        let mut take = |name: &str| program.take_map(name).expect("the object has it");
-        let (ways, ends6, lists, list_of) = (take("ways"), take("ends6"), take("lists"), take("list_of"));
+        let mut take = |name: &str| program.take_map(name).expect("defined in the BPF object");
+        let (flows, ends6, lists, list_of) = (take("ways"), take("ends6"), take("lists"), take("list_of"));
         let (by_id, by_address) = (take("by_id"), take("by_address"));
         let (by_vlan, by_peer) = (take("by_vlan"), take("by_peer"));
         let (by_prefix4, by_prefix6, regions) = (take("by_prefix4"), take("by_prefix6"), take("regions"));
@@ -208,7 +208,7 @@ impl XdpProgram {
         let protected = take("protected");
         let maps = SharedBpfMaps {
             lease: descriptor(&lease)?,
-            slots: descriptor(&ways)?,
+            slots: descriptor(&flows)?,
             lookups: [&by_id, &by_address, &by_prefix4, &by_prefix6]
                 .into_iter()
                 .map(descriptor)
@@ -225,7 +225,7 @@ impl XdpProgram {
         };
         let (rings, readers) = (take("rings"), take("readers"));
         for name in [PROGRAM, PROBE] {
-            let loaded = program.program_mut(name).expect("the object has it");
+            let loaded = program.program_mut(name).expect("defined in the BPF object");
             let loaded: &mut Xdp = loaded.try_into().map_err(load_error)?;
             loaded.load().map_err(load_error)?;
         }
@@ -299,11 +299,11 @@ impl XdpProgram {
     /// The outcomes of all packets so far.
     pub fn outcome_counts(&self) -> XdpPacketCounters {
         let mut all: Vec<u64> = (0..DOWN).map(|at| self.counter(at)).collect();
-        let [up, down, onward] = [all[FAST as usize], self.counter(DOWN), self.counter(ONWARD_TO)];
-        all[FAST as usize] = up + down + onward;
+        let [up, down, switched] = [all[FAST as usize], self.counter(DOWN), self.counter(ONWARD_TO)];
+        all[FAST as usize] = up + down + switched;
         XdpPacketCounters {
-            up: up + onward,
-            down: down + onward,
+            up: up + switched,
+            down: down + switched,
             outcomes: all,
         }
     }
@@ -311,7 +311,7 @@ impl XdpProgram {
     /// Applies one update to the BPF maps. Retired slots and lists are reclaimed later, by the caller.
     pub fn apply(&mut self, change: &MapUpdate) -> Result<(), MapError> {
         match change {
-            MapUpdate::Write(ways, _) => self.write(ways),
+            MapUpdate::Write(flows, _) => self.write(flows),
             MapUpdate::Ids(ids, slot) => set_key(&mut self.by_id, *ids, *slot),
             MapUpdate::Address(address, slot) => set_key(&mut self.by_address, address.octets(), *slot),
             MapUpdate::Prefix(IpNet::V4(net), slot) => {
@@ -349,24 +349,24 @@ impl XdpProgram {
         removed.try_for_each(|removed| self.protected.remove(&key(removed)))
     }
 
-    fn write(&mut self, ways: &FlowEntryPair) -> Result<(), MapError> {
-        if let Some(ends) = ways.ends {
-            self.ends6.insert(ways.pair(), RawMapValue(ends), 0)?;
+    fn write(&mut self, flows: &FlowEntryPair) -> Result<(), MapError> {
+        if let Some(ends) = flows.ends {
+            self.ends6.insert(flows.pair(), RawMapValue(ends), 0)?;
         }
-        if let Some(extras) = ways.extras {
-            self.extras.insert(ways.pair(), RawMapValue(extras), 0)?;
+        if let Some(extras) = flows.extras {
+            self.extras.insert(flows.pair(), RawMapValue(extras), 0)?;
         }
-        if !ways.membership.is_empty() {
-            self.memberships.set(ways.pair(), ways.membership.packed(), 0)?;
+        if !flows.membership.is_empty() {
+            self.memberships.set(flows.pair(), flows.membership.packed(), 0)?;
         }
-        for policed in self.policed(ways.pair()) {
+        for policed in self.policed(flows.pair()) {
             policed.store(0, Relaxed);
         }
         // No map key points to these slots yet, and the system call that adds a key orders these stores
         // before its own.
-        for (slot, way) in self.slots(ways.pair()).directions.iter().zip(ways.both) {
+        for (slot, flow) in self.slots(flows.pair()).directions.iter().zip(flows.both) {
             // SAFETY: the entry consists of integers without padding.
-            slot.fill(unsafe { std::mem::transmute::<FlowEntry, [u8; 64]>(way) });
+            slot.fill(unsafe { std::mem::transmute::<FlowEntry, [u8; 64]>(flow) });
         }
         Ok(())
     }
@@ -375,8 +375,12 @@ impl XdpProgram {
     /// resulting packet.
     #[cfg(test)]
     pub fn test_run(&mut self, interface: &str, packet: &[u8]) -> (u32, Vec<u8>) {
-        let program = self.program.as_mut().expect("it has its program");
-        run_on_packet(program, index_of(interface).expect("it is there"), packet)
+        let program = self.program.as_mut().expect("a loaded program");
+        run_on_packet(
+            program,
+            index_of(interface).expect("the interface exists"),
+            packet,
+        )
     }
 }
 
@@ -396,7 +400,7 @@ pub(super) fn run_on_packet(program: &mut Ebpf, interface: u32, packet: &[u8]) -
         ..TestRunOptions::default()
     };
     let result = super::nic_attachment::xdp_program(program, PROGRAM).test_run(options);
-    let result = result.expect("the kernel runs it");
+    let result = result.expect("the test run succeeds");
     out.truncate(result.data_size_out as usize);
     (result.return_value, out)
 }
@@ -454,15 +458,15 @@ pub(super) fn mapped(array: &Map, lines: usize) -> Result<&'static [CacheLine], 
 
 fn descriptor(map: &Map) -> Result<Arc<File>, FastPathError> {
     let (Map::Array(data) | Map::HashMap(data) | Map::LpmTrie(data)) = map else {
-        unreachable!("the object has it as one of these kinds");
+        unreachable!("unexpected BPF map type");
     };
     let descriptor = data.fd().as_fd().try_clone_to_owned().map_err(load_error)?;
     Ok(Arc::new(descriptor.into()))
 }
 
 /// Memory-maps the flow entries for the lifetime of the process.
-fn map_slots(ways: &File, pairs: u32) -> Result<&'static [XdpFlowSlot], FastPathError> {
-    let lines = SharedMapping::of(ways, 2 * pairs as usize)
+fn map_slots(flows: &File, pairs: u32) -> Result<&'static [XdpFlowSlot], FastPathError> {
+    let lines = SharedMapping::of(flows, 2 * pairs as usize)
         .map_err(load_error)?
         .for_good();
     // SAFETY: a slot has the size of a cache line, and its fields are accessed only with atomic operations.

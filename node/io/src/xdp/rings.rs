@@ -86,8 +86,8 @@ impl RingBufferReader {
         while count < limit
             && let Some(record) = self.records.next()
         {
-            let (length, room) = record.split_first_chunk().expect("a record has its length");
-            take(&room[..u32::from_ne_bytes(*length) as usize]);
+            let (length, payload) = record.split_first_chunk().expect("a record has its length");
+            take(&payload[..u32::from_ne_bytes(*length) as usize]);
             count += 1;
         }
         let is_busy = count > 0 && now < self.last_packet + BUSY;

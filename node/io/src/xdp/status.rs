@@ -32,11 +32,11 @@ impl FastPathStatus {
 
 impl fmt::Display for FastPathStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let cards = self.cards.join(", ");
+        let nics = self.cards.join(", ");
         match (self.cards.is_empty(), self.why.as_deref()) {
             (true, why) => write!(f, "off: {}", why.unwrap_or("no interface has been tested yet")),
-            (false, None) => write!(f, "active on {cards}"),
-            (false, Some(why)) => write!(f, "active on {cards}, but not on all interfaces: {why}"),
+            (false, None) => write!(f, "active on {nics}"),
+            (false, Some(why)) => write!(f, "active on {nics}, but not on all interfaces: {why}"),
         }
     }
 }

@@ -85,7 +85,7 @@ fn build_network() {
     let built = Command::new("sh")
         .args(["-c", NETWORK])
         .output()
-        .expect("sh and ip");
+        .expect("sh and ip are installed");
     assert!(
         built.status.success(),
         "{}",
@@ -155,10 +155,8 @@ impl XdpFixture {
     fn on(interfaces: &[String]) -> Self {
         let listen = [tunnel(4).local.expect("an address")];
         let config = config(interfaces, &listen);
-        let mut kernel = XdpProgram::load(config).expect("the kernel takes it");
-        let _hooks = kernel
-            .attach(interfaces)
-            .expect("a pair of interfaces takes programs");
+        let mut kernel = XdpProgram::load(config).expect("the XDP program loads");
+        let _hooks = kernel.attach(interfaces).expect("veth supports XDP");
         kernel.set_lease(u64::MAX).expect("a map");
         Self {
             kernel,
@@ -174,8 +172,8 @@ impl XdpFixture {
         for change in self.plan.apply(update) {
             self.kernel.apply(&change).expect("a map");
             match change {
-                MapUpdate::Write(ways, shared) => {
-                    shared.begin_fast(ways.pair(), self.kernel.slots(ways.pair()))
+                MapUpdate::Write(flows, shared) => {
+                    shared.begin_fast(flows.pair(), self.kernel.slots(flows.pair()))
                 }
                 MapUpdate::Retire(pair, shared) => self.retired.push((pair, shared)),
                 // No test changes filters while a packet is in flight.
@@ -208,7 +206,7 @@ fn from_lac(entry: &TunnelEntry, tos: u8, payload: &[u8]) -> Vec<u8> {
             PacketBuilder::ipv4(from.ip().octets(), to.ip().octets(), 64)
                 .udp(from.port(), to.port())
                 .write(&mut outer, payload)
-                .expect("a vector takes it");
+                .expect("write to a Vec");
             outer[1] = tos;
             holdfast_dataplane::ip::set_checksum(&mut outer[..20]);
         }
@@ -216,7 +214,7 @@ fn from_lac(entry: &TunnelEntry, tos: u8, payload: &[u8]) -> Vec<u8> {
             PacketBuilder::ipv6(from.ip().octets(), to.ip().octets(), 64)
                 .udp(from.port(), to.port())
                 .write(&mut outer, payload)
-                .expect("a vector takes it");
+                .expect("write to a Vec");
             outer[0] |= tos >> 4;
             outer[1] |= tos << 4;
         }

@@ -40,8 +40,8 @@ pub struct TrunkBpfMaps {
 impl TrunkBpfMaps {
     /// Takes the maps from `kernel`.
     pub fn take(kernel: &mut XdpProgram, names: &[String]) -> Result<Self, FastPathError> {
-        let program = kernel.program.as_mut().expect("it has not been taken yet");
-        let mut take = |name: &str| program.take_map(name).expect("the object has it");
+        let program = kernel.program.as_mut().expect("the program is not taken yet");
+        let mut take = |name: &str| program.take_map(name).expect("defined in the BPF object");
         Ok(Self {
             names: names.to_vec(),
             usable: Vec::new(),
@@ -52,8 +52,8 @@ impl TrunkBpfMaps {
     }
 
     /// Why a NIC that carries a trunk must not get the program.
-    pub fn unsupported_reason(&self, card: &Link, trunks: &[String]) -> Option<String> {
-        let is_listed = trunks.contains(&card.name) && self.names.contains(&card.name);
+    pub fn unsupported_reason(&self, nic: &Link, trunks: &[String]) -> Option<String> {
+        let is_listed = trunks.contains(&nic.name) && self.names.contains(&nic.name);
         (!is_listed).then(|| {
             "it carries a trunk of Ethernet pseudowires, which uses the fast path only on a node without a cluster, and only if \
              the trunk is a NIC or bond that [tun] fast_path lists"
@@ -65,58 +65,61 @@ impl TrunkBpfMaps {
     ///
     /// # Errors
     /// The reason why the trunk cannot be used. The caller must then close it.
-    pub fn open(&mut self, card: &Link, links: &[Link]) -> Result<(), String> {
-        let number = self.names.iter().position(|name| *name == card.name);
-        let usable = self.usable.iter().find(|usable| usable.interface == card.index);
+    pub fn open(&mut self, nic: &Link, links: &[Link]) -> Result<(), String> {
+        let number = self.names.iter().position(|name| *name == nic.name);
+        let usable = self.usable.iter().find(|usable| usable.interface == nic.index);
         let (number, usable) = number
             .zip(usable)
             .ok_or("the trunk has a fault; see \"holdfast pseudowires\"")?;
-        let ears = nic_selection::ingress_interfaces(card, links);
+        let ingress = nic_selection::ingress_interfaces(nic, links);
         // With tag stripping, the program would treat a customer's inner tag as the trunk's tag.
-        if ears
+        if ingress
             .iter()
-            .chain([&card.index])
-            .any(|ear| driver_features::strips_tags(*ear) != Some(false))
+            .chain([&nic.index])
+            .any(|ifindex| driver_features::strips_tags(*ifindex) != Some(false))
         {
             return Err(format!(
                 "the NIC hides VLAN tags from the XDP program; run: ethtool -K {} rxvlan off rx-vlan-stag-hw-parse off",
-                card.name
+                nic.name
             ));
         }
         let wanted = (
-            [number as u32, card.index, card.mtu, usable.is_whole.into()],
-            ears,
+            [number as u32, nic.index, nic.mtu, usable.is_whole.into()],
+            ingress,
         );
-        if self.open.get(&card.index) == Some(&wanted) {
+        if self.open.get(&nic.index) == Some(&wanted) {
             return Ok(());
         }
-        self.close(card.index);
-        let (entry, ears) = self.open.entry(card.index).or_insert(wanted);
+        self.close(nic.index);
+        let (entry, ingress) = self.open.entry(nic.index).or_insert(wanted);
         self.trunks.set(entry[0], *entry, 0).map_err(format_error_chain)?;
-        ears.iter()
-            .try_for_each(|ear| self.trunk_of.insert(ear, entry[0], 0))
+        ingress
+            .iter()
+            .try_for_each(|ifindex| self.trunk_of.insert(ifindex, entry[0], 0))
             .map_err(format_error_chain)
     }
 
     /// Whether the program forwards the frames of this NIC.
-    pub fn is_open(&self, card: u32) -> bool {
-        self.open.contains_key(&card)
+    pub fn is_open(&self, nic: u32) -> bool {
+        self.open.contains_key(&nic)
     }
 
     /// Sends this NIC's frames to the slow path.
-    pub fn close(&mut self, card: u32) {
-        let Some((entry, ears)) = self.open.remove(&card) else {
+    pub fn close(&mut self, nic: u32) {
+        let Some((entry, ingress)) = self.open.remove(&nic) else {
             return;
         };
         // An in-bounds write to an array map cannot fail, and a removal fails only if the entry is already
         // gone.
         let _ = self.trunks.set(entry[0], [0; 4], 0);
-        ears.iter().for_each(|ear| _ = self.trunk_of.remove(ear));
+        ingress
+            .iter()
+            .for_each(|ifindex| _ = self.trunk_of.remove(ifindex));
     }
 }
 
 /// Whether one of the trunks is this NIC, or an interface on top of it.
-pub fn is_carried_by(card: &Link, trunks: &[String], links: &[Link]) -> bool {
+pub fn is_carried_by(nic: &Link, trunks: &[String], links: &[Link]) -> bool {
     // Stop at a veth, because the kernel reports its peer as its parent.
     let below = |link: &&Link| {
         links
@@ -128,5 +131,5 @@ pub fn is_carried_by(card: &Link, trunks: &[String], links: &[Link]) -> bool {
         .iter()
         .filter(|link| trunks.contains(&link.name))
         .flat_map(stack)
-        .any(|link| link.index == card.index)
+        .any(|link| link.index == nic.index)
 }

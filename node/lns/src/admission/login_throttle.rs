@@ -104,13 +104,13 @@ mod tests {
         until: Duration,
     ) -> Vec<Duration> {
         let mut now = from;
-        let mut judged = Vec::new();
+        let mut attempts = Vec::new();
         while now < until {
             let (_call, wait) = redials.register_login(line, now);
             now += wait + Duration::from_millis(20);
-            judged.push(now);
+            attempts.push(now);
         }
-        judged
+        attempts
     }
 
     #[test]
@@ -123,7 +123,7 @@ mod tests {
         assert_eq!(
             redials.register_login("broken", s(300)).1,
             Duration::ZERO,
-            "he has been quiet"
+            "the delay resets after a quiet period"
         );
     }
 

@@ -230,7 +230,7 @@ mod tests {
         known.note(established(2, 8));
         assert_eq!(known.take_superseded(tunnel(1)), None);
         assert_eq!(known.take_superseded(tunnel(2)), Some(tunnel(1)));
-        assert_eq!(known.take_superseded(tunnel(2)), None, "told once");
+        assert_eq!(known.take_superseded(tunnel(2)), None, "reported only once");
     }
 
     #[test]

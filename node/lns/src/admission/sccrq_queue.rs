@@ -79,8 +79,8 @@ struct FairQueue {
     /// A FIFO queue per source.
     sources: HashMap<IpAddr, VecDeque<u64>>,
     /// The sources in round-robin order, each once. A listed source's queue may be empty.
-    turns: VecDeque<IpAddr>,
-    in_turns: HashSet<IpAddr>,
+    rotation: VecDeque<IpAddr>,
+    in_rotation: HashSet<IpAddr>,
     /// The sources, sorted by queue length.
     sizes: BTreeSet<(usize, IpAddr)>,
 }
@@ -144,8 +144,8 @@ impl SccrqQueue {
     ) -> Vec<PendingSccrq> {
         let mut taken = Vec::new();
         for is_repeated in [true, false] {
-            let mut in_vain = 0;
-            while taken.len() < most && in_vain < self.queue(is_repeated).turns.len() {
+            let mut skipped = 0;
+            while taken.len() < most && skipped < self.queue(is_repeated).rotation.len() {
                 let Some(source) = self.queue(is_repeated).next_turn() else {
                     break;
                 };
@@ -155,10 +155,10 @@ impl SccrqQueue {
                 };
                 let admitted = admit(source);
                 if admitted == Some(true) {
-                    in_vain = 0;
+                    skipped = 0;
                     taken.extend(self.remove(first));
                 } else {
-                    in_vain += 1;
+                    skipped += 1;
                 }
                 self.queue(is_repeated).wait_for_turn(source);
                 if admitted.is_none() {
@@ -252,14 +252,14 @@ impl FairQueue {
     }
 
     fn next_turn(&mut self) -> Option<IpAddr> {
-        let source = self.turns.pop_front()?;
-        self.in_turns.remove(&source);
+        let source = self.rotation.pop_front()?;
+        self.in_rotation.remove(&source);
         Some(source)
     }
 
     fn wait_for_turn(&mut self, source: IpAddr) {
-        if self.size(source) > 0 && self.in_turns.insert(source) {
-            self.turns.push_back(source);
+        if self.size(source) > 0 && self.in_rotation.insert(source) {
+            self.rotation.push_back(source);
         }
     }
 
@@ -318,7 +318,7 @@ mod tests {
         for (number, message) in [(1, 1), (1, 2), (1, 3), (2, 4), (3, 5), (1, 1)] {
             assert!(waiting.put(at(0), &sccrq(number, message)));
         }
-        assert_eq!(waiting.len(), 5, "a repetition waits but once");
+        assert_eq!(waiting.len(), 5, "a retransmission is queued only once");
         let order = [(1, 1), (2, 4), (3, 5), (1, 2), (1, 3)];
         assert_eq!(
             all(&mut waiting, at(1)),
@@ -333,7 +333,7 @@ mod tests {
         for number in 1..=3 {
             waiting.put(at(0), &sccrq(number, number));
         }
-        let taken = waiting.take(at(0), 9, |who| Some(who != source(1)));
+        let taken = waiting.take(at(0), 9, |ip| Some(ip != source(1)));
         assert_eq!(taken, [sccrq(2, 2), sccrq(3, 3)]);
         assert!(waiting.take(at(0), 9, |_| None).is_empty());
         assert_eq!(all(&mut waiting, at(0)), [sccrq(1, 1)]);
@@ -374,7 +374,7 @@ mod tests {
             if millisecond == 500 {
                 assert!(
                     !waiting.put(at(500), &lac[0]),
-                    "there is no room, but it is remembered"
+                    "the queue is full, but the SCCRQ is remembered"
                 );
                 waiting.put(at(500), &lac[1]);
             }
@@ -413,15 +413,18 @@ mod tests {
     fn flooding_source_is_evicted_first_and_cannot_evict_others() {
         let mut waiting = SccrqQueue::default();
         for message in 0..2_000 {
-            let room = waiting.put(at(0), &sccrq(0, message));
-            assert_eq!(room, message < WAITING_PER_SOURCE_MAX as u32);
+            let queued = waiting.put(at(0), &sccrq(0, message));
+            assert_eq!(queued, message < WAITING_PER_SOURCE_MAX as u32);
         }
         let others = (WAITING_MAX - WAITING_PER_SOURCE_MAX) as u32;
         for number in 1..=others + 10 {
             assert!(waiting.put(at(0), &sccrq(number, 0)));
         }
         assert_eq!(waiting.len(), WAITING_MAX);
-        assert!(!waiting.put(at(0), &sccrq(0, 5_000)), "it has the most itself");
+        assert!(
+            !waiting.put(at(0), &sccrq(0, 5_000)),
+            "its source has the longest queue"
+        );
         for number in 1..=others + 10 {
             assert!(waiting.has(source(number)));
         }

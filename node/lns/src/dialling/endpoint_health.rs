@@ -82,16 +82,16 @@ struct OpenedTunnel {
 
 impl EndpointHealth {
     /// Sorts LNSs into the order in which a session tries them: by priority, and round robin within a
-    /// priority. Recently unresponsive LNSs come last, ordered by the time of their failure. `place` returns
+    /// priority. Recently unresponsive LNSs come last, ordered by the time of their failure. `key_of` returns
     /// an LNS's priority and address, with no address for an unresolved name.
     pub fn sort<T>(
         &mut self,
         now: Duration,
         lnss: &mut [T],
-        place: impl Fn(&T) -> (LnsPriority, Option<SocketAddr>),
+        key_of: impl Fn(&T) -> (LnsPriority, Option<SocketAddr>),
     ) {
         lnss.sort_by_key(|lns| {
-            let (priority, address) = place(lns);
+            let (priority, address) = key_of(lns);
             let silent = address.and_then(|address| self.silent.get(&address).copied());
             let chosen = address.and_then(|address| self.chosen.get(&address).copied());
             (
@@ -100,7 +100,7 @@ impl EndpointHealth {
                 chosen,
             )
         });
-        if let Some(first) = lnss.first().and_then(|lns| place(lns).1) {
+        if let Some(first) = lnss.first().and_then(|lns| key_of(lns).1) {
             self.choices += 1;
             insert_bounded(&mut self.chosen, first, self.choices, |choice| *choice);
         }

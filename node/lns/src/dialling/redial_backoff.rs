@@ -45,25 +45,25 @@ mod tests {
     use super::*;
 
     /// Returns the times in seconds of all attempts until `end`, if each fails immediately.
-    fn attempts(patience: &mut RedialBackoff, from: u64, end: u64) -> Vec<u64> {
+    fn attempts(backoff: &mut RedialBackoff, from: u64, end: u64) -> Vec<u64> {
         let all = from * 10..end * 10;
-        let dials = all.filter(|tenth| patience.dials(Duration::from_millis(tenth * 100), 10));
+        let dials = all.filter(|tenth| backoff.dials(Duration::from_millis(tenth * 100), 10));
         dials.map(|tenth| tenth / 10).collect()
     }
 
     #[test]
     fn s_213_redial_delay_doubles_and_resets_after_a_stable_period() {
-        let mut patience = RedialBackoff::default();
+        let mut backoff = RedialBackoff::default();
         assert_eq!(
-            attempts(&mut patience, 100, 300),
+            attempts(&mut backoff, 100, 300),
             [100, 101, 103, 107, 115, 131, 163, 223, 283]
         );
         // A short uptime does not reset the backoff, but a long one does.
-        patience.note_up(Duration::from_secs(350));
-        patience.note_up(Duration::from_secs(355));
-        assert_eq!(attempts(&mut patience, 356, 400), [356]);
-        patience.note_up(Duration::from_secs(500));
-        patience.note_up(Duration::from_secs(560));
-        assert_eq!(attempts(&mut patience, 561, 566), [561, 562, 564]);
+        backoff.note_up(Duration::from_secs(350));
+        backoff.note_up(Duration::from_secs(355));
+        assert_eq!(attempts(&mut backoff, 356, 400), [356]);
+        backoff.note_up(Duration::from_secs(500));
+        backoff.note_up(Duration::from_secs(560));
+        assert_eq!(attempts(&mut backoff, 561, 566), [561, 562, 564]);
     }
 }

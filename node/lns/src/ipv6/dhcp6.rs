@@ -256,12 +256,12 @@ impl<'a> IdentityAssociation<'a> {
 
 /// Adds the DNS servers to the reply, unless the client's Option Request option omits them.
 fn write_dns_servers(server: &Server<'_>, request: &Request<'_>, reply: &mut MessageBuilder) {
-    let wants = request.options.find(code::OPTION_REQUEST).is_none_or(|codes| {
+    let wants_dns = request.options.find(code::OPTION_REQUEST).is_none_or(|codes| {
         codes
             .chunks_exact(2)
             .any(|code| code == code::DNS_SERVERS.to_be_bytes())
     });
-    if wants && !server.dns.is_empty() {
+    if wants_dns && !server.dns.is_empty() {
         let addresses: Vec<u8> = server.dns.iter().flat_map(|dns| dns.octets()).collect();
         reply.option(code::DNS_SERVERS, &addresses);
     }
@@ -312,12 +312,12 @@ fn write_associations(server: &Server<'_>, request: &Request<'_>, reply: &mut Me
 fn revoke_other_prefixes(
     value: &mut Vec<u8>,
     ia: IdentityAssociation<'_>,
-    keeps: Option<Ipv6Net>,
+    retained: Option<Ipv6Net>,
     renews: bool,
 ) {
     /// Maximum per IA. A client has only a few prefixes.
     const REVOKED_PREFIXES_MAX: usize = 8;
-    let others = ia.prefixes().filter(|prefix| Some(*prefix) != keeps);
+    let others = ia.prefixes().filter(|prefix| Some(*prefix) != retained);
     for prefix in others.take(if renews { REVOKED_PREFIXES_MAX } else { 0 }) {
         options::put_prefix(value, prefix, 0, 0);
     }

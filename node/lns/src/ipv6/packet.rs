@@ -124,7 +124,7 @@ mod tests {
         PacketBuilder::ipv6(SUBSCRIBER.octets(), SERVERS.octets(), hop_limit)
             .icmpv6(Icmpv6Type::RouterSolicitation)
             .write(&mut packet, &[])
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         packet
     }
 
@@ -133,7 +133,7 @@ mod tests {
         PacketBuilder::ipv6(SUBSCRIBER.octets(), SERVERS.octets(), 1)
             .udp(source, destination)
             .write(&mut packet, b"message")
-            .expect("a vector takes it");
+            .expect("write to a Vec");
         packet
     }
 
@@ -143,7 +143,7 @@ mod tests {
             parse(&solicitation(255)),
             Some(ReceivedPacket::RouterSolicitation)
         );
-        assert_eq!(parse(&solicitation(254)), None, "it was forwarded");
+        assert_eq!(parse(&solicitation(254)), None, "the hop limit is below 255");
     }
 
     #[test]

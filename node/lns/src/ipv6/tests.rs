@@ -65,7 +65,7 @@ fn dhcp(message: &[u8]) -> Vec<u8> {
     )
     .udp(546, 547)
     .write(&mut packet, message)
-    .expect("a vector takes it");
+    .expect("write to a Vec");
     packet
 }
 
@@ -120,7 +120,7 @@ fn solicitation_triggers_an_early_advertisement() {
     PacketBuilder::ipv6(SUBSCRIBER.octets(), [0xff; 16], 255)
         .icmpv6(Icmpv6Type::RouterSolicitation)
         .write(&mut packet, &[])
-        .expect("a vector takes it");
+        .expect("write to a Vec");
     let answer = services.handle_packet(SECOND, &row(), duid(), &packet);
     assert_eq!(answer.count, Some(Ipv6Counter::RouterSolicitations));
     assert!(services.poll_timeout() <= SECOND * 2);

@@ -123,12 +123,12 @@ pub struct RideThroughDecider {
     /// The last time at which this node was seen to have a lease.
     leased_at: Duration,
     /// Since when this node has had neither a lease nor contact with a member that can serve in its place.
-    alone_since: Option<Duration>,
+    isolated_since: Option<Duration>,
     forwarded: ForwardedPacketCounts,
     /// From the first to the last upstream packet since the last downstream packet.
     upstream_only: Option<Range<Duration>>,
-    doubt: Range<Duration>,
-    is_in_doubt: bool,
+    gap_window: Range<Duration>,
+    in_gap_window: bool,
 }
 
 impl RideThroughDecider {
@@ -147,15 +147,15 @@ impl RideThroughDecider {
         let is_faultless = has_lease && !seen.health.is_sick() && seen.routes.surely() == Extent::Whole;
         self.update_doubt_period(now, seen.is_member_missing || !is_faultless);
         if has_lease || seen.forward_until.is_zero() || seen.best_other >= Some(seen.routes.now()) {
-            (self.alone_since, self.upstream_only) = (None, None);
+            (self.isolated_since, self.upstream_only) = (None, None);
         } else {
-            self.alone_since.get_or_insert(now);
+            self.isolated_since.get_or_insert(now);
             self.track_upstream_only_traffic(now, forwarded());
         }
         RideThroughDecision {
             mode: self.mode(now, seen),
             is_enabled: seen.is_configured && seen.table_version >= RIDE_THROUGH_FROM,
-            doubt: self.doubt.clone(),
+            doubt: self.gap_window.clone(),
         }
     }
 
@@ -163,7 +163,11 @@ impl RideThroughDecider {
         // A node that is cut off stays a preferred route for up to three failure timeouts. Until the routers have moved
         // away from it, it would discard calls that a working majority can take.
         let delay = DELAY.max(3 * seen.failure_timeout + CONVERGENCE);
-        if self.alone_since.is_none_or(|since| now < since + HEARTBEAT_WAIT) || now < self.leased_at + delay {
+        if self
+            .isolated_since
+            .is_none_or(|since| now < since + HEARTBEAT_WAIT)
+            || now < self.leased_at + delay
+        {
             return RideThroughMode::Normal;
         }
         let until = seen.forward_until.min(self.leased_at + DURATION_MAX);
@@ -183,10 +187,13 @@ impl RideThroughDecider {
         })
     }
 
-    fn update_doubt_period(&mut self, now: Duration, is_in_doubt: bool) {
-        match (std::mem::replace(&mut self.is_in_doubt, is_in_doubt), is_in_doubt) {
-            (false, true) => self.doubt = now..now,
-            (true, _) => self.doubt.end = now,
+    fn update_doubt_period(&mut self, now: Duration, in_gap_window: bool) {
+        match (
+            std::mem::replace(&mut self.in_gap_window, in_gap_window),
+            in_gap_window,
+        ) {
+            (false, true) => self.gap_window = now..now,
+            (true, _) => self.gap_window.end = now,
             (false, false) => {}
         }
     }
@@ -343,6 +350,6 @@ mod tests {
                 ForwardedPacketCounts::default,
             );
         }
-        assert_eq!(decider.doubt, at(10)..at(20));
+        assert_eq!(decider.gap_window, at(10)..at(20));
     }
 }

@@ -35,7 +35,7 @@ pub struct SequenceGapDetector {
     in_order_at: Duration,
     /// The latest period in which a member may have been riding through, or `None` if ride-through is not
     /// possible.
-    doubt: Option<Range<Duration>>,
+    gap_window: Option<Range<Duration>>,
     /// The arrival time of the last message with a higher Ns than expected, and the difference in Ns.
     previous: Option<(Duration, u16)>,
     /// Sorted by ascending Ns. Tracking only the lowest is not enough: if routes flap, another node may have
@@ -61,22 +61,22 @@ impl SequenceGapDetector {
         Self {
             restored_at: now,
             in_order_at: now,
-            doubt: None,
+            gap_window: None,
             previous: None,
             candidates: Vec::new(),
         }
     }
 
     /// Sets the latest period in which a member may have been riding through; `None` if no member can.
-    pub fn set_doubt(&mut self, doubt: Option<Range<Duration>>) {
-        self.doubt = doubt;
+    pub fn set_doubt(&mut self, gap_window: Option<Range<Duration>>) {
+        self.gap_window = gap_window;
     }
 
     /// The earliest time at which messages may have been discarded; `None` unless the tunnel is in doubt.
     pub fn in_doubt_since(&self) -> Option<Duration> {
-        let doubt = self.doubt.as_ref()?;
-        (self.in_order_at < doubt.end.max(self.restored_at) + DOUBT_TIMEOUT)
-            .then(|| self.in_order_at.max(doubt.start))
+        let gap_window = self.gap_window.as_ref()?;
+        (self.in_order_at < gap_window.end.max(self.restored_at) + DOUBT_TIMEOUT)
+            .then(|| self.in_order_at.max(gap_window.start))
     }
 
     /// Records that the expected message has arrived.

@@ -34,10 +34,10 @@ pub fn merge(one: AuditDue, other: AuditDue) -> AuditDue {
     AuditDue::new(one.since_ms.min(other.since_ms), one.begun_ms.max(other.begun_ms))
 }
 
-/// Returns whether a packet received at `heard_ms` proves that the session has outlived the outage. The time
+/// Returns whether a packet received at `last_rx_ms` proves that the session has outlived the outage. The time
 /// is on the session table's replicated `elapsed_ms` clock.
-pub fn has_outlived(audit: AuditDue, heard_ms: u64) -> bool {
-    Duration::from_millis(heard_ms.saturating_sub(audit.begun_ms)) >= MARGIN
+pub fn has_outlived(audit: AuditDue, last_rx_ms: u64) -> bool {
+    Duration::from_millis(last_rx_ms.saturating_sub(audit.begun_ms)) >= MARGIN
 }
 
 /// Whether the audit checks this session. It skips a switched session's call to the next LNS, which ends with
@@ -224,10 +224,10 @@ mod tests {
 
     fn actions(activity: impl Fn(Duration) -> (Duration, u64)) -> Vec<Action> {
         let actions = run(&[SESSION], |now| {
-            let (heard_at, packets_elsewhere) = activity(now);
+            let (last_rx, remote_packets) = activity(now);
             SubscriberActivity {
-                heard_at: Some(heard_at),
-                packets_elsewhere,
+                heard_at: Some(last_rx),
+                packets_elsewhere: remote_packets,
                 reported_until: now,
                 is_switched: false,
             }

@@ -81,9 +81,9 @@ pub fn refusal_cause() -> DisconnectCause {
 /// for a coherency count that seems late, and a Protocol-Reject for a packet that decrypts to garbage.
 pub fn is_decryption_error(frame: &[u8]) -> bool {
     Frame::parse(frame).is_ok_and(|frame| {
-        let said = (frame.protocol, frame.information[0]);
+        let kind = (frame.protocol, frame.information[0]);
         matches!(
-            said,
+            kind,
             (protocol::CCP, code::RESET_REQUEST) | (protocol::LCP, code::PROTOCOL_REJECT)
         )
     })
@@ -148,9 +148,9 @@ mod tests {
     #[test]
     fn desync_is_detected_only_if_most_packets_cause_errors() {
         let is_lost = |interval_ms: u64, sent_per_ten: u64| {
-            let mut complaints = KeyDesyncDetector::new(Duration::ZERO, 500);
+            let mut desync = KeyDesyncDetector::new(Duration::ZERO, 500);
             (0..1_000).any(|at| {
-                complaints.note(
+                desync.note(
                     Duration::from_millis(at * interval_ms),
                     500 + at * sent_per_ten / 10,
                 )
@@ -158,8 +158,8 @@ mod tests {
         };
         assert!(is_lost(1_000, 10) && is_lost(20, 15));
         assert!(!is_lost(20, 200), "a line that reorders");
-        assert!(!is_lost(20, 1), "a flood of forged complaints");
+        assert!(!is_lost(20, 1), "a flood of forged desync reports");
         assert!(!is_lost(1, 10), "a short burst");
-        assert!(!is_lost(100_000, 10), "a complaint now and then");
+        assert!(!is_lost(100_000, 10), "occasional desync reports");
     }
 }

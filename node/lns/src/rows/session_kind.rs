@@ -70,12 +70,12 @@ pub enum PppRole {
 }
 
 impl<'a> SessionKind<'a> {
-    /// Determines the kind from a row. A row has at most one of `site`, `caller` and `onward`.
+    /// Determines the kind from a row. A row has at most one of `site`, `caller` and `next_lns`.
     pub fn of(row: &'a SessionRow) -> Self {
         match (&row.site, &row.caller, &row.onward) {
             (None, None, None) if row.is_ethernet() => Self::Ethernet,
             (None, None, None) => Self::Terminated,
-            (None, None, Some(onward)) => Self::Switched(SwitchedCallLeg::Inbound(onward)),
+            (None, None, Some(next_lns)) => Self::Switched(SwitchedCallLeg::Inbound(next_lns)),
             (None, Some(caller), _) => Self::Switched(SwitchedCallLeg::Outbound(caller)),
             (Some(site), _, _) => Self::Site(site),
         }
@@ -126,7 +126,7 @@ impl<'a> SessionKind<'a> {
     /// For an inbound leg: the LNS that has accepted the session.
     pub fn next_lns(self) -> Option<&'a Onward> {
         match self {
-            Self::Switched(SwitchedCallLeg::Inbound(onward)) => Some(onward),
+            Self::Switched(SwitchedCallLeg::Inbound(next_lns)) => Some(next_lns),
             Self::Terminated
             | Self::Switched(SwitchedCallLeg::Outbound(_))
             | Self::Site(_)
@@ -198,10 +198,10 @@ mod tests {
 
     #[test]
     fn each_session_kind_maps_to_its_call_role_and_ppp_role() {
-        let row = |site, caller, onward| SessionRow {
+        let row = |site, caller, next_lns| SessionRow {
             site,
             caller,
-            onward,
+            onward: next_lns,
             ..SessionRow::default()
         };
         let (received, placed) = (

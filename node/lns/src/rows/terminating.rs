@@ -77,8 +77,8 @@ mod tests {
             let mut row = open();
             mark_not_open(&mut row, Some(ending));
             assert!(!row.is_open());
-            let said = cause(&row).map(|cause| crate::rows::cdn(cause).1);
-            assert_eq!(said, Some(crate::rows::cdn(ending).1), "{ending:?}");
+            let cdn = cause(&row).map(|cause| crate::rows::cdn(cause).1);
+            assert_eq!(cdn, Some(crate::rows::cdn(ending).1), "{ending:?}");
         }
     }
 
@@ -89,7 +89,7 @@ mod tests {
         mark_not_open(&mut row, Some(Cause::Administrative));
         assert_eq!(cause(&row), Some(Cause::Administrative));
         mark_not_open(&mut row, None);
-        assert_eq!(cause(&row), Some(Cause::Administrative), "it ends all the same");
+        assert_eq!(cause(&row), Some(Cause::Administrative), "the session still ends");
     }
 
     #[test]

@@ -105,7 +105,7 @@ impl Session {
             ms_chap_success: grant.profile.ms_chap_success.clone(),
         };
         self.grant = Some(Box::new(grant));
-        self.is_judged = false;
+        self.auth_pending = false;
         if self.reason.take().is_some() {
             self.commands
                 .push_back(Command::Request(SessionRequest::Refused(None)));
@@ -140,7 +140,7 @@ impl Session {
             Mode::Off => 0,
             _ => holdfast_dataplane::mppe::OVERHEAD,
         };
-        let mtu = self.carried.min(self.link.peer_mru()).saturating_sub(overhead);
+        let mtu = self.max_packet.min(self.link.peer_mru()).saturating_sub(overhead);
         let mtu = mtu.min(held.unwrap_or(u16::MAX));
         if mtu < ipv6::MIN_MTU {
             self.commands.push_back(Command::TooNarrowForIpv6(mtu));
@@ -156,7 +156,7 @@ impl Session {
             is_temporary,
             reason,
         } = denial.into();
-        self.is_judged = false;
+        self.auth_pending = false;
         self.reason = Some(reason)
             .filter(|reason| reason.why() != Why::Unknown)
             .map(Box::new);

@@ -44,9 +44,9 @@ impl Session {
     /// Proposes a row with the MPPE key checkpoint that the packet thread has requested.
     pub fn store_checkpoint(&mut self, now: Now, request: &KeyCheckpointRequest) {
         let in_flight = self
-            .asked
+            .proposed
             .iter()
-            .filter(|(who, _)| *who == ProposalOrigin::Checkpoint);
+            .filter(|(origin, _)| *origin == ProposalOrigin::Checkpoint);
         if in_flight.count() >= CHECKPOINTS_IN_FLIGHT_MAX {
             return;
         }
@@ -65,10 +65,10 @@ impl Session {
         if self.link.mppe_status() != Status::On {
             return;
         }
-        let complaints = self
-            .complaints
+        let desync = self
+            .desync
             .get_or_insert_with(|| Box::new(KeyDesyncDetector::new(now.monotonic, sent)));
-        if complaints.note(now.monotonic, sent) {
+        if desync.note(now.monotonic, sent) {
             self.give_reason(self.mppe_reason(KEYS_LOST));
             self.close(now, Cause::NoNcp(None));
         }
@@ -91,7 +91,7 @@ impl Session {
             // The need for MPPE became known only with the user name. The peer has no authentication result
             // yet, so it accepts a restart of LCP.
             self.link = Link::start(now.monotonic, Arc::new(config), None, self.entropy.seed());
-            self.is_judged = false;
+            self.auth_pending = false;
             self.drain_link_output(now);
             return false;
         }

@@ -57,8 +57,8 @@ impl Session {
     pub fn progress(&self, is_at_radius: bool) -> CallSetupProgress {
         let is_established = self.link.is_established();
         let phase = match () {
-            () if self.is_judged && is_established && is_at_radius => CallSetupPhase::Radius,
-            () if self.is_judged && is_established => CallSetupPhase::Held,
+            () if self.auth_pending && is_established && is_at_radius => CallSetupPhase::Radius,
+            () if self.auth_pending && is_established => CallSetupPhase::Held,
             () if self.reason.is_some() || terminating::cause(&self.row).is_some() => {
                 CallSetupPhase::Terminating
             }
@@ -80,7 +80,7 @@ impl Session {
             .reason
             .as_ref()
             .is_none_or(|known| known.why() == Why::RadiusSilent);
-        if self.is_judged && is_free && self.reason.as_deref() != overdue.as_ref() {
+        if self.auth_pending && is_free && self.reason.as_deref() != overdue.as_ref() {
             self.reason = overdue.clone().map(Box::new);
             let overdue = overdue.map(|overdue| reason::with_user(overdue, &self.name));
             self.commands

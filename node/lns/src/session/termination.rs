@@ -42,10 +42,10 @@ impl Session {
             cause,
         ) {
             (Some(reason), _) => reason,
-            (None, Cause::AuthTimeout(_)) if self.is_judged => {
+            (None, Cause::AuthTimeout(_)) if self.auth_pending => {
                 reason::of(Why::RadiusSilent, "authentication timed out")
             }
-            (None, Cause::NcpTimeout(_)) if !self.asked.is_empty() => reason::of(
+            (None, Cause::NcpTimeout(_)) if !self.proposed.is_empty() => reason::of(
                 Why::Internal,
                 "the session table did not commit the session in time; check that the cluster has a quorum",
             ),

@@ -91,11 +91,11 @@ fn liveness_check_ends_the_session_unless_the_subscriber_replies() {
             ..NOW
         });
         let all: Vec<_> = std::iter::from_fn(|| session.poll_output()).collect();
-        let is_there = all.iter().any(|command| matches!(command, Command::StillThere));
+        let is_alive = all.iter().any(|command| matches!(command, Command::StillThere));
         let is_over = all
             .iter()
             .any(|command| matches!(command, Command::Ended(Cause::EchoTimeout)));
-        assert_eq!((is_there, is_over), (answers, !answers), "{all:?}");
+        assert_eq!((is_alive, is_over), (answers, !answers), "{all:?}");
     }
 }
 
@@ -119,7 +119,7 @@ fn change_to_an_open_session_applies_once_the_cluster_accepts_it() {
     let ppp = session.row().ppp.as_ref().expect("open");
     assert!(ppp.is_open());
     assert_eq!(ppp.service.as_ref().expect("a rate").rate_down, 8_000_000);
-    let ends = session.poll_timeout().expect("it ends");
+    let ends = session.poll_timeout().expect("a timeout is pending");
     session.handle_timeout(Now {
         monotonic: NOW.monotonic + Duration::from_secs(60),
         ..NOW
@@ -128,7 +128,7 @@ fn change_to_an_open_session_applies_once_the_cluster_accepts_it() {
     assert_eq!(
         proposed_serials(&mut session).len(),
         1,
-        "leaving open is committed first"
+        "leaving the open state is committed first"
     );
 }
 
@@ -140,7 +140,7 @@ fn a_session_that_is_not_open_does_not_change() {
         ..SessionSettingsChange::default()
     };
     session.change(NOW, &change);
-    assert!(proposed_serials(&mut session).is_empty() && session.asked.is_empty());
+    assert!(proposed_serials(&mut session).is_empty() && session.proposed.is_empty());
 }
 
 #[test]
@@ -171,9 +171,9 @@ fn ipv6_needs_an_mtu_of_1280_bytes() {
             "{carried} {held}"
         );
         assert_eq!(grant.link_prefix.is_some(), opens);
-        let told = std::iter::from_fn(|| session.poll_output())
+        let reported = std::iter::from_fn(|| session.poll_output())
             .any(|command| matches!(command, Command::TooNarrowForIpv6(1279)));
-        assert_eq!(told, !opens);
+        assert_eq!(reported, !opens);
     }
 }
 
@@ -190,7 +190,7 @@ fn commit_confirmation_for_an_earlier_session_instance_is_ignored() {
     session.handle_accepted(NOW, serial);
     assert_eq!(session.row().sequence_reserved, SEQUENCE_BLOCK);
     session.handle_accepted(NOW, serial);
-    assert!(session.asked.is_empty());
+    assert!(session.proposed.is_empty());
 }
 
 #[test]

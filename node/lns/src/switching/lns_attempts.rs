@@ -71,15 +71,15 @@ pub struct LnsSelection<T> {
     targets: VecDeque<T>,
     attempt: u32,
     /// The tunnel that was asked to place the call.
-    asked: Option<TunnelId>,
+    tunnel: Option<TunnelId>,
     /// The outbound call, once an LNS has accepted it.
     call: Option<SessionIds>,
     frames: Vec<Vec<u8>>,
     /// Hashes of the buffered frames that were sent when the call was accepted.
     released: Vec<u64>,
-    last: Arc<Reason>,
+    last_reason: Arc<Reason>,
     /// When the attempt at the current target began.
-    waits_since: Option<Duration>,
+    started_at: Option<Duration>,
     wake_at: Option<Duration>,
     commands: VecDeque<Command<T>>,
 }
@@ -105,12 +105,12 @@ impl<T> LnsSelection<T> {
         Self {
             targets,
             attempt,
-            asked: None,
+            tunnel: None,
             call: None,
             frames: Vec::new(),
             released: Vec::new(),
-            last: Arc::default(),
-            waits_since: None,
+            last_reason: Arc::default(),
+            started_at: None,
             wake_at: None,
             commands: VecDeque::new(),
         }
@@ -131,7 +131,7 @@ impl<T> LnsSelection<T> {
         // Check for an empty target list only now, because the caller may add a target while it handles the
         // last target's failure.
         Some(match self.commands.pop_front()? {
-            Command::FindTunnel if self.targets.is_empty() => Command::Over(self.last.clone()),
+            Command::FindTunnel if self.targets.is_empty() => Command::Over(self.last_reason.clone()),
             command => command,
         })
     }
@@ -142,7 +142,7 @@ impl<T> LnsSelection<T> {
     }
 
     fn find_tunnel(&mut self) {
-        self.asked = None;
+        self.tunnel = None;
         self.wake_at = None;
         self.commands.push_back(Command::FindTunnel);
     }
@@ -159,7 +159,7 @@ impl<T> LnsSelection<T> {
         for target in targets.into_iter().rev() {
             self.targets.push_front(target);
         }
-        self.waits_since = None;
+        self.started_at = None;
         self.find_tunnel();
     }
 
@@ -170,8 +170,8 @@ impl<T> LnsSelection<T> {
 
     /// Records the tunnel that was asked to place the call. `None` means that a tunnel is still being opened.
     pub fn handle_tunnel(&mut self, now: Duration, tunnel: Option<TunnelId>) {
-        self.asked = tunnel;
-        self.waits_since.get_or_insert(now);
+        self.tunnel = tunnel;
+        self.started_at.get_or_insert(now);
         self.wake_at = Some(now + tunnel.map_or(TUNNEL_POLL_INTERVAL, |_| ANSWER_TIMEOUT));
     }
 
@@ -180,11 +180,8 @@ impl<T> LnsSelection<T> {
         if self.wake_at.is_none_or(|at| at > now) {
             return;
         }
-        match self.asked {
-            None if self
-                .waits_since
-                .is_some_and(|since| since + TUNNEL_TIMEOUT <= now) =>
-            {
+        match self.tunnel {
+            None if self.started_at.is_some_and(|since| since + TUNNEL_TIMEOUT <= now) => {
                 self.handle_unusable(reason::of(Why::OnwardSilent, "no tunnel could be opened in time"));
             }
             None => self.find_tunnel(),
@@ -206,8 +203,8 @@ impl<T> LnsSelection<T> {
             });
         }
         self.attempt = self.attempt.wrapping_add(1);
-        self.last = reason;
-        self.waits_since = None;
+        self.last_reason = reason;
+        self.started_at = None;
         self.find_tunnel();
     }
 
@@ -283,29 +280,29 @@ mod tests {
         assert_eq!(
             drain_commands(&mut passed),
             [Command::FindTunnel],
-            "its tunnel was not there yet"
+            "the tunnel did not exist yet"
         );
         passed.handle_tunnel(at(10), Some(CALL.0));
         passed.handle_timeout(at(6_009));
         assert!(drain_commands(&mut passed).is_empty());
         passed.handle_timeout(at(6_010));
-        let said = drain_commands(&mut passed);
-        assert_eq!(said[0], Command::GiveUp(CALL.0));
+        let commands = drain_commands(&mut passed);
+        assert_eq!(commands[0], Command::GiveUp(CALL.0));
         assert!(matches!(
-            said[1],
+            commands[1],
             Command::NotTaken {
                 target: 'a',
                 is_silent: true,
                 ..
             }
         ));
-        assert_eq!((said.len(), &said[2]), (3, &Command::FindTunnel));
+        assert_eq!((commands.len(), &commands[2]), (3, &Command::FindTunnel));
         passed.handle_tunnel(at(6_010), Some(CALL.0));
         let refusal = Arc::new(reason::of(Why::OnwardCleared, "full"));
         passed.handle_outcome(at(6_020), 40, Err(refusal.clone()));
         assert!(
             drain_commands(&mut passed).is_empty(),
-            "that was the first attempt's"
+            "an event of the first attempt is ignored"
         );
         passed.handle_outcome(at(6_030), 41, Err(refusal.clone()));
         assert_eq!(drain_commands(&mut passed).last(), Some(&Command::Over(refusal)));
@@ -367,12 +364,12 @@ mod tests {
         passed.handle_tunnel(at(0), Some(CALL.0));
         (0..20).for_each(|frame| passed.handle_frame(vec![frame]));
         passed.handle_outcome(at(5), 1, Ok(CALL));
-        let said = drain_commands(&mut passed);
+        let commands = drain_commands(&mut passed);
         assert_eq!(
-            said[..2],
+            commands[..2],
             [Command::Taken(CALL), Command::SendFrame(CALL, vec![0])]
         );
-        assert_eq!(said.len(), 1 + FRAMES_MAX);
+        assert_eq!(commands.len(), 1 + FRAMES_MAX);
         assert_eq!(passed.poll_timeout(), None);
         let end = Arc::new(reason::of(Why::OnwardCleared, ""));
         passed.handle_outcome(at(9), 1, Err(end.clone()));

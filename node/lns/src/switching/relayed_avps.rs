@@ -111,7 +111,7 @@ pub fn build_proxy_avps(request: &AuthRequest, handed: Handed) -> Option<Proxy> 
 /// subscriber as online.
 pub fn switched_row(
     before: &SessionRow,
-    onward: Onward,
+    next_lns: Onward,
     user: &[u8],
     terms: &SwitchedSessionSettings,
     now: Now,
@@ -130,7 +130,7 @@ pub fn switched_row(
         elapsed_ms: now.elapsed_ms,
     });
     SessionRow {
-        onward: Some(onward),
+        onward: Some(next_lns),
         ppp: Some(ppp),
         ..before.clone()
     }
@@ -186,7 +186,7 @@ impl SwitchedTraffic {
 
 /// Describes why a tunnel to the next LNS closed.
 pub fn describe_tunnel_close(closed: &CloseReason) -> Vec<u8> {
-    let (what, said) = match closed {
+    let (what, detail) = match closed {
         CloseReason::NoAnswer => ("the LNS does not answer", Vec::new()),
         CloseReason::Local(result) if result.text == NOT_IN_TIME.as_bytes() => {
             ("the LNS does not answer", Vec::new())
@@ -208,8 +208,8 @@ pub fn describe_tunnel_close(closed: &CloseReason) -> Vec<u8> {
             (what, reason::of_tunnel(closed, Reason::default()).detail)
         }
     };
-    let separator = if said.is_empty() { "" } else { ": " };
-    [what.as_bytes(), separator.as_bytes(), &said].concat()
+    let separator = if detail.is_empty() { "" } else { ": " };
+    [what.as_bytes(), separator.as_bytes(), &detail].concat()
 }
 
 /// Returns the terminate cause and reason for a session that the next LNS ended, or that no LNS accepted. The
@@ -218,7 +218,7 @@ pub fn session_end(reason: &Reason) -> SessionEndCause {
     let told = cdn_from_next_lns(reason)
         .map(|cdn| cdn.disconnect)
         .unwrap_or_default();
-    let is_told = |cause: &Cause| {
+    let is_reported = |cause: &Cause| {
         // Implementations disagree on the direction field, except when it indicates which side hung up.
         let is_any_direction = !matches!(cause, Cause::Terminated(_));
         let direction = cause.direction() as u8;
@@ -231,7 +231,7 @@ pub fn session_end(reason: &Reason) -> SessionEndCause {
         Cause::EchoTimeout,
         Cause::AuthFailed(None),
     ];
-    let cause = known.into_iter().find(is_told);
+    let cause = known.into_iter().find(is_reported);
     let reason = match cause.filter(|_| reason.why() == Why::OnwardCleared) {
         Some(cause @ (Cause::Terminated(_) | Cause::EchoTimeout)) => reason::of_link(cause),
         Some(Cause::AuthFailed(_)) => {

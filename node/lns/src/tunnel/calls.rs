@@ -91,7 +91,7 @@ impl Tunnel {
     pub(super) fn draw_session_id(&mut self) -> Option<SessionId> {
         (0..SESSION_ID_DRAWS)
             .filter_map(|_| SessionId::new(self.entropy.next_u16()))
-            .find(|id| !self.sessions.contains(id) && !self.resting.contains_key(id))
+            .find(|id| !self.sessions.contains(id) && !self.held_down.contains_key(id))
     }
 
     pub(super) fn accounting_id(&mut self) -> String {
@@ -116,7 +116,7 @@ impl Tunnel {
             return None;
         }
         self.complete_row(session, &mut row);
-        self.under_way.put(session, &row);
+        self.call_setups.put(session, &row);
         let proxy = (!iccn.proxy.is_empty()).then(|| Box::new(iccn.proxy.clone()));
         self.changes.push_back(put(row.clone(), None));
         Some(Command::StartSession {

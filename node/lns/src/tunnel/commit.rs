@@ -40,8 +40,8 @@ impl Tunnel {
 
     /// Sets the commit latency that another tunnel has just measured, so that new proposals are not
     /// resubmitted too early.
-    pub fn set_table_took(&mut self, took: Duration) {
-        self.proposals.set_table_took(took);
+    pub fn set_table_took(&mut self, latency: Duration) {
+        self.proposals.set_table_took(latency);
     }
 
     /// Handles the table's result for [`Command::ProposeRemoval`].
@@ -58,7 +58,7 @@ impl Tunnel {
     /// proposal, it is split. The last part then carries everything that the peer can see: Nr, our messages
     /// and the held output.
     pub(super) fn propose(&mut self, now: Now) {
-        while self.interruption.is_none() && self.has_changed() {
+        while self.refused_change.is_none() && self.has_changed() {
             let last = self.changes.len() <= SESSION_CHANGES_MAX;
             let progress = if last {
                 self.connection.progress()
@@ -120,7 +120,7 @@ impl Tunnel {
         let is_over = matches!(self.state, TunnelState::Closing | TunnelState::Closed);
         ChangeTunnel {
             tunnel_id: u32::from(self.id.get()),
-            life: self.life.get(),
+            life: self.generation.get(),
             revision: self.proposals.next_revision(),
             received: (progress.received != self.proposed.received).then_some(u32::from(progress.received)),
             acknowledged: (progress.acknowledged != self.proposed.acknowledged)
@@ -142,10 +142,10 @@ impl Tunnel {
         let was_half_open = std::mem::replace(&mut self.state, state) == TunnelState::HalfOpen;
         // A closed tunnel's row is kept for a while to acknowledge retransmissions. That is unnecessary if
         // the peer is gone or has forgotten the tunnel.
-        let mourned = !self.abandoned && !self.connection.is_finished();
+        let needs_tombstone = !self.abandoned && !self.connection.is_finished();
         self.deadline_ms = match state {
             TunnelState::HalfOpen | TunnelState::Established => 0,
-            TunnelState::Closing | TunnelState::Closed if mourned => now.table_ms + TOMBSTONE_MS,
+            TunnelState::Closing | TunnelState::Closed if needs_tombstone => now.table_ms + TOMBSTONE_MS,
             TunnelState::Closing | TunnelState::Closed => now.table_ms,
         };
         self.schedule_removal(now);

@@ -42,8 +42,8 @@ impl Tunnel {
 
     /// Requests a pseudowire from the peer, or opens the static one. Does nothing if the tunnel has it already.
     pub fn open_circuit(&mut self, now: Now, circuit: &PseudowireSettings) {
-        let is_there = self.circuit_names.contains_key(&circuit.ethernet.name);
-        if is_there || self.state_now() != TunnelState::Established || !self.is_v3() {
+        let exists = self.circuit_names.contains_key(&circuit.ethernet.name);
+        if exists || self.state_now() != TunnelState::Established || !self.is_v3() {
             return;
         }
         let placed = match self.purpose {
@@ -131,7 +131,7 @@ impl Tunnel {
     fn open_from(&mut self, now: Now, session: SessionId, mut row: SessionRow, first_number: u64) {
         ethernet::open(now, &mut row);
         self.complete_row(session, &mut row);
-        self.under_way.put(session, &row);
+        self.call_setups.put(session, &row);
         // A node starts numbering at the first `sequence_reserved` that it sees. So store the starting point
         // first, and reserve a block in a second row.
         row.sequence_reserved = first_number;

@@ -35,15 +35,15 @@ pub(super) struct V3SessionStates {
 }
 
 /// Restores the L2TPv2 or L2TPv3 control connection from a tunnel's rows.
-pub(super) fn restore(now: Now, mut settings: Settings, birth: &RestoreParams<'_>) -> Connection {
-    if crate::rows::ethernet::is_static(birth.row) {
+pub(super) fn restore(now: Now, mut settings: Settings, params: &RestoreParams<'_>) -> Connection {
+    if crate::rows::ethernet::is_static(params.row) {
         settings.hello_interval = Duration::ZERO;
     }
-    let snapshot = rows::snapshot(birth.row, birth.sessions, now, settings.connect_timeout);
-    let Some(control) = v3::control(birth.row) else {
+    let snapshot = rows::snapshot(params.row, params.sessions, now, settings.connect_timeout);
+    let Some(control) = v3::control(params.row) else {
         return Connection::restore(settings, now.monotonic, &snapshot);
     };
-    let mut wires: BTreeMap<_, _> = birth
+    let mut wires: BTreeMap<_, _> = params
         .sessions
         .iter()
         .filter_map(|row| row.id().zip(v3::pseudowire(row)))
@@ -51,7 +51,7 @@ pub(super) fn restore(now: Now, mut settings: Settings, birth: &RestoreParams<'_
     let mut connection = Connection::restore_v3(settings, now.monotonic, snapshot, control, |id| {
         wires.remove(&id).unwrap_or_default()
     });
-    if let Some(settings) = &birth.v3 {
+    if let Some(settings) = &params.v3 {
         connection.set_secrets(settings.secrets.clone());
     }
     connection

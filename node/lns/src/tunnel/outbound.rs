@@ -96,8 +96,8 @@ pub fn dialled_endpoint(row: &TunnelRow) -> Option<LnsAddressOrHostname> {
         .as_ref()
         .filter(|_| row.initiator() == Initiator::Local)?
         .to_std()?;
-    let noted = row.dialled_endpoint().and_then(|text| text.parse().ok());
-    Some(noted.unwrap_or(LnsAddressOrHostname::Address(peer)))
+    let stored = row.dialled_endpoint().and_then(|text| text.parse().ok());
+    Some(stored.unwrap_or(LnsAddressOrHostname::Address(peer)))
 }
 
 /// Builds the first row of the outbound tunnel `local`, including the SCCRQ. `name` is the name of its
@@ -180,8 +180,8 @@ impl Tunnel {
 
     /// Places an outbound call as soon as the tunnel is established. The result appears in the call's row, or
     /// in a [`Command::NotBrought`] if the call never got a row.
-    pub fn bring(&mut self, now: Now, bring: OutboundCall) {
-        let OutboundCall { caller, dial } = bring;
+    pub fn bring(&mut self, now: Now, outbound: OutboundCall) {
+        let OutboundCall { caller, dial } = outbound;
         if self
             .place(
                 now,
@@ -270,7 +270,7 @@ impl Tunnel {
         self.sessions.insert(id);
         match self.state {
             TunnelState::Established => self.changes.push_back(put(row.clone(), None)),
-            _ => _ = self.unsaid.insert(id),
+            _ => _ = self.queued_calls.insert(id),
         }
         self.waiting.insert(id, row);
         Some(id)
@@ -311,12 +311,12 @@ impl Tunnel {
 
     /// Cancels the outbound call of the session `inbound`, if it has not been answered yet.
     pub fn give_up_brought(&mut self, now: Now, inbound: SessionIds) {
-        let is_its_leg = |row| {
+        let is_same_leg = |row| {
             SessionKind::of(row)
                 .caller()
                 .is_some_and(|(ids, _)| ids == inbound)
         };
-        let waiting = self.waiting.iter().find(|(_, row)| is_its_leg(row));
+        let waiting = self.waiting.iter().find(|(_, row)| is_same_leg(row));
         if let Some(id) = waiting.map(|(id, _)| *id) {
             let cdn = Cdn::new(ResultCode::new(call_result::NO_CARRIER));
             let end = reason::of(Why::OnwardSilent, "");
@@ -334,7 +334,7 @@ impl Tunnel {
 
     /// Proposes the rows of the calls that were waiting for the tunnel to be established.
     pub(super) fn propose_queued_calls(&mut self) {
-        for id in std::mem::take(&mut self.unsaid) {
+        for id in std::mem::take(&mut self.queued_calls) {
             let row = self.waiting.get(&id).cloned();
             self.changes.extend(row.map(|row| put(row, None)));
         }
@@ -352,7 +352,7 @@ impl Tunnel {
             }
             self.complete_row(id, &mut row);
             self.changes.push_back(put(row.clone(), None));
-            self.under_way.put(id, &row);
+            self.call_setups.put(id, &row);
             let start = self.start_service(id, Arc::new(row));
             self.held.extend(start);
         }
@@ -366,7 +366,7 @@ impl Tunnel {
             false => Why::OnwardSilent,
         };
         self.end.reason = reason::of(why, relayed_avps::describe_tunnel_close(closed));
-        for row in self.unsaid.iter().filter_map(|id| self.waiting.get(id)) {
+        for row in self.queued_calls.iter().filter_map(|id| self.waiting.get(id)) {
             match SessionKind::of(row) {
                 SessionKind::Switched(SwitchedCallLeg::Outbound(&caller)) => {
                     let reason = self.end.reason.clone();

@@ -65,7 +65,7 @@ impl PendingCallSetups {
 impl Tunnel {
     /// Sets whether the ICRPs of new calls are held back. Call it before each input.
     pub fn hold_calls(&mut self, holds: bool) {
-        self.under_way.holds_calls = holds;
+        self.call_setups.holds_calls = holds;
     }
 
     /// Returns whether a proposal, a call setup or a PPP negotiation is in progress that a new owner would
@@ -75,7 +75,7 @@ impl Tunnel {
             answered,
             negotiating,
             ..
-        } = &self.under_way;
+        } = &self.call_setups;
         !self.proposals.is_empty() || !answered.is_empty() || !negotiating.is_empty()
     }
 
@@ -85,10 +85,10 @@ impl Tunnel {
         let Some(session) = self.call_answered_by(datagram) else {
             return false;
         };
-        if self.under_way.holds_calls && !repeated {
+        if self.call_setups.holds_calls && !repeated {
             return true;
         }
-        self.under_way.answered.insert(session);
+        self.call_setups.answered.insert(session);
         false
     }
 

@@ -37,44 +37,47 @@ pub(super) struct RefusedChange {
     /// The revision of the refused change.
     revision: u64,
     refusal: Refusal,
-    take_life_at: Duration,
+    renew_at: Duration,
 }
 
 impl Tunnel {
     pub(super) fn on_refused(&mut self, now: Now, revision: u64, refusal: Refusal) {
         // All changes that follow a refused change are refused too.
-        if self.interruption.is_some() {
+        if self.refused_change.is_some() {
             return;
         }
         // A revision gap means that the previous change was lost with a leader that died.
-        let goes_on = refusal.session().is_some() || matches!(refusal, Refusal::RevisionGap { .. });
-        if !goes_on {
+        let survives = refusal.session().is_some() || matches!(refusal, Refusal::RevisionGap { .. });
+        if !survives {
             return self.commands.push_back(Command::Rebirth(refusal.to_string()));
         }
-        self.interruption = Some(RefusedChange {
+        self.refused_change = Some(RefusedChange {
             revision,
             refusal,
-            take_life_at: now.monotonic + GENERATION_RETRY_INTERVAL,
+            renew_at: now.monotonic + GENERATION_RETRY_INTERVAL,
         });
         self.commands.push_back(Command::TakeLife);
     }
 
-    /// Resumes under the new generation `life`, given the table's current rows. No other actor may have
+    /// Resumes under the new generation `generation`, given the table's current rows. No other actor may have
     /// changed the tunnel since this instance started.
-    pub fn take_life(&mut self, now: Now, life: Life, row: &TunnelRow, sessions: &[Arc<SessionRow>]) {
-        self.life = life;
+    pub fn take_life(&mut self, now: Now, generation: Life, row: &TunnelRow, sessions: &[Arc<SessionRow>]) {
+        self.generation = generation;
         self.release(now, row.revision);
         // A resubmitted copy of the refused change may have been accepted after all.
-        let refused = self.interruption.take().filter(|it| it.revision > row.revision);
-        if let Some(refusal) = refused.map(|it| it.refusal)
+        let refused = self
+            .refused_change
+            .take()
+            .filter(|change| change.revision > row.revision);
+        if let Some(refusal) = refused.map(|change| change.refusal)
             && let Some(session) = refusal.session()
         {
             let row = sessions.iter().find(|row| row.id() == Some(session));
             self.roll_back_session(now, session, refusal, row);
         }
-        for under_way in self.proposals.renew(now.monotonic) {
-            Arc::make_mut(&mut under_way.change).life = life.get();
-            self.commands.push_back(extensions::resubmit(under_way));
+        for in_flight in self.proposals.renew(now.monotonic) {
+            Arc::make_mut(&mut in_flight.change).life = generation.get();
+            self.commands.push_back(extensions::resubmit(in_flight));
         }
         self.process_pending(now);
     }
@@ -97,9 +100,9 @@ impl Tunnel {
         let row = row.filter(|row| row.state() == SessionState::Connected).cloned();
         match &row {
             Some(row) => {
-                self.under_way.adopt(session, row);
+                self.call_setups.adopt(session, row);
                 self.pseudowires.adopt(session, row);
-                self.beginning_anew.insert(session);
+                self.restarting.insert(session);
             }
             None => {
                 let text = "cannot store the session";
@@ -129,35 +132,35 @@ impl Tunnel {
     /// session (`unknown`), its removal is dropped too. Returns the user name in the last removed row.
     fn discard_pending_changes(&mut self, now: Now, session: SessionId, unknown: bool) -> Vec<u8> {
         let mut user = Vec::new();
-        let mut stays = |change: &SessionChange| {
-            let goes = change.id() == Some(session) && (change.is_put() || unknown);
-            if goes && let Some(session_change::Change::Put(put)) = &change.change {
+        let mut keep = |change: &SessionChange| {
+            let discard = change.id() == Some(session) && (change.is_put() || unknown);
+            if discard && let Some(session_change::Change::Put(put)) = &change.change {
                 let named = put.row.as_ref().and_then(SessionRow::user);
                 user = named.map_or_else(|| std::mem::take(&mut user), <[u8]>::to_vec);
             }
-            !goes
+            !discard
         };
         let is_of_other = |change: &ExtensionChange| change.session() != Some(session);
-        let goes_on = |effect: &Command| {
+        let survives = |effect: &Command| {
             !matches!(effect, Command::SessionAccepted { session: whose, .. }
                 | Command::StartSession { session: whose, .. } if *whose == session)
         };
-        for under_way in self.proposals.renew(now.monotonic) {
-            Arc::make_mut(&mut under_way.change).sessions.retain(&mut stays);
-            under_way.on_accept.effects.retain(goes_on);
-            under_way.on_accept.extensions.retain(is_of_other);
+        for in_flight in self.proposals.renew(now.monotonic) {
+            Arc::make_mut(&mut in_flight.change).sessions.retain(&mut keep);
+            in_flight.on_accept.effects.retain(survives);
+            in_flight.on_accept.extensions.retain(is_of_other);
         }
-        self.changes.retain(stays);
+        self.changes.retain(keep);
         self.extension_changes.retain(is_of_other);
-        self.held.retain(goes_on);
+        self.held.retain(survives);
         user
     }
 
     /// Resubmits overdue proposals, or the pending request for a new generation.
     pub(super) fn resubmit_overdue(&mut self, now: Now) {
-        match &mut self.interruption {
-            Some(it) if it.take_life_at <= now.monotonic => {
-                it.take_life_at = now.monotonic + GENERATION_RETRY_INTERVAL;
+        match &mut self.refused_change {
+            Some(change) if change.renew_at <= now.monotonic => {
+                change.renew_at = now.monotonic + GENERATION_RETRY_INTERVAL;
                 self.commands.push_back(Command::TakeLife);
             }
             Some(_) => {}
@@ -171,8 +174,8 @@ impl Tunnel {
 
     /// Returns when [`Self::resubmit_overdue`] must be called next.
     pub(super) fn next_resubmit_at(&self) -> Option<Duration> {
-        match &self.interruption {
-            Some(it) => Some(it.take_life_at),
+        match &self.refused_change {
+            Some(change) => Some(change.renew_at),
             None => self.proposals.poll_timeout(),
         }
     }
@@ -220,7 +223,7 @@ mod tests {
 
     /// A tunnel that has proposed the first rows of calls, each in a change of its own.
     fn with_calls(calls: &[u16]) -> Tunnel {
-        let birth = RestoreParams {
+        let params = RestoreParams {
             v3: None,
             row: &row(1),
             sessions: &[],
@@ -229,7 +232,7 @@ mod tests {
             accounting_prefix: 1,
             max_sessions: 100,
         };
-        let mut tunnel = Tunnel::born(NOW, Settings::default(), &birth);
+        let mut tunnel = Tunnel::born(NOW, Settings::default(), &params);
         for call in calls {
             tunnel.sessions.insert(id(*call));
             tunnel.changes.push_back(put(self::call(*call), None));
@@ -300,8 +303,8 @@ mod tests {
         tunnel.handle_timeout(later);
         let commands = drain(&mut tunnel);
         assert!(proposed(&commands).is_empty());
-        let asks = |command: &&Command| matches!(command, Command::TakeLife);
-        assert_eq!(commands.iter().filter(asks).count(), 1);
+        let is_renewal = |command: &&Command| matches!(command, Command::TakeLife);
+        assert_eq!(commands.iter().filter(is_renewal).count(), 1);
     }
 
     #[test]

@@ -42,36 +42,37 @@ pub struct RestoreParams<'a> {
 impl Tunnel {
     /// Starts a tunnel from its row. Unacknowledged messages are sent and connected sessions are started
     /// immediately.
-    pub fn born(now: Now, settings: Settings, birth: &RestoreParams<'_>) -> Self {
-        let id = birth.row.id().expect("a row in the table has a tunnel id");
-        rows::prefetch(birth.sessions.iter());
-        let mut connection = l2tpv3::restore(now, settings, birth);
+    pub fn born(now: Now, settings: Settings, params: &RestoreParams<'_>) -> Self {
+        let id = params.row.id().expect("a row in the table has a tunnel id");
+        rows::prefetch(params.sessions.iter());
+        let mut connection = l2tpv3::restore(now, settings, params);
         connection.report_outgoing_calls();
-        let (purpose, dialling) = match birth.row.initiator() {
+        let (purpose, dialling) = match params.row.initiator() {
             Initiator::Peer => (TunnelPurpose::Access, None),
-            Initiator::Local if ethernet::is_static(birth.row) => {
-                (TunnelPurpose::Static, Some(OutboundTunnelState::new(birth.row)))
+            Initiator::Local if ethernet::is_static(params.row) => {
+                (TunnelPurpose::Static, Some(OutboundTunnelState::new(params.row)))
             }
-            Initiator::Local if birth.row.is_v3() && birth.row.profile.starts_with(ethernet::PREFIX) => {
-                (TunnelPurpose::Ethernet, Some(OutboundTunnelState::new(birth.row)))
-            }
+            Initiator::Local if params.row.is_v3() && params.row.profile.starts_with(ethernet::PREFIX) => (
+                TunnelPurpose::Ethernet,
+                Some(OutboundTunnelState::new(params.row)),
+            ),
             Initiator::Local => (
                 TunnelPurpose::Switching,
-                Some(OutboundTunnelState::new(birth.row)),
+                Some(OutboundTunnelState::new(params.row)),
             ),
         };
         let mut tunnel = Self {
             id,
-            life: birth.life,
+            generation: params.life,
             proposed: connection.progress(),
             connection,
             gap: SequenceGapDetector::new(now.monotonic),
             catch_up_until: None,
-            state: birth.row.state(),
-            deadline_ms: birth.row.deadline_ms,
-            proposals: PendingProposals::new(birth.row.revision),
-            interruption: None,
-            beginning_anew: BTreeSet::new(),
+            state: params.row.state(),
+            deadline_ms: params.row.deadline_ms,
+            proposals: PendingProposals::new(params.row.revision),
+            refused_change: None,
+            restarting: BTreeSet::new(),
             changes: VecDeque::new(),
             extensions: ExtensionLists::new(),
             extension_changes: Vec::new(),
@@ -79,19 +80,19 @@ impl Tunnel {
             after_occn: BTreeMap::new(),
             waiting: BTreeMap::new(),
             sessions: BTreeSet::new(),
-            under_way: PendingCallSetups::default(),
+            call_setups: PendingCallSetups::default(),
             pseudowires: V3SessionStates::default(),
-            resting: BTreeMap::new(),
+            held_down: BTreeMap::new(),
             // A closed tunnel past its deadline must send nothing, because its LAC may have restarted and
             // forgotten the tunnel.
-            abandoned: birth.row.state() == TunnelState::Closed && birth.row.deadline_ms <= now.table_ms,
-            heard: false,
-            max_sessions: birth.max_sessions,
-            entropy: SeededRng::new(birth.seed),
-            accounting_prefix: birth.accounting_prefix,
+            abandoned: params.row.state() == TunnelState::Closed && params.row.deadline_ms <= now.table_ms,
+            stop_acked: false,
+            max_sessions: params.max_sessions,
+            entropy: SeededRng::new(params.seed),
+            accounting_prefix: params.accounting_prefix,
             removal_at: None,
             calls_refused: None,
-            next_to_send: birth.row.ns as u16,
+            next_to_send: params.row.ns as u16,
             end: SessionEndCause {
                 terminate_cause: terminate_cause::LOST_CARRIER,
                 reason: Reason::default(),
@@ -105,13 +106,13 @@ impl Tunnel {
             circuit_names: BTreeMap::new(),
             site_calls: BTreeMap::new(),
             idle_until: None,
-            unsaid: BTreeSet::new(),
+            queued_calls: BTreeSet::new(),
             ending: BTreeMap::new(),
             refusals: BTreeMap::new(),
             close_reason: None,
             commands: VecDeque::new(),
         };
-        tunnel.adopt_sessions(birth.sessions);
+        tunnel.adopt_sessions(params.sessions);
         tunnel.clear_unanswered_calls(now);
         tunnel.schedule_removal(now);
         tunnel.process_pending(now);
@@ -122,7 +123,7 @@ impl Tunnel {
         for row in sessions {
             let session = row.id().expect("a row in the table has a session id");
             self.sessions.insert(session);
-            self.under_way.adopt(session, row);
+            self.call_setups.adopt(session, row);
             self.pseudowires.adopt(session, row);
             self.circuit_names
                 .extend(row.ethernet().map(|circuit| (circuit.name, session)));

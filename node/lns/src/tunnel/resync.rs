@@ -25,8 +25,8 @@ use crate::{Now, terminate_cause};
 impl Tunnel {
     /// Sets the latest period in which a member may have discarded messages. See
     /// [`crate::ride_through::gap::SequenceGapDetector::set_doubt`].
-    pub fn set_doubt(&mut self, doubt: Option<Range<Duration>>) {
-        self.gap.set_doubt(doubt);
+    pub fn set_doubt(&mut self, gap_window: Option<Range<Duration>>) {
+        self.gap.set_doubt(gap_window);
     }
 
     /// Catches up with the peer's Nr after a table recovery, because the row may lack messages that the peer

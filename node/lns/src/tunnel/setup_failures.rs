@@ -66,7 +66,7 @@ impl Tunnel {
     /// tunnel without a CDN, and the tunnel's reason would replace the real one. The removals must fit into
     /// the change that closes the tunnel.
     pub(super) fn failed_logins(&self, end: &CloseReason) -> Vec<SessionChange> {
-        if !matches!(end, CloseReason::Peer(_)) || self.interruption.is_some() {
+        if !matches!(end, CloseReason::Peer(_)) || self.refused_change.is_some() {
             return Vec::new();
         }
         let removal = |session: &SessionId| {

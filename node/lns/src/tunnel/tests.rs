@@ -27,7 +27,7 @@ fn row(state: TunnelState) -> TunnelRow {
 }
 
 fn restore_tunnel(row: &TunnelRow) -> Tunnel {
-    let birth = RestoreParams {
+    let params = RestoreParams {
         v3: None,
         row,
         sessions: &[],
@@ -36,7 +36,7 @@ fn restore_tunnel(row: &TunnelRow) -> Tunnel {
         accounting_prefix: 1,
         max_sessions: 65_535,
     };
-    let mut tunnel = Tunnel::born(NOW, Settings::default(), &birth);
+    let mut tunnel = Tunnel::born(NOW, Settings::default(), &params);
     drain(&mut tunnel);
     tunnel
 }
@@ -66,7 +66,10 @@ fn commands_wait_until_all_parts_of_a_split_change_are_accepted() {
         .collect();
     assert_eq!(sizes, [(2, SESSION_CHANGES_MAX), (3, 1)]);
     tunnel.handle_verdict(NOW, 2, None);
-    assert!(drain(&mut tunnel).is_empty(), "a part alone sets nothing free");
+    assert!(
+        drain(&mut tunnel).is_empty(),
+        "a partial commit releases no output"
+    );
     tunnel.handle_verdict(NOW, 3, None);
     let freed = drain(&mut tunnel);
     assert!(matches!(freed[..], [Command::StopSession(id)] if id == session(5)));
@@ -81,7 +84,7 @@ fn closed_tunnel_past_its_deadline_is_removed_without_retransmitting() {
         ns: 1,
         octets: vec![0; 12],
     });
-    let birth = RestoreParams {
+    let params = RestoreParams {
         v3: None,
         row: &over,
         sessions: &[],
@@ -90,7 +93,7 @@ fn closed_tunnel_past_its_deadline_is_removed_without_retransmitting() {
         accounting_prefix: 1,
         max_sessions: 1,
     };
-    let mut tunnel = Tunnel::born(NOW, Settings::default(), &birth);
+    let mut tunnel = Tunnel::born(NOW, Settings::default(), &params);
     assert!(drain(&mut tunnel).is_empty());
     tunnel.handle_timeout(NOW);
     assert!(matches!(drain(&mut tunnel)[..], [Command::ProposeRemoval]));
@@ -108,7 +111,7 @@ fn recently_freed_session_id_is_not_allocated() {
         ..NOW
     };
     tunnel.handle_timeout(later);
-    assert!(tunnel.resting.is_empty());
+    assert!(tunnel.held_down.is_empty());
 }
 
 #[test]
@@ -163,7 +166,7 @@ fn ppp_starts_when_the_occn_is_sent() {
     let starts = |commands: Vec<Command>| {
         commands
             .iter()
-            .any(|it| matches!(it, Command::StartSession { .. }))
+            .any(|command| matches!(command, Command::StartSession { .. }))
     };
     assert!(!starts(deliver(&mut tunnel, [1, 1], &ocrq)));
     assert!(starts(deliver(&mut tunnel, [2, 2], &[])));

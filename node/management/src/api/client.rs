@@ -97,10 +97,10 @@ impl Client {
     }
 
     /// Waits until the node exits and thereby closes the connection. Returns `false` if the timeout
-    /// `patience` expires first.
-    pub fn wait_for_end(&mut self, patience: Duration) -> bool {
+    /// `timeout` expires first.
+    pub fn wait_for_end(&mut self, timeout: Duration) -> bool {
         // Without a timeout the read could block forever, so report that the node has not exited.
-        if self.reader.get_ref().set_read_timeout(Some(patience)).is_err() {
+        if self.reader.get_ref().set_read_timeout(Some(timeout)).is_err() {
             return false;
         }
         match self.reader.fill_buf() {

@@ -158,24 +158,25 @@ impl Measurement {
     pub fn sum(periods: &[Self]) -> Self {
         let total = |of: fn(&Self) -> u64| periods.iter().map(of).fold(0, u64::saturating_add);
         let highest = |of: fn(&Self) -> Option<u64>| periods.iter().filter_map(of).max();
-        let replies = total(|it| it.replies);
-        let latency_sum_us = total(|it| it.latency_mean_us.unwrap_or(0).saturating_mul(it.replies));
+        let replies = total(|period| period.replies);
+        let latency_sum_us =
+            total(|period| period.latency_mean_us.unwrap_or(0).saturating_mul(period.replies));
         Self {
-            from_unix_s: periods.first().map_or(0, |it| it.from_unix_s),
-            seconds: total(|it| it.seconds),
-            probes: total(|it| it.probes),
-            lost: total(|it| it.lost),
+            from_unix_s: periods.first().map_or(0, |period| period.from_unix_s),
+            seconds: total(|period| period.seconds),
+            probes: total(|period| period.probes),
+            lost: total(|period| period.lost),
             replies,
-            latency_min_us: periods.iter().filter_map(|it| it.latency_min_us).min(),
+            latency_min_us: periods.iter().filter_map(|period| period.latency_min_us).min(),
             latency_mean_us: latency_sum_us.checked_div(replies),
-            latency_max_us: highest(|it| it.latency_max_us),
-            down_bytes: total(|it| it.down_bytes),
-            up_bytes: total(|it| it.up_bytes),
-            down_drops: total(|it| it.down_drops),
-            up_drops: total(|it| it.up_drops),
-            echoes: periods.last().and_then(|it| it.echoes),
-            lines: highest(|it| it.lines),
-            lossy_lines: highest(|it| it.lossy_lines),
+            latency_max_us: highest(|period| period.latency_max_us),
+            down_bytes: total(|period| period.down_bytes),
+            up_bytes: total(|period| period.up_bytes),
+            down_drops: total(|period| period.down_drops),
+            up_drops: total(|period| period.up_drops),
+            echoes: periods.last().and_then(|period| period.echoes),
+            lines: highest(|period| period.lines),
+            lossy_lines: highest(|period| period.lossy_lines),
         }
     }
 

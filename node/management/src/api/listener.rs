@@ -75,11 +75,11 @@ impl Listener {
                 source,
             }
         };
-        if let Some(folder) = path.parent().filter(|folder| !folder.exists()) {
-            fs::create_dir_all(folder).map_err(failed("create the directory for"))?;
+        if let Some(dir) = path.parent().filter(|dir| !dir.exists()) {
+            fs::create_dir_all(dir).map_err(failed("create the directory for"))?;
             // If the group may open the socket, it also needs access to the directory.
-            let folder_mode = if mode & 0o060 == 0 { 0o700 } else { 0o750 };
-            fs::set_permissions(folder, fs::Permissions::from_mode(folder_mode))
+            let dir_mode = if mode & 0o060 == 0 { 0o700 } else { 0o750 };
+            fs::set_permissions(dir, fs::Permissions::from_mode(dir_mode))
                 .map_err(failed("set the mode of the directory for"))?;
         }
         remove_stale(path)?;
@@ -110,11 +110,11 @@ impl Listener {
             source,
         };
         let gid = group_id(group)?;
-        if let Some(folder) = self.path.parent() {
-            let file = fs::metadata(folder).map_err(failed)?;
+        if let Some(dir) = self.path.parent() {
+            let file = fs::metadata(dir).map_err(failed)?;
             let closed = file.mode() & 0o051 == 0o050 && file.gid() == nix::unistd::getegid().as_raw();
             if closed && file.gid() != gid {
-                chown(folder, None, Some(gid)).map_err(failed)?;
+                chown(dir, None, Some(gid)).map_err(failed)?;
             }
         }
         chown(&self.path, None, Some(gid)).map_err(failed)
@@ -177,13 +177,13 @@ mod tests {
     use super::*;
 
     fn temp_dir() -> tempfile::TempDir {
-        tempfile::tempdir().expect("a temporary folder")
+        tempfile::tempdir().expect("a temporary directory")
     }
 
     #[test]
     fn socket_has_the_given_mode_and_is_removed_on_drop() {
-        let folder = temp_dir();
-        let path = folder.path().join("run/h.sock");
+        let dir = temp_dir();
+        let path = dir.path().join("run/h.sock");
         for mode in [0o600, 0o660] {
             let listener = Listener::bind(&path, mode).expect("bound");
             assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o7777, mode);
@@ -194,8 +194,8 @@ mod tests {
 
     #[test]
     fn group_change_applies_to_the_socket_and_its_directory() {
-        let folder = temp_dir();
-        let path = folder.path().join("run/h.sock");
+        let dir = temp_dir();
+        let path = dir.path().join("run/h.sock");
         let listener = Listener::bind(&path, 0o660).expect("bound");
         let own = nix::unistd::getegid();
         // Root can choose any group, and other users only their own.
@@ -204,7 +204,7 @@ mod tests {
         } else {
             own
         };
-        let group = Group::from_gid(gid).expect("read").expect("everybody has one");
+        let group = Group::from_gid(gid).expect("read").expect("the group exists");
         listener.give_to(&group.name).expect("given");
         for path in [path.as_path(), path.parent().expect("a folder")] {
             assert_eq!(
@@ -222,20 +222,20 @@ mod tests {
 
     #[test]
     fn stale_socket_is_replaced_but_an_active_one_is_not() {
-        let folder = temp_dir();
-        let path = folder.path().join("h.sock");
+        let dir = temp_dir();
+        let path = dir.path().join("h.sock");
         drop(UnixListener::bind(&path).expect("bound"));
         assert!(path.exists(), "a killed daemon leaves its socket");
-        let living = Listener::bind(&path, 0o600).expect("the stale one is removed");
+        let live = Listener::bind(&path, 0o600).expect("the stale one is removed");
         assert!(matches!(Listener::bind(&path, 0o600), Err(BindError::InUse(_))));
         assert!(path.exists());
-        drop(living);
+        drop(live);
     }
 
     #[test]
     fn regular_file_at_the_socket_path_is_not_deleted() {
-        let folder = temp_dir();
-        let path = folder.path().join("h.sock");
+        let dir = temp_dir();
+        let path = dir.path().join("h.sock");
         fs::write(&path, "precious").unwrap();
         let error = Listener::bind(&path, 0o600).expect_err("not a socket");
         assert!(error.to_string().contains("h.sock"), "{error}");
@@ -244,8 +244,8 @@ mod tests {
 
     #[test]
     fn drop_does_not_remove_the_socket_of_a_newer_listener() {
-        let folder = temp_dir();
-        let path = folder.path().join("h.sock");
+        let dir = temp_dir();
+        let path = dir.path().join("h.sock");
         let old = Listener::bind(&path, 0o600).expect("bound");
         fs::remove_file(&path).unwrap();
         let new = Listener::bind(&path, 0o600).expect("bound");

@@ -73,11 +73,11 @@ pub trait ApiBackend: Send + Sync + 'static {
         limit: usize,
     ) -> impl Future<Output = Result<Page<SessionInfo>, ApiError>> + Send;
 
-    /// Returns the sessions that match the search text `who`.
-    fn find(&self, who: &str) -> impl Future<Output = Result<Vec<SessionInfo>, ApiError>> + Send;
+    /// Returns the sessions that match the search text `query`.
+    fn find(&self, query: &str) -> impl Future<Output = Result<Vec<SessionInfo>, ApiError>> + Send;
 
-    /// Returns the `holdfast why` report for the subscribers that match the search text `who`.
-    fn why(&self, who: &str, all: bool) -> impl Future<Output = Result<WhyReport, ApiError>> + Send;
+    /// Returns the `holdfast why` report for the subscribers that match the search text `query`.
+    fn why(&self, query: &str, all: bool) -> impl Future<Output = Result<WhyReport, ApiError>> + Send;
 
     /// Returns the subscribers that held an address at a given time.
     fn holder(
@@ -96,11 +96,11 @@ pub trait ApiBackend: Send + Sync + 'static {
     /// Lists all LACs that have a tunnel.
     fn lacs(&self) -> impl Future<Output = Result<Vec<LacInfo>, ApiError>> + Send;
 
-    /// Traces the subscribers that match `who` for the duration `time`, optionally including their data
+    /// Traces the subscribers that match `query` for the duration `time`, optionally including their data
     /// packets.
     fn trace(
         &self,
-        who: &str,
+        query: &str,
         time: Duration,
         with_packets: bool,
     ) -> impl Future<Output = Result<mpsc::Receiver<TraceLine>, ApiError>> + Send;
@@ -158,7 +158,7 @@ pub async fn serve<B: ApiBackend>(
     metrics: Arc<Metrics>,
 ) -> io::Result<()> {
     let socket = UnixListener::from_std(listener.try_clone_socket()?)?;
-    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     metrics.set_limit(Limit::ApiConnections, MAX_CONNECTIONS as u64);
     loop {
         let stream = match socket.accept().await {
@@ -170,25 +170,25 @@ pub async fn serve<B: ApiBackend>(
                 continue;
             }
         };
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             metrics.hit(Limit::ApiConnections);
             tokio::spawn(refuse_connection(stream));
             continue;
         };
         metrics.set_current(
             Limit::ApiConnections,
-            (MAX_CONNECTIONS - places.available_permits()) as u64,
+            (MAX_CONNECTIONS - permits.available_permits()) as u64,
         );
-        let (backend, metrics, places) = (Arc::clone(&backend), Arc::clone(&metrics), Arc::clone(&places));
+        let (backend, metrics, permits) = (Arc::clone(&backend), Arc::clone(&metrics), Arc::clone(&permits));
         tokio::spawn(async move {
             // Clients often disconnect early, for example with `| head`.
             if let Err(error) = handle_connection(stream, &*backend).await {
                 tracing::debug!(target: LOG_TARGET, %error, "a connection on the control socket ended early");
             }
-            drop(place);
+            drop(permit);
             metrics.set_current(
                 Limit::ApiConnections,
-                (MAX_CONNECTIONS - places.available_permits()) as u64,
+                (MAX_CONNECTIONS - permits.available_permits()) as u64,
             );
         });
     }
@@ -213,11 +213,11 @@ async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io
     let mut reader = BufReader::new(reader);
     let mut writer = ReplyWriter::new(writer);
     let mut line = Vec::new();
-    let mut patience = CLIENT_TIMEOUT;
+    let mut time_limit = CLIENT_TIMEOUT;
     loop {
         line.clear();
         let mut limited = (&mut reader).take(MAX_REQUEST);
-        if timeout(patience, limited.read_until(b'\n', &mut line)).await?? == 0 {
+        if timeout(time_limit, limited.read_until(b'\n', &mut line)).await?? == 0 {
             return Ok(());
         }
         let oversized = line.len() as u64 == MAX_REQUEST && !line.ends_with(b"\n");
@@ -225,7 +225,7 @@ async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io
             Ok(request) => {
                 audit::log_request(operator, &request);
                 if matches!(request, Request::Shutdown { .. }) {
-                    patience = SHUTDOWN_CLIENT_TIMEOUT;
+                    time_limit = SHUTDOWN_CLIENT_TIMEOUT;
                 }
                 handle_request(request, backend, &mut writer).await?
             }

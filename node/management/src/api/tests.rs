@@ -101,12 +101,12 @@ impl ApiBackend for FakeBackend {
         })
     }
 
-    async fn find(&self, who: &str) -> Result<Vec<SessionInfo>, ApiError> {
-        Err(ApiError::new(ErrorCode::NotFound, who))
+    async fn find(&self, query: &str) -> Result<Vec<SessionInfo>, ApiError> {
+        Err(ApiError::new(ErrorCode::NotFound, query))
     }
 
-    async fn why(&self, who: &str, _: bool) -> Result<WhyReport, ApiError> {
-        Err(ApiError::new(ErrorCode::NotFound, who))
+    async fn why(&self, query: &str, _: bool) -> Result<WhyReport, ApiError> {
+        Err(ApiError::new(ErrorCode::NotFound, query))
     }
 
     async fn trace(&self, _: &str, _: Duration, _: bool) -> Result<mpsc::Receiver<TraceLine>, ApiError> {
@@ -154,15 +154,15 @@ impl ApiBackend for FakeBackend {
 
 /// A server that runs on its own thread until it is dropped.
 struct TestServer {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     metrics: Arc<Metrics>,
     runtime: Option<tokio::runtime::Runtime>,
 }
 
 impl TestServer {
     fn start() -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let listener = Listener::bind(&folder.path().join("h.sock"), 0o600).expect("bound");
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let listener = Listener::bind(&dir.path().join("h.sock"), 0o600).expect("bound");
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -172,14 +172,14 @@ impl TestServer {
         let counted = Arc::clone(&metrics);
         runtime.spawn(async move { serve(&listener, Arc::new(FakeBackend), counted).await });
         Self {
-            folder,
+            dir,
             metrics,
             runtime: Some(runtime),
         }
     }
 
     fn path(&self) -> PathBuf {
-        self.folder.path().join("h.sock")
+        self.dir.path().join("h.sock")
     }
 
     fn client(&self) -> Client {
@@ -343,15 +343,15 @@ fn client_detects_shutdown_when_the_connection_closes() {
             sessions: SESSIONS.into()
         }]
     );
-    assert!(!client.wait_for_end(Duration::from_millis(50)), "still there");
+    assert!(!client.wait_for_end(Duration::from_millis(50)), "still running");
     server.stop();
     assert!(client.wait_for_end(Duration::from_secs(5)));
 }
 
 #[test]
 fn missing_or_stale_socket_reports_that_no_daemon_runs() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let path = folder.path().join("h.sock");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = dir.path().join("h.sock");
     let error = Client::connect(&path).expect_err("no socket");
     assert!(
         error.to_string().contains("h.sock") && error.to_string().contains("holdfast run"),

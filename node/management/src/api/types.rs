@@ -319,22 +319,22 @@ impl FromStr for TunnelOrSessionId {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let mistake = || {
+        let invalid = || {
             format!(
                 "\"{text}\" is neither TUNNEL nor TUNNEL/SESSION, such as 4711 or 4711/23 (IDs from 1 to \
                  65535); to disconnect the sessions of a LAC, use --lac NAME"
             )
         };
-        let number = |text: &str| text.parse::<u16>().map_err(|_| mistake());
+        let number = |text: &str| text.parse::<u16>().map_err(|_| invalid());
         let (tunnel, session) = match text.split_once('/') {
             Some((tunnel, session)) => (tunnel, Some(session)),
             None => (text, None),
         };
-        let tunnel = TunnelId::new(number(tunnel)?).ok_or_else(mistake)?;
+        let tunnel = TunnelId::new(number(tunnel)?).ok_or_else(invalid)?;
         match session {
             None => Ok(Self::Tunnel(tunnel)),
             Some(session) => {
-                let session = SessionId::new(number(session)?).ok_or_else(mistake)?;
+                let session = SessionId::new(number(session)?).ok_or_else(invalid)?;
                 Ok(Self::Session(tunnel, session))
             }
         }

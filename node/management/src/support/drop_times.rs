@@ -50,8 +50,8 @@ impl SessionDropSamples {
     }
 
     /// Removes the sessions that have ended.
-    pub fn retain(&self, is_there: impl Fn(SessionIds) -> bool) {
-        self.0.retain(|session, _| is_there(*session));
+    pub fn retain(&self, exists: impl Fn(SessionIds) -> bool) {
+        self.0.retain(|session, _| exists(*session));
     }
 }
 

@@ -278,7 +278,7 @@ pub(super) fn fold(text: &[u8]) -> Vec<u8> {
 
 fn contains(text: &[u8], part: &[u8]) -> bool {
     // Comparing the first byte separately rules out most positions much faster.
-    let fits = |there: &[u8]| there[0].eq_ignore_ascii_case(&part[0]) && there.eq_ignore_ascii_case(part);
+    let fits = |window: &[u8]| window[0].eq_ignore_ascii_case(&part[0]) && window.eq_ignore_ascii_case(part);
     !part.is_empty() && text.windows(part.len()).any(fits)
 }
 
@@ -304,15 +304,16 @@ pub(super) fn phone_digits(text: &[u8]) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn matches(who: &str, call: &SearchableCallFields<'_>) -> Option<MatchQuality> {
-        who.parse::<SubscriberQuery>()
+    fn matches(query: &str, call: &SearchableCallFields<'_>) -> Option<MatchQuality> {
+        query
+            .parse::<SubscriberQuery>()
             .expect("a search text")
             .matches(call)
     }
 
-    fn match_user(who: &str, user: &[u8]) -> Option<MatchQuality> {
+    fn match_user(query: &str, user: &[u8]) -> Option<MatchQuality> {
         matches(
-            who,
+            query,
             &SearchableCallFields {
                 user,
                 ..SearchableCallFields::default()
@@ -339,20 +340,20 @@ mod tests {
 
     #[test]
     fn phone_number_matches_in_any_notation() {
-        let of_line = |who: &str, number: &str| {
+        let of_line = |query: &str, number: &str| {
             let line = AccessLineIds {
                 calling_number: number.as_bytes(),
                 ..AccessLineIds::default()
             };
             matches(
-                who,
+                query,
                 &SearchableCallFields {
                     line,
                     ..SearchableCallFields::default()
                 },
             )
         };
-        for who in [
+        for query in [
             "03012345",
             "030 12345",
             "030/12345",
@@ -360,9 +361,15 @@ mod tests {
             "004930 12345",
             "(030) 12345",
         ] {
-            assert!(of_line(who, "03012345") >= Some(MatchQuality::Number), "{who}");
-            assert!(of_line(who, "+493012345") >= Some(MatchQuality::Number), "{who}");
-            assert_eq!(of_line(who, "03012346"), None, "{who}");
+            assert!(
+                of_line(query, "03012345") >= Some(MatchQuality::Number),
+                "{query}"
+            );
+            assert!(
+                of_line(query, "+493012345") >= Some(MatchQuality::Number),
+                "{query}"
+            );
+            assert_eq!(of_line(query, "03012346"), None, "{query}");
         }
         assert_eq!(of_line("2345", "03012345"), Some(MatchQuality::Part));
     }

@@ -32,7 +32,7 @@ impl TracedControlMessage {
             datagram: datagram.to_vec(),
             ..Self::default()
         };
-        let mut said = Vec::new();
+        let mut parts = Vec::new();
         let mut name = None;
         let mut at = CONTROL_HEADER_LEN;
         while let Some([first, second, vendor @ .., high, low]) = datagram.get(at..at + AVP_HEADER) {
@@ -67,13 +67,13 @@ impl TracedControlMessage {
                     attribute::HOST_NAME => call.host_name = value.to_vec(),
                     _ => {}
                 }
-                said.extend(describe_avp(number, value));
+                parts.extend(describe_avp(number, value));
             }
             at += length;
         }
-        call.text = name.map(|name| match said.is_empty() {
+        call.text = name.map(|name| match parts.is_empty() {
             true => name,
-            false => format!("{name}: {}", said.join(", ")),
+            false => format!("{name}: {}", parts.join(", ")),
         });
         call
     }
@@ -172,8 +172,8 @@ mod tests {
         let call = TracedControlMessage::read(&message);
         assert_eq!(call.text.as_deref(), Some("ICRQ: from 030123"));
         assert_eq!(call.calling_number, b"030123");
-        let told = String::from_utf8_lossy(&call.datagram).into_owned();
-        assert!(!told.contains("secret") && !told.contains("hidden") && told.contains("030123"));
+        let traced = String::from_utf8_lossy(&call.datagram).into_owned();
+        assert!(!traced.contains("secret") && !traced.contains("hidden") && traced.contains("030123"));
         assert_eq!(call.datagram.len(), message.len());
         assert_eq!(
             TracedControlMessage::read(&message[..CONTROL_HEADER_LEN]).text,
@@ -186,8 +186,8 @@ mod tests {
             &avp_of(0, attribute::PROXY_AUTHEN_RESPONSE, b"secret"),
         ]
         .concat();
-        let told = String::from_utf8_lossy(&TracedControlMessage::read(&broken).datagram).into_owned();
-        assert!(!told.contains("secret") && told.contains("030123"));
+        let traced = String::from_utf8_lossy(&TracedControlMessage::read(&broken).datagram).into_owned();
+        assert!(!traced.contains("secret") && traced.contains("030123"));
     }
 
     proptest! {

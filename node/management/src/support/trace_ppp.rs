@@ -40,7 +40,7 @@ pub fn without_secrets(octets: &[u8]) -> Vec<u8> {
     else {
         return Vec::new();
     };
-    let mut told = information.to_vec();
+    let mut redacted = information.to_vec();
     let secret = match (protocol, information.first()) {
         // The password follows the user name.
         (protocol::PAP, Some(&pap_code::AUTHENTICATE_REQUEST)) => {
@@ -53,10 +53,10 @@ pub fn without_secrets(octets: &[u8]) -> Vec<u8> {
         }
         _ => 0..0,
     };
-    for octet in told.iter_mut().take(secret.end).skip(secret.start) {
+    for octet in redacted.iter_mut().take(secret.end).skip(secret.start) {
         *octet = b'*';
     }
-    frame::encode(protocol, &told)
+    frame::encode(protocol, &redacted)
 }
 
 fn describe_control_packet(name: &str, packet: &[u8], option: fn(u8, &[u8]) -> Option<String>) -> String {
@@ -78,7 +78,7 @@ fn describe_control_packet(name: &str, packet: &[u8], option: fn(u8, &[u8]) -> O
         code::RESET_ACK => "Reset-Ack",
         _ => return format!("{name} code {kind} {id}"),
     };
-    let said = match *kind {
+    let detail = match *kind {
         code::CONFIGURE_REQUEST..=code::CONFIGURE_REJECT => describe_options(data, option),
         code::TERMINATE_REQUEST if !data.is_empty() => escape_for_display(data),
         code::PROTOCOL_REJECT if data.len() >= 2 => {
@@ -86,30 +86,30 @@ fn describe_control_packet(name: &str, packet: &[u8], option: fn(u8, &[u8]) -> O
         }
         _ => String::new(),
     };
-    append_detail(format!("{name} {what} {id}"), &said)
+    append_detail(format!("{name} {what} {id}"), &detail)
 }
 
-fn append_detail(head: String, said: &str) -> String {
-    match said {
+fn append_detail(head: String, detail: &str) -> String {
+    match detail {
         "" => head,
-        said => format!("{head}: {said}"),
+        detail => format!("{head}: {detail}"),
     }
 }
 
 fn describe_options(mut data: &[u8], option: fn(u8, &[u8]) -> Option<String>) -> String {
-    let mut said = Vec::new();
+    let mut detail = Vec::new();
     while let [kind, length, rest @ ..] = data {
         let Some(value) = usize::from(*length)
             .checked_sub(2)
             .and_then(|length| rest.get(..length))
         else {
-            said.push("truncated option".to_owned());
+            detail.push("truncated option".to_owned());
             break;
         };
-        said.push(option(*kind, value).unwrap_or_else(|| format!("option {kind}")));
+        detail.push(option(*kind, value).unwrap_or_else(|| format!("option {kind}")));
         data = &rest[value.len()..];
     }
-    said.join(", ")
+    detail.join(", ")
 }
 
 fn describe_lcp_option(kind: u8, value: &[u8]) -> Option<String> {
@@ -291,27 +291,27 @@ mod tests {
 
     #[test]
     fn control_and_auth_packets_are_described_as_text() {
-        let said = |protocol, information: &[u8]| describe_frame(&frame::encode(protocol, information));
+        let detail = |protocol, information: &[u8]| describe_frame(&frame::encode(protocol, information));
         let request = [1, 7, 0, 14, 1, 4, 5, 212, 3, 5, 0xc2, 0x23, 5, 99, 2];
         assert_eq!(
-            said(protocol::LCP, &request),
+            detail(protocol::LCP, &request),
             "LCP Configure-Request 7: MRU 1492, CHAP with MD5, option 99"
         );
         assert_eq!(
-            said(protocol::IPCP, &[3, 1, 0, 10, 3, 6, 100, 64, 0, 9]),
+            detail(protocol::IPCP, &[3, 1, 0, 10, 3, 6, 100, 64, 0, 9]),
             "IPCP Configure-Nak 1: address 100.64.0.9"
         );
         assert_eq!(
-            said(protocol::PAP, b"\x01\x02\x00\x0c\x03ada\x03pw!"),
+            detail(protocol::PAP, b"\x01\x02\x00\x0c\x03ada\x03pw!"),
             "PAP Authenticate-Request 2: user ada, with a password"
         );
         assert_eq!(
-            said(protocol::PAP, b"\x03\x02\x00\x08\x03no!"),
+            detail(protocol::PAP, b"\x03\x02\x00\x08\x03no!"),
             "PAP Authenticate-Nak 2: no!"
         );
         let response = [&[2, 2, 0, 25, 16][..], &[7; 16], b"ada\x1b"].concat();
         assert_eq!(
-            said(protocol::CHAP, &response),
+            detail(protocol::CHAP, &response),
             "CHAP Response 2: user ada\\x{1b}"
         );
     }
@@ -322,18 +322,18 @@ mod tests {
         let chap = [&[2, 2, 0, 24, 16][..], b"the secret value", b"ada"].concat();
         for (protocol, packet) in [(protocol::PAP, pap), (protocol::CHAP, chap)] {
             let frame = frame::encode(protocol, &packet);
-            let told = without_secrets(&frame);
-            assert_eq!(told.len(), frame.len());
-            let has = |what: &[u8]| told.windows(what.len()).any(|part| part == what);
+            let redacted = without_secrets(&frame);
+            assert_eq!(redacted.len(), frame.len());
+            let has = |what: &[u8]| redacted.windows(what.len()).any(|part| part == what);
             assert!(has(b"ada") && has(b"******") && !has(b"secret"));
             // Invalid length fields must not reveal the secret either.
             for length in [0, 9, 200] {
                 let mut broken = packet.clone();
                 broken[4] = length;
                 let broken = frame::encode(protocol, &broken);
-                let told = [without_secrets(&broken), describe_frame(&broken).into_bytes()].concat();
+                let redacted = [without_secrets(&broken), describe_frame(&broken).into_bytes()].concat();
                 assert!(
-                    !told.windows(6).any(|part| part == b"secret"),
+                    !redacted.windows(6).any(|part| part == b"secret"),
                     "{length}: {}",
                     describe_frame(&broken)
                 );

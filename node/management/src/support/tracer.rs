@@ -44,7 +44,7 @@ impl TraceSubject {
         known.map_or_else(|| "-".to_owned(), |name| super::escape_for_display(name))
     }
 
-    fn matches(&self, who: &SubscriberQuery) -> bool {
+    fn matches(&self, query: &SubscriberQuery) -> bool {
         let [lac, own] = [self.lac_address, self.address].map(|address| address.map(IpNet::from));
         let [link, delegated] = self.prefixes.map(|prefix| prefix.map(IpNet::V6));
         let call = SearchableCallFields {
@@ -58,7 +58,7 @@ impl TraceSubject {
             lac: &self.lac,
             networks: [lac, own, link, delegated],
         };
-        who.matches(&call).is_some()
+        query.matches(&call).is_some()
     }
 }
 
@@ -73,7 +73,7 @@ pub struct RemoteTraceEvent {
 #[derive(Debug)]
 struct ActiveTrace {
     number: u64,
-    who: SubscriberQuery,
+    query: SubscriberQuery,
     until: Instant,
     /// The member that requested the trace, or `None` for an operator on this node.
     member: Option<NodeId>,
@@ -113,18 +113,18 @@ impl Tracer {
         self.is_active.load(Relaxed)
     }
 
-    /// Starts a trace of `who` for an operator on this node. Returns `None` if too many traces are active.
+    /// Starts a trace of `query` for an operator on this node. Returns `None` if too many traces are active.
     pub fn begin(
         &self,
         number: u64,
-        who: SubscriberQuery,
+        query: SubscriberQuery,
         time: Duration,
         events: mpsc::Sender<TraceEvent>,
     ) -> Option<()> {
         let until = Instant::now() + time;
         self.add_trace(ActiveTrace {
             number,
-            who,
+            query,
             until,
             member: None,
             packets: false,
@@ -139,9 +139,9 @@ impl Tracer {
         self.retain(|watch| watch.number != number);
     }
 
-    /// Starts or renews a trace of `who` for an operator on another member, which must repeat the request
+    /// Starts or renews a trace of `query` for an operator on another member, which must repeat the request
     /// periodically.
-    pub fn begin_for(&self, member: NodeId, number: u64, who: SubscriberQuery) {
+    pub fn begin_for(&self, member: NodeId, number: u64, query: SubscriberQuery) {
         let until = Instant::now() + REMOTE_TRACE_TIMEOUT;
         if let Some(watch) = lock(&self.watches)
             .iter_mut()
@@ -152,7 +152,7 @@ impl Tracer {
         }
         let _ = self.add_trace(ActiveTrace {
             number,
-            who,
+            query,
             until,
             member: Some(member),
             packets: false,
@@ -171,7 +171,7 @@ impl Tracer {
         self.retain(|watch| watch.until > Instant::now());
         let watches = lock(&self.watches);
         let with = watches.iter().filter(|watch| watch.packets);
-        with.map(|watch| watch.who.clone()).collect()
+        with.map(|watch| watch.query.clone()).collect()
     }
 
     fn add_trace(&self, watch: ActiveTrace) -> Option<()> {
@@ -185,9 +185,9 @@ impl Tracer {
         Some(())
     }
 
-    fn retain(&self, stays: impl Fn(&ActiveTrace) -> bool) {
+    fn retain(&self, keep: impl Fn(&ActiveTrace) -> bool) {
         let mut watches = lock(&self.watches);
-        watches.retain(stays);
+        watches.retain(keep);
         self.is_active.store(!watches.is_empty(), Relaxed);
     }
 
@@ -195,17 +195,17 @@ impl Tracer {
     pub fn is_watched(&self, subject: &TraceSubject) -> bool {
         lock(&self.watches)
             .iter()
-            .any(|watch| subject.matches(&watch.who))
+            .any(|watch| subject.matches(&watch.query))
     }
 
     /// Sends an event to every trace that matches `subject`. It never blocks, so a slow reader misses events.
     pub fn tell(&self, subject: &TraceSubject, line: &TraceEvent) {
-        self.send_to_matching(line, |watch| subject.matches(&watch.who));
+        self.send_to_matching(line, |watch| subject.matches(&watch.query));
     }
 
     /// Sends a data packet event to every trace that matches `subject` and includes data packets.
     pub fn tell_packet(&self, subject: &TraceSubject, line: &TraceEvent) {
-        self.send_to_matching(line, |watch| watch.packets && subject.matches(&watch.who));
+        self.send_to_matching(line, |watch| watch.packets && subject.matches(&watch.query));
     }
 
     /// Sends an event to every trace that includes data packets.
@@ -213,9 +213,9 @@ impl Tracer {
         self.send_to_matching(line, |watch| watch.packets);
     }
 
-    fn send_to_matching(&self, line: &TraceEvent, is_meant: impl Fn(&ActiveTrace) -> bool) {
+    fn send_to_matching(&self, line: &TraceEvent, is_match: impl Fn(&ActiveTrace) -> bool) {
         self.retain(|watch| watch.until > Instant::now());
-        for watch in lock(&self.watches).iter().filter(|watch| is_meant(watch)) {
+        for watch in lock(&self.watches).iter().filter(|watch| is_match(watch)) {
             match watch.member {
                 None => self.deliver(watch.number, line.clone()),
                 Some(member) => {
@@ -264,15 +264,15 @@ mod tests {
             ..TraceSubject::default()
         };
         assert!(!tracer.is_active());
-        let (events, mut heard) = mpsc::channel(8);
+        let (events, mut received) = mpsc::channel(8);
         let hour = Duration::from_secs(3_600);
         tracer
             .begin(1, parse_query("ada"), hour, events)
-            .expect("there is room");
+            .expect("not full");
         tracer.begin_for(NodeId::new(2), 9, parse_query("10.0.0.0/8"));
         tracer.tell(&ada, &TraceEvent::default());
         tracer.tell(&TraceSubject::default(), &TraceEvent::default());
-        assert!(heard.try_recv().is_ok() && heard.try_recv().is_err());
+        assert!(received.try_recv().is_ok() && received.try_recv().is_err());
         let lac = TraceSubject {
             lac_address: Some([10, 0, 0, 7].into()),
             ..TraceSubject::default()
@@ -295,8 +295,8 @@ mod tests {
             let (events, _) = mpsc::channel(1);
             tracer.begin(number, parse_query("x"), Duration::from_secs(60), events)
         };
-        let begun = (0..100).filter_map(begin).count();
-        assert_eq!(begun, ACTIVE_TRACES_MAX);
+        let started = (0..100).filter_map(begin).count();
+        assert_eq!(started, ACTIVE_TRACES_MAX);
     }
 
     #[test]

@@ -57,7 +57,7 @@ struct CompactionState {
 
 #[derive(Clone, Debug, Default)]
 struct CompactionRound {
-    stage: CompactionPhase,
+    phase: CompactionPhase,
     /// The user names to erase, in lower case.
     names: Arc<BTreeSet<Vec<u8>>>,
     /// How late this round started. It is added to the age of each free address, because the session table's
@@ -75,10 +75,10 @@ enum CompactionPhase {
     /// sequence numbers below `owed`.
     Hold {
         until_ms: u64,
-        owed: u64,
+        outbox_end: u64,
     },
     Accounting {
-        owed: u64,
+        outbox_end: u64,
     },
     /// No further compaction is needed, but the last one may still be running.
     Last,
@@ -130,10 +130,10 @@ impl CompactionScheduler {
                 continue;
             };
             let keep = common.config.load().history.keep();
-            if let Some(stage) = common.table.steer(move |replica| round.step(replica, keep)).await {
+            if let Some(phase) = common.table.steer(move |replica| round.step(replica, keep)).await {
                 let this = self.clone();
                 // A panic has been reported already, and the step is repeated.
-                let _ = spawn_blocking(move || this.record_progress(number, stage)).await;
+                let _ = spawn_blocking(move || this.record_progress(number, phase)).await;
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -153,17 +153,17 @@ impl CompactionScheduler {
     }
 
     /// Records the progress of a round, unless `forget` has started another meanwhile.
-    fn record_progress(&self, number: u64, stage: CompactionPhase) {
+    fn record_progress(&self, number: u64, phase: CompactionPhase) {
         let mut state = self.state();
         if state.started != number {
             return;
         }
-        if stage == CompactionPhase::Done {
+        if phase == CompactionPhase::Done {
             state.round = None;
             schedule(&self.file, state.due);
             tracing::info!(target: LOG_TARGET, "ended sessions were erased from the session table's files");
         } else if let Some(round) = &mut state.round {
-            round.stage = stage;
+            round.phase = phase;
         }
     }
 
@@ -177,7 +177,7 @@ impl CompactionState {
     fn start_round(&mut self) -> &mut CompactionRound {
         self.started += 1;
         let round = self.round.get_or_insert_default();
-        round.stage = CompactionPhase::Start;
+        round.phase = CompactionPhase::Start;
         round
     }
 }
@@ -187,25 +187,30 @@ impl CompactionRound {
     /// `[history] days`.
     fn step(&self, replica: &mut Replica, keep: Duration) -> CompactionPhase {
         if replica.is_compacting() {
-            return self.stage;
+            return self.phase;
         }
         let table = replica.table();
-        let is_delivered = |owed| table.outbox().next().is_none_or(|oldest| oldest.sequence >= owed);
-        let next = match self.stage {
+        let is_delivered = |outbox_end| {
+            table
+                .outbox()
+                .next()
+                .is_none_or(|oldest| oldest.sequence >= outbox_end)
+        };
+        let next = match self.phase {
             CompactionPhase::Start => CompactionPhase::Hold {
                 // One clock tick longer than the hold-down, to cover a session whose end this node has not
                 // applied yet.
                 until_ms: table.now_ms() + ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS,
-                owed: table.next_owed(),
+                outbox_end: table.next_owed(),
             },
-            CompactionPhase::Hold { until_ms, .. } if table.now_ms() < until_ms => return self.stage,
-            CompactionPhase::Hold { owed, .. } | CompactionPhase::Accounting { owed }
-                if is_delivered(owed) =>
+            CompactionPhase::Hold { until_ms, .. } if table.now_ms() < until_ms => return self.phase,
+            CompactionPhase::Hold { outbox_end, .. } | CompactionPhase::Accounting { outbox_end }
+                if is_delivered(outbox_end) =>
             {
                 CompactionPhase::Last
             }
-            CompactionPhase::Hold { owed, .. } => CompactionPhase::Accounting { owed },
-            CompactionPhase::Accounting { .. } => return self.stage,
+            CompactionPhase::Hold { outbox_end, .. } => CompactionPhase::Accounting { outbox_end },
+            CompactionPhase::Accounting { .. } => return self.phase,
             CompactionPhase::Last | CompactionPhase::Done => return CompactionPhase::Done,
         };
         let is_forgotten = |user: &[u8]| self.names.contains(&user.to_ascii_lowercase());
@@ -279,7 +284,7 @@ mod tests {
         let (mut replica, _) = Replica::open(config, MemoryLog::new()).unwrap();
         let (mut round, mut snapshots_ms) = (CompactionRound::default(), Vec::new());
         for second in (0..45).map(Duration::from_secs) {
-            round.stage = round.step(&mut replica, INTERVAL);
+            round.phase = round.step(&mut replica, INTERVAL);
             replica.tick(second, NOW + second).unwrap();
             (0..4).for_each(|_| replica.advance().unwrap());
             while let Some(output) = replica.poll_output() {
@@ -289,7 +294,7 @@ mod tests {
             }
         }
         assert_eq!(
-            (round.stage, snapshots_ms),
+            (round.phase, snapshots_ms),
             (CompactionPhase::Done, vec![0, 33_000])
         );
     }

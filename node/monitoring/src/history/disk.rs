@@ -46,12 +46,12 @@ impl Retention {
 /// Write access to the history files.
 #[derive(Debug)]
 pub struct HistoryFiles {
-    folder: PathBuf,
+    dir: PathBuf,
     file: File,
     number: u64,
-    octets: u64,
+    bytes: u64,
     /// The time of the first record in the current file.
-    begun_ms: Option<u64>,
+    first_ms: Option<u64>,
     /// The time of the oldest record, by file number, or `None` for an empty file. For a file that this
     /// process has neither read nor written, the first record is assumed to be the oldest.
     oldest_ms: BTreeMap<u64, Option<u64>>,
@@ -59,16 +59,16 @@ pub struct HistoryFiles {
 
 impl HistoryFiles {
     /// Opens or creates the history directory, and prepares to append to its last file.
-    pub fn open(folder: &Path) -> io::Result<Self> {
-        fs::create_dir_all(folder)?;
-        remove_temp_files(folder)?;
-        let number = files(folder)?.last().map_or(1, |(number, _)| *number);
+    pub fn open(dir: &Path) -> io::Result<Self> {
+        fs::create_dir_all(dir)?;
+        remove_temp_files(dir)?;
+        let number = files(dir)?.last().map_or(1, |(number, _)| *number);
         let mut disk = Self {
-            folder: folder.to_owned(),
-            file: open_to_append(folder, number)?,
+            dir: dir.to_owned(),
+            file: open_to_append(dir, number)?,
             number,
-            octets: 0,
-            begun_ms: None,
+            bytes: 0,
+            first_ms: None,
             oldest_ms: BTreeMap::new(),
         };
         disk.resume()?;
@@ -77,40 +77,39 @@ impl HistoryFiles {
 
     /// Opens the file `self.number` for appending, and truncates a torn last record.
     fn resume(&mut self) -> io::Result<()> {
-        self.file = open_to_append(&self.folder, self.number)?;
-        let there = fs::read(path(&self.folder, self.number))?;
-        let (records, valid) = records(&there);
+        self.file = open_to_append(&self.dir, self.number)?;
+        let contents = fs::read(path(&self.dir, self.number))?;
+        let (records, valid) = records(&contents);
         let times = records.iter().map(|record| decode_end_time_ms(record));
-        self.begun_ms = times.clone().next();
+        self.first_ms = times.clone().next();
         self.oldest_ms.insert(self.number, times.min());
         self.file.set_len(valid as u64)?;
         if valid == 0 {
             self.file.write_all(FILE_MAGIC)?;
         }
-        self.octets = valid.max(FILE_MAGIC.len()) as u64;
+        self.bytes = valid.max(FILE_MAGIC.len()) as u64;
         Ok(())
     }
 
     /// Appends records, with one write per file.
     pub fn append(&mut self, mut records: &[CallRecord]) -> io::Result<()> {
         while let Some(first) = records.first() {
-            let is_near = |record: &CallRecord, begun_ms: u64| record.over_ms.abs_diff(begun_ms) <= DAY_MS;
-            if self.octets >= FILE_BYTES_MAX
-                || self.begun_ms.is_some_and(|begun_ms| !is_near(first, begun_ms))
+            let is_near = |record: &CallRecord, first_ms: u64| record.over_ms.abs_diff(first_ms) <= DAY_MS;
+            if self.bytes >= FILE_BYTES_MAX || self.first_ms.is_some_and(|first_ms| !is_near(first, first_ms))
             {
                 self.number += 1;
                 self.resume()?;
             }
-            let begun_ms = *self.begun_ms.get_or_insert(first.over_ms);
+            let first_ms = *self.first_ms.get_or_insert(first.over_ms);
             let count = records
                 .iter()
-                .take_while(|record| is_near(record, begun_ms))
+                .take_while(|record| is_near(record, first_ms))
                 .count();
             let (now, later) = records.split_at(count);
             let oldest_ms = self.oldest_ms.entry(self.number).or_default();
             *oldest_ms = now.iter().map(|record| record.over_ms).chain(*oldest_ms).min();
             let octets = now.iter().map(framed).collect::<Vec<_>>().concat();
-            self.octets += octets.len() as u64;
+            self.bytes += octets.len() as u64;
             self.file.write_all(&octets)?;
             records = later;
         }
@@ -121,7 +120,7 @@ impl HistoryFiles {
     /// uses the records' own timestamps, because copying a data directory changes the files' timestamps.
     pub fn prune(&mut self, limits: Retention, now_ms: u64) -> io::Result<()> {
         let expired_before = limits.expired_before(now_ms);
-        let files = files(&self.folder)?;
+        let files = files(&self.dir)?;
         let mut left: u64 = files.iter().map(|(_, octets)| octets).sum();
         // If one file cannot be rewritten, for example on a full disk, the other files must still be pruned.
         let mut outcome = Ok(());
@@ -142,17 +141,17 @@ impl HistoryFiles {
         outcome
     }
 
-    /// Passes every record to `keeps`, which may edit it, and deletes those for which it returns false.
+    /// Passes every record to `keep`, which may edit it, and deletes those for which it returns false.
     /// Returns the number of deleted records.
-    pub fn retain(&mut self, keeps: impl Fn(&mut CallRecord) -> bool) -> io::Result<u64> {
-        let files = files(&self.folder)?.into_iter();
-        files.map(|(number, _)| self.rewrite(number, &keeps)).sum()
+    pub fn retain(&mut self, keep: impl Fn(&mut CallRecord) -> bool) -> io::Result<u64> {
+        let files = files(&self.dir)?.into_iter();
+        files.map(|(number, _)| self.rewrite(number, &keep)).sum()
     }
 
     /// Applies [`Self::retain`] to one file. Damaged records are deleted too, because their user cannot be
     /// determined.
-    fn rewrite(&mut self, number: u64, keeps: impl Fn(&mut CallRecord) -> bool) -> io::Result<u64> {
-        let path = path(&self.folder, number);
+    fn rewrite(&mut self, number: u64, keep: impl Fn(&mut CallRecord) -> bool) -> io::Result<u64> {
+        let path = path(&self.dir, number);
         let old = fs::read(&path)?;
         let (mut new, mut deleted, mut oldest_ms) = (FILE_MAGIC.to_vec(), 0, None);
         for octets in records(&old).0 {
@@ -160,7 +159,7 @@ impl HistoryFiles {
                 continue;
             };
             let mut record = original.clone();
-            if !keeps(&mut record) {
+            if !keep(&mut record) {
                 deleted += 1;
                 continue;
             }
@@ -188,7 +187,7 @@ impl HistoryFiles {
 
     fn remove(&mut self, number: u64) -> io::Result<()> {
         self.oldest_ms.remove(&number);
-        fs::remove_file(path(&self.folder, number))
+        fs::remove_file(path(&self.dir, number))
     }
 
     fn oldest(&mut self, number: u64) -> io::Result<Option<u64>> {
@@ -199,7 +198,7 @@ impl HistoryFiles {
             Vec::new(),
             FILE_MAGIC.len() + RECORD_HEADER_BYTES + usize::from(u16::MAX),
         );
-        File::open(path(&self.folder, number))?
+        File::open(path(&self.dir, number))?
             .take(longest as u64)
             .read_to_end(&mut start)?;
         // A file without a readable first record is useless, and is treated as expired.
@@ -215,11 +214,11 @@ impl HistoryFiles {
 }
 
 /// Reads all records, the newest first. A damaged record is skipped with the rest of its file.
-pub fn newest_first(folder: &Path, mut take: impl FnMut(&CallRecord)) -> io::Result<()> {
+pub fn newest_first(dir: &Path, mut take: impl FnMut(&CallRecord)) -> io::Result<()> {
     // There may be millions of records, so reuse one allocation and decode directly from the file's buffer.
     let mut record = CallRecord::default();
-    for (number, _) in files(folder)?.into_iter().rev() {
-        let text = match fs::read(path(folder, number)) {
+    for (number, _) in files(dir)?.into_iter().rev() {
+        let text = match fs::read(path(dir, number)) {
             Ok(text) => text,
             // The file has expired and was deleted after it was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -236,11 +235,11 @@ pub fn newest_first(folder: &Path, mut take: impl FnMut(&CallRecord)) -> io::Res
     Ok(())
 }
 
-fn open_to_append(folder: &Path, number: u64) -> io::Result<File> {
+fn open_to_append(dir: &Path, number: u64) -> io::Result<File> {
     OpenOptions::new()
         .create(true)
         .append(true)
-        .open(path(folder, number))
+        .open(path(dir, number))
 }
 
 /// Replaces a file atomically, and durably: a power cut must not bring deleted records back.
@@ -253,8 +252,7 @@ fn replace(path: &Path, octets: &[u8]) -> io::Result<()> {
         return Err(error);
     }
     fs::rename(&new, path)?;
-    path.parent()
-        .map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
 }
 
 /// Returns the end time of an encoded record, or 0 if it cannot be decoded.
@@ -305,16 +303,16 @@ pub(super) fn body(frame: &[u8]) -> Option<&[u8]> {
 }
 
 /// Deletes the whole history directory.
-pub fn clear(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
+pub fn clear(dir: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
 }
 
 /// Removes the temporary files of rewrites that a crash or a full disk has interrupted.
-fn remove_temp_files(folder: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn remove_temp_files(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         if path
             .extension()
@@ -327,9 +325,9 @@ fn remove_temp_files(folder: &Path) -> io::Result<()> {
 }
 
 /// Returns the number and size of each file, oldest first.
-pub(super) fn files(folder: &Path) -> io::Result<Vec<(u64, u64)>> {
+pub(super) fn files(dir: &Path) -> io::Result<Vec<(u64, u64)>> {
     let mut found = Vec::new();
-    let entries = match fs::read_dir(folder) {
+    let entries = match fs::read_dir(dir) {
         // No call has been recorded yet.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(found),
         entries => entries?,
@@ -345,8 +343,8 @@ pub(super) fn files(folder: &Path) -> io::Result<Vec<(u64, u64)>> {
     Ok(found)
 }
 
-pub(super) fn path(folder: &Path, number: u64) -> PathBuf {
-    folder.join(format!("{number:010}"))
+pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
+    dir.join(format!("{number:010}"))
 }
 
 #[cfg(test)]
@@ -361,35 +359,31 @@ mod tests {
         }
     }
 
-    fn users(folder: &Path) -> Vec<String> {
+    fn users(dir: &Path) -> Vec<String> {
         let mut users = Vec::new();
-        newest_first(folder, |record| {
-            users.push(String::from_utf8(record.user.clone()).expect("as written"));
+        newest_first(dir, |record| {
+            users.push(String::from_utf8(record.user.clone()).expect("valid UTF-8"));
         })
-        .expect("it can be read");
+        .expect("the history is readable");
         users
     }
 
     #[test]
     fn records_are_read_newest_first_after_a_restart_with_a_torn_record() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let folder = folder.path().join("history");
-        let mut disk = HistoryFiles::open(&folder).expect("a new one");
+        let dir = tempfile::tempdir().expect("a folder");
+        let dir = dir.path().join("history");
+        let mut disk = HistoryFiles::open(&dir).expect("a new history");
         disk.append(&[record(1, "ada"), record(2, "ben")]).expect("room");
         disk.append(&[record(2 * DAY_MS, "cyd")]).expect("room");
-        assert_eq!(
-            files(&folder).expect("a list").len(),
-            2,
-            "another day, another file"
-        );
+        assert_eq!(files(&dir).expect("a list").len(), 2, "another day, another file");
         drop(disk);
-        let last = path(&folder, 2);
+        let last = path(&dir, 2);
         let mut torn = fs::read(&last).expect("there");
         torn.extend([9, 0, 1, 2]);
         fs::write(&last, torn).expect("room");
-        let mut disk = HistoryFiles::open(&folder).expect("what is torn is cut off");
+        let mut disk = HistoryFiles::open(&dir).expect("a torn record is truncated");
         disk.append(&[record(2 * DAY_MS + 1, "dan")]).expect("room");
-        assert_eq!(users(&folder), ["dan", "cyd", "ben", "ada"]);
+        assert_eq!(users(&dir), ["dan", "cyd", "ben", "ada"]);
     }
 
     const WEEK: Retention = Retention {
@@ -398,64 +392,67 @@ mod tests {
     };
 
     /// Whether the bytes are in any file, readable as a record or not.
-    fn is_on_disk(folder: &Path, name: &str) -> bool {
+    fn is_on_disk(dir: &Path, name: &str) -> bool {
         let contains = |(number, _): &(u64, u64)| {
-            let bytes = fs::read(path(folder, *number)).expect("readable");
+            let bytes = fs::read(path(dir, *number)).expect("readable");
             super::super::backups::contains(&bytes, name.as_bytes())
         };
-        files(folder).expect("a list").iter().any(contains)
+        files(dir).expect("a list").iter().any(contains)
     }
 
     #[test]
     fn expired_records_are_deleted_from_all_files_including_the_open_one() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let folder = folder.path();
+        let dir = tempfile::tempdir().expect("a folder");
+        let dir = dir.path();
         let calls = [(2, "ada"), (3, "ben"), (6, "cyd"), (7, "dan")];
-        let mut disk = HistoryFiles::open(folder).expect("a new one");
+        let mut disk = HistoryFiles::open(dir).expect("a new history");
         disk.append(&calls.map(|(half_days, user)| record(half_days * DAY_MS / 2, user)))
             .expect("room");
         for (half_days, user) in calls {
             let expiry_ms = half_days * DAY_MS / 2 + 7 * DAY_MS;
             disk.prune(WEEK, expiry_ms).expect("nothing to do");
-            assert!(is_on_disk(folder, user), "{user}");
-            disk = HistoryFiles::open(folder).expect("after a restart");
+            assert!(is_on_disk(dir, user), "{user}");
+            disk = HistoryFiles::open(dir).expect("after a restart");
             disk.prune(WEEK, expiry_ms + EXPIRY_DELAY_MS + 1).expect("room");
-            assert!(!is_on_disk(folder, user), "{user}");
+            assert!(!is_on_disk(dir, user), "{user}");
         }
-        disk.append(&[record(11 * DAY_MS, "eve")]).expect("it goes on");
-        assert_eq!(users(folder), ["eve"]);
+        disk.append(&[record(11 * DAY_MS, "eve")])
+            .expect("append succeeds");
+        assert_eq!(users(dir), ["eve"]);
     }
 
     #[test]
     fn record_with_a_future_timestamp_does_not_block_expiry() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let mut disk = HistoryFiles::open(folder.path()).expect("a new one");
+        let dir = tempfile::tempdir().expect("a folder");
+        let mut disk = HistoryFiles::open(dir.path()).expect("a new history");
         let calls = [(900, "ada"), (1, "ben"), (9, "cyd")];
         disk.append(&calls.map(|(day, user)| record(day * DAY_MS, user)))
             .expect("room");
-        HistoryFiles::open(folder.path())
+        HistoryFiles::open(dir.path())
             .and_then(|mut disk| disk.prune(WEEK, 9 * DAY_MS))
             .expect("room");
-        assert_eq!(users(folder.path()), ["cyd", "ada"]);
+        assert_eq!(users(dir.path()), ["cyd", "ada"]);
     }
 
     #[test]
     fn erasure_covers_damaged_files_and_size_limit_deletes_oldest_files() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let folder = folder.path();
-        let mut disk = HistoryFiles::open(folder).expect("a new one");
+        let dir = tempfile::tempdir().expect("a folder");
+        let dir = dir.path();
+        let mut disk = HistoryFiles::open(dir).expect("a new history");
         for day in 0..5 {
             disk.append(&["ben", "ada"].map(|user| record(day * (DAY_MS + 1), user)))
                 .expect("room");
         }
-        let mut damaged = fs::read(path(folder, 1)).expect("there");
+        let mut damaged = fs::read(path(dir, 1)).expect("there");
         damaged[FILE_MAGIC.len() + framed(&record(0, "ben")).len() + 2] ^= 1;
-        fs::write(path(folder, 1), damaged).expect("room");
+        fs::write(path(dir, 1), damaged).expect("room");
         assert_eq!(disk.retain(|record| record.user != b"ada").expect("room"), 4);
-        assert!(!is_on_disk(folder, "ada"));
-        disk.append(&[record(5 * DAY_MS, "cyd")]).expect("it goes on");
-        assert_eq!(users(folder).len(), 6);
-        disk.prune(Retention { size: 1, ..WEEK }, 0).expect("some go");
-        assert_eq!(users(folder), ["cyd", "ben"], "the last file is in use");
+        assert!(!is_on_disk(dir, "ada"));
+        disk.append(&[record(5 * DAY_MS, "cyd")])
+            .expect("append succeeds");
+        assert_eq!(users(dir).len(), 6);
+        disk.prune(Retention { size: 1, ..WEEK }, 0)
+            .expect("prune succeeds");
+        assert_eq!(users(dir), ["cyd", "ben"], "the last file is in use");
     }
 }

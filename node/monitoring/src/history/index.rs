@@ -40,7 +40,7 @@ pub struct IndexedRecordBlock {
 /// The block index of all history files.
 #[derive(Debug)]
 pub struct HistoryBlockIndex {
-    folder: PathBuf,
+    dir: PathBuf,
     files: BTreeMap<u64, IndexedFile>,
     terms_bytes_max: usize,
 }
@@ -56,16 +56,16 @@ struct IndexedFile {
 }
 
 impl HistoryBlockIndex {
-    pub fn new(folder: PathBuf) -> Self {
+    pub fn new(dir: PathBuf) -> Self {
         Self {
-            folder,
+            dir,
             files: BTreeMap::new(),
             terms_bytes_max: TERMS_BYTES_MAX,
         }
     }
 
     pub fn directory(&self) -> &Path {
-        &self.folder
+        &self.dir
     }
 
     /// Returns the memory that the search terms use, and whether any block has no terms because of the limit.
@@ -79,19 +79,19 @@ impl HistoryBlockIndex {
     }
 
     /// Passes records to `take`, newest first, until it returns `Break`. Reads only the blocks that
-    /// `is_wanted` selects, and decodes only the records that pass the prefilter `sieve`.
+    /// `is_wanted` selects, and decodes only the records that pass the prefilter `prefilter`.
     pub fn read(
         &mut self,
         mut is_wanted: impl FnMut(&IndexedRecordBlock) -> bool,
-        mut sieve: RecordPrefilter,
+        mut prefilter: RecordPrefilter,
         mut take: impl FnMut(&CallRecord) -> ControlFlow<()>,
     ) -> io::Result<()> {
-        let files = BTreeMap::from_iter(disk::files(&self.folder)?);
+        let files = BTreeMap::from_iter(disk::files(&self.dir)?);
         self.files.retain(|number, _| files.contains_key(number));
         let (mut buffer, mut terms_bytes) = (Vec::new(), 0);
         for number in files.into_keys().rev() {
             // Everything below uses this one descriptor, so a rewrite at the same time does no harm.
-            let file = match File::open(disk::path(&self.folder, number)) {
+            let file = match File::open(disk::path(&self.dir, number)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 file => file?,
             };
@@ -105,7 +105,7 @@ impl HistoryBlockIndex {
                 if is_wanted(block) {
                     buffer.resize((block.bytes.end - block.bytes.start) as usize, 0);
                     file.read_exact_at(&mut buffer, block.bytes.start)?;
-                    if sieve.passes(&buffer) && decode(&buffer, &mut sieve, &mut take).is_break() {
+                    if prefilter.passes(&buffer) && decode(&buffer, &mut prefilter, &mut take).is_break() {
                         return Ok(());
                     }
                 }
@@ -117,11 +117,11 @@ impl HistoryBlockIndex {
 
 fn decode(
     block: &[u8],
-    sieve: &mut RecordPrefilter,
+    prefilter: &mut RecordPrefilter,
     take: &mut impl FnMut(&CallRecord) -> ControlFlow<()>,
 ) -> ControlFlow<()> {
     let (block, mut record) = (Bytes::copy_from_slice(block), CallRecord::default());
-    let passed = Vec::from_iter(disk::frames(&block).filter(|frame| sieve.passes(frame)));
+    let passed = Vec::from_iter(disk::frames(&block).filter(|frame| prefilter.passes(frame)));
     for body in passed.into_iter().rev().filter_map(disk::body) {
         record.clear();
         if record.merge(block.slice_ref(body)).is_ok() {
@@ -135,8 +135,8 @@ impl IndexedFile {
     /// Indexes what has changed in the file.
     fn update(&mut self, file: &File) -> io::Result<()> {
         let metadata = file.metadata()?;
-        let is_there = |(at, head): (u64, [u8; RECORD_HEADER_BYTES])| has_bytes_at(file, at, head);
-        if metadata.ino() != self.inode || !self.last.is_none_or(is_there) {
+        let is_present = |(at, head): (u64, [u8; RECORD_HEADER_BYTES])| has_bytes_at(file, at, head);
+        if metadata.ino() != self.inode || !self.last.is_none_or(is_present) {
             *self = Self::default();
         }
         if metadata.len() != self.length && has_bytes_at(file, 0, *FILE_MAGIC) {
@@ -206,8 +206,8 @@ impl IndexedRecordBlock {
 }
 
 fn has_bytes_at<const N: usize>(file: &File, at: u64, expected: [u8; N]) -> bool {
-    let mut there = [0; N];
-    file.read_exact_at(&mut there, at).is_ok() && there == expected
+    let mut actual = [0; N];
+    file.read_exact_at(&mut actual, at).is_ok() && actual == expected
 }
 
 #[cfg(test)]
@@ -244,16 +244,16 @@ mod tests {
     }
 
     fn history(count: u64) -> (tempfile::TempDir, HistoryFiles, HistoryBlockIndex) {
-        let folder = tempfile::tempdir().expect("a directory");
-        let mut disk = HistoryFiles::open(folder.path()).expect("a new history");
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut disk = HistoryFiles::open(dir.path()).expect("a new history");
         disk.append(&calls(0..count)).expect("room");
-        let index = HistoryBlockIndex::new(folder.path().into());
-        (folder, disk, index)
+        let index = HistoryBlockIndex::new(dir.path().into());
+        (dir, disk, index)
     }
 
     #[test]
     fn a_search_reads_few_blocks_and_follows_appends_and_deletions() {
-        let (folder, mut disk, mut index) = history(30_000);
+        let (dir, mut disk, mut index) = history(30_000);
         let (times, read) = find(&mut index, 7);
         assert_eq!(times, [20_007, 10_007, 7]);
         assert!(read < 6_000, "{read}");
@@ -262,7 +262,7 @@ mod tests {
         assert_eq!(find(&mut index, 7).0, [30_007, 20_007, 10_007, 7]);
 
         // The file keeps its inode and its length, as it may after two rewrites.
-        let (file, kept) = (disk::path(folder.path(), 1), folder.path().join("kept"));
+        let (file, kept) = (disk::path(dir.path(), 1), dir.path().join("kept"));
         fs::hard_link(&file, &kept).expect("a link");
         disk.retain(|record| record.over_ms != 20_007).expect("room");
         disk.append(&calls(40_007..40_008)).expect("room");
@@ -273,14 +273,14 @@ mod tests {
         fs::rename(&kept, &file).expect("there");
         assert_eq!(find(&mut index, 7).0, [40_007, 30_007, 10_007, 7]);
 
-        disk::clear(folder.path()).expect("deleted");
+        disk::clear(dir.path()).expect("deleted");
         assert_eq!((find(&mut index, 7).1, index.usage()), (0, (0, false)));
     }
 
     #[test]
     fn partly_written_record_is_found_once_it_is_complete() {
-        let (folder, _disk, mut index) = history(3);
-        let file = disk::path(folder.path(), 1);
+        let (dir, _disk, mut index) = history(3);
+        let file = disk::path(dir.path(), 1);
         let whole = fs::read(&file).expect("there");
         for (length, found) in [(4, 0), (whole.len() - 5, 0), (whole.len(), 1)] {
             fs::write(&file, &whole[..length]).expect("room");
@@ -290,7 +290,7 @@ mod tests {
 
     #[test]
     fn beyond_the_memory_limit_the_oldest_calls_are_still_found() {
-        let (_folder, _disk, mut index) = history(30_000);
+        let (_dir, _disk, mut index) = history(30_000);
         index.terms_bytes_max = 20_000;
         assert_eq!(find(&mut index, 7).0, [20_007, 10_007, 7]);
         assert!(matches!(index.usage(), (1..=20_000, true)), "{:?}", index.usage());

@@ -66,15 +66,15 @@ impl HistoryReader {
     /// Finds the calls whose match quality is exactly `quality`, and returns the newest `limit` of them.
     pub fn matching(
         &mut self,
-        who: &SubscriberQuery,
+        query: &SubscriberQuery,
         quality: MatchQuality,
         limit: usize,
     ) -> io::Result<MatchingCalls> {
         let (lookup, kept_from_ms, mut matches) =
-            (who.lookup(quality), self.kept_from_ms, MatchingCalls::default());
+            (query.lookup(quality), self.kept_from_ms, MatchingCalls::default());
         let take = |record: &CallRecord| {
-            if record.over_ms >= kept_from_ms && who.matches(&record.identity()) == Some(quality) {
-                matches.add(record, limit, who.enough().min(SUBSCRIBERS_MAX));
+            if record.over_ms >= kept_from_ms && query.matches(&record.identity()) == Some(quality) {
+                matches.add(record, limit, query.enough().min(SUBSCRIBERS_MAX));
             }
             if matches.has_more_subscribers {
                 Break(())
@@ -84,7 +84,7 @@ impl HistoryReader {
         };
         if !lookup.is_empty() {
             self.index
-                .read(|block| lookup.includes(&block.terms), who.sieve(), take)?;
+                .read(|block| lookup.includes(&block.terms), query.sieve(), take)?;
         }
         Ok(matches)
     }
@@ -196,10 +196,10 @@ impl HistoryReader {
 
 /// Returns a predicate for the calls of a user: those with the user's name, and those without a name from the
 /// user's access lines.
-pub fn of_user(folder: &Path, user: &[u8]) -> io::Result<impl Fn(&CallRecord) -> bool + use<>> {
+pub fn of_user(dir: &Path, user: &[u8]) -> io::Result<impl Fn(&CallRecord) -> bool + use<>> {
     let user = user.to_vec();
     let (mut numbers, mut lines) = (BTreeSet::new(), BTreeSet::new());
-    disk::newest_first(folder, |record| {
+    disk::newest_first(dir, |record| {
         if is_same_user(&user, &record.user) && record.line().is_known() {
             numbers.insert(record.calling_number.clone());
             lines.insert(record.line().key());
@@ -224,19 +224,17 @@ mod tests {
     use super::*;
 
     fn reader(records: &[CallRecord]) -> (tempfile::TempDir, HistoryReader) {
-        let folder = tempfile::tempdir().expect("a directory");
-        HistoryFiles::open(folder.path())
+        let dir = tempfile::tempdir().expect("a directory");
+        HistoryFiles::open(dir.path())
             .and_then(|mut disk| disk.append(records))
             .expect("room");
-        let index = Arc::new(tokio::sync::Mutex::new(HistoryBlockIndex::new(
-            folder.path().into(),
-        )));
+        let index = Arc::new(tokio::sync::Mutex::new(HistoryBlockIndex::new(dir.path().into())));
         let reader = HistoryReader {
             index: index.try_lock_owned().expect("not in use"),
             now_ms: 0,
             kept_from_ms: 0,
         };
-        (folder, reader)
+        (dir, reader)
     }
 
     fn call(over_ms: u64, user: &str, calling_number: &str) -> CallRecord {
@@ -261,15 +259,15 @@ mod tests {
             delegated_prefix: [&[0x20, 1, 0xd, 0xb8][..], &[0; 12], &[48]].concat(),
             ..CallRecord::default()
         };
-        let (_folder, mut reader) = reader(&[record]);
-        let mut is_found = |who: &str| {
-            let who = who.parse().expect("a search text");
+        let (_dir, mut reader) = reader(&[record]);
+        let mut is_found = |query: &str| {
+            let query = query.parse().expect("a search text");
             let mut found = MatchQuality::BEST_FIRST
                 .into_iter()
-                .map(|quality| reader.matching(&who, quality, 1));
+                .map(|quality| reader.matching(&query, quality, 1));
             found.any(|found| !found.expect("readable").records.is_empty())
         };
-        for who in [
+        for query in [
             "ada@",
             "ADA",
             "1234567",
@@ -281,16 +279,16 @@ mod tests {
             "2001:db8::1",
             "10.0.0.7",
         ] {
-            assert!(is_found(who), "{who}");
+            assert!(is_found(query), "{query}");
         }
-        for who in ["adam", "100.64.0.8", "2001:db8:1::1", "7654321"] {
-            assert!(!is_found(who), "{who}");
+        for query in ["adam", "100.64.0.8", "2001:db8:1::1", "7654321"] {
+            assert!(!is_found(query), "{query}");
         }
     }
 
     #[test]
     fn search_for_whole_user_names_does_not_count_substring_matches() {
-        let (_folder, mut reader) =
+        let (_dir, mut reader) =
             reader(&["ANN@a", "ann@b", "hannah", "ann@a", "joanna"].map(|user| call(1, user, "")));
         let matches = reader
             .matching(&"ann".parse().expect("a text"), MatchQuality::Whole, 2)
@@ -306,7 +304,7 @@ mod tests {
             Vec::from_iter((0..20_000).map(|number| call(number * 1_000, &format!("user{number}"), "")));
         (calls[100].lac, calls[19_000].lac) = ("old".into(), "new".into());
         (calls[100].why, calls[19_000].why) = (Why::LacSecret.into(), Why::LacUnknown.into());
-        let (_folder, mut reader) = reader(&calls);
+        let (_dir, mut reader) = reader(&calls);
         (reader.now_ms, reader.kept_from_ms) = (20_000_000, 5_500);
         assert_eq!(reader.since_ms().expect("readable"), Some(6_000));
         assert_eq!(reader.turned_away().expect("readable"), [calls[19_000].clone()]);
@@ -326,7 +324,7 @@ mod tests {
             call(3, "", "2"),
             call(4, "", "3"),
         ];
-        let (_folder, mut reader) = reader(&calls);
+        let (_dir, mut reader) = reader(&calls);
         assert_eq!(reader.later_unnamed(&calls[1]).expect("readable"), None);
         assert_eq!(
             reader.later_unnamed(&calls[2]).expect("readable").as_ref(),

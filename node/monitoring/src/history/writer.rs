@@ -74,19 +74,19 @@ impl CallHistory {
         quality: Arc<LineQualityHandle>,
     ) -> io::Result<Self> {
         let data_dir = common.config.load().node.data_dir.clone();
-        let folder = data_dir.join(HISTORY_DIR);
+        let dir = data_dir.join(HISTORY_DIR);
         let compaction = Arc::new(CompactionScheduler::load(&data_dir, clock::unix()));
         tokio::spawn(compaction.clone().run(common.clone()));
         let followers = Arc::new(OnceLock::new());
         let writer = HistoryWriter {
-            followers: followers.clone(),
+            listeners: followers.clone(),
             common: common.clone(),
             checkpoint,
             quality,
             compaction,
-            folder: folder.clone(),
+            dir: dir.clone(),
             disk: None,
-            noted: refusals::RecentRefusals::default(),
+            refusals: refusals::RecentRefusals::default(),
             runtime: Handle::current(),
         };
         let events = common.table.published().calls_over.take();
@@ -102,7 +102,7 @@ impl CallHistory {
         Ok(Self {
             common,
             thread: Mutex::new(Some(thread)),
-            index: Arc::new(HistoryBlockIndex::new(folder).into()),
+            index: Arc::new(HistoryBlockIndex::new(dir).into()),
             followers,
         })
     }
@@ -118,7 +118,7 @@ impl CallHistory {
     /// Stops the writer thread. Blocks until all queued events are written.
     pub fn stop(&self) {
         self.common.table.published().calls_over.stop();
-        let thread = self.thread.lock().expect("nothing panics with it locked").take();
+        let thread = self.thread.lock().expect("not poisoned").take();
         if let Some(thread) = thread {
             // A panic of that thread has been reported already.
             let _ = thread.join();
@@ -150,15 +150,15 @@ fn limits(config: &Config) -> Retention {
 
 /// The state of the thread that writes the history.
 struct HistoryWriter {
-    followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
+    listeners: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
     common: RuntimeHandles,
     checkpoint: Arc<CounterCheckpoint>,
     quality: Arc<LineQualityHandle>,
     compaction: Arc<CompactionScheduler>,
-    folder: PathBuf,
+    dir: PathBuf,
     /// `None` if opening or writing failed. The next write opens the files again.
     disk: Option<HistoryFiles>,
-    noted: refusals::RecentRefusals,
+    refusals: refusals::RecentRefusals,
     runtime: Handle,
 }
 
@@ -173,11 +173,11 @@ impl HistoryWriter {
             for event in batch.drain(..) {
                 match event {
                     HistoryEvent::Stop => return self.write(&records),
-                    HistoryEvent::Forget(user, told) => {
+                    HistoryEvent::Forget(user, reply) => {
                         self.write(&std::mem::take(&mut records));
                         let forgotten = self.forget(&user);
                         // The requester may no longer be waiting for the result.
-                        let _ = told.map(|told| told.send(forgotten));
+                        let _ = reply.map(|reply| reply.send(forgotten));
                     }
                     HistoryEvent::Look => self.prune(),
                     HistoryEvent::Online(ids, row) => self.publish(|| CallEvent::Online(ids, row)),
@@ -194,7 +194,7 @@ impl HistoryWriter {
     }
 
     fn publish(&self, event: impl FnOnce() -> CallEvent) {
-        if let Some(followers) = self.followers.get().filter(|it| it.receiver_count() > 0) {
+        if let Some(followers) = self.listeners.get().filter(|tx| tx.receiver_count() > 0) {
             let _ = followers.send(event());
         }
     }
@@ -261,7 +261,7 @@ impl HistoryWriter {
             self.common.directory.circuits(),
             record,
         );
-        self.noted.is_new(now_ms(), record)
+        self.refusals.is_new(now_ms(), record)
     }
 
     fn write(&mut self, records: &[CallRecord]) {
@@ -278,7 +278,7 @@ impl HistoryWriter {
                 target: LOG_TARGET,
                 "cannot write the call history to {}: {error}; some calls will be missing from \"holdfast \
                  why\"",
-                self.folder.display()
+                self.dir.display()
             );
         }
     }
@@ -320,35 +320,35 @@ impl HistoryWriter {
     }
 
     fn delete_calls(&mut self, user: &[u8]) -> io::Result<u64> {
-        let is_of_user = of_user(&self.folder, user)?;
+        let is_of_user = of_user(&self.dir, user)?;
         self.disk()?.retain(|record| {
-            let keeps = !is_of_user(record);
-            if keeps && names_as_holder(record, user) {
+            let keep = !is_of_user(record);
+            if keep && names_as_holder(record, user) {
                 record.detail.clear();
             }
-            keeps
+            keep
         })
     }
 
     fn disk(&mut self) -> io::Result<&mut HistoryFiles> {
         if self.disk.is_none() {
-            self.disk = Some(HistoryFiles::open(&self.folder)?);
+            self.disk = Some(HistoryFiles::open(&self.dir)?);
         }
         Ok(self.disk.as_mut().expect("just opened"))
     }
 
     /// Deletes the records that exceed the age or size limit.
     fn prune(&mut self) {
-        prune(&self.folder, &mut self.disk, limits(&self.common.config.load()));
+        prune(&self.dir, &mut self.disk, limits(&self.common.config.load()));
     }
 }
 
 /// Deletes expired records at start-up, because the history itself starts only once the cluster has a quorum.
 /// The data directory must be locked. Blocks.
 pub fn expire(config: &Config) {
-    let folder = config.node.data_dir.join(HISTORY_DIR);
-    if folder.exists() {
-        prune(&folder, &mut None, limits(config));
+    let dir = config.node.data_dir.join(HISTORY_DIR);
+    if dir.exists() {
+        prune(&dir, &mut None, limits(config));
     }
 }
 
@@ -371,11 +371,11 @@ pub async fn prune_periodically(common: RuntimeHandles) {
 }
 
 /// Applies the retention limits. `disk` is opened if necessary, and left closed after an error.
-fn prune(folder: &Path, disk: &mut Option<HistoryFiles>, limits: Retention) {
+fn prune(dir: &Path, disk: &mut Option<HistoryFiles>, limits: Retention) {
     let pruned = match disk.take() {
-        _ if limits.keep.is_zero() => disk::clear(folder),
+        _ if limits.keep.is_zero() => disk::clear(dir),
         open => open
-            .map_or_else(|| HistoryFiles::open(folder), Ok)
+            .map_or_else(|| HistoryFiles::open(dir), Ok)
             .and_then(|mut open| {
                 open.prune(limits, now_ms())?;
                 *disk = Some(open);
@@ -387,7 +387,7 @@ fn prune(folder: &Path, disk: &mut Option<HistoryFiles>, limits: Retention) {
             warn,
             target: LOG_TARGET,
             "cannot delete expired calls from {}: {error}",
-            folder.display()
+            dir.display()
         );
     }
 }

@@ -48,13 +48,13 @@ pub fn http1() -> http1::Builder {
     builder
 }
 
-/// Accepts connections and runs the handler `speak` for each, until it returns or the connection is evicted
+/// Accepts connections and runs the handler `handler` for each, until it returns or the connection is evicted
 /// for a new one.
 pub async fn accept<F: Future<Output = ()> + Send>(
     listener: TcpListener,
     certificate: Option<Arc<ReloadingCertificate>>,
     slots: Arc<ConnectionSlots>,
-    speak: impl Fn(Box<dyn Stream>, SocketAddr, Arc<ConnectionSlot>) -> F + Clone + Send + Sync + 'static,
+    handler: impl Fn(Box<dyn Stream>, SocketAddr, Arc<ConnectionSlot>) -> F + Clone + Send + Sync + 'static,
 ) {
     loop {
         let (stream, client) = match listener.accept().await {
@@ -67,21 +67,21 @@ pub async fn accept<F: Future<Output = ()> + Send>(
                 continue;
             }
         };
-        let (slot, certificate, speak) = (
+        let (slot, certificate, handler) = (
             Arc::new(slots.take(client.ip()).await),
             certificate.clone(),
-            speak.clone(),
+            handler.clone(),
         );
         tokio::spawn(async move {
-            let converse = async {
+            let connection = async {
                 if let Some(stream) = handshake_if_tls(stream, certificate.as_deref()).await {
-                    speak(stream, client, slot.clone()).await;
+                    handler(stream, client, slot.clone()).await;
                 }
             };
             tokio::select! {
                 // A request that has arrived is answered before the connection is closed for another.
                 biased;
-                () = converse => {}
+                () = connection => {}
                 () = slot.evicted() => {}
             }
         });

@@ -32,11 +32,11 @@ async fn start(is_ready: bool, config: HttpConfig) -> (SocketAddr, Arc<Metrics>)
     let sockets = Sockets::open(Some(&config)).await.expect("a free port");
     let address = sockets.listeners[0].local_addr().expect("bound");
     let metrics = Arc::new(Metrics::default());
-    for entrance in sockets.serve(
+    for task in sockets.serve(
         &Arc::new(FakeNode(is_ready)),
         &ConnectionSlots::new(metrics.clone(), Limit::HttpConnections),
     ) {
-        tokio::spawn(entrance);
+        tokio::spawn(task);
     }
     (address, metrics)
 }
@@ -49,7 +49,7 @@ fn ephemeral_port_config() -> HttpConfig {
 }
 
 async fn send_request(address: SocketAddr, line: &str) -> String {
-    let mut stream = TcpStream::connect(address).await.expect("it listens");
+    let mut stream = TcpStream::connect(address).await.expect("the server listens");
     let request = format!("{line} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("taken");
     let mut answer = String::new();
@@ -97,7 +97,7 @@ async fn each_endpoint_returns_the_expected_status_and_body() {
 async fn stalled(address: SocketAddr, count: usize, bytes: &[u8]) -> Vec<TcpStream> {
     let mut streams = Vec::new();
     for _ in 0..count {
-        let mut stream = TcpStream::connect(address).await.expect("it listens");
+        let mut stream = TcpStream::connect(address).await.expect("the server listens");
         stream.write_all(bytes).await.expect("taken");
         streams.push(stream);
     }
@@ -157,10 +157,10 @@ async fn answers_plain_http(address: SocketAddr) -> bool {
 
 #[tokio::test]
 async fn https_serves_the_certificate_and_reports_missing_files() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let files = TlsFiles {
-        certificate: folder.path().join("own.pem"),
-        key: folder.path().join("own.key"),
+        certificate: dir.path().join("own.pem"),
+        key: dir.path().join("own.key"),
     };
     let with_files = HttpConfig {
         tls: Some(files.clone()),
@@ -176,17 +176,17 @@ async fn https_serves_the_certificate_and_reports_missing_files() {
     // The first bytes of a ClientHello, and no more.
     let _others = stalled(address, MAX_CONNECTIONS, b"\x16\x03\x01").await;
     let mut trusted = rustls::RootCertStore::empty();
-    trusted.add(own.cert.der().clone()).expect("it parses");
+    trusted.add(own.cert.der().clone()).expect("a valid certificate");
     let client =
         rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
-            .expect("its own versions")
+            .expect("supported TLS versions")
             .with_root_certificates(trusted)
             .with_no_client_auth();
     let connector = tokio_rustls::TlsConnector::from(Arc::new(client));
-    let stream = TcpStream::connect(address).await.expect("it listens");
+    let stream = TcpStream::connect(address).await.expect("the server listens");
     let name = "watched".try_into().expect("a name");
-    let mut stream = connector.connect(name, stream).await.expect("they come to terms");
+    let mut stream = connector.connect(name, stream).await.expect("TLS handshake");
     let request = b"GET /ready HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
     stream.write_all(request).await.expect("taken");
     let mut answer = String::new();

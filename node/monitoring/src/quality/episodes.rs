@@ -36,11 +36,12 @@ pub struct PoorQualityPeriod {
 /// The current period of loss, or else the worst one.
 pub fn loss(line: &TimeSeries, lac: &TimeSeries, now_s: u64) -> Option<PoorQualityPeriod> {
     let periods = periods(line, now_s, |bin| bin.loss().is_some_and(|loss| loss > 0.0));
-    let is_notable = |it: &PoorQualityPeriod| it.sum.lost >= LOST_MIN && it.sum.loss() >= Some(LOSS_MIN);
+    let is_notable =
+        |period: &PoorQualityPeriod| period.sum.lost >= LOST_MIN && period.sum.loss() >= Some(LOSS_MIN);
     let mut episode = periods
         .into_iter()
         .filter(is_notable)
-        .max_by_key(|it| (it.is_current, it.sum.lost))?;
+        .max_by_key(|period| (period.is_current, period.sum.lost))?;
     let others = compare_with_other_lines(&mut episode, line, lac);
     let share = |part: f64, whole: f64| part * SHARED_BY_ONE_IN as f64 >= whole;
     episode.is_shared = episode.other_lossy_lines >= 2
@@ -57,7 +58,7 @@ pub fn delay(line: &TimeSeries, lac: &TimeSeries, now_s: u64) -> Option<(PoorQua
     };
     let mut episode = periods(line, now_s, is_high)
         .into_iter()
-        .max_by_key(|it| (it.is_current, it.sum.seconds))?;
+        .max_by_key(|period| (period.is_current, period.sum.seconds))?;
     let others = compare_with_other_lines(&mut episode, line, lac);
     let rise = |bin: &MeasurementBin, usual: Option<u64>| {
         mean_us(bin)
@@ -137,11 +138,11 @@ mod tests {
 
     const NOW: u64 = 9_950;
 
-    /// Returns a series of 100 bins, in which those in the range `bad` have the value `trouble`.
-    fn line(bad: std::ops::Range<u64>, trouble: MeasurementBin) -> TimeSeries {
+    /// Returns a series of 100 bins, in which those in the range `bad` have the value `bad_bin`.
+    fn line(bad: std::ops::Range<u64>, bad_bin: MeasurementBin) -> TimeSeries {
         TimeSeries(
             (0..100)
-                .map(|at| (at * 100, if bad.contains(&at) { trouble } else { bin(0, 10) }))
+                .map(|at| (at * 100, if bad.contains(&at) { bad_bin } else { bin(0, 10) }))
                 .collect(),
         )
     }
@@ -173,8 +174,8 @@ mod tests {
             (shared.other_lossy_lines, shared.other_lines, shared.is_shared),
             (212, 299, true)
         );
-        let alone = loss(&line, &lac(&line, 3), NOW).unwrap();
-        assert_eq!((alone.other_lossy_lines, alone.is_shared), (2, false));
+        let line_only = loss(&line, &lac(&line, 3), NOW).unwrap();
+        assert_eq!((line_only.other_lossy_lines, line_only.is_shared), (2, false));
     }
 
     #[test]

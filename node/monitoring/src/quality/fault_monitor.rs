@@ -51,12 +51,13 @@ impl FaultMonitor {
                 .shared
                 .last_received()
                 .is_some_and(|at| now < at + TUNNEL_IDLE_TIMEOUT);
-            let hears =
-                |it: &&ProberCandidate| it.node != me && it.claims.get(id).is_some_and(|claim| claim.hears);
+            let receives = |peer: &&ProberCandidate| {
+                peer.node != me && peer.claims.get(id).is_some_and(|claim| claim.hears)
+            };
             let receivers = candidates
                 .iter()
-                .filter(hears)
-                .map(|it| it.node)
+                .filter(receives)
+                .map(|peer| peer.node)
                 .chain(is_here.then_some(me));
             let mut trust = before.remove(id).unwrap_or_default();
             let until = trust
@@ -84,13 +85,13 @@ impl FaultMonitor {
         };
         if let Some(members) = &quality.common.members {
             let has_lease = members.has_lease();
-            let ways = members.ways(me);
+            let reach = members.ways(me);
             let state = [
                 has_lease,
                 members.is_lonely(),
                 members.health(me).is_sick(),
-                ways.lacs.is_sure(),
-                ways.core.is_sure(),
+                reach.lacs.is_sure(),
+                reach.core.is_sure(),
             ];
             view.faults = faults(quality, members, now, has_lease);
             let is_cut_off =
@@ -102,7 +103,7 @@ impl FaultMonitor {
             // A member that has just been partitioned remains a preferred route for some seconds, and any
             // route change may send more tunnels to it.
             view.is_unsettled = self.state.replace(state).is_some_and(|before| before != state)
-                || ways.lacs.is_absent()
+                || reach.lacs.is_absent()
                 || self.cut_off.iter().any(|node| !before.contains(node));
         }
         view

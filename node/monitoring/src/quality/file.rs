@@ -153,8 +153,11 @@ impl SeriesFileReader {
     ) -> io::Result<()> {
         for number in self.pages(keys) {
             let page = self.page(number)?;
-            let mut meant = records(&page).filter(|(key, _)| keys.contains(key));
-            if meant.try_for_each(|(key, series)| take(key, series)).is_break() {
+            let mut matching = records(&page).filter(|(key, _)| keys.contains(key));
+            if matching
+                .try_for_each(|(key, series)| take(key, series))
+                .is_break()
+            {
                 break;
             }
         }

@@ -43,7 +43,7 @@ pub struct ClusterFaults {
 pub struct ProbeLossClassifier {
     /// The members that last received the tunnel's packets.
     receivers: BTreeSet<NodeId>,
-    doubt_until: Duration,
+    uncertain_until: Duration,
 }
 
 impl ProbeLossClassifier {
@@ -67,11 +67,11 @@ impl ProbeLossClassifier {
             has_moved
         };
         if view.is_unsettled && is_any_unreliable {
-            self.doubt_until = now + DETOUR_MAX;
+            self.uncertain_until = now + DETOUR_MAX;
         } else if view.is_unsettled || has_faulty_receiver || is_path_unsure {
-            self.doubt_until = self.doubt_until.max(now + SUSPENSION_HOLD_TIME);
+            self.uncertain_until = self.uncertain_until.max(now + SUSPENSION_HOLD_TIME);
         }
-        now >= self.doubt_until
+        now >= self.uncertain_until
     }
 }
 

@@ -52,13 +52,13 @@ pub struct ProbingStatus {
 #[derive(Debug, Default)]
 pub struct ProbePlanner {
     budget: CpuBudget,
-    observer: FaultMonitor,
+    monitor: FaultMonitor,
     /// When the budget was last updated, and the time that probing had taken by then.
     measured: Option<(Duration, Duration)>,
     probed: BTreeSet<TunnelId>,
     /// The live members that send no claims, each with the time since when.
     silent: BTreeMap<NodeId, Duration>,
-    has_begun: bool,
+    has_started: bool,
     /// The number of sessions a second ago.
     sessions: Option<usize>,
     redial_until: Duration,
@@ -82,9 +82,9 @@ impl ProbePlanner {
         *lock(&quality.status) = status;
         let mut claims = self.claims(now, tunnels);
         let candidates = members.map(|members| candidates(quality, members, now, &claims));
-        self.observer
+        self.monitor
             .update(quality, now, tunnels, candidates.as_deref().unwrap_or_default());
-        let is_lonely = members.is_some_and(Members::is_lonely);
+        let is_isolated = members.is_some_and(Members::is_lonely);
         let keepalive_s = (config.ppp.echo_interval.as_secs_f64() * 2.0 / 3.0).ceil() as u8;
         let may_probe = !self.is_mass_redial(now, common.directory.sessions()) && status.pause.is_none();
         let mut intervals = BTreeMap::new();
@@ -98,7 +98,7 @@ impl ProbePlanner {
             let interval = *intervals
                 .entry(profile)
                 .or_insert_with(|| config.probe_interval(profile));
-            let is_searching = is_lonely && !claims[id].hears && !interval.is_zero();
+            let is_searching = is_isolated && !claims[id].hears && !interval.is_zero();
             let interval = if is_searching {
                 interval.max(SEARCH_INTERVAL)
             } else {
@@ -182,10 +182,10 @@ impl ProbePlanner {
             .silent
             .iter()
             .find(|(_, since)| now >= **since + OLDER_RELEASE_TIMEOUT);
-        self.has_begun |= self.silent.is_empty() && published.version() >= PASSED_DATAGRAMS_FROM;
+        self.has_started |= self.silent.is_empty() && published.version() >= PASSED_DATAGRAMS_FROM;
         match older {
             Some((node, _)) => Some(ProbingPauseReason::OlderMember(*node)),
-            None => (!self.has_begun).then_some(ProbingPauseReason::Starting),
+            None => (!self.has_started).then_some(ProbingPauseReason::Starting),
         }
     }
 }
@@ -197,12 +197,12 @@ fn candidates(
     now: Duration,
     own: &BTreeMap<TunnelId, ProberClaim>,
 ) -> Vec<ProberCandidate> {
-    let (me, heard) = (quality.common.table.published().me(), lock(&quality.claims));
-    let others = heard.senders(now).filter(|node| members.is_alive(*node));
+    let (me, claims) = (quality.common.table.published().me(), lock(&quality.claims));
+    let others = claims.senders(now).filter(|node| members.is_alive(*node));
     let candidate = |node| ProberCandidate {
         node,
         has_route: !members.ways(node).lacs.is_absent(),
-        claims: if node == me { own.clone() } else { heard.of(node) },
+        claims: if node == me { own.clone() } else { claims.of(node) },
     };
     others
         .chain([me])

@@ -48,15 +48,15 @@ pub struct ReceivedProberClaims {
 
 /// Returns the member that should probe a tunnel.
 pub fn prober(candidates: &[ProberCandidate], tunnel: TunnelId, owner: NodeId) -> Option<NodeId> {
-    let rank = |it: &&ProberCandidate| {
-        let claim = it.claims.get(&tunnel).copied().unwrap_or_default();
-        (claim, it.node == owner, Reverse(it.node))
+    let rank = |peer: &&ProberCandidate| {
+        let claim = peer.claims.get(&tunnel).copied().unwrap_or_default();
+        (claim, peer.node == owner, Reverse(peer.node))
     };
     candidates
         .iter()
-        .filter(|it| it.has_route)
+        .filter(|peer| peer.has_route)
         .max_by_key(rank)
-        .map(|it| it.node)
+        .map(|peer| peer.node)
 }
 
 /// Encodes claims as one varint per tunnel, with the difference from the previous tunnel ID and two flags.
@@ -105,8 +105,14 @@ impl ReceivedProberClaims {
         let next = || {
             let word = decode_varint(&mut bytes).ok()?;
             last = last.checked_add((word >> 2).try_into().ok()?)?;
-            let (hears, probes) = (word & 2 != 0, word & 1 != 0);
-            Some((TunnelId::new(last)?, ProberClaim { hears, probes }))
+            let (receives, probes) = (word & 2 != 0, word & 1 != 0);
+            Some((
+                TunnelId::new(last)?,
+                ProberClaim {
+                    hears: receives,
+                    probes,
+                },
+            ))
         };
         std::iter::from_fn(next).collect()
     }
@@ -121,7 +127,7 @@ mod tests {
     const TUNNEL: TunnelId = TunnelId::new(300).unwrap();
 
     /// Runs the election among three members until it is stable. Node 2 owns the tunnel.
-    fn settle(probes: &mut [bool; 3], hears: [bool; 3], has_route: [bool; 3]) -> Vec<u64> {
+    fn settle(probes: &mut [bool; 3], receives: [bool; 3], has_route: [bool; 3]) -> Vec<u64> {
         for _ in 0..2 {
             let candidate = |at: usize| ProberCandidate {
                 node: NodeId::new(at as u64 + 1),
@@ -129,7 +135,7 @@ mod tests {
                 claims: [(
                     TUNNEL,
                     ProberClaim {
-                        hears: hears[at],
+                        hears: receives[at],
                         probes: probes[at],
                     },
                 )]
@@ -147,7 +153,7 @@ mod tests {
     #[test]
     fn node_receiving_the_traffic_is_elected_and_probes_through_an_outage() {
         let (mut probes, all, none) = ([false; 3], [true; 3], [false; 3]);
-        assert_eq!(settle(&mut probes, none, all), [2], "the owner begins");
+        assert_eq!(settle(&mut probes, none, all), [2], "the owner probes first");
         assert_eq!(settle(&mut probes, [false, false, true], all), [3]);
         assert_eq!(settle(&mut probes, all, all), [3], "packets arrive everywhere");
         assert_eq!(settle(&mut probes, none, all), [3], "the LAC is unreachable");
@@ -169,14 +175,14 @@ mod tests {
             .filter_map(TunnelId::new)
             .map(|id| (id, claim))
             .collect();
-        let (mut heard, node) = (ReceivedProberClaims::default(), NodeId::new(1));
+        let (mut claims, node) = (ReceivedProberClaims::default(), NodeId::new(1));
         assert_eq!(encode(&all).len(), 65_535);
-        heard.receive(Duration::ZERO, node, encode(&all));
-        assert_eq!(heard.of(node), all);
+        claims.receive(Duration::ZERO, node, encode(&all));
+        assert_eq!(claims.of(node), all);
         assert_eq!(
             (
-                heard.senders(Duration::ZERO).count(),
-                heard.senders(CLAIMS_MAX_AGE).count()
+                claims.senders(Duration::ZERO).count(),
+                claims.senders(CLAIMS_MAX_AGE).count()
             ),
             (1, 0)
         );
@@ -184,12 +190,12 @@ mod tests {
 
     #[test]
     fn a_member_is_unreliable_while_it_is_late_or_drops_packets() {
-        let (mut heard, node) = (ReceivedProberClaims::default(), NodeId::new(1));
-        heard.note_drops(Duration::ZERO, node);
-        heard.receive(RELIABILITY_WINDOW / 2, node, Vec::new());
+        let (mut claims, node) = (ReceivedProberClaims::default(), NodeId::new(1));
+        claims.note_drops(Duration::ZERO, node);
+        claims.receive(RELIABILITY_WINDOW / 2, node, Vec::new());
         assert_eq!(
             [RELIABILITY_WINDOW / 2, RELIABILITY_WINDOW, 2 * RELIABILITY_WINDOW]
-                .map(|now| heard.is_reliable(now, node)),
+                .map(|now| claims.is_reliable(now, node)),
             [false, true, false]
         );
     }

@@ -125,16 +125,16 @@ impl LineQualityHandle {
         };
         let deadline = Instant::now() + MEMBER_TIMEOUT;
         let mut pieces = self.exchange.expect(question.number);
-        let mut asked: BTreeMap<NodeId, Vec<u8>> = lock(&self.claims)
+        let mut requests: BTreeMap<NodeId, Vec<u8>> = lock(&self.claims)
             .senders(clock::since_boot())
             .map(|node| (node, Vec::new()))
             .collect();
-        asked.retain(|node, _| self.send(*node, &Message::Question(question.clone())));
-        let mut holdings = vec![self.read(&question).await];
-        while !asked.is_empty()
+        requests.retain(|node, _| self.send(*node, &Message::Question(question.clone())));
+        let mut stored = vec![self.read(&question).await];
+        while !requests.is_empty()
             && let Ok(Some((from, piece))) = timeout_at(deadline, pieces.recv()).await
         {
-            let Some(bytes) = asked
+            let Some(bytes) = requests
                 .get_mut(&from)
                 .filter(|bytes| bytes.len() as u64 == piece.offset)
             else {
@@ -142,12 +142,12 @@ impl LineQualityHandle {
             };
             bytes.extend(piece.bytes);
             if bytes.len() as u64 >= piece.size {
-                holdings.extend(asked.remove(&from).map(|bytes| decode(&bytes, width)));
+                stored.extend(requests.remove(&from).map(|bytes| decode(&bytes, width)));
             }
         }
         QueryResult {
-            series: add_up(holdings).into_iter().take(range.most).collect(),
-            missing: asked.into_keys().collect(),
+            series: add_up(stored).into_iter().take(range.most).collect(),
+            missing: requests.into_keys().collect(),
         }
     }
 
@@ -169,7 +169,7 @@ impl LineQualityHandle {
         } else {
             BinWidth::Fine
         };
-        let _turn = self.exchange.reads.acquire().await;
+        let _permit = self.exchange.reads.acquire().await;
         // A panic has been reported already.
         tokio::task::spawn_blocking(move || quality.store.read(&range, width, since))
             .await
@@ -224,11 +224,11 @@ fn decode(bytes: &[u8], width: BinWidth) -> StoredSeries {
 }
 
 /// Selects the most complete copy of each node's bin, and sums the bins over the nodes.
-fn add_up(holdings: Vec<StoredSeries>) -> BTreeMap<SeriesKey, TimeSeries> {
+fn add_up(stored: Vec<StoredSeries>) -> BTreeMap<SeriesKey, TimeSeries> {
     let fuller: fn(MeasurementBin, MeasurementBin) -> MeasurementBin =
         |one, other| std::cmp::max_by_key(other, one, |bin| (bin.seconds, bin.replies, bin.bytes));
     let mut measured = BTreeMap::<(SeriesKey, NodeId), TimeSeries>::new();
-    for (key, origins) in holdings.into_iter().flatten() {
+    for (key, origins) in stored.into_iter().flatten() {
         for (origin, series) in origins {
             let best = measured.entry((key, origin)).or_default();
             series

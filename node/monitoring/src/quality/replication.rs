@@ -60,8 +60,8 @@ impl FileSender {
         members: &[NodeId],
         now: Duration,
     ) -> io::Result<Option<(NodeId, FileChunk)>> {
-        let has_failed = |it: &OutgoingFile| {
-            !members.contains(&it.to) || it.deadline.is_some_and(|deadline| now >= deadline)
+        let has_failed = |file: &OutgoingFile| {
+            !members.contains(&file.to) || file.deadline.is_some_and(|deadline| now >= deadline)
         };
         if self.transfer.as_ref().is_some_and(has_failed) {
             self.fail(now);
@@ -95,9 +95,9 @@ impl FileSender {
         receipt: &FileChunkAck,
         now: Duration,
     ) -> io::Result<()> {
-        let is_meant =
+        let is_match =
             |transfer: &&mut OutgoingFile| transfer.to == from && transfer.name.to_string() == receipt.name;
-        let Some(transfer) = self.transfer.as_mut().filter(is_meant) else {
+        let Some(transfer) = self.transfer.as_mut().filter(is_match) else {
             return Ok(());
         };
         match receipt.written {
@@ -190,7 +190,7 @@ struct IncomingFile {
 }
 
 impl FileReceiver {
-    /// Stores a chunk and returns its receipt. `make_room` frees space for a file of the given size, and
+    /// Stores a chunk and returns its receipt. `reserve_space` frees space for a file of the given size, and
     /// returns whether the file fits.
     pub fn store_chunk(
         &mut self,
@@ -198,11 +198,11 @@ impl FileReceiver {
         from: NodeId,
         chunk: &FileChunk,
         now: Duration,
-        make_room: impl FnOnce(u64) -> bool,
+        reserve_space: impl FnOnce(u64) -> bool,
     ) -> FileChunkAck {
         self.forgotten.retain(|(_, until)| now < *until);
-        let has_room = chunk.offset > 0 || make_room(chunk.size);
-        let written = has_room.then(|| self.write(store, from, chunk).ok()).flatten();
+        let has_space = chunk.offset > 0 || reserve_space(chunk.size);
+        let written = has_space.then(|| self.write(store, from, chunk).ok()).flatten();
         if written.is_none() {
             self.abandon(store, from);
         }

@@ -37,7 +37,7 @@ pub type StoredSeries = BTreeMap<SeriesKey, BTreeMap<NodeId, TimeSeries>>;
 /// This node's measurement files, and the bins that are not written yet.
 #[derive(Debug)]
 pub struct MeasurementStore {
-    folder: PathBuf,
+    dir: PathBuf,
     me: NodeId,
     metrics: Arc<Metrics>,
     /// Held while files are read, so that none is replaced or erased meanwhile. Lock it before `memory`.
@@ -49,9 +49,9 @@ pub struct MeasurementStore {
 
 impl MeasurementStore {
     /// Creates a store whose catalog is empty until [`Self::load`] is called.
-    pub fn new(folder: PathBuf, me: NodeId, metrics: Arc<Metrics>) -> Self {
+    pub fn new(dir: PathBuf, me: NodeId, metrics: Arc<Metrics>) -> Self {
         Self {
-            folder,
+            dir,
             me,
             metrics,
             catalog: RwLock::default(),
@@ -63,9 +63,9 @@ impl MeasurementStore {
 
     /// Lists the files, and deletes unfinished ones.
     pub fn load(&self) -> io::Result<()> {
-        fs::create_dir_all(&self.folder)?;
+        fs::create_dir_all(&self.dir)?;
         let mut found = MeasurementFileCatalog::default();
-        for entry in fs::read_dir(&self.folder)? {
+        for entry in fs::read_dir(&self.dir)? {
             let entry = entry?;
             let text = entry.file_name().to_string_lossy().into_owned();
             let local = text.strip_suffix(LOCAL_SUFFIX);
@@ -89,7 +89,7 @@ impl MeasurementStore {
     }
 
     pub fn directory(&self) -> &std::path::Path {
-        &self.folder
+        &self.dir
     }
 
     /// Aborts any running merge, which would delay the node's restart. The next process repeats the merge.
@@ -248,7 +248,7 @@ impl MeasurementStore {
         catalog.0.insert(name, entry);
         drop(catalog);
         // Sync the directory, because the merged parts are deleted next.
-        fs::File::open(&self.folder)?.sync_all()
+        fs::File::open(&self.dir)?.sync_all()
     }
 
     /// Records that another member has a copy.
@@ -305,7 +305,7 @@ impl MeasurementStore {
     }
 
     pub fn path(&self, name: FileName, entry: CatalogEntry) -> PathBuf {
-        self.folder.join(format!(
+        self.dir.join(format!(
             "{name}{}",
             if entry.is_local { LOCAL_SUFFIX } else { "" }
         ))
@@ -314,7 +314,7 @@ impl MeasurementStore {
     /// Returns the temporary path of a file that is being written. `writer` is this node, or the member that
     /// sends a copy.
     pub fn temporary_path(&self, writer: NodeId) -> PathBuf {
-        self.folder.join(format!("{writer}{TEMP_SUFFIX}"))
+        self.dir.join(format!("{writer}{TEMP_SUFFIX}"))
     }
 
     fn catalog_mut(&self) -> RwLockWriteGuard<'_, MeasurementFileCatalog> {
@@ -327,7 +327,7 @@ impl MeasurementStore {
             warn,
             target: LOG_TARGET,
             "cannot read {name} in {}: {error}; some graphs of lines may have a gap",
-            self.folder.display()
+            self.dir.display()
         );
     }
 }

@@ -84,9 +84,9 @@ impl MeasurementWriter<'_> {
     fn attempt(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) {
         if let Err(error) = work(self) {
             self.is_loaded = false;
-            let folder = self.quality.store.directory().display();
+            let dir = self.quality.store.directory().display();
             let text = format!(
-                "cannot store the measurements of lines in {folder}: {error}; their graphs will have a gap"
+                "cannot store the measurements of lines in {dir}: {error}; their graphs will have a gap"
             );
             throttled!(warn, target: LOG_TARGET, "{text}");
             self.quality.store.set_warning(Some(text));
@@ -105,12 +105,12 @@ impl MeasurementWriter<'_> {
         let (quality, now) = (self.quality, clock::since_boot());
         match event {
             Event::Chunk(from, chunk) => {
-                let make_room = |bytes| {
+                let reserve_space = |bytes| {
                     quality.retention().seconds(None) > 0 && free_space_for(quality, bytes).unwrap_or(false)
                 };
                 let receipt = self
                     .receiver
-                    .store_chunk(&quality.store, from, &chunk, now, make_room);
+                    .store_chunk(&quality.store, from, &chunk, now, reserve_space);
                 quality.send(from, &Message::Receipt(receipt));
             }
             Event::Receipt(from, receipt) => {

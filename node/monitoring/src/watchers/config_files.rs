@@ -96,8 +96,8 @@ mod tests {
 
     #[test]
     fn swapped_directory_is_detected_once_it_is_stable() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let at = |path: &str| folder.path().join(path);
+        let dir = tempfile::tempdir().expect("a folder");
+        let at = |path: &str| dir.path().join(path);
         for (version, text) in [("v1", "old"), ("v2", "new")] {
             fs::create_dir(at(version)).expect("made");
             fs::write(at(version).join("holdfast.toml"), text).expect("written");
@@ -110,10 +110,13 @@ mod tests {
         symlink("v2", at("data")).expect("linked");
         assert!(
             !seen.is_changed_by(stat_files(files())),
-            "somebody may still write"
+            "the file may still be changing"
         );
         assert!(seen.is_changed_by(stat_files(files())));
-        assert!(!seen.is_changed_by(stat_files(files())), "it has been read");
+        assert!(
+            !seen.is_changed_by(stat_files(files())),
+            "the change was already seen"
+        );
         fs::write(at("secret"), "s").expect("written");
         assert!(!seen.is_changed_by(stat_files(files())));
         assert!(seen.is_changed_by(stat_files(files())));

@@ -38,27 +38,27 @@ impl Default for DiskSpace {
 }
 
 /// Checks the free space periodically. Spawn it as a task.
-pub async fn run(space: Arc<DiskSpace>, folder: PathBuf, metrics: Arc<Metrics>) {
+pub async fn run(space: Arc<DiskSpace>, dir: PathBuf, metrics: Arc<Metrics>) {
     metrics.set_limit(Limit::FreeSpace, FREE_SPACE_MIN_MIB);
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let asked = folder.clone();
+        let path = dir.clone();
         // The call can block on a network file system.
-        if let Ok(Some(free_mib)) = tokio::task::spawn_blocking(move || free_mib(&asked)).await {
+        if let Ok(Some(free_mib)) = tokio::task::spawn_blocking(move || free_mib(&path)).await {
             space.record_free_space(free_mib, &metrics);
         }
     }
 }
 
-fn free_mib(folder: &Path) -> Option<u64> {
-    Some(free_bytes(folder).ok()? >> 20)
+fn free_mib(dir: &Path) -> Option<u64> {
+    Some(free_bytes(dir).ok()? >> 20)
 }
 
 /// Returns the bytes that are available to an unprivileged process on a directory's volume.
-pub fn free_bytes(folder: &Path) -> std::io::Result<u64> {
-    let found = statvfs(folder)?;
+pub fn free_bytes(dir: &Path) -> std::io::Result<u64> {
+    let found = statvfs(dir)?;
     Ok(found.blocks_available().saturating_mul(found.fragment_size()))
 }
 

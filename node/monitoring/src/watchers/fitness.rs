@@ -80,10 +80,10 @@ pub fn conditions(common: &RuntimeHandles, node: NodeId) -> Vec<Condition> {
         Some(_) => ". It keeps its tunnels while no healthy member is better off",
         None => "",
     };
-    let describe = |lack: &MissingCapability| {
-        let mut condition = lack.condition(format_args!("node {node}"));
+    let describe = |missing: &MissingCapability| {
+        let mut condition = missing.condition(format_args!("node {node}"));
         condition.node = node.get();
-        if lack.affects_tunnels() {
+        if missing.affects_tunnels() {
             condition.text += effect;
         }
         condition
@@ -114,11 +114,11 @@ fn gather_inputs(
 }
 
 fn log_changes(shared: &NodeHandles, before: &FitnessReport, now: &FitnessReport) {
-    for lack in now.lacks.difference(&before.lacks) {
-        tracing::error!(target: LOG_TARGET, "{}", lack.text("this node"));
+    for missing in now.lacks.difference(&before.lacks) {
+        tracing::error!(target: LOG_TARGET, "{}", missing.text("this node"));
     }
-    for lack in before.lacks.difference(&now.lacks) {
-        let Condition { code, subject, .. } = lack.condition("this node");
+    for missing in before.lacks.difference(&now.lacks) {
+        let Condition { code, subject, .. } = missing.condition("this node");
         tracing::info!(target: LOG_TARGET, code, subject, "a problem of this node has ended");
     }
     if now.is_unfit && !before.is_unfit {

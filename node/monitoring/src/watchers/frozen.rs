@@ -57,11 +57,11 @@ pub async fn run_until_exit(sources: ReadinessSources) -> Option<String> {
             Some(ExitReason::Replaced) => break "another member forwards the traffic",
             None => {}
         }
-        let turn = members.freeze_state().turn();
+        let restart = members.freeze_state().turn();
         members.send_freeze_report(&FreezeReport {
             failure: Some(failure.clone()),
             rank,
-            turn,
+            turn: restart,
         });
         tokio::time::sleep(FREEZE_REPORT_INTERVAL).await;
     };
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn member_with_a_failed_session_table_outranks_members_that_cannot_forward() {
-        let well = || ReadinessInputs {
+        let healthy = || ReadinessInputs {
             ways: Some(Ways {
                 lacs: Way::There,
                 core: Way::There,
@@ -100,7 +100,7 @@ mod tests {
         };
         let frozen = ReadinessInputs {
             frozen: Some(TableFailure::default()),
-            ..well()
+            ..healthy()
         };
         assert_eq!(
             (frozen.standing(), rank(&frozen)),
@@ -109,26 +109,26 @@ mod tests {
         assert_eq!(
             rank(&ReadinessInputs {
                 is_lonely: true,
-                ..well()
+                ..healthy()
             }),
             ForwardingAbility::Full
         );
         for facts in [
             ReadinessInputs {
                 is_isolated: true,
-                ..well()
+                ..healthy()
             },
             ReadinessInputs {
                 is_loading: true,
-                ..well()
+                ..healthy()
             },
             ReadinessInputs {
                 is_witness: true,
-                ..well()
+                ..healthy()
             },
             ReadinessInputs {
                 silence: Some(NotAnnouncedReason::Unheard),
-                ..well()
+                ..healthy()
             },
         ] {
             assert!(rank(&facts) < ForwardingAbility::Full, "{facts:?}");

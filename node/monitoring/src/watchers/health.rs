@@ -32,11 +32,11 @@ const WATCH_GRACE: Duration = Duration::from_secs(10);
 
 /// Returns a warning if a node with `[anycast]` has no watch process, which would withdraw the routes if the
 /// daemon and its parent both froze.
-pub fn missing_watch_warning(pulses: &ThreadProgressRegistry) -> Option<String> {
+pub fn missing_watch_warning(progress: &ThreadProgressRegistry) -> Option<String> {
     let text = "no watch process is running, so if the daemon and its parent process freeze together, the \
                 routers keep sending traffic to this node and its sessions are lost; run \"systemctl start \
                 holdfast-watch\", or run \"holdfast anycast watch\" next to BIRD";
-    (pulses.unwatched_for(clock::since_boot()) >= WATCH_GRACE).then(|| text.to_owned())
+    (progress.unwatched_for(clock::since_boot()) >= WATCH_GRACE).then(|| text.to_owned())
 }
 
 /// Handle of the monitor thread. After it is dropped, the monitor no longer changes the route announcements.

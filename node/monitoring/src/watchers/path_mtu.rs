@@ -23,29 +23,29 @@ const MAX_LOGGED_MTUS: usize = 16;
 /// Polls the path MTUs periodically. Spawn it as a task.
 pub async fn run(common: RuntimeHandles) {
     let mut paths = PathMtuLookup::new(common.config.clone());
-    let mut said = BTreeSet::new();
+    let mut logged = BTreeSet::new();
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        poll_path_mtus(&common, &mut paths, &mut said);
+        poll_path_mtus(&common, &mut paths, &mut logged);
     }
 }
 
-fn poll_path_mtus(common: &RuntimeHandles, paths: &mut PathMtuLookup, said: &mut BTreeSet<u16>) {
+fn poll_path_mtus(common: &RuntimeHandles, paths: &mut PathMtuLookup, logged: &mut BTreeSet<u16>) {
     let mut known: HashMap<PathKey, Option<u16>> = HashMap::new();
     for id in common.directory.all_tunnels() {
         let Some(tunnel) = common.directory.tunnel(id) else {
             continue;
         };
-        let way = known.entry(PathMtuLookup::way(&tunnel));
-        let Some(mtu) = *way.or_insert_with(|| paths.mtu(&tunnel)) else {
+        let path = known.entry(PathMtuLookup::way(&tunnel));
+        let Some(mtu) = *path.or_insert_with(|| paths.mtu(&tunnel)) else {
             continue;
         };
         if tunnel.shared.set_path_mtu(mtu) != mtu && common.dataplane.update(TableUpdate::Path(id)).is_err() {
             return;
         }
-        log_small_mtu(&tunnel, mtu, common.config.load().ppp.mtu, said);
+        log_small_mtu(&tunnel, mtu, common.config.load().ppp.mtu, logged);
     }
 }
 
@@ -60,26 +60,26 @@ pub fn max_packet_size(common: &RuntimeHandles, tunnel: TunnelId, row: &SessionR
         .members
         .as_ref()
         .filter(|_| !common.table.published().owns(tunnel));
-    let told = members.and_then(|members| members.reports().way(owner, facts.peer.ip()));
+    let reported = members.and_then(|members| members.reports().way(owner, facts.peer.ip()));
     let encapsulation = holdfast_lns::rows::v3::encapsulation(&facts.peer, facts.peer_tunnel, row);
     let overhead = encapsulation.map_or(path_mtu::overhead(&facts.peer), |known| {
         known.overhead(&facts.peer, row.sequencing_required)
     });
-    path_mtu::inner_mtu(told.unwrap_or_else(|| facts.shared.path_mtu()), overhead)
+    path_mtu::inner_mtu(reported.unwrap_or_else(|| facts.shared.path_mtu()), overhead)
 }
 
 /// Logs that the path limits packets to less than `[ppp] mtu`, once for each distinct size.
-fn log_small_mtu(tunnel: &TunnelIndexEntry, mtu: u16, wanted: u16, said: &mut BTreeSet<u16>) {
+fn log_small_mtu(tunnel: &TunnelIndexEntry, mtu: u16, wanted: u16, logged: &mut BTreeSet<u16>) {
     let overhead = path_mtu::overhead(&tunnel.peer);
-    let room = path_mtu::inner_mtu(mtu, overhead);
-    if room >= wanted || said.len() >= MAX_LOGGED_MTUS || !said.insert(room) {
+    let inner_mtu = path_mtu::inner_mtu(mtu, overhead);
+    if inner_mtu >= wanted || logged.len() >= MAX_LOGGED_MTUS || !logged.insert(inner_mtu) {
         return;
     }
     tracing::info!(
         target: LOG_TARGET,
         lac = %tunnel.peer.ip(),
         path_mtu = mtu,
-        "the path to this LAC limits subscriber packets to {room} bytes, less than [ppp] mtu = {wanted}: \
+        "the path to this LAC limits subscriber packets to {inner_mtu} bytes, less than [ppp] mtu = {wanted}: \
          larger packets are fragmented, or their sender gets an ICMP error; a path MTU of {} would avoid \
          this",
         u32::from(wanted) + u32::from(overhead + PathMtuLookup::esp_overhead(tunnel))

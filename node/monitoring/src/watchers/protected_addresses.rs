@@ -68,20 +68,21 @@ pub async fn install_initial(common: &RuntimeHandles, table: &Table) {
         .filter(|row| row.state() == TunnelState::Established)
         .filter_map(|row| Some(row.peer.as_ref()?.to_std()?.ip()))
         .collect();
-    let looked = query_kernel(&lacs).await;
-    note_failure(&looked, &mut false, &common.metrics);
+    let polled = query_kernel(&lacs).await;
+    note_failure(&polled, &mut false, &common.metrics);
     let config = common.config.load();
-    let beside = host_and_router_networks(&config, &looked.unwrap_or_default(), &RoutingStatus::default());
+    let local_nets =
+        host_and_router_networks(&config, &polled.unwrap_or_default(), &RoutingStatus::default());
     // Ignore the error, because the exit of a packet thread stops the node anyway.
     let _ = common
         .dataplane
-        .update(ProtectedAddressSet::collect(common, &config, beside, lacs).to_table_update());
+        .update(ProtectedAddressSet::collect(common, &config, local_nets, lacs).to_table_update());
 }
 
 /// Spawns the polling task, and returns once it has sent the LACs of all tunnels to the packet threads.
-pub async fn start(common: RuntimeHandles, outlook: Arc<ArcSwap<RoutingStatus>>) -> JoinHandle<()> {
+pub async fn start(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>) -> JoinHandle<()> {
     let (first, is_over) = oneshot::channel();
-    let task = tokio::spawn(run(common, outlook, Some(first)));
+    let task = tokio::spawn(run(common, routing, Some(first)));
     // The task drops the sender after its first poll.
     let _ = is_over.await;
     task
@@ -89,10 +90,10 @@ pub async fn start(common: RuntimeHandles, outlook: Arc<ArcSwap<RoutingStatus>>)
 
 async fn run(
     common: RuntimeHandles,
-    outlook: Arc<ArcSwap<RoutingStatus>>,
+    routing: Arc<ArcSwap<RoutingStatus>>,
     mut first: Option<oneshot::Sender<()>>,
 ) {
-    let (mut host, mut told, mut said) = (
+    let (mut host, mut applied, mut last_sent) = (
         HostAddresses::default(),
         ProtectedAddressSet::default(),
         Vec::new(),
@@ -103,23 +104,23 @@ async fn run(
     for number in 0u32.. {
         ticks.tick().await;
         let lacs: BTreeSet<IpAddr> = common.directory.established_lacs().map(|(lac, _)| lac).collect();
-        let looked = query_kernel(&lacs).await;
-        note_failure(&looked, &mut is_failing, &common.metrics);
-        host = looked.unwrap_or(host);
+        let polled = query_kernel(&lacs).await;
+        note_failure(&polled, &mut is_failing, &common.metrics);
+        host = polled.unwrap_or(host);
         let config = common.config.load_full();
-        let beside = host_and_router_networks(&config, &host, &outlook.load());
+        let local_nets = host_and_router_networks(&config, &host, &routing.load());
         if let Some(members) = &common.members {
-            let order = host_addresses::encode(&beside.iter().copied().collect::<Vec<_>>());
-            if order != said || number % POLLS_PER_RESEND == 0 {
+            let order = host_addresses::encode(&local_nets.iter().copied().collect::<Vec<_>>());
+            if order != last_sent || number % POLLS_PER_RESEND == 0 {
                 members.peers().order_all(&order);
-                said = order;
+                last_sent = order;
             }
         }
-        let wanted = ProtectedAddressSet::collect(&common, &config, beside, lacs);
-        if wanted != told {
-            log_change(&told.networks, &wanted.networks);
-            told = wanted;
-            if common.dataplane.update(told.to_table_update()).is_err() {
+        let wanted = ProtectedAddressSet::collect(&common, &config, local_nets, lacs);
+        if wanted != applied {
+            log_change(&applied.networks, &wanted.networks);
+            applied = wanted;
+            if common.dataplane.update(applied.to_table_update()).is_err() {
                 return;
             }
         }
@@ -131,11 +132,11 @@ impl ProtectedAddressSet {
     fn collect(
         common: &RuntimeHandles,
         config: &Config,
-        beside: BTreeSet<IpNet>,
+        local_nets: BTreeSet<IpNet>,
         lacs: BTreeSet<IpAddr>,
     ) -> Self {
         Self {
-            networks: all_networks(config, common.members.as_deref(), beside),
+            networks: all_networks(config, common.members.as_deref(), local_nets),
             lacs,
             open: config.open_to_subscribers(),
         }
@@ -153,21 +154,21 @@ impl ProtectedAddressSet {
 
 /// Reads the local addresses and next hops from the kernel, on a thread that may block.
 async fn query_kernel(lacs: &BTreeSet<IpAddr>) -> io::Result<HostAddresses> {
-    let places = INTERNET.into_iter().chain(INTERNET6).chain(lacs.clone());
-    let looked = tokio::task::spawn_blocking(move || {
+    let targets = INTERNET.into_iter().chain(INTERNET6).chain(lacs.clone());
+    let polled = tokio::task::spawn_blocking(move || {
         let mut netlink = Netlink::open()?;
         let own = netlink.own_networks()?.into_iter().collect();
         let mut routers = BTreeSet::new();
-        for place in places {
-            routers.extend(netlink.find_routers(place)?);
+        for target in targets {
+            routers.extend(netlink.find_routers(target)?);
         }
         Ok(HostAddresses { own, routers })
     });
-    looked.await.unwrap_or_else(|error| Err(io::Error::other(error)))
+    polled.await.unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
-fn note_failure(looked: &io::Result<HostAddresses>, is_failing: &mut bool, metrics: &Metrics) {
-    match looked {
+fn note_failure(polled: &io::Result<HostAddresses>, is_failing: &mut bool, metrics: &Metrics) {
+    match polled {
         Err(error) => {
             metrics.count(Counter::HostLooksFailed);
             if !std::mem::replace(is_failing, true) {
@@ -187,23 +188,23 @@ fn note_failure(looked: &io::Result<HostAddresses>, is_failing: &mut bool, metri
 fn host_and_router_networks(
     config: &Config,
     host: &HostAddresses,
-    outlook: &RoutingStatus,
+    routing: &RoutingStatus,
 ) -> BTreeSet<IpNet> {
     let mut routers = host.routers.clone();
     routers.extend(config.anycast.iter().flat_map(|anycast| &anycast.neighbours));
-    if let Some(BirdStatus::Routers(spoken_to)) = &outlook.speaker {
-        routers.extend(spoken_to.keys());
+    if let Some(BirdStatus::Routers(peers)) = &routing.speaker {
+        routers.extend(peers.keys());
     }
-    let mut beside = host.own.clone();
-    beside.extend(routers.into_iter().map(IpNet::from));
-    beside.retain(|net| reserved_networks::overlapping_reserved_range(net).is_none());
-    beside
+    let mut local_nets = host.own.clone();
+    local_nets.extend(routers.into_iter().map(IpNet::from));
+    local_nets.retain(|net| reserved_networks::overlapping_reserved_range(net).is_none());
+    local_nets
 }
 
 /// Returns all protected networks except the LACs. The last argument has the addresses of this host and its
 /// routers.
-fn all_networks(config: &Config, members: Option<&Members>, beside: BTreeSet<IpNet>) -> BTreeSet<IpNet> {
-    let mut networks = beside;
+fn all_networks(config: &Config, members: Option<&Members>, local_nets: BTreeSet<IpNet>) -> BTreeSet<IpNet> {
+    let mut networks = local_nets;
     networks.extend(reserved_networks::reserved_ranges());
     networks.extend(&config.protect.networks);
     for member in &config.members {
@@ -223,11 +224,11 @@ fn all_networks(config: &Config, members: Option<&Members>, beside: BTreeSet<IpN
 }
 
 fn log_change(before: &BTreeSet<IpNet>, now: &BTreeSet<IpNet>) {
-    let is_somebodys = |net: &&IpNet| reserved_networks::overlapping_reserved_range(net).is_none();
+    let is_unreserved = |net: &&IpNet| reserved_networks::overlapping_reserved_range(net).is_none();
     let (added, removed) = (now.difference(before), before.difference(now));
     let (added, removed) = (
-        format_networks(added.filter(is_somebodys)),
-        format_networks(removed.filter(is_somebodys)),
+        format_networks(added.filter(is_unreserved)),
+        format_networks(removed.filter(is_unreserved)),
     );
     if !(added.is_empty() && removed.is_empty()) {
         tracing::info!(
@@ -272,13 +273,13 @@ mod tests {
                 .into(),
             routers: [IpAddr::from([10, 2, 1, 1])].into(),
         };
-        let outlook = RoutingStatus {
+        let routing = RoutingStatus {
             speaker: Some(BirdStatus::Routers(
                 [(IpAddr::from([10, 3, 1, 1]), BgpNeighbourState::default())].into(),
             )),
             ..RoutingStatus::default()
         };
-        let all = all_networks(&config, None, host_and_router_networks(&config, &host, &outlook));
+        let all = all_networks(&config, None, host_and_router_networks(&config, &host, &routing));
         for expected in [
             "10.1.1.1/32",
             "10.1.1.2/32",
@@ -294,7 +295,7 @@ mod tests {
         assert!(!all.iter().any(|net| net.contains(&IpAddr::from([100, 64, 0, 9]))));
         assert!(
             !all.contains(&net("ff00::/8")),
-            "every packet of IPv6 would be looked at"
+            "every IPv6 packet would need a lookup"
         );
     }
 

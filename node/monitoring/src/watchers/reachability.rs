@@ -68,7 +68,7 @@ pub enum TunState {
 }
 
 /// Checks the reachability periodically. Spawn it as a task.
-pub async fn run(common: RuntimeHandles, outlook: Arc<ArcSwap<RoutingStatus>>, device: TunState) {
+pub async fn run(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>, device: TunState) {
     let config = common.config.load_full();
     let me = config.node.id;
     let members = common.members.as_ref();
@@ -86,7 +86,7 @@ pub async fn run(common: RuntimeHandles, outlook: Arc<ArcSwap<RoutingStatus>>, d
             // A witness (a member that only votes) without tunnels serves no LACs, so there is nothing to
             // check.
             members.set_ways(Ways::UNSAID);
-            outlook.store(Arc::new(RoutingStatus {
+            routing.store(Arc::new(RoutingStatus {
                 ways: Some(Ways::UNSAID),
                 ..RoutingStatus::default()
             }));
@@ -95,29 +95,29 @@ pub async fn run(common: RuntimeHandles, outlook: Arc<ArcSwap<RoutingStatus>>, d
         // Refresh an empty sample at every poll, because a new member receives its table and its first LACs
         // all at once.
         if is_sample_due(&sample, number) {
-            let elsewhere = members.map_or_else(Vec::new, |members| members.peers().addresses());
+            let peers = members.map_or_else(Vec::new, |members| members.peers().addresses());
             // Skip LACs that dial another member's own address, because only that member can answer them.
-            let is_common = |(_, dialled): &(IpAddr, IpAddr)| elsewhere.iter().all(|(_, own)| own != dialled);
+            let is_common = |(_, dialled): &(IpAddr, IpAddr)| peers.iter().all(|(_, own)| own != dialled);
             let lacs = common.directory.established_lacs().filter(is_common);
             sample.renew(lacs, !watch.lacs.way().is_sure());
             // If the up-to-date session table has no LACs, no route to them is needed. Report that instead of
             // "unknown", which would rank this node below a member that still checks a former LAC.
             needs_none = sample.is_empty() && common.table.published().caught_up();
         }
-        let (asked, look, silent) = query_routes(kernel, sample.clone()).await;
-        kernel = asked.unwrap_or_else(|| RouteQuerier::new(&config, watch.tun, common.ipsec.clone()));
+        let (querier, snapshot, silent) = query_routes(kernel, sample.clone()).await;
+        kernel = querier.unwrap_or_else(|| RouteQuerier::new(&config, watch.tun, common.ipsec.clone()));
         let others_have_core = members.is_some_and(|members| members.others_reach_core(me));
-        let mut ways = watch.handle_poll(&look, others_have_core);
-        if needs_none && ways.lacs == Way::Unknown {
-            ways.lacs = Way::Unsaid;
+        let mut reach = watch.handle_poll(&snapshot, others_have_core);
+        if needs_none && reach.lacs == Way::Unknown {
+            reach.lacs = Way::Unsaid;
         }
         if let Some(members) = members {
-            members.set_ways(ways);
+            members.set_ways(reach);
         }
-        let before = outlook.load_full();
-        let next = before.updated(ways, &look, silent);
+        let before = routing.load_full();
+        let next = before.updated(reach, &snapshot, silent);
         log_changes(&before, &next);
-        outlook.store(Arc::new(next));
+        routing.store(Arc::new(next));
     }
 }
 
@@ -144,19 +144,22 @@ async fn query_routes(
     mut kernel: RouteQuerier,
     lacs: Sample,
 ) -> (Option<RouteQuerier>, io::Result<RouteSnapshot>, Option<io::Error>) {
-    let looked = tokio::task::spawn_blocking(move || {
-        let (look, silent) = kernel.query(&lacs);
-        (Some(kernel), look, silent)
+    let polled = tokio::task::spawn_blocking(move || {
+        let (snapshot, silent) = kernel.query(&lacs);
+        (Some(kernel), snapshot, silent)
     });
     let panicked = |error| (None, Err(io::Error::other(error)), None);
-    looked.await.unwrap_or_else(panicked)
+    polled.await.unwrap_or_else(panicked)
 }
 
 impl RoutingStatus {
     /// Returns the status after another poll. Values that the poll could not determine are kept.
-    fn updated(&self, ways: Ways, look: &io::Result<RouteSnapshot>, silent: Option<io::Error>) -> Self {
-        let said = look.as_ref().ok().and_then(|look| look.routers.clone());
-        let speaker = match (said, silent) {
+    fn updated(&self, reach: Ways, snapshot: &io::Result<RouteSnapshot>, silent: Option<io::Error>) -> Self {
+        let reported = snapshot
+            .as_ref()
+            .ok()
+            .and_then(|snapshot| snapshot.routers.clone());
+        let speaker = match (reported, silent) {
             (Some(routers), _) => Some(BirdStatus::Routers(routers)),
             (None, Some(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
                 Some(BirdStatus::Forbidden)
@@ -165,11 +168,11 @@ impl RoutingStatus {
             (None, None) => self.speaker.clone(),
         };
         Self {
-            ways: Some(ways),
+            ways: Some(reach),
             speaker,
-            down: look
+            down: snapshot
                 .as_ref()
-                .map_or_else(|_| self.down.clone(), |look| look.down()),
+                .map_or_else(|_| self.down.clone(), |snapshot| snapshot.down()),
         }
     }
 }
@@ -203,13 +206,13 @@ impl ReachabilityTracker {
         }
     }
 
-    fn handle_poll(&mut self, look: &io::Result<RouteSnapshot>, others_have_core: bool) -> Ways {
-        match look {
-            Ok(look) => {
+    fn handle_poll(&mut self, snapshot: &io::Result<RouteSnapshot>, others_have_core: bool) -> Ways {
+        match snapshot {
+            Ok(snapshot) => {
                 if self.lacs.is_unknown() {
                     tracing::info!(target: LOG_TARGET, "the kernel answers route lookups again");
                 }
-                self.evaluate(look, others_have_core);
+                self.evaluate(snapshot, others_have_core);
             }
             Err(error) => {
                 self.metrics.count(Counter::WayLooksFailed);
@@ -234,15 +237,15 @@ impl ReachabilityTracker {
         }
     }
 
-    fn evaluate(&mut self, look: &RouteSnapshot, others_have_core: bool) {
-        let all_routers = look.down().is_empty();
-        let lacs = look.lacs(&self.sides, self.tun);
+    fn evaluate(&mut self, snapshot: &RouteSnapshot, others_have_core: bool) {
+        let all_routers = snapshot.down().is_empty();
+        let lacs = snapshot.lacs(&self.sides, self.tun);
         if let Some(lost) = self.lacs.handle_look(&lacs, all_routers) {
             self.count_loss(lost, Counter::WaysLost);
             log_lacs(lost, self.is_member, lacs.keys().next().copied());
         }
-        self.internet |= look.shows_internet();
-        let core = look.core(&self.sides, self.tun, self.internet);
+        self.internet |= snapshot.shows_internet();
+        let core = snapshot.core(&self.sides, self.tun, self.internet);
         if let Some(lost) = check_core(&mut self.core, core, others_have_core) {
             self.count_loss(lost, Counter::CoreWaysLost);
             log_core(lost, self.is_member);
@@ -271,11 +274,11 @@ fn sides(config: &Config) -> LacAndCoreRouters {
 /// take over.
 fn log_lacs(lost: bool, member: bool, lac: Option<IpAddr>) {
     let lac = lac.map_or_else(String::new, |lac| lac.to_string());
-    let (gives, takes) = effect_on_groups(member);
+    let (on_loss, takes) = effect_on_groups(member);
     if lost {
         tracing::error!(
             target: LOG_TARGET,
-            "this node has lost its way to the LACs (no usable route){gives}; check its routes (\"ip route \
+            "this node has lost its way to the LACs (no usable route){on_loss}; check its routes (\"ip route \
              get {lac} from ADDRESS\", with the address that the LACs dial) and its BGP sessions (\"birdc \
              show protocols\")"
         );
@@ -285,11 +288,11 @@ fn log_lacs(lost: bool, member: bool, lac: Option<IpAddr>) {
 }
 
 fn log_core(lost: bool, member: bool) {
-    let (gives, takes) = effect_on_groups(member);
+    let (on_loss, takes) = effect_on_groups(member);
     if lost {
         tracing::error!(
             target: LOG_TARGET,
-            "this node has lost its way to the core (no usable route){gives}; subscriber packets that arrive \
+            "this node has lost its way to the core (no usable route){on_loss}; subscriber packets that arrive \
              here are dropped; check its routes (\"ip route\") and its BGP sessions (\"birdc show \
              protocols\")"
         );

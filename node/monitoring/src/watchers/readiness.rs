@@ -133,43 +133,43 @@ impl ReadinessSources {
     }
 }
 
-fn gather_inputs(common: &RuntimeHandles, gate: &AdmissionState, outlook: &RoutingStatus) -> ReadinessInputs {
+fn gather_inputs(common: &RuntimeHandles, gate: &AdmissionState, routing: &RoutingStatus) -> ReadinessInputs {
     let config = common.config.load();
     let node = config.node.id;
     let members = common.members.as_ref();
-    let says = |what: &dyn Fn(&holdfast_runtime::members::Members) -> bool| {
+    let check = |what: &dyn Fn(&holdfast_runtime::members::Members) -> bool| {
         members.is_some_and(|members| what(members))
     };
     ReadinessInputs {
         ends: gate.closing.load(Relaxed) || common.table.published().stopped(),
         frozen: common.table.published().frozen().cloned(),
-        is_removed: says(&|members| members.is_removed(node)),
-        is_isolated: says(&|members| members.is_isolated()),
+        is_removed: check(&|members| members.is_removed(node)),
+        is_isolated: check(&|members| members.is_isolated()),
         is_loading: common.dataplane.fast().is_some_and(|fast| !fast.has_caught_up())
-            && !says(&|members| members.is_any_stopping()),
-        is_lonely: says(&|members| members.is_lonely()),
-        is_witness: says(&|members| members.is_witness(node))
+            && !check(&|members| members.is_any_stopping()),
+        is_lonely: check(&|members| members.is_lonely()),
+        is_witness: check(&|members| members.is_witness(node))
             && common.table.published().own_groups().next().is_none(),
-        ways: outlook.ways,
+        ways: routing.ways,
         others: members.and_then(|members| members.best_of_others(node)),
         health: Health::Well,
         healthy_others: members.and_then(|members| members.best_stand_in()),
-        silence: not_announced_reason(&config, outlook),
+        silence: not_announced_reason(&config, routing),
         unfit: members
             .into_iter()
             .filter(|members| members.is_unfit(node))
             .flat_map(|members| members.lacks(node))
             .filter(MissingCapability::affects_tunnels)
             .collect(),
-        drops_sessions: says(&|members| members.fitness().is_last_resort()),
+        drops_sessions: check(&|members| members.fitness().is_last_resort()),
     }
 }
 
 /// Returns why BIRD does not announce this node's routes. If the configuration lists routers, only those are
 /// considered.
-fn not_announced_reason(config: &Config, outlook: &RoutingStatus) -> Option<NotAnnouncedReason> {
+fn not_announced_reason(config: &Config, routing: &RoutingStatus) -> Option<NotAnnouncedReason> {
     let neighbours = config.anycast.as_ref().map(|anycast| &anycast.neighbours)?;
-    let routers = match outlook.speaker.as_ref()? {
+    let routers = match routing.speaker.as_ref()? {
         BirdStatus::Nothing(error) => return Some(NotAnnouncedReason::Dead(error.clone())),
         BirdStatus::Forbidden => return Some(NotAnnouncedReason::Unknown),
         BirdStatus::Routers(routers) => routers,
@@ -191,7 +191,7 @@ fn not_announced_reason(config: &Config, outlook: &RoutingStatus) -> Option<NotA
 impl ReadinessInputs {
     /// Decides whether the node's routes are announced normally, announced as a last resort, or withdrawn.
     pub fn standing(&self) -> AnnouncementLevel {
-        let Some(ways) = self.ways else {
+        let Some(reach) = self.ways else {
             return AnnouncementLevel::Withdrawn;
         };
         match () {
@@ -203,11 +203,11 @@ impl ReadinessInputs {
             // A witness does not check its routes, so it may be unable to forward.
             () if self.is_lonely || self.is_witness => AnnouncementLevel::LastResort,
             () if is_planted(Bug::AnnouncedRegardless) => AnnouncementLevel::Ready,
-            () if self.others.is_some_and(|others| ways.now() < others) => AnnouncementLevel::LastResort,
+            () if self.others.is_some_and(|others| reach.now() < others) => AnnouncementLevel::LastResort,
             () if self.drops_sessions => AnnouncementLevel::LastResort,
             // With a hung thread, the node's table or its knowledge of the others may be out of date.
             () if self.health == Health::Hung => AnnouncementLevel::LastResort,
-            () if self.health == Health::Stalling && self.healthy_others >= Some(ways.now()) => {
+            () if self.health == Health::Stalling && self.healthy_others >= Some(reach.now()) => {
                 AnnouncementLevel::LastResort
             }
             () => AnnouncementLevel::Ready,
@@ -224,15 +224,15 @@ impl ReadinessInputs {
         if self.ends || self.is_removed {
             return Vec::new();
         }
-        let ways = self.ways.unwrap_or_default();
+        let reach = self.ways.unwrap_or_default();
         let all = [
             self.frozen.clone().map(ServiceProblem::Frozen),
             self.is_isolated.then_some(ServiceProblem::Isolated),
             (self.health == Health::Hung).then_some(ServiceProblem::Hung),
             self.is_lonely.then_some(ServiceProblem::NoQuorum),
             (self.health == Health::Stalling).then_some(ServiceProblem::Stalling),
-            (!ways.lacs.is_sure()).then_some(ServiceProblem::NoWayToLacs),
-            (!ways.core.is_sure()).then_some(ServiceProblem::NoWayToCore),
+            (!reach.lacs.is_sure()).then_some(ServiceProblem::NoWayToLacs),
+            (!reach.core.is_sure()).then_some(ServiceProblem::NoWayToCore),
             self.awaits_fast_path()
                 .then_some(NotAnnouncedReason::Loading)
                 .or(self.silence.clone())
@@ -260,7 +260,7 @@ impl ServiceProblem {
             Self::Stalling => ConditionCode::Stalling,
             Self::Hung => ConditionCode::Hung,
             Self::Frozen(_) => ConditionCode::TableFailed,
-            Self::Unfit(lack) => lack.code(),
+            Self::Unfit(missing) => missing.code(),
         };
         code.with(self.text())
     }
@@ -290,7 +290,7 @@ impl ServiceProblem {
             }
             Self::NotAnnounced(silence) => silence.text(),
             Self::Frozen(failure) => super::frozen::text(failure),
-            Self::Unfit(lack) => lack.text("this node"),
+            Self::Unfit(missing) => missing.text("this node"),
             Self::Stalling => {
                 "the threads of this node stall repeatedly, which delays packets and calls; in \
                                a cluster, a healthy node takes over its tunnels until it recovers. Check the \
@@ -335,9 +335,9 @@ pub async fn log_problems(sources: ReadinessSources) {
     let mut reporter = WarningSchedule::default();
     loop {
         ticks.tick().await;
-        let hindrances = sources.facts().hindrances();
-        for hindrance in reporter.handle_poll(hindrances) {
-            tracing::warn!(target: LOG_TARGET, "{}", hindrance.text());
+        let problems = sources.facts().hindrances();
+        for problem in reporter.handle_poll(problems) {
+            tracing::warn!(target: LOG_TARGET, "{}", problem.text());
         }
     }
 }
@@ -351,19 +351,19 @@ struct WarningSchedule {
 
 impl WarningSchedule {
     /// Records the problems of one poll, and returns those that must be logged now.
-    fn handle_poll(&mut self, hindrances: Vec<ServiceProblem>) -> Vec<ServiceProblem> {
+    fn handle_poll(&mut self, problems: Vec<ServiceProblem>) -> Vec<ServiceProblem> {
         let before = std::mem::take(&mut self.lasting);
         let lasted = |one: &ServiceProblem| {
             let known = before.iter().find(|(other, _)| other == one);
-            known.map_or(1, |(_, looks)| looks + 1)
+            known.map_or(1, |(_, polls)| polls + 1)
         };
-        self.lasting = hindrances
+        self.lasting = problems
             .into_iter()
             .map(|one| (lasted(&one), one))
-            .map(|(looks, one)| (one, looks))
+            .map(|(polls, one)| (one, polls))
             .collect();
-        let is_due = |(one, looks): &&(ServiceProblem, u32)| {
-            looks.is_multiple_of(REMINDER_POLLS) || (*looks == GRACE_POLLS && !one.is_logged_on_detection())
+        let is_due = |(one, polls): &&(ServiceProblem, u32)| {
+            polls.is_multiple_of(REMINDER_POLLS) || (*polls == GRACE_POLLS && !one.is_logged_on_detection())
         };
         let due = self.lasting.iter().filter(is_due);
         due.map(|(one, _)| one.clone()).collect()
@@ -432,11 +432,11 @@ mod tests {
 
     #[test]
     fn node_without_quorum_or_with_worse_routes_is_last_resort() {
-        let lonely = ReadinessInputs {
+        let isolated = ReadinessInputs {
             is_lonely: true,
             ..healthy()
         };
-        assert_eq!(lonely.standing(), AnnouncementLevel::LastResort);
+        assert_eq!(isolated.standing(), AnnouncementLevel::LastResort);
         let of = |lacs, core, others| ReadinessInputs {
             ways: Some(Ways { lacs, core }),
             others,
@@ -463,7 +463,7 @@ mod tests {
 
     #[test]
     fn unhealthy_node_announces_last_resort_routes_instead_of_withdrawing() {
-        let standing = |health, healthy_others| {
+        let level = |health, healthy_others| {
             let facts = ReadinessInputs {
                 health,
                 healthy_others,
@@ -472,31 +472,31 @@ mod tests {
             facts.standing()
         };
         assert_eq!(
-            standing(Health::Unsteady, Some(Extent::Whole)),
+            level(Health::Unsteady, Some(Extent::Whole)),
             AnnouncementLevel::Ready
         );
         assert_eq!(
-            standing(Health::Stalling, Some(Extent::Whole)),
+            level(Health::Stalling, Some(Extent::Whole)),
             AnnouncementLevel::LastResort
         );
         assert_eq!(
-            standing(Health::Stalling, Some(Extent::Part)),
+            level(Health::Stalling, Some(Extent::Part)),
             AnnouncementLevel::Ready
         );
-        assert_eq!(standing(Health::Stalling, None), AnnouncementLevel::Ready);
-        assert_eq!(standing(Health::Hung, None), AnnouncementLevel::LastResort);
+        assert_eq!(level(Health::Stalling, None), AnnouncementLevel::Ready);
+        assert_eq!(level(Health::Hung, None), AnnouncementLevel::LastResort);
     }
 
     #[test]
     fn detects_bird_down_unconfigured_or_without_bgp_session() {
         let config =
             test_config::with("[anycast]\naddresses = [\"192.0.2.1\"]\nneighbours = [\"10.1.1.1\"]\n");
-        let says = |speaker| {
-            let outlook = RoutingStatus {
+        let check = |speaker| {
+            let routing = RoutingStatus {
                 speaker,
                 ..RoutingStatus::default()
             };
-            not_announced_reason(&config, &outlook)
+            not_announced_reason(&config, &routing)
         };
         let routers = |address: &str, is_up, announced| {
             let router = (
@@ -505,20 +505,20 @@ mod tests {
             );
             Some(BirdStatus::Routers(BgpNeighbours::from([router])))
         };
-        assert_eq!(says(None), None);
+        assert_eq!(check(None), None);
         let dead = Some(BirdStatus::Nothing("refused".into()));
-        assert_eq!(says(dead), Some(NotAnnouncedReason::Dead("refused".into())));
-        assert_eq!(says(routers("10.1.1.1", true, 4)), None);
+        assert_eq!(check(dead), Some(NotAnnouncedReason::Dead("refused".into())));
+        assert_eq!(check(routers("10.1.1.1", true, 4)), None);
         assert_eq!(
-            says(routers("10.1.1.1", true, 0)),
+            check(routers("10.1.1.1", true, 0)),
             Some(NotAnnouncedReason::Unconfigured)
         );
         assert_eq!(
-            says(routers("10.9.9.9", true, 4)),
+            check(routers("10.9.9.9", true, 4)),
             Some(NotAnnouncedReason::Unconfigured)
         );
         assert_eq!(
-            says(routers("10.1.1.1", false, 0)),
+            check(routers("10.1.1.1", false, 0)),
             Some(NotAnnouncedReason::Unheard)
         );
     }
@@ -528,17 +528,17 @@ mod tests {
         let mut reporter = WarningSchedule::default();
         let silent = ServiceProblem::NotAnnounced(NotAnnouncedReason::Unheard);
         let both = || vec![ServiceProblem::NoWayToCore, silent.clone()];
-        let said: Vec<(u32, usize)> = (1..=2 * REMINDER_POLLS)
-            .map(|look| (look, reporter.handle_poll(both()).len()))
+        let reported: Vec<(u32, usize)> = (1..=2 * REMINDER_POLLS)
+            .map(|poll| (poll, reporter.handle_poll(both()).len()))
             .filter(|(_, count)| *count > 0)
             .collect();
         assert_eq!(
-            said,
+            reported,
             [(GRACE_POLLS, 1), (REMINDER_POLLS, 2), (2 * REMINDER_POLLS, 2)]
         );
         assert!(reporter.handle_poll(Vec::new()).is_empty());
         for _ in 1..GRACE_POLLS {
-            assert!(reporter.handle_poll(both()).is_empty(), "it begins anew");
+            assert!(reporter.handle_poll(both()).is_empty(), "the poll count restarts");
         }
         assert_eq!(reporter.handle_poll(both()), [silent]);
     }

@@ -59,11 +59,11 @@ pub fn remaining(common: &RuntimeHandles) -> Option<Duration> {
 
 /// Returns a status warning if this node is riding through, or has lost its quorum and cannot ride through.
 pub fn condition(common: &RuntimeHandles) -> Option<Condition> {
-    if let RideThroughMode::Unable(obstacle) = common.table.published().ride_through.decision().mode {
+    if let RideThroughMode::Unable(reason) = common.table.published().ride_through.decision().mode {
         return Some(ConditionCode::NoRideThrough.with(format!(
             "this node cannot ride through the loss of its quorum, because {}. LACs give up the tunnels that no other \
              node serves after about 31 seconds; restore a quorum",
-            cause(obstacle)
+            cause(reason)
         )));
     }
     let remedy = match common.table.published().frozen() {
@@ -80,8 +80,8 @@ pub fn condition(common: &RuntimeHandles) -> Option<Condition> {
     )))
 }
 
-const fn cause(obstacle: NoRideThroughReason) -> &'static str {
-    match obstacle {
+const fn cause(reason: NoRideThroughReason) -> &'static str {
+    match reason {
         NoRideThroughReason::SwitchedOff => "[cluster] ride_through is false",
         NoRideThroughReason::NotFinalized => "the last upgrade has not been finalized",
         NoRideThroughReason::Expired => {

@@ -61,13 +61,13 @@ pub async fn run(common: RuntimeHandles) {
             continue;
         }
         let node = common.clone();
-        let looked = tokio::task::spawn_blocking(move || {
+        let polled = tokio::task::spawn_blocking(move || {
             if let Err(error) = watch.check_trunks(&node, &config) {
                 throttled!(warn, target: LOG_TARGET, %error, "cannot list the network interfaces, so a lost trunk is not noticed");
             }
             watch
         });
-        watch = looked.await.unwrap_or_default();
+        watch = polled.await.unwrap_or_default();
         let members = common.members.iter();
         let others = members.flat_map(|members| {
             members
@@ -116,8 +116,9 @@ impl TrunkMonitor {
         if faults != self.faults || before.len() != self.sockets.len() || !before.iter().all(is_kept) {
             log_changes(&self.faults, &faults);
             common.dataplane.set_trunks(self.usable(&faults));
-            let is_gone = |old: &Arc<TrunkSockets>| !self.sockets.values().any(|new| Arc::ptr_eq(old, new));
-            self.retired.extend(before.into_values().filter(is_gone));
+            let is_removed =
+                |old: &Arc<TrunkSockets>| !self.sockets.values().any(|new| Arc::ptr_eq(old, new));
+            self.retired.extend(before.into_values().filter(is_removed));
         }
         self.faults = faults;
         self.retired.retain(|sockets| Arc::strong_count(sockets) > 1);

@@ -79,7 +79,7 @@ fn unsupported_sections(config: &Config, version: u32) -> (Vec<&'static str>, u3
     ];
     let early = sections
         .into_iter()
-        .filter(|(_, from, is_there)| *is_there && version < *from);
+        .filter(|(_, from, is_used)| *is_used && version < *from);
     early.fold((Vec::new(), 0), |(mut names, until), (name, from, _)| {
         names.push(name);
         (names, until.max(from))

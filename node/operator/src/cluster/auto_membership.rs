@@ -25,7 +25,7 @@ pub async fn reconcile_membership(shared: Arc<NodeHandles>) {
     if !shared.config.load().is_automatic() {
         return;
     }
-    let mut said = String::new();
+    let mut last_message = String::new();
     loop {
         sleep(POLL_INTERVAL).await;
         members.forget_removed(&shared.config.load());
@@ -45,19 +45,19 @@ pub async fn reconcile_membership(shared: Arc<NodeHandles>) {
         let step = leader_commands::describe_command(order);
         match leader_commands::execute_on_leader(&shared, members, order).await {
             Ok(_) => {
-                said.clear();
+                last_message.clear();
                 tracing::info!(target: LOG_TARGET, step, "changed the cluster membership to match the configuration");
             }
             Err(error) => {
                 let text = error.to_string();
-                if text != said {
+                if text != last_message {
                     tracing::warn!(
                         target: LOG_TARGET,
                         step,
                         "cannot change the cluster membership to match the configuration yet: {text}"
                     );
                 }
-                said = text;
+                last_message = text;
                 sleep(RETRY_DELAY).await;
             }
         }

@@ -187,11 +187,11 @@ fn eligible_owners(
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
     if let Some(to) = to.filter(|to| members.is_unfit(*to) && !owners.contains(to))
-        && let Some(lack) = members.lacks(to).first()
+        && let Some(missing) = members.lacks(to).first()
     {
         return Err(ApiError::new(
             ErrorCode::Unavailable,
-            lack.text(format_args!("node {to}")),
+            missing.text(format_args!("node {to}")),
         ));
     }
     if let Some(to) = to.filter(|to| !owners.contains(to)) {

@@ -95,7 +95,7 @@ impl UpgradeFinalizer {
                 .ok_or_else(|| refusal(ErrorCode::Unavailable, "this node is starting or stopping".into()))?;
             survey(&all)
                 .await
-                .map_err(|obstacle| refusal(ErrorCode::Unavailable, obstacle.to_string()))?;
+                .map_err(|blocker| refusal(ErrorCode::Unavailable, blocker.to_string()))?;
             raise_table_version(shared, "operator").await?;
         }
         Ok(Finalized {
@@ -107,7 +107,7 @@ impl UpgradeFinalizer {
 
     /// This node's answer in a survey.
     pub(crate) async fn report(&self, shared: &NodeHandles) -> FinalizationReadiness {
-        let obstacle = own_obstacle(shared).await;
+        let blocker = own_obstacle(shared).await;
         FinalizationReadiness {
             version: COMMAND_VERSION,
             remaining: self
@@ -115,7 +115,7 @@ impl UpgradeFinalizer {
                 .stored
                 .countdown
                 .remaining(shared.config.load().node.auto_finalize.0),
-            obstacle,
+            obstacle: blocker,
         }
     }
 
@@ -127,7 +127,7 @@ impl UpgradeFinalizer {
             Some(Ok(AutoFinalizeTime::Never(node))) => {
                 Err(format!("[node] auto_finalize is \"never\" on node {node}"))
             }
-            Some(Err(obstacle)) => Err(obstacle.to_string()),
+            Some(Err(blocker)) => Err(blocker.to_string()),
             None => Err("this node has only just started".to_owned()),
         };
         let remaining_seconds = remaining.as_ref().ok().map(Duration::as_secs);

@@ -57,9 +57,9 @@ type PlannedOwners = BTreeMap<Group, NodeId>;
 
 /// Performs the handovers that other members request, for as long as the node runs. Spawn it as a task.
 pub async fn serve(shared: Arc<NodeHandles>) {
-    let orders = shared.members.as_ref().and_then(|members| members.hand_overs());
-    let Some(mut orders) = orders else { return };
-    while let Some(HandoverRequest { groups, to, lead }) = orders.recv().await {
+    let requests = shared.members.as_ref().and_then(|members| members.hand_overs());
+    let Some(mut requests) = requests else { return };
+    while let Some(HandoverRequest { groups, to, lead }) = requests.recv().await {
         let shared = shared.clone();
         tokio::spawn(async move {
             hand_over(&shared, groups.into_iter().map(|group| (group, to)).collect()).await;
@@ -84,7 +84,7 @@ pub async fn transfer_groups(
 ) -> Result<u32, ApiError> {
     let published = shared.table.published();
     let mut here = PlannedOwners::new();
-    let mut elsewhere: BTreeMap<(NodeId, NodeId), Vec<Group>> = BTreeMap::new();
+    let mut remote: BTreeMap<(NodeId, NodeId), Vec<Group>> = BTreeMap::new();
     let mut left: Vec<(Group, NodeId, NodeId)> = Vec::new();
     for (to, groups) in moves {
         for group in groups.into_iter().filter_map(Group::from_record) {
@@ -93,13 +93,13 @@ pub async fn transfer_groups(
             if from == published.me() {
                 here.insert(group, to);
             } else {
-                elsewhere.entry((from, to)).or_default().push(group);
+                remote.entry((from, to)).or_default().push(group);
             }
         }
     }
     let count = left.len() as u32;
     let mut at_once = Vec::new();
-    for ((from, to), groups) in elsewhere {
+    for ((from, to), groups) in remote {
         let order = HandoverRequest {
             groups: groups.clone(),
             to,
@@ -250,15 +250,15 @@ async fn hand_over(shared: &NodeHandles, wanted: PlannedOwners) {
     }
     let published = shared.table.published();
     let is_here = |group| published.owner(group) == published.me();
-    let is_under_way = |group| shared.engine.gate.departures.has_under_way(group);
+    let is_busy = |group| shared.engine.gate.departures.has_under_way(group);
     let mut handover = HandoverProgress::new(clock::since_boot(), claims.groups.iter().copied());
     let mut proposed = Duration::ZERO;
     let mut due: Vec<Group> = Vec::new();
     loop {
         let now = clock::since_boot();
-        let newly = handover.handle_look(now, is_here, is_under_way);
+        let newly = handover.handle_look(now, is_here, is_busy);
         claims.set_phases(handover.phases(now));
-        count_interrupted_groups(shared, newly.iter().filter(|group| is_under_way(**group)).count());
+        count_interrupted_groups(shared, newly.iter().filter(|group| is_busy(**group)).count());
         if handover.is_done() || handover.is_in_vain(now) {
             break;
         }
@@ -328,18 +328,18 @@ fn count_interrupted_groups(shared: &NodeHandles, groups: usize) {
     }
 }
 
-fn report_handover_result(shared: &NodeHandles, gone: usize, kept: usize) {
-    for _ in 0..gone {
+fn report_handover_result(shared: &NodeHandles, moved: usize, kept: usize) {
+    for _ in 0..moved {
         shared.metrics.count(Counter::GroupsHandedOver);
     }
     for _ in 0..kept {
         shared.metrics.count(Counter::GroupsKept);
     }
     match kept {
-        0 => tracing::info!(target: LOG_TARGET, groups = gone, "tunnel groups handed over"),
+        0 => tracing::info!(target: LOG_TARGET, groups = moved, "tunnel groups handed over"),
         _ => tracing::warn!(
             target: LOG_TARGET,
-            groups = gone,
+            groups = moved,
             kept,
             "handover incomplete: this node keeps the tunnel groups that no other node took over"
         ),

@@ -65,7 +65,7 @@ pub async fn serve(shared: Arc<NodeHandles>) {
     let Some(mut inbox) = members.leader_orders().inbox() else {
         return;
     };
-    let (later, mut orders) = mpsc::channel(1);
+    let (later, mut requests) = mpsc::channel(1);
     let sort = async {
         while let Some(waiting) = inbox.recv().await {
             // A request for the restart lock must not queue behind the addition of a member, which is slow.
@@ -76,7 +76,7 @@ pub async fn serve(shared: Arc<NodeHandles>) {
         }
     };
     let work = async {
-        while let Some(waiting) = orders.recv().await {
+        while let Some(waiting) = requests.recv().await {
             let (node, order) = (waiting.from.get(), describe_command(waiting.asked.order));
             tracing::info!(target: LOG_TARGET, node, order, "received a cluster command from another node");
             reply(&shared, members, waiting).await;
@@ -178,12 +178,12 @@ pub(crate) async fn forward_to_leader(
 ) -> Result<LeaderCommandOutcome, ApiError> {
     let (token, answer) = members.leader_orders().expect();
     let remaining = until.saturating_duration_since(Instant::now()).as_millis();
-    let asked = LeaderRequest {
+    let request = LeaderRequest {
         token,
         order,
         remaining_ms: u64::try_from(remaining).ok(),
     };
-    let question = LeaderMessage::Ask(asked).encode();
+    let question = LeaderMessage::Ask(request).encode();
     if !members.peers().send(leader, Frame::Order(question)) {
         let text = format!(
             "nothing was done: the leader, node {leader}, is unreachable from this node; run the command on \

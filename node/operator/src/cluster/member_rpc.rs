@@ -110,7 +110,7 @@ impl MemberRpc {
         loop {
             let (_, mut own) = conditions::node_conditions(shared, process);
             if let Some(members) = &shared.members {
-                own.retain(|it| it.node != 0);
+                own.retain(|cond| cond.node != 0);
                 own.truncate(REPORTED_MAX);
                 members
                     .peers()
@@ -210,7 +210,7 @@ impl MemberRpc {
 
     /// Spawns the handler for another member's request. Returns `None` if too many requests are in progress.
     fn spawn_request_handler(&self, from: NodeId, number: u64, question: &[u8]) -> Option<()> {
-        let (turn, backend) = (
+        let (permit, backend) = (
             self.answering.clone().try_acquire_owned().ok()?,
             self.backend.clone(),
         );
@@ -226,7 +226,7 @@ impl MemberRpc {
                 let kind = if pieces.peek().is_some() { KIND_REPLY_CHUNK } else { KIND_REPLY_END };
                 members.peers().send(from, Frame::Order(message(kind, number, piece)));
             }
-            drop(turn);
+            drop(permit);
         });
         Some(())
     }

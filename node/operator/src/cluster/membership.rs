@@ -131,11 +131,11 @@ pub async fn transfer_leadership(shared: &NodeHandles) -> Option<NodeId> {
         }
         // Retry if no voter took over: a transfer attempt expires after 200 ms.
         let avoid = avoid.clone();
-        let asked = table.steer(move |replica| {
-            let willing = replica.pass_leadership_on(&avoid);
-            willing.or_else(|| replica.pass_leadership_on(&BTreeSet::new()))
+        let result = table.steer(move |replica| {
+            let preferred = replica.pass_leadership_on(&avoid);
+            preferred.or_else(|| replica.pass_leadership_on(&BTreeSet::new()))
         });
-        if asked.await.flatten().is_none() {
+        if result.await.flatten().is_none() {
             tracing::info!(target: LOG_TARGET, "cannot transfer the leadership: no other voter is available");
             return None;
         }
@@ -164,8 +164,8 @@ fn check_can_join(shared: &NodeHandles, members: &Members, node: NodeId) -> Resu
         let text = format!("node {node} is unreachable: start it with [cluster] join = true");
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
-    let grave = members.agreements().differences(node);
-    match grave.iter().find(|difference| difference.is_grave()) {
+    let differences = members.agreements().differences(node);
+    match differences.iter().find(|difference| difference.is_grave()) {
         Some(difference) => Err(ApiError::new(ErrorCode::NotAllowed, difference.text(node))),
         None => Ok(()),
     }
@@ -176,16 +176,16 @@ fn check_can_join(shared: &NodeHandles, members: &Members, node: NodeId) -> Resu
 async fn check_table_version(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<(), ApiError> {
     let peers = members.peers().status();
     let peer = peers.iter().find(|peer| peer.member.id == node);
-    let knows = peer
+    let supported = peer
         .and_then(|peer| peer.hello.as_ref())
         .map(|hello| hello.newest_version);
     let needed = shared.table.ask_soon(|table| table.version()).await;
-    match (knows, needed) {
-        (Some(knows), Some(needed)) if knows < needed => Err(ApiError::new(
+    match (supported, needed) {
+        (Some(supported), Some(needed)) if supported < needed => Err(ApiError::new(
             ErrorCode::NotAllowed,
             format!(
                 "the cluster uses version {needed} of the session table, but node {node} supports only \
-                 versions up to {knows}: upgrade that node to a release that supports version {needed}"
+                 versions up to {supported}: upgrade that node to a release that supports version {needed}"
             ),
         )),
         _ => Ok(()),

@@ -57,14 +57,14 @@ pub async fn acquire_lock(shared: &NodeHandles, members: &Members) -> Result<(),
         }
     };
     let order = ClusterOperation::TakeTurn { node: me };
-    let judged = match leader == me {
+    let decision = match leader == me {
         true => None,
         false => Some(
             leader_commands::forward_to_leader(members, leader, order, Instant::now() + LEADER_REPLY_TIMEOUT)
                 .await,
         ),
     };
-    match judged {
+    match decision {
         Some(Ok(_)) => {}
         Some(Err(error)) if error.code == ErrorCode::NotYet => return Err(error),
         // This node is the leader, or the leader did not reply. Decide from the local view.
@@ -97,17 +97,17 @@ pub(crate) async fn acquire_lock_from_leader(
 /// happens before the lock is granted, because a host shutdown does not wait indefinitely.
 fn write_marker_file(shared: &NodeHandles, members: &Members) {
     let config = shared.config.load();
-    let folder = &config.node.data_dir;
+    let dir = &config.node.data_dir;
     let is_empty =
         shared.table.published().own_groups().next().is_none() && !members.fitness().has_given_up_groups();
     // A witness is not marked as drained, because it may be a serving node after the restart.
-    if is_empty && !members.is_witness(config.node.id) && !folder.join(WAITING_MARKER).exists() {
+    if is_empty && !members.is_witness(config.node.id) && !dir.join(WAITING_MARKER).exists() {
         // If the write fails, a member with `[cluster] automatic` takes its share despite the drain.
-        let _ = fs::write(folder.join(DRAINED_MARKER), "");
+        let _ = fs::write(dir.join(DRAINED_MARKER), "");
         return;
     }
-    let _ = fs::remove_file(folder.join(DRAINED_MARKER));
-    expect_share(folder);
+    let _ = fs::remove_file(dir.join(DRAINED_MARKER));
+    expect_share(dir);
 }
 
 /// Writes the marker file that makes the node take its share of the tunnels right after its next start.
@@ -124,8 +124,8 @@ pub fn expect_share(data_dir: &Path) {
 /// Grants the restart lock to `node`, or returns the reason to wait. This normally runs on the leader.
 pub fn grant_lock(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<(), ApiError> {
     let term = shared.table.published().status().term;
-    let judged = members.take_turn(node, term, clock::since_boot());
-    judged.map_err(|text| ApiError::new(ErrorCode::NotYet, text))
+    let decision = members.take_turn(node, term, clock::since_boot());
+    decision.map_err(|text| ApiError::new(ErrorCode::NotYet, text))
 }
 
 /// Takes this node's share of the tunnel groups after a planned restart, and with `[cluster] automatic` also
@@ -133,16 +133,16 @@ pub fn grant_lock(shared: &NodeHandles, members: &Members, node: NodeId) -> Resu
 pub async fn take_share_after_restart(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     let config = shared.config.load_full();
-    let folder = &config.node.data_dir;
-    let mark = folder.join(TAKE_SHARE_MARKER);
-    if fs::remove_file(folder.join(DRAINED_MARKER)).is_ok() && !mark.exists() {
+    let dir = &config.node.data_dir;
+    let mark = dir.join(TAKE_SHARE_MARKER);
+    if fs::remove_file(dir.join(DRAINED_MARKER)).is_ok() && !mark.exists() {
         return;
     }
     if !mark.exists() {
         if !config.is_automatic() {
             return;
         }
-        let _ = fs::write(folder.join(WAITING_MARKER), "");
+        let _ = fs::write(dir.join(WAITING_MARKER), "");
         sleep(STABILITY_DELAY).await;
     }
     take_share_as(&shared, members, shared.table.published().incarnation() == 1).await;
@@ -156,7 +156,7 @@ pub async fn take_share(shared: &NodeHandles, members: &Members) {
 
 async fn take_share_as(shared: &NodeHandles, members: &Members, is_new: bool) {
     let config = shared.config.load_full();
-    let (node, folder) = (config.node.id, &config.node.data_dir);
+    let (node, dir) = (config.node.id, &config.node.data_dir);
     let among = match is_new {
         true => RebalanceScope::AllMembers,
         false => RebalanceScope::FitMembers,
@@ -180,6 +180,6 @@ async fn take_share_as(shared: &NodeHandles, members: &Members, is_new: bool) {
         }
     }
     for done in [TAKE_SHARE_MARKER, WAITING_MARKER] {
-        let _ = fs::remove_file(folder.join(done));
+        let _ = fs::remove_file(dir.join(done));
     }
 }

@@ -34,10 +34,10 @@ pub async fn show(
     process: &ProcessState,
 ) -> Result<ClusterStatus, ApiError> {
     let common = &shared.common;
-    let asked = common
+    let result = common
         .table
         .ask_soon(|table| (table.version(), counts_by_owner(table)));
-    let answer = frozen::unless_hung(process, asked).await.flatten();
+    let answer = frozen::unless_hung(process, result).await.flatten();
     let (table_version, owned) = answer.unwrap_or_else(|| {
         (
             common.table.published().version(),
@@ -83,15 +83,15 @@ pub async fn show(
         node.applied = applied.get(&node.id).copied();
         node.behind = node.applied.map(|applied| furthest.saturating_sub(applied));
         node.membership = membership_name(&group, node.id).into();
-        let ways = members.ways(node.id);
-        node.no_way_to_lacs = !ways.lacs.is_sure();
-        node.no_way_to_core = !ways.core.is_sure();
+        let reach = members.ways(node.id);
+        node.no_way_to_lacs = !reach.lacs.is_sure();
+        node.no_way_to_core = !reach.core.is_sure();
     }
     let mut conditions = frozen::mark_frozen_members(common, &mut nodes);
     conditions.extend(member_conditions(&config, members, &group, table_version, &nodes));
     conditions.extend(nodes.iter().flat_map(|node| fitness::conditions(common, node.id)));
     conditions.extend(local_conditions(shared, members, process));
-    let warnings = conditions.iter().map(|it| it.text.clone()).collect();
+    let warnings = conditions.iter().map(|cond| cond.text.clone()).collect();
     conditions.extend(nodes.iter().flat_map(|node| {
         let texts = node.disagreements.iter();
         texts.map(|text| Code::MemberDisagrees.about(node.id, text))
@@ -302,15 +302,15 @@ fn membership_mismatches(config: &Config, group: &replica::Members) -> impl Iter
 fn table_version_warning(version: u32, nodes: &[NodeStatus]) -> Option<String> {
     let of_group = || nodes.iter().filter(|node| node.membership != "none");
     let newest = of_group().map(|node| node.newest_table_version).max()?;
-    let lack: Vec<String> = of_group()
+    let outdated: Vec<String> = of_group()
         .filter(|node| node.newest_table_version < newest)
         .map(|node| node.id.to_string())
         .collect();
-    (newest > version && !lack.is_empty()).then(|| {
+    (newest > version && !outdated.is_empty()).then(|| {
         format!(
             "the session table stays at version {version} until all members run a Holdfast release that \
              supports version {newest} and the upgrade is finalized; these members do not support it or have not connected yet: {}",
-            lack.join(", ")
+            outdated.join(", ")
         )
     })
 }
@@ -330,8 +330,8 @@ fn rows_of_next_version(table: &Table) -> u64 {
 fn local_conditions(shared: &NodeHandles, members: &Members, process: &ProcessState) -> Vec<Condition> {
     let config = shared.config.load();
     let node = config.node.id;
-    let hindrances = process.hindrances(shared).into_iter();
-    let others = hindrances.filter(|one| {
+    let problems = process.hindrances(shared).into_iter();
+    let others = problems.filter(|one| {
         !matches!(
             one,
             ServiceProblem::NoWayToLacs
@@ -351,9 +351,9 @@ fn local_conditions(shared: &NodeHandles, members: &Members, process: &ProcessSt
         .chain(process.space.warning().map(|text| Code::DiskLow.with(text)))
         .chain(others.map(|one| one.condition()))
         .chain(conditions::supervision_conditions(process));
-    all.map(|it| Condition {
+    all.map(|cond| Condition {
         node: node.get(),
-        ..it
+        ..cond
     })
     .collect()
 }
@@ -361,7 +361,7 @@ fn local_conditions(shared: &NodeHandles, members: &Members, process: &ProcessSt
 /// Returns the warning for a node that has no route to the LACs or to the core.
 fn no_route_warning(node: &NodeStatus) -> Option<String> {
     let (id, groups) = (node.id, node.groups);
-    let (lost, cost, look) = match (node.no_way_to_lacs, node.no_way_to_core) {
+    let (lost, cost, hint) = match (node.no_way_to_lacs, node.no_way_to_core) {
         (false, false) => return None,
         (true, false) => (
             "the LACs",
@@ -380,15 +380,15 @@ fn no_route_warning(node: &NodeStatus) -> Option<String> {
         _ => "it keeps its tunnel groups because no other node has better connectivity",
     };
     Some(format!(
-        "node {id} has no route to {lost}, so {cost}; {groups}. On that node, check the routes ({look}), \
+        "node {id} has no route to {lost}, so {cost}; {groups}. On that node, check the routes ({hint}), \
          the interface state and the BGP sessions (birdc show protocols). A few seconds after the routes \
          return, run \"holdfast cluster undrain {id}\" to restore its share of the groups"
     ))
 }
 
 /// Returns a warning for each unresponsive member, with the number of further failures that the cluster
-/// tolerates. A node without a quorum (`is_lonely`) reports that problem instead.
-fn unresponsive_warnings(nodes: &[NodeStatus], is_lonely: bool) -> Vec<Condition> {
+/// tolerates. A node without a quorum (`is_isolated`) reports that problem instead.
+fn unresponsive_warnings(nodes: &[NodeStatus], is_isolated: bool) -> Vec<Condition> {
     let voters = || nodes.iter().filter(|node| node.membership == "voter");
     let alive = voters().filter(|node| node.state == ALIVE).count();
     let spare = alive.saturating_sub(voters().count() / 2 + 1);
@@ -398,7 +398,7 @@ fn unresponsive_warnings(nodes: &[NodeStatus], is_lonely: bool) -> Vec<Condition
     };
     let silent = nodes
         .iter()
-        .filter(|node| node.membership != "none" && node.state == "silent" && !is_lonely);
+        .filter(|node| node.membership != "none" && node.state == "silent" && !is_isolated);
     silent
         .map(|node| {
             let id = node.id;
@@ -466,10 +466,10 @@ mod tests {
 
     #[test]
     fn no_route_warning_names_the_lost_route_and_its_effect() {
-        let node = |no_way_to_lacs, no_way_to_core, groups| NodeStatus {
+        let node = |no_lac_route, no_core_route, groups| NodeStatus {
             id: NodeId::new(2),
-            no_way_to_lacs,
-            no_way_to_core,
+            no_way_to_lacs: no_lac_route,
+            no_way_to_core: no_core_route,
             groups,
             ..NodeStatus::default()
         };

@@ -29,7 +29,7 @@ pub async fn follow_role_changes(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     let node = shared.config.load().node.id;
     let mut was_witness = members.is_witness(node);
-    let mut said = String::new();
+    let mut last_message = String::new();
     loop {
         sleep(POLL_INTERVAL).await;
         let is_witness = members.is_witness(node);
@@ -45,7 +45,7 @@ pub async fn follow_role_changes(shared: Arc<NodeHandles>) {
         }
         match move_groups(&shared, members, ClusterOperation::Drain { node }).await {
             Ok(groups) => {
-                said.clear();
+                last_message.clear();
                 tracing::info!(
                     target: LOG_TARGET,
                     groups,
@@ -54,14 +54,14 @@ pub async fn follow_role_changes(shared: Arc<NodeHandles>) {
             }
             Err(error) => {
                 let text = error.to_string();
-                if text != said {
+                if text != last_message {
                     tracing::warn!(
                         target: LOG_TARGET,
                         "this node is a witness but cannot hand over its tunnels, so it still serves them: \
                          {text}"
                     );
                 }
-                said = text;
+                last_message = text;
                 sleep(RETRY_DELAY).await;
             }
         }

@@ -76,7 +76,7 @@ pub fn start(shared: &Arc<NodeHandles>, sockets: Vec<CoaSocket>) -> Vec<JoinHand
     let listener = Rc::new(CoaListener {
         shared: shared.clone(),
         server: RefCell::default(),
-        room: Arc::new(Semaphore::new(REQUESTS_MAX)),
+        permits: Arc::new(Semaphore::new(REQUESTS_MAX)),
     });
     let mut tasks = vec![actix::spawn(execute_forwarded_requests(shared.clone()))];
     tasks.extend(sockets.into_iter().map(|socket| {
@@ -90,7 +90,7 @@ pub fn start(shared: &Arc<NodeHandles>, sockets: Vec<CoaSocket>) -> Vec<JoinHand
 struct CoaListener {
     shared: Arc<NodeHandles>,
     server: RefCell<Server>,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 /// Why a request is not acknowledged.
@@ -207,7 +207,7 @@ impl CoaListener {
         &Datagram { from, to, .. }: &Datagram,
         answers: &mpsc::Sender<QueuedReply>,
     ) -> Option<Arc<[u8]>> {
-        let Ok(place) = self.room.clone().try_acquire_owned() else {
+        let Ok(permit) = self.permits.clone().try_acquire_owned() else {
             self.shared.metrics.hit(Limit::CoaRequests);
             let why = "too many requests are in progress";
             let not_done = match has_quorum(&self.shared) {
@@ -228,7 +228,7 @@ impl CoaListener {
                 // This fails only if the socket is closed, and then no reply can be sent.
                 let _ = answers.send(answer).await;
             }
-            drop(place);
+            drop(permit);
         });
         None
     }

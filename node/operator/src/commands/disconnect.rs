@@ -52,7 +52,7 @@ pub async fn execute(shared: &NodeHandles, target: TunnelOrSessionId) -> Result<
         Some(Some(end)) => session_commands::outcome(&shared.engine, end).is_some(),
     };
     let until = Instant::now() + DISCONNECT_TIMEOUT;
-    let mut tell = Instant::now();
+    let mut resend_at = Instant::now();
     while !is_over() {
         let now = Instant::now();
         if now >= until {
@@ -62,8 +62,8 @@ pub async fn execute(shared: &NodeHandles, target: TunnelOrSessionId) -> Result<
             );
             return Err(ApiError::new(ErrorCode::Unavailable, text));
         }
-        if now >= tell {
-            tell = now + RESEND_INTERVAL;
+        if now >= resend_at {
+            resend_at = now + RESEND_INTERVAL;
             send_to_owner(shared, tunnel, session);
         }
         sleep(POLL_INTERVAL).await;

@@ -44,19 +44,19 @@ pub fn apply(
     if let Some(members) = &shared.members {
         let own = config.node.id;
         let group = members.group();
-        let stays = |node| !config.is_automatic() && group.contains(node) && !members.is_removed(own);
-        if let Some(why) = member_list_error(own, &shared.config.load().members, &config.members, stays) {
+        let is_member = |node| !config.is_automatic() && group.contains(node) && !members.is_removed(own);
+        if let Some(why) = member_list_error(own, &shared.config.load().members, &config.members, is_member) {
             return Err(why);
         }
     }
     if let Some(why) = filter_in_use(shared, &config) {
         return Err(why);
     }
-    let room = shared.dataplane.fast().map(|fast| fast.capacity());
-    if let Some(room) = room.filter(|room| *room < xdp::capacity(&config)) {
+    let capacity = shared.dataplane.fast().map(|fast| fast.capacity());
+    if let Some(capacity) = capacity.filter(|capacity| *capacity < xdp::capacity(&config)) {
         needs_restart.push(format!(
             "l2tp.max_sessions: the limit applies now, but the fast path holds {} sessions until a restart",
-            room.sessions()
+            capacity.sessions()
         ));
     }
     let networks = PoolNetworks::of(&config);
@@ -68,12 +68,7 @@ pub fn apply(
     }
     configure_pools(shared, &config);
     {
-        let mut admission = shared
-            .engine
-            .gate
-            .admission
-            .lock()
-            .expect("nothing panics with the admission locked");
+        let mut admission = shared.engine.gate.admission.lock().expect("not poisoned");
         admission.set_limits(admission_limits(&config));
     }
     if let Err(error) = log.set_level(&config.log.level) {
@@ -124,17 +119,11 @@ pub fn apply(
 
 fn configure_pools(shared: &NodeHandles, config: &Config) {
     let subscribers = &shared.engine.subscribers;
-    let mut pools = subscribers
-        .pools
-        .lock()
-        .expect("nothing panics with the pools locked");
+    let mut pools = subscribers.pools.lock().expect("not poisoned");
     pools.configure(&config.pools, &config.users);
     pools.set_user_matcher(UserNameMatcher::from_config(config));
     drop(pools);
-    let mut prefixes = subscribers
-        .prefixes
-        .lock()
-        .expect("nothing panics with the prefixes locked");
+    let mut prefixes = subscribers.prefixes.lock().expect("not poisoned");
     prefixes.configure(&config.pools, &config.users);
     prefixes.set_user_matcher(UserNameMatcher::from_config(config));
 }
@@ -179,28 +168,28 @@ fn filter_in_use(shared: &NodeHandles, config: &Config) -> Option<String> {
         .iter()
         .map(|filter| filter.name.as_str())
         .collect();
-    let mut gone = known.clone();
+    let mut removed = known.clone();
     for filter in &config.filters {
-        gone.remove(filter.name.as_str());
+        removed.remove(filter.name.as_str());
     }
-    if gone.is_empty() {
+    if removed.is_empty() {
         return None;
     }
-    let gone_of = |row: &SessionRow| {
+    let removed_of = |row: &SessionRow| {
         let service = row.ppp.as_ref()?.service.as_ref()?;
         let mut names = service
             .filters
             .iter()
             .filter_map(|name| FilterScope::resolve(name, |name| known.contains(name)));
         names
-            .find(|(name, _)| gone.contains(name))
+            .find(|(name, _)| removed.contains(name))
             .map(|(name, _)| name.to_owned())
     };
     let (_, row) = shared
         .directory
-        .select(1, |_, facts| gone_of(&facts.row).is_some())
+        .select(1, |_, facts| removed_of(&facts.row).is_some())
         .pop()?;
-    let name = gone_of(&row)?;
+    let name = removed_of(&row)?;
     Some(format!(
         "filter: [[filter]] \"{name}\" was removed, but sessions still use it, for example that of user \
          \"{}\": keep the filter until no session uses it (rules = [] permits everything)",
@@ -208,18 +197,18 @@ fn filter_in_use(shared: &NodeHandles, config: &Config) -> Option<String> {
     ))
 }
 
-/// Returns an error message if the new member list is invalid. `own` is this node. A node for which `stays`
+/// Returns an error message if the new member list is invalid. `own` is this node. A node for which `is_member`
 /// is true is still in the Raft group, and must stay in the list.
 fn member_list_error(
     own: NodeId,
     running: &[MemberConfig],
     members: &[MemberConfig],
-    stays: impl Fn(NodeId) -> bool,
+    is_member: impl Fn(NodeId) -> bool,
 ) -> Option<String> {
     let is_listed = |id: NodeId| members.iter().any(|member| member.id == id);
     let missing = running
         .iter()
-        .find(|member| !is_listed(member.id) && stays(member.id));
+        .find(|member| !is_listed(member.id) && is_member(member.id));
     if let Some(MemberConfig { id, address, .. }) = missing {
         return Some(format!(
             "member: the file has no [[member]] with id = {id} ({address}), but node {id} is still a member \

@@ -80,21 +80,21 @@ impl AddressHolderSearch {
         let Some(network) = self.network(record) else {
             return;
         };
-        let (tenure, report) = (holding_period(record, network, is_online), &mut self.report);
-        if tenure.from_unix_s > report.at_unix_s {
+        let (period, report) = (holding_period(record, network, is_online), &mut self.report);
+        if period.from_unix_s > report.at_unix_s {
             report.after = report
                 .after
                 .take()
                 .into_iter()
-                .chain([tenure])
-                .min_by_key(|it| it.from_unix_s);
-        } else if tenure.until_unix_s.is_some_and(|until| until < report.at_unix_s) {
+                .chain([period])
+                .min_by_key(|held| held.from_unix_s);
+        } else if period.until_unix_s.is_some_and(|until| until < report.at_unix_s) {
             report.before = report
                 .before
                 .take()
                 .into_iter()
-                .chain([tenure])
-                .max_by_key(|it| it.until_unix_s);
+                .chain([period])
+                .max_by_key(|held| held.until_unix_s);
         } else if network.prefix_len() >= self.longest {
             if std::mem::replace(&mut self.longest, network.prefix_len()) < self.longest {
                 report.holders.clear();
@@ -103,10 +103,10 @@ impl AddressHolderSearch {
             let is_new = report
                 .holders
                 .iter()
-                .all(|it| it.acct_session_id != tenure.acct_session_id);
+                .all(|held| held.acct_session_id != period.acct_session_id);
             report
                 .holders
-                .extend((is_new && report.holders.len() < HOLDERS_MAX).then_some(tenure));
+                .extend((is_new && report.holders.len() < HOLDERS_MAX).then_some(period));
         }
     }
 }
@@ -163,7 +163,7 @@ mod tests {
                 ..
             } = search.report;
             [Vec::from_iter(before), holders, Vec::from_iter(after)]
-                .map(|all| Vec::from_iter(all.into_iter().map(|it| it.user)).join(" "))
+                .map(|all| Vec::from_iter(all.into_iter().map(|held| held.user)).join(" "))
         };
         assert_eq!(at(250), ["first", "host", "next"]);
         assert_eq!(at(320), ["host", "network", "next"]);

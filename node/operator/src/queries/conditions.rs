@@ -55,7 +55,7 @@ impl ProblemStartTimes {
             scope,
             conditions
                 .iter()
-                .map(|it| (it.identity(), it.since_unix_s))
+                .map(|cond| (cond.identity(), cond.since_unix_s))
                 .collect(),
         );
     }
@@ -65,7 +65,7 @@ impl ProblemStartTimes {
 pub fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (Vec<String>, Vec<Condition>) {
     let config = shared.config.load();
     let mut all = warnings(shared, process);
-    let texts = all.iter().map(|it| it.text.clone()).collect();
+    let texts = all.iter().map(|cond| cond.text.clone()).collect();
     all.extend(
         shared
             .members
@@ -73,7 +73,7 @@ pub fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (Vec<Str
             .flat_map(|members| status::certificate_conditions(&config, members)),
     );
     all.extend(radius_conditions(shared));
-    all.iter_mut().for_each(|it| it.node = config.node.id.get());
+    all.iter_mut().for_each(|cond| cond.node = config.node.id.get());
     all.extend(pool_conditions(shared));
     process.onsets.stamp(ProblemScope::Node, &mut all);
     (texts, all)
@@ -145,8 +145,8 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
     let full = "the disk of the data directory is full: new calls are refused; free some space";
     // Without a TUN interface, the TUN warning makes "no route to the core" redundant.
     let is_new = |one: &ServiceProblem| process.has_tun || *one != ServiceProblem::NoWayToCore;
-    let hindrances = process.hindrances(shared).into_iter().filter(is_new);
-    let hindrances = hindrances.filter(|one| !matches!(one, ServiceProblem::Unfit(_)));
+    let problems = process.hindrances(shared).into_iter().filter(is_new);
+    let problems = problems.filter(|one| !matches!(one, ServiceProblem::Unfit(_)));
     (!process.has_tun)
         .then(|| Code::NoTun.with(&process.tun_text))
         .into_iter()
@@ -154,7 +154,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
         .chain(is_full.then(|| Code::DiskFull.with(full)))
         .chain(when(Code::DiskLow, process.space.warning()))
         .chain(ride_through::condition(shared))
-        .chain(hindrances.map(|one| one.condition()))
+        .chain(problems.map(|one| one.condition()))
         .chain(fitness::conditions(shared, node))
         .chain(
             shared
@@ -233,7 +233,7 @@ mod tests {
         let onsets = ProblemStartTimes::default();
         let since = |now_s, scope, mut conditions: Vec<Condition>| {
             onsets.stamp_at(now_s, scope, &mut conditions);
-            Vec::from_iter(conditions.iter().map(|it| it.since_unix_s))
+            Vec::from_iter(conditions.iter().map(|cond| cond.since_unix_s))
         };
         let silent = |node: u8, text: &str| Code::MemberUnresponsive.about(node, text);
         assert_eq!(since(10, ProblemScope::Cluster, vec![silent(2, "one")]), [10]);

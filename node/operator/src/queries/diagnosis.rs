@@ -143,9 +143,9 @@ fn merged(info: &SessionInfo, observed: &[&SessionDiagnostics]) -> Diagnosis {
     let unserved = observed.iter().filter_map(|one| one.unserved.clone());
     Diagnosis {
         unserved: unserved
-            .map(|it| Unserved {
-                node: it.node,
-                undecodable: it.undecodable,
+            .map(|entry| Unserved {
+                node: entry.node,
+                undecodable: entry.undecodable,
             })
             .collect(),
         phase: phase.unwrap_or_default().to_owned(),
@@ -288,12 +288,12 @@ mod tests {
         ] {
             let server = ([192, 0, 2, 1], 1812).into();
             let detail = RadiusFailure::Discarded(DiscardedReply { server, why }).to_string();
-            let said = problem(&reason::of(Why::RadiusSilent, detail));
+            let text = problem(&reason::of(Why::RadiusSilent, detail));
             assert!(
-                said.cause.contains(cause) && !said.cause.contains("no RADIUS server"),
-                "{said:?}"
+                text.cause.contains(cause) && !text.cause.contains("no RADIUS server"),
+                "{text:?}"
             );
-            assert!(said.remedy.contains(remedy), "{said:?}");
+            assert!(text.remedy.contains(remedy), "{text:?}");
         }
         assert_eq!(
             problem(&reason::of(Why::RadiusSilent, "")).cause,

@@ -15,7 +15,10 @@ const NON_SLOW_PATH_OUTCOMES: [&str; 4] = ["fast", "not_ours", "rate_up", "rate_
 const REASONS_SHOWN: usize = 3;
 
 /// Builds the fast path's status. Returns `None` if the fast path is not enabled.
-pub fn build_status(dataplane: &Dataplane, deposit: Option<&KeeperDescriptorSync>) -> Option<FastPathStatus> {
+pub fn build_status(
+    dataplane: &Dataplane,
+    keeper_sync: Option<&KeeperDescriptorSync>,
+) -> Option<FastPathStatus> {
     let off = |why: String| FastPathStatus {
         text: format!("off: {why}"),
         ..FastPathStatus::default()
@@ -27,26 +30,28 @@ pub fn build_status(dataplane: &Dataplane, deposit: Option<&KeeperDescriptorSync
         }
         Ok(fast) => fast,
     };
-    let standing = fast.standing();
+    let status = fast.standing();
     let (sessions, counted) = (fast.sessions() as u64, fast.counted());
     let shards = dataplane.totals();
     let slow: u64 = shards.iter().map(|shard| shard.uplink + shard.downlink).sum();
     let percent = percent(counted.up + counted.down, slow);
-    let on = !standing.cards.is_empty();
+    let on = !status.cards.is_empty();
     let share = format!("{percent}% of packets, {sessions} sessions{}", reasons(&counted));
-    let text = match (on, &standing.why) {
-        (false, _) => standing.to_string(),
+    let text = match (on, &status.why) {
+        (false, _) => status.to_string(),
         (true, None) => share,
         (true, Some(why)) => format!("{share}; coverage is limited: {why}"),
     };
-    let prospect = deposit.map(KeeperDescriptorSync::prospect).unwrap_or_default();
+    let after_exit = keeper_sync
+        .map(KeeperDescriptorSync::prospect)
+        .unwrap_or_default();
     Some(FastPathStatus {
-        keeper: prospect.to_string(),
-        linger_s: match prospect {
+        keeper: after_exit.to_string(),
+        linger_s: match after_exit {
             ForwardingAfterExit::GoesOn(time) => time.as_secs(),
             ForwardingAfterExit::Idle | ForwardingAfterExit::Ends(_) => 0,
         },
-        interfaces: standing.cards,
+        interfaces: status.cards,
         on,
         text,
         sessions,

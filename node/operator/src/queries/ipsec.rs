@@ -77,12 +77,12 @@ fn describe(
             let sa = channels
                 .confirmed(channel, tunnel.peer)
                 .or_else(|| channels.newest(tunnel.peer));
-            let elsewhere =
+            let remote_owner =
                 || (!published.owns(id)).then(|| format!("on node {}", published.owner(id.group())));
             (
                 "required",
                 sa.map(|sa| sa.description.clone())
-                    .or_else(elsewhere)
+                    .or_else(remote_owner)
                     .ok_or("no SA"),
             )
         }

@@ -84,8 +84,8 @@ pub async fn sample_drops(shared: Arc<NodeHandles>) {
                     times.sample(session.ids, &session.shared.totals(), now);
                 }
             });
-            let is_there = |(tunnel, session)| shared.directory.session(tunnel, session).is_some();
-            times.retain(is_there);
+            let exists = |(tunnel, session)| shared.directory.session(tunnel, session).is_some();
+            times.retain(exists);
         };
         // A panic has been reported already.
         let _ = spawn_blocking(sample).await;
@@ -95,12 +95,12 @@ pub async fn sample_drops(shared: Arc<NodeHandles>) {
 /// Returns this node's reply to a query.
 pub(crate) async fn answer(shared: &Arc<NodeHandles>, question: &DiagnosticQuery) -> DiagnosticReply {
     let sessions = match question.who.parse() {
-        Ok(who) => find_connecting_calls(shared, &who).await,
+        Ok(query) => find_connecting_calls(shared, &query).await,
         Err(_) => {
-            let asked = question.sessions.iter().take(SESSIONS_MAX);
+            let queried = question.sessions.iter().take(SESSIONS_MAX);
             observe(
                 shared,
-                &asked.filter_map(|ids| unpack_ids(*ids)).collect::<Vec<_>>(),
+                &queried.filter_map(|ids| unpack_ids(*ids)).collect::<Vec<_>>(),
             )
             .await
         }
@@ -110,7 +110,10 @@ pub(crate) async fn answer(shared: &Arc<NodeHandles>, question: &DiagnosticQuery
 
 /// Returns this node's calls in setup whose user name matches, best match first. The actors are queried,
 /// because the table stores the name only at the end of the setup.
-async fn find_connecting_calls(shared: &Arc<NodeHandles>, who: &SubscriberQuery) -> Vec<SessionDiagnostics> {
+async fn find_connecting_calls(
+    shared: &Arc<NodeHandles>,
+    query: &SubscriberQuery,
+) -> Vec<SessionDiagnostics> {
     let node = shared.clone();
     let select = move || {
         let is_ours = |tunnel| node.table.published().owns(tunnel);
@@ -123,7 +126,7 @@ async fn find_connecting_calls(shared: &Arc<NodeHandles>, who: &SubscriberQuery)
     let matching = calls
         .into_iter()
         .filter_map(|(ids, CallSetupProgress { user, .. })| {
-            let quality = who.matches(&SearchableCallFields {
+            let quality = query.matches(&SearchableCallFields {
                 user: &user,
                 ..SearchableCallFields::default()
             })?;
@@ -229,26 +232,26 @@ async fn progress(
     shared: &NodeHandles,
     sessions: Vec<SessionIds>,
 ) -> BTreeMap<SessionIds, CallSetupProgress> {
-    let ask = |(tunnel, session), answer| {
+    let query = |(tunnel, session), answer| {
         let order = SessionCommand::Describe(answer);
         shared.engine.order_session((tunnel, session), order);
     };
-    ask_actors(sessions, ask).await
+    ask_actors(sessions, query).await
 }
 
 /// Returns the number of unacknowledged control messages for each tunnel whose peer is late in acknowledging
 /// them.
 async fn overdue(shared: &NodeHandles, tunnels: BTreeSet<TunnelId>) -> BTreeMap<TunnelId, u16> {
-    let ask = |tunnel, answer| {
+    let query = |tunnel, answer| {
         let order = TunnelCommand::Describe(answer);
         shared.engine.order_tunnel(tunnel, order);
     };
-    let mut before = ask_actors(tunnels.into_iter().collect(), ask).await;
+    let mut before = ask_actors(tunnels.into_iter().collect(), query).await;
     before.retain(|_, (_, count)| *count > 0);
     if !before.is_empty() {
         sleep(ACKNOWLEDGEMENT_TIMEOUT).await;
     }
-    let now = ask_actors(before.keys().copied().collect(), ask).await;
+    let now = ask_actors(before.keys().copied().collect(), query).await;
     let stuck = now
         .into_iter()
         .filter(|(tunnel, (oldest, _))| before[tunnel].0 == *oldest);
@@ -256,16 +259,19 @@ async fn overdue(shared: &NodeHandles, tunnels: BTreeSet<TunnelId>) -> BTreeMap<
 }
 
 /// Queries the actors, and returns the replies that arrive in time.
-async fn ask_actors<K: Copy + Ord, T>(actors: Vec<K>, ask: impl Fn(K, oneshot::Sender<T>)) -> BTreeMap<K, T> {
-    let mut asked = Vec::new();
+async fn ask_actors<K: Copy + Ord, T>(
+    actors: Vec<K>,
+    query: impl Fn(K, oneshot::Sender<T>),
+) -> BTreeMap<K, T> {
+    let mut queried = Vec::new();
     for actor in actors {
         let (sender, answer) = oneshot::channel();
-        ask(actor, sender);
-        asked.push((actor, answer));
+        query(actor, sender);
+        queried.push((actor, answer));
     }
     let deadline = Instant::now() + ACTOR_TIMEOUT;
     let mut answers = BTreeMap::new();
-    for (actor, answer) in asked {
+    for (actor, answer) in queried {
         if let Ok(Ok(answer)) = timeout_at(deadline, answer).await {
             answers.insert(actor, answer);
         }

@@ -115,11 +115,11 @@ fn trunk_fault(shared: &NodeHandles, wire: &PseudowireConfig, node: NodeId) -> O
     } else {
         view.others.get(&node)?
     };
-    let place = shared
+    let location = shared
         .members
         .as_ref()
         .map_or_else(String::new, |_| format!("on node {node}, "));
-    Some(format!("{place}{attachment} {}", faults.of(&attachment)?))
+    Some(format!("{location}{attachment} {}", faults.of(&attachment)?))
 }
 
 /// Why a pseudowire has no open session.

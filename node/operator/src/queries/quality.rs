@@ -400,7 +400,7 @@ fn resolve_lac(shared: &NodeHandles, name: &str) -> Result<(SeriesKey, BTreeSet<
         .filter(|(_, at)| at.parse::<IpAddr>().is_ok())
         .unwrap_or((name, name));
     let (is_both, wanted, at) = (host != name, names::bytes(host), at.parse::<IpAddr>().ok());
-    let is_meant = |((host_name, address), _): &((Arc<[u8]>, IpAddr), ConnectedLac)| {
+    let is_match = |((host_name, address), _): &((Arc<[u8]>, IpAddr), ConnectedLac)| {
         let fits = [
             names::eq_folded(host_name, &wanted),
             at == Some(address.to_canonical()),
@@ -411,7 +411,7 @@ fn resolve_lac(shared: &NodeHandles, name: &str) -> Result<(SeriesKey, BTreeSet<
             fits.contains(&true)
         }
     };
-    match &Vec::from_iter(connected(shared).into_iter().filter(is_meant))[..] {
+    match &Vec::from_iter(connected(shared).into_iter().filter(is_match))[..] {
         [((host_name, address), lac)] => Ok((
             SeriesKey::of_lac(*address, host_name),
             lac.tunnels.iter().copied().collect(),
@@ -487,7 +487,7 @@ fn measurement(from_unix_s: u64, bin: &MeasurementBin) -> Measurement {
         up_drops: bin.drops[1],
         echoes: quirks
             .into_iter()
-            .find_map(|(is_so, quirk)| is_so.then_some(quirk)),
+            .find_map(|(applies, quirk)| applies.then_some(quirk)),
         lines: has_lines.then_some(bin.lines),
         lossy_lines: has_lines.then_some(bin.lossy_lines),
     }

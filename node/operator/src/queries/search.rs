@@ -26,21 +26,21 @@ pub(crate) type ConnectingUserNames = HashMap<u32, Vec<u8>>;
 /// Returns the sessions that match best, sorted and limited by [`sort_and_limit`].
 pub(crate) fn best_matches(
     shared: &NodeHandles,
-    who: &SubscriberQuery,
+    query: &SubscriberQuery,
     names: &ConnectingUserNames,
 ) -> Vec<FoundSession> {
-    sort_and_limit(all_best_matches(shared, who, names))
+    sort_and_limit(all_best_matches(shared, query, names))
 }
 
 /// Returns all sessions with the best match quality, unsorted.
 pub(crate) fn all_best_matches(
     shared: &NodeHandles,
-    who: &SubscriberQuery,
+    query: &SubscriberQuery,
     names: &ConnectingUserNames,
 ) -> Vec<FoundSession> {
     let mut found = MatchQuality::BEST_FIRST
         .into_iter()
-        .map(|quality| matching(shared, who, names, quality));
+        .map(|quality| matching(shared, query, names, quality));
     found.find(|found| !found.is_empty()).unwrap_or_default()
 }
 
@@ -54,30 +54,30 @@ pub(crate) fn sort_and_limit(mut found: Vec<FoundSession>) -> Vec<FoundSession> 
 /// Returns the sessions that match with exactly this quality, or whose LAC does.
 pub(crate) fn matching(
     shared: &NodeHandles,
-    who: &SubscriberQuery,
+    query: &SubscriberQuery,
     names: &ConnectingUserNames,
     quality: MatchQuality,
 ) -> Vec<FoundSession> {
-    let lookup = who.lookup(quality);
+    let lookup = query.lookup(quality);
     if lookup.is_empty() {
         return Vec::new();
     }
-    let tunnels = tunnels(shared, who, quality);
-    shared.directory.select(who.enough(), |ids, facts| {
+    let tunnels = tunnels(shared, query, quality);
+    shared.directory.select(query.enough(), |ids, facts| {
         let is_candidate = facts.is_connecting || lookup.includes(&facts.terms);
-        let is_match = || who.matches(&identity(ids, &facts.row, names)) == Some(quality);
+        let is_match = || query.matches(&identity(ids, &facts.row, names)) == Some(quality);
         (tunnels.contains(&ids.0) || (is_candidate && is_match())) && SessionKind::of(&facts.row).is_listed()
     })
 }
 
-fn tunnels(shared: &NodeHandles, who: &SubscriberQuery, quality: MatchQuality) -> BTreeSet<TunnelId> {
+fn tunnels(shared: &NodeHandles, query: &SubscriberQuery, quality: MatchQuality) -> BTreeSet<TunnelId> {
     shared.directory.tunnels_where(|facts| {
         let lac = SearchableCallFields {
             lac: &facts.host_name,
             networks: [Some(facts.peer.ip().into()), None, None, None],
             ..SearchableCallFields::default()
         };
-        who.matches(&lac) == Some(quality)
+        query.matches(&lac) == Some(quality)
     })
 }
 

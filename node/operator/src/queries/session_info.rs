@@ -169,11 +169,11 @@ const fn config_method(method: holdfast_ppp::AuthMethod) -> holdfast_config::Aut
 }
 
 /// Describes the next LNS of a switched session, such as `shops at 192.0.2.7:1701`.
-fn describe_next_lns(onward: &Onward) -> String {
-    let endpoint = onward.endpoint.as_ref().and_then(SocketAddress::to_std);
+fn describe_next_lns(next_lns: &Onward) -> String {
+    let endpoint = next_lns.endpoint.as_ref().and_then(SocketAddress::to_std);
     match endpoint {
-        Some(endpoint) => format!("{} at {endpoint}", onward.name),
-        None => onward.name.clone(),
+        Some(endpoint) => format!("{} at {endpoint}", next_lns.name),
+        None => next_lns.name.clone(),
     }
 }
 

@@ -42,8 +42,8 @@ fn info(
         _ if tunnels.is_empty() && line.sessions.is_empty() => "down",
         _ => "dialling",
     };
-    let hindrance = (state == "down").then(|| sites::why_not_dialled(&shared.engine, site, callable));
-    let (hindrance, last) = (hindrance.flatten(), line.last_end);
+    let blocker = (state == "down").then(|| sites::why_not_dialled(&shared.engine, site, callable));
+    let (blocker, last) = (blocker.flatten(), line.last_end);
     let endpoint = tunnels.first().map(|(_, endpoint)| *endpoint);
     let endpoint = endpoint.or_else(|| Some(directory.tunnel(line.session?.0)?.peer));
     let endpoint = endpoint.or_else(|| last.as_ref().and_then(|last| last.endpoint));
@@ -51,8 +51,8 @@ fn info(
         name: site.name.clone(),
         state: state.to_owned(),
         endpoint: endpoint.map_or_else(String::new, |endpoint| endpoint.to_string()),
-        last_end: match hindrance {
-            Some(hindrance) => format!("not dialled: {hindrance}"),
+        last_end: match blocker {
+            Some(blocker) => format!("not dialled: {blocker}"),
             None => last.map_or_else(String::new, |last| {
                 disconnect_reasons::cause(last.reason.why(), &last.reason.detail)
             }),

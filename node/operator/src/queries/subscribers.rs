@@ -55,13 +55,13 @@ impl MatchedCall<'_> {
 /// Returns the first `most` subscribers that these calls belong to, and the total number of subscribers.
 pub(crate) fn group_calls(mut calls: Vec<MatchedCall<'_>>, most: usize) -> (Vec<Subscriber>, u64) {
     calls.sort_by_key(MatchedCall::sort_key);
-    let (mut named, mut places) = (HashSet::with_capacity(calls.len()), Vec::new());
+    let (mut named, mut indexes) = (HashSet::with_capacity(calls.len()), Vec::new());
     let mut unnamed = BTreeMap::new();
     for (at, call) in calls.iter().enumerate() {
         let identity = call.identity();
         match identity.key() {
             SubscriberKey::Line(_) => _ = unnamed.entry(identity.line).or_insert(at),
-            key => places.extend(named.insert(key).then_some(at)),
+            key => indexes.extend(named.insert(key).then_some(at)),
         }
     }
     // A call without a user name counts as a subscriber only if its line is known, and no named subscriber
@@ -74,10 +74,10 @@ pub(crate) fn group_calls(mut calls: Vec<MatchedCall<'_>>, most: usize) -> (Vec<
             .filter(|it| !matches!(it.key(), SubscriberKey::Line(_)));
         named.for_each(|identity| _ = unnamed.remove(&identity.line));
     }
-    places.extend(unnamed.into_values());
-    places.sort_unstable();
-    let shown = places.iter().take(most).map(|at| calls[*at].subscriber());
-    (shown.collect(), places.len() as u64)
+    indexes.extend(unnamed.into_values());
+    indexes.sort_unstable();
+    let shown = indexes.iter().take(most).map(|at| calls[*at].subscriber());
+    (shown.collect(), indexes.len() as u64)
 }
 
 #[cfg(test)]

@@ -35,16 +35,16 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// Starts a trace. It ends after `time`, or when the receiver is dropped.
 pub fn begin(
     shared: &Arc<NodeHandles>,
-    who: &str,
+    query: &str,
     time: Duration,
     with_packets: bool,
 ) -> Result<mpsc::Receiver<TraceLine>, ApiError> {
-    let parsed = why::parse_search_text(who)?;
+    let parsed = why::parse_search_text(query)?;
     if with_packets {
         may_show_packets(shared, &parsed)?;
     }
     let time = time.min(TIME_MAX);
-    let (lines, heard) = mpsc::channel(QUEUED_LINES_MAX);
+    let (lines, events) = mpsc::channel(QUEUED_LINES_MAX);
     let number = rand::random();
     let tracer = &shared.table.published().tracer;
     tracer.begin(number, parsed, time, lines).ok_or_else(|| {
@@ -54,21 +54,21 @@ pub fn begin(
     if with_packets {
         tracer.add_packets(number);
     }
-    let (operator, told) = mpsc::channel(1);
-    let (shared, who) = (shared.clone(), who.to_owned());
+    let (operator, output) = mpsc::channel(1);
+    let (shared, query) = (shared.clone(), query.to_owned());
     tokio::spawn(async move {
         tokio::select! {
-            () = forward_to_operator(heard, &operator) => {}
+            () = forward_to_operator(events, &operator) => {}
             () = sleep(time) => {}
             () = operator.closed() => {}
-            never = request_from_members(&shared, number, &who, with_packets) => match never {},
+            never = request_from_members(&shared, number, &query, with_packets) => match never {},
         }
         shared.table.published().tracer.end(number);
     });
-    Ok(told)
+    Ok(output)
 }
 
-fn may_show_packets(shared: &NodeHandles, who: &SubscriberQuery) -> Result<(), ApiError> {
+fn may_show_packets(shared: &NodeHandles, query: &SubscriberQuery) -> Result<(), ApiError> {
     if !shared.config.load().history.trace_packets {
         return Err(ApiError::new(
             ErrorCode::NotAllowed,
@@ -76,7 +76,7 @@ fn may_show_packets(shared: &NodeHandles, who: &SubscriberQuery) -> Result<(), A
              and reload",
         ));
     }
-    match search::best_matches(shared, who, &ConnectingUserNames::new()).len() {
+    match search::best_matches(shared, query, &ConnectingUserNames::new()).len() {
         0..=SESSIONS_MAX => Ok(()),
         fit => Err(ApiError::new(
             ErrorCode::BadRequest,
@@ -88,8 +88,8 @@ fn may_show_packets(shared: &NodeHandles, who: &SubscriberQuery) -> Result<(), A
     }
 }
 
-async fn forward_to_operator(mut heard: mpsc::Receiver<TraceEvent>, operator: &mpsc::Sender<TraceLine>) {
-    while let Some(line) = heard.recv().await {
+async fn forward_to_operator(mut events: mpsc::Receiver<TraceEvent>, operator: &mpsc::Sender<TraceLine>) {
+    while let Some(line) = events.recv().await {
         let datagram = line.datagram.iter().fold(String::new(), |mut digits, octet| {
             let _ = write!(digits, "{octet:02x}");
             digits
@@ -115,12 +115,12 @@ async fn forward_to_operator(mut heard: mpsc::Receiver<TraceEvent>, operator: &m
 async fn request_from_members(
     shared: &NodeHandles,
     number: u64,
-    who: &str,
+    query: &str,
     with_packets: bool,
 ) -> Infallible {
     loop {
         if let Some(members) = &shared.members {
-            members.peers().order_all(&traces::encode_trace(number, who));
+            members.peers().order_all(&traces::encode_trace(number, query));
             if with_packets {
                 members.peers().order_all(&traces::encode_packets(number));
             }
@@ -135,9 +135,11 @@ pub async fn serve(shared: Arc<NodeHandles>) {
     else {
         return;
     };
-    while let Some(told) = outbox.recv().await {
-        let order = traces::encode_event(told.number, &told.line);
-        members.peers().send_at_leisure(told.member, Frame::Order(order));
+    while let Some(output) = outbox.recv().await {
+        let order = traces::encode_event(output.number, &output.line);
+        members
+            .peers()
+            .send_at_leisure(output.member, Frame::Order(order));
     }
 }
 
@@ -174,17 +176,17 @@ async fn traced_sessions(shared: &Arc<NodeHandles>) -> Option<Vec<SessionIds>> {
     if !tracer.is_active() || !shared.config.load().history.trace_packets {
         return None;
     }
-    let whose = tracer.whose_packets();
-    if whose.is_empty() {
+    let queries = tracer.whose_packets();
+    if queries.is_empty() {
         return None;
     }
     let shared = shared.clone();
-    let look = move || {
-        let there = whose.iter().flat_map(|who| {
-            let there = search::best_matches(&shared, who, &ConnectingUserNames::new()).into_iter();
-            there.take(SESSIONS_MAX)
+    let find_sessions = move || {
+        let found = queries.iter().flat_map(|query| {
+            let found = search::best_matches(&shared, query, &ConnectingUserNames::new()).into_iter();
+            found.take(SESSIONS_MAX)
         });
-        there.map(|(ids, _)| ids).collect()
+        found.map(|(ids, _)| ids).collect()
     };
-    tokio::task::spawn_blocking(look).await.ok()
+    tokio::task::spawn_blocking(find_sessions).await.ok()
 }

@@ -58,14 +58,14 @@ impl MemberRpc {
         if backend.shared.members.is_some() {
             let cluster = backend.cluster(ClusterOperation::Show).await?;
             // Skip this node's own conditions, which are already in the list.
-            all.extend(cluster.conditions.into_iter().filter(|it| it.node == 0));
+            all.extend(cluster.conditions.into_iter().filter(|cond| cond.node == 0));
             let is_alive = |id| {
                 cluster
                     .nodes
                     .iter()
                     .any(|node| node.id.get() == id && node.state == "alive")
             };
-            all.extend(self.reported().into_iter().filter(|it| is_alive(it.node)));
+            all.extend(self.reported().into_iter().filter(|cond| is_alive(cond.node)));
         }
         let (sites, wires) = (backend.sites().await?, backend.pseudowires().await?);
         all.extend(conditions::link_conditions(
@@ -74,7 +74,7 @@ impl MemberRpc {
             &sites,
             &wires,
         ));
-        all.sort_by_key(|it| Reverse(it.since_unix_s));
+        all.sort_by_key(|cond| Reverse(cond.since_unix_s));
         Ok(all)
     }
 
@@ -90,7 +90,7 @@ impl MemberRpc {
 impl NodeBackend {
     /// One session with its diagnosis.
     pub async fn session(&self, id: TunnelOrSessionId) -> Result<SessionInfo, ApiError> {
-        let there = match id {
+        let found = match id {
             TunnelOrSessionId::Session(tunnel, session) => self
                 .shared
                 .directory
@@ -98,10 +98,10 @@ impl NodeBackend {
                 .map(|facts| ((tunnel, session), facts.row)),
             TunnelOrSessionId::Tunnel(_) => None,
         };
-        let there = there
+        let found = found
             .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("session {id} does not exist")))?;
         self.update_counters().await;
-        let mut info = why::session_info_builder(&self.shared, &self.process)(&there);
+        let mut info = why::session_info_builder(&self.shared, &self.process)(&found);
         diagnosis::add_to_sessions(&self.shared, &self.process, std::slice::from_mut(&mut info)).await;
         Ok(info)
     }
@@ -109,26 +109,26 @@ impl NodeBackend {
     /// As [`ApiBackend::why`], for a text that names a subscriber exactly, and optionally one of the
     /// subscriber's lines.
     pub async fn why_exactly(&self, text: &str, line: Option<&str>) -> Result<WhyReport, ApiError> {
-        let who = why::parse_search_text(text)?.exactly(line.map(names::bytes));
+        let query = why::parse_search_text(text)?.exactly(line.map(names::bytes));
         self.update_counters().await;
-        why::build_report(&self.shared, &self.process, text, who).await
+        why::build_report(&self.shared, &self.process, text, query).await
     }
 
     /// As [`ApiBackend::why`], but it stops counting at [`SEARCH_COUNTED`], so that a vague text is answered
     /// quickly too.
     pub async fn search(&self, text: &str) -> Result<WhyReport, ApiError> {
-        let who = why::parse_search_text(text)?.stopping_at(SEARCH_COUNTED);
-        why::build_report(&self.shared, &self.process, text, who).await
+        let query = why::parse_search_text(text)?.stopping_at(SEARCH_COUNTED);
+        why::build_report(&self.shared, &self.process, text, query).await
     }
 
     /// A page of the sessions that match a search text, in the order of their IDs.
     pub async fn find_page(
         &self,
-        who: &str,
+        query: &str,
         after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
-        self.with_sessions(Some(who), None, move |node, found| {
+        self.with_sessions(Some(query), None, move |node, found| {
             let published = node.shared.table.published();
             node.page(
                 &page_of(found, after, limit),
@@ -139,15 +139,15 @@ impl NodeBackend {
         .await
     }
 
-    /// Ranks the sessions that match the search text `who`, and returns the top ones. Without `who`, it ranks
+    /// Ranks the sessions that match the search text `query`, and returns the top ones. Without `query`, it ranks
     /// the sessions of `user`, and without either, all sessions.
     pub async fn rank(
         &self,
-        who: Option<&str>,
+        query: Option<&str>,
         user: Option<&str>,
         mut ranking: TopSessionsCollector,
     ) -> Result<Vec<SessionInfo>, ApiError> {
-        self.with_sessions(who, user, move |node, found| {
+        self.with_sessions(query, user, move |node, found| {
             let all = found
                 .iter()
                 .map(why::session_info_builder(&node.shared, &node.process));
@@ -160,14 +160,14 @@ impl NodeBackend {
     /// Selects sessions and does `work` with them, on a thread that may block.
     async fn with_sessions<T: Send + 'static>(
         &self,
-        who: Option<&str>,
+        query: Option<&str>,
         user: Option<&str>,
         work: impl FnOnce(&Self, Vec<FoundSession>) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let search = match who {
-            Some(who) => Some((
-                why::parse_search_text(who)?,
-                why::find_connecting_calls(&self.shared, who).await?,
+        let search = match query {
+            Some(query) => Some((
+                why::parse_search_text(query)?,
+                why::find_connecting_calls(&self.shared, query).await?,
             )),
             None => None,
         };
@@ -175,7 +175,7 @@ impl NodeBackend {
         self.update_counters().await;
         why::blocking(move || {
             let found = match search {
-                Some((who, names)) => search::all_best_matches(&node.shared, &who, &names),
+                Some((query, names)) => search::all_best_matches(&node.shared, &query, &names),
                 None => list_sessions(&node.shared, user.as_deref()),
             };
             Ok(work(&node, found))

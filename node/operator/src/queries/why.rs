@@ -37,8 +37,9 @@ use super::{diagnosis, session_info, sites};
 use crate::backend::ProcessState;
 
 /// Parses an operator's search text.
-pub(crate) fn parse_search_text(who: &str) -> Result<SubscriberQuery, ApiError> {
-    who.parse()
+pub(crate) fn parse_search_text(query: &str) -> Result<SubscriberQuery, ApiError> {
+    query
+        .parse()
         .map_err(|text: String| ApiError::new(ErrorCode::BadRequest, text))
 }
 
@@ -48,12 +49,13 @@ pub async fn build_report(
     shared: &Arc<NodeHandles>,
     process: &Arc<ProcessState>,
     text: &str,
-    who: SubscriberQuery,
+    query: SubscriberQuery,
 ) -> Result<WhyReport, ApiError> {
     let names = find_connecting_calls(shared, text).await?;
     let (node, own, mut history) = (shared.clone(), process.clone(), process.history.reader().await);
     let mut report =
-        blocking(move || search_locally(&node, &own, &mut history, &who, &names).map_err(unreadable)).await?;
+        blocking(move || search_locally(&node, &own, &mut history, &query, &names).map_err(unreadable))
+            .await?;
     diagnosis::add_to_sessions(shared, process, &mut report.sessions).await;
     diagnosis::add_to_sessions(shared, process, report.unnamed_session.as_mut_slice()).await;
     // Drop the unnamed call if it has a name by now: the search did not match that name, so the call is
@@ -65,7 +67,7 @@ pub async fn build_report(
 /// The calls of all nodes that are not online yet and whose user name matches.
 pub(crate) async fn find_connecting_calls(
     shared: &Arc<NodeHandles>,
-    who: &str,
+    query: &str,
 ) -> Result<ConnectingUserNames, ApiError> {
     let node = shared.clone();
     if blocking(move || Ok(node.directory.select(1, |_, facts| facts.is_connecting)))
@@ -75,7 +77,7 @@ pub(crate) async fn find_connecting_calls(
         return Ok(ConnectingUserNames::new());
     }
     let question = DiagnosticQuery {
-        who: who.to_owned(),
+        who: query.to_owned(),
         ..DiagnosticQuery::default()
     };
     let calls = diagnosis::query_all_nodes(shared, &question).await.observations;
@@ -93,15 +95,15 @@ pub async fn export(
     let (shared, history, process) = (shared.clone(), process.history.reader().await, process.clone());
     blocking(move || {
         let name = user.as_slice();
-        let there = of_user(&shared, name, COUNTED);
+        let found = of_user(&shared, name, COUNTED);
         let past = history.of_user(name).map_err(unreadable)?;
         Ok(WhyReport {
             now_unix_s: clock::unix().as_secs(),
-            sessions: there
+            sessions: found
                 .iter()
                 .map(session_info_builder(&shared, &process))
                 .collect(),
-            sessions_total: there.len() as u64,
+            sessions_total: found.len() as u64,
             past: past.iter().map(past_call).collect(),
             series,
             series_more,
@@ -144,14 +146,14 @@ fn unreadable(error: io::Error) -> ApiError {
 fn best_sessions_and_calls(
     shared: &NodeHandles,
     history: &mut HistoryReader,
-    (who, names): (&SubscriberQuery, &ConnectingUserNames),
+    (query, names): (&SubscriberQuery, &ConnectingUserNames),
     is_configured: bool,
 ) -> io::Result<(Vec<FoundSession>, MatchingCalls)> {
     for quality in MatchQuality::BEST_FIRST {
-        let there = search::matching(shared, who, names, quality);
-        let past = history.matching(who, quality, SHOWN)?;
-        if is_configured || !there.is_empty() || !past.records.is_empty() {
-            return Ok((search::sort_and_limit(there), past));
+        let found = search::matching(shared, query, names, quality);
+        let past = history.matching(query, quality, SHOWN)?;
+        if is_configured || !found.is_empty() || !past.records.is_empty() {
+            return Ok((search::sort_and_limit(found), past));
         }
     }
     Ok(Default::default())
@@ -161,18 +163,18 @@ fn search_locally(
     shared: &NodeHandles,
     process: &ProcessState,
     history: &mut HistoryReader,
-    who: &SubscriberQuery,
+    query: &SubscriberQuery,
     names: &ConnectingUserNames,
 ) -> io::Result<WhyReport> {
-    let site = site(shared, who);
-    let pseudowire = pseudowire(shared, process, who);
-    let (there, past) = best_sessions_and_calls(
+    let site = site(shared, query);
+    let pseudowire = pseudowire(shared, process, query);
+    let (found, past) = best_sessions_and_calls(
         shared,
         history,
-        (who, names),
+        (query, names),
         site.is_some() || pseudowire.is_some(),
     )?;
-    let current = there.iter().map(|(ids, row)| match is_connecting(row) {
+    let current = found.iter().map(|(ids, row)| match is_connecting(row) {
         true => MatchedCall::Connecting(search::identity(*ids, row, names)),
         false => MatchedCall::Online(search::identity(*ids, row, names)),
     });
@@ -180,13 +182,13 @@ fn search_locally(
     let (subscribers, subscribers_total) = subscribers::group_calls(calls.collect(), SHOWN);
     let newest = past.records.first();
     let together = newest.map(|newest| history.together(newest)).transpose()?;
-    let sessions: Vec<SessionInfo> = there
+    let sessions: Vec<SessionInfo> = found
         .iter()
         .take(SHOWN)
         .map(session_info_builder(shared, process))
         .collect();
-    let last = newest.filter(|newest| there.is_empty() && !newest.user.is_empty());
-    let elsewhere = last.map_or_else(Vec::new, |last| of_user(shared, &last.user, SHOWN));
+    let last = newest.filter(|newest| found.is_empty() && !newest.user.is_empty());
+    let other_sessions = last.map_or_else(Vec::new, |last| of_user(shared, &last.user, SHOWN));
     let unnamed = last.and_then(|last| connecting_on(shared, last.line()));
     let later = last
         .map(|last| history.later_unnamed(last))
@@ -198,13 +200,13 @@ fn search_locally(
         now_unix_s: clock::unix().as_secs(),
         subscribers,
         subscribers_total,
-        subscribers_more: past.has_more_subscribers || there.len() == COUNTED.min(who.enough()),
+        subscribers_more: past.has_more_subscribers || found.len() == COUNTED.min(query.enough()),
         site,
         pseudowire,
         unnamed_session: unnamed.as_ref().map(session_info_builder(shared, process)),
         unnamed_call: later.as_ref().map(past_call),
-        sessions_total: there.len() as u64,
-        elsewhere: elsewhere
+        sessions_total: found.len() as u64,
+        elsewhere: other_sessions
             .iter()
             .map(session_info_builder(shared, process))
             .collect(),
@@ -221,22 +223,22 @@ fn search_locally(
 
 /// Returns the `[[site]]` that the search names. It needs its own lookup, because a site that has never come
 /// up has no session and no history.
-fn site(shared: &NodeHandles, who: &SubscriberQuery) -> Option<SiteInfo> {
-    let is_meant = |site: &SiteInfo| {
-        who.matches(&SearchableCallFields {
+fn site(shared: &NodeHandles, query: &SubscriberQuery) -> Option<SiteInfo> {
+    let is_match = |site: &SiteInfo| {
+        query.matches(&SearchableCallFields {
             site: &site.name,
             ..SearchableCallFields::default()
         }) == Some(MatchQuality::Name)
     };
     sites::list(shared, shared.table.published().elapsed_ms())
         .into_iter()
-        .find(is_meant)
+        .find(is_match)
 }
 
 /// The `[[pseudowire]]` that has this name, with or without the prefix that it has in session lists.
-fn pseudowire(shared: &NodeHandles, process: &ProcessState, who: &SubscriberQuery) -> Option<EthernetInfo> {
+fn pseudowire(shared: &NodeHandles, process: &ProcessState, query: &SubscriberQuery) -> Option<EthernetInfo> {
     let is_name = |name: &str| {
-        who.matches(&SearchableCallFields {
+        query.matches(&SearchableCallFields {
             site: name,
             ..SearchableCallFields::default()
         }) == Some(MatchQuality::Name)
@@ -257,10 +259,10 @@ fn pseudowire(shared: &NodeHandles, process: &ProcessState, who: &SubscriberQuer
 
 /// A call from this line that is not online yet.
 fn connecting_on(shared: &NodeHandles, line: AccessLineIds<'_>) -> Option<FoundSession> {
-    let is_meant = |_, facts: &SessionIndexEntry| {
+    let is_match = |_, facts: &SessionIndexEntry| {
         line.is_known() && facts.is_connecting && AccessLineIds::of(&facts.row) == line
     };
-    shared.directory.select(1, is_meant).pop()
+    shared.directory.select(1, is_match).pop()
 }
 
 /// Returns whether a LAC that was rejected has since established a tunnel.
@@ -303,14 +305,14 @@ fn missing_resources(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<Stri
         .map(|member| member.id)
         .chain([config.node.id])
         .collect();
-    let matters = |lack: &MissingCapability| match lack {
-        _ if sessions.is_empty() => lack.affects_tunnels(),
+    let is_relevant = |missing: &MissingCapability| match missing {
+        _ if sessions.is_empty() => missing.affects_tunnels(),
         MissingCapability::Filter { name } => sessions.iter().any(|session| session.filters.contains(name)),
         _ => false,
     };
     let of_node = |node| {
-        let lacks = fitness::lacks(shared, node).into_iter().filter(matters);
-        lacks.map(move |lack| lack.text(format_args!("node {node}")))
+        let deficits = fitness::lacks(shared, node).into_iter().filter(is_relevant);
+        deficits.map(move |missing| missing.text(format_args!("node {node}")))
     };
     nodes.into_iter().flat_map(of_node).collect()
 }
@@ -324,10 +326,10 @@ fn reachability_warnings(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<
     let me = shared.config.load().node.id;
     let owners: BTreeSet<NodeId> = sessions.iter().map(|session| session.owner).collect();
     let others = owners.into_iter().filter(|owner| *owner != me);
-    let told = |owner: NodeId| {
-        let ways = members.ways(owner);
-        let ends = [(ways.core, "core"), (ways.lacs, "LACs")];
-        let lost = ends.into_iter().find(|(way, _)| !way.is_sure());
+    let report = |owner: NodeId| {
+        let reach = members.ways(owner);
+        let ends = [(reach.core, "core"), (reach.lacs, "LACs")];
+        let lost = ends.into_iter().find(|(route, _)| !route.is_sure());
         lost.map(|(_, end)| {
             format!(
                 "node {owner}, which serves the session, has no route to the {end}: check its routing table \
@@ -335,7 +337,7 @@ fn reachability_warnings(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<
             )
         })
     };
-    others.filter_map(told).collect()
+    others.filter_map(report).collect()
 }
 
 /// Deletes a user's stored data on all members.
@@ -344,8 +346,8 @@ pub async fn forget(shared: &Arc<NodeHandles>, user: &str) -> Result<Reply, ApiE
     if name.is_empty() {
         return Err(ApiError::new(ErrorCode::BadRequest, "the user name is empty"));
     }
-    let (told, forgotten) = oneshot::channel();
-    let order = HistoryEvent::Forget(name.to_vec(), Some(told));
+    let (report, forgotten) = oneshot::channel();
+    let order = HistoryEvent::Forget(name.to_vec(), Some(report));
     shared.table.published().calls_over.note(&shared.metrics, order);
     let missing = shared.members.as_ref().map_or_else(Vec::new, |members| {
         members.peers().order_all(&call_history::encode_forget(name));
@@ -372,7 +374,7 @@ pub async fn find(
     process: &Arc<ProcessState>,
     text: &str,
 ) -> Result<Vec<SessionInfo>, ApiError> {
-    let who = parse_search_text(text)?;
+    let query = parse_search_text(text)?;
     // A calling number or a circuit ID may look like IDs, too.
     let by_ids = match text.parse() {
         Ok(TunnelOrSessionId::Session(tunnel, session)) => {
@@ -387,8 +389,8 @@ pub async fn find(
     };
     let (node, own) = (shared.clone(), process.clone());
     let search = move || {
-        let there = by_ids.unwrap_or_else(|| search::best_matches(&node, &who, &names));
-        Ok(there.iter().map(session_info_builder(&node, &own)).collect())
+        let active = by_ids.unwrap_or_else(|| search::best_matches(&node, &query, &names));
+        Ok(active.iter().map(session_info_builder(&node, &own)).collect())
     };
     let mut found: Vec<SessionInfo> = blocking(search).await?;
     if found.len() == 1 {
@@ -408,10 +410,10 @@ pub(crate) fn session_info_builder(
 
 /// Returns up to `most` sessions of one user.
 fn of_user(shared: &NodeHandles, name: &[u8], most: usize) -> Vec<FoundSession> {
-    let is_meant = |row: &SessionRow| row.user().is_some_and(|user| is_same_user(name, user));
+    let is_match = |row: &SessionRow| row.user().is_some_and(|user| is_same_user(name, user));
     let term = [SearchTermHash::name(name)];
     shared.directory.select(most, |_, facts| {
-        facts.terms.may_contain(&term) && is_meant(&facts.row)
+        facts.terms.may_contain(&term) && is_match(&facts.row)
     })
 }
 

@@ -132,11 +132,11 @@ async fn sync_with_members(shared: Arc<NodeHandles>, mut end_ms: u64) {
     members.topics().listen(Topic::HoldDown, announced.clone());
     let mut is_active = end_ms > 0;
     while is_running(&shared) {
-        let (config, heard_ms) = (shared.config.load_full(), announced.0.load(Relaxed));
-        if heard_ms > end_ms {
-            (end_ms, is_active) = (apply(&shared, Some(heard_ms)).await, true);
+        let (config, announced_ms) = (shared.config.load_full(), announced.0.load(Relaxed));
+        if announced_ms > end_ms {
+            (end_ms, is_active) = (apply(&shared, Some(announced_ms)).await, true);
             // If the write fails, another member announces the hold-down again after a restart.
-            let _ = spawn_blocking(move || store(&config, heard_ms)).await;
+            let _ = spawn_blocking(move || store(&config, announced_ms)).await;
         } else if is_active && remaining(&shared).is_zero() {
             is_active = false;
             tracing::info!(target: LOG_TARGET, "the hold-down after the promotion or recovery has ended");

@@ -26,8 +26,8 @@ impl SavedLastPacketTimes {
     pub fn save(data_dir: &Path, directory: &TunnelSessionIndex) {
         let mut entries: Vec<SessionLastPacketTime> = Vec::new();
         directory.for_each_session(|(tunnel, session), facts| {
-            let heard = facts.shared.last_received();
-            entries.extend(heard.map(|at| (tunnel.get(), session.get(), at.as_millis() as u64)));
+            let last_rx = facts.shared.last_received();
+            entries.extend(last_rx.map(|at| (tunnel.get(), session.get(), at.as_millis() as u64)));
         });
         let text = serde_json::to_vec(&entries).expect("the entries are plain numbers");
         if let Err(error) = fs::write(data_dir.join(FILE), text) {
@@ -46,11 +46,11 @@ impl SavedLastPacketTimes {
     /// Copies the saved times into the sessions. Call this after `directory`, the in-memory index of
     /// sessions, has been filled.
     pub fn restore(self, directory: &TunnelSessionIndex) {
-        for (tunnel, session, heard_ms) in self.0 {
+        for (tunnel, session, last_rx_ms) in self.0 {
             let ids = TunnelId::new(tunnel).zip(SessionId::new(session));
             let facts = ids.and_then(|(tunnel, session)| directory.session(tunnel, session));
             if let Some(facts) = facts.filter(|facts| facts.shared.last_received().is_none()) {
-                facts.shared.note_received(heard_ms);
+                facts.shared.note_received(last_rx_ms);
             }
         }
     }

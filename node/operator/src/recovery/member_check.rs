@@ -61,13 +61,13 @@ pub fn reachable_members(addresses: &MemberAddresses, without_dns: DnsFailurePol
         }
     };
     thread::scope(|scope| {
-        let asked: Vec<_> = addresses
+        let probe: Vec<_> = addresses
             .iter()
             .map(|(node, address)| (*node, address, scope.spawn(move || connects(address))))
             .collect();
-        let answered = asked.into_iter().filter_map(|(node, address, asked)| {
+        let answered = probe.into_iter().filter_map(|(node, address, probe)| {
             // A member that could not be checked may be running.
-            let answers = asked.join().unwrap_or(true);
+            let answers = probe.join().unwrap_or(true);
             answers.then(|| (node, address.clone()))
         });
         answered.collect()

@@ -223,7 +223,7 @@ pub fn complete(config: &Config) -> Result<Option<SavedLastPacketTimes>, String>
     let failed = |error: &dyn std::fmt::Display| format!("the promotion failed: {error}");
     let log = DiskLog::open(data_dir).map_err(|error| failed(&error))?;
     super::remove_file(data_dir, MARKER).map_err(|error| failed(&error))?;
-    let last_heard = SavedLastPacketTimes::take(data_dir);
+    let last_activity = SavedLastPacketTimes::take(data_dir);
     let marker = serde_json::from_slice::<PromotionMarker>(&text).ok();
     let is_valid = |it: &PromotionMarker| {
         it.is_current(&boot_id(), clock::since_boot()) && !obsolete::is_marked(data_dir)
@@ -245,7 +245,7 @@ pub fn complete(config: &Config) -> Result<Option<SavedLastPacketTimes>, String>
         generation,
         "this node was promoted and is now the only member of the cluster"
     );
-    Ok(Some(last_heard))
+    Ok(Some(last_activity))
 }
 
 impl PromotionMarker {

@@ -127,7 +127,7 @@ impl CounterCheckpoint {
     /// Loads the counters that the previous process wrote. An unreadable file loses past counts, but no
     /// session.
     pub fn load(common: RuntimeHandles) -> Self {
-        let folder = common.config.load().node.data_dir.clone();
+        let dir = common.config.load().node.data_dir.clone();
         let published = common.table.published();
         let incarnation = ProcessIncarnation {
             generation: published.generation(),
@@ -138,12 +138,12 @@ impl CounterCheckpoint {
             .members
             .as_ref()
             .map_or_else(Arc::default, |members| members.exchange().reports.clone());
-        read(&folder.join(FILE), |text| reports.restore_own(identity, text));
+        read(&dir.join(FILE), |text| reports.restore_own(identity, text));
         // This file is empty until a keeper has written to it.
-        read(&folder.join(KEEPER_FILE), |text| {
+        read(&dir.join(KEEPER_FILE), |text| {
             text.is_empty() || reports.restore_own(identity, text)
         });
-        read(&folder.join(OTHERS_FILE), |text| reports.restore(text));
+        read(&dir.join(OTHERS_FILE), |text| reports.restore(text));
         reports.begin(identity);
         Self {
             common,
@@ -302,9 +302,9 @@ impl CounterCheckpoint {
             );
         };
         counted.reserve_exact(stops.len());
-        counted.extend(stops.iter().filter_map(|owed| {
-            let id = owed.session.acct_session_id.as_str();
-            Some((id.into(), self.counted((owed.tunnel, owed.session.id()?), id)))
+        counted.extend(stops.iter().filter_map(|record| {
+            let id = record.session.acct_session_id.as_str();
+            Some((id.into(), self.counted((record.tunnel, record.session.id()?), id)))
         }));
     }
 
@@ -358,13 +358,13 @@ impl CounterCheckpoint {
     }
 
     async fn store(&self, files: Vec<(&'static str, String)>) -> io::Result<()> {
-        let folder = self.common.config.load().node.data_dir.clone();
+        let dir = self.common.config.load().node.data_dir.clone();
         let writing = self.writing.clone().lock_owned().await;
         let write = move || {
             let _writing = writing;
             files
                 .into_iter()
-                .try_for_each(|(name, text)| replace_file(&folder.join(name), &text))
+                .try_for_each(|(name, text)| replace_file(&dir.join(name), &text))
         };
         spawn_blocking(write).await?
     }
@@ -414,8 +414,8 @@ impl CounterCheckpoint {
     /// Fetches the other members' counters for these ended sessions. Returns `false` if their Stops must
     /// wait.
     pub(super) async fn gather(&self, ids: &[&str]) -> bool {
-        let give_up_at = clock::since_boot() + GATHER_TIMEOUT;
-        while !self.query(ids).await && clock::since_boot() < give_up_at {
+        let deadline = clock::since_boot() + GATHER_TIMEOUT;
+        while !self.query(ids).await && clock::since_boot() < deadline {
             let has_lease = self
                 .common
                 .members
@@ -533,7 +533,7 @@ fn totals(counted: &SessionTotals) -> TrafficTotals {
 fn open_stops(table: &Table) -> UnfinalizedStopRecords {
     let open = table
         .outbox()
-        .filter(|owed| owed.kind == AccountingKind::Stop && owed.traffic.is_none());
+        .filter(|record| record.kind == AccountingKind::Stop && record.traffic.is_none());
     (open.cloned().collect(), table.applied())
 }
 
@@ -558,11 +558,11 @@ mod tests {
 
     #[test]
     fn file_is_replaced_without_leaving_a_temporary_file() {
-        let folder = tempfile::tempdir().expect("a folder for the test");
-        let path = folder.path().join(FILE);
-        replace_file(&path, "one").expect("the folder is writable");
-        replace_file(&path, "two").expect("the folder is writable");
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join(FILE);
+        replace_file(&path, "one").expect("the directory is writable");
+        replace_file(&path, "two").expect("the directory is writable");
         assert_eq!(fs::read_to_string(&path).expect("just written"), "two");
-        assert_eq!(fs::read_dir(folder.path()).expect("it is there").count(), 1);
+        assert_eq!(fs::read_dir(dir.path()).expect("it is there").count(), 1);
     }
 }

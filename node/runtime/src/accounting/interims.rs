@@ -80,7 +80,7 @@ impl AccountingDeliveryTask {
             if present.is_none_or(|facts| facts.row.acct_session_id != session.acct_session_id) {
                 continue;
             }
-            let Some(group) = server_group(session).filter(|group| self.courier.accounts(group)) else {
+            let Some(group) = server_group(session).filter(|group| self.client.accounts(group)) else {
                 continue;
             };
             let interim = InterimSnapshot {

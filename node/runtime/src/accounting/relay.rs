@@ -101,7 +101,7 @@ impl AccountingRelay {
     }
 
     fn send_message(&self, node: NodeId, message: &RelayMessage) -> bool {
-        let order = Topic::Records.encode(&serde_json::to_vec(message).expect("a message has no maps"));
+        let order = Topic::Records.encode(&serde_json::to_vec(message).expect("serializes to JSON"));
         self.members
             .upgrade()
             .is_some_and(|members| members.peers().send(node, Frame::Order(order)))

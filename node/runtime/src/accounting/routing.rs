@@ -55,9 +55,9 @@ impl DirectOrRelayedClient {
         }
     }
 
-    /// Runs `ask` on the fitness assessor. Returns `None` on a standalone node.
-    fn assess<T>(&self, ask: impl FnOnce(&mut FitnessAssessor) -> T) -> Option<T> {
-        Some(ask(&mut self.common.members.as_ref()?.fitness()))
+    /// Runs `f` on the fitness assessor. Returns `None` on a standalone node.
+    fn assess<T>(&self, f: impl FnOnce(&mut FitnessAssessor) -> T) -> Option<T> {
+        Some(f(&mut self.common.members.as_ref()?.fitness()))
     }
 
     fn is_group_configured(&self, group: &str) -> bool {
@@ -72,10 +72,10 @@ impl DirectOrRelayedClient {
     fn route(&self, group: &str) -> AccountingRoute {
         match self.servers.accounts(group) {
             true => self
-                .assess(|it| it.route(group))
+                .assess(|fitness| fitness.route(group))
                 .unwrap_or(AccountingRoute::Local),
             false => self
-                .assess(|it| it.route_without_server(group, self.is_group_configured(group)))
+                .assess(|fitness| fitness.route_without_server(group, self.is_group_configured(group)))
                 .unwrap_or(AccountingRoute::Discard),
         }
     }
@@ -103,21 +103,24 @@ impl DirectOrRelayedClient {
     /// that no late copy follows the session's next record.
     async fn send_directly(&self, group: &str, request: &Request) -> AccountingOutcome {
         let tried = clock::since_boot();
-        let detour = |waited| self.assess(|it| it.fallback_relay(group, waited)).flatten();
+        let fallback = |waited| {
+            self.assess(|fitness| fitness.fallback_relay(group, waited))
+                .flatten()
+        };
         let helper = tokio::select! {
             biased;
             outcome = self.servers.deliver(group, request.clone()) => match outcome {
-                AccountingOutcome::Unanswered => detour(Duration::MAX),
+                AccountingOutcome::Unanswered => fallback(Duration::MAX),
                 outcome => return outcome,
             },
-            node = poll(|| detour(clock::since_boot().saturating_sub(tried))) => Some(node),
+            node = poll(|| fallback(clock::since_boot().saturating_sub(tried))) => Some(node),
         };
         let Some(node) = helper else {
             return AccountingOutcome::Unanswered;
         };
         let outcome = self.send_through(node, group, request).await;
         if outcome == AccountingOutcome::Confirmed {
-            self.assess(|it| it.handle_fallback_delivered(clock::since_boot(), group, tried));
+            self.assess(|fitness| fitness.handle_fallback_delivered(clock::since_boot(), group, tried));
         }
         outcome
     }
@@ -127,14 +130,14 @@ impl DirectOrRelayedClient {
             (Some(relay), Ok(content)) => (relay, content),
             (_, content) => return content.err().unwrap_or(AccountingOutcome::Unanswered),
         };
-        let is_gone = || self.assess(|it| it.report_of(node).is_none()) == Some(true);
+        let is_gone = || self.assess(|fitness| fitness.report_of(node).is_none()) == Some(true);
         let is_confirmed = tokio::select! {
             is_confirmed = relay.send(node, group, &content) => is_confirmed,
             () = poll(|| is_gone().then_some(())) => false,
             () = tokio::time::sleep(relay::TIMEOUT + REPLY_MARGIN) => false,
         };
         if !is_confirmed {
-            self.assess(|it| it.handle_relay_failed(node));
+            self.assess(|fitness| fitness.handle_relay_failed(node));
             return AccountingOutcome::Unanswered;
         }
         self.common.metrics.count(Counter::AccountingRelayed);
@@ -142,7 +145,7 @@ impl DirectOrRelayedClient {
     }
 
     fn discard(&self, group: &str, request: &Request) -> AccountingOutcome {
-        let Request::Owed(owed, traffic) = request else {
+        let Request::Owed(record, traffic) = request else {
             self.common.metrics.count(Counter::AccountingInterimsDropped);
             return AccountingOutcome::Cancelled;
         };
@@ -150,11 +153,11 @@ impl DirectOrRelayedClient {
         // Not throttled, because this log line is the only remaining data for billing.
         tracing::error!(
             target: LOG_TARGET,
-            session = %owed.session.acct_session_id,
-            user = %EscapedText(owed.session.user().unwrap_or_default()),
+            session = %record.session.acct_session_id,
+            user = %EscapedText(record.session.user().unwrap_or_default()),
             %group,
-            kind = if owed.kind == AccountingKind::Stop { "Stop" } else { "Start" },
-            seconds = traffic.map(|_| owed.lasted().as_secs()),
+            kind = if record.kind == AccountingKind::Stop { "Stop" } else { "Start" },
+            seconds = traffic.map(|_| record.lasted().as_secs()),
             input_octets = traffic.map(|traffic| traffic.input_octets),
             output_octets = traffic.map(|traffic| traffic.output_octets),
             "an accounting record is discarded: no node has an accounting server in its server group; keep a \
@@ -174,16 +177,16 @@ impl AccountingClient for DirectOrRelayedClient {
     fn accounts(&self, group: &str) -> bool {
         self.servers.accounts(group)
             || !self.is_group_configured(group)
-            || self.assess(|it| it.others_have_accounting_for(group)) == Some(true)
+            || self.assess(|fitness| fitness.others_have_accounting_for(group)) == Some(true)
     }
 
-    fn is_backlog(&self, owed: &Owed) -> bool {
-        owed.event_ms + SETTLED_WITHIN_MS <= self.started_ms
+    fn is_backlog(&self, record: &Owed) -> bool {
+        record.event_ms + SETTLED_WITHIN_MS <= self.started_ms
     }
 
     fn interim_interval_s(&self) -> u32 {
         let configured = self.common.config.load().accounting.interim_interval;
-        match self.assess(|it| it.others_have_accounting()) {
+        match self.assess(|fitness| fitness.others_have_accounting()) {
             Some(true) => u32::try_from(configured.as_secs()).unwrap_or(u32::MAX),
             Some(false) | None => self.servers.interim_interval_s(),
         }
@@ -192,7 +195,7 @@ impl AccountingClient for DirectOrRelayedClient {
     fn deliver(&self, group: &str, request: Request) -> AccountingFuture {
         let tunnel = match &request {
             Request::On { .. } | Request::Off { .. } => None,
-            Request::Owed(owed, _) => Some(owed.tunnel),
+            Request::Owed(record, _) => Some(record.tunnel),
             Request::Interim(interim) => interim.tunnel.id(),
         };
         let Some(tunnel) = tunnel else {

@@ -86,20 +86,20 @@ impl DirectAccountingClient {
         &self,
         group: &str,
         content: RequestContent,
-        patience: Duration,
+        timeout: Duration,
         wanted: Weak<()>,
         done: impl FnOnce(AccountingOutcome) + Send + 'static,
     ) {
-        let ask = RadiusRequest {
+        let request = RadiusRequest {
             token: self.next_token.fetch_add(1, Relaxed),
             groups: vec![group.into()],
             purpose: AuthOrAccounting::Accounting,
             content,
-            patience,
+            patience: timeout,
             wanted: Some(wanted),
             lac: None,
         };
-        let taker = move |given: RadiusOutcome| {
+        let on_outcome = move |given: RadiusOutcome| {
             done(match given {
                 RadiusOutcome::Reply { .. } => AccountingOutcome::Confirmed,
                 RadiusOutcome::None(RadiusFailure::NotAsked(SubmitError::TooLong(why))) => {
@@ -108,7 +108,7 @@ impl DirectAccountingClient {
                 RadiusOutcome::None(_) => AccountingOutcome::Unanswered,
             });
         };
-        self.radius.ask(ask, Box::new(taker));
+        self.radius.ask(request, Box::new(on_outcome));
     }
 }
 

@@ -40,8 +40,8 @@ struct RemainingAccountingWork {
 ///
 /// `others` is the additional time to wait for other nodes that are also stopping.
 pub async fn flush_at_shutdown(common: &RuntimeHandles, radius: &Arc<RadiusHandle>, others: Duration) {
-    let begun = Instant::now();
-    let (own_end, whole_end) = (begun + STOPS_TIMEOUT, begun + STOPS_TIMEOUT + others);
+    let started = Instant::now();
+    let (own_end, whole_end) = (started + STOPS_TIMEOUT, started + STOPS_TIMEOUT + others);
     loop {
         let Some(left) = count_remaining(common).await else {
             return;
@@ -66,8 +66,8 @@ pub async fn flush_at_shutdown(common: &RuntimeHandles, radius: &Arc<RadiusHandl
         }
         return;
     }
-    let speaks = common.members.is_none() || common.table.published().leads();
-    if speaks && is_cluster_stopping(common) {
+    let sends_off = common.members.is_none() || common.table.published().leads();
+    if sends_off && is_cluster_stopping(common) {
         send_accounting_off(common, radius).await;
     }
 }
@@ -85,15 +85,18 @@ fn has_connected_peers(common: &RuntimeHandles) -> bool {
 
 async fn count_remaining(common: &RuntimeHandles) -> Option<RemainingAccountingWork> {
     let own = common.clone();
-    let look = move |table: &holdfast_cluster::Table| RemainingAccountingWork {
+    let remaining = move |table: &holdfast_cluster::Table| RemainingAccountingWork {
         sessions: table.session_count(),
         records: table.outbox_len(),
         own_records: {
             let published = own.table.published();
-            table.outbox().filter(|owed| published.owns(owed.tunnel)).count()
+            table
+                .outbox()
+                .filter(|record| published.owns(record.tunnel))
+                .count()
         },
     };
-    common.table.ask(look).await
+    common.table.ask(remaining).await
 }
 
 async fn send_accounting_off(common: &RuntimeHandles, radius: &Arc<RadiusHandle>) {

@@ -16,19 +16,19 @@ use crate::traffic::{TrafficTotals, counter_store};
 impl AccountingDeliveryTask {
     /// Reports this node's final counters for ended sessions to the other members.
     pub(super) fn report_final_counters(&mut self) {
-        let desk = &self.common.table.published().accounting;
-        desk.stop_times.expire(clock::since_boot());
+        let accounting = &self.common.table.published().accounting;
+        accounting.stop_times.expire(clock::since_boot());
         let stops = self.closing.close_records(clock::since_boot());
         let closed_before = self.closing.closed_before();
-        if closed_before == desk.closed_before() {
+        if closed_before == accounting.closed_before() {
             return;
         }
-        desk.set_closed_before(closed_before);
-        let said: Vec<_> = stops
+        accounting.set_closed_before(closed_before);
+        let own_counters: Vec<_> = stops
             .iter()
-            .filter_map(|owed| {
-                let name = &owed.session.acct_session_id;
-                let totals = self.checkpoint.own_totals(ids_of(owed)?, name);
+            .filter_map(|record| {
+                let name = &record.session.acct_session_id;
+                let totals = self.checkpoint.own_totals(ids_of(record)?, name);
                 (totals != TrafficTotals::default()).then(|| (name.clone(), totals))
             })
             .collect();
@@ -36,11 +36,11 @@ impl AccountingDeliveryTask {
             return;
         };
         // Send the stop times first, because the arrival of the counters lets the owner finalize these Stops.
-        let names = stops.iter().map(|owed| owed.session.acct_session_id.as_str());
-        for report in desk.stop_times.reports(self.common.now(), names) {
+        let names = stops.iter().map(|record| record.session.acct_session_id.as_str());
+        for report in accounting.stop_times.reports(self.common.now(), names) {
             members.peers().order_all(&report);
         }
-        let totals = said.iter().map(|(name, totals)| (name.as_str(), *totals));
+        let totals = own_counters.iter().map(|(name, totals)| (name.as_str(), *totals));
         let frames = counter_store::encode_closing(clock::unix(), totals, closed_before);
         for node in members.peers().connected() {
             for frame in &frames {
@@ -84,7 +84,7 @@ impl AccountingDeliveryTask {
         self.work.spawn(async move {
             let ids: Vec<_> = stops
                 .iter()
-                .map(|owed| owed.session.acct_session_id.as_str())
+                .map(|record| record.session.acct_session_id.as_str())
                 .collect();
             DeliveryJobResult::Gathered(known, checkpoint.gather(&ids).await)
         });
@@ -101,9 +101,9 @@ impl AccountingDeliveryTask {
         let records: Vec<FinalTraffic> = known
             .into_iter()
             .filter_map(|sequence| {
-                let owed = self.sender.owed(sequence)?;
-                let name = &owed.session.acct_session_id;
-                let totals = self.checkpoint.all_totals(ids_of(owed)?, name);
+                let record = self.sender.owed(sequence)?;
+                let name = &record.session.acct_session_id;
+                let totals = self.checkpoint.all_totals(ids_of(record)?, name);
                 let traffic = Some(totals.into());
                 Some(FinalTraffic { sequence, traffic })
             })
@@ -122,12 +122,12 @@ impl AccountingDeliveryTask {
         let verdict = self.propose(Finalize { records }.with_stop_times(self.stop_times(&sequences)));
         self.finalizing += 1;
         self.work.spawn(async move {
-            let asked = sequences.clone();
-            let told = match verdict.await {
+            let requested = sequences.clone();
+            let status = match verdict.await {
                 true => {
                     table
                         .peek(move |table| {
-                            asked
+                            requested
                                 .into_iter()
                                 .map(|sequence| finalize_result(table, sequence))
                                 .collect()
@@ -139,10 +139,10 @@ impl AccountingDeliveryTask {
             let nothing = || {
                 sequences
                     .into_iter()
-                    .map(|sequence| (sequence, StopRecordStatus::Nothing))
+                    .map(|sequence| (sequence, StopRecordStatus::NoCounters))
                     .collect()
             };
-            DeliveryJobResult::Finalized(told.unwrap_or_else(nothing))
+            DeliveryJobResult::Finalized(status.unwrap_or_else(nothing))
         });
     }
 
@@ -161,15 +161,15 @@ impl AccountingDeliveryTask {
 }
 
 fn finalize_result(table: &Table, sequence: u64) -> (u64, StopRecordStatus) {
-    let told = match table.owed(sequence) {
-        None => StopRecordStatus::Gone,
-        Some(owed) => owed.traffic.map_or(StopRecordStatus::Nothing, |_| {
-            StopRecordStatus::Final(owed.clone())
+    let status = match table.owed(sequence) {
+        None => StopRecordStatus::Removed,
+        Some(record) => record.traffic.map_or(StopRecordStatus::NoCounters, |_| {
+            StopRecordStatus::Final(record.clone())
         }),
     };
-    (sequence, told)
+    (sequence, status)
 }
 
-fn ids_of(owed: &Owed) -> Option<SessionIds> {
-    Some((owed.tunnel, owed.session.id()?))
+fn ids_of(record: &Owed) -> Option<SessionIds> {
+    Some((record.tunnel, record.session.id()?))
 }

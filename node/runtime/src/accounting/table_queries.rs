@@ -30,7 +30,7 @@ pub(super) struct OutboxPage {
     /// The sequence number of the oldest pending record, or of the next record if the outbox is empty.
     pub first: u64,
     /// The sequence number that the next new record will get.
-    pub next_owed: u64,
+    pub next_sequence: u64,
     /// The number of records in the whole outbox.
     pub length: usize,
     /// The total number of records that were dropped because the outbox was full.
@@ -43,22 +43,25 @@ pub(super) async fn read_page(table: &TableHandle, from: u64) -> Option<OutboxPa
     let read = move |table: &holdfast_cluster::Table| {
         // A Stop must not be finalized before this node has recorded its session's last activity.
         let end = handle.published().accounting.processed_before();
-        let records = table.outbox_from(from).take_while(|owed| owed.sequence < end);
+        let records = table.outbox_from(from).take_while(|record| record.sequence < end);
         let records: Vec<_> = records.take(PAGE_SIZE).cloned().collect();
-        let next_owed = table.next_owed();
+        let next_sequence = table.next_owed();
         let is_last = records.len() < PAGE_SIZE;
         let next = match records.last().filter(|_| !is_last) {
             Some(last) => last.sequence + 1,
             None => end,
         };
         OutboxPage {
-            first: table.outbox().next().map_or(next_owed, |owed| owed.sequence),
+            first: table
+                .outbox()
+                .next()
+                .map_or(next_sequence, |record| record.sequence),
             length: table.outbox_len(),
             dropped: table.accounting_dropped(),
             records,
             next,
             is_last,
-            next_owed,
+            next_sequence,
         }
     };
     table.peek(read).await
@@ -134,8 +137,10 @@ fn claim_interim(common: &RuntimeHandles, table: &holdfast_cluster::Table, ids: 
             .directory
             .session(ids.0, ids.1)
             .filter(|facts| gets_echoes(&facts.row));
-        let heard = facts.map(|facts| facts.shared.last_received());
-        heard.is_some_and(|heard| heard.is_none_or(|at| !has_outlived(audit, common.now().elapsed_ms_at(at))))
+        let last_rx = facts.map(|facts| facts.shared.last_received());
+        last_rx.is_some_and(|last_rx| {
+            last_rx.is_none_or(|at| !has_outlived(audit, common.now().elapsed_ms_at(at)))
+        })
     });
     match is_unconfirmed {
         true => published.accounting.retry(ids, table.now_ms() + RETRY_MS),

@@ -55,11 +55,11 @@ impl StartupKeeperConnection {
 
     /// Fetches the previous daemon's resources. Call it after locking the data directory, and before this
     /// node reports its table's progress to other members. `lingers` is true if this daemon uses the keeper,
-    /// and `is_alone` if it is standalone.
-    pub fn claim(self, config: &Config, lingers: bool, is_alone: bool) -> InheritedResources {
+    /// and `is_standalone` if it is standalone.
+    pub fn claim(self, config: &Config, lingers: bool, is_standalone: bool) -> InheritedResources {
         let claimed = self
             .0
-            .map(|connection| claim(connection, config, lingers, is_alone))
+            .map(|connection| claim(connection, config, lingers, is_standalone))
             .transpose();
         let claimed = claimed.inspect_err(|error| {
             tracing::warn!(
@@ -92,7 +92,7 @@ fn claim(
     mut connection: KeeperConnection,
     config: &Config,
     lingers: bool,
-    is_alone: bool,
+    is_standalone: bool,
 ) -> io::Result<InheritedResources> {
     let (word, kept) = connection.request(SHOW, &DescriptorSet::default())?;
     let before = match (kept.one(NETWORK_SETUP), connection.check_user()) {
@@ -107,20 +107,22 @@ fn claim(
     let is_ours = kept.belongs_to(&File::open(config.node.data_dir.join(LOCK_FILE))?);
     // If the keeper holds only XDP hooks, it holds them indefinitely, which would block this node from using
     // the keeper and the NICs.
-    let is_in_way = !kept.forwards() || before.as_ref().is_none_or(|before| before.conflicts_with(&now));
-    let is_gone = |queue| !tun::is_queue_of(queue, &config.tun.name);
+    let conflicts = !kept.forwards() || before.as_ref().is_none_or(|before| before.conflicts_with(&now));
+    let is_stale = |queue| !tun::is_queue_of(queue, &config.tun.name);
     let why = match before {
-        _ if !is_ours && (word == ATTENDED || !is_in_way) => return Ok(InheritedResources::default()),
+        _ if !is_ours && (word == ATTENDED || !conflicts) => return Ok(InheritedResources::default()),
         _ if !is_ours => "the previous process used a different data directory",
         _ if !lingers => "the fast path is now disabled or lacks capabilities, or [tun] linger is 0",
-        _ if !is_alone && kept.one(TUN).is_some() => "the node has changed from standalone to cluster member",
+        _ if !is_standalone && kept.one(TUN).is_some() => {
+            "the node has changed from standalone to cluster member"
+        }
         _ if kept.all(LEDGER).count() >= PROCESSES_MAX => {
             "too many consecutive processes died during startup"
         }
         None => "the previous process ran a newer version",
         Some(before) => match before.change_to(&now) {
             Some(change) => change,
-            None if kept.one(TUN).is_some_and(is_gone) => "the TUN device was removed",
+            None if kept.one(TUN).is_some_and(is_stale) => "the TUN device was removed",
             None => return adopt(connection, kept, before),
         },
     };

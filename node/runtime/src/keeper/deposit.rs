@@ -54,7 +54,7 @@ pub struct DaemonDescriptors {
     /// The shared memory that holds the sessions' traffic counters.
     pub ledger: Arc<SharedMemoryCounters>,
     /// A random ID that distinguishes this process's descriptors from those of earlier processes.
-    number: u64,
+    id: u64,
     always: DescriptorSet,
     /// The marker [`HOLD`], which tells the keeper to keep the XDP hooks attached after forwarding ends.
     hold: DescriptorSet,
@@ -62,7 +62,7 @@ pub struct DaemonDescriptors {
     /// keeper of an older release would close such a deposit when the real lease expires.
     endless_lease: DescriptorSet,
     tun: Arc<File>,
-    folder: PathBuf,
+    dir: PathBuf,
     linger: Duration,
 }
 
@@ -72,7 +72,7 @@ pub struct KeeperDescriptorSync {
     dataplane: Arc<Dataplane>,
     /// `None` once the process ends.
     state: Mutex<Option<DescriptorSyncState>>,
-    prospect: ArcSwap<ForwardingAfterExit>,
+    after_exit: ArcSwap<ForwardingAfterExit>,
 }
 
 #[derive(Debug)]
@@ -94,7 +94,7 @@ impl DaemonDescriptors {
     /// # Errors
     /// The process is out of file descriptors or memory.
     pub fn new(config: &Config, sockets: &SocketGroup, tun: &Tun) -> io::Result<Self> {
-        let (number, folder) = (rand::random(), config.node.data_dir.clone());
+        let (id, dir) = (rand::random(), config.node.data_dir.clone());
         let shape = CounterMemoryLayout {
             shards: sockets.shards(),
             pairs: holdfast_io::xdp::capacity(config).pairs() as usize,
@@ -103,8 +103,8 @@ impl DaemonDescriptors {
         file.set_len((lines * size_of::<ledger::CacheLine>()) as u64)?;
         let ledger = SharedMemoryCounters::new(SharedMapping::of(&file, lines)?.for_good(), shape);
         let mut always = DescriptorSet::default();
-        always.add(format!("{LEDGER} {number}"), file);
-        always.add(LOCK, File::open(folder.join(LOCK_FILE))?);
+        always.add(format!("{LEDGER} {id}"), file);
+        always.add(LOCK, File::open(dir.join(LOCK_FILE))?);
         always.add_text(NETWORK_SETUP, &serde_json::to_vec(&NetworkSetup::of(config))?)?;
         for socket in sockets.descriptors() {
             always.add(SOCKET, File::from(socket.try_clone_to_owned()?));
@@ -114,12 +114,12 @@ impl DaemonDescriptors {
         endless_lease.add_endless_lease()?;
         Ok(Self {
             ledger,
-            number,
+            id,
             always,
             hold,
             endless_lease,
             tun: Arc::new(tun.descriptor().try_clone_to_owned()?.into()),
-            folder,
+            dir,
             linger: config.tun.linger,
         })
     }
@@ -129,12 +129,9 @@ impl DaemonDescriptors {
     fn snapshot_counter_files(&self) -> io::Result<DescriptorSet> {
         let mut kept = DescriptorSet::default();
         for name in [FILE, KEEPER_FILE] {
-            kept.add_text(
-                BASE_COUNTERS,
-                &fs::read(self.folder.join(name)).unwrap_or_default(),
-            )?;
+            kept.add_text(BASE_COUNTERS, &fs::read(self.dir.join(name)).unwrap_or_default())?;
         }
-        let path = self.folder.join(KEEPER_FILE);
+        let path = self.dir.join(KEEPER_FILE);
         match OpenOptions::new()
             .write(true)
             .create(true)
@@ -174,20 +171,24 @@ impl KeeperDescriptorSync {
             given: DescriptorSet::default(),
             retry_at: Duration::ZERO,
         };
-        let deposit = Arc::new(Self {
+        let keeper_sync = Arc::new(Self {
             dataplane,
             state: Mutex::new(Some(state)),
-            prospect: ArcSwap::default(),
+            after_exit: ArcSwap::default(),
         });
-        let seen = Arc::downgrade(&deposit);
+        let seen = Arc::downgrade(&keeper_sync);
         std::thread::Builder::new()
             .name("deposit".into())
             .spawn(move || {
-                while seen.upgrade().map(|deposit| deposit.sync_with_keeper()).is_some() {
+                while seen
+                    .upgrade()
+                    .map(|keeper_sync| keeper_sync.sync_with_keeper())
+                    .is_some()
+                {
                     std::thread::sleep(POLL_INTERVAL);
                 }
             })?;
-        Ok(deposit)
+        Ok(keeper_sync)
     }
 
     /// If the previous process's XDP program is still forwarding, replaces it with ours and saves its
@@ -221,7 +222,7 @@ impl KeeperDescriptorSync {
 
     /// Returns what would happen to forwarding if this process exited, as of the last poll.
     pub fn prospect(&self) -> ForwardingAfterExit {
-        ForwardingAfterExit::clone(&self.prospect.load())
+        ForwardingAfterExit::clone(&self.after_exit.load())
     }
 
     /// Returns whether the node would keep forwarding without this process: it is standalone, and the keeper
@@ -273,7 +274,7 @@ impl KeeperDescriptorSync {
         });
         let Some(fast) = loaded else { return };
         fast.note_deposited();
-        if *self.prospect.swap(Arc::new(now.clone())) != now && now != ForwardingAfterExit::Idle {
+        if *self.after_exit.swap(Arc::new(now.clone())) != now && now != ForwardingAfterExit::Idle {
             tracing::info!(target: LOG_TARGET, "keeper: {now}");
         }
     }
@@ -309,7 +310,7 @@ impl DescriptorSyncState {
         let mut kept = self.with_hooks(dataplane);
         if let Some(maps) = fast.maps() {
             kept.add(LEASE, maps.lease);
-            kept.add(format!("{SLOTS} {}", self.own.number), maps.slots);
+            kept.add(format!("{SLOTS} {}", self.own.id), maps.slots);
             maps.lookups.into_iter().for_each(|map| kept.add(LOOKUP, map));
         }
         if fast.is_broken() || !kept.bpf_links().iter().any(|hook| hook.is_open) {

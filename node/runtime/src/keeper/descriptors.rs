@@ -117,9 +117,9 @@ impl DescriptorSet {
 
     pub fn bpf_links(&self) -> Vec<XdpAttachment> {
         let hook = |(rest, link): (&str, &Arc<File>)| {
-            let (card, is_open) = split(rest);
+            let (nic, is_open) = split(rest);
             Some(XdpAttachment {
-                card: card.parse().ok()?,
+                card: nic.parse().ok()?,
                 link: link.clone(),
                 is_open: is_open.parse().ok()?,
             })

@@ -47,7 +47,7 @@ impl NetworkSetup {
         ];
         changes
             .into_iter()
-            .find_map(|(is_so, what)| is_so.then_some(what))
+            .find_map(|(applies, what)| applies.then_some(what))
     }
 
     /// Returns whether this setup uses a TUN name or a port that `other` needs.
@@ -92,9 +92,9 @@ mod tests {
 
     #[test]
     fn two_nodes_conflict_if_they_share_a_tun_device_or_listen_port() {
-        let is_in_way = |changes: &[(&str, &str)]| setup_with(&[]).conflicts_with(&setup_with(changes));
+        let conflicts = |changes: &[(&str, &str)]| setup_with(&[]).conflicts_with(&setup_with(changes));
         let (tun, port) = (("lns0", "lns1"), ("1701", "1702"));
-        assert!(is_in_way(&[tun]) && is_in_way(&[port]) && is_in_way(&[tun, ("192.0.2.1", "0.0.0.0")]));
-        assert!(!is_in_way(&[tun, port]) && !is_in_way(&[tun, ("192.0.2.1", "192.0.2.2")]));
+        assert!(conflicts(&[tun]) && conflicts(&[port]) && conflicts(&[tun, ("192.0.2.1", "0.0.0.0")]));
+        assert!(!conflicts(&[tun, port]) && !conflicts(&[tun, ("192.0.2.1", "192.0.2.2")]));
     }
 }

@@ -162,8 +162,11 @@ impl DescriptorKeeper {
             .into_iter()
             .chain(self.connections.iter().map(AsFd::as_fd));
         let mut all: Vec<_> = all.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
-        let looks = !self.has_active_client() && (!self.kept.is_empty() || self.idle_until.is_some());
-        match poll(&mut all, PollTimeout::from(looks.then_some(POLL_INTERVAL_MS))) {
+        let should_poll = !self.has_active_client() && (!self.kept.is_empty() || self.idle_until.is_some());
+        match poll(
+            &mut all,
+            PollTimeout::from(should_poll.then_some(POLL_INTERVAL_MS)),
+        ) {
             Ok(_) | Err(Errno::EINTR) => Ok(all[0].any() == Some(true)),
             Err(error) => Err(error.into()),
         }
@@ -213,11 +216,11 @@ impl DescriptorKeeper {
         let Some((word, given)) = connection.receive()? else {
             return Ok(());
         };
-        let is_anothers =
+        let is_foreign =
             !self.kept.is_empty() && given.one(LOCK).is_some_and(|lock| !self.kept.belongs_to(lock));
         match word.as_str() {
             SHOW => {}
-            KEEP if is_anothers => return connection.send(TAKEN, &DescriptorSet::default()),
+            KEEP if is_foreign => return connection.send(TAKEN, &DescriptorSet::default()),
             KEEP => self.kept = given,
             END => self.release_all("requested by the daemon or an operator"),
             _ => return Err(io::ErrorKind::InvalidData.into()),

@@ -24,10 +24,10 @@ const QUIET_PERIOD_MS: u16 = 200;
 
 struct KeeperFixture {
     name: String,
-    folder: TempDir,
+    dir: TempDir,
     /// The descriptors given to the keeper, except for the pipe.
     kept: DescriptorSet,
-    witness: PipeReader,
+    release_pipe: PipeReader,
     stop: Option<PipeWriter>,
 }
 
@@ -38,9 +38,9 @@ impl KeeperFixture {
         let name = format!("holdfast-test-{}", rand::random::<u64>());
         let (keeper, (stopped, stop)) = (DescriptorKeeper::listen(&name).unwrap(), pipe().unwrap());
         std::thread::spawn(move || keeper.serve(stopped.as_fd()));
-        let (folder, mut kept) = (tempfile::tempdir().unwrap(), DescriptorSet::default());
+        let (dir, mut kept) = (tempfile::tempdir().unwrap(), DescriptorSet::default());
         for kind in [LOCK, TOTALS_FILE] {
-            kept.add(kind, File::create(folder.path().join(kind)).unwrap());
+            kept.add(kind, File::create(dir.path().join(kind)).unwrap());
         }
         kept.add_text(LEASE, &u64::MAX.to_ne_bytes()).unwrap();
         kept.add_text(BASE_COUNTERS, b"holdfast counters 1\na 3 300 1 10\n")
@@ -51,7 +51,7 @@ impl KeeperFixture {
         )
         .unwrap();
         (1..=2).for_each(|process| kept.add(format!("{LEDGER} {process}"), ledger()));
-        let ((witness, held), mut given) = (pipe().unwrap(), kept.clone());
+        let ((release_pipe, held), mut given) = (pipe().unwrap(), kept.clone());
         given.add("of a later release", File::from(OwnedFd::from(held)));
         let mut connection = KeeperConnection::connect(&name).unwrap();
         assert_eq!(connection.request(KEEP, &given).unwrap().0, DONE);
@@ -59,9 +59,9 @@ impl KeeperFixture {
         (
             Self {
                 name,
-                folder,
+                dir,
                 kept,
-                witness,
+                release_pipe,
                 stop,
             },
             connection,
@@ -77,7 +77,7 @@ impl KeeperFixture {
 
     fn releases_within(&self, milliseconds: u16) -> bool {
         poll(
-            &mut [PollFd::new(self.witness.as_fd(), PollFlags::POLLIN)],
+            &mut [PollFd::new(self.release_pipe.as_fd(), PollFlags::POLLIN)],
             milliseconds,
         ) == Ok(1)
     }
@@ -118,7 +118,7 @@ fn keeper_clears_the_lease_and_saves_counters_whenever_forwarding_ends() {
     let ends: [fn(&mut KeeperFixture); 5] = [
         |bed| bed.expire_lease(),
         |bed| bed.lock_data_directory(),
-        |bed| drop(fs::remove_file(bed.folder.path().join(LOCK))),
+        |bed| drop(fs::remove_file(bed.dir.path().join(LOCK))),
         |bed| drop(bed.request(END, &DescriptorSet::default())),
         |bed| bed.stop = None,
     ];
@@ -129,7 +129,7 @@ fn keeper_clears_the_lease_and_saves_counters_whenever_forwarding_ends() {
         end(&mut bed);
         assert!(bed.releases_within(EVENT_TIMEOUT_MS), "{number}");
         assert_eq!(bed.kept.lease(), Duration::ZERO, "{number}");
-        let sums = fs::read_to_string(bed.folder.path().join(TOTALS_FILE)).unwrap();
+        let sums = fs::read_to_string(bed.dir.path().join(TOTALS_FILE)).unwrap();
         assert_eq!(sums, "holdfast counters 1\na 7 700 1 10\n", "{number}");
     }
 }
@@ -138,7 +138,7 @@ fn keeper_clears_the_lease_and_saves_counters_whenever_forwarding_ends() {
 fn held_bpf_hooks_outlive_the_lease_until_the_keeper_must_stop() {
     let ends: [fn(&mut KeeperFixture); 4] = [
         |bed| bed.lock_data_directory(),
-        |bed| drop(fs::remove_file(bed.folder.path().join(LOCK))),
+        |bed| drop(fs::remove_file(bed.dir.path().join(LOCK))),
         |bed| drop(bed.request(END, &DescriptorSet::default())),
         |bed| bed.stop = None,
     ];
@@ -157,7 +157,7 @@ fn held_bpf_hooks_outlive_the_lease_until_the_keeper_must_stop() {
             bed.releases_within(EVENT_TIMEOUT_MS),
             "everything else is released"
         );
-        bed.witness = link;
+        bed.release_pipe = link;
         assert!(!bed.releases_within(QUIET_PERIOD_MS), "{number}");
         end(&mut bed);
         assert!(bed.releases_within(EVENT_TIMEOUT_MS), "{number}");

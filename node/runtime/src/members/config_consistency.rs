@@ -63,7 +63,7 @@ struct ConsistencyState {
     settings: SettingDigests,
     ours: ConfigDigests,
     versions: (u32, u32),
-    heard: BTreeMap<NodeId, MemberConfigReport>,
+    reports: BTreeMap<NodeId, MemberConfigReport>,
 }
 
 #[derive(Debug)]
@@ -154,20 +154,20 @@ impl ConfigConsistencyChecker {
             settings: SettingDigests::default(),
             ours,
             versions,
-            heard: BTreeMap::new(),
+            reports: BTreeMap::new(),
         }))
     }
 
     /// Records a member's Hello.
     pub fn hello(&self, node: NodeId, hello: &Hello) {
         let mut state = self.state();
-        let (logged, settings) = match state.heard.remove(&node) {
+        let (logged, settings) = match state.reports.remove(&node) {
             Some(before) if before.boot == hello.boot => (before.logged, before.settings),
             // A new process may run a release that sends no settings.
             Some(before) => (before.logged, SettingDigests::default()),
             None => Default::default(),
         };
-        let heard = MemberConfigReport {
+        let reported = MemberConfigReport {
             boot: hello.boot,
             sections: state.settings.differences(&settings),
             settings,
@@ -179,15 +179,15 @@ impl ConfigConsistencyChecker {
             ahead: None,
             logged,
         };
-        state.heard.insert(node, heard);
+        state.reports.insert(node, reported);
         state.log(node);
     }
 
     /// Records a member's new digests after its reload.
     pub fn changed(&self, node: NodeId, agreement: ConfigDigests) {
         let mut state = self.state();
-        if let Some(heard) = state.heard.get_mut(&node) {
-            heard.agreement = Some(agreement);
+        if let Some(reported) = state.reports.get_mut(&node) {
+            reported.agreement = Some(agreement);
             state.log(node);
         }
     }
@@ -196,8 +196,8 @@ impl ConfigConsistencyChecker {
     pub(super) fn set_settings_of(&self, node: NodeId, settings: SettingDigests) {
         let mut state = self.state();
         let sections = state.settings.differences(&settings);
-        if let Some(heard) = state.heard.get_mut(&node) {
-            (heard.settings, heard.sections) = (settings, sections);
+        if let Some(reported) = state.reports.get_mut(&node) {
+            (reported.settings, reported.sections) = (settings, sections);
             state.log(node);
         }
     }
@@ -205,11 +205,11 @@ impl ConfigConsistencyChecker {
     /// Sets the digests of this node's individual settings.
     pub(super) fn set_own_settings(&self, settings: SettingDigests) {
         let mut state = self.state();
-        for heard in state.heard.values_mut() {
-            heard.sections = settings.differences(&heard.settings);
+        for reported in state.reports.values_mut() {
+            reported.sections = settings.differences(&reported.settings);
         }
         state.settings = settings;
-        for node in Vec::from_iter(state.heard.keys().copied()) {
+        for node in Vec::from_iter(state.reports.keys().copied()) {
             state.log(node);
         }
     }
@@ -217,9 +217,9 @@ impl ConfigConsistencyChecker {
     /// Whether a member runs a release that neither sends nor reads fitness reports.
     pub fn is_before_fitness(&self, node: NodeId) -> bool {
         self.state()
-            .heard
+            .reports
             .get(&node)
-            .is_some_and(|heard| heard.versions.1 < FITNESS_FROM)
+            .is_some_and(|reported| reported.versions.1 < FITNESS_FROM)
     }
 
     /// Records a recent reading of a member's wall clock (`theirs`) and the local time at that moment
@@ -227,14 +227,14 @@ impl ConfigConsistencyChecker {
     pub fn clock(&self, node: NodeId, theirs: Duration, ours: Duration) {
         let ahead = theirs.as_secs().cast_signed() - ours.as_secs().cast_signed();
         let mut state = self.state();
-        let Some(heard) = state.heard.get_mut(&node) else {
+        let Some(reported) = state.reports.get_mut(&node) else {
             return;
         };
-        let is_said = |said: i64| said.abs_diff(ahead) < CLOCK_SKEW_MIN_S / 2;
-        if heard.ahead.is_some_and(is_said) && ahead.unsigned_abs() >= CLOCK_SKEW_MIN_S / 2 {
+        let is_logged = |logged: i64| logged.abs_diff(ahead) < CLOCK_SKEW_MIN_S / 2;
+        if reported.ahead.is_some_and(is_logged) && ahead.unsigned_abs() >= CLOCK_SKEW_MIN_S / 2 {
             return;
         }
-        heard.ahead = Some(ahead).filter(|ahead| ahead.unsigned_abs() >= CLOCK_SKEW_MIN_S);
+        reported.ahead = Some(ahead).filter(|ahead| ahead.unsigned_abs() >= CLOCK_SKEW_MIN_S);
         state.log(node);
     }
 
@@ -242,7 +242,7 @@ impl ConfigConsistencyChecker {
     pub fn reconfigure(&self, ours: ConfigDigests) {
         let mut state = self.state();
         state.ours = ours;
-        let nodes: Vec<NodeId> = state.heard.keys().copied().collect();
+        let nodes: Vec<NodeId> = state.reports.keys().copied().collect();
         nodes.into_iter().for_each(|node| state.log(node));
     }
 
@@ -259,26 +259,29 @@ impl ConfigConsistencyChecker {
     /// Returns the membership that each member last reported from its stored data. After a recovery, a
     /// joining node can also reach nodes with obsolete data, whose membership is treated as empty.
     pub fn pasts(&self) -> BTreeMap<NodeId, StoredMembership> {
-        let heard = &self.state().heard;
-        let newest = heard.values().map(|heard| heard.generation).max();
-        let past = |heard: &MemberConfigReport| match Some(heard.generation) == newest {
-            true => heard.past.clone(),
+        let reported = &self.state().reports;
+        let newest = reported.values().map(|reported| reported.generation).max();
+        let past = |reported: &MemberConfigReport| match Some(reported.generation) == newest {
+            true => reported.past.clone(),
             false => StoredMembership::default(),
         };
-        heard.iter().map(|(node, heard)| (*node, past(heard))).collect()
+        reported
+            .iter()
+            .map(|(node, reported)| (*node, past(reported)))
+            .collect()
     }
 
     /// Returns why this node must not start: it is incompatible with the majority of the known members,
     /// counting itself. In a tie, the leader's side wins.
     pub fn refusal(&self, leader: NodeId) -> Option<String> {
         let state = self.state();
-        let grave = |node: NodeId| state.differences(node).into_iter().find(MemberMismatch::is_grave);
+        let serious = |node: NodeId| state.differences(node).into_iter().find(MemberMismatch::is_grave);
         let against: Vec<(NodeId, MemberMismatch)> = state
-            .heard
+            .reports
             .keys()
-            .filter_map(|node| grave(*node).map(|difference| (*node, difference)))
+            .filter_map(|node| serious(*node).map(|difference| (*node, difference)))
             .collect();
-        let agreeing = state.heard.len() - against.len() + 1;
+        let agreeing = state.reports.len() - against.len() + 1;
         let leads = |found: &&(NodeId, MemberMismatch)| found.0 == leader;
         let named = match against.len().cmp(&agreeing) {
             std::cmp::Ordering::Less => None,
@@ -289,25 +292,25 @@ impl ConfigConsistencyChecker {
     }
 
     fn state(&self) -> MutexGuard<'_, ConsistencyState> {
-        self.0.lock().expect("nothing panics with the agreements locked")
+        self.0.lock().expect("not poisoned")
     }
 }
 
 impl ConsistencyState {
     fn differences(&self, node: NodeId) -> Vec<MemberMismatch> {
-        let Some(heard) = self.heard.get(&node) else {
+        let Some(reported) = self.reports.get(&node) else {
             return Vec::new();
         };
         let mut found = Vec::new();
-        if heard.versions.0 > self.versions.1 || heard.versions.1 < self.versions.0 {
+        if reported.versions.0 > self.versions.1 || reported.versions.1 < self.versions.0 {
             found.push(MemberMismatch::Versions {
-                program: heard.program.clone(),
-                theirs: heard.versions,
+                program: reported.program.clone(),
+                theirs: reported.versions,
                 ours: self.versions,
             });
         }
-        found.extend(heard.ahead.map(MemberMismatch::Clock));
-        if let Some(theirs) = &heard.agreement {
+        found.extend(reported.ahead.map(MemberMismatch::Clock));
+        if let Some(theirs) = &reported.agreement {
             let parts = [
                 (theirs.pools != self.ours.pools, MemberMismatch::Pools),
                 (theirs.members != self.ours.members, MemberMismatch::Members),
@@ -322,8 +325,8 @@ impl ConsistencyState {
                     .filter_map(|(differs, what)| differs.then_some(what)),
             );
         }
-        if !heard.sections.is_empty() {
-            found.push(MemberMismatch::Sections(heard.sections.clone()));
+        if !reported.sections.is_empty() {
+            found.push(MemberMismatch::Sections(reported.sections.clone()));
         }
         found
     }
@@ -331,10 +334,10 @@ impl ConsistencyState {
     /// Logs each difference once, however often the member reconnects.
     fn log(&mut self, node: NodeId) {
         let found = self.differences(node);
-        let Some(heard) = self.heard.get_mut(&node) else {
+        let Some(reported) = self.reports.get_mut(&node) else {
             return;
         };
-        for difference in found.iter().filter(|found| !heard.logged.contains(found)) {
+        for difference in found.iter().filter(|found| !reported.logged.contains(found)) {
             match difference.is_grave() {
                 true => tracing::error!(
                     target: LOG_TARGET,
@@ -350,14 +353,14 @@ impl ConsistencyState {
                 ),
             }
         }
-        if found.is_empty() && !heard.logged.is_empty() {
+        if found.is_empty() && !reported.logged.is_empty() {
             tracing::info!(
                 target: LOG_TARGET,
                 node = node.get(),
                 "a member's configuration and clock match this node's again"
             );
         }
-        heard.logged = found;
+        reported.logged = found;
     }
 }
 

@@ -54,7 +54,7 @@ impl SettingDigests {
             let theirs = other.0.get(section)?;
             let differing = own
                 .iter()
-                .filter(|(key, own)| theirs.get(*key).is_some_and(|it| it != *own));
+                .filter(|(key, own)| theirs.get(*key).is_some_and(|value| value != *own));
             let keys: Vec<&str> = differing.map(|(key, _)| key.as_str()).collect();
             Some(
                 match *keys.first()? == Config::ENTRIES || keys.len() > NAMED_KEYS_MAX {

@@ -58,7 +58,7 @@ impl TopicListener for CounterMessageListener {
 impl Members {
     /// The state of the exchange of traffic counters.
     pub fn exchange(&self) -> &CounterExchange {
-        &self.heard.counters.exchange
+        &self.peer_state.counters.exchange
     }
 
     /// Exchanges the traffic counters of these sessions with the connected members. Returns whether a
@@ -72,7 +72,7 @@ impl Members {
         }
         let answered = async {
             loop {
-                let received = self.heard.counters.received.notified();
+                let received = self.peer_state.counters.received.notified();
                 if self.exchange().is_answered(&query) {
                     break;
                 }
@@ -106,7 +106,7 @@ impl Members {
                 let chosen = plan
                     .recipients
                     .iter()
-                    .filter(|(peer, its)| (peer.is_legacy, *its) == (is_legacy, scope));
+                    .filter(|(peer, peer_scope)| (peer.is_legacy, *peer_scope) == (is_legacy, scope));
                 Vec::from_iter(chosen.map(|(peer, _)| peer.node))
             });
             let messages = self.exchange().report(plan, scope, sums, before);

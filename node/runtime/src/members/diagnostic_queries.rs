@@ -220,18 +220,18 @@ mod tests {
 
     #[test]
     fn reply_is_matched_to_its_query_and_the_query_queue_is_bounded() {
-        let (inquiries, node) = (DiagnosticQueries::default(), NodeId::new(2));
-        let mut answers = inquiries.expect(7);
+        let (queries, node) = (DiagnosticQueries::default(), NodeId::new(2));
+        let mut answers = queries.expect(7);
         for number in [8, 7] {
             assert_eq!(
-                inquiries.take(node, &DiagnosticReply::default().encode_as(number)),
+                queries.take(node, &DiagnosticReply::default().encode_as(number)),
                 Some(true)
             );
         }
         assert!(answers.try_recv().is_ok() && answers.try_recv().is_err());
         let question = DiagnosticQuery::default().encode_as(1);
-        let taken = (0..100).filter(|_| inquiries.take(node, &question) == Some(true));
+        let taken = (0..100).filter(|_| queries.take(node, &question) == Some(true));
         assert_eq!(taken.count(), QUERIES_MAX);
-        assert_eq!(inquiries.take(node, &[0xd9; 12]), None);
+        assert_eq!(queries.take(node, &[0xd9; 12]), None);
     }
 }

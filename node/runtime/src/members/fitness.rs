@@ -49,7 +49,7 @@ impl TopicListener for SharedFitnessAssessor {
 impl Members {
     /// Locks the assessor.
     pub fn fitness(&self) -> MutexGuard<'_, FitnessAssessor> {
-        self.heard.fitness.lock()
+        self.peer_state.fitness.lock()
     }
 
     /// Whether a member, which may be this node, has declared itself unfit.
@@ -73,16 +73,17 @@ impl Members {
 
     /// Sends this node's fitness report to the other members.
     pub fn send_fitness(&self, note: &FitnessReport) {
-        let message = serde_json::to_vec(note).expect("a note has no maps");
+        let message = serde_json::to_vec(note).expect("serializes to JSON");
         self.peers.order_all(&Topic::Fitness.encode(&message));
     }
 
     /// Builds the assessor's view of another member.
     pub fn peer(&self, node: NodeId) -> OtherMemberState {
-        let mut reports = self.heard.stand_ins.reports(clock::since_boot()).into_iter();
+        let mut reports = self.peer_state.failover.reports(clock::since_boot()).into_iter();
         // Slow service by a stalling member is better than none.
-        let works =
-            reports.any(|(of, it)| of == node && it.health != Health::Hung && it.extent == Extent::Whole);
+        let works = reports.any(|(of, report)| {
+            of == node && report.health != Health::Hung && report.extent == Extent::Whole
+        });
         OtherMemberState {
             is_healthy: works && self.can_own(node) && !self.is_full(node),
             is_witness: self.is_witness(node),

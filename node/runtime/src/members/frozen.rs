@@ -88,7 +88,7 @@ impl TopicListener for FreezeReports {
 impl Members {
     /// The other members that are frozen, and why.
     pub fn frozen(&self) -> BTreeMap<NodeId, TableFailure> {
-        let notes = self.heard.frozen.current().into_iter();
+        let notes = self.peer_state.frozen.current().into_iter();
         notes
             .filter_map(|(node, note)| Some((node, note.failure?)))
             .collect()
@@ -97,7 +97,7 @@ impl Members {
     /// The other members whose session tables run.
     pub fn running(&self) -> BTreeSet<NodeId> {
         let (now, frozen) = (clock::since_boot(), self.frozen());
-        let mut probes = lock(&self.heard.frozen.probes);
+        let mut probes = lock(&self.peer_state.frozen.probes);
         probes.retain(|node, at| now < *at + REPORT_LIFETIME && !frozen.contains_key(node));
         probes.keys().copied().collect()
     }
@@ -111,19 +111,19 @@ impl Members {
 
     /// Sends this node's report to all connected members.
     pub fn send_freeze_report(&self, note: &FreezeReport) {
-        let message = serde_json::to_vec(note).expect("a note has only plain fields");
+        let message = serde_json::to_vec(note).expect("serializes to JSON");
         self.peers.order_all(&Topic::Frozen.encode(&message));
     }
 
     /// Locks the state machine that decides when this frozen node exits or may restart.
     pub fn freeze_state(&self) -> MutexGuard<'_, FreezeState> {
-        lock(&self.heard.frozen.own)
+        lock(&self.peer_state.frozen.own)
     }
 
     /// The cluster as this frozen node sees it.
     pub fn frozen_view(&self, me: NodeId, rank: ForwardingAbility) -> FrozenRestartInputs {
-        let (group, notes, running) = (self.group(), self.heard.frozen.current(), self.running());
-        let (connected, stopping) = (self.peers.connected(), self.heard.stopping.load());
+        let (group, notes, running) = (self.group(), self.peer_state.frozen.current(), self.running());
+        let (connected, stopping) = (self.peers.connected(), self.peer_state.stopping.load());
         let other = |node| match notes.get(&node) {
             _ if stopping.contains(&node) || !connected.contains(&node) => OtherMemberStatus::Absent,
             Some(note) if note.failure.is_some() => OtherMemberStatus::Frozen(note.rank, note.turn),
@@ -149,7 +149,7 @@ impl Members {
             .status()
             .into_iter()
             .find(|peer| peer.member.id == node)?;
-        let reports = self.heard.stand_ins.reports(clock::since_boot());
+        let reports = self.peer_state.failover.reports(clock::since_boot());
         let (_, report) = reports.into_iter().find(|(from, _)| *from == node)?;
         let serves = !self.is_witness(node) && !report.health.is_sick();
         (serves && peer.hello?.newest_version < REPORTS_SINCE_VERSION).then(|| report.extent.into())

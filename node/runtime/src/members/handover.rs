@@ -15,7 +15,7 @@ use holdfast_protocol::Group;
 /// For each group, the handover phase and the number of tunnels with work in progress.
 #[derive(Debug)]
 pub struct GroupHandovers {
-    under_way: [AtomicU32; 256],
+    busy: [AtomicU32; 256],
     phases: [AtomicU8; 256],
 }
 
@@ -27,7 +27,7 @@ const PHASE_LEAVING: u8 = 3;
 impl Default for GroupHandovers {
     fn default() -> Self {
         Self {
-            under_way: std::array::from_fn(|_| AtomicU32::new(0)),
+            busy: std::array::from_fn(|_| AtomicU32::new(0)),
             phases: std::array::from_fn(|_| AtomicU8::new(PHASE_IDLE)),
         }
     }
@@ -77,7 +77,7 @@ impl GroupHandovers {
 
     /// Returns whether any tunnel of the group has work in progress.
     pub fn has_under_way(&self, group: Group) -> bool {
-        self.under_way[group.index()].load(Relaxed) > 0
+        self.busy[group.index()].load(Relaxed) > 0
     }
 }
 
@@ -85,30 +85,30 @@ impl GroupHandovers {
 /// tunnel from the count.
 #[derive(Debug)]
 pub struct BusyTunnelGuard {
-    departures: Arc<GroupHandovers>,
+    handovers: Arc<GroupHandovers>,
     group: Group,
-    under_way: bool,
+    busy: bool,
 }
 
 impl BusyTunnelGuard {
     /// Creates the guard for a tunnel without work in progress.
-    pub fn new(departures: Arc<GroupHandovers>, group: Group) -> Self {
+    pub fn new(handovers: Arc<GroupHandovers>, group: Group) -> Self {
         Self {
-            departures,
+            handovers,
             group,
-            under_way: false,
+            busy: false,
         }
     }
 
     /// Sets whether the tunnel has work in progress.
-    pub fn set(&mut self, under_way: bool) {
-        let count = &self.departures.under_way[self.group.index()];
-        match (self.under_way, under_way) {
+    pub fn set(&mut self, busy: bool) {
+        let count = &self.handovers.busy[self.group.index()];
+        match (self.busy, busy) {
             (false, true) => count.fetch_add(1, Relaxed),
             (true, false) => count.fetch_sub(1, Relaxed),
             (true, true) | (false, false) => return,
         };
-        self.under_way = under_way;
+        self.busy = busy;
     }
 }
 

@@ -31,11 +31,11 @@ impl HeartbeatArrivalTimes {
     /// Records a heartbeat that arrived over UDP.
     pub fn record_udp(&self, now: Duration, from: NodeId) {
         let mut members = self.lock();
-        let Some(ways) = members.get_mut(&from) else {
+        let Some(arrivals) = members.get_mut(&from) else {
             return;
         };
-        ways.datagram = now;
-        if std::mem::take(&mut ways.is_missed) {
+        arrivals.datagram = now;
+        if std::mem::take(&mut arrivals.is_missed) {
             tracing::info!(target: LOG_TARGET, node = from.get(), "receiving UDP from a member again");
         }
     }
@@ -43,18 +43,18 @@ impl HeartbeatArrivalTimes {
     /// Records a heartbeat that arrived over TCP.
     pub fn record_tcp(&self, now: Duration, from: NodeId) {
         let mut members = self.lock();
-        let ways = members.entry(from).or_insert(LastHeartbeats {
+        let arrivals = members.entry(from).or_insert(LastHeartbeats {
             datagram: now,
             stream: now,
             is_missed: false,
         });
         // Restart the timeout if TCP heartbeats were missing too.
-        if now > ways.stream + UDP_TIMEOUT {
-            ways.datagram = now;
+        if now > arrivals.stream + UDP_TIMEOUT {
+            arrivals.datagram = now;
         }
-        ways.stream = now;
-        if !ways.is_missed && now > ways.datagram + UDP_TIMEOUT {
-            ways.is_missed = true;
+        arrivals.stream = now;
+        if !arrivals.is_missed && now > arrivals.datagram + UDP_TIMEOUT {
+            arrivals.is_missed = true;
             tracing::warn!(target: LOG_TARGET, "{}", warning_text(from));
         }
     }
@@ -62,14 +62,14 @@ impl HeartbeatArrivalTimes {
     /// Returns a warning for each member whose UDP heartbeats are missing.
     pub fn warnings(&self) -> Vec<Condition> {
         let members = self.lock();
-        let missed = members.iter().filter(|(_, ways)| ways.is_missed);
+        let missed = members.iter().filter(|(_, arrivals)| arrivals.is_missed);
         missed
             .map(|(node, _)| ConditionCode::MemberNoUdp.about(node, warning_text(*node)))
             .collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, LastHeartbeats>> {
-        self.0.lock().expect("nothing panics with it locked")
+        self.0.lock().expect("not poisoned")
     }
 }
 
@@ -86,19 +86,19 @@ mod tests {
 
     #[test]
     fn warns_when_heartbeats_arrive_only_over_tcp() {
-        let (ways, node) = (HeartbeatArrivalTimes::default(), NodeId::new(2));
+        let (arrivals, node) = (HeartbeatArrivalTimes::default(), NodeId::new(2));
         let at = Duration::from_secs;
-        ways.record_udp(at(1), node);
+        arrivals.record_udp(at(1), node);
         for second in 2..=5 {
-            ways.record_tcp(at(second), node);
-            assert!(ways.warnings().is_empty(), "{second}");
+            arrivals.record_tcp(at(second), node);
+            assert!(arrivals.warnings().is_empty(), "{second}");
         }
-        ways.record_tcp(at(6), node);
-        assert!(ways.warnings()[0].text.contains("node 2"));
-        ways.record_udp(at(7), node);
-        assert!(ways.warnings().is_empty());
+        arrivals.record_tcp(at(6), node);
+        assert!(arrivals.warnings()[0].text.contains("node 2"));
+        arrivals.record_udp(at(7), node);
+        assert!(arrivals.warnings().is_empty());
         // An outage of both transports causes no warning.
-        ways.record_tcp(at(60), node);
-        assert!(ways.warnings().is_empty());
+        arrivals.record_tcp(at(60), node);
+        assert!(arrivals.warnings().is_empty());
     }
 }

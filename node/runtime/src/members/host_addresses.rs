@@ -30,7 +30,7 @@ impl MemberHostNetworks {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Vec<IpNet>>> {
-        self.0.lock().expect("nothing panics with the map locked")
+        self.0.lock().expect("not poisoned")
     }
 }
 
@@ -99,7 +99,7 @@ mod tests {
         assert_eq!(
             decode(&[HOST_NETWORKS_TAG, 33, 4, 10, 0, 0, 7]),
             None,
-            "longer than an address"
+            "the prefix length is too large"
         );
         assert_eq!(decode(&[HOST_NETWORKS_TAG, 8, 5, 10, 0, 0, 7, 1]), None);
         let many = vec![networks[0]; HOST_NETWORKS_MAX + 1];

@@ -50,21 +50,21 @@ impl JoinRequest {
 pub struct JoinRequests(Mutex<BTreeMap<NodeId, (JoinRequest, Instant)>>);
 
 impl JoinRequests {
-    pub(crate) fn record(&self, from: NodeId, knock: JoinRequest) {
-        let mut all = self.0.lock().expect("nothing panics with the map locked");
-        all.insert(from, (knock, Instant::now()));
+    pub(crate) fn record(&self, from: NodeId, request: JoinRequest) {
+        let mut all = self.0.lock().expect("not poisoned");
+        all.insert(from, (request, Instant::now()));
     }
 
     /// Returns the unexpired requests of currently connected processes. `boot` returns a node's current boot
     /// ID.
     pub fn waiting(&self, boot: impl Fn(NodeId) -> Option<u64>) -> BTreeMap<NodeId, JoinRequest> {
-        let mut all = self.0.lock().expect("nothing panics with the map locked");
+        let mut all = self.0.lock().expect("not poisoned");
         all.retain(|_, (_, at)| at.elapsed() < JOIN_REQUEST_LIFETIME);
-        let is_there =
-            |(node, (knock, _)): &(&NodeId, &(JoinRequest, Instant))| boot(**node) == Some(knock.boot);
+        let is_current =
+            |(node, (request, _)): &(&NodeId, &(JoinRequest, Instant))| boot(**node) == Some(request.boot);
         all.iter()
-            .filter(is_there)
-            .map(|(node, (knock, _))| (*node, *knock))
+            .filter(is_current)
+            .map(|(node, (request, _))| (*node, *request))
             .collect()
     }
 }
@@ -97,27 +97,27 @@ impl MembershipSnapshot {
     /// Returns the next membership change. Returns `None` if no change is needed, if another node is
     /// responsible, or while the member lists of the remaining members still differ.
     pub fn next_step(&self) -> Option<NextMembershipChange> {
-        let stays = |node: &&NodeId| self.group.contains(*node) && self.alive.contains(*node);
+        let is_live_member = |node: &&NodeId| self.group.contains(*node) && self.alive.contains(*node);
         // A leader that is being removed has an outdated or unrelated configuration, so another member acts.
         let acts = match self.listed.contains(&self.leader) {
             true => self.leader,
-            false => *self.listed.iter().find(stays)?,
+            false => *self.listed.iter().find(is_live_member)?,
         };
         let is_settled = !self
             .listed
             .iter()
-            .filter(stays)
+            .filter(is_live_member)
             .any(|node| self.differ.contains(node));
         if self.leader == NodeId::NONE || acts != self.me || !is_settled {
             return None;
         }
-        let knocking = || self.knocks.iter().filter(|(node, _)| self.listed.contains(*node));
-        let lost = knocking().find(|(node, knock)| knock.has_lost && self.group.contains(*node));
+        let joining = || self.knocks.iter().filter(|(node, _)| self.listed.contains(*node));
+        let lost = joining().find(|(node, request)| request.has_lost && self.group.contains(*node));
         // Remove dead members first, which lowers the quorum. Then remove the highest ID, as a StatefulSet
         // does.
         let unlisted = self.group.iter().filter(|node| !self.listed.contains(*node));
         let unlisted = unlisted.max_by_key(|node| (!self.alive.contains(*node), **node));
-        let new = knocking().find(|(node, knock)| !knock.has_lost && !self.voters.contains(*node));
+        let new = joining().find(|(node, request)| !request.has_lost && !self.voters.contains(*node));
         let remove = lost.map(|(node, _)| *node).or(unlisted.copied());
         remove
             .map(NextMembershipChange::Remove)
@@ -159,7 +159,7 @@ mod tests {
         assert_eq!(
             view(&[1, 2, 3, 4]).next_step(),
             None,
-            "it does not run, or hears nobody"
+            "the node is down or isolated"
         );
     }
 
@@ -174,42 +174,46 @@ mod tests {
             group: ids(&[1, 2, 3, 4]),
             ..grown.clone()
         };
-        assert_eq!(half.next_step(), ADD_4, "it has no vote yet");
+        assert_eq!(half.next_step(), ADD_4, "the node is not a voter yet");
         let other = MembershipSnapshot {
             me: NodeId::new(2),
             ..grown.clone()
         };
-        assert_eq!(other.next_step(), None, "the leader acts");
-        let strange = MembershipSnapshot {
+        assert_eq!(other.next_step(), None, "only the leader acts");
+        let unlisted = MembershipSnapshot {
             listed: ids(&[1, 2, 3]),
             ..grown.clone()
         };
-        assert_eq!(strange.next_step(), None, "it is in no file");
+        assert_eq!(unlisted.next_step(), None, "the node is not configured");
         let unsettled = MembershipSnapshot {
             differ: ids(&[3]),
             ..grown
         };
-        assert_eq!(unsettled.next_step(), None, "node 3 has the old file");
+        assert_eq!(unsettled.next_step(), None, "node 3 has the old config");
     }
 
     #[test]
     fn unlisted_member_is_removed_once_the_other_configurations_agree() {
         assert_eq!(view(&[1, 2]).next_step(), REMOVE_3);
-        let its_file = MembershipSnapshot {
+        let own_differs = MembershipSnapshot {
             differ: ids(&[3]),
             ..view(&[1, 2])
         };
-        assert_eq!(its_file.next_step(), REMOVE_3, "its own file does not count");
+        assert_eq!(
+            own_differs.next_step(),
+            REMOVE_3,
+            "node 3's own config is ignored"
+        );
         let unsettled = MembershipSnapshot {
             differ: ids(&[2]),
             ..view(&[1, 2])
         };
         assert_eq!(unsettled.next_step(), None);
-        let gone = MembershipSnapshot {
+        let dead = MembershipSnapshot {
             alive: ids(&[1, 2]),
             ..view(&[1, 2])
         };
-        assert_eq!(gone.next_step(), REMOVE_3, "dead or alive");
+        assert_eq!(dead.next_step(), REMOVE_3, "a dead node is removed too");
         let half_dead = MembershipSnapshot {
             group: ids(&[1, 2, 3, 4, 5]),
             alive: ids(&[1, 2, 5]),
@@ -218,16 +222,16 @@ mod tests {
         assert_eq!(
             half_dead.next_step(),
             Some(NextMembershipChange::Remove(NodeId::new(4))),
-            "the dead first"
+            "dead nodes are removed first"
         );
         let leads = |leader, me| MembershipSnapshot {
             leader: NodeId::new(leader),
             me: NodeId::new(me),
             ..view(&[1, 2])
         };
-        assert_eq!(leads(3, 1).next_step(), REMOVE_3, "it leads itself");
+        assert_eq!(leads(3, 1).next_step(), REMOVE_3, "node 3 is the leader");
         assert_eq!(leads(3, 2).next_step(), None);
-        assert_eq!(leads(0, 1).next_step(), None, "nobody leads");
+        assert_eq!(leads(0, 1).next_step(), None, "there is no leader");
     }
 
     #[test]
@@ -243,7 +247,7 @@ mod tests {
             voters: ids(&[1, 2]),
             ..lost.clone()
         };
-        assert_eq!(out.next_step(), None, "it has to begin anew first");
+        assert_eq!(out.next_step(), None, "the node must be reset first");
         let again = MembershipSnapshot {
             knocks: join_requests(3, false),
             ..out
@@ -253,22 +257,22 @@ mod tests {
 
     #[test]
     fn join_request_round_trips_and_is_valid_only_for_its_process() {
-        let knock = JoinRequest {
+        let request = JoinRequest {
             boot: u64::MAX - 1,
             has_lost: true,
         };
-        let octets = knock.encode();
+        let octets = request.encode();
         assert_ne!(
             octets.len(),
             4,
-            "taken for the end of a session by older programs"
+            "older releases would decode this as a disconnect"
         );
-        assert_eq!(JoinRequest::decode(&octets), Some(knock));
+        assert_eq!(JoinRequest::decode(&octets), Some(request));
         assert_eq!(JoinRequest::decode(&octets[1..]), None);
         assert_eq!(JoinRequest::decode(&octets[..5]), None);
-        let knocks = JoinRequests::default();
-        knocks.record(NodeId::new(4), knock);
-        assert_eq!(knocks.waiting(|_| Some(knock.boot)).len(), 1);
-        assert_eq!(knocks.waiting(|_| Some(1)).len(), 0);
+        let requests = JoinRequests::default();
+        requests.record(NodeId::new(4), request);
+        assert_eq!(requests.waiting(|_| Some(request.boot)).len(), 1);
+        assert_eq!(requests.waiting(|_| Some(1)).len(), 0);
     }
 }

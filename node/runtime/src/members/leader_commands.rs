@@ -93,20 +93,20 @@ pub struct LeaderReply {
 
 impl LeaderRequest {
     fn remaining(&self) -> Duration {
-        let said = self.remaining_ms.map(Duration::from_millis);
-        said.unwrap_or(DEFAULT_TIMEOUT).min(TIMEOUT_MAX)
+        let reported = self.remaining_ms.map(Duration::from_millis);
+        reported.unwrap_or(DEFAULT_TIMEOUT).min(TIMEOUT_MAX)
     }
 }
 
 impl LeaderMessage {
     pub fn encode(&self) -> Vec<u8> {
         let (tag, text) = match self {
-            Self::Ask(asked) => (REQUEST_TAG, serde_json::to_vec(asked)),
+            Self::Ask(request) => (REQUEST_TAG, serde_json::to_vec(request)),
             Self::Answered(answered) => (REPLY_TAG, serde_json::to_vec(answered)),
             Self::NoMember => (NOT_MEMBER_TAG, Ok(Vec::new())),
         };
         let mut octets = vec![tag];
-        octets.extend(text.expect("numbers and texts can be written as JSON"));
+        octets.extend(text.expect("serializes to JSON"));
         octets
     }
 
@@ -127,21 +127,21 @@ impl LeaderMessage {
 pub struct LeaderCommandQueues {
     next: AtomicU64,
     waiting: Mutex<BTreeMap<u64, oneshot::Sender<LeaderResult>>>,
-    asked: mpsc::Sender<QueuedRequest>,
+    requests: mpsc::Sender<QueuedRequest>,
     inbox: Mutex<Option<mpsc::Receiver<QueuedRequest>>>,
     /// The sender and the time of the last notice that this node is not a member.
-    no_member: Mutex<Option<(NodeId, Instant)>>,
+    removal_notice: Mutex<Option<(NodeId, Instant)>>,
 }
 
 impl Default for LeaderCommandQueues {
     fn default() -> Self {
-        let (asked, inbox) = mpsc::channel(COMMANDS_MAX);
+        let (requests, inbox) = mpsc::channel(COMMANDS_MAX);
         Self {
             next: AtomicU64::new(1),
             waiting: Mutex::default(),
-            asked,
+            requests,
             inbox: Mutex::new(Some(inbox)),
-            no_member: Mutex::default(),
+            removal_notice: Mutex::default(),
         }
     }
 }
@@ -151,9 +151,16 @@ impl LeaderCommandQueues {
     /// full.
     pub fn take(&self, from: NodeId, message: LeaderMessage) -> bool {
         match message {
-            LeaderMessage::Ask(asked) => {
-                let until = Instant::now() + asked.remaining();
-                return self.asked.try_send(QueuedRequest { from, asked, until }).is_ok();
+            LeaderMessage::Ask(request) => {
+                let until = Instant::now() + request.remaining();
+                return self
+                    .requests
+                    .try_send(QueuedRequest {
+                        from,
+                        asked: request,
+                        until,
+                    })
+                    .is_ok();
             }
             LeaderMessage::Answered(LeaderReply { token, answer }) => {
                 if let Some(waiter) = self.waiting().remove(&token) {
@@ -162,7 +169,7 @@ impl LeaderCommandQueues {
                 }
             }
             LeaderMessage::NoMember => {
-                *self.no_member.lock().expect("held for an assignment") = Some((from, Instant::now()));
+                *self.removal_notice.lock().expect("not poisoned") = Some((from, Instant::now()));
             }
         }
         true
@@ -170,7 +177,7 @@ impl LeaderCommandQueues {
 
     /// Takes the receiver of other nodes' requests. Later calls return `None`.
     pub fn inbox(&self) -> Option<mpsc::Receiver<QueuedRequest>> {
-        self.inbox.lock().expect("held for a take").take()
+        self.inbox.lock().expect("not poisoned").take()
     }
 
     /// Registers a request, and returns its token and the channel for its reply.
@@ -186,13 +193,14 @@ impl LeaderCommandQueues {
 
     /// Returns the node that recently reported that this node is not a member.
     pub fn no_member_says(&self) -> Option<NodeId> {
-        let said = *self.no_member.lock().expect("held for an assignment");
-        said.filter(|(_, at)| at.elapsed() < NOT_MEMBER_LIFETIME)
+        let reported = *self.removal_notice.lock().expect("not poisoned");
+        reported
+            .filter(|(_, at)| at.elapsed() < NOT_MEMBER_LIFETIME)
             .map(|(node, _)| node)
     }
 
     fn waiting(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<LeaderResult>>> {
-        self.waiting.lock().expect("nothing panics with the map locked")
+        self.waiting.lock().expect("not poisoned")
     }
 }
 
@@ -222,27 +230,30 @@ mod tests {
             LeaderMessage::NoMember,
         ] {
             let octets = message.encode();
-            assert!(octets.len() != 4 && octets[0] != 1, "taken for an older order");
+            assert!(
+                octets.len() != 4 && octets[0] != 1,
+                "ambiguous with a legacy command"
+            );
             assert_eq!(LeaderMessage::decode(&octets), Some(message));
         }
-        assert_eq!(LeaderMessage::decode(&[2, 1, 0, 0]), None, "the end of a session");
+        assert_eq!(LeaderMessage::decode(&[2, 1, 0, 0]), None, "a disconnect command");
         assert_eq!(LeaderMessage::decode(&[]), None);
     }
 
     #[test]
     fn request_queue_is_bounded() {
-        let desk = LeaderCommandQueues::default();
-        let ask = |token| {
+        let queues = LeaderCommandQueues::default();
+        let request_with = |token| {
             let order = ClusterOperation::Remove { node: NodeId::new(2) };
-            let asked = LeaderRequest {
+            let request = LeaderRequest {
                 token,
                 order,
                 remaining_ms: None,
             };
-            desk.take(NodeId::new(3), LeaderMessage::Ask(asked))
+            queues.take(NodeId::new(3), LeaderMessage::Ask(request))
         };
-        assert!((0..COMMANDS_MAX as u64).all(ask));
-        assert!(!ask(99));
+        assert!((0..COMMANDS_MAX as u64).all(request_with));
+        assert!(!request_with(99));
     }
 
     #[test]
@@ -251,11 +262,11 @@ mod tests {
             let text = format!("{{\"token\":7,\"order\":{{\"add\":{{\"node\":4}}}}{more}}}");
             let octets = [&[REQUEST_TAG], text.as_bytes()].concat();
             match LeaderMessage::decode(&octets) {
-                Some(LeaderMessage::Ask(asked)) => asked.remaining(),
+                Some(LeaderMessage::Ask(request)) => request.remaining(),
                 other => panic!("{text}: {other:?}"),
             }
         };
-        assert_eq!(remaining(""), DEFAULT_TIMEOUT, "of an older version");
+        assert_eq!(remaining(""), DEFAULT_TIMEOUT, "sent by an older version");
         assert_eq!(remaining(",\"remaining_ms\":900"), Duration::from_millis(900));
         assert_eq!(remaining(&format!(",\"remaining_ms\":{}", u64::MAX)), TIMEOUT_MAX);
     }

@@ -44,21 +44,21 @@ pub enum PeerNotification {
 /// The state received from other members, shared with [`super::Members`].
 #[derive(Debug)]
 pub struct SharedPeerState {
-    pub(crate) agreements: Arc<ConfigConsistencyChecker>,
+    pub(crate) consistency: Arc<ConfigConsistencyChecker>,
     pub(crate) fitness: Arc<SharedFitnessAssessor>,
     pub(crate) counters: Arc<CounterMessageListener>,
-    pub(crate) leader_orders: LeaderCommandQueues,
-    pub(crate) remote_orders: RemoteCommandQueue,
-    pub(crate) inquiries: DiagnosticQueries,
-    pub(crate) probe_ways: HeartbeatArrivalTimes,
-    pub(crate) stand_ins: FailoverCandidates,
+    pub(crate) leader_commands: LeaderCommandQueues,
+    pub(crate) remote_commands: RemoteCommandQueue,
+    pub(crate) queries: DiagnosticQueries,
+    pub(crate) heartbeats: HeartbeatArrivalTimes,
+    pub(crate) failover: FailoverCandidates,
     pub(crate) hosts: MemberHostNetworks,
-    pub(crate) knocks: JoinRequests,
+    pub(crate) join_requests: JoinRequests,
     pub(crate) trunks: super::trunks::TrunkReports,
     pub(crate) topics: TopicListeners,
     pub(crate) frozen: Arc<FreezeReports>,
     /// Set when a member connects, because it may have missed earlier reports.
-    pub(crate) newcomer: AtomicBool,
+    pub(crate) peer_connected: AtomicBool,
     /// An operator has drained this node.
     pub(crate) drained: AtomicBool,
     /// Set while this node is out of service to attach the XDP program.
@@ -66,57 +66,57 @@ pub struct SharedPeerState {
     /// Members that are being stopped.
     pub(crate) stopping: ArcSwap<BTreeSet<NodeId>>,
     /// Lets only one member restart at a time. It is used only while this node is the leader.
-    pub(crate) turns: Mutex<RestartLock>,
+    pub(crate) restart_lock: Mutex<RestartLock>,
     /// The boot ID of each member's most recently connected process.
     boots: Mutex<BTreeMap<NodeId, u64>>,
-    pub(crate) hand_overs: mpsc::Sender<HandoverRequest>,
+    pub(crate) handovers: mpsc::Sender<HandoverRequest>,
     /// The receiver of handover requests, until the server takes it.
-    pub(crate) ordered: Mutex<Option<mpsc::Receiver<HandoverRequest>>>,
+    pub(crate) handover_rx: Mutex<Option<mpsc::Receiver<HandoverRequest>>>,
     /// Passes packets that other members relay over TLS to the packet threads. It is set later, because those
     /// threads start after the peer connections.
-    pub(crate) entrance: OnceLock<TlsPacketSink>,
+    pub(crate) packet_sink: OnceLock<TlsPacketSink>,
 }
 
 impl SharedPeerState {
-    pub fn new(agreements: ConfigConsistencyChecker) -> Self {
-        let (hand_overs, ordered) = mpsc::channel(HAND_OVERS_MAX);
+    pub fn new(consistency: ConfigConsistencyChecker) -> Self {
+        let (handovers, ordered) = mpsc::channel(HAND_OVERS_MAX);
         let (topics, frozen) = (TopicListeners::default(), Arc::<FreezeReports>::default());
-        let (agreements, fitness) = (Arc::new(agreements), Arc::<SharedFitnessAssessor>::default());
-        topics.listen(Topic::Settings, agreements.clone());
+        let (consistency, fitness) = (Arc::new(consistency), Arc::<SharedFitnessAssessor>::default());
+        topics.listen(Topic::Settings, consistency.clone());
         topics.listen(Topic::Fitness, fitness.clone());
         topics.listen(Topic::Frozen, frozen.clone());
         let counters = Arc::<CounterMessageListener>::default();
         topics.listen(Topic::Counters, counters.clone());
         Self {
             stopping: ArcSwap::default(),
-            turns: Mutex::default(),
+            restart_lock: Mutex::default(),
             boots: Mutex::default(),
-            hand_overs,
-            ordered: Mutex::new(Some(ordered)),
-            agreements,
+            handovers,
+            handover_rx: Mutex::new(Some(ordered)),
+            consistency,
             fitness,
             counters,
-            leader_orders: LeaderCommandQueues::default(),
-            remote_orders: RemoteCommandQueue::default(),
-            inquiries: DiagnosticQueries::default(),
-            probe_ways: HeartbeatArrivalTimes::default(),
-            stand_ins: FailoverCandidates::default(),
+            leader_commands: LeaderCommandQueues::default(),
+            remote_commands: RemoteCommandQueue::default(),
+            queries: DiagnosticQueries::default(),
+            heartbeats: HeartbeatArrivalTimes::default(),
+            failover: FailoverCandidates::default(),
             hosts: MemberHostNetworks::default(),
-            knocks: JoinRequests::default(),
+            join_requests: JoinRequests::default(),
             trunks: Default::default(),
             topics,
             frozen,
-            newcomer: AtomicBool::new(false),
+            peer_connected: AtomicBool::new(false),
             drained: AtomicBool::new(false),
             resets_links: AtomicBool::new(false),
-            entrance: OnceLock::new(),
+            packet_sink: OnceLock::new(),
         }
     }
 
     /// Records that a member has connected. Its stopping flag survives reconnects of the same process, and is
     /// cleared for a new process.
     pub(crate) fn handle_connected(&self, node: NodeId, boot: u64) {
-        let mut boots = self.boots.lock().expect("nothing panics with the map locked");
+        let mut boots = self.boots.lock().expect("not poisoned");
         if boots.insert(node, boot) != Some(boot) {
             self.set_stopping(node, false);
             self.frozen.forget(node);
@@ -125,7 +125,7 @@ impl SharedPeerState {
 
     /// Returns the boot ID of the member's most recently connected process.
     pub(crate) fn boot_id(&self, node: NodeId) -> Option<u64> {
-        let boots = self.boots.lock().expect("nothing panics with the map locked");
+        let boots = self.boots.lock().expect("not poisoned");
         boots.get(&node).copied()
     }
 
@@ -149,18 +149,18 @@ mod tests {
     #[test]
     fn stopping_flag_survives_reconnects_but_not_a_restart() {
         let own = ConfigDigests::decode(&[&[1_u8][..], &[0; 48]].concat()).expect("three digests");
-        let heard = SharedPeerState::new(ConfigConsistencyChecker::new(own, (1, 1)));
-        let is_stopping = |node| heard.stopping.load().contains(&node);
-        heard.handle_connected(NodeId::new(2), 70);
-        heard.handle_connected(NodeId::new(3), 80);
-        heard.set_stopping(NodeId::new(2), true);
-        heard.handle_connected(NodeId::new(2), 70);
-        heard.handle_connected(NodeId::new(3), 81);
-        assert!(is_stopping(NodeId::new(2)), "its stream alone is another one");
-        heard.handle_connected(NodeId::new(2), 71);
+        let peer_state = SharedPeerState::new(ConfigConsistencyChecker::new(own, (1, 1)));
+        let is_stopping = |node| peer_state.stopping.load().contains(&node);
+        peer_state.handle_connected(NodeId::new(2), 70);
+        peer_state.handle_connected(NodeId::new(3), 80);
+        peer_state.set_stopping(NodeId::new(2), true);
+        peer_state.handle_connected(NodeId::new(2), 70);
+        peer_state.handle_connected(NodeId::new(3), 81);
+        assert!(is_stopping(NodeId::new(2)), "the same process reconnected");
+        peer_state.handle_connected(NodeId::new(2), 71);
         assert!(!is_stopping(NodeId::new(2)));
-        heard.set_stopping(NodeId::new(4), true);
-        heard.handle_connected(NodeId::new(4), 90);
-        assert!(!is_stopping(NodeId::new(4)), "nobody knows which process said so");
+        peer_state.set_stopping(NodeId::new(4), true);
+        peer_state.handle_connected(NodeId::new(4), 90);
+        assert!(!is_stopping(NodeId::new(4)), "the sender's boot ID is unknown");
     }
 }

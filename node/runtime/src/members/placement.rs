@@ -33,20 +33,21 @@ pub fn plan_moves(
 
 /// The best confirmed reachability of the LACs and the core among the other members, except witnesses.
 pub fn best_reachability(
-    ways: &BTreeMap<NodeId, Ways>,
+    reach: &BTreeMap<NodeId, Ways>,
     me: NodeId,
     witnesses: &BTreeSet<NodeId>,
 ) -> Option<Extent> {
-    let others = ways
+    let others = reach
         .iter()
         .filter(|(node, _)| **node != me && !witnesses.contains(node));
-    others.map(|(_, ways)| ways.surely()).max()
+    others.map(|(_, reach)| reach.surely()).max()
 }
 
 /// Whether another member has, or has had, a route to the core.
-pub fn others_reach_core(ways: &BTreeMap<NodeId, Ways>, me: NodeId) -> bool {
-    ways.iter()
-        .any(|(node, ways)| *node != me && ways.core.is_known())
+pub fn others_reach_core(reach: &BTreeMap<NodeId, Ways>, me: NodeId) -> bool {
+    reach
+        .iter()
+        .any(|(node, reach)| *node != me && reach.core.is_known())
 }
 
 /// Checks that a quorum is up without `node`. The error has the numbers of live and of all remaining voters.

@@ -110,11 +110,11 @@ impl TunnelGroupReclaimer {
         if matches!(self.state, State::Rejoining { .. } | State::Done) || !take_notice() {
             return false;
         }
-        let State::Monitoring(comeback) = &mut self.state else {
+        let State::Monitoring(failback) = &mut self.state else {
             *self = Self::monitor(now, false);
             return false;
         };
-        comeback.is_drained = true;
+        failback.is_drained = true;
         true
     }
 
@@ -129,8 +129,8 @@ impl TunnelGroupReclaimer {
                 self.state = State::Founding;
                 Some(RebalanceScope::AllMembers)
             }
-            State::Monitoring(comeback) => {
-                let is_due = comeback.is_due(now, node.overall_health(), node.owns_groups);
+            State::Monitoring(failback) => {
+                let is_due = failback.is_due(now, node.overall_health(), node.owns_groups);
                 is_due.then_some(RebalanceScope::FitMembers)
             }
             State::Rejoining { deadline, .. } if node.is_held_down => {

@@ -121,7 +121,7 @@ impl RemoteSessionCommand {
 
     pub fn encode(&self) -> Vec<u8> {
         let mut octets = vec![TAG];
-        octets.extend(serde_json::to_vec(self).expect("numbers and texts can be written as JSON"));
+        octets.extend(serde_json::to_vec(self).expect("serializes to JSON"));
         octets
     }
 
@@ -169,7 +169,7 @@ impl RemoteCommandQueue {
 
     /// Takes the queue's receiver. Later calls return `None`.
     pub fn inbox(&self) -> Option<mpsc::Receiver<RemoteSessionCommand>> {
-        self.inbox.lock().expect("held for a take").take()
+        self.inbox.lock().expect("not poisoned").take()
     }
 }
 
@@ -225,19 +225,19 @@ mod tests {
             assert_eq!(crate::members::handover::HandoverMessage::decode(&octets), None);
             assert_eq!(RemoteSessionCommand::decode(&octets), Some(act));
         }
-        let there = EchoReplyNotice(ids()).encode();
-        assert_eq!(EchoReplyNotice::decode(&there), Some(EchoReplyNotice(ids())));
-        assert_eq!(RemoteSessionCommand::decode(&there), None);
+        let notice = EchoReplyNotice(ids()).encode();
+        assert_eq!(EchoReplyNotice::decode(&notice), Some(EchoReplyNotice(ids())));
+        assert_eq!(RemoteSessionCommand::decode(&notice), None);
         assert_eq!(
-            crate::members::leader_commands::LeaderMessage::decode(&there),
+            crate::members::leader_commands::LeaderMessage::decode(&notice),
             None
         );
-        assert_eq!(crate::members::handover::HandoverMessage::decode(&there), None);
+        assert_eq!(crate::members::handover::HandoverMessage::decode(&notice), None);
         assert_eq!(RemoteSessionCommand::decode(&[]), None);
         assert_eq!(
             RemoteSessionCommand::decode(&[1, 2, 0, 0]),
             None,
-            "the end of a session"
+            "a disconnect command"
         );
         // A command from a newer release must not be executed partially.
         let newer =
@@ -256,7 +256,7 @@ mod tests {
         assert_eq!(
             act.outcome(Some(&closed)),
             None,
-            "PPP begins anew, and may grant otherwise"
+            "PPP restarts, and the authorization may change"
         );
     }
 
@@ -267,7 +267,7 @@ mod tests {
         assert_eq!(act.outcome(None), Some(RemoteCommandOutcome::Done));
         let mut left = open_row(0);
         terminating::mark_not_open(&mut left, None);
-        assert_eq!(act.outcome(Some(&left)), None, "PPP begins anew");
+        assert_eq!(act.outcome(Some(&left)), None, "PPP restarts");
         terminating::mark_not_open(&mut left, Some(Cause::Administrative));
         assert_eq!(act.outcome(Some(&left)), Some(RemoteCommandOutcome::Done));
     }

@@ -114,9 +114,9 @@ impl RestartLock {
                 .iter()
                 .find(|voter| voter.node == given.node)
                 .is_none_or(|voter| {
-                    let is_well = !voter.is_stopping && voter.lacks.is_none();
+                    let is_healthy = !voter.is_stopping && voter.lacks.is_none();
                     let was_not_restarted = !voter.is_stopping && voter.boot == given.boot;
-                    is_well && (voter.boot != given.boot || now >= given.at + UNUSED_LOCK_TIMEOUT)
+                    is_healthy && (voter.boot != given.boot || now >= given.at + UNUSED_LOCK_TIMEOUT)
                         || was_not_restarted && now >= given.at + RESTART_TIMEOUT
                 })
         });
@@ -131,21 +131,21 @@ fn check_can_restart(node: NodeId, voters: &[Voter]) -> Result<(), String> {
         return Ok(());
     };
     let others = || voters.iter().filter(|voter| voter.node != node);
-    let well = || others().filter(|voter| voter.lacks.is_none());
+    let healthy = || others().filter(|voter| voter.lacks.is_none());
     let can_go = match voters.len() {
         // A pair has no quorum during any restart, but the other node must be able to forward meanwhile.
-        ..=2 => well().count() == others().count(),
-        all => well().count() > all / 2 && (own.is_witness || well().any(|voter| !voter.is_witness)),
+        ..=2 => healthy().count() == others().count(),
+        all => healthy().count() > all / 2 && (own.is_witness || healthy().any(|voter| !voter.is_witness)),
     };
     if can_go {
         return Ok(());
     }
-    let unwell = others().filter_map(|voter| Some(format!("node {} {}", voter.node, voter.lacks?)));
-    match unwell.collect::<Vec<_>>() {
+    let unhealthy = others().filter_map(|voter| Some(format!("node {} {}", voter.node, voter.lacks?)));
+    match unhealthy.collect::<Vec<_>>() {
         none if none.is_empty() => Err("no other node could serve subscribers during the restart".into()),
-        unwell => Err(format!(
+        unhealthy => Err(format!(
             "the cluster cannot operate without this node: {}",
-            unwell.join(", ")
+            unhealthy.join(", ")
         )),
     }
 }
@@ -181,19 +181,18 @@ mod tests {
 
     #[test]
     fn members_restart_one_at_a_time() {
-        let (mut turns, mut voters) = (settled_lock(), voters(3));
-        assert_eq!(turns.handle_wish(id(1), 7, &voters, START), Ok(()));
-        assert_eq!(turns.handle_wish(id(1), 7, &voters, START), Ok(()), "asked twice");
-        let refusal = turns
+        let (mut lock, mut voters) = (settled_lock(), voters(3));
+        assert_eq!(lock.handle_wish(id(1), 7, &voters, START), Ok(()));
+        assert_eq!(lock.handle_wish(id(1), 7, &voters, START), Ok(()), "asked twice");
+        let refusal = lock
             .handle_wish(id(2), 7, &voters, START)
             .expect_err("node 1 goes");
         assert!(refusal.contains("node 1 is being restarted"), "{refusal}");
         voters[0].lacks = Some("does not answer");
         assert!(
-            turns
-                .handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT)
+            lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT)
                 .is_err(),
-            "it is away"
+            "the lock holder is down"
         );
         voters[0] = Voter {
             boot: Some(70),
@@ -201,38 +200,36 @@ mod tests {
             ..voters[0].clone()
         };
         assert_eq!(
-            turns.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT),
+            lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT),
             Ok(()),
-            "it is back"
+            "the lock holder is back"
         );
     }
 
     #[test]
     fn unused_lock_expires() {
-        let (mut turns, voters) = (settled_lock(), voters(3));
-        assert_eq!(turns.handle_wish(id(1), 7, &voters, START), Ok(()));
+        let (mut lock, voters) = (settled_lock(), voters(3));
+        assert_eq!(lock.handle_wish(id(1), 7, &voters, START), Ok(()));
         assert!(
-            turns
-                .handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT / 2)
+            lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT / 2)
                 .is_err()
         );
         assert_eq!(
-            turns.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT),
+            lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT),
             Ok(())
         );
     }
 
     #[test]
     fn renewed_lock_does_not_expire() {
-        let (mut turns, voters) = (settled_lock(), voters(3));
-        assert_eq!(turns.handle_wish(id(1), 7, &voters, START), Ok(()));
+        let (mut lock, voters) = (settled_lock(), voters(3));
+        assert_eq!(lock.handle_wish(id(1), 7, &voters, START), Ok(()));
         assert_eq!(
-            turns.handle_wish(id(1), 7, &voters, START + UNUSED_LOCK_TIMEOUT / 2),
+            lock.handle_wish(id(1), 7, &voters, START + UNUSED_LOCK_TIMEOUT / 2),
             Ok(())
         );
         assert!(
-            turns
-                .handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT)
+            lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT)
                 .is_err()
         );
     }
@@ -240,83 +237,81 @@ mod tests {
     #[test]
     fn lock_of_an_unreachable_member_expires_unless_it_is_restarting() {
         for (is_stopping, is_free) in [(false, true), (true, false)] {
-            let (mut turns, mut voters) = (settled_lock(), voters(5));
-            assert_eq!(turns.handle_wish(id(1), 7, &voters, START), Ok(()));
+            let (mut lock, mut voters) = (settled_lock(), voters(5));
+            assert_eq!(lock.handle_wish(id(1), 7, &voters, START), Ok(()));
             voters[0].lacks = Some("does not answer");
             voters[0].is_stopping = is_stopping;
             assert!(
-                turns
-                    .handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT)
+                lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT)
                     .is_err()
             );
-            let later = turns.handle_wish(id(2), 7, &voters, START + 2 * RESTART_TIMEOUT);
+            let later = lock.handle_wish(id(2), 7, &voters, START + 2 * RESTART_TIMEOUT);
             assert_eq!(later.is_ok(), is_free);
         }
     }
 
     #[test]
     fn new_leader_waits_for_stop_announcements_before_granting_the_lock() {
-        let (mut turns, mut voters) = (settled_lock(), voters(3));
-        assert!(turns.handle_wish(id(2), 8, &voters, START).is_err());
+        let (mut lock, mut voters) = (settled_lock(), voters(3));
+        assert!(lock.handle_wish(id(2), 8, &voters, START).is_err());
         assert!(
-            turns
-                .handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY / 2)
+            lock.handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY / 2)
                 .is_err()
         );
         voters[0].is_stopping = true;
-        let refusal = turns
+        let refusal = lock
             .handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY)
             .expect_err("node 1 goes");
         assert!(refusal.contains("node 1 is being stopped"), "{refusal}");
         voters[0].is_stopping = false;
         assert_eq!(
-            turns.handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY),
+            lock.handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY),
             Ok(())
         );
     }
 
     #[test]
     fn stopped_member_blocks_restarts_only_until_the_timeout() {
-        let (mut turns, mut voters) = (settled_lock(), voters(5));
+        let (mut lock, mut voters) = (settled_lock(), voters(5));
         voters[4].is_stopping = true;
         voters[4].lacks = Some("does not answer");
         assert!(
-            turns.handle_wish(id(1), 7, &voters, START).is_err(),
-            "it may be back soon"
+            lock.handle_wish(id(1), 7, &voters, START).is_err(),
+            "the node may be back soon"
         );
         assert_eq!(
-            turns.handle_wish(id(1), 7, &voters, START + RESTART_TIMEOUT),
+            lock.handle_wish(id(1), 7, &voters, START + RESTART_TIMEOUT),
             Ok(())
         );
     }
 
     #[test]
     fn restart_is_refused_if_the_cluster_needs_the_node() {
-        let goes = |voters: &[Voter], node| settled_lock().handle_wish(id(node), 7, voters, START);
+        let try_restart = |voters: &[Voter], node| settled_lock().handle_wish(id(node), 7, voters, START);
         let mut three = voters(3);
         three[2].lacks = Some("does not answer");
         assert_eq!(
-            goes(&three, 1),
+            try_restart(&three, 1),
             Err("the cluster cannot operate without this node: node 3 does not answer".into())
         );
         let mut pair = voters(2);
-        assert_eq!(goes(&pair, 1), Ok(()));
+        assert_eq!(try_restart(&pair, 1), Ok(()));
         pair[1].lacks = Some("has no route to the core");
-        assert!(goes(&pair, 1).is_err());
-        assert_eq!(goes(&pair, 2), Ok(()));
+        assert!(try_restart(&pair, 1).is_err());
+        assert_eq!(try_restart(&pair, 2), Ok(()));
         let mut five = voters(5);
         five[2].lacks = Some("does not answer");
-        assert_eq!(goes(&five, 1), Ok(()));
+        assert_eq!(try_restart(&five, 1), Ok(()));
         five[3].lacks = Some("has no route to the core");
-        assert!(goes(&five, 1).is_err());
+        assert!(try_restart(&five, 1).is_err());
         let mut with_witnesses = voters(3);
         (with_witnesses[1].is_witness, with_witnesses[2].is_witness) = (true, true);
         assert_eq!(
-            goes(&with_witnesses, 1),
+            try_restart(&with_witnesses, 1),
             Err("no other node could serve subscribers during the restart".into())
         );
-        assert_eq!(goes(&with_witnesses, 2), Ok(()));
-        assert_eq!(goes(&voters(3), 9), Ok(()), "without a vote");
-        assert_eq!(goes(&voters(1), 1), Ok(()), "alone");
+        assert_eq!(try_restart(&with_witnesses, 2), Ok(()));
+        assert_eq!(try_restart(&voters(3), 9), Ok(()), "not a voter");
+        assert_eq!(try_restart(&voters(1), 1), Ok(()), "alone");
     }
 }

@@ -21,7 +21,7 @@ impl Members {
             lease_until: self.fresh_until(),
             failure_timeout: self.timing().timers.timeout(),
             forward_until: Duration::from_millis(self.forward_until_ms.load(Relaxed)),
-            routes: **self.own_ways.load(),
+            routes: **self.own_reach.load(),
             best_other: self.best_stand_in(),
             is_member_missing: group.all().iter().any(|node| !self.is_alive(*node)),
             is_majority_possible: group.voters.iter().filter(is_unknown).count() > group.voters.len() / 2,

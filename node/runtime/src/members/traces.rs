@@ -9,9 +9,9 @@ const TRACE_REQUEST_TAG: u8 = 0xd9;
 const TRACE_EVENT_TAG: u8 = 0xda;
 const TRACE_PACKETS_TAG: u8 = 0xdb;
 
-/// Encodes a request to trace the subscribers that match `who`.
-pub fn encode_trace(number: u64, who: &str) -> Vec<u8> {
-    [&[TRACE_REQUEST_TAG], &number.to_be_bytes()[..], who.as_bytes()].concat()
+/// Encodes a request to trace the subscribers that match `query`.
+pub fn encode_trace(number: u64, query: &str) -> Vec<u8> {
+    [&[TRACE_REQUEST_TAG], &number.to_be_bytes()[..], query.as_bytes()].concat()
 }
 
 /// Encodes a request to include packets in the trace `number`. Older releases ignore it.
@@ -44,9 +44,12 @@ pub fn handle_message(tracer: &Tracer, from: NodeId, octets: &[u8]) -> bool {
     let number = u64::from_be_bytes(*number);
     match *kind {
         TRACE_REQUEST_TAG => {
-            let who = std::str::from_utf8(body).ok().and_then(|who| who.parse().ok());
-            who.into_iter()
-                .for_each(|who| tracer.begin_for(from, number, who));
+            let query = std::str::from_utf8(body)
+                .ok()
+                .and_then(|query| query.parse().ok());
+            query
+                .into_iter()
+                .for_each(|query| tracer.begin_for(from, number, query));
         }
         TRACE_PACKETS_TAG => tracer.add_packets(number),
         _ => TraceEvent::decode(body)

@@ -88,13 +88,13 @@ impl TrunkReports {
             let faults = trunk.faults.into_iter().map(|(vlan, why)| (vlan as u16, why));
             (trunk.name.into(), faults.collect())
         };
-        let mut heard = self.lock();
-        heard
+        let mut received = self.lock();
+        received
             .faults
             .insert(from, TrunkFaults(report.trunks.into_iter().map(faults).collect()));
-        let room = PSEUDOWIRES_MAX.saturating_sub(heard.hosts.len());
-        let hosts = report.hosts.into_iter().take(room);
-        heard
+        let free = PSEUDOWIRES_MAX.saturating_sub(received.hosts.len());
+        let hosts = report.hosts.into_iter().take(free);
+        received
             .hosts
             .extend(hosts.map(|hosts| (hosts.pseudowire, hosts.addresses.as_chunks().0.to_vec())));
         true
@@ -111,7 +111,7 @@ impl TrunkReports {
     }
 
     fn lock(&self) -> MutexGuard<'_, ReceivedTrunkReports> {
-        self.0.lock().expect("nothing panics with the reports locked")
+        self.0.lock().expect("not poisoned")
     }
 }
 
@@ -125,15 +125,15 @@ mod tests {
         let hosts: Vec<_> = (0..5)
             .map(|wire| (format!("wire-{wire}"), vec![[2, 0, 0, 0, 0, wire]; 2_000]))
             .collect();
-        let (orders, heard, node) = (
+        let (messages, received, node) = (
             encode(&faults, hosts.clone()),
             TrunkReports::default(),
             NodeId::new(2),
         );
-        assert_eq!(orders.len(), 3);
-        assert!(orders.iter().all(|order| heard.take(node, order)));
-        assert_eq!(heard.faults(), [(node, faults)].into());
-        assert_eq!(heard.take_hosts(), hosts.into_iter().collect());
-        assert!(heard.take_hosts().is_empty() && !heard.take(node, &[TAG + 1]));
+        assert_eq!(messages.len(), 3);
+        assert!(messages.iter().all(|order| received.take(node, order)));
+        assert_eq!(received.faults(), [(node, faults)].into());
+        assert_eq!(received.take_hosts(), hosts.into_iter().collect());
+        assert!(received.take_hosts().is_empty() && !received.take(node, &[TAG + 1]));
     }
 }

@@ -34,7 +34,7 @@ pub(super) struct Acceptor {
     pub(super) events: Arc<dyn PeerEventHandler>,
     /// Handshake slots for unknown addresses and for members' addresses. They are separate so that unknown
     /// hosts cannot lock members out.
-    pub(super) room: [Arc<Semaphore>; 2],
+    pub(super) slots: [Arc<Semaphore>; 2],
 }
 
 /// A member's connection to this node.
@@ -87,7 +87,7 @@ impl Acceptor {
             .load()
             .values()
             .any(|member| member.address().ip() == ip);
-        let Ok(permit) = self.room[usize::from(is_known)].clone().try_acquire_owned() else {
+        let Ok(permit) = self.slots[usize::from(is_known)].clone().try_acquire_owned() else {
             let metrics = &self.shared.metrics;
             metrics.hit(Limit::PeerHandshakes);
             metrics.count(Counter::PeersRefusedBusy);
@@ -168,7 +168,7 @@ impl Acceptor {
             return;
         };
         let from = address.ip().to_canonical();
-        let mut inbound = member.inbound.lock().expect("never poisoned: held for a swap");
+        let mut inbound = member.inbound.lock().expect("the lock is not poisoned");
         if self.shared.member(hello.node).is_none() {
             // The member has just been removed.
             return;
@@ -183,19 +183,19 @@ impl Acceptor {
         let expected = member.address().ip().to_canonical();
         if from != expected {
             let (node, found) = (hello.node, from);
-            let refusal = ConnectionRefusal::Elsewhere {
+            let refusal = ConnectionRefusal::WrongAddress {
                 node,
                 expected,
                 found,
             };
-            member.with_details(|notes| notes.doubled = Some((Instant::now(), refusal.to_string())));
+            member.with_details(|notes| notes.duplicate = Some((Instant::now(), refusal.to_string())));
             self.shared
                 .refusals
                 .record(&self.shared.metrics, address, &refusal);
             return;
         }
         let key = match DatagramKeys::export(stream.get_ref().1) {
-            Ok(key) => self.shared.openers.add(hello.node, key),
+            Ok(key) => self.shared.inbound_keys.add(hello.node, key),
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, %address, "cannot derive the datagram key: {error}");
                 return;
@@ -216,7 +216,7 @@ impl Acceptor {
         if let Some(earlier) = inbound.replace(entry) {
             // The task is not polled again, so no frame of the old connection follows a frame of the new one.
             earlier.task.abort();
-            self.shared.openers.remove(earlier.key);
+            self.shared.inbound_keys.remove(earlier.key);
             if earlier.boot != boot {
                 let (refusals, metrics) = (&self.shared.refusals, &self.shared.metrics);
                 refusals.record_message(
@@ -230,21 +230,21 @@ impl Acceptor {
         }
         drop(inbound);
         member.with_details(|notes| {
-            notes.heard = true;
+            notes.has_inbound = true;
             notes.hello = Some(hello);
         });
         self.shared.metrics.count(Counter::PeersAccepted);
         // The member is up, so connect to it without waiting for the backoff.
-        member.heard_of.notify_one();
+        member.reconnect.notify_one();
     }
 
     fn reject_duplicate_node(&self, member: &Member, hello: &Hello, first: IpAddr, second: IpAddr) {
-        let refusal = ConnectionRefusal::Doubled {
+        let refusal = ConnectionRefusal::Duplicate {
             node: hello.node,
             first,
             second,
         };
-        member.with_details(|notes| notes.doubled = Some((Instant::now(), refusal.to_string())));
+        member.with_details(|notes| notes.duplicate = Some((Instant::now(), refusal.to_string())));
         let (refusals, metrics) = (&self.shared.refusals, &self.shared.metrics);
         refusals.record(metrics, SocketAddr::new(second, 0), &refusal);
     }
@@ -257,7 +257,7 @@ impl Acceptor {
         key: u64,
     ) {
         let node = member.config.load().id;
-        let _gone = InboundConnectionGuard {
+        let _guard = InboundConnectionGuard {
             member: &member,
             shared: &self.shared,
             key,
@@ -361,15 +361,11 @@ struct InboundConnectionGuard<'m> {
 
 impl Drop for InboundConnectionGuard<'_> {
     fn drop(&mut self) {
-        self.shared.openers.remove(self.key);
-        let mut inbound = self
-            .member
-            .inbound
-            .lock()
-            .expect("never poisoned: held for a swap");
+        self.shared.inbound_keys.remove(self.key);
+        let mut inbound = self.member.inbound.lock().expect("the lock is not poisoned");
         if inbound.as_ref().is_some_and(|inbound| inbound.key == self.key) {
             *inbound = None;
-            self.member.with_details(|notes| notes.heard = false);
+            self.member.with_details(|notes| notes.has_inbound = false);
         }
     }
 }

@@ -17,7 +17,7 @@ impl Member {
     pub(super) fn address(&self) -> SocketAddr {
         match &self.config.load().address {
             MemberAddress::At(address) => *address,
-            MemberAddress::Named { port, .. } => match &*self.found.load() {
+            MemberAddress::Named { port, .. } => match &*self.resolved.load() {
                 Some(ip) => SocketAddr::new(**ip, *port),
                 None => SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), *port),
             },
@@ -30,11 +30,11 @@ impl Member {
         match resolve(&config.address, listen, None).await {
             None => Ok(()),
             Some(Ok(ip)) => {
-                self.found.store(Some(Arc::new(ip)));
+                self.resolved.store(Some(Arc::new(ip)));
                 Ok(())
             }
-            Some(Err(_)) if self.found.load().is_some() => Ok(()),
-            Some(Err(why)) => Err(ConnectionError::Nowhere(config.address.to_string(), why)),
+            Some(Err(_)) if self.resolved.load().is_some() => Ok(()),
+            Some(Err(why)) => Err(ConnectionError::Unresolved(config.address.to_string(), why)),
         }
     }
 }
@@ -48,7 +48,7 @@ impl TransportState {
             let config = member.config.load_full();
             // If the name does not resolve to `from`, the connection is rejected later.
             if let Some(Ok(ip)) = resolve(&config.address, self.listen, Some(from)).await {
-                member.found.store(Some(Arc::new(ip)));
+                member.resolved.store(Some(Arc::new(ip)));
             }
         }
     }

@@ -38,10 +38,10 @@ pub fn expiry_warning(cluster: &ClusterConfig, node: NodeId) -> Option<String> {
     let after =
         |days: u32| UnixTime::since_unix_epoch(std::time::Duration::from_secs(now().as_secs()) + day * days);
     let ended = |days: &u32| {
-        let judged = credentials
+        let verified = credentials
             .trust
             .verify(own, between, after(*days), TlsRole::Dialler);
-        judged.is_err()
+        verified.is_err()
     };
     // The certificate is valid now. If it is still valid in a month, the days in between need no check.
     let days = Some(EXPIRY_WARNING_DAYS)

@@ -89,7 +89,7 @@ impl DatagramKeys {
         let octets = [0_u8; KEY_OCTETS + KEY_ID_OCTETS];
         let octets = Zeroizing::new(stream.export_keying_material(octets, LABEL, None)?);
         let (key, id) = octets.split_at(KEY_OCTETS);
-        let key = UnboundKey::new(&AES_256_GCM, key).expect("it has the length that the cipher asks for");
+        let key = UnboundKey::new(&AES_256_GCM, key).expect("the key has the cipher's key length");
         let id = u64::from_be_bytes(id.try_into().expect("8 octets are left"));
         let packets = stream.export_keying_material([0; wire::KEY_BYTES], PACKETS_LABEL, None)?;
         Ok(Self {
@@ -200,9 +200,7 @@ impl InboundKeys {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Decryptor>> {
-        self.openers
-            .lock()
-            .expect("never poisoned: nothing panics while it is held")
+        self.openers.lock().expect("the lock is not poisoned")
     }
 }
 

@@ -65,7 +65,7 @@ impl Dialler {
     async fn dial(&self) {
         let member = &*self.member;
         // Whether `on_down` has already reported that the connection is refused.
-        let mut told = false;
+        let mut reported = false;
         let mut wait = RECONNECT_BACKOFF.0;
         let mut is_lost = true;
         loop {
@@ -84,11 +84,11 @@ impl Dialler {
                 Err(ended) => Ok(Err(ended)),
             };
             let began = Instant::now();
-            match attempt.unwrap_or(Err(ConnectionError::Silent)) {
+            match attempt.unwrap_or(Err(ConnectionError::TimedOut)) {
                 Ok((stream, hello, sealer, shown)) => {
                     let ended = self.run_connection(address, stream, hello, (sealer, shown)).await;
                     self.handle_connection_lost(address, &ended);
-                    told = false;
+                    reported = false;
                     if began.elapsed() >= RECONNECT_BACKOFF.1 {
                         wait = RECONNECT_BACKOFF.0;
                         is_lost = false;
@@ -99,8 +99,8 @@ impl Dialler {
                 }
                 Err(ended) => {
                     self.handle_connect_failed(address, &ended);
-                    if matches!(ended, ConnectionError::Nobody) && !told {
-                        told = true;
+                    if matches!(ended, ConnectionError::NotListening) && !reported {
+                        reported = true;
                         self.events.on_down(self.node, true);
                     }
                 }
@@ -109,7 +109,7 @@ impl Dialler {
             let jitter = rand::rng().random_range(0.8..1.2);
             tokio::select! {
                 () = tokio::time::sleep(wait.mul_f64(jitter)) => wait = (wait * 2).min(RECONNECT_BACKOFF.1),
-                () = member.heard_of.notified() => wait = RECONNECT_BACKOFF.0,
+                () = member.reconnect.notified() => wait = RECONNECT_BACKOFF.0,
             }
         }
     }
@@ -151,8 +151,8 @@ impl Dialler {
         stream::write_hello(&mut tls, &self.shared.hello.load_full()).await?;
         let hello = match stream::read_hello(&mut tls, &certified).await {
             // A peer that accepts the connection sends its Hello first.
-            Err(ConnectionError::Closed) => Err(ConnectionError::RefusedUs),
-            heard => heard,
+            Err(ConnectionError::Closed) => Err(ConnectionError::RefusedByPeer),
+            result => result,
         }?;
         self.shared.check_generation(&hello, &*self.events)?;
         Ok((tls, hello, Encryptor::new(sealer), shown))
@@ -222,12 +222,12 @@ impl Dialler {
         metrics.count(Counter::PeersDialFailed);
         // Log only when the reason changes.
         let text = ended.to_string();
-        let is_news = self.member.with_details(|notes| {
-            let is_news = notes.last_error.as_ref() != Some(&text);
+        let changed = self.member.with_details(|notes| {
+            let changed = notes.last_error.as_ref() != Some(&text);
             notes.last_error = Some(text);
-            is_news
+            changed
         });
-        if is_news {
+        if changed {
             tracing::warn!(target: LOG_TARGET, node = node.get(), %address, "cannot reach a member: {ended}");
         }
     }

@@ -65,7 +65,7 @@ pub(super) struct TransportState {
     pub(super) members: ArcSwap<BTreeMap<NodeId, Arc<Member>>>,
     /// Passes new members to the peers thread, which connects to them. It is locked while the member list
     /// changes.
-    newcomers: Mutex<UnboundedSender<Arc<Member>>>,
+    new_members: Mutex<UnboundedSender<Arc<Member>>>,
     /// This node's identity.
     pub(super) own: CertificateIdentity,
     /// This node's certificate and trusted CAs. A reload replaces them for new connections.
@@ -80,7 +80,7 @@ pub(super) struct TransportState {
     /// This node's `[[member]]` address, if that is a DNS name.
     pub(super) own_name: ArcSwapOption<MemberAddress>,
     pub(super) revoked: Arc<RevocationList>,
-    pub(super) openers: InboundKeys,
+    pub(super) inbound_keys: InboundKeys,
     pub(super) refusals: RefusalLog,
     pub(super) metrics: Arc<Metrics>,
 }
@@ -91,26 +91,26 @@ pub(super) struct Member {
     /// The member's configuration. A changed address applies only to new connections.
     pub(super) config: ArcSwap<MemberConfig>,
     /// The last resolved address of a member with a DNS name.
-    pub(super) found: ArcSwapOption<IpAddr>,
+    pub(super) resolved: ArcSwapOption<IpAddr>,
     /// The outbound connection, while it is established.
     pub(super) connection: ArcSwapOption<MemberConnection>,
     /// The inbound connection, while it is established.
     pub(super) inbound: Mutex<Option<InboundConnection>>,
     /// Ends the reconnect backoff early, for example when the member has connected to this node.
-    pub(super) heard_of: Notify,
+    pub(super) reconnect: Notify,
     /// Stops the outbound connection's task when the member is removed.
     pub(super) hang_up: Notify,
-    notes: Mutex<MemberStatusDetails>,
+    details: Mutex<MemberStatusDetails>,
 }
 
 /// Details about a member for status output.
 #[derive(Debug, Default)]
 pub(super) struct MemberStatusDetails {
     pub(super) hello: Option<Hello>,
-    pub(super) heard: bool,
+    pub(super) has_inbound: bool,
     pub(super) last_error: Option<String>,
     /// When and why another process with this member's ID was last rejected.
-    pub(super) doubled: Option<(Instant, String)>,
+    pub(super) duplicate: Option<(Instant, String)>,
 }
 
 /// The sending side of an established connection to a member.
@@ -158,10 +158,10 @@ impl PeerTransport {
         metrics.set_limit(Limit::PeerQueue, QUEUE_OCTETS_MAX as u64);
         metrics.set_limit(Limit::PeerPassed, ANCHORED_QUEUE_BYTES_MAX as u64);
         metrics.set_limit(Limit::PeerHandshakes, HANDSHAKES_MAX as u64);
-        let (newcomers, to_dial) = unbounded_channel();
+        let (new_members, to_dial) = unbounded_channel();
         let shared = Arc::new(TransportState {
             members: ArcSwap::default(),
-            newcomers: Mutex::new(newcomers),
+            new_members: Mutex::new(new_members),
             own: CertificateIdentity {
                 cluster_id: config.cluster.id.clone(),
                 node: config.node,
@@ -173,7 +173,7 @@ impl PeerTransport {
             own_address: ArcSwapOption::empty(),
             own_name: ArcSwapOption::empty(),
             revoked: Arc::new(revoked),
-            openers: InboundKeys::default(),
+            inbound_keys: InboundKeys::default(),
             refusals: RefusalLog::default(),
             metrics,
         });
@@ -273,7 +273,7 @@ impl PeersHandle {
 
     /// The member whose packet threads use the key with this ID, and the key.
     pub fn packet_source(&self, key: u64) -> Option<(NodeId, Arc<wire::Key>)> {
-        self.shared.openers.packet_source(key)
+        self.shared.inbound_keys.packet_source(key)
     }
 
     /// Confirms to a member that the datagrams of one of its packet threads arrive.
@@ -381,11 +381,7 @@ impl PeersHandle {
 
     /// Ends all connections and waits for the thread. Not to be called by [`PeerEventHandler`].
     pub fn stop(&self) {
-        let running = self
-            .running
-            .lock()
-            .expect("never poisoned: held for a take")
-            .take();
+        let running = self.running.lock().expect("the lock is not poisoned").take();
         if let Some(PeersThread { stop, thread }) = running {
             drop(stop);
             // A panic there has been reported by the thread itself.
@@ -440,21 +436,21 @@ impl TransportState {
     fn revalidate_connections(&self) {
         let credentials = self.credentials.load();
         let now = UnixTime::now();
-        let judge = |PeerCertificateChain(shown): &PeerCertificateChain, role| {
-            let (own, between) = shown.split_first().expect("who shows none is not let in");
+        let verify = |PeerCertificateChain(shown): &PeerCertificateChain, role| {
+            let (own, between) = shown.split_first().expect("TLS requires a peer certificate");
             let identity = credentials.trust.verify(own, between, now, role)?;
             self.revoked.check(own, identity.node)
         };
         for member in self.members.load().values() {
             if let Some(connection) = member.connection.load_full()
-                && let Err(refusal) = judge(&connection.shown, TlsRole::Acceptor)
+                && let Err(refusal) = verify(&connection.shown, TlsRole::Acceptor)
             {
                 let _ = connection.refusal.set(refusal);
                 connection.cut.notify_one();
             }
-            let inbound = member.inbound.lock().expect("never poisoned: held for a swap");
+            let inbound = member.inbound.lock().expect("the lock is not poisoned");
             if let Some(inbound) = inbound.as_ref()
-                && let Err(refusal) = judge(inbound.peer_certificate(), TlsRole::Dialler)
+                && let Err(refusal) = verify(inbound.peer_certificate(), TlsRole::Dialler)
             {
                 self.refusals.record(&self.metrics, member.address(), &refusal);
                 inbound.close();
@@ -476,7 +472,7 @@ impl TransportState {
     }
 
     fn set_members(&self, configured: &[MemberConfig]) {
-        let newcomers = self.newcomers.lock().expect("nothing panics with it locked");
+        let new_members = self.new_members.lock().expect("the lock is not poisoned");
         let earlier = self.members.load_full();
         let own = configured.iter().find(|member| member.id == self.own.node);
         let (address, name) = match own.map(|own| &own.address) {
@@ -497,15 +493,15 @@ impl TransportState {
             .collect();
         // Store the list first, so that a removed member cannot reconnect.
         self.members.store(Arc::new(members.clone()));
-        for (_, gone) in earlier.iter().filter(|(node, _)| !members.contains_key(node)) {
-            gone.disconnect();
+        for (_, removed) in earlier.iter().filter(|(node, _)| !members.contains_key(node)) {
+            removed.disconnect();
         }
         for (_, member) in members
             .into_iter()
             .filter(|(node, _)| !earlier.contains_key(node))
         {
             // This fails only while the peers thread is stopping.
-            let _ = newcomers.send(member);
+            let _ = new_members.send(member);
         }
     }
 
@@ -534,12 +530,12 @@ impl Member {
     fn new(config: MemberConfig) -> Self {
         Self {
             config: ArcSwap::from_pointee(config),
-            found: ArcSwapOption::empty(),
+            resolved: ArcSwapOption::empty(),
             connection: ArcSwapOption::empty(),
             inbound: Mutex::default(),
-            heard_of: Notify::new(),
+            reconnect: Notify::new(),
             hang_up: Notify::new(),
-            notes: Mutex::default(),
+            details: Mutex::default(),
         }
     }
 
@@ -547,18 +543,18 @@ impl Member {
         let earlier = self.config.load_full();
         if *earlier != *config {
             if earlier.address != config.address {
-                self.found.store(None);
+                self.resolved.store(None);
             }
             self.config.store(Arc::new(config.clone()));
             // Retry an unreachable member at its new address at once.
-            self.heard_of.notify_one();
+            self.reconnect.notify_one();
         }
     }
 
     /// Closes the connections in both directions.
     fn disconnect(&self) {
         self.hang_up.notify_one();
-        let inbound = self.inbound.lock().expect("never poisoned: held for a swap");
+        let inbound = self.inbound.lock().expect("the lock is not poisoned");
         if let Some(inbound) = inbound.as_ref() {
             inbound.close();
         }
@@ -566,17 +562,17 @@ impl Member {
 
     /// Runs `change` on the locked status details.
     pub(super) fn with_details<T>(&self, change: impl FnOnce(&mut MemberStatusDetails) -> T) -> T {
-        change(&mut self.notes.lock().expect("never poisoned: held for assignments"))
+        change(&mut self.details.lock().expect("the lock is not poisoned"))
     }
 
     fn status(&self) -> PeerStatus {
         let connection = self.connection.load();
-        let notes = self.notes.lock().expect("never poisoned: held for assignments");
+        let notes = self.details.lock().expect("the lock is not poisoned");
         PeerStatus {
             member: MemberConfig::clone(&self.config.load()),
             hello: notes.hello.clone(),
             connected: connection.as_ref().map(|connection| connection.since.elapsed()),
-            heard: notes.heard,
+            heard: notes.has_inbound,
             certificate: connection
                 .as_ref()
                 .map(|connection| Fingerprint::of(&connection.shown.0[0])),
@@ -585,7 +581,7 @@ impl Member {
             }),
             last_error: notes.last_error.clone(),
             doubled: notes
-                .doubled
+                .duplicate
                 .as_ref()
                 .filter(|(at, _)| at.elapsed() < DUPLICATE_WARNING_LIFETIME)
                 .map(|(_, text)| text.clone()),

@@ -29,19 +29,19 @@ pub(super) enum ConnectionRefusal {
         "the peer is node {0}, which has no [[member]] section on this node; add it to the configuration of \
          all members, or stop it"
     )]
-    Stranger(NodeId),
+    UnknownNode(NodeId),
     /// The certificate names this node.
     #[error(
         "the peer claims to be node {0}, which is this node's ID; each node needs its own certificate and \
          must run only once"
     )]
-    Ourselves(NodeId),
+    OwnId(NodeId),
     /// The certificate names a node that is already connected from another address.
     #[error(
         "two processes run as node {node}, at {first} and at {second}, and the second is refused; stop one \
          of them, or give each its own [node] id and certificate"
     )]
-    Doubled {
+    Duplicate {
         node: NodeId,
         first: IpAddr,
         second: IpAddr,
@@ -58,7 +58,7 @@ pub(super) enum ConnectionRefusal {
          {expected}; correct the [[member]] address, or set [cluster] listen on node {node} to that address. \
          If the peer is not one of your hosts, its key was stolen: see \"holdfast cluster revoke\""
     )]
-    Elsewhere {
+    WrongAddress {
         node: NodeId,
         expected: IpAddr,
         found: IpAddr,
@@ -91,11 +91,11 @@ impl ConnectionRefusal {
         match self {
             Self::Certificate(_) | Self::Revoked(_) => Counter::PeersRefusedCertificate,
             Self::Cluster { .. } => Counter::PeersRefusedCluster,
-            Self::Stranger(_)
-            | Self::Ourselves(_)
+            Self::UnknownNode(_)
+            | Self::OwnId(_)
             | Self::OtherNode { .. }
-            | Self::Doubled { .. }
-            | Self::Elsewhere { .. } => Counter::PeersRefusedNode,
+            | Self::Duplicate { .. }
+            | Self::WrongAddress { .. } => Counter::PeersRefusedNode,
             Self::Generation { .. } => Counter::PeersRefusedCluster,
             Self::Protocol(_) => Counter::PeersRefusedProtocol,
         }
@@ -130,7 +130,7 @@ impl RefusalLog {
     /// Returns the number of suppressed messages if a message may be logged now, and otherwise `None`.
     fn check_rate_limit(&self, counter: Counter) -> Option<u64> {
         let now = Instant::now();
-        let mut kinds = self.kinds.lock().expect("never poisoned: held for arithmetic");
+        let mut kinds = self.kinds.lock().expect("the lock is not poisoned");
         match kinds.iter_mut().find(|(kind, ..)| *kind == counter) {
             None => {
                 kinds.push((counter, now, 0));

@@ -145,7 +145,7 @@ impl RevocationList {
 
     /// Adds entries, writes the list to disk, and returns the entries that were new.
     pub(super) fn add(&self, more: &[Revocation]) -> io::Result<Vec<Revocation>> {
-        let file = self.file.lock().expect("nothing panics with it locked");
+        let file = self.file.lock().expect("the lock is not poisoned");
         let mut all = BTreeMap::clone(&self.all.load());
         let is_new = |revocation: &&Revocation| !all.contains_key(&revocation.certificate);
         let new: Vec<Revocation> = more.iter().filter(is_new).copied().collect();
@@ -216,7 +216,7 @@ pub(super) fn decode(octets: &[u8]) -> Option<Vec<Revocation>> {
     };
     let number = |octets: &[u8]| u64::from_be_bytes(octets.try_into().expect("eight octets"));
     let read = |octets: &[u8; REVOCATION_OCTETS]| Revocation {
-        certificate: Fingerprint(*octets.first_chunk().expect("it has more")),
+        certificate: Fingerprint(*octets.first_chunk().expect("the record has a fingerprint")),
         node: NodeId::new(number(&octets[32..40])),
         since: number(&octets[40..]),
     };
@@ -237,9 +237,9 @@ mod tests {
 
     #[test]
     fn list_round_trips_through_the_file_and_the_wire_format() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("revoked");
-        let revoked = RevocationList::open(file.clone()).expect("there is none yet");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("revoked");
+        let revoked = RevocationList::open(file.clone()).expect("a missing file is valid");
         let some = [revocation(7), revocation(1)];
         assert_eq!(revoked.add(&some).expect("written"), some);
         assert_eq!(revoked.add(&some).expect("nothing to do"), []);
@@ -247,7 +247,7 @@ mod tests {
         assert_eq!(RevocationList::open(file.clone()).expect("read").all(), all);
         assert_eq!(decode(&encode(&all)).as_ref(), Some(&all));
         assert_eq!(decode(&encode(&all)[..60]), None);
-        assert_eq!(decode(&[0xd4]), None, "another order");
+        assert_eq!(decode(&[0xd4]), None, "a different command");
         all.reverse();
         assert_eq!(all, some);
         std::fs::write(&file, "whatever\n").expect("written");

@@ -27,22 +27,22 @@ pub(super) enum ConnectionError {
     #[error(
         "connection refused; check that the member is running and that its [[member]] address is correct"
     )]
-    Nobody,
+    NotListening,
     /// The member's DNS name does not resolve.
     #[error("cannot resolve the [[member]] host name {0}: {1}")]
-    Nowhere(String, String),
+    Unresolved(String, String),
     /// The network failed, or the peer's process exited.
     #[error("{0}")]
     Io(io::Error),
     /// The peer rejected this node's certificate.
     #[error("the peer refused this node; see the peer's log for the reason")]
-    RefusedUs,
+    RefusedByPeer,
     /// The connection timed out.
     #[error(
         "the peer does not answer; check that it is running, that its [[member]] address is correct and that \
          firewalls allow TCP and UDP"
     )]
-    Silent,
+    TimedOut,
     /// The peer closed the connection cleanly.
     #[error("the peer closed the connection")]
     Closed,
@@ -57,12 +57,12 @@ impl From<io::Error> for ConnectionError {
             return Self::Refused(refusal);
         }
         if tls::is_rejection_by_peer(&error) {
-            return Self::RefusedUs;
+            return Self::RefusedByPeer;
         }
         match error.kind() {
-            io::ErrorKind::ConnectionRefused => Self::Nobody,
+            io::ErrorKind::ConnectionRefused => Self::NotListening,
             io::ErrorKind::UnexpectedEof => Self::Closed,
-            io::ErrorKind::TimedOut => Self::Silent,
+            io::ErrorKind::TimedOut => Self::TimedOut,
             _ => Self::Io(error),
         }
     }
@@ -104,7 +104,7 @@ pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Decode
         let missing = (length - octets.len()).min(READ_CHUNK_BYTES) as u64;
         let mut part = (&mut *stream).take(missing);
         let read = timeout(READ_TIMEOUT, part.read_buf(&mut octets)).await;
-        if read.map_err(|_| ConnectionError::Silent)?? == 0 {
+        if read.map_err(|_| ConnectionError::TimedOut)?? == 0 {
             return Err(ConnectionError::Closed);
         }
     }
@@ -116,7 +116,7 @@ async fn read_exact_with_timeout(
     octets: &mut [u8],
 ) -> Result<(), ConnectionError> {
     let read = timeout(READ_TIMEOUT, stream.read_exact(octets)).await;
-    read.map_err(|_| ConnectionError::Silent)??;
+    read.map_err(|_| ConnectionError::TimedOut)??;
     Ok(())
 }
 

@@ -50,7 +50,7 @@ pub(super) fn start(
     let acceptor = Arc::new(Acceptor {
         shared: shared.clone(),
         events: events.clone(),
-        room: Acceptor::handshake_slots(),
+        slots: Acceptor::handshake_slots(),
     });
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -133,7 +133,7 @@ async fn receive(
             // This node's packet threads do not run yet, and the sender falls back to the TLS connection.
             continue;
         }
-        match shared.openers.decrypt(&buffer[..length]) {
+        match shared.inbound_keys.decrypt(&buffer[..length]) {
             Ok((node, octets)) => {
                 shared.metrics.count(Counter::PeersDatagramsReceived);
                 events.on_datagram(node, octets);

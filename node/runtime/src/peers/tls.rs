@@ -198,10 +198,10 @@ impl ExpectedPeer {
             });
         }
         if found.node == self.own.node {
-            return Err(ConnectionRefusal::Ourselves(found.node));
+            return Err(ConnectionRefusal::OwnId(found.node));
         }
         if !self.members.contains(&found.node) {
-            return Err(ConnectionRefusal::Stranger(found.node));
+            return Err(ConnectionRefusal::UnknownNode(found.node));
         }
         match self.dialled {
             Some(wanted) if wanted != found.node => Err(ConnectionRefusal::OtherNode {

@@ -35,18 +35,18 @@ impl ServerCertVerifier for ServerNameVerifier {
         &self,
         certificate: &CertificateDer<'_>,
         between: &[CertificateDer<'_>],
-        asked_for: &ServerName<'_>,
+        server_name: &ServerName<'_>,
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let judged = self
+        let verified = self
             .usual
-            .verify_server_cert(certificate, between, asked_for, ocsp, now);
+            .verify_server_cert(certificate, between, server_name, ocsp, now);
         // The name is checked last, so this error means that all other checks have passed.
         let Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. })) =
-            &judged
+            &verified
         else {
-            return judged;
+            return verified;
         };
         let common_name = common_name(certificate);
         if presented.is_empty() && common_name.as_deref() == Some(&self.name) {

@@ -34,22 +34,22 @@ fn settings(address: std::net::SocketAddr, transport: Transport) -> Settings {
     }
 }
 
-fn send_request(radius: &RadiusHandle, token: u64, patience: Duration) -> Receiver<RadiusOutcome> {
+fn send_request(radius: &RadiusHandle, token: u64, timeout: Duration) -> Receiver<RadiusOutcome> {
     let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
     packet.u32(40, 1).text(44, "session");
     let (sender, receiver) = channel();
-    let ask = RadiusRequest {
+    let request = RadiusRequest {
         token,
         groups: vec!["main".into()],
         purpose: AuthOrAccounting::Accounting,
         content: RequestContent::accounting(packet),
-        patience,
+        patience: timeout,
         wanted: None,
         lac: None,
     };
     radius.ask(
-        ask,
-        Box::new(move |answer| sender.send(answer).expect("the test waits")),
+        request,
+        Box::new(move |answer| sender.send(answer).expect("the receiver exists")),
     );
     receiver
 }
@@ -91,8 +91,8 @@ fn a_lost_request_is_sent_again_and_answered() {
     let (length, from) = server.recv_from(&mut buffer).expect("again");
     assert_eq!(buffer[..length], lost);
     // A reply from another source port is ignored.
-    let stranger = UdpSocket::bind("127.0.0.1:0").expect("a socket");
-    stranger.send_to(&response(&lost), from).expect("sent");
+    let other_host = UdpSocket::bind("127.0.0.1:0").expect("a socket");
+    other_host.send_to(&response(&lost), from).expect("sent");
     server.send_to(&response(&lost), from).expect("sent");
     let Ok(RadiusOutcome::Reply { group, octets, .. }) = answer.recv_timeout(LONG_TIMEOUT) else {
         panic!("no reply")
@@ -112,28 +112,28 @@ fn request_fails_if_server_is_unresponsive_or_not_configured() {
     let metrics = Arc::new(Metrics::default());
     let radius = RadiusHandle::start(settings(address, Transport::Udp), metrics.clone()).expect("started");
     let answer = send_request(&radius, 1, Duration::from_millis(500));
-    let heard = answer.recv_timeout(LONG_TIMEOUT);
+    let outcome = answer.recv_timeout(LONG_TIMEOUT);
     assert!(
-        matches!(heard, Ok(RadiusOutcome::None(RadiusFailure::Silence))),
-        "{heard:?}"
+        matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::Silence))),
+        "{outcome:?}"
     );
     assert_eq!(metrics.get(Counter::RadiusUnanswered), 1);
     radius.configure(Settings::default());
-    let heard = send_request(&radius, 2, LONG_TIMEOUT).recv_timeout(LONG_TIMEOUT);
+    let outcome = send_request(&radius, 2, LONG_TIMEOUT).recv_timeout(LONG_TIMEOUT);
     assert!(
-        matches!(heard, Ok(RadiusOutcome::None(RadiusFailure::NotAsked(_)))),
-        "{heard:?}"
+        matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::NotAsked(_)))),
+        "{outcome:?}"
     );
 }
 
 /// Starts a TLS server that answers one request per connection and then closes it.
-fn tls_server(folder: &std::path::Path) -> (std::net::SocketAddr, TlsSettings) {
+fn tls_server(dir: &std::path::Path) -> (std::net::SocketAddr, TlsSettings) {
     use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
     let mut params = CertificateParams::new(Vec::new()).expect("parameters");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("a CA");
     let write = |name: &str, text: &str| {
-        let path = folder.join(name);
+        let path = dir.join(name);
         std::fs::write(&path, text).expect("written");
         path
     };
@@ -190,32 +190,32 @@ fn tls_server(folder: &std::path::Path) -> (std::net::SocketAddr, TlsSettings) {
 
 #[test]
 fn tls_client_reconnects_after_the_server_closes() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let (address, files) = tls_server(folder.path());
+    let dir = tempfile::tempdir().expect("a folder");
+    let (address, files) = tls_server(dir.path());
     let radius =
         RadiusHandle::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
     for token in 1..=3 {
-        let heard = send_request(&radius, token, LONG_TIMEOUT).recv_timeout(LONG_TIMEOUT);
+        let outcome = send_request(&radius, token, LONG_TIMEOUT).recv_timeout(LONG_TIMEOUT);
         assert!(
-            matches!(heard, Ok(RadiusOutcome::Reply { .. })),
-            "{token}: {heard:?}"
+            matches!(outcome, Ok(RadiusOutcome::Reply { .. })),
+            "{token}: {outcome:?}"
         );
     }
 }
 
 #[test]
 fn tls_request_fails_if_the_certificate_name_does_not_match() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let (address, files) = tls_server(folder.path());
+    let dir = tempfile::tempdir().expect("a folder");
+    let (address, files) = tls_server(dir.path());
     let files = TlsSettings {
         server_name: Some("other.example".to_owned()),
         ..files
     };
     let radius =
         RadiusHandle::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
-    let heard = send_request(&radius, 1, Duration::from_secs(2)).recv_timeout(LONG_TIMEOUT);
+    let outcome = send_request(&radius, 1, Duration::from_secs(2)).recv_timeout(LONG_TIMEOUT);
     assert!(
-        matches!(heard, Ok(RadiusOutcome::None(RadiusFailure::Silence))),
-        "{heard:?}"
+        matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::Silence))),
+        "{outcome:?}"
     );
 }

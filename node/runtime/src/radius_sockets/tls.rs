@@ -119,7 +119,7 @@ async fn connect(
 async fn exchange(
     stream: TlsStream<TcpStream>,
     packets: &mut mpsc::Receiver<Arc<[u8]>>,
-    place: (EndpointId, u16),
+    key: (EndpointId, u16),
     arrivals: &mpsc::Sender<SocketEvent>,
 ) -> io::Result<()> {
     let (mut reader, mut writer) = tokio::io::split(stream);
@@ -132,7 +132,7 @@ async fn exchange(
     };
     let read = async {
         while let Some(octets) = read_packet(&mut reader).await? {
-            let (endpoint, socket) = place;
+            let (endpoint, socket) = key;
             let reply = SocketEvent::Reply {
                 endpoint,
                 socket,

@@ -21,12 +21,12 @@ pub struct AccountingSchedule {
     /// The default interim interval in seconds, or 0 for none.
     interval_s: AtomicU32,
     closed_before: AtomicU64,
-    followed_before: AtomicU64,
+    processed_before: AtomicU64,
     /// The sequence number of the last Stop record of each recently ended session.
     stops: Mutex<HashMap<SessionIds, u64>>,
     /// The records that were dropped undelivered since the last [`Self::take_lost`].
     lost: Mutex<Vec<u64>>,
-    news: Notify,
+    changed: Notify,
     /// The actual end times of sessions that were cleared during an outage.
     pub stop_times: Arc<AccountingStopTimes>,
 }
@@ -48,8 +48,8 @@ impl AccountingSchedule {
             Effect::SessionRemoved { tunnel, session, .. } => self.interims().remove((*tunnel, *session)),
             Effect::AccountingOwed { sequence } => {
                 self.record_stop(table, *sequence);
-                self.followed_before.store(sequence + 1, Relaxed);
-                self.news.notify_one();
+                self.processed_before.store(sequence + 1, Relaxed);
+                self.changed.notify_one();
             }
             Effect::AccountingLost { sequence } => self.lost().push(*sequence),
             Effect::TableReplaced => self.rebuild(table),
@@ -62,13 +62,15 @@ impl AccountingSchedule {
     }
 
     fn record_stop(&self, table: &Table, sequence: u64) {
-        let owed = table.owed(sequence);
-        let Some(owed) = owed.filter(|owed| owed.kind == AccountingKind::Stop) else {
+        let record = table.owed(sequence);
+        let Some(record) = record.filter(|record| record.kind == AccountingKind::Stop) else {
             return;
         };
-        let Some(session) = owed.session.id() else { return };
+        let Some(session) = record.session.id() else {
+            return;
+        };
         let mut stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
-        stops.insert((owed.tunnel, session), sequence);
+        stops.insert((record.tunnel, session), sequence);
         if stops.len() as u64 > 2 * RECENT_STOPS {
             stops.retain(|_, number| *number + RECENT_STOPS > sequence);
         }
@@ -88,7 +90,7 @@ impl AccountingSchedule {
 
     /// Derives the schedule from the table.
     pub fn rebuild(&self, table: &Table) {
-        self.followed_before.store(table.next_owed(), Relaxed);
+        self.processed_before.store(table.next_owed(), Relaxed);
         let mut interims = self.interims();
         let before = std::mem::take(&mut *interims);
         interims.set_default(self.interval_s.load(Relaxed));
@@ -111,7 +113,7 @@ impl AccountingSchedule {
     /// Returns the sequence number below which this node has processed the effects of all records. The table
     /// may already have later records, because the effects of a large entry take several rounds.
     pub fn processed_before(&self) -> u64 {
-        self.followed_before.load(Relaxed)
+        self.processed_before.load(Relaxed)
     }
 
     /// See [`InterimScheduler::note_reported`].
@@ -136,7 +138,7 @@ impl AccountingSchedule {
 
     /// Waits until a new accounting record has become pending since the last call.
     pub async fn news(&self) {
-        self.news.notified().await;
+        self.changed.notified().await;
     }
 
     /// Returns a record sequence number. For sessions whose Stop is below it, this node's current traffic

@@ -121,9 +121,6 @@ impl HistoryQueue {
 
     /// Takes the queue's receiver. Later calls return `None`.
     pub fn take(&self) -> Option<mpsc::Receiver<HistoryEvent>> {
-        self.receiver
-            .lock()
-            .expect("nothing panics with it locked")
-            .take()
+        self.receiver.lock().expect("the lock is not poisoned").take()
     }
 }

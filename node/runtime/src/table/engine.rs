@@ -207,9 +207,9 @@ impl TableEngine {
     /// Lets the packet threads attach Ethernet pseudowires to their interfaces, once the nodes that owned
     /// them before have detached.
     pub fn attach_circuits(&mut self, now: Duration, cluster: Option<&dyn ClusterView>) {
-        let patience = cluster.map_or(Duration::ZERO, |cluster| cluster.timers().former_owner());
+        let timeout = cluster.map_or(Duration::ZERO, |cluster| cluster.timers().former_owner());
         let has_applied = |node, index| cluster.is_some_and(|cluster| cluster.has_applied(node, index));
-        self.forwarding.attach_circuits(now, patience, has_applied);
+        self.forwarding.attach_circuits(now, timeout, has_applied);
     }
 
     /// For the failure detector: the nodes for which an `Assign`, which moves their tunnel groups to other
@@ -262,7 +262,7 @@ impl TableEngine {
     /// applied. Until then, the log may still bring sequence numbers that an earlier process of this node has
     /// reserved and used.
     fn start_sequencing(&mut self) {
-        if self.numbers || !self.published.bearing.load(Relaxed) {
+        if self.numbers || !self.published.restores_enabled.load(Relaxed) {
             return;
         }
         self.numbers = true;
@@ -325,8 +325,8 @@ impl TableEngine {
             .store(self.replica.table().generation() != 0, Relaxed);
         self.published.set_time(self.replica.table());
         let sizes = self.replica.log_sizes();
-        self.published.log_octets.store(sizes.log, Relaxed);
-        self.published.snapshot_octets.store(sizes.snapshot, Relaxed);
+        self.published.log_bytes.store(sizes.log, Relaxed);
+        self.published.snapshot_bytes.store(sizes.snapshot, Relaxed);
         if self.handed_out == self.replica.table().applied() {
             self.published
                 .caught_up
@@ -354,7 +354,7 @@ impl TableEngine {
         self.forwarding.check_and_apply(now, effect, self.replica.table());
         // Start the actor here, and not on the proposal's result, which never arrives if the commit outlasts
         // the replica's timeout.
-        if let Some(tunnel) = created.filter(|_| self.published.bearing.load(Relaxed)) {
+        if let Some(tunnel) = created.filter(|_| self.published.restores_enabled.load(Relaxed)) {
             self.restore_tunnel(tunnel);
         }
         self.drop_stale_tunnels();
@@ -427,12 +427,12 @@ impl TableEngine {
             .filter(|_| row.ppp.is_some())
         {
             let facts = self.forwarding.directory().session(*tunnel, *session);
-            let heard = facts.and_then(|facts| facts.shared.last_received());
+            let last_rx = facts.and_then(|facts| facts.shared.last_received());
             let reported_ms = published.accounting.reported_ms((*tunnel, *session));
             published
                 .accounting
                 .stop_times
-                .record_removal(&row.acct_session_id, audit, reported_ms, heard);
+                .record_removal(&row.acct_session_id, audit, reported_ms, last_rx);
         }
     }
 
@@ -465,7 +465,7 @@ impl TableEngine {
         let is_epoch_used = self.published.own_epoch(group) == Some(epoch) && !is_planted(Bug::LifeReused);
         self.published.set_owner(group, owner, epoch);
         self.forwarding.set_anchor(group, ours && self.numbers);
-        if !self.published.bearing.load(Relaxed) {
+        if !self.published.restores_enabled.load(Relaxed) {
             return;
         }
         if is_new {

@@ -81,16 +81,16 @@ pub struct AddressPools {
 /// owns it.
 #[derive(Debug)]
 pub struct ForwardingUpdater {
-    packets: Box<dyn DataplaneControl>,
+    dataplane: Box<dyn DataplaneControl>,
     directory: Arc<TunnelSessionIndex>,
     admission: Arc<Mutex<TunnelAdmission>>,
-    stocks: AddressPools,
+    pools: AddressPools,
     config: Arc<ArcSwap<Config>>,
-    ledger: Option<(Arc<SharedMemoryCounters>, Arc<Metrics>)>,
+    counters: Option<(Arc<SharedMemoryCounters>, Arc<Metrics>)>,
     /// The kernel routes and the BGP announcements.
-    reach: RouteSync,
+    routes: RouteSync,
     combinations: FilterCombinations,
-    name_servers: DnsServerLists,
+    dns_servers: DnsServerLists,
     /// The table's applied log index at the last update.
     applied: u64,
     /// The time of the last update, since boot.
@@ -98,10 +98,10 @@ pub struct ForwardingUpdater {
     /// Tunnels that have just been established.
     established: Vec<TunnelId>,
     /// The tunnel groups for whose sessions this node assigns data sequence numbers.
-    numbered: [bool; 256],
+    sequenced_groups: [bool; 256],
     /// The sessions whose data messages carry sequence numbers, whichever node owns them.
     sequenced: BTreeMap<SessionIds, Arc<SharedSessionState>>,
-    holders: TrunkOwnership,
+    trunk_owners: TrunkOwnership,
     /// See [`Self::take_undecodable`].
     undecodable: u64,
 }
@@ -109,31 +109,31 @@ pub struct ForwardingUpdater {
 impl ForwardingUpdater {
     /// Creates an empty state. Call [`Self::rebuild`] to load the table.
     pub fn new(
-        packets: Box<dyn DataplaneControl>,
+        dataplane: Box<dyn DataplaneControl>,
         directory: Arc<TunnelSessionIndex>,
         admission: Arc<Mutex<TunnelAdmission>>,
-        stocks: AddressPools,
+        pools: AddressPools,
         config: Arc<ArcSwap<Config>>,
-        reach: RouteSync,
+        routes: RouteSync,
         combinations: FilterCombinations,
     ) -> Self {
-        let holders = TrunkOwnership::new(config.load().node.id);
+        let trunk_owners = TrunkOwnership::new(config.load().node.id);
         Self {
-            holders,
-            packets,
+            trunk_owners,
+            dataplane,
             directory,
             admission,
-            stocks,
+            pools,
             config,
-            ledger: None,
-            reach,
+            counters: None,
+            routes,
             combinations,
-            name_servers: DnsServerLists::default(),
+            dns_servers: DnsServerLists::default(),
             undecodable: 0,
             applied: 0,
             now: Duration::ZERO,
             established: Vec::new(),
-            numbered: [false; 256],
+            sequenced_groups: [false; 256],
             sequenced: BTreeMap::new(),
         }
     }
@@ -141,7 +141,7 @@ impl ForwardingUpdater {
     /// Stores the counters of all later sessions in the shared memory `ledger`, so that they survive a
     /// restart.
     pub fn count_in(&mut self, ledger: Arc<SharedMemoryCounters>, metrics: Arc<Metrics>) {
-        self.ledger = Some((ledger, metrics));
+        self.counters = Some((ledger, metrics));
     }
 
     /// Returns the tunnels that were established since the last call.
@@ -152,11 +152,11 @@ impl ForwardingUpdater {
     /// Sets whether this node assigns the data sequence numbers and MPPE keys for the sessions of a tunnel
     /// group, from this point of the log on. Only the group's owner may do that.
     pub fn set_anchor(&mut self, group: Group, here: bool) {
-        let was_here = std::mem::replace(&mut self.numbered[group.index()], here);
+        let was_here = std::mem::replace(&mut self.sequenced_groups[group.index()], here);
         if here || (was_here && !is_planted(Bug::FormerOwnerEncrypts)) {
-            self.packets.update(TableUpdate::Anchor(group, here));
+            self.dataplane.update(TableUpdate::Anchor(group, here));
         }
-        self.holders.set_anchored(group, here);
+        self.trunk_owners.set_anchored(group, here);
         for (_, shared) in self.sequenced.range(sessions_of(group)) {
             if here {
                 shared.sequence.begin_here();
@@ -169,18 +169,18 @@ impl ForwardingUpdater {
     /// Triggers an update of the routes and announcements. `owned` are this node's groups, if they have
     /// changed.
     pub fn update_routes(&mut self, owned: Option<BTreeSet<Group>>) {
-        self.reach.flush(owned);
+        self.routes.flush(owned);
     }
 
     /// Replaces the pools that are routed and announced.
     pub fn set_pools(&mut self, pools: PoolNetworks) {
-        self.reach.set_pools(pools);
+        self.routes.set_pools(pools);
     }
 
     /// Replaces the filter definitions, also for existing sessions.
     pub fn set_filters(&mut self, filters: Arc<Filters>) {
         for update in self.combinations.replace(filters) {
-            self.packets.update(update);
+            self.dataplane.update(update);
         }
         self.publish_missing_filters();
     }
@@ -232,7 +232,7 @@ impl ForwardingUpdater {
                 if let Some((caller, _)) = SessionKind::of(row).caller() {
                     self.directory.passes().remove((*tunnel, *session), row);
                     if self.directory.remove_outbound_leg(caller, (*tunnel, *session)) {
-                        self.packets.update(TableUpdate::Onward(caller, None));
+                        self.dataplane.update(TableUpdate::Onward(caller, None));
                     }
                 }
             }
@@ -249,7 +249,7 @@ impl ForwardingUpdater {
 
     fn remove_tunnel(&mut self, tunnel: TunnelId, free_from_ms: u64) {
         self.directory.remove_tunnel(tunnel, free_from_ms);
-        self.packets.update(TableUpdate::RemoveTunnel(tunnel));
+        self.dataplane.update(TableUpdate::RemoveTunnel(tunnel));
     }
 
     fn remove_session(&mut self, tunnel: TunnelId, session: SessionId) {
@@ -264,23 +264,19 @@ impl ForwardingUpdater {
                 self.directory.ended().push(lac, facts);
             }
         }
-        let had = facts
+        let old = facts
             .as_ref()
             .map(|facts| prefixes_of_row(&facts.row))
             .unwrap_or_default();
-        self.update_prefixes(ids, had, SessionPrefixes::default(), b"");
+        self.update_prefixes(ids, old, SessionPrefixes::default(), b"");
         self.update_filters(facts.as_ref().map(|facts| &*facts.row), None);
         let held = facts.and_then(|facts| facts.address);
         if let Some(address) = held {
-            let mut pools = self
-                .stocks
-                .pools
-                .lock()
-                .expect("nothing panics with the pools locked");
+            let mut pools = self.pools.pools.lock().expect("the lock is not poisoned");
             pools.release(self.now, self.applied, address, ids);
         }
-        self.reach.set_row(ids, None);
-        self.packets.update(TableUpdate::RemoveSession(tunnel, session));
+        self.routes.set_row(ids, None);
+        self.dataplane.update(TableUpdate::RemoveSession(tunnel, session));
     }
 
     fn put_tunnel(&mut self, tunnel: TunnelId, row: &TunnelRow) {
@@ -306,14 +302,14 @@ impl ForwardingUpdater {
         }
         if before.is_none() || is_settled {
             // Set the path MTU before the first packet is forwarded.
-            if let Some(mtu) = self.packets.path_mtu(&facts) {
+            if let Some(mtu) = self.dataplane.path_mtu(&facts) {
                 facts.shared.set_path_mtu(mtu);
             }
             if facts.ipsec == Some(Mode::Routed) {
-                let interface = self.packets.ipsec_interface(&facts);
+                let interface = self.dataplane.ipsec_interface(&facts);
                 facts.shared.set_channel(interface.map_or(0, InterfaceIndex::get));
             }
-            self.packets.update(TableUpdate::Tunnel(TunnelEntry {
+            self.dataplane.update(TableUpdate::Tunnel(TunnelEntry {
                 ipsec: facts.ipsec,
                 is_dialled: facts.initiator == Initiator::Local,
                 tunnel,
@@ -331,7 +327,7 @@ impl ForwardingUpdater {
         self.directory.claim_judged(key, tunnel, accepted);
         self.admission
             .lock()
-            .expect("nothing panics with the admission locked")
+            .expect("the lock is not poisoned")
             .half_open_ended(key.0.ip());
     }
 
@@ -339,10 +335,7 @@ impl ForwardingUpdater {
         let was = before == Some(TunnelState::HalfOpen);
         let is = now == TunnelState::HalfOpen;
         if was != is {
-            let mut admission = self
-                .admission
-                .lock()
-                .expect("nothing panics with the admission locked");
+            let mut admission = self.admission.lock().expect("the lock is not poisoned");
             if is {
                 admission.half_open_began(self.now, source);
             } else {
@@ -379,7 +372,7 @@ impl ForwardingUpdater {
             SessionKind::Site(_) => shared.set_line(rows::ipv4_addresses(row)),
         }
         let newly_sequenced = row.sequencing_required && self.sequenced.insert(ids, shared.clone()).is_none();
-        if newly_sequenced && self.numbered[tunnel.group().index()] {
+        if newly_sequenced && self.sequenced_groups[tunnel.group().index()] {
             shared.sequence.begin_here();
         }
         shared.sequence.grant(row.sequence_reserved);
@@ -415,7 +408,7 @@ impl ForwardingUpdater {
         }
         self.track_netmask(ids, before.as_ref().map(|before| &*before.row), Some(row));
         let row = &self.directory.netmasks().effective(row);
-        let had = before
+        let old = before
             .as_ref()
             .map(|before| prefixes_of_row(&before.row))
             .unwrap_or_default();
@@ -423,12 +416,12 @@ impl ForwardingUpdater {
         let is_renamed = before
             .as_ref()
             .is_some_and(|before| before.row.user() != row.user());
-        if is_renamed || had != prefixes_of_row(row) {
-            self.update_prefixes(ids, had, prefixes_of_row(row), row.user().unwrap_or_default());
+        if is_renamed || old != prefixes_of_row(row) {
+            self.update_prefixes(ids, old, prefixes_of_row(row), row.user().unwrap_or_default());
         }
         let filters = self.update_filters(before.as_ref().map(|before| &*before.row), Some(row));
         if before.is_some() || row.ppp.is_some() {
-            self.reach.set_row(ids, Some(row));
+            self.routes.set_row(ids, Some(row));
         }
         let before = before.and_then(|before| before.address);
         if is_renamed || before != now_held {
@@ -439,13 +432,13 @@ impl ForwardingUpdater {
         }
         // Add the entry from the ICRQ on, because the subscriber's first frames may arrive before the ICCN is
         // accepted.
-        let name_servers = self.name_servers.of(row);
+        let name_servers = self.dns_servers.of(row);
         let entry = self.entry(tunnel, session, encapsulation, row, shared);
         let limits = match row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) {
             Some(service) if is_policed => entry.limits.policing([service.burst_up, service.burst_down]),
             _ => entry.limits,
         };
-        self.packets.update(TableUpdate::Session(SessionEntry {
+        self.dataplane.update(TableUpdate::Session(SessionEntry {
             filters,
             name_servers,
             is_probed,
@@ -486,7 +479,7 @@ impl ForwardingUpdater {
                 self.directory.put_outbound_leg(caller, attempt, ids);
             }
             if let Some(call) = outdated {
-                self.packets.update(TableUpdate::Onward(call, None));
+                self.dataplane.update(TableUpdate::Onward(call, None));
             }
         }
     }
@@ -497,10 +490,10 @@ impl ForwardingUpdater {
         let caller = inbound.map_or(ids, |(caller, _)| caller);
         let call = self.directory.onward(caller);
         let call = call.filter(|call| inbound.is_none() || *call == ids);
-        let is_there = |(tunnel, session)| self.directory.session(tunnel, session).is_some();
-        if let Some(call) = call.filter(|call| is_there(*call) && is_there(caller)) {
-            self.packets.update(TableUpdate::Onward(caller, Some(call)));
-            self.packets.update(TableUpdate::Onward(call, Some(caller)));
+        let exists = |(tunnel, session)| self.directory.session(tunnel, session).is_some();
+        if let Some(call) = call.filter(|call| exists(*call) && exists(caller)) {
+            self.dataplane.update(TableUpdate::Onward(caller, Some(call)));
+            self.dataplane.update(TableUpdate::Onward(call, Some(caller)));
         }
     }
 
@@ -512,11 +505,7 @@ impl ForwardingUpdater {
         now: Option<Ipv4Addr>,
         row: &SessionRow,
     ) {
-        let mut pools = self
-            .stocks
-            .pools
-            .lock()
-            .expect("nothing panics with the pools locked");
+        let mut pools = self.pools.pools.lock().expect("the lock is not poisoned");
         table_panic::strike("derive", row.user());
         if let Some(address) = before.filter(|_| before != now) {
             self.directory.forget_address(ids, before);
@@ -532,11 +521,7 @@ impl ForwardingUpdater {
         if (before, now) == Default::default() {
             return;
         }
-        let mut prefixes = self
-            .stocks
-            .prefixes
-            .lock()
-            .expect("nothing panics with the prefixes locked");
+        let mut prefixes = self.pools.prefixes.lock().expect("the lock is not poisoned");
         let user = names::text(user);
         prefixes.settle(self.now, self.applied, ids, &user, before, now);
     }
@@ -546,13 +531,13 @@ impl ForwardingUpdater {
     /// change reserves.
     fn new_shared(&self, row: &SessionRow) -> Arc<SharedSessionState> {
         let sequence = SendSequence::elsewhere(row.sequence_reserved);
-        if let Some((ledger, metrics)) = &self.ledger {
+        if let Some((ledger, metrics)) = &self.counters {
             match ledger.open(&row.acct_session_id) {
                 Some(account) => return Arc::new(SharedSessionState::in_ledger(account, sequence)),
                 None => metrics.count(Counter::LedgerFull),
             }
         }
-        Arc::new(SharedSessionState::new(self.packets.shards(), sequence))
+        Arc::new(SharedSessionState::new(self.dataplane.shards(), sequence))
     }
 
     /// Returns the number of the session's filter combination, after sending any new filter set to the packet
@@ -561,7 +546,7 @@ impl ForwardingUpdater {
         let [before, now] = [before, now].map(|row| row.and_then(FilterCombination::of));
         let (number, update) = self.combinations.settle(before.as_ref(), now.as_ref());
         if let Some(update) = update {
-            self.packets.update(update);
+            self.dataplane.update(update);
         }
         self.publish_missing_filters();
         number

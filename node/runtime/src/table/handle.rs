@@ -155,11 +155,11 @@ impl TableHandle {
     /// Like [`Self::query`], but returns the result. `None` if the queue is full or the thread has stopped.
     pub async fn ask<R: Send + 'static>(&self, read: impl FnOnce(&Table) -> R + Send + 'static) -> Option<R> {
         let (answer, answered) = oneshot::channel();
-        let asked = self.query(move |table| {
+        let result = self.query(move |table| {
             // The caller may have stopped waiting.
             let _ = answer.send(read(table));
         });
-        if asked { answered.await.ok() } else { None }
+        if result { answered.await.ok() } else { None }
     }
 
     /// Like [`Self::ask`], but does not wait for earlier proposals, which takes long in a mass redial.
@@ -190,8 +190,8 @@ impl TableHandle {
             // The caller may have stopped waiting.
             let _ = answer.send(change(replica));
         };
-        let asked = self.request(TableRequest::Steer(Box::new(steer)));
-        if asked { answered.await.ok() } else { None }
+        let result = self.request(TableRequest::Steer(Box::new(steer)));
+        if result { answered.await.ok() } else { None }
     }
 
     /// Replaces the pools that are routed and announced. Returns `false` if the request cannot be queued.

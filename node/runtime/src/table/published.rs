@@ -28,7 +28,7 @@ pub struct PublishedTableState {
     pub(crate) reserve_in_use: AtomicBool,
     pub(crate) epochs: [AtomicU32; 256],
     pub(crate) owners: [AtomicU64; 256],
-    pub(crate) bearing: AtomicBool,
+    pub(crate) restores_enabled: AtomicBool,
     pub(crate) term: AtomicU64,
     pub(crate) leader: AtomicU64,
     pub(crate) version: AtomicU32,
@@ -39,8 +39,8 @@ pub struct PublishedTableState {
     pub(crate) entry_capacity: AtomicUsize,
     pub(crate) applied: AtomicU64,
     pub(crate) committed: AtomicU64,
-    pub(crate) log_octets: AtomicU64,
-    pub(crate) snapshot_octets: AtomicU64,
+    pub(crate) log_bytes: AtomicU64,
+    pub(crate) snapshot_bytes: AtomicU64,
     pub(crate) caught_up: AtomicBool,
     pub(crate) incarnation: AtomicU64,
     generation: AtomicU64,
@@ -70,7 +70,7 @@ impl PublishedTableState {
             reserve_in_use: AtomicBool::new(false),
             epochs: std::array::from_fn(|_| AtomicU32::new(0)),
             owners: std::array::from_fn(|_| AtomicU64::new(0)),
-            bearing: AtomicBool::new(false),
+            restores_enabled: AtomicBool::new(false),
             term: AtomicU64::new(0),
             leader: AtomicU64::new(0),
             version: AtomicU32::new(1),
@@ -80,8 +80,8 @@ impl PublishedTableState {
             entry_capacity: AtomicUsize::new(holdfast_cluster::limits::BATCH_COMMANDS_MAX),
             applied: AtomicU64::new(0),
             committed: AtomicU64::new(0),
-            log_octets: AtomicU64::new(0),
-            snapshot_octets: AtomicU64::new(0),
+            log_bytes: AtomicU64::new(0),
+            snapshot_bytes: AtomicU64::new(0),
             caught_up: AtomicBool::new(false),
             incarnation: AtomicU64::new(0),
             generation: AtomicU64::new(0),
@@ -233,8 +233,8 @@ impl PublishedTableState {
             term: self.term.load(Relaxed),
             commit_index: self.committed.load(Relaxed),
             applied_index: self.applied.load(Relaxed),
-            log_octets: self.log_octets.load(Relaxed),
-            snapshot_octets: self.snapshot_octets.load(Relaxed),
+            log_octets: self.log_bytes.load(Relaxed),
+            snapshot_octets: self.snapshot_bytes.load(Relaxed),
         }
     }
 
@@ -279,6 +279,6 @@ impl PublishedTableState {
 
     /// Enables restores: from now on, the tunnels of each group that this node receives are restored at once.
     pub fn bear(&self) {
-        self.bearing.store(true, Relaxed);
+        self.restores_enabled.store(true, Relaxed);
     }
 }

@@ -66,15 +66,15 @@ impl SiteStatuses {
     }
 
     /// Removes the sessions that no longer exist after a snapshot has replaced the table.
-    pub(super) fn retain(&self, is_there: impl Fn(SessionIds) -> bool) {
-        self.lock().values_mut().for_each(|line| line.retain(&is_there));
+    pub(super) fn retain(&self, exists: impl Fn(SessionIds) -> bool) {
+        self.lock().values_mut().for_each(|line| line.retain(&exists));
     }
 
     /// Returns the sessions of all sites whose name matches a predicate.
-    pub fn sessions(&self, is_meant: impl Fn(&str) -> bool) -> impl Iterator<Item = SessionIds> {
+    pub fn sessions(&self, matches: impl Fn(&str) -> bool) -> impl Iterator<Item = SessionIds> {
         let lines = self.lock();
-        let meant = lines.iter().filter(|(site, _)| is_meant(site));
-        let sessions: Vec<_> = meant.flat_map(|(_, line)| &line.sessions).copied().collect();
+        let matching = lines.iter().filter(|(site, _)| matches(site));
+        let sessions: Vec<_> = matching.flat_map(|(_, line)| &line.sessions).copied().collect();
         sessions.into_iter()
     }
 

@@ -42,9 +42,9 @@ struct RemovedSession {
     reported_ms: u64,
     /// When this node last received a packet of the session, since boot. It is converted to elapsed time only
     /// when it is used, because the table's clock lags while this node catches up.
-    heard_here: Option<Duration>,
+    local_rx: Option<Duration>,
     /// The latest activity that another member has reported, in the table's elapsed time.
-    heard_elsewhere_ms: u64,
+    remote_rx_ms: u64,
     is_old: bool,
 }
 
@@ -55,12 +55,12 @@ impl AccountingStopTimes {
         name: &str,
         audit: AuditDue,
         reported_ms: u64,
-        heard_here: Option<Duration>,
+        local_rx: Option<Duration>,
     ) {
         let mut state = self.state();
         let removed = state.sessions.entry(name.to_owned()).or_default();
         if removed.audit.is_none() {
-            (removed.audit, removed.reported_ms, removed.heard_here) = (Some(audit), reported_ms, heard_here);
+            (removed.audit, removed.reported_ms, removed.local_rx) = (Some(audit), reported_ms, local_rx);
         }
     }
 
@@ -68,21 +68,19 @@ impl AccountingStopTimes {
     /// sessions.
     pub fn reports<'a>(&self, now: Now, names: impl Iterator<Item = &'a str>) -> Vec<Vec<u8>> {
         let state = self.state();
-        encode(
-            names.filter_map(|name| Some((name, now.elapsed_ms_at(state.sessions.get(name)?.heard_here?)))),
-        )
+        encode(names.filter_map(|name| Some((name, now.elapsed_ms_at(state.sessions.get(name)?.local_rx?)))))
     }
 
     /// The table's elapsed time at which a session really ended; `None` if it ended when it was removed.
     pub fn end_ms(&self, now: Now, name: &str) -> Option<u64> {
         let state = self.state();
         let removed = state.sessions.get(name)?;
-        let heard_ms = removed
-            .heard_here
+        let last_rx_ms = removed
+            .local_rx
             .map_or(0, |at| now.elapsed_ms_at(at))
-            .max(removed.heard_elsewhere_ms);
-        let audit = removed.audit.filter(|audit| !has_outlived(*audit, heard_ms))?;
-        Some(heard_ms.max(audit.since_ms).max(removed.reported_ms))
+            .max(removed.remote_rx_ms);
+        let audit = removed.audit.filter(|audit| !has_outlived(*audit, last_rx_ms))?;
+        Some(last_rx_ms.max(audit.since_ms).max(removed.reported_ms))
     }
 
     /// Forgets old entries. Call it regularly.
@@ -116,13 +114,9 @@ pub fn encode<'a>(sessions: impl Iterator<Item = (&'a str, u64)>) -> Vec<Vec<u8>
 impl TopicListener for AccountingStopTimes {
     fn on_message(&self, _: NodeId, message: &[u8]) {
         let (text, mut state) = (String::from_utf8_lossy(message), self.state());
-        for (heard_ms, name) in text.lines().filter_map(|line| line.split_once(' ')) {
-            let known = &mut state
-                .sessions
-                .entry(name.to_owned())
-                .or_default()
-                .heard_elsewhere_ms;
-            *known = heard_ms.parse().unwrap_or(0).max(*known);
+        for (last_rx_ms, name) in text.lines().filter_map(|line| line.split_once(' ')) {
+            let known = &mut state.sessions.entry(name.to_owned()).or_default().remote_rx_ms;
+            *known = last_rx_ms.parse().unwrap_or(0).max(*known);
         }
     }
 }
@@ -142,18 +136,18 @@ mod tests {
     };
 
     /// Returns the state of a node that has seen an outage from second 100 to second 400.
-    fn node(heard_s: Option<u64>, reported_s: u64) -> AccountingStopTimes {
-        let (times, heard) = (
+    fn node(last_rx_s: Option<u64>, reported_s: u64) -> AccountingStopTimes {
+        let (times, last_rx) = (
             AccountingStopTimes::default(),
-            heard_s.map(|at| Duration::from_secs(1_000 + at)),
+            last_rx_s.map(|at| Duration::from_secs(1_000 + at)),
         );
-        times.record_removal("a", AuditDue::new(100_000, 400_000), reported_s * 1_000, heard);
+        times.record_removal("a", AuditDue::new(100_000, 400_000), reported_s * 1_000, last_rx);
         times
     }
 
     #[test]
     fn stop_time_is_the_latest_of_last_packet_outage_start_and_last_interim() {
-        for (heard_s, reported_s, end_ms) in [
+        for (last_rx_s, reported_s, end_ms) in [
             (Some(250), 90, Some(250_000)),
             (Some(50), 90, Some(100_000)),
             (None, 0, Some(100_000)),
@@ -161,9 +155,9 @@ mod tests {
             (Some(410), 90, None),
         ] {
             assert_eq!(
-                node(heard_s, reported_s).end_ms(NOW, "a"),
+                node(last_rx_s, reported_s).end_ms(NOW, "a"),
                 end_ms,
-                "{heard_s:?}, {reported_s}"
+                "{last_rx_s:?}, {reported_s}"
             );
         }
     }

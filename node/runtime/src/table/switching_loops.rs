@@ -37,9 +37,9 @@ impl SwitchingLoopDetector {
     }
 
     /// Removes the calls that no longer exist.
-    pub fn retain(&self, is_there: impl Fn(SessionIds) -> bool) {
+    pub fn retain(&self, exists: impl Fn(SessionIds) -> bool) {
         self.0.retain(|_, known| {
-            known.retain(|call| is_there(*call));
+            known.retain(|call| exists(*call));
             !known.is_empty()
         });
     }
@@ -89,7 +89,7 @@ mod tests {
         passes.remove(ids(1), &line);
         assert!(!passes.is_loop(&line));
         passes.retain(|call| call != ids(3));
-        assert_eq!(passes.0.len(), 1, "nothing is left of it");
+        assert_eq!(passes.0.len(), 1, "the entry was removed");
         (1..9).for_each(|id| passes.put(ids(id), &row(b"")));
         assert!(!passes.is_loop(&row(b"")));
     }

@@ -48,8 +48,8 @@ pub struct TableThread {
     /// `None` on a standalone node.
     membership: Option<FailureDetector>,
     capacity: ChangesPerEntryLimit,
-    pulse: ProgressReporter,
-    pulses: Arc<ThreadProgressRegistry>,
+    progress: ProgressReporter,
+    registry: Arc<ThreadProgressRegistry>,
 }
 
 impl TableThread {
@@ -60,7 +60,7 @@ impl TableThread {
         engine: TableEngine,
         dataplane: Arc<Dataplane>,
         membership: Option<FailureDetector>,
-        pulses: &Arc<ThreadProgressRegistry>,
+        registry: &Arc<ThreadProgressRegistry>,
     ) -> std::io::Result<thread::JoinHandle<Result<(), ReplicaError>>> {
         let mut thread = Self {
             engine,
@@ -68,8 +68,8 @@ impl TableThread {
             dataplane,
             membership,
             capacity: ChangesPerEntryLimit::default(),
-            pulse: pulses.sign_on_control("table", HANG_TIMEOUT, clock::since_boot()),
-            pulses: pulses.clone(),
+            progress: registry.sign_on_control("table", HANG_TIMEOUT, clock::since_boot()),
+            registry: registry.clone(),
         };
         thread::Builder::new().name("table".into()).spawn(move || {
             let outcome = thread.run_or_freeze();
@@ -84,7 +84,7 @@ impl TableThread {
             self.wait();
             self.take_messages()?;
             let now = clock::since_boot();
-            self.pulse.beat(now);
+            self.progress.beat(now);
             if now.saturating_sub(ticked) >= TICK {
                 ticked = now;
                 self.engine.replica_mut().tick(now, clock::unix())?;
@@ -142,21 +142,21 @@ impl TableThread {
         let own = LocalStatus {
             incarnation: self.queues.published.incarnation(),
             applied: self.engine.handed_out(),
-            health: self.pulses.condition().health,
+            health: self.registry.condition().health,
         };
-        let judged = membership.judge(now, self.engine.replica_mut(), own);
-        self.dataplane.set_forward_until(judged.forward_until);
+        let result = membership.judge(now, self.engine.replica_mut(), own);
+        self.dataplane.set_forward_until(result.forward_until);
         self.dataplane.trunks().set_lease(membership.view().fresh_until());
-        self.dataplane.set_knows_until(judged.knows_until);
-        for assign in judged.assigns {
+        self.dataplane.set_knows_until(result.knows_until);
+        for assign in result.assigns {
             let reply = ProposalReplyTarget::Assign(NodeId::new(assign.from));
             self.engine.propose(reply, assign.into());
         }
-        if let Some(timers) = judged.timers {
+        if let Some(timers) = result.timers {
             self.engine.propose(ProposalReplyTarget::Nobody, timers.into());
         }
         membership.pass_leadership_on(self.engine.replica_mut());
-        if let Some(next) = judged.next_leader
+        if let Some(next) = result.next_leader
             && let Err(error) = self.engine.replica_mut().transfer_leadership(next)
         {
             tracing::warn!(target: LOG_TARGET, to = next.get(), %error, "cannot transfer leadership");
@@ -166,9 +166,9 @@ impl TableThread {
     /// Applies committed entries and dispatches their effects, until none is left or the round's time is used
     /// up.
     fn apply(&mut self) -> Result<ApplyRoundStats, ReplicaError> {
-        let (begun, mut round) = (clock::since_boot(), ApplyRoundStats::default());
+        let (start, mut round) = (clock::since_boot(), ApplyRoundStats::default());
         while round.time < APPLY_TIME_MAX {
-            let now = begun + round.time;
+            let now = start + round.time;
             match (self.engine.step(now)?, &mut self.membership) {
                 (EngineStepResult::Idle, _) => return Ok(round),
                 (EngineStepResult::Output(Output::Members(group)), Some(membership)) => {
@@ -182,7 +182,7 @@ impl TableThread {
                 ) => round.changes += 1,
                 (EngineStepResult::Output(_) | EngineStepResult::Progress, _) => {}
             }
-            round.time = clock::since_boot().saturating_sub(begun);
+            round.time = clock::since_boot().saturating_sub(start);
         }
         self.queues.metrics.count(Counter::TableRoundsCut);
         Ok(ApplyRoundStats {

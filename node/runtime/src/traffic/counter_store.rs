@@ -78,7 +78,7 @@ pub struct CounterStore {
     /// The value of [`Self::closed_before`] for each node.
     closed: Mutex<BTreeMap<NodeId, u64>>,
     /// The path MTU by node and LAC.
-    ways: Mutex<BTreeMap<(NodeId, IpAddr), u16>>,
+    mtus: Mutex<BTreeMap<(NodeId, IpAddr), u16>>,
 }
 
 impl Default for CounterStore {
@@ -87,7 +87,7 @@ impl Default for CounterStore {
             identity: OnceLock::new(),
             known: DashMap::with_shard_amount(LOCKS),
             closed: Mutex::default(),
-            ways: Mutex::default(),
+            mtus: Mutex::default(),
         }
     }
 }
@@ -158,30 +158,30 @@ impl CounterStore {
 
     /// Decides which sessions of one message may be stored.
     fn admission(&self) -> impl Fn(&str) -> bool {
-        let has_room = self.known.len() < TALLIES_MAX;
-        move |id| is_valid_id(id) && (has_room || self.known.contains_key(id))
+        let fits = self.known.len() < TALLIES_MAX;
+        move |id| is_valid_id(id) && (fits || self.known.contains_key(id))
     }
 
-    fn store_path_mtus(&self, node: NodeId, ways: &[Way]) {
-        if ways.is_empty() {
+    fn store_path_mtus(&self, node: NodeId, mtus: &[Way]) {
+        if mtus.is_empty() {
             return;
         }
-        let mut known = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.mtus.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|(of, _), _| *of != node);
-        let told = ways.iter().take(PATH_MTUS_MAX).filter_map(|way| {
-            let lac = match way.lac.len() {
-                4 => IpAddr::from(<[u8; 4]>::try_from(way.lac.as_slice()).ok()?),
-                _ => IpAddr::from(<[u8; 16]>::try_from(way.lac.as_slice()).ok()?),
+        let reported = mtus.iter().take(PATH_MTUS_MAX).filter_map(|path| {
+            let lac = match path.lac.len() {
+                4 => IpAddr::from(<[u8; 4]>::try_from(path.lac.as_slice()).ok()?),
+                _ => IpAddr::from(<[u8; 16]>::try_from(path.lac.as_slice()).ok()?),
             };
-            Some(((node, lac), u16::try_from(way.mtu).ok()?))
+            Some(((node, lac), u16::try_from(path.mtu).ok()?))
         });
-        known.extend(told);
+        known.extend(reported);
     }
 
     /// Returns the path MTU in bytes from `node` to a LAC, if that node has reported it.
     pub fn way(&self, node: NodeId, lac: IpAddr) -> Option<u16> {
-        let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
-        ways.get(&(node, lac)).copied()
+        let mtus = self.mtus.lock().unwrap_or_else(PoisonError::into_inner);
+        mtus.get(&(node, lac)).copied()
     }
 
     /// Returns a record sequence number. For sessions whose Stop is below it, `node` has reported its final
@@ -234,11 +234,11 @@ impl CounterStore {
     fn restore_parts(&self, id: &str, parts: Vec<ProcessTraffic>) -> Option<()> {
         let mut parts = parts.into_iter().filter(|_| !is_planted(Bug::CountersForgotten));
         let restore = |tally: &mut SessionTrafficByProcess| {
-            let has_room = parts.all(|part| tally.add(part));
+            let fits = parts.all(|part| tally.add(part));
             // The files do not record how much of this traffic an Interim-Update has reported, so assume all
             // of it.
             tally.billed = tally.billed.highest(tally.sum().without_drops());
-            has_room
+            fits
         };
         (is_valid_id(id) && self.change(id, CounterUpdateSource::ThisNode, restore)).then_some(())
     }
@@ -285,18 +285,18 @@ impl CounterStore {
         }
     }
 
-    /// Forgets the sessions that were not used since the last call and for which `lives` is false. Returns how many of
+    /// Forgets the sessions that were not used since the last call and for which `is_live` is false. Returns how many of
     /// them this node's table never had.
-    pub fn retain(&self, lives: impl Fn(&str) -> bool) -> u64 {
+    pub fn retain(&self, is_live: impl Fn(&str) -> bool) -> u64 {
         let mut never = 0;
         self.known.retain(|id, session| {
             if std::mem::take(&mut session.is_recent) {
                 return true;
             }
-            let lives = lives(id);
-            never += u64::from(!lives && !session.found);
-            session.found |= lives;
-            lives
+            let is_live = is_live(id);
+            never += u64::from(!is_live && !session.found);
+            session.found |= is_live;
+            is_live
         });
         never
     }
@@ -398,17 +398,17 @@ pub fn encode_closing<'a>(
 }
 
 /// Encodes a report with this node's path MTU to each LAC.
-pub fn encode_path_mtus(unix: Duration, ways: impl IntoIterator<Item = (IpAddr, u16)>) -> Vec<u8> {
+pub fn encode_path_mtus(unix: Duration, mtus: impl IntoIterator<Item = (IpAddr, u16)>) -> Vec<u8> {
     let octets = |lac| match lac {
         IpAddr::V4(lac) => lac.octets().to_vec(),
         IpAddr::V6(lac) => lac.octets().to_vec(),
     };
-    let ways = ways.into_iter().take(PATH_MTUS_MAX).map(|(lac, mtu)| Way {
+    let mtus = mtus.into_iter().take(PATH_MTUS_MAX).map(|(lac, mtu)| Way {
         lac: octets(lac),
         mtu: mtu.into(),
     });
     let report = Counters {
-        ways: ways.collect(),
+        ways: mtus.collect(),
         unix_ms: u64::try_from(unix.as_millis()).unwrap_or(u64::MAX),
         ..Counters::default()
     };
@@ -431,9 +431,9 @@ mod tests {
         }
     }
 
-    fn sweep_twice(reports: &CounterStore, lives: fn(&str) -> bool) -> u64 {
-        assert_eq!(reports.retain(lives), 0, "recent sessions survive one sweep");
-        reports.retain(lives)
+    fn sweep_twice(reports: &CounterStore, is_live: fn(&str) -> bool) -> u64 {
+        assert_eq!(reports.retain(is_live), 0, "recent sessions survive one sweep");
+        reports.retain(is_live)
     }
 
     fn file(reports: &CounterStore, ids: &[&str]) -> String {
@@ -463,14 +463,14 @@ mod tests {
         let frames = encode(NOW, [("a", totals(100))].into_iter());
         assert!((2..=3).all(|node| reports.take(NodeId::new(node), &frames[0]).is_some()));
         let counted = || [("a", totals(7))].into_iter();
-        let figures = CounterFileContents::new(&HashMap::new(), &reports, counted());
-        assert_eq!(figures.sums.get("a").expect("it is listed").shown, totals(207));
+        let contents = CounterFileContents::new(&HashMap::new(), &reports, counted());
+        assert_eq!(contents.sums.get("a").expect("it is listed").shown, totals(207));
 
         let (reports, inherited) = (
             CounterStore::default(),
-            parse(&figures.text).expect("our own format"),
+            parse(&contents.text).expect("our own format"),
         );
-        assert!(reports.restore(&figures.others));
+        assert!(reports.restore(&contents.others));
         let next = CounterFileContents::new(&inherited, &reports, counted());
         assert_eq!(
             next.sums.get("a").map(|sum| (sum.shown, sum.own)),
@@ -493,7 +493,11 @@ mod tests {
     #[test]
     fn many_sessions_take_several_frames_and_garbage_is_refused() {
         let ids: Vec<String> = (0..1001).map(|id| format!("{id}")).collect();
-        assert_eq!(encode(NOW, std::iter::empty()).len(), 1, "the clock at least");
+        assert_eq!(
+            encode(NOW, std::iter::empty()).len(),
+            1,
+            "the clock is always sent"
+        );
         let frames = encode(NOW, ids.iter().map(|id| (id.as_str(), totals(1))));
         assert_eq!(frames.len(), 3);
         let reports = CounterStore::default();
@@ -528,11 +532,11 @@ mod tests {
             reports
                 .take(NodeId::new(2), &encode(NOW, std::iter::empty())[0])
                 .is_some(),
-            "says nothing of them"
+            "a report without path MTUs is valid"
         );
-        let told = |lac| [2, 3].map(|node| reports.way(NodeId::new(node), lac));
+        let reported = |lac| [2, 3].map(|node| reports.way(NodeId::new(node), lac));
         assert_eq!(
-            [four, six].map(told),
+            [four, six].map(reported),
             [[Some(1500), Some(9000)], [Some(1480), None]]
         );
         assert!(
@@ -540,7 +544,10 @@ mod tests {
                 .take(NodeId::new(2), &encode_path_mtus(NOW, [(other, 1400)]))
                 .is_some()
         );
-        assert_eq!([four, other].map(told), [[None, Some(9000)], [Some(1400), None]]);
+        assert_eq!(
+            [four, other].map(reported),
+            [[None, Some(9000)], [Some(1400), None]]
+        );
     }
 
     #[test]
@@ -548,7 +555,7 @@ mod tests {
         let ids: Vec<String> = (0..501).map(|id| format!("{id}")).collect();
         let frames = encode_closing(NOW, ids.iter().map(|id| (id.as_str(), totals(1))), 7);
         let reports = CounterStore::default();
-        let said: Vec<_> = frames
+        let decoded: Vec<_> = frames
             .iter()
             .map(|frame| {
                 reports
@@ -556,7 +563,7 @@ mod tests {
                     .map(|_| reports.closed_before(NodeId::new(2)))
             })
             .collect();
-        assert_eq!(said, [Some(0), Some(7)]);
+        assert_eq!(decoded, [Some(0), Some(7)]);
         assert!(
             reports
                 .take(NodeId::new(2), &encode(NOW, std::iter::empty())[0])
@@ -582,7 +589,7 @@ mod tests {
         assert_eq!(reports.of(ids[0]), totals(1));
         assert!(
             CounterStore::default().restore(&file(&reports, &ids)),
-            "it is read again"
+            "the file can be restored"
         );
     }
 
@@ -597,12 +604,12 @@ mod tests {
             (totals(1), TrafficTotals::default())
         );
         let kept = file(&reports, &["ours", "nobodys"]);
-        assert_eq!(sweep_twice(&reports, |_| false), 0, "it has ended");
+        assert_eq!(sweep_twice(&reports, |_| false), 0, "the session has ended");
         assert!(reports.restore(&kept));
         assert_eq!(
             sweep_twice(&reports, |_| false),
             0,
-            "it ended while this node did not run"
+            "the session ended while this node was down"
         );
     }
 }

@@ -259,10 +259,10 @@ impl CounterExchange {
             is_starting: !self.reports.has_begun(),
             ..Tallies::default()
         };
-        let news = query.sessions.iter().filter_map(|asked| {
-            Some(self.reports.encoded(&asked.acct_session_id)).filter(|known| known != asked)
+        let updates = query.sessions.iter().filter_map(|queried| {
+            Some(self.reports.encoded(&queried.acct_session_id)).filter(|known| known != queried)
         });
-        split(news)
+        split(updates)
             .chain([last])
             .map(|message| message.encode_to_vec())
             .collect()

@@ -83,12 +83,12 @@ pub(super) fn read_parts<'a>(
     (total(&parts) == totals).then_some(parts)
 }
 
-fn append_totals(text: &mut String, it: TrafficTotals) {
+fn append_totals(text: &mut String, totals: TrafficTotals) {
     append(
         text,
         format_args!(
             " {} {} {} {}",
-            it.rx_packets, it.rx_octets, it.tx_packets, it.tx_octets
+            totals.rx_packets, totals.rx_octets, totals.tx_packets, totals.tx_octets
         ),
     );
 }

@@ -19,7 +19,7 @@ pub struct TotalsBySession {
     ids: String,
     numbers: Vec<u8>,
     /// Sorted by accounting ID.
-    places: Vec<BufferOffsets>,
+    offsets: Vec<BufferOffsets>,
 }
 
 /// Offsets into `ids` and `numbers`.
@@ -35,9 +35,9 @@ impl TotalsBySession {
         let offset =
             |bytes: usize| u32::try_from(bytes).expect("the totals of a full table take less than 4 GiB");
         let mut sums = Self::default();
-        sums.places.reserve_exact(sessions.size_hint().0);
+        sums.offsets.reserve_exact(sessions.size_hint().0);
         for (id, OwnAndShownTotals { own, shown }) in sessions {
-            sums.places.push(BufferOffsets {
+            sums.offsets.push(BufferOffsets {
                 id: [sums.ids.len(), sums.ids.len() + id.len()].map(offset),
                 numbers: offset(sums.numbers.len()),
             });
@@ -51,10 +51,10 @@ impl TotalsBySession {
     /// Returns the totals of one session.
     pub fn get(&self, id: &str) -> Option<OwnAndShownTotals> {
         let at = self
-            .places
-            .binary_search_by(|place| self.id(place).cmp(id))
+            .offsets
+            .binary_search_by(|offsets| self.id(offsets).cmp(id))
             .ok()?;
-        Some(self.sum(&self.places[at]))
+        Some(self.sum(&self.offsets[at]))
     }
 
     /// This node's own totals, of the sessions for which they differ from `before`.
@@ -79,15 +79,17 @@ impl TotalsBySession {
     }
 
     fn iter(&self) -> impl Iterator<Item = (&str, OwnAndShownTotals)> {
-        self.places.iter().map(|place| (self.id(place), self.sum(place)))
+        self.offsets
+            .iter()
+            .map(|offsets| (self.id(offsets), self.sum(offsets)))
     }
 
-    fn id(&self, place: &BufferOffsets) -> &str {
-        &self.ids[place.id[0] as usize..place.id[1] as usize]
+    fn id(&self, offsets: &BufferOffsets) -> &str {
+        &self.ids[offsets.id[0] as usize..offsets.id[1] as usize]
     }
 
-    fn sum(&self, place: &BufferOffsets) -> OwnAndShownTotals {
-        let mut bytes = &self.numbers[place.numbers as usize..];
+    fn sum(&self, offsets: &BufferOffsets) -> OwnAndShownTotals {
+        let mut bytes = &self.numbers[offsets.numbers as usize..];
         let mut next = || TrafficTotals::decode(&mut bytes).expect("`of_sorted` has encoded it");
         OwnAndShownTotals {
             own: next(),

@@ -312,7 +312,11 @@ fn missing_report_is_awaited_until_the_member_exits_or_times_out() {
         2,
         &counter_store::encode_closing(Duration::ZERO, std::iter::empty(), 4)[0],
     );
-    assert_eq!(one.reported_until(), 5, "a closed Stop is no report");
+    assert_eq!(
+        one.reported_until(),
+        5,
+        "a closed Stop does not count as a report"
+    );
     one.exchange
         .freshness
         .note_exit(Duration::from_secs(10), NodeId::new(2));

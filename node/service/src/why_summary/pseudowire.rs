@@ -10,7 +10,7 @@ pub fn summarize(wire: &EthernetInfo, report: &WhyReport, clock: LocalTimeFormat
     let name = quoted(&wire.name);
     let mut findings: Vec<DiagnosisFinding> = node_problems(report).collect();
     if !wire.is_up() {
-        let place = if wire.reason.contains(&wire.trunk) {
+        let location = if wire.reason.contains(&wire.trunk) {
             "the trunk"
         } else {
             PEER
@@ -18,7 +18,7 @@ pub fn summarize(wire: &EthernetInfo, report: &WhyReport, clock: LocalTimeFormat
         return Story::new(
             format!("Pseudowire {name} is down: {}.", wire.reason),
             findings,
-            place,
+            location,
         );
     }
     for session in &report.sessions {

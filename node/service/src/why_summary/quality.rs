@@ -11,23 +11,23 @@ const LINE: &str = "the line, or the subscriber's router";
 
 /// Reports the periods of loss and of high latency. A period that has ended is not a fault.
 pub fn findings(line: &LineQuality, clock: LocalTimeFormatter) -> Vec<DiagnosisFinding> {
-    let loss = line.loss.iter().map(|trouble| {
-        let loss = human::percent(trouble.measured.loss_percent().unwrap_or_default());
-        let others = match (trouble.is_shared, trouble.other_lossy_lines, trouble.other_lines) {
+    let loss = line.loss.iter().map(|episode| {
+        let loss = human::percent(episode.measured.loss_percent().unwrap_or_default());
+        let others = match (episode.is_shared, episode.other_lossy_lines, episode.other_lines) {
             (_, _, 0) => String::new(),
             (true, lossy, _) => format!(", as on {} of this LAC", human::count(lossy, "other line")),
             (false, 0, _) => ", and none on the other lines of this LAC".to_owned(),
             (false, lossy, all) => format!("; {lossy} of the {all} other lines of this LAC had some loss"),
         };
         finding(
-            format!("{loss} loss {}{others}.", period(trouble, clock)),
-            trouble,
+            format!("{loss} loss {}{others}.", period(episode, clock)),
+            episode,
         )
     });
-    let delay = line.delay.iter().map(|trouble| {
-        let [mean, usual] = [trouble.measured.latency_mean_us, line.usual_latency_us]
+    let delay = line.delay.iter().map(|episode| {
+        let [mean, usual] = [episode.measured.latency_mean_us, line.usual_latency_us]
             .map(|us| human::latency(us.unwrap_or_default()));
-        let others = if trouble.is_shared {
+        let others = if episode.is_shared {
             ", and it rose on the other lines of this LAC too"
         } else {
             ""
@@ -35,9 +35,9 @@ pub fn findings(line: &LineQuality, clock: LocalTimeFormatter) -> Vec<DiagnosisF
         finding(
             format!(
                 "Latency of {mean} instead of {usual} {}{others}.",
-                period(trouble, clock)
+                period(episode, clock)
             ),
-            trouble,
+            episode,
         )
     });
     let mut findings: Vec<DiagnosisFinding> = loss.chain(delay).collect();
@@ -71,24 +71,24 @@ pub fn recent(recent: &Measurement) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join(", "))
 }
 
-fn period(trouble: &Trouble, clock: LocalTimeFormatter) -> String {
-    let from = clock.at(trouble.measured.from_unix_s);
-    match trouble.until_unix_s {
+fn period(episode: &Trouble, clock: LocalTimeFormatter) -> String {
+    let from = clock.at(episode.measured.from_unix_s);
+    match episode.until_unix_s {
         None => format!("since {from}"),
         Some(until) => format!("from {from} to {}", clock.at(until)),
     }
 }
 
-fn finding(mut text: String, trouble: &Trouble) -> DiagnosisFinding {
-    let [down, up] = trouble.measured.rates();
-    if !trouble.is_shared && down + up > 0 {
+fn finding(mut text: String, episode: &Trouble) -> DiagnosisFinding {
+    let [down, up] = episode.measured.rates();
+    if !episode.is_shared && down + up > 0 {
         text += &format!(
             " The line carried {} down and {} up.",
             human::throughput(down),
             human::throughput(up)
         );
     }
-    match (trouble.until_unix_s, trouble.is_shared) {
+    match (episode.until_unix_s, episode.is_shared) {
         (Some(_), _) => DiagnosisFinding::caveat(text),
         (None, true) => DiagnosisFinding::fault(
             text,
@@ -126,7 +126,7 @@ mod tests {
             other_lossy_lines: 212,
             is_shared: true,
         };
-        let told = |loss| {
+        let describe = |loss| {
             findings(
                 &LineQuality {
                     loss: Some(loss),
@@ -136,7 +136,7 @@ mod tests {
             )
             .remove(0)
         };
-        let current = told(shared.clone());
+        let current = describe(shared.clone());
         assert_eq!(
             (&*current.text, &*current.fault),
             (
@@ -144,7 +144,7 @@ mod tests {
                 CARRIER
             )
         );
-        let past = told(Trouble {
+        let past = describe(Trouble {
             until_unix_s: Some(70_200),
             other_lossy_lines: 0,
             is_shared: false,

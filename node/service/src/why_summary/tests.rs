@@ -68,53 +68,58 @@ fn dropped(reason: &str, seconds_ago: u64) -> Vec<DropCount> {
 }
 
 #[track_caller]
-fn assert_fault_and_note(story: &Story, fault: &str, note: &str) {
+fn assert_fault_and_note(summary: &Story, fault: &str, note: &str) {
     assert!(
-        story.fault.contains(fault) && story.notes.join("\n").contains(note),
-        "{story:?}"
+        summary.fault.contains(fault) && summary.notes.join("\n").contains(note),
+        "{summary:?}"
     );
 }
 
 #[test]
 fn only_a_healthy_session_is_reported_as_fault_free() {
-    let story = summary_of_session(|_, _| {});
+    let summary = summary_of_session(|_, _| {});
     assert_eq!(
-        story.headline,
+        summary.headline,
         "ada has been online since 07:00 (1h 00m ago) with 100.64.0.9."
     );
-    assert!(story.fault.starts_with("nothing is wrong") && story.notes.is_empty());
+    assert!(summary.fault.starts_with("nothing is wrong") && summary.notes.is_empty());
 
-    let story = summary_of_session(|_, found| found.portals = vec!["unpaid".to_owned()]);
-    assert_fault_and_note(&story, "account", "walled garden: the filter unpaid redirects");
-    let story = summary_of_session(|_, found| found.denying_by_default = vec!["nas-filter-rule".to_owned()]);
+    let summary = summary_of_session(|_, found| found.portals = vec!["unpaid".to_owned()]);
+    assert_fault_and_note(&summary, "account", "walled garden: the filter unpaid redirects");
+    let summary =
+        summary_of_session(|_, found| found.denying_by_default = vec!["nas-filter-rule".to_owned()]);
     assert_fault_and_note(
-        &story,
+        &summary,
         "account",
         "walled garden: the filter that RADIUS sent denies",
     );
-    let story = summary_of_session(|_, found| found.unknown_filter = "gone".to_owned());
-    assert_fault_and_note(&story, "the provider's network", "no filter gone");
-    let story = summary_of_session(|_, found| found.dropped = dropped("source_address", 3));
-    assert_fault_and_note(&story, "router", "7 packets dropped by the source address check");
-    let story = summary_of_session(|session, _| session.dns_servers.clear());
-    assert_fault_and_note(&story, "the provider's network", "no DNS server");
-    let story = summary_of_session(|_, found| found.is_ipcp_down = true);
-    assert_fault_and_note(&story, "router", "IPCP is not open");
-    let story = summary_of_session(|_, found| found.unacknowledged = 2);
-    assert_fault_and_note(&story, "the carrier", "2 unacknowledged control messages");
-    let story = summary_of_session(|session, _| {
+    let summary = summary_of_session(|_, found| found.unknown_filter = "gone".to_owned());
+    assert_fault_and_note(&summary, "the provider's network", "no filter gone");
+    let summary = summary_of_session(|_, found| found.dropped = dropped("source_address", 3));
+    assert_fault_and_note(
+        &summary,
+        "router",
+        "7 packets dropped by the source address check",
+    );
+    let summary = summary_of_session(|session, _| session.dns_servers.clear());
+    assert_fault_and_note(&summary, "the provider's network", "no DNS server");
+    let summary = summary_of_session(|_, found| found.is_ipcp_down = true);
+    assert_fault_and_note(&summary, "router", "IPCP is not open");
+    let summary = summary_of_session(|_, found| found.unacknowledged = 2);
+    assert_fault_and_note(&summary, "the carrier", "2 unacknowledged control messages");
+    let summary = summary_of_session(|session, _| {
         (session.rate_down_bits_per_second, session.tx_rate_bits_per_second) = (1_000_000, Some(950_000))
     });
-    assert_fault_and_note(&story, "rate limit", "downstream rate limit of 1 Mbit/s");
-    let story = summary_of_session(|session, found| {
+    assert_fault_and_note(&summary, "rate limit", "downstream rate limit of 1 Mbit/s");
+    let summary = summary_of_session(|session, found| {
         (session.rate_up_bits_per_second, found.dropped) = (64_000, dropped("rate_up", 0))
     });
-    assert_fault_and_note(&story, "rate limit", "upstream rate limit of 64 kbit/s");
+    assert_fault_and_note(&summary, "rate limit", "upstream rate limit of 64 kbit/s");
 }
 
 #[test]
 fn lowest_of_session_and_aggregate_limits_is_reported_as_bottleneck() {
-    let story = |limit, is_shaped| {
+    let summary = |limit, is_shaped| {
         summary_of_session(|session, found| {
             let aggregate = |(name, share): (&str, _)| holdfast_management::api::SessionAggregate {
                 name: name.to_owned(),
@@ -132,49 +137,49 @@ fn lowest_of_session_and_aggregate_limits_is_reported_as_bottleneck() {
         })
     };
     assert_fault_and_note(
-        &story(0, true),
+        &summary(0, true),
         "aggregate rate",
         "shop is full downstream, and limits the session to 5 Mbit/s",
     );
     assert_fault_and_note(
-        &story(8_000_000, false),
+        &summary(8_000_000, false),
         "no current fault",
         "less than its share of 5 Mbit/s",
     );
-    assert_fault_and_note(&story(1_000_000, true), "rate limit", "rate limit of 1 Mbit/s");
+    assert_fault_and_note(&summary(1_000_000, true), "rate limit", "rate limit of 1 Mbit/s");
 }
 
 #[test]
 fn old_harmless_or_uncertain_findings_are_notes_not_faults() {
-    let story = summary_of_session(|_, found| found.dropped = dropped("too_big", 7_200));
-    assert_fault_and_note(&story, "no current fault", "most recently about 2h 00m ago");
-    let story = summary_of_session(|_, found| found.dropped = dropped("ipv6_link_scope", 0));
-    assert_fault_and_note(&story, "no current fault", "normal");
-    let story = summary_of_session(|session, _| session.filters = vec!["no-smtp".to_owned()]);
-    assert_fault_and_note(&story, "no current fault", "Filters apply: no-smtp");
-    let story = summary_of_session(|_, found| found.missing_nodes = vec![3]);
-    assert_fault_and_note(&story, "no current fault", "Node 3 did not answer");
-    let story = summary_of_session(|session, _| {
+    let summary = summary_of_session(|_, found| found.dropped = dropped("too_big", 7_200));
+    assert_fault_and_note(&summary, "no current fault", "most recently about 2h 00m ago");
+    let summary = summary_of_session(|_, found| found.dropped = dropped("ipv6_link_scope", 0));
+    assert_fault_and_note(&summary, "no current fault", "normal");
+    let summary = summary_of_session(|session, _| session.filters = vec!["no-smtp".to_owned()]);
+    assert_fault_and_note(&summary, "no current fault", "Filters apply: no-smtp");
+    let summary = summary_of_session(|_, found| found.missing_nodes = vec![3]);
+    assert_fault_and_note(&summary, "no current fault", "Node 3 did not answer");
+    let summary = summary_of_session(|session, _| {
         (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) = (Some(9_000), Some(0))
     });
-    assert_fault_and_note(&story, "no current fault", "none come back");
+    assert_fault_and_note(&summary, "no current fault", "none come back");
 }
 
 #[test]
 fn switched_sessions_and_sites_need_no_dns_server() {
-    let story = summary_of_session(|session, _| {
+    let summary = summary_of_session(|session, _| {
         (session.onward, session.dns_servers) = ("shops".to_owned(), Vec::new())
     });
-    assert_fault_and_note(&story, "no current fault", "switched to another LNS: shops");
-    let story = summary_of_session(|session, found| {
+    assert_fault_and_note(&summary, "no current fault", "switched to another LNS: shops");
+    let summary = summary_of_session(|session, found| {
         (session.onward, found.unacknowledged_by_next_lns) = ("shops".to_owned(), 1)
     });
-    assert_fault_and_note(&story, "the next LNS", "1 unacknowledged control message");
-    let story =
+    assert_fault_and_note(&summary, "the next LNS", "1 unacknowledged control message");
+    let summary =
         summary_of_session(|session, _| (session.site, session.dns_servers) = ("hq".to_owned(), Vec::new()));
     assert!(
-        story.headline.starts_with("Site hq has been online") && story.notes.is_empty(),
-        "{story:?}"
+        summary.headline.starts_with("Site hq has been online") && summary.notes.is_empty(),
+        "{summary:?}"
     );
     let site = SiteInfo {
         name: "hq".to_owned(),
@@ -191,18 +196,18 @@ fn switched_sessions_and_sites_need_no_dns_server() {
 
 #[test]
 fn online_session_reports_node_problems_and_repeated_disconnects() {
-    let story = summary_of_report(|report| {
+    let summary = summary_of_report(|report| {
         report.sessions = vec![healthy()];
         report.hindrances = vec!["this node has no route to the core".to_owned()];
     });
-    assert_fault_and_note(&story, "the provider's network", "no route to the core");
-    let story = summary_of_report(|report| {
+    assert_fault_and_note(&summary, "the provider's network", "no route to the core");
+    let summary = summary_of_report(|report| {
         report.sessions = vec![healthy()];
         report.past = (1..=4)
             .map(|hour| call(hour * 60, "line", "the line was lost"))
             .collect();
     });
-    assert_fault_and_note(&story, "side line", "disconnected 4 times in the last 24 hours");
+    assert_fault_and_note(&summary, "side line", "disconnected 4 times in the last 24 hours");
 }
 
 #[test]
@@ -212,9 +217,9 @@ fn every_session_of_a_user_is_examined() {
         dns_servers: Vec::new(),
         ..healthy()
     };
-    let story = summary_of_report(|report| report.sessions = vec![healthy(), second]);
+    let summary = summary_of_report(|report| report.sessions = vec![healthy(), second]);
     assert_fault_and_note(
-        &story,
+        &summary,
         "the provider's network",
         "Session 0/2: The subscriber was given no DNS server",
     );
@@ -222,7 +227,7 @@ fn every_session_of_a_user_is_examined() {
 
 #[test]
 fn several_matching_subscribers_are_counted_and_listed() {
-    let story = summary_of_report(|report| {
+    let summary = summary_of_report(|report| {
         let online = Subscriber {
             user: "ada@a".to_owned(),
             state: "online".to_owned(),
@@ -237,16 +242,16 @@ fn several_matching_subscribers_are_counted_and_listed() {
         (report.subscribers, report.subscribers_total) = (vec![online, past], 3);
         report.sessions = vec![healthy()];
     });
-    assert_eq!(story.headline, "3 subscribers match \"ada\":");
+    assert_eq!(summary.headline, "3 subscribers match \"ada\":");
     assert_eq!(
-        story.notes,
+        summary.notes,
         [
             "  ada@a is online",
             "  ada@b is offline, last call ended at 08:00: wrong password",
             "  and 1 more"
         ]
     );
-    assert!(story.fault.starts_with("not known yet"));
+    assert!(summary.fault.starts_with("not known yet"));
 }
 
 #[test]
@@ -257,10 +262,10 @@ fn a_call_that_is_negotiating_is_shown_with_its_phase() {
             (found.phase, found.problem) = (phase.to_owned(), problem);
         })
     };
-    let story = connecting("lcp", 1, None);
+    let summary = connecting("lcp", 1, None);
     assert!(
-        story.headline.contains("phase: LCP") && story.fault.starts_with("not known"),
-        "{story:?}"
+        summary.headline.contains("phase: LCP") && summary.fault.starts_with("not known"),
+        "{summary:?}"
     );
     assert_eq!(connecting("ncp", 9, None).fault, "the subscriber's router");
     let problem = Problem {
@@ -277,38 +282,38 @@ fn a_call_that_is_negotiating_is_shown_with_its_phase() {
 
 #[test]
 fn powered_off_cpe_is_inferred_from_the_lack_of_calls() {
-    let story = summary_of_report(|report| report.past = vec![call(60, "router", "the router hung up")]);
+    let summary = summary_of_report(|report| report.past = vec![call(60, "router", "the router hung up")]);
     assert_eq!(
-        story.headline,
+        summary.headline,
         "No call from ada since 07:00 (1h 00m ago), when the last session ended: the router hung up."
     );
-    assert_eq!(story.fault, "router, line or carrier");
-    let story = summary_of_report(|report| report.past = vec![call(1, "router", "the router hung up")]);
+    assert_eq!(summary.fault, "router, line or carrier");
+    let summary = summary_of_report(|report| report.past = vec![call(1, "router", "the router hung up")]);
     assert!(
-        story.headline.starts_with("ada has been offline since 07:59"),
-        "{story:?}"
+        summary.headline.starts_with("ada has been offline since 07:59"),
+        "{summary:?}"
     );
-    let story = summary_of_report(|report| {
+    let summary = summary_of_report(|report| {
         report.past = vec![call(60, "line", "the line was lost")];
         report.unnamed_call = Some(call(2, "router", "no PPP"));
     });
-    assert!(!story.headline.contains("No call"), "{story:?}");
-    assert_fault_and_note(&story, "side router", "A later call from the same line");
+    assert!(!summary.headline.contains("No call"), "{summary:?}");
+    assert_fault_and_note(&summary, "side router", "A later call from the same line");
 }
 
 #[test]
 fn lac_outage_is_not_blamed_on_the_subscribers_line() {
-    let story = summary_of_report(|report| {
+    let summary = summary_of_report(|report| {
         report.past = vec![call(5, "line", "the carrier lost the line")];
         report.together = 212;
     });
     assert!(
-        story
+        summary
             .headline
             .starts_with("ada is offline: 212 lines of LAC bng-7 went down"),
-        "{story:?}"
+        "{summary:?}"
     );
-    assert_eq!(story.fault, "the carrier");
+    assert_eq!(summary.fault, "the carrier");
 }
 
 #[test]

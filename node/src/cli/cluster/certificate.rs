@@ -96,9 +96,9 @@ fn open_authority(dir: &Path) -> Result<CertificateAuthority, CliError> {
 
 /// Writes a temporary file and renames it, so that `path` is never partly written.
 fn write_atomically(path: &Path, octets: &[u8], mode: u32) -> Result<(), CliError> {
-    let beside = path.with_extension("new");
+    let temp_path = path.with_extension("new");
     let written = || -> std::io::Result<()> {
-        match fs::remove_file(&beside) {
+        match fs::remove_file(&temp_path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
@@ -106,10 +106,10 @@ fn write_atomically(path: &Path, octets: &[u8], mode: u32) -> Result<(), CliErro
             .write(true)
             .create_new(true)
             .mode(mode)
-            .open(&beside)?;
+            .open(&temp_path)?;
         file.write_all(octets)?;
         file.sync_all()?;
-        fs::rename(&beside, path)
+        fs::rename(&temp_path, path)
     };
     written().map_err(|error| CliError::Failure(format!("cannot write {}: {error}", path.display())))
 }

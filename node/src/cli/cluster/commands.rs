@@ -93,12 +93,12 @@ fn print_header(status: &ClusterStatus, output: &mut BufferedStdout) -> Result<(
         let since = i64::try_from(revoked.since).unwrap_or_default();
         let date = OffsetDateTime::from_unix_timestamp(since)
             .map_or_else(|_| String::new(), |at| at.date().to_string());
-        let whose = match revoked.node {
+        let owner = match revoked.node {
             NodeId::NONE => String::new(),
             node => format!(" of node {node}"),
         };
         output.line(format_args!(
-            "revoked on {date}: certificate{whose} with SHA-256 fingerprint {}",
+            "revoked on {date}: certificate{owner} with SHA-256 fingerprint {}",
             revoked.certificate
         ))?;
     }

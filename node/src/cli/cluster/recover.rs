@@ -46,7 +46,7 @@ pub struct RecoverArgs {
 /// What a recovery would do, based on the node's Raft log and the state of the other members.
 struct RecoveryPlan {
     node: NodeId,
-    folder: PathBuf,
+    dir: PathBuf,
     /// The other members, which the recovery removes.
     lost: Vec<NodeId>,
     /// The members in `lost` that appear to be running, with their addresses.
@@ -66,15 +66,12 @@ struct RecoveryPlan {
 /// Prints the recovery plan and what may be lost. Performs the recovery only with `--force`.
 pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
     let config = crate::cli::load_config(&args.config)?;
-    let folder = config.node.data_dir.clone();
+    let dir = config.node.data_dir.clone();
     let repair = Repair::new(args.before, args.drop_tunnel.clone());
     let survivor = read(&config, &repair);
     if let Err(RaftLogReadError::Repair(RepairError::Panic(panic))) = survivor {
         let report = TableFailure::from(panic);
-        return Err(failure(
-            &folder,
-            &format!("{}. {}", report.cause, report.remedy()),
-        ));
+        return Err(failure(&dir, &format!("{}. {}", report.cause, report.remedy())));
     }
     if config.cluster.is_none() && repair.is_empty() {
         let text = format!(
@@ -84,7 +81,7 @@ pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
         );
         return Err(CliError::Usage(text));
     }
-    let survivor = survivor.map_err(|error| failure(&folder, &error))?;
+    let survivor = survivor.map_err(|error| failure(&dir, &error))?;
     let plan = plan(&config, &survivor, repair).map_err(CliError::Failure)?;
     if !args.force {
         show(args, &plan, None)?;
@@ -97,19 +94,19 @@ pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
     if !args.json {
         output::print(plan.text())?;
     }
-    let backup = recovery::back_up(&folder).map_err(|error| {
+    let backup = recovery::back_up(&dir).map_err(|error| {
         CliError::Failure(format!(
             "nothing was changed: cannot save a backup in {}: {error}",
-            folder.display()
+            dir.display()
         ))
     })?;
     let generation = recovery::become_only_member(&config, survivor);
-    let generation = generation.map_err(|error| failure(&folder, &error))?;
+    let generation = generation.map_err(|error| failure(&dir, &error))?;
     show(args, &plan, Some((generation, &backup)))
 }
 
-fn failure(folder: &Path, error: &dyn std::fmt::Display) -> CliError {
-    CliError::Failure(format!("cannot recover from {}: {error}", folder.display()))
+fn failure(dir: &Path, error: &dyn std::fmt::Display) -> CliError {
+    CliError::Failure(format!("cannot recover from {}: {error}", dir.display()))
 }
 
 fn parse_tunnel(text: &str) -> Result<TunnelId, &'static str> {
@@ -128,20 +125,20 @@ enum RaftLogReadError {
 }
 
 fn read(config: &Config, repair: &Repair) -> Result<Survivor<DiskLog>, RaftLogReadError> {
-    let folder = &config.node.data_dir;
-    if !folder.is_dir() {
+    let dir = &config.node.data_dir;
+    if !dir.is_dir() {
         return Err(RaftLogReadError::Missing);
     }
     host::set_private_umask();
     // Switch to the daemon's user, because the daemon could not open files that root has created.
-    if let Ok(lock) = fs::metadata(folder.join(LOCK_FILE))
+    if let Ok(lock) = fs::metadata(dir.join(LOCK_FILE))
         && geteuid().is_root()
         && lock.uid() != 0
     {
         setegid(lock.gid().into())?;
         seteuid(lock.uid().into())?;
     }
-    let log = DiskLog::open(folder).map_err(|error| RepairError::Recover(error.into()))?;
+    let log = DiskLog::open(dir).map_err(|error| RepairError::Recover(error.into()))?;
     // Suppress the panic message: the returned error reports the panic and the log entry that caused it.
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| ()));
@@ -165,7 +162,7 @@ fn plan(config: &Config, survivor: &Survivor<DiskLog>, repair: Repair) -> Result
     let (term, index) = survivor.last();
     Ok(RecoveryPlan {
         node,
-        folder: config.node.data_dir.clone(),
+        dir: config.node.data_dir.clone(),
         lost,
         others: survivor.others(&answering.keys().copied().collect()),
         answering,
@@ -225,7 +222,7 @@ impl RecoveryPlan {
                 self.node,
                 self.tunnels,
                 self.sessions,
-                self.folder.display()
+                self.dir.display()
             ),
             false => self.text_of_member(),
         };
@@ -269,7 +266,7 @@ impl RecoveryPlan {
              - For {}, released addresses go only to their last user.",
             self.tunnels,
             self.sessions,
-            self.folder.display(),
+            self.dir.display(),
             self.lost_ids(),
             human::duration(self.hold_down_s),
         )

@@ -28,9 +28,9 @@ pub struct LockTimeoutArgs {
 }
 
 /// Blocks until the node may stop. The node keeps serving in the meantime.
-pub fn wait(node: &NodeArgs, LockTimeoutArgs { patience }: LockTimeoutArgs) -> Result<(), CliError> {
-    let begun = Instant::now();
-    let mut said = String::new();
+pub fn wait(node: &NodeArgs, LockTimeoutArgs { patience: timeout }: LockTimeoutArgs) -> Result<(), CliError> {
+    let start = Instant::now();
+    let mut printed = String::new();
     // The first reply can take seconds if a leader is being elected or does not respond.
     service_manager::extend_stop_timeout(
         "checking whether the cluster can run without this node",
@@ -41,18 +41,18 @@ pub fn wait(node: &NodeArgs, LockTimeoutArgs { patience }: LockTimeoutArgs) -> R
             "the node keeps running its current binary and waits for its turn to stop: {reason} (\"holdfast \
              shutdown\" stops it without waiting)"
         );
-        if text != said {
+        if text != printed {
             output::print_stderr(format_args!("holdfast: {text}"));
         }
         service_manager::extend_stop_timeout(&text, STOP_TIMEOUT_EXTENSION);
-        said = text;
-        if begun.elapsed() > HOST_SHUTDOWN_TIMEOUT && service_manager::is_host_shutting_down() {
+        printed = text;
+        if start.elapsed() > HOST_SHUTDOWN_TIMEOUT && service_manager::is_host_shutting_down() {
             output::print_stderr(
                 "holdfast: the host is shutting down and cannot wait any longer; the node stops now",
             );
             return Ok(());
         }
-        if patience.is_some_and(|patience| begun.elapsed() >= patience) {
+        if timeout.is_some_and(|timeout| start.elapsed() >= timeout) {
             output::print_stderr("holdfast: the wait for the other members timed out; the node stops now");
             return Ok(());
         }

@@ -48,9 +48,9 @@ async fn delete_stranded_resources(
         }
     }
     // Query again: a member may have started on another node during the wait.
-    let (mut there, mut lost) = (0, Vec::new());
+    let (mut present, mut lost) = (0, Vec::new());
     for member in &members {
-        there += usize::from(api.read(&member.claim).await?.is_some());
+        present += usize::from(api.read(&member.claim).await?.is_some());
     }
     for node in nodes {
         lost.extend(stranded_resources(api, &members, node).await?);
@@ -59,9 +59,9 @@ async fn delete_stranded_resources(
         .iter()
         .filter(|path| path.contains("/persistentvolumeclaims/"))
         .count();
-    if disks * 2 >= there && disks > 0 && !has_ready_survivor(api, &members, &lost).await? {
+    if disks * 2 >= present && disks > 0 && !has_ready_survivor(api, &members, &lost).await? {
         return Err(format!(
-            "{disks} of {there} members would lose their volumes, and the cluster would lose its quorum; \
+            "{disks} of {present} members would lose their volumes, and the cluster would lose its quorum; \
              bring some of these Kubernetes nodes back, or first run \"holdfast cluster promote\" in a \
              surviving pod (see docs/two-nodes.md)"
         ));
@@ -129,10 +129,10 @@ impl MemberResourcePaths {
         };
         let pod = api.read(&self.pod).await?;
         let has_disk = volume.is_some_and(|volume| is_local_volume_of(&volume, node));
-        let is_there = pod.as_ref().is_some_and(|pod| pod["spec"]["nodeName"] == node);
+        let on_node = pod.as_ref().is_some_and(|pod| pod["spec"]["nodeName"] == node);
         let claim = has_disk.then(|| self.claim.clone());
         // A pod that waits for a volume of the lost node would wait forever.
-        let pod = (pod.is_some() && (has_disk || is_there)).then(|| self.pod.clone());
+        let pod = (pod.is_some() && (has_disk || on_node)).then(|| self.pod.clone());
         Ok(claim.into_iter().chain(pod).collect())
     }
 }
@@ -167,14 +167,14 @@ fn is_ready(node_or_pod: &Value) -> bool {
 /// Returns whether the volume is available only on `node`. Storage drivers use different affinity labels, but
 /// the value is always the node's name.
 fn is_local_volume_of(volume: &Value, node: &str) -> bool {
-    let is_there =
+    let on_node =
         |expression: &Value| expression["operator"] == "In" && expression["values"] == json!([node]);
     let terms = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"].as_array();
-    let demands_it = |term: &Value| {
+    let requires_node = |term: &Value| {
         let expressions = term["matchExpressions"].as_array();
-        expressions.is_some_and(|all| all.iter().any(is_there))
+        expressions.is_some_and(|all| all.iter().any(on_node))
     };
-    terms.is_some_and(|terms| !terms.is_empty() && terms.iter().all(demands_it))
+    terms.is_some_and(|terms| !terms.is_empty() && terms.iter().all(requires_node))
 }
 
 #[cfg(test)]
@@ -193,7 +193,10 @@ mod tests {
             assert!(!is_local_volume_of(&volume(key, &["worker-3"]), "worker-2"));
         }
         let two = volume("kubernetes.io/hostname", &["worker-2", "worker-3"]);
-        assert!(!is_local_volume_of(&two, "worker-2"), "worker-3 has it too");
+        assert!(
+            !is_local_volume_of(&two, "worker-2"),
+            "worker-3 also has the volume"
+        );
         assert!(!is_local_volume_of(
             &volume("topology.kubernetes.io/zone", &["west"]),
             "worker-2"

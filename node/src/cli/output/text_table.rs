@@ -74,10 +74,10 @@ impl<const N: usize> TextTable<N> {
     fn format(&self, row: &[String; N]) -> String {
         let mut line = String::new();
         for (index, cell) in row.iter().enumerate() {
-            let room = " ".repeat(self.widths[index].saturating_sub(cell.width()));
+            let padding = " ".repeat(self.widths[index].saturating_sub(cell.width()));
             let (before, behind) = match self.aligns[index] {
-                Align::Left => ("", room.as_str()),
-                Align::Right => (room.as_str(), ""),
+                Align::Left => ("", padding.as_str()),
+                Align::Right => (padding.as_str(), ""),
             };
             line.extend([before, cell, behind, "  "]);
         }
@@ -95,8 +95,8 @@ mod tests {
         let mut table = TextTable::new([("NAME", Align::Left)]);
         table
             .row(["a\x1b[2Jb".to_owned()], &mut BufferedStdout::new())
-            .expect("held back");
-        assert_eq!(table.waiting.expect("held back")[1], [r"a\x{1b}[2Jb"]);
+            .expect("the rows are buffered");
+        assert_eq!(table.waiting.expect("the rows are buffered")[1], [r"a\x{1b}[2Jb"]);
     }
 
     #[test]

@@ -21,9 +21,9 @@ struct SessionWithTimeSeries {
     series: Option<SeriesReport>,
 }
 
-/// Shows the one session that `who` selects, either as `TUNNEL/SESSION` IDs or as a search term.
-pub fn show(node: &NodeArgs, who: &str, period: GraphPeriod, json: bool) -> Result<(), CliError> {
-    let info = find(node, who)?;
+/// Shows the one session that `query` selects, either as `TUNNEL/SESSION` IDs or as a search term.
+pub fn show(node: &NodeArgs, query: &str, period: GraphPeriod, json: bool) -> Result<(), CliError> {
+    let info = find(node, query)?;
     // Omit the graph if the request fails: the session may have ended meanwhile, or the node may run an older
     // release.
     let id = TunnelOrSessionId::session(info.tunnel_id, info.session_id);
@@ -42,17 +42,19 @@ pub fn show(node: &NodeArgs, who: &str, period: GraphPeriod, json: bool) -> Resu
     output.finish()
 }
 
-fn find(node: &NodeArgs, who: &str) -> Result<SessionInfo, CliError> {
+fn find(node: &NodeArgs, query: &str) -> Result<SessionInfo, CliError> {
     let (mut found, mut count) = (Vec::new(), 0);
     // User names match case-insensitively, but an exact match takes precedence.
     let (mut exact, mut exact_count) = (None, 0);
-    let request = Request::Find { who: who.to_owned() };
+    let request = Request::Find {
+        who: query.to_owned(),
+    };
     connect::connect(node)?.request::<CliError>(request, |reply| {
         let Reply::Session(info) = reply else {
             return Err(query::unexpected_reply());
         };
         count += 1;
-        if info.user == who {
+        if info.user == query {
             (exact, exact_count) = (Some((info.tunnel_id, info.session_id)), exact_count + 1);
         }
         found.extend((found.len() < LISTED_MAX).then_some(*info));
@@ -63,7 +65,7 @@ fn find(node: &NodeArgs, who: &str) -> Result<SessionInfo, CliError> {
     }
     let text = match count {
         0 => format!(
-            "no session matches \"{who}\"; use \"holdfast sessions\" to list sessions, or \"holdfast why\" \
+            "no session matches \"{query}\"; use \"holdfast sessions\" to list sessions, or \"holdfast why\" \
              for past calls"
         ),
         1 => return Ok(found.remove(0)),
@@ -71,7 +73,7 @@ fn find(node: &NodeArgs, who: &str) -> Result<SessionInfo, CliError> {
             let named = |info: &SessionInfo| format!("{}/{} {}", info.tunnel_id, info.session_id, info.user);
             let listed: Vec<String> = found.iter().map(named).collect();
             format!(
-                "{count} sessions match \"{who}\"; select one by its TUNNEL/SESSION ID, such as: {}",
+                "{count} sessions match \"{query}\"; select one by its TUNNEL/SESSION ID, such as: {}",
                 listed.join(", ")
             )
         }

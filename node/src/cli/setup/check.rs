@@ -19,9 +19,9 @@ use super::{file_ownership, mtu_check};
 use crate::cli::{CliError, output};
 
 /// Checks `file` together with the environment variables. Also checks the requirements on this host, unless
-/// `elsewhere` is set.
-pub fn check(file: &Path, elsewhere: bool, json: bool) -> Result<(), CliError> {
-    let result = match elsewhere {
+/// `other_host` is set.
+pub fn check(file: &Path, other_host: bool, json: bool) -> Result<(), CliError> {
+    let result = match other_host {
         true => Config::load_to_check(file, None, |_| Vec::new()),
         false => Config::load_to_check(file, Some(credentials::validate), host_errors),
     };
@@ -30,19 +30,19 @@ pub fn check(file: &Path, elsewhere: bool, json: bool) -> Result<(), CliError> {
         Err(_) => Vec::new(),
     };
     if json {
-        let mistakes = match &result {
+        let errors = match &result {
             Ok(_) => Vec::new(),
-            Err(LoadError::Mistakes(mistakes)) => mistakes.iter().map(config_error_json).collect(),
+            Err(LoadError::Mistakes(errors)) => errors.iter().map(config_error_json).collect(),
             Err(error) => vec![json!({ "file": file, "text": error.to_string() })],
         };
-        let mut report = json!({ "mistakes": mistakes });
+        let mut report = json!({ "mistakes": errors });
         if !new_keys.is_empty() {
             report["remove_before_rollback"] = new_keys.iter().map(config_error_json).collect();
         }
         output::print_json(&report)?;
     }
     let config = result?;
-    if elsewhere {
+    if other_host {
         config.warnings().iter().for_each(print_warning);
     } else {
         print_warnings(file, &config);
@@ -150,8 +150,8 @@ fn summary(file: &Path, config: &Config) -> String {
     )
 }
 
-fn config_error_json(mistake: &ValidationError) -> serde_json::Value {
-    let ValidationError { place, key, text } = mistake;
+fn config_error_json(error: &ValidationError) -> serde_json::Value {
+    let ValidationError { place, key, text } = error;
     match place {
         Location::File { path, line } => json!({ "file": path, "line": line, "key": key, "text": text }),
         Location::Environment(variable) => json!({ "variable": variable, "key": key, "text": text }),

@@ -12,15 +12,15 @@ pub fn chown_to_directory_owner(file: &File, path: &Path) -> std::io::Result<()>
     if !geteuid().is_root() {
         return Ok(());
     }
-    let folder = fs::metadata(parent_directory(path))?;
-    fchown(file, Some(folder.uid()), Some(folder.gid()))
+    let dir = fs::metadata(parent_directory(path))?;
+    fchown(file, Some(dir.uid()), Some(dir.gid()))
 }
 
 /// Returns a warning with the `chown` command to run, if the owner of the file's directory cannot read the
 /// file.
 pub fn unreadable_warning(path: &Path) -> Option<String> {
-    let folder = parent_directory(path);
-    let (file, owner) = (fs::metadata(path).ok()?, fs::metadata(folder).ok()?);
+    let dir = parent_directory(path);
+    let (file, owner) = (fs::metadata(path).ok()?, fs::metadata(dir).ok()?);
     let mode = file.permissions().mode();
     let may_read = match () {
         () if owner.uid() == 0 || file.uid() == owner.uid() => true,
@@ -28,17 +28,17 @@ pub fn unreadable_warning(path: &Path) -> Option<String> {
         () => mode & 0o004 != 0,
     };
     (!may_read).then(|| {
-        let (file, folder) = (path.display(), folder.display());
+        let (file, dir) = (path.display(), dir.display());
         format!(
-            "the owner of {folder} cannot read {file}, so a service that runs as that user cannot start; \
-             run: chown --reference={folder} {file}"
+            "the owner of {dir} cannot read {file}, so a service that runs as that user cannot start; \
+             run: chown --reference={dir} {file}"
         )
     })
 }
 
 fn parent_directory(path: &Path) -> &Path {
     match path.parent() {
-        Some(folder) if !folder.as_os_str().is_empty() => folder,
+        Some(dir) if !dir.as_os_str().is_empty() => dir,
         _ => Path::new("."),
     }
 }

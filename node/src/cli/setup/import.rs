@@ -95,7 +95,7 @@ fn report(imported: &ImportResult, format: SourceFormat) {
         imported
             .missing
             .iter()
-            .for_each(|mistake| output::print_stderr(format_args!("  {mistake}")));
+            .for_each(|error| output::print_stderr(format_args!("  {error}")));
     }
     if !imported.beside.is_empty() {
         output::print_stderr(format_args!(
@@ -114,16 +114,16 @@ fn report(imported: &ImportResult, format: SourceFormat) {
 /// directory of the main file is therefore searched before the path as written. A file that was read for one
 /// path is never used for another.
 struct IncludeResolver {
-    folder: PathBuf,
+    dir: PathBuf,
     /// The files read so far, each with the path that referred to it. That path is empty for the main file.
-    taken: BTreeMap<PathBuf, PathBuf>,
+    included: BTreeMap<PathBuf, PathBuf>,
 }
 
 impl IncludeResolver {
     fn new(first: &Path) -> Self {
         Self {
-            folder: first.parent().unwrap_or(Path::new("")).to_owned(),
-            taken: BTreeMap::from([(canonical_path(first), PathBuf::new())]),
+            dir: first.parent().unwrap_or(Path::new("")).to_owned(),
+            included: BTreeMap::from([(canonical_path(first), PathBuf::new())]),
         }
     }
 
@@ -134,19 +134,19 @@ impl IncludeResolver {
             return Err(format!("{} is not a file", named.display()));
         }
         let mut other = None;
-        for place in self
+        for candidate in self
             .candidate_paths(&named)
             .into_iter()
-            .filter(|place| place.is_file())
+            .filter(|candidate| candidate.is_file())
         {
-            let file = canonical_path(&place);
-            if self.taken.get(&file).is_some_and(|earlier| *earlier != named) {
-                other = Some(place);
+            let file = canonical_path(&candidate);
+            if self.included.get(&file).is_some_and(|earlier| *earlier != named) {
+                other = Some(candidate);
                 continue;
             }
-            let octets = read(&place)?;
-            self.taken.insert(file, named);
-            let name = place.strip_prefix(&self.folder).unwrap_or(&place);
+            let octets = read(&candidate)?;
+            self.included.insert(file, named);
+            let name = candidate.strip_prefix(&self.dir).unwrap_or(&candidate);
             let name = name.to_string_lossy().into_owned();
             return Ok(SourceFile { name, octets });
         }
@@ -167,8 +167,8 @@ impl IncludeResolver {
             .components()
             .filter(|part| *part != Component::RootDir)
             .collect();
-        let beside = (0..parts.len()).map(|from| self.folder.join(parts[from..].iter().collect::<PathBuf>()));
-        beside
+        let relative = (0..parts.len()).map(|from| self.dir.join(parts[from..].iter().collect::<PathBuf>()));
+        relative
             .chain(named.is_absolute().then(|| named.to_owned()))
             .collect()
     }
@@ -201,13 +201,13 @@ mod tests {
     /// Creates `files` in a temporary directory, each containing its own name, and returns the file found for
     /// each path in `named`.
     fn resolve_includes(files: &[&str], named: &[&str]) -> Vec<Option<String>> {
-        let folder = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a folder");
         for file in files.iter().chain(&["accel-ppp.conf"]) {
-            let path = folder.path().join(file);
+            let path = dir.path().join(file);
             fs::create_dir_all(path.parent().expect("a folder")).expect("writable");
             fs::write(path, file).expect("writable");
         }
-        let mut search = IncludeResolver::new(&folder.path().join("accel-ppp.conf"));
+        let mut search = IncludeResolver::new(&dir.path().join("accel-ppp.conf"));
         let mut find = |named: &&str| {
             let found = search.find(named).ok()?;
             assert_eq!(found.name.as_bytes(), found.octets);

@@ -33,12 +33,9 @@ pub fn init(file: &Path) -> Result<(), CliError> {
 /// exist.
 pub fn write_new(file: &Path, text: &str) -> Result<(), CliError> {
     let shown = file.display();
-    if let Some(folder) = file.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-        fs::create_dir_all(folder).map_err(|error| {
-            CliError::Failure(format!(
-                "cannot create the directory {}: {error}",
-                folder.display()
-            ))
+    if let Some(dir) = file.parent().filter(|dir| !dir.as_os_str().is_empty()) {
+        fs::create_dir_all(dir).map_err(|error| {
+            CliError::Failure(format!("cannot create the directory {}: {error}", dir.display()))
         })?;
     }
     let created = OpenOptions::new()

@@ -64,7 +64,7 @@ pub fn run(IpsecCommand::SwanctlConfig(args): &IpsecCommand) -> Result<(), CliEr
         )));
     }
     let mut text = String::new();
-    write(&mut text, &config, args).expect("a string takes any text");
+    write(&mut text, &config, args).expect("writing to a String cannot fail");
     output::print(text)
 }
 

@@ -19,13 +19,13 @@ type EgressPath = (String, SocketAddr, u16);
 
 /// Returns a warning if the smallest path MTU is too small for `[ppp] mtu`.
 pub fn small_mtu_warning(config: &Config) -> Option<String> {
-    let room = |(_, peer, mtu): &EgressPath| path_mtu::inner_mtu(*mtu, path_mtu::overhead(peer));
-    let egress = egress_paths(config).into_iter().min_by_key(room)?;
-    let (room, wanted) = (room(&egress), config.ppp.mtu);
+    let inner_mtu = |(_, peer, mtu): &EgressPath| path_mtu::inner_mtu(*mtu, path_mtu::overhead(peer));
+    let egress = egress_paths(config).into_iter().min_by_key(inner_mtu)?;
+    let (inner_mtu, wanted) = (inner_mtu(&egress), config.ppp.mtu);
     let (name, peer, mtu) = egress;
-    (room < wanted).then(|| {
+    (inner_mtu < wanted).then(|| {
         format!(
-            "{name} has an MTU of {mtu} bytes, which leaves {room} bytes for subscriber packets, less than \
+            "{name} has an MTU of {mtu} bytes, which leaves {inner_mtu} bytes for subscriber packets, less than \
              [ppp] mtu = {wanted}; larger packets are fragmented, or their sender gets an ICMP error. To \
              avoid this, raise the path MTU to the LACs to {}",
             u32::from(wanted) + u32::from(path_mtu::overhead(&peer))

@@ -24,7 +24,7 @@ const WEB_AUDIT: &str = "holdfast::web::audit";
 pub(super) fn filter(level: &str) -> Targets {
     let targets: Targets = with_moved_targets(level)
         .parse()
-        .expect("the configuration checked it");
+        .expect("the configuration was validated");
     targets.with_target(WEB_AUDIT, Level::INFO)
 }
 

@@ -20,18 +20,18 @@ const ACK: (Code, Option<u32>) = (Code::COA_ACK, None);
 const DAY_S: u64 = 86_400;
 
 fn start(
-    site: &TestCluster,
+    cluster: &TestCluster,
     sections: &str,
     reply: impl Fn(&mut Builder) + Send + 'static,
 ) -> (AcceptAllRadius, Process) {
-    let (ip, own) = (site.address(0), site.address(4));
+    let (ip, own) = (cluster.address(0), cluster.address(4));
     let radius = AcceptAllRadius::start(&ip, reply);
     let sections = format!(
         "{sections}\n[[radius]]\naddress = '{ip}'\nauth_port = {}\nacct_port = 0\nsecret = '{SECRET}'\n\
          [coa]\nlisten = ['{own}:3799']\n[[coa_client]]\naddress = '{ip}'\nsecret = '{SECRET}'\n",
         radius.port
     );
-    (radius, next_lns::start(site, &sections))
+    (radius, next_lns::start(cluster, &sections))
 }
 
 /// Dials until the call is up or cleared.
@@ -56,40 +56,45 @@ fn expiring(packet: &mut Builder, after: Duration) -> &mut Builder {
 #[test]
 fn expiry_date_set_by_coa_survives_a_crash_and_a_new_session_timeout() {
     for (is_switched, last) in [(false, Duration::seconds(2)), (true, Duration::days(-1))] {
-        let site = TestCluster::new();
-        let lns = MockLns::start(&site.address(1), false);
+        let cluster = TestCluster::new();
+        let lns = MockLns::start(&cluster.address(1), false);
         let endpoint = lns.address.to_string();
-        let (_radius, daemon) = start(&site, &format!("[aaa]\nforward = {is_switched}"), move |reply| {
-            expiring(reply, Duration::DAY).tagged_octets(
-                attribute::TUNNEL_SERVER_ENDPOINT,
-                1,
-                endpoint.as_bytes(),
-            );
-        });
+        let (_radius, daemon) = start(
+            &cluster,
+            &format!("[aaa]\nforward = {is_switched}"),
+            move |reply| {
+                expiring(reply, Duration::DAY).tagged_octets(
+                    attribute::TUNNEL_SERVER_ENDPOINT,
+                    1,
+                    endpoint.as_bytes(),
+                );
+            },
+        );
         let days_left = || {
             Some(
-                sessions(&site, 4)[0]["expires_in_seconds"]
+                sessions(&cluster, 4)[0]["expires_in_seconds"]
                     .as_u64()?
                     .div_ceil(DAY_S),
             )
         };
-        let mut caller = lac(&site);
+        let mut caller = lac(&cluster);
         let call = caller.place_call(1);
         caller.until("the session has its date", |_| days_left() == Some(1));
         assert_eq!(
-            request(&site, Code::COA_REQUEST, |b| expiring(b, Duration::days(30))),
+            request(&cluster, Code::COA_REQUEST, |b| expiring(b, Duration::days(30))),
             ACK
         );
         assert_eq!(
-            request(&site, Code::COA_REQUEST, |b| b.u32(attribute::SESSION_TIMEOUT, 0)),
+            request(&cluster, Code::COA_REQUEST, |b| b
+                .u32(attribute::SESSION_TIMEOUT, 0)),
             ACK
         );
         drop(daemon);
-        let _daemon = site.start(4);
+        let _daemon = cluster.start(4);
         caller.until("the new process has the date", |_| days_left() == Some(30));
-        assert_eq!(request(&site, Code::COA_REQUEST, |b| expiring(b, last)), ACK);
+        assert_eq!(request(&cluster, Code::COA_REQUEST, |b| expiring(b, last)), ACK);
         caller.until("the session ends", |caller| caller.lac.call(call).over);
-        until_why_contains(&site, "the expiry date from RADIUS has passed");
+        until_why_contains(&cluster, "the expiry date from RADIUS has passed");
     }
 }
 
@@ -106,24 +111,26 @@ fn coa_may_repeat_unchanged_attributes_and_omit_the_default_realm() {
             )
             .vendor(MIKROTIK, 17, &[0; 4])
     }
-    let site = TestCluster::new();
-    let _node = start(&site, "[login]\ndefault_realm = 'shop'", |reply| _ = plan(reply));
-    let mut caller = lac(&site);
+    let cluster = TestCluster::new();
+    let _node = start(&cluster, "[login]\ndefault_realm = 'shop'", |reply| {
+        _ = plan(reply)
+    });
+    let mut caller = lac(&cluster);
     let call = dial(&mut caller, 1, "257@shop");
-    assert_eq!(request(&site, Code::COA_REQUEST, plan), ACK);
+    assert_eq!(request(&cluster, Code::COA_REQUEST, plan), ACK);
     assert_eq!(
-        request(&site, Code::COA_REQUEST, |b| plan(b)
+        request(&cluster, Code::COA_REQUEST, |b| plan(b)
             .text(attribute::FILTER_ID, "3M")),
         ACK
     );
-    let moved = request(&site, Code::COA_REQUEST, |b| {
+    let moved = request(&cluster, Code::COA_REQUEST, |b| {
         b.text(attribute::FILTER_ID, "9M")
             .text(attribute::FRAMED_POOL, "unpaid")
     });
     assert_eq!(moved, (Code::COA_NAK, Some(401)));
-    assert_eq!(sessions(&site, 4)[0]["rate_down_bits_per_second"], 3_000_000);
+    assert_eq!(sessions(&cluster, 4)[0]["rate_down_bits_per_second"], 3_000_000);
     assert_eq!(
-        request(&site, Code::DISCONNECT_REQUEST, plan),
+        request(&cluster, Code::DISCONNECT_REQUEST, plan),
         (Code::DISCONNECT_ACK, None)
     );
     caller.until("the session ends", |caller| caller.lac.call(call).over);
@@ -137,9 +144,13 @@ fn user_name_with_or_without_the_default_realm_is_the_same_user() {
         ("duplicate = 'replace'", 0),
         (fixed, 0),
     ] {
-        let site = TestCluster::new();
-        let _node = start(&site, &format!("[login]\ndefault_realm = 'shop'\n{rule}"), |_| {});
-        let mut caller = lac(&site);
+        let cluster = TestCluster::new();
+        let _node = start(
+            &cluster,
+            &format!("[login]\ndefault_realm = 'shop'\n{rule}"),
+            |_| {},
+        );
+        let mut caller = lac(&cluster);
         let calls = [dial(&mut caller, 1, "ada@shop"), dial(&mut caller, 2, "Ada")];
         caller.until(rule, |caller| caller.lac.call(calls[ended]).over);
         let other = caller.lac.call(calls[1 - ended]);

@@ -7,10 +7,10 @@ use nix::sys::signal::Signal;
 use crate::fixture::{POOL, TestCluster, member, text};
 
 /// Rewrites each node's configuration file. A running node reloads it automatically.
-fn configure(site: &TestCluster, nodes: &[u8], members: &[u8]) {
+fn configure(cluster: &TestCluster, nodes: &[u8], members: &[u8]) {
     for node in nodes {
-        site.configure(*node, members, POOL, "automatic = true\n");
-        let file = site.path(&format!("{node}.toml"));
+        cluster.configure(*node, members, POOL, "automatic = true\n");
+        let file = cluster.path(&format!("{node}.toml"));
         let written = fs::read_to_string(&file).expect("written");
         let changed = written.replacen("[node]\n", "[node]\nreload_on_change = true\n", 1);
         fs::write(&file, changed).expect("written");
@@ -18,9 +18,9 @@ fn configure(site: &TestCluster, nodes: &[u8], members: &[u8]) {
 }
 
 /// Waits until exactly these nodes are members, and each owns some tunnel groups.
-fn until_members(site: &TestCluster, asked: u8, members: &[u8]) {
-    site.until(&format!("{members:?} are the members"), || {
-        let status = site.status(asked);
+fn until_members(cluster: &TestCluster, via: u8, members: &[u8]) {
+    cluster.until(&format!("{members:?} are the members"), || {
+        let status = cluster.status(via);
         let count = status["nodes"].as_array().map_or(0, Vec::len);
         let serves = |node: &u8| {
             member(&status, *node, "membership") == "voter"
@@ -33,38 +33,38 @@ fn until_members(site: &TestCluster, asked: u8, members: &[u8]) {
 
 #[test]
 fn cluster_forms_grows_and_shrinks_with_its_configuration() {
-    let site = TestCluster::new();
-    configure(&site, &[1, 2, 3], &[1, 2, 3]);
-    let _first = site.start(1);
-    site.until("alone it waits, and says for whom", || {
-        let said = text(&site.cluster(1, &["status"]).stderr);
-        said.contains("requires all members to be running: node 2, node 3 is missing")
+    let cluster = TestCluster::new();
+    configure(&cluster, &[1, 2, 3], &[1, 2, 3]);
+    let _first = cluster.start(1);
+    cluster.until("the node reports which members it waits for", || {
+        let stderr = text(&cluster.cluster(1, &["status"]).stderr);
+        stderr.contains("requires all members to be running: node 2, node 3 is missing")
     });
-    let _others = [site.start(2), site.start(3)];
-    until_members(&site, 1, &[1, 2, 3]);
-    site.until_balanced(1, &[1, 2, 3]);
+    let _others = [cluster.start(2), cluster.start(3)];
+    until_members(&cluster, 1, &[1, 2, 3]);
+    cluster.until_balanced(1, &[1, 2, 3]);
 
-    configure(&site, &[4, 1, 2, 3], &[1, 2, 3, 4]);
-    let fourth = site.start(4);
-    until_members(&site, 1, &[1, 2, 3, 4]);
-    site.until_balanced(1, &[1, 2, 3, 4]);
+    configure(&cluster, &[4, 1, 2, 3], &[1, 2, 3, 4]);
+    let fourth = cluster.start(4);
+    until_members(&cluster, 1, &[1, 2, 3, 4]);
+    cluster.until_balanced(1, &[1, 2, 3, 4]);
 
-    configure(&site, &[1, 2, 3], &[1, 2, 3]);
-    until_members(&site, 2, &[1, 2, 3]);
+    configure(&cluster, &[1, 2, 3], &[1, 2, 3]);
+    until_members(&cluster, 2, &[1, 2, 3]);
     fourth.stop(Signal::SIGTERM);
 }
 
 #[test]
 fn member_that_lost_its_disk_is_removed_and_added_again() {
-    let site = TestCluster::new();
-    configure(&site, &[1, 2, 3], &[1, 2, 3]);
-    let [_first, second, _third] = [1, 2, 3].map(|node| site.start(node));
-    until_members(&site, 1, &[1, 2, 3]);
+    let cluster = TestCluster::new();
+    configure(&cluster, &[1, 2, 3], &[1, 2, 3]);
+    let [_first, second, _third] = [1, 2, 3].map(|node| cluster.start(node));
+    until_members(&cluster, 1, &[1, 2, 3]);
     second.stop(Signal::SIGKILL);
-    fs::remove_dir_all(site.path("2")).expect("it had a disk");
-    let _second = site.start(2);
-    site.until("it says what has happened", || {
-        site.log(2).contains("its disk was lost")
+    fs::remove_dir_all(cluster.path("2")).expect("the data directory");
+    let _second = cluster.start(2);
+    cluster.until("the node reports the lost disk", || {
+        cluster.log(2).contains("its disk was lost")
     });
-    until_members(&site, 2, &[1, 2, 3]);
+    until_members(&cluster, 2, &[1, 2, 3]);
 }

@@ -7,94 +7,94 @@ use crate::fixture::{POOL, TestCluster, member, stop_all, text};
 use crate::mock_radius::{MockRadius, SECRET, START, STOP};
 use crate::subscriber_traffic::PingingLac;
 
-fn disagreements(site: &TestCluster, node: u8, of: u8) -> String {
-    member(&site.status(node), of, "disagreements").to_string()
+fn disagreements(cluster: &TestCluster, node: u8, of: u8) -> String {
+    member(&cluster.status(node), of, "disagreements").to_string()
 }
 
 #[test]
 fn a_token_that_is_revoked_on_two_of_three_members_is_reported() {
-    let (site, hash) = (TestCluster::new(), "5a".repeat(32));
+    let (cluster, hash) = (TestCluster::new(), "5a".repeat(32));
     let account =
         format!("[[account]]\nname = \"leaver\"\nrole = \"read\"\ntoken_hash = \"sha256:{hash}\"\n");
     for node in 1..=3 {
-        let web = format!("[web]\nlisten = [\"{}:9702\"]\n{account}", site.address(node));
-        site.configure(node, &[1, 2, 3], POOL, &web);
+        let web = format!("[web]\nlisten = [\"{}:9702\"]\n{account}", cluster.address(node));
+        cluster.configure(node, &[1, 2, 3], POOL, &web);
     }
-    let _daemons = site.start_three();
-    let revoke = |node| site.edit(node, |text| text.replace(&account, ""));
+    let _daemons = cluster.start_three();
+    let revoke = |node| cluster.edit(node, |text| text.replace(&account, ""));
     revoke(1);
     revoke(2);
-    site.until("the section is named", || {
+    cluster.until("the section is named", || {
         let is_named =
-            |(node, of)| disagreements(&site, node, of).contains("different settings in [[account]]:");
-        [(1, 3), (2, 3), (3, 1)].into_iter().all(is_named) && disagreements(&site, 1, 2) == "[]"
+            |(node, of)| disagreements(&cluster, node, of).contains("different settings in [[account]]:");
+        [(1, 3), (2, 3), (3, 1)].into_iter().all(is_named) && disagreements(&cluster, 1, 2) == "[]"
     });
-    assert!(!(text(&site.cluster(1, &["status"]).stdout) + &site.logs()).contains(&hash));
+    assert!(!(text(&cluster.cluster(1, &["status"]).stdout) + &cluster.logs()).contains(&hash));
     revoke(3);
-    site.until("the members agree", || {
-        disagreements(&site, 1, 3) == "[]" && disagreements(&site, 3, 1) == "[]"
+    cluster.until("the members agree", || {
+        disagreements(&cluster, 1, 3) == "[]" && disagreements(&cluster, 3, 1) == "[]"
     });
-    assert!((1..=3).all(|node| site.counter(node, "unfit_total") == 0));
+    assert!((1..=3).all(|node| cluster.counter(node, "unfit_total") == 0));
 }
 
 #[test]
 fn stop_record_is_discarded_only_if_no_member_has_its_server_group() {
-    let site = TestCluster::new();
-    let server = MockRadius::start(&site.address(0));
+    let cluster = TestCluster::new();
+    let server = MockRadius::start(&cluster.address(0));
     for node in 1..=3 {
-        site.configure(
+        cluster.configure(
             node,
             &[1, 2, 3],
             POOL,
             &format!("{}group = \"old\"\n", radius_section(&server)),
         );
     }
-    let _daemons = site.start_three();
+    let _daemons = cluster.start_three();
     let rename = |node, from: &str, to: &str| {
-        site.edit(node, |text| {
+        cluster.edit(node, |text| {
             text.replace(&format!("\"{from}\""), &format!("\"{to}\""))
         })
     };
-    let sum = |name| (1..=3).map(|node| site.counter(node, name)).sum::<u64>();
-    site.retry_on_leader(1, &["drain", "3"]);
+    let sum = |name| (1..=3).map(|node| cluster.counter(node, name)).sum::<u64>();
+    cluster.retry_on_leader(1, &["drain", "3"]);
 
-    let mut line = PingingLac::dial(&site, 1, false);
-    wait_for_records(&site, &mut line, &server, START, 1);
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    wait_for_records(&cluster, &mut line, &server, START, 1);
     (1..=2).for_each(|node| rename(node, "old", "new"));
-    let pings = line.ping_evenly(&site, &[1, 2, 3]);
+    let pings = line.ping_evenly(&cluster, &[1, 2, 3]);
     line.hang_up();
-    let stops = wait_for_records(&site, &mut line, &server, STOP, 1);
+    let stops = wait_for_records(&cluster, &mut line, &server, STOP, 1);
     assert_eq!(stops[0].number(INPUT_PACKETS), Some(pings));
-    site.until("node 3 has sent it", || sum("accounting_relayed_total") > 0);
+    cluster.until("node 3 has sent it", || sum("accounting_relayed_total") > 0);
     assert_eq!(sum("accounting_no_server_total"), 0);
 
     let starts = server.records(START).len();
-    let mut line = PingingLac::dial(&site, 1, false);
-    wait_for_records(&site, &mut line, &server, START, starts + 1);
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    wait_for_records(&cluster, &mut line, &server, START, starts + 1);
     (1..=2).for_each(|node| rename(node, "new", "old"));
     line.hang_up();
-    site.until("the discarded Stop is counted and logged", || {
+    cluster.until("the discarded Stop is counted and logged", || {
         line.poll();
-        let is_logged = |node| site.log(node).contains("an accounting record is discarded");
+        let is_logged = |node| cluster.log(node).contains("an accounting record is discarded");
         sum("accounting_no_server_total") > 0 && (1..=3).any(is_logged)
     });
     assert_eq!(sum("unfit_total"), 0, "a rolling change moves nothing");
-    assert!(!site.logs().contains(SECRET));
+    assert!(!cluster.logs().contains(SECRET));
 }
 
 #[test]
 fn pending_record_counts_as_discarded_once_accounting_is_disabled() {
-    let site = TestCluster::new();
-    let server = MockRadius::start(&site.address(0));
-    let configure = |radius: &str| (1..=3).for_each(|node| site.configure(node, &[1, 2, 3], POOL, radius));
+    let cluster = TestCluster::new();
+    let server = MockRadius::start(&cluster.address(0));
+    let configure = |radius: &str| (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, radius));
     configure(&radius_section(&server));
-    let daemons = site.start_three();
-    let mut line = PingingLac::dial(&site, 1, false);
-    wait_for_records(&site, &mut line, &server, START, 1);
+    let daemons = cluster.start_three();
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    wait_for_records(&cluster, &mut line, &server, START, 1);
     server.set_silent(true);
     line.hang_up();
     let is_old = std::time::Instant::now() + std::time::Duration::from_secs(5);
-    site.until("the Stop has waited", || {
+    cluster.until("the Stop has waited", || {
         line.poll();
         std::time::Instant::now() > is_old
     });
@@ -103,9 +103,9 @@ fn pending_record_counts_as_discarded_once_accounting_is_disabled() {
         &format!("acct_port = {}", server.accounting.port()),
         "acct_port = 0",
     ));
-    let _daemons = [1, 2, 3].map(|node| site.start(node));
-    site.until("the discarded Stop is logged", || {
-        (1..=3).any(|node| site.log(node).contains("an accounting record is discarded"))
+    let _daemons = [1, 2, 3].map(|node| cluster.start(node));
+    cluster.until("the discarded Stop is logged", || {
+        (1..=3).any(|node| cluster.log(node).contains("an accounting record is discarded"))
     });
-    assert!((1..=3).any(|node| site.counter(node, "accounting_no_server_total") > 0));
+    assert!((1..=3).any(|node| cluster.counter(node, "accounting_no_server_total") > 0));
 }

@@ -16,8 +16,8 @@ use crate::test_lac::connect_lac;
 const ATTEMPTS: usize = 10;
 
 /// A LAC whose tunnel belongs to a node, with a subscriber who is online.
-fn caller(site: &TestCluster, node: u8) -> ConnectedLac {
-    let mut caller = connect_lac(&site.address(node), 1);
+fn caller(cluster: &TestCluster, node: u8) -> ConnectedLac {
+    let mut caller = connect_lac(&cluster.address(node), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let first = caller.place_call(1);
     until_up(&mut caller, first);
@@ -42,10 +42,10 @@ fn begin_call(caller: &mut ConnectedLac, call: u16) -> SessionId {
     call
 }
 
-/// Starts `holdfast cluster drain` for `node` on the node `asked`.
-fn drain(site: &TestCluster, asked: u8, node: u8) -> Child {
-    let (file, node) = (format!("{asked}.toml"), node.to_string());
-    let mut command = site.command(&["cluster", "drain", &node, "--json", "--config", &file]);
+/// Starts `holdfast cluster drain` for `node` on the node `via`.
+fn drain(cluster: &TestCluster, via: u8, node: u8) -> Child {
+    let (file, node) = (format!("{via}.toml"), node.to_string());
+    let mut command = cluster.command(&["cluster", "drain", &node, "--json", "--config", &file]);
     command
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -54,21 +54,21 @@ fn drain(site: &TestCluster, asked: u8, node: u8) -> Child {
 }
 
 /// Waits for the command, asserts that it succeeds, and returns the cluster status that it prints.
-fn expect_success(site: &TestCluster, order: Child) -> Value {
+fn expect_success(cluster: &TestCluster, order: Child) -> Value {
     let output = order.wait_with_output().expect("our child");
     assert!(
         output.status.success(),
         "{}\n{}",
         text(&output.stderr),
-        site.logs()
+        cluster.logs()
     );
     serde_json::from_slice(&output.stdout).expect("a status")
 }
 
 /// Waits until the draining node has handed over all groups without work in progress.
-fn until_idle_groups_have_moved(site: &TestCluster, caller: &mut ConnectedLac, node: u8) {
-    caller.until("the other groups have gone", |_| {
-        let groups = member(&site.status(node), node, "groups").as_u64();
+fn until_idle_groups_have_moved(cluster: &TestCluster, caller: &mut ConnectedLac, node: u8) {
+    caller.until("the other groups have moved", |_| {
+        let groups = member(&cluster.status(node), node, "groups").as_u64();
         groups.is_some_and(|groups| groups <= 1)
     });
 }
@@ -76,24 +76,24 @@ fn until_idle_groups_have_moved(site: &TestCluster, caller: &mut ConnectedLac, n
 #[test]
 fn ppp_negotiation_in_progress_finishes_on_the_draining_node() {
     for call in 2..ATTEMPTS as u16 + 2 {
-        let site = TestCluster::new();
-        let _daemons = site.start_three();
-        let mut caller = caller(&site, 1);
+        let cluster = TestCluster::new();
+        let _daemons = cluster.start_three();
+        let mut caller = caller(&cluster, 1);
         let call = begin_call(&mut caller, call);
-        let opened = site.counter(1, "sessions_opened_total");
-        let drain = drain(&site, 2, 1);
-        until_idle_groups_have_moved(&site, &mut caller, 1);
+        let opened = cluster.counter(1, "sessions_opened_total");
+        let drain = drain(&cluster, 2, 1);
+        until_idle_groups_have_moved(&cluster, &mut caller, 1);
         caller.silent = None;
         until_up(&mut caller, call);
-        expect_success(&site, drain);
-        assert_eq!(member(&site.status(1), 1, "groups"), 0);
-        if site.counter(1, "groups_cut_total") > 0 {
+        expect_success(&cluster, drain);
+        assert_eq!(member(&cluster.status(1), 1, "groups"), 0);
+        if cluster.counter(1, "groups_cut_total") > 0 {
             // The handover's three-second limit expired before PPP could finish.
             continue;
         }
-        assert_eq!(site.counter(1, "sessions_opened_total"), opened + 1);
+        assert_eq!(cluster.counter(1, "sessions_opened_total"), opened + 1);
         assert_eq!(caller.lac.call(call).client.downs, 0);
-        assert_ne!(site.leader(2), 1, "nor does a drained node lead");
+        assert_ne!(cluster.leader(2), 1, "a drained node is not the leader");
         return;
     }
     panic!("this machine never let PPP finish within three seconds");
@@ -101,11 +101,11 @@ fn ppp_negotiation_in_progress_finishes_on_the_draining_node() {
 
 #[test]
 fn calls_placed_during_a_graceful_shutdown_complete() {
-    let site = TestCluster::new();
-    let mut daemons: Vec<Process> = site.start_three().into();
-    let mut caller = caller(&site, 1);
+    let cluster = TestCluster::new();
+    let mut daemons: Vec<Process> = cluster.start_three().into();
+    let mut caller = caller(&cluster, 1);
     // Act as if node 1 had withdrawn its routes.
-    caller.send_to(&site.address(2));
+    caller.send_to(&cluster.address(2));
     let stopping = daemons.remove(0);
     let mut placed = 2..=CALLS;
     let place = |caller: &mut ConnectedLac, calls: usize, placed: &mut std::ops::RangeInclusive<u16>| {
@@ -120,7 +120,11 @@ fn calls_placed_during_a_graceful_shutdown_complete() {
     place(&mut caller, usize::from(CALLS), &mut placed);
     caller.until("all are online", |caller| {
         let ended = caller.lac.line.calls.values().find_map(|call| call.end.as_ref());
-        assert!(ended.is_none(), "a call was cleared: {ended:?}\n{}", site.logs());
+        assert!(
+            ended.is_none(),
+            "a call was cleared: {ended:?}\n{}",
+            cluster.logs()
+        );
         caller.lac.line.calls.values().all(|call| call.client.is_up())
     });
     assert!(caller.lac.closed.is_none());
@@ -129,16 +133,16 @@ fn calls_placed_during_a_graceful_shutdown_complete() {
 
 #[test]
 fn all_nodes_stop_at_once_and_restart_with_their_sessions() {
-    let site = TestCluster::new();
-    let daemons = site.start_three();
-    let mut caller = caller(&site, 1);
+    let cluster = TestCluster::new();
+    let daemons = cluster.start_three();
+    let mut caller = caller(&cluster, 1);
     for daemon in &daemons {
         daemon.signal(Signal::SIGTERM).unwrap();
     }
     for daemon in daemons {
-        assert_eq!(daemon.end(), Some(0), "{}", site.logs());
+        assert_eq!(daemon.end(), Some(0), "{}", cluster.logs());
     }
-    let _daemons = site.start_three();
+    let _daemons = cluster.start_three();
     let second = caller.place_call(2);
     until_up(&mut caller, second);
     assert_eq!(caller.lac.first().client.downs, 0);
@@ -147,61 +151,61 @@ fn all_nodes_stop_at_once_and_restart_with_their_sessions() {
 
 #[test]
 fn concurrent_drains_all_succeed() {
-    let site = TestCluster::new();
-    let _daemons = site.start_three();
+    let cluster = TestCluster::new();
+    let _daemons = cluster.start_three();
     // Drain the same node three times. The later commands find the work already done.
-    for order in [2, 3, 1].map(|asked| drain(&site, asked, 1)) {
-        expect_success(&site, order);
+    for order in [2, 3, 1].map(|via| drain(&cluster, via, 1)) {
+        expect_success(&cluster, order);
     }
-    assert_eq!(member(&site.status(2), 1, "groups"), 0);
-    site.until_all_groups_owned(2, &[1, 2, 3]);
+    assert_eq!(member(&cluster.status(2), 1, "groups"), 0);
+    cluster.until_all_groups_owned(2, &[1, 2, 3]);
 
     // Drain both other nodes. Each may receive the other's groups, and then warns about that.
-    for (node, order) in [2, 3].map(|node| (node, drain(&site, node, node))) {
-        let status = expect_success(&site, order);
+    for (node, order) in [2, 3].map(|node| (node, drain(&cluster, node, node))) {
+        let status = expect_success(&cluster, order);
         let groups = member(&status, node, "groups").as_u64();
         let warned = status["warnings"]
             .to_string()
             .contains("was assigned tunnel groups during the drain");
         assert_eq!(groups > Some(0), warned, "{status}");
     }
-    site.until_all_groups_owned(1, &[1, 2, 3]);
+    cluster.until_all_groups_owned(1, &[1, 2, 3]);
 }
 
 #[test]
 fn drain_succeeds_if_the_draining_node_is_killed() {
-    let site = TestCluster::new();
-    let mut daemons: Vec<Process> = site.start_three().into();
-    let mut caller = caller(&site, 1);
+    let cluster = TestCluster::new();
+    let mut daemons: Vec<Process> = cluster.start_three().into();
+    let mut caller = caller(&cluster, 1);
     let call = begin_call(&mut caller, 2);
-    let order = drain(&site, 2, 1);
-    until_idle_groups_have_moved(&site, &mut caller, 1);
+    let order = drain(&cluster, 2, 1);
+    until_idle_groups_have_moved(&cluster, &mut caller, 1);
     daemons.remove(0).stop(Signal::SIGKILL);
-    caller.send_to(&site.address(2));
+    caller.send_to(&cluster.address(2));
     caller.silent = None;
-    assert_eq!(member(&expect_success(&site, order), 1, "groups"), 0);
+    assert_eq!(member(&expect_success(&cluster, order), 1, "groups"), 0);
     until_up(&mut caller, call);
     assert_eq!(caller.lac.first().client.downs, 0);
 }
 
 #[test]
 fn drain_succeeds_if_the_leader_is_killed() {
-    let site = TestCluster::new();
-    let mut daemons: Vec<Process> = site.start_three().into();
-    let leader = site.leader(1);
-    let [drained, asked] = others(leader)[..] else {
-        panic!("three nodes");
+    let cluster = TestCluster::new();
+    let mut daemons: Vec<Process> = cluster.start_three().into();
+    let leader = cluster.leader(1);
+    let [drained, via] = others(leader)[..] else {
+        panic!("expected three nodes");
     };
-    let mut caller = caller(&site, drained);
+    let mut caller = caller(&cluster, drained);
     let call = begin_call(&mut caller, 2);
-    let order = drain(&site, asked, drained);
-    until_idle_groups_have_moved(&site, &mut caller, drained);
+    let order = drain(&cluster, via, drained);
+    until_idle_groups_have_moved(&cluster, &mut caller, drained);
     daemons.remove(usize::from(leader) - 1).stop(Signal::SIGKILL);
     caller.silent = None;
-    expect_success(&site, order);
+    expect_success(&cluster, order);
     until_up(&mut caller, call);
     // The dead leader's groups go to both remaining nodes.
-    site.until_all_groups_owned(asked, &[drained, asked]);
+    cluster.until_all_groups_owned(via, &[drained, via]);
     assert_eq!(caller.lac.first().client.downs, 0);
 }
 
@@ -209,16 +213,16 @@ fn drain_succeeds_if_the_leader_is_killed() {
 /// frames from the former owner.
 #[test]
 fn call_gets_another_address_after_a_conflict_right_after_a_handover() {
-    let site = TestCluster::new();
-    let _daemons = site.start_three();
-    let mut earlier = caller(&site, 1);
+    let cluster = TestCluster::new();
+    let _daemons = cluster.start_three();
+    let mut earlier = caller(&cluster, 1);
     let address = earlier.lac.first().client.address();
     // Another LAC, with a subscriber of the same name.
-    let mut caller = connect_lac(&site.address(1), 1);
+    let mut caller = connect_lac(&cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let first = begin_call(&mut caller, 2);
-    let drain = drain(&site, 2, 1);
-    until_idle_groups_have_moved(&site, &mut caller, 1);
+    let drain = drain(&cluster, 2, 1);
+    until_idle_groups_have_moved(&cluster, &mut caller, 1);
     // The draining node does not answer this new call, and leaves it to the next owner. The first call, which
     // delays the handover, may now finish.
     let second = caller.place_call(1);
@@ -226,7 +230,9 @@ fn call_gets_another_address_after_a_conflict_right_after_a_handover() {
     caller.until("the node has begun PPP", |caller| {
         caller.lac.call(second).client.lcp_requests > 0
     });
-    [2, 3].iter().for_each(|node| site.forget_address(*node, address));
+    [2, 3]
+        .iter()
+        .for_each(|node| cluster.forget_address(*node, address));
     caller.silent = None;
     // The earlier subscriber must keep responding, or its session would be replaced.
     caller.until("the second subscriber is up", |caller| {
@@ -235,29 +241,29 @@ fn call_gets_another_address_after_a_conflict_right_after_a_handover() {
     });
     assert_ne!(caller.lac.call(second).client.address(), address);
     until_up(&mut caller, first);
-    expect_success(&site, drain);
-    let refused = [2, 3].map(|node| site.counter(node, "auth_address_refused_total"));
-    assert_eq!(refused.iter().sum::<u64>(), 1, "by the next owner");
+    expect_success(&cluster, drain);
+    let refused = [2, 3].map(|node| cluster.counter(node, "auth_address_refused_total"));
+    assert_eq!(refused.iter().sum::<u64>(), 1, "refused by the next owner");
 }
 
 #[test]
 fn member_becomes_a_witness_and_back_through_reloads() {
-    let site = TestCluster::new();
-    let _daemons = site.start_three();
-    site.until_all_groups_owned(1, &[1, 2, 3]);
+    let cluster = TestCluster::new();
+    let _daemons = cluster.start_three();
+    cluster.until_all_groups_owned(1, &[1, 2, 3]);
     let third = "id = 3\n";
     for (owners, is_witness) in [(&[1, 2][..], true), (&[1, 2, 3], false)] {
         let role = format!("{third}witness = {is_witness}\n");
         for node in [1, 2, 3] {
-            site.edit(node, |file| {
+            cluster.edit(node, |file| {
                 let (head, members) = file.split_once("[[member]]").expect("there are members");
                 let members = members.replace("witness = true\n", "").replace(third, &role);
                 format!("{head}[[member]]{members}")
             });
         }
-        site.until_all_groups_owned(1, owners);
-        site.until("it serves, or does not", || {
-            let status = site.status(2);
+        cluster.until_all_groups_owned(1, owners);
+        cluster.until("it serves, or does not", || {
+            let status = cluster.status(2);
             let serves = member(&status, 3, "groups").as_u64() > Some(0);
             member(&status, 3, "witness") == is_witness && serves != is_witness
         });

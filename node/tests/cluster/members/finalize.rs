@@ -20,8 +20,8 @@ use crate::fixture::{POOL, TestCluster, text};
 const WEEK_S: u64 = 7 * 86_400;
 
 /// Changes the data directory of node 1 as a start of the previous release would. Returns the table version.
-pub fn run_previous_release(site: &TestCluster) -> u32 {
-    let (node, log) = (NodeId::new(1), DiskLog::open(&site.path("1")).unwrap());
+pub fn run_previous_release(cluster: &TestCluster) -> u32 {
+    let (node, log) = (NodeId::new(1), DiskLog::open(&cluster.path("1")).unwrap());
     let (mut replica, _) = Replica::open(ReplicaConfig::single(node, rand::random()), log).unwrap();
     replica.set_version_ceiling(VersionCeiling::At(ROLLBACK_VERSION));
     replica
@@ -35,30 +35,30 @@ pub fn run_previous_release(site: &TestCluster) -> u32 {
 }
 
 fn standalone() -> TestCluster {
-    let site = TestCluster::new();
-    let mut config = fs::read_to_string(site.path("1.toml")).unwrap();
+    let cluster = TestCluster::new();
+    let mut config = fs::read_to_string(cluster.path("1.toml")).unwrap();
     config.replace_range(
         config.find("\n[cluster]").unwrap()..config.find("\n[[pool]]").unwrap(),
         "",
     );
-    fs::write(site.path("1.toml"), config).unwrap();
-    site
+    fs::write(cluster.path("1.toml"), config).unwrap();
+    cluster
 }
 
 /// Waits until `is_wanted` accepts the `finalization` field of `holdfast status`, and returns it. The field
 /// is null if no finalization is pending.
-fn until_pending(site: &TestCluster, node: u8, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
+fn until_pending(cluster: &TestCluster, node: u8, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
     let mut status = Value::Null;
-    site.until(what, || {
-        let output = site.holdfast(&["status", "--json", "--config", &format!("{node}.toml")]);
+    cluster.until(what, || {
+        let output = cluster.holdfast(&["status", "--json", "--config", &format!("{node}.toml")]);
         status = serde_json::from_slice(&output.stdout).unwrap_or_default();
         output.status.success() && is_wanted(&status["finalization"])
     });
     status["finalization"].take()
 }
 
-fn until_reason(site: &TestCluster, node: u8, reason: &str) {
-    until_pending(site, node, reason, |it| {
+fn until_reason(cluster: &TestCluster, node: u8, reason: &str) {
+    until_pending(cluster, node, reason, |it| {
         it["reason"].as_str().is_some_and(|it| it.contains(reason))
     });
 }
@@ -67,8 +67,8 @@ fn counted_s(pending: &Value) -> Option<u64> {
     Some(WEEK_S - pending["remaining_seconds"].as_u64()?)
 }
 
-fn set_auto_finalize(site: &TestCluster, node: u8, value: &str) {
-    site.edit(node, |config| {
+fn set_auto_finalize(cluster: &TestCluster, node: u8, value: &str) {
+    cluster.edit(node, |config| {
         format!(
             "[node]\nauto_finalize = '{value}'{}",
             &config[config.find("\nid =").unwrap()..]
@@ -78,12 +78,12 @@ fn set_auto_finalize(site: &TestCluster, node: u8, value: &str) {
 
 #[test]
 fn auto_finalize_timer_survives_a_restart_but_not_a_rollback() {
-    let site = standalone();
-    run_previous_release(&site);
-    let daemon = site.start(1);
-    let pending = until_pending(&site, 1, "time is counted", |it| counted_s(it) > Some(6));
+    let cluster = standalone();
+    run_previous_release(&cluster);
+    let daemon = cluster.start(1);
+    let pending = until_pending(&cluster, 1, "time is counted", |it| counted_s(it) > Some(6));
     assert_eq!(pending["waiting_features"][0], "ride-through");
-    let status = text(&site.holdfast(&["status", "--config", "1.toml"]).stdout);
+    let status = text(&cluster.holdfast(&["status", "--config", "1.toml"]).stdout);
     assert!(
         status.contains("automatic finalization at") && status.contains("ride-through"),
         "{status}"
@@ -92,7 +92,7 @@ fn auto_finalize_timer_survives_a_restart_but_not_a_rollback() {
 
     // Set the stored timer to half a week. Otherwise, on a slow machine, a timer that was kept would look
     // like one that restarted from zero.
-    let file = site.path("1/finalization");
+    let file = cluster.path("1/finalization");
     let mut stored: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     assert!(
         stored["countdown"]["counted"]["secs"].as_u64() > Some(0),
@@ -101,111 +101,111 @@ fn auto_finalize_timer_survives_a_restart_but_not_a_rollback() {
     stored["countdown"]["counted"]["secs"] = json!(WEEK_S / 2);
     fs::write(&file, stored.to_string()).unwrap();
     let counted_after_start = || {
-        let _daemon = site.start(1);
-        counted_s(&until_pending(&site, 1, "there is a deadline", |it| {
+        let _daemon = cluster.start(1);
+        counted_s(&until_pending(&cluster, 1, "there is a deadline", |it| {
             counted_s(it).is_some()
         }))
         .unwrap()
     };
     assert!(counted_after_start() >= WEEK_S / 2);
     assert!(counted_after_start() >= WEEK_S / 2);
-    assert_eq!(run_previous_release(&site), ROLLBACK_VERSION);
+    assert_eq!(run_previous_release(&cluster), ROLLBACK_VERSION);
     assert!(counted_after_start() < WEEK_S / 2);
 
-    let daemon = site.start(1);
-    until_pending(&site, 1, "the node runs", Value::is_object);
-    set_auto_finalize(&site, 1, "1s");
-    until_pending(&site, 1, "the upgrade is finalized", Value::is_null);
-    site.until("the file is removed", || !file.exists());
+    let daemon = cluster.start(1);
+    until_pending(&cluster, 1, "the node runs", Value::is_object);
+    set_auto_finalize(&cluster, 1, "1s");
+    until_pending(&cluster, 1, "the upgrade is finalized", Value::is_null);
+    cluster.until("the file is removed", || !file.exists());
     daemon.stop(Signal::SIGKILL);
-    assert_eq!(run_previous_release(&site), COMMAND_VERSION);
+    assert_eq!(run_previous_release(&cluster), COMMAND_VERSION);
 }
 
 #[test]
 fn a_node_whose_binary_was_replaced_is_finalized_only_after_its_restart() {
-    let site = standalone();
-    run_previous_release(&site);
+    let cluster = standalone();
+    run_previous_release(&cluster);
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let binary = directory.path().join("holdfast");
     fs::hard_link(env!("CARGO_BIN_EXE_holdfast"), &binary).unwrap();
-    let log = fs::File::create(site.path("1.log")).unwrap();
+    let log = fs::File::create(cluster.path("1.log")).unwrap();
     let daemon = Process::start(
         Command::new(&binary)
             .args(["run", "--config"])
-            .arg(site.path("1.toml"))
+            .arg(cluster.path("1.toml"))
             .stderr(log),
     );
-    until_pending(&site, 1, "the node runs", |it| counted_s(it).is_some());
+    until_pending(&cluster, 1, "the node runs", |it| counted_s(it).is_some());
     fs::remove_file(binary).unwrap();
-    assert!(!site.cluster(1, &["finalize"]).status.success());
-    until_reason(&site, 1, "was replaced");
+    assert!(!cluster.cluster(1, &["finalize"]).status.success());
+    until_reason(&cluster, 1, "was replaced");
     daemon.stop(Signal::SIGTERM);
 
-    let _daemon = site.start(1);
-    let finalize = || text(&site.cluster(1, &["finalize"]).stdout);
-    site.until("it is finalized", || {
+    let _daemon = cluster.start(1);
+    let finalize = || text(&cluster.cluster(1, &["finalize"]).stdout);
+    cluster.until("it is finalized", || {
         finalize().contains("Now available: ride-through")
     });
     assert!(finalize().contains("Nothing to finalize"));
-    site.until("the audit log has it", || {
-        site.log(1).contains("an operator asked to finalize")
+    cluster.until("the audit log has it", || {
+        cluster.log(1).contains("an operator asked to finalize")
     });
 }
 
 #[test]
 fn finalization_needs_all_members_and_is_not_triggered_by_new_nodes() {
-    let site = TestCluster::new();
-    run_previous_release(&site);
+    let cluster = TestCluster::new();
+    run_previous_release(&cluster);
     [2, 3]
         .into_iter()
-        .for_each(|node| site.configure(node, &[1, 2, 3], POOL, "join = true"));
-    let [first, _second, _third] = [1, 2, 3].map(|node| site.start(node));
-    site.retry_on_leader(1, &["add", "2"]);
-    site.retry_on_leader(1, &["add", "3"]);
-    until_pending(&site, 2, "there is a deadline", |it| counted_s(it).is_some());
-    set_auto_finalize(&site, 3, "never");
+        .for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, "join = true"));
+    let [first, _second, _third] = [1, 2, 3].map(|node| cluster.start(node));
+    cluster.retry_on_leader(1, &["add", "2"]);
+    cluster.retry_on_leader(1, &["add", "3"]);
+    until_pending(&cluster, 2, "there is a deadline", |it| counted_s(it).is_some());
+    set_auto_finalize(&cluster, 3, "never");
     [1, 2]
         .into_iter()
-        .for_each(|node| set_auto_finalize(&site, node, "1s"));
-    until_reason(&site, 2, "\"never\" on node 3");
+        .for_each(|node| set_auto_finalize(&cluster, node, "1s"));
+    until_reason(&cluster, 2, "\"never\" on node 3");
 
     // The new leader remembers that node 1 supports the new version.
     first.stop(Signal::SIGTERM);
-    site.until_all_groups_owned(2, &[2, 3]);
-    set_auto_finalize(&site, 3, "1s");
+    cluster.until_all_groups_owned(2, &[2, 3]);
+    set_auto_finalize(&cluster, 3, "1s");
     for node in [2, 3] {
-        until_reason(&site, node, "node 1 does not answer");
-        let refusal = text(&site.cluster(node, &["finalize"]).stderr);
+        until_reason(&cluster, node, "node 1 does not answer");
+        let refusal = text(&cluster.cluster(node, &["finalize"]).stderr);
         assert!(refusal.contains("node 1 does not answer"), "{refusal}");
-        assert_eq!(site.status(node)["table_version"], ROLLBACK_VERSION);
+        assert_eq!(cluster.status(node)["table_version"], ROLLBACK_VERSION);
     }
 
-    let _first = site.start(1);
+    let _first = cluster.start(1);
     for node in 1..=3 {
-        until_pending(&site, node, "the upgrade is finalized", Value::is_null);
+        until_pending(&cluster, node, "the upgrade is finalized", Value::is_null);
     }
 }
 
 #[test]
 fn new_cluster_is_finalized_even_if_nodes_restart_before_all_are_up() {
-    let site = TestCluster::new();
+    let cluster = TestCluster::new();
     let start_two = || {
-        let daemons = [1, 2].map(|node| site.start(node));
+        let daemons = [1, 2].map(|node| cluster.start(node));
         [1, 2]
             .into_iter()
-            .for_each(|node| until_reason(&site, node, "node 3 does not answer"));
+            .for_each(|node| until_reason(&cluster, node, "node 3 does not answer"));
         daemons
     };
     drop(start_two());
-    let _daemons = (start_two(), site.start(3));
-    until_pending(&site, 3, "the cluster is finalized", Value::is_null);
-    assert_eq!(site.status(3)["table_version"], COMMAND_VERSION);
+    let _daemons = (start_two(), cluster.start(3));
+    until_pending(&cluster, 3, "the cluster is finalized", Value::is_null);
+    assert_eq!(cluster.status(3)["table_version"], COMMAND_VERSION);
 }
 
 #[test]
 fn check_command_lists_the_settings_to_remove_before_a_rollback() {
-    let site = standalone();
-    let check = || site.command(&["check", "--config", "1.toml"]);
+    let cluster = standalone();
+    let check = || cluster.command(&["check", "--config", "1.toml"]);
     let printed = |command: &mut Command| text(&command.output().unwrap().stdout);
     assert!(!printed(&mut check()).contains("rollback"));
     let report = printed(check().arg("--json").env("HOLDFAST_NODE__AUTO_FINALIZE", "never"));
@@ -214,9 +214,9 @@ fn check_command_lists_the_settings_to_remove_before_a_rollback() {
         report["remove_before_rollback"][0]["variable"],
         "HOLDFAST_NODE__AUTO_FINALIZE"
     );
-    let config = fs::read_to_string(site.path("1.toml")).unwrap();
+    let config = fs::read_to_string(cluster.path("1.toml")).unwrap();
     fs::write(
-        site.path("1.toml"),
+        cluster.path("1.toml"),
         config.replacen('\n', "\nauto_finalize = '7d'\n", 1),
     )
     .unwrap();

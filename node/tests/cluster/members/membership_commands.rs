@@ -7,78 +7,81 @@ use crate::fixture::{TestCluster, member, others, stop_all, text};
 
 #[test]
 fn removed_node_reports_its_removal_and_can_be_added_again() {
-    let site = TestCluster::new();
-    let mut daemons: Vec<Process> = site.start_three().into();
-    let leader = site.leader(1);
-    let [removed, asked] = *others(leader) else {
-        panic!("three nodes")
+    let cluster = TestCluster::new();
+    let mut daemons: Vec<Process> = cluster.start_three().into();
+    let leader = cluster.leader(1);
+    let [removed, via] = *others(leader) else {
+        panic!("expected three nodes")
     };
     let id = removed.to_string();
     // Run the command on a follower.
-    let done = site.cluster(asked, &["remove", &id]);
+    let done = cluster.cluster(via, &["remove", &id]);
     assert!(done.status.success(), "{}", text(&done.stderr));
-    let again = site.cluster(asked, &["remove", &id]);
+    let again = cluster.cluster(via, &["remove", &id]);
     assert!(
         text(&again.stderr).contains(&format!("node {id} is not a member")),
         "{again:?}"
     );
 
-    let says = "this node was removed from the cluster";
-    site.until("it knows", || {
-        site.status(removed)["warnings"].to_string().contains(says)
+    let expected = "this node was removed from the cluster";
+    cluster.until("it knows", || {
+        cluster.status(removed)["warnings"].to_string().contains(expected)
     });
-    let status = site.holdfast(&["status", "--config", &format!("{removed}.toml")]);
-    assert!(text(&status.stdout).contains(says), "{status:?}");
-    site.until("its log says so", || site.log(removed).contains(says));
+    let status = cluster.holdfast(&["status", "--config", &format!("{removed}.toml")]);
+    assert!(text(&status.stdout).contains(expected), "{status:?}");
+    cluster.until("the node logs its removal", || {
+        cluster.log(removed).contains(expected)
+    });
 
     // The node rejoins without a restart.
-    let done = site.cluster(asked, &["add", &id]);
+    let done = cluster.cluster(via, &["add", &id]);
     assert!(done.status.success(), "{}", text(&done.stderr));
-    site.until("it knows that too", || {
-        let status = site.status(removed);
-        member(&status, removed, "membership") == "voter" && !status["warnings"].to_string().contains(says)
+    cluster.until("the node knows that it is a voter again", || {
+        let status = cluster.status(removed);
+        member(&status, removed, "membership") == "voter"
+            && !status["warnings"].to_string().contains(expected)
     });
 
     // Remove the node while it is stopped.
     daemons.remove(usize::from(removed) - 1).stop(Signal::SIGTERM);
-    site.retry_on_leader(asked, &["remove", &id]);
-    let _third = site.start(removed);
-    site.until("it waits to be added", || {
-        site.log(removed).contains("waiting to be added")
+    cluster.retry_on_leader(via, &["remove", &id]);
+    let _third = cluster.start(removed);
+    cluster.until("it waits to be added", || {
+        cluster.log(removed).contains("waiting to be added")
     });
     for command in [&["cluster", "status"][..], &["sessions"], &["reload"]] {
         let file = format!("{removed}.toml");
-        let answer = site.holdfast(&[command, &["--config", &file]].concat());
-        let said = text(&answer.stderr);
+        let answer = cluster.holdfast(&[command, &["--config", &file]].concat());
+        let stderr = text(&answer.stderr);
         assert_eq!(answer.status.code(), Some(1), "{answer:?}");
         assert!(
-            said.contains("waiting to be added") && said.contains(&format!("holdfast cluster add {id}")),
-            "{said}"
+            stderr.contains("waiting to be added") && stderr.contains(&format!("holdfast cluster add {id}")),
+            "{stderr}"
         );
     }
-    site.retry_on_leader(asked, &["add", &id]);
-    site.until("it is whole", || {
-        member(&site.status(removed), removed, "membership") == "voter"
+    cluster.retry_on_leader(via, &["add", &id]);
+    cluster.until("it is whole", || {
+        member(&cluster.status(removed), removed, "membership") == "voter"
     });
 }
 
 #[test]
 fn status_shows_the_replication_lag_of_each_node() {
-    let site = TestCluster::new();
-    let mut daemons: Vec<Process> = site.start_three().into();
-    let number = |node: u8, of: u8, key: &str| member(&site.status(node), of, key).as_u64();
-    site.until("all have applied much the same", || {
+    let cluster = TestCluster::new();
+    let mut daemons: Vec<Process> = cluster.start_three().into();
+    let number = |node: u8, of: u8, key: &str| member(&cluster.status(node), of, key).as_u64();
+    cluster.until("all have applied much the same", || {
         (1..=3).all(|of| number(1, of, "applied") > Some(0))
     });
-    let shown = text(&site.cluster(1, &["status"]).stdout);
+    let shown = text(&cluster.cluster(1, &["status"]).stdout);
     assert!(shown.contains("APPLIED") && shown.contains("BEHIND"), "{shown}");
-    let stopped = others(site.leader(1))[0];
-    let asked = site.leader(1);
+    let stopped = others(cluster.leader(1))[0];
+    let via = cluster.leader(1);
     daemons[usize::from(stopped) - 1].signal(Signal::SIGSTOP).unwrap();
-    site.until("the node that stands still is behind", || {
-        number(asked, stopped, "behind") > Some(2)
+    cluster.until("the node that stands still is behind", || {
+        number(via, stopped, "behind") > Some(2)
     });
     daemons[usize::from(stopped) - 1].signal(Signal::SIGCONT).unwrap();
-    site.until("it catches up", || number(asked, stopped, "behind") <= Some(1));
+    cluster.until("it catches up", || number(via, stopped, "behind") <= Some(1));
     stop_all(daemons.drain(..), Signal::SIGTERM);
 }

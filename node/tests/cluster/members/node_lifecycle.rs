@@ -10,30 +10,30 @@ use crate::fixture::{POOL, TestCluster, member, others, stop_all, text};
 
 #[test]
 fn groups_of_a_killed_node_fail_over_and_the_cluster_can_restart() {
-    let site = TestCluster::new();
-    let mut daemons: Vec<Process> = site.start_three().into();
-    let dead = site.leader(1);
+    let cluster = TestCluster::new();
+    let mut daemons: Vec<Process> = cluster.start_three().into();
+    let dead = cluster.leader(1);
     daemons.remove(usize::from(dead) - 1).stop(Signal::SIGKILL);
-    let living = others(dead);
-    for node in &living {
-        site.until_all_groups_owned(*node, &living);
-        assert_eq!(member(&site.status(*node), dead, "groups"), 0);
+    let alive = others(dead);
+    for node in &alive {
+        cluster.until_all_groups_owned(*node, &alive);
+        assert_eq!(member(&cluster.status(*node), dead, "groups"), 0);
     }
     stop_all(daemons, Signal::SIGKILL);
-    let _daemons = site.start_three();
+    let _daemons = cluster.start_three();
 }
 
 #[test]
 fn founding_member_that_starts_late_still_gets_tunnel_groups() {
-    let site = TestCluster::new();
-    let _first = [1, 2].map(|node| site.start(node));
-    site.until_all_groups_owned(1, &[1, 2]);
-    let _third = site.start(3);
-    site.until_balanced(1, &[1, 2, 3]);
-    site.retry_on_leader(1, &["drain", "3"]);
+    let cluster = TestCluster::new();
+    let _first = [1, 2].map(|node| cluster.start(node));
+    cluster.until_all_groups_owned(1, &[1, 2]);
+    let _third = cluster.start(3);
+    cluster.until_balanced(1, &[1, 2, 3]);
+    cluster.retry_on_leader(1, &["drain", "3"]);
     std::thread::sleep(std::time::Duration::from_secs(1));
     assert_eq!(
-        member(&site.status(1), 3, "groups"),
+        member(&cluster.status(1), 3, "groups"),
         0,
         "a drained node stays empty"
     );
@@ -41,184 +41,194 @@ fn founding_member_that_starts_late_still_gets_tunnel_groups() {
 
 #[test]
 fn stopping_leader_transfers_the_leadership_first() {
-    let site = TestCluster::new();
-    let mut daemons: Vec<Process> = site.start_three().into();
-    let first = site.leader(1);
-    assert_eq!(site.leader(first), first);
+    let cluster = TestCluster::new();
+    let mut daemons: Vec<Process> = cluster.start_three().into();
+    let first = cluster.leader(1);
+    assert_eq!(cluster.leader(first), first);
     daemons.remove(usize::from(first) - 1).stop(Signal::SIGTERM);
-    let log = site.log(first);
+    let log = cluster.log(first);
     assert!(log.contains("transferred the leadership"), "{log}");
-    let living = others(first);
-    site.until_all_groups_owned(living[0], &living);
-    assert_ne!(site.leader(living[0]), first);
+    let alive = others(first);
+    cluster.until_all_groups_owned(alive[0], &alive);
+    assert_ne!(cluster.leader(alive[0]), first);
 }
 
 #[test]
 fn different_pools_prevent_a_start_and_different_secrets_cause_a_warning() {
-    let site = TestCluster::new();
-    let mut daemons: Vec<Process> = site.start_three().into();
+    let cluster = TestCluster::new();
+    let mut daemons: Vec<Process> = cluster.start_three().into();
     daemons.remove(2).stop(Signal::SIGTERM);
 
-    site.configure(3, &[1, 2, 3], "100.64.9.0/24", "");
-    assert_eq!(site.start(3).end(), Some(1));
-    let log = site.log(3);
+    cluster.configure(3, &[1, 2, 3], "100.64.9.0/24", "");
+    assert_eq!(cluster.start(3).end(), Some(1));
+    let log = cluster.log(3);
     assert!(
         log.contains("has different pools: use the same [[pool]] name"),
         "{log}"
     );
-    let logged = format!("{}{}", site.log(1), site.log(2));
+    let logged = format!("{}{}", cluster.log(1), cluster.log(2));
     assert!(logged.contains("node 3 has different pools"), "{logged}");
 
-    site.configure(3, &[1, 2, 3], POOL, "");
-    let file = site.path("3.toml");
+    cluster.configure(3, &[1, 2, 3], POOL, "");
+    let file = cluster.path("3.toml");
     let other = fs::read_to_string(&file)
         .expect("written above")
         .replace("hunter2", "hunter3");
     fs::write(file, other).expect("written");
-    let _third = site.start(3);
+    let _third = cluster.start(3);
     // The wait succeeds whether or not node 3 returned before the others took over its tunnel groups.
-    site.until_all_groups_owned(3, &[1, 2, 3]);
+    cluster.until_all_groups_owned(3, &[1, 2, 3]);
     let named = |node: u8, of: u8| {
-        let texts = member(&site.status(node), of, "disagreements").to_string();
+        let texts = member(&cluster.status(node), of, "disagreements").to_string();
         texts.contains("has different LACs, policies, filters, users or secrets")
     };
-    site.until("all name the other secret", || {
+    cluster.until("all name the other secret", || {
         named(1, 3) && named(2, 3) && named(3, 1)
     });
-    let shown = text(&site.cluster(1, &["status"]).stdout);
+    let shown = text(&cluster.cluster(1, &["status"]).stdout);
     assert!(shown.contains("WARNING: node 3 has different LACs"), "{shown}");
-    assert!(!shown.contains("hunter") && !site.logs().contains("hunter"));
+    assert!(!shown.contains("hunter") && !cluster.logs().contains("hunter"));
 
-    site.configure(3, &[1, 2, 3], POOL, "");
-    let reload = site.holdfast(&["reload", "--config", "3.toml"]);
+    cluster.configure(3, &[1, 2, 3], POOL, "");
+    let reload = cluster.holdfast(&["reload", "--config", "3.toml"]);
     assert!(reload.status.success(), "{}", text(&reload.stderr));
-    site.until("after a reload they agree", || {
+    cluster.until("after a reload they agree", || {
         !named(1, 3) && !named(2, 3) && !named(3, 1)
     });
 }
 
 #[test]
 fn duplicate_node_id_is_refused_and_reported() {
-    let site = TestCluster::new();
-    let _daemons = site.start_three();
+    let cluster = TestCluster::new();
+    let _daemons = cluster.start_three();
     // As if the files of node 3 had been copied to another host.
-    let copied = fs::read_to_string(site.path("3.toml")).expect("written");
-    let folder = site.folder.path().display().to_string();
+    let copied = fs::read_to_string(cluster.path("3.toml")).expect("written");
+    let dir = cluster.dir.path().display().to_string();
     let copied = copied
-        .replace(&format!("{}:", site.address(3)), &format!("{}:", site.address(4)))
-        .replace(&format!("{folder}/3"), &format!("{folder}/4"));
-    let file = site.path("4.toml");
+        .replace(
+            &format!("{}:", cluster.address(3)),
+            &format!("{}:", cluster.address(4)),
+        )
+        .replace(&format!("{dir}/3"), &format!("{dir}/4"));
+    let file = cluster.path("4.toml");
     fs::write(&file, copied).expect("written");
     fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
-    let _second = site.start(4);
+    let _second = cluster.start(4);
     for node in [1, 2] {
-        site.until("the others name it", || {
-            let texts = member(&site.status(node), 3, "disagreements").to_string();
+        cluster.until("the others name it", || {
+            let texts = member(&cluster.status(node), 3, "disagreements").to_string();
             texts.contains("two processes run as node 3")
         });
     }
-    site.until("it knows that it is refused", || {
-        site.log(4)
+    cluster.until("the node reports that it is refused", || {
+        cluster
+            .log(4)
             .contains("the peer refused this node; see the peer's log for the reason")
     });
-    (1..=3).for_each(|node| site.until_all_groups_owned(node, &[1, 2, 3]));
+    (1..=3).for_each(|node| cluster.until_all_groups_owned(node, &[1, 2, 3]));
 }
 
 #[test]
 fn members_can_be_added_and_removed() {
-    let site = TestCluster::new();
-    let daemons = site.start_three();
-    site.configure(1, &[1, 2, 4], POOL, "");
-    let refused = site.holdfast(&["reload", "--config", "1.toml"]);
+    let cluster = TestCluster::new();
+    let daemons = cluster.start_three();
+    cluster.configure(1, &[1, 2, 4], POOL, "");
+    let refused = cluster.holdfast(&["reload", "--config", "1.toml"]);
     assert!(!refused.status.success(), "{refused:?}");
-    let said = text(&refused.stderr);
-    assert!(said.contains("node 3 is still a member of the cluster"), "{said}");
-    assert_eq!(member(&site.status(1), 3, "connected"), true);
-    assert_eq!(site.status(1)["nodes"].as_array().map(Vec::len), Some(3));
-    let reload = |node: u8, members: &[u8], says: &str| {
-        site.configure(node, members, POOL, "");
-        let reload = site.holdfast(&["reload", "--config", &format!("{node}.toml")]);
-        let said = text(&reload.stdout);
+    let output = text(&refused.stderr);
+    assert!(
+        output.contains("node 3 is still a member of the cluster"),
+        "{output}"
+    );
+    assert_eq!(member(&cluster.status(1), 3, "connected"), true);
+    assert_eq!(cluster.status(1)["nodes"].as_array().map(Vec::len), Some(3));
+    let reload = |node: u8, members: &[u8], expected: &str| {
+        cluster.configure(node, members, POOL, "");
+        let reload = cluster.holdfast(&["reload", "--config", &format!("{node}.toml")]);
+        let output = text(&reload.stdout);
         assert!(
-            said.contains(says) && !said.contains("needs a restart"),
+            output.contains(expected) && !output.contains("needs a restart"),
             "{reload:?}"
         );
     };
     (1..=3).for_each(|node| reload(node, &[1, 2, 3, 4], "member 4: added"));
-    site.until("the fourth is missed", || {
-        site.status(1)["warnings"]
+    cluster.until("the fourth is missed", || {
+        cluster.status(1)["warnings"]
             .to_string()
             .contains("holdfast cluster add 4")
     });
-    let refused = site.cluster(others(site.leader(1))[0], &["add", "4"]);
+    let refused = cluster.cluster(others(cluster.leader(1))[0], &["add", "4"]);
     assert!(text(&refused.stderr).contains("is unreachable"), "{refused:?}");
 
-    site.configure(4, &[1, 2, 3, 4], POOL, "join = true");
-    let fourth = site.start(4);
-    site.retry_on_leader(1, &["add", "4"]);
-    site.until("it knows that it votes", || {
-        member(&site.status(4), 4, "membership") == "voter"
+    cluster.configure(4, &[1, 2, 3, 4], POOL, "join = true");
+    let fourth = cluster.start(4);
+    cluster.retry_on_leader(1, &["add", "4"]);
+    cluster.until("the node knows that it is a voter", || {
+        member(&cluster.status(4), 4, "membership") == "voter"
     });
-    site.retry_on_leader(1, &["undrain", "4"]);
-    site.until("it owns groups", || {
-        member(&site.status(2), 4, "groups").as_u64() > Some(0)
+    cluster.retry_on_leader(1, &["undrain", "4"]);
+    cluster.until("it owns groups", || {
+        member(&cluster.status(2), 4, "groups").as_u64() > Some(0)
     });
-    site.until_all_groups_owned(2, &[1, 2, 3, 4]);
+    cluster.until_all_groups_owned(2, &[1, 2, 3, 4]);
 
-    site.retry_on_leader(1, &["remove", "4"]);
-    site.until_all_groups_owned(2, &[1, 2, 3]);
-    assert_eq!(member(&site.status(site.leader(1)), 4, "membership"), "none");
+    cluster.retry_on_leader(1, &["remove", "4"]);
+    cluster.until_all_groups_owned(2, &[1, 2, 3]);
+    assert_eq!(
+        member(&cluster.status(cluster.leader(1)), 4, "membership"),
+        "none"
+    );
     drop(fourth);
     for node in 1..=3 {
-        site.until("it has heard", || {
-            member(&site.status(node), 4, "membership") == "none"
+        cluster.until("the node sees the removal", || {
+            member(&cluster.status(node), 4, "membership") == "none"
         });
         reload(node, &[1, 2, 3], "member 4: removed");
     }
-    site.until("nothing is left of it", || {
-        (1..=3).all(|node| site.status(node)["warnings"] == serde_json::json!([]))
+    cluster.until("nothing is left of it", || {
+        (1..=3).all(|node| cluster.status(node)["warnings"] == serde_json::json!([]))
     });
 
     // Ask the leader to remove itself. It transfers the leadership first.
-    let leader = site.leader(1);
+    let leader = cluster.leader(1);
     let rest = others(leader);
-    let removed = site.cluster(leader, &["remove", &leader.to_string()]);
+    let removed = cluster.cluster(leader, &["remove", &leader.to_string()]);
     assert!(removed.status.success(), "{}", text(&removed.stderr));
-    site.until_all_groups_owned(rest[0], &rest);
+    cluster.until_all_groups_owned(rest[0], &rest);
     drop(daemons);
 }
 
 #[test]
 fn node_that_lost_its_disk_can_be_replaced_as_its_log_advises() {
-    let site = TestCluster::new();
-    let mut daemons: Vec<Process> = site.start_three().into();
-    let lost = others(site.leader(1))[0];
+    let cluster = TestCluster::new();
+    let mut daemons: Vec<Process> = cluster.start_three().into();
+    let lost = others(cluster.leader(1))[0];
     daemons.remove(usize::from(lost) - 1).stop(Signal::SIGKILL);
-    fs::remove_dir_all(site.path(&lost.to_string())).expect("its data");
-    assert_eq!(site.start(lost).end(), Some(1));
-    let log = site.log(lost);
+    fs::remove_dir_all(cluster.path(&lost.to_string())).expect("the data directory");
+    assert_eq!(cluster.start(lost).end(), Some(1));
+    let log = cluster.log(lost);
     assert!(
         log.contains("its disk was lost") && log.contains("join = true"),
         "{log}"
     );
-    let living = others(lost);
-    site.until_all_groups_owned(living[0], &living);
+    let alive = others(lost);
+    cluster.until_all_groups_owned(alive[0], &alive);
 
     // Follow the log's advice: remove the node, and add it as a new member.
-    site.retry_on_leader(living[0], &["remove", &lost.to_string()]);
-    let members = [living[0], living[1], 4];
-    for node in &living {
-        site.configure(*node, &members, POOL, "");
-        let reload = site.holdfast(&["reload", "--config", &format!("{node}.toml")]);
+    cluster.retry_on_leader(alive[0], &["remove", &lost.to_string()]);
+    let members = [alive[0], alive[1], 4];
+    for node in &alive {
+        cluster.configure(*node, &members, POOL, "");
+        let reload = cluster.holdfast(&["reload", "--config", &format!("{node}.toml")]);
         assert!(reload.status.success(), "{}", text(&reload.stderr));
     }
-    site.configure(4, &members, POOL, "join = true");
-    daemons.push(site.start(4));
-    site.retry_on_leader(living[0], &["add", "4"]);
-    site.until("it owns groups", || {
-        site.retry_on_leader(living[0], &["rebalance"]);
-        member(&site.status(living[0]), 4, "groups").as_u64() > Some(0)
+    cluster.configure(4, &members, POOL, "join = true");
+    daemons.push(cluster.start(4));
+    cluster.retry_on_leader(alive[0], &["add", "4"]);
+    cluster.until("it owns groups", || {
+        cluster.retry_on_leader(alive[0], &["rebalance"]);
+        member(&cluster.status(alive[0]), 4, "groups").as_u64() > Some(0)
     });
-    site.until_all_groups_owned(living[1], &members);
-    assert_eq!(site.status(living[1])["warnings"], serde_json::json!([]));
+    cluster.until_all_groups_owned(alive[1], &members);
+    assert_eq!(cluster.status(alive[1])["warnings"], serde_json::json!([]));
 }

@@ -9,20 +9,20 @@ use nix::sys::signal::Signal;
 use crate::fixture::{POOL, TestCluster};
 
 /// Starts node 3, asserts that it exits with an error, and returns its log.
-fn expect_failed_start(site: &TestCluster) -> String {
-    assert_eq!(site.start(3).end(), Some(1), "{}", site.logs());
-    site.log(3)
+fn expect_failed_start(cluster: &TestCluster) -> String {
+    assert_eq!(cluster.start(3).end(), Some(1), "{}", cluster.logs());
+    cluster.log(3)
 }
 
 /// Starts three nodes, and then stops the third.
-fn start_three_and_stop_third(site: &TestCluster) -> Vec<Process> {
-    let mut daemons: Vec<Process> = site.start_three().into();
+fn start_three_and_stop_third(cluster: &TestCluster) -> Vec<Process> {
+    let mut daemons: Vec<Process> = cluster.start_three().into();
     daemons.remove(2).stop(Signal::SIGTERM);
     daemons
 }
 
-fn make_third_standalone(site: &TestCluster) {
-    let file = site.path("3.toml");
+fn make_third_standalone(cluster: &TestCluster) {
+    let file = cluster.path("3.toml");
     let text = fs::read_to_string(&file).expect("written");
     let (before, rest) = text.split_once("[cluster]").expect("its section");
     let (_, after) = rest.split_once("[[pool]]").expect("its section");
@@ -31,57 +31,57 @@ fn make_third_standalone(site: &TestCluster) {
 
 #[test]
 fn data_dir_of_a_standalone_node_is_refused_in_a_cluster() {
-    let site = TestCluster::new();
-    let daemons = start_three_and_stop_third(&site);
-    let term = site.status(1)["term"].clone();
-    let (own, aside) = (site.path("3"), site.path("3-aside"));
-    fs::rename(&own, &aside).expect("moved");
-    make_third_standalone(&site);
-    let single = site.start(3);
-    site.until("it serves alone", || site.log(3).contains(" ready "));
+    let cluster = TestCluster::new();
+    let daemons = start_three_and_stop_third(&cluster);
+    let term = cluster.status(1)["term"].clone();
+    let (own, backup) = (cluster.path("3"), cluster.path("3-aside"));
+    fs::rename(&own, &backup).expect("moved");
+    make_third_standalone(&cluster);
+    let single = cluster.start(3);
+    cluster.until("the node runs standalone", || cluster.log(3).contains(" ready "));
     single.stop(Signal::SIGTERM);
 
-    site.configure(3, &[1, 2, 3], POOL, "");
-    let log = expect_failed_start(&site);
+    cluster.configure(3, &[1, 2, 3], POOL, "");
+    let log = expect_failed_start(&cluster);
     assert!(
         log.contains("holds the session table of a cluster of only node 3"),
         "{log}"
     );
     assert!(log.contains("set [node] data_dir"), "{log}");
-    site.until_all_groups_owned(1, &[1, 2]);
-    assert_eq!(site.status(1)["term"], term, "nobody was disturbed");
+    cluster.until_all_groups_owned(1, &[1, 2]);
+    assert_eq!(cluster.status(1)["term"], term, "there was no election");
 
     fs::remove_dir_all(&own).expect("removed");
-    fs::rename(&aside, &own).expect("moved back");
-    let _third = site.start(3);
-    site.until_all_groups_owned(3, &[1, 2, 3]);
+    fs::rename(&backup, &own).expect("moved back");
+    let _third = cluster.start(3);
+    cluster.until_all_groups_owned(3, &[1, 2, 3]);
     drop(daemons);
 }
 
 #[test]
 fn data_dir_of_a_member_is_refused_on_a_standalone_node() {
-    let site = TestCluster::new();
-    let _daemons = start_three_and_stop_third(&site);
-    make_third_standalone(&site);
-    let log = expect_failed_start(&site);
+    let cluster = TestCluster::new();
+    let _daemons = start_three_and_stop_third(&cluster);
+    make_third_standalone(&cluster);
+    let log = expect_failed_start(&cluster);
     assert!(
         log.contains("cluster of nodes 1, 2, 3, but the configuration has no [cluster] section"),
         "{log}"
     );
-    site.configure(3, &[1, 2, 3], POOL, "");
-    let _third = site.start(3);
-    site.until_all_groups_owned(3, &[1, 2, 3]);
+    cluster.configure(3, &[1, 2, 3], POOL, "");
+    let _third = cluster.start(3);
+    cluster.until_all_groups_owned(3, &[1, 2, 3]);
 }
 
 #[test]
 fn data_dir_of_another_member_is_refused() {
-    let site = TestCluster::new();
-    let mut daemons = start_three_and_stop_third(&site);
+    let cluster = TestCluster::new();
+    let mut daemons = start_three_and_stop_third(&cluster);
     daemons.remove(1).stop(Signal::SIGTERM);
-    let (own, aside) = (site.path("3"), site.path("3-aside"));
-    fs::rename(&own, &aside).expect("moved");
-    fs::rename(site.path("2"), &own).expect("mistaken");
-    let log = expect_failed_start(&site);
+    let (own, backup) = (cluster.path("3"), cluster.path("3-aside"));
+    fs::rename(&own, &backup).expect("moved");
+    fs::rename(cluster.path("2"), &own).expect("mistaken");
+    let log = expect_failed_start(&cluster);
     assert!(
         log.contains("belongs to node 2, but the configuration is for node 3"),
         "{log}"
@@ -91,39 +91,39 @@ fn data_dir_of_another_member_is_refused() {
         "{log}"
     );
 
-    fs::rename(&own, site.path("2")).expect("moved back");
-    fs::rename(&aside, &own).expect("moved back");
-    let _others = [2, 3].map(|node| site.start(node));
-    site.until_all_groups_owned(3, &[1, 2, 3]);
+    fs::rename(&own, cluster.path("2")).expect("moved back");
+    fs::rename(&backup, &own).expect("moved back");
+    let _others = [2, 3].map(|node| cluster.start(node));
+    cluster.until_all_groups_owned(3, &[1, 2, 3]);
 }
 
 #[test]
 fn data_dir_of_another_cluster_is_refused() {
-    let site = TestCluster::new();
-    let _daemons = start_three_and_stop_third(&site);
-    fs::write(site.path("3/cluster"), "lab\n").expect("written");
-    let log = expect_failed_start(&site);
+    let cluster = TestCluster::new();
+    let _daemons = start_three_and_stop_third(&cluster);
+    fs::write(cluster.path("3/cluster"), "lab\n").expect("written");
+    let log = expect_failed_start(&cluster);
     assert!(
         log.contains("belongs to the cluster \"lab\", but [cluster] id is \"test\""),
         "{log}"
     );
-    site.until_all_groups_owned(1, &[1, 2]);
+    cluster.until_all_groups_owned(1, &[1, 2]);
 }
 
 /// A new leader has no record of what the lost disk had acknowledged, but the table records that the node has
 /// run.
 #[test]
 fn lost_disk_is_detected_after_an_election_and_at_every_start() {
-    let site = TestCluster::new();
-    let mut daemons = start_three_and_stop_third(&site);
-    fs::remove_dir_all(site.path("3")).expect("removed");
+    let cluster = TestCluster::new();
+    let mut daemons = start_three_and_stop_third(&cluster);
+    fs::remove_dir_all(cluster.path("3")).expect("removed");
     for _ in 0..2 {
         for node in [2_u8, 1] {
             daemons.remove(usize::from(node) - 1).stop(Signal::SIGKILL);
         }
-        daemons = [1, 2].map(|node| site.start(node)).into();
-        site.until_all_groups_owned(1, &[1, 2]);
-        let log = expect_failed_start(&site);
+        daemons = [1, 2].map(|node| cluster.start(node)).into();
+        cluster.until_all_groups_owned(1, &[1, 2]);
+        let log = expect_failed_start(&cluster);
         assert!(
             log.contains("reports that node 3 has run before, so its disk was lost"),
             "{log}"

@@ -39,7 +39,7 @@ pub struct MockLns {
 impl MockLns {
     /// With `other_port`, everything after the SCCRQ uses a second socket.
     pub fn start(ip: &str, other_port: bool) -> Self {
-        let bind = || UdpSocket::bind((ip, 0)).expect("an address of loopback");
+        let bind = || UdpSocket::bind((ip, 0)).expect("a loopback address");
         let sockets: Vec<_> = (0..=u8::from(other_port)).map(|_| bind()).collect();
         let address = sockets[0].local_addr().expect("it is bound");
         let state = Arc::new(Mutex::new(MockLnsState::default()));
@@ -53,7 +53,7 @@ impl MockLns {
     }
 
     pub fn state(&self) -> MutexGuard<'_, MockLnsState> {
-        self.state.lock().expect("nothing panics with it")
+        self.state.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -62,7 +62,7 @@ fn poll_sockets(sockets: &[UdpSocket], state: &Mutex<MockLnsState>, now: Duratio
     for (index, socket) in sockets.iter().enumerate() {
         socket.set_read_timeout(Some(POLL)).expect("a timeout");
         let received = socket.recv_from(&mut buffer);
-        let mut state = state.lock().expect("nothing panics with it");
+        let mut state = state.lock().expect("the lock is not poisoned");
         if let Ok((length, from)) = received {
             state.receive(now, from, &buffer[..length], index == main);
         }
@@ -100,7 +100,7 @@ impl MockLnsState {
             while let Some(event) = connection.poll_event() {
                 match event {
                     Event::CallRequested { peer, .. } => {
-                        connection.accept_call(now, peer, peer).expect("it is there");
+                        connection.accept_call(now, peer, peer).expect("the call exists");
                     }
                     Event::CallConnected { .. } => self.calls += 1,
                     _ => {}
@@ -123,7 +123,7 @@ pub struct AcceptAllRadius {
 
 impl AcceptAllRadius {
     pub fn start(ip: &str, fill: impl Fn(&mut Builder) + Send + 'static) -> Self {
-        let socket = UdpSocket::bind((ip, 0)).expect("an address of loopback");
+        let socket = UdpSocket::bind((ip, 0)).expect("a loopback address");
         socket.set_read_timeout(Some(10 * POLL)).expect("a timeout");
         let (port, alive) = (socket.local_addr().expect("it is bound").port(), Arc::new(()));
         let is_alive = Arc::downgrade(&alive);

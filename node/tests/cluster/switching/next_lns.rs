@@ -25,19 +25,19 @@ use crate::test_lac::connect_lac;
 const USER: &str = "257";
 const MIKROTIK_RATE_LIMIT: u8 = 8;
 
-pub fn start(site: &TestCluster, sections: &str) -> Process {
-    let (folder, address) = (site.folder.path().display(), site.address(4));
-    let file = site.path("4.toml");
+pub fn start(cluster: &TestCluster, sections: &str) -> Process {
+    let (dir, address) = (cluster.dir.path().display(), cluster.address(4));
+    let file = cluster.path("4.toml");
     let config = format!(
-        "[node]\nname = \"test\"\ndata_dir = \"{folder}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
-         [tun]\nenabled = \"never\"\n[api]\nsocket = \"{folder}/4.sock\"\n\
+        "[node]\nname = \"test\"\ndata_dir = \"{dir}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
+         [tun]\nenabled = \"never\"\n[api]\nsocket = \"{dir}/4.sock\"\n\
          [[pool]]\nname = \"p\"\nprefixes = [\"{POOL}\"]\n\
          [[lac]]\nname = \"any\"\nhost_name = \"*\"\nsecret = \"{SECRET}\"\n[ppp]\nauth = [\"pap\"]\n{sections}"
     );
     fs::write(&file, config).expect("written");
     fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
-    let daemon = site.start(4);
-    site.until("the node runs", || !sessions(site, 4).is_null());
+    let daemon = cluster.start(4);
+    cluster.until("the node runs", || !sessions(cluster, 4).is_null());
     daemon
 }
 
@@ -45,8 +45,8 @@ fn forward_to(endpoint: impl std::fmt::Display, more: &str) -> String {
     format!("[[forward]]\nname = \"shop\"\nlacs = [\"any\"]\nendpoints = [\"{endpoint}\"]\n{more}")
 }
 
-pub fn lac(site: &TestCluster) -> ConnectedLac {
-    let mut caller = connect_lac(&site.address(4), 1);
+pub fn lac(cluster: &TestCluster) -> ConnectedLac {
+    let mut caller = connect_lac(&cluster.address(4), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller
 }
@@ -59,8 +59,8 @@ struct TunnelSwitchWithRadius {
 }
 
 impl TunnelSwitchWithRadius {
-    fn start(site: &TestCluster, endpoints: String, more: fn(&mut Builder)) -> Self {
-        let (ip, own) = (site.address(0), site.address(4));
+    fn start(cluster: &TestCluster, endpoints: String, more: fn(&mut Builder)) -> Self {
+        let (ip, own) = (cluster.address(0), cluster.address(4));
         let accounting = MockRadius::start(&ip);
         let access = AcceptAllRadius::start(&ip, move |reply| {
             more(reply.tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, endpoints.as_bytes()));
@@ -75,7 +75,7 @@ impl TunnelSwitchWithRadius {
         Self {
             accounting,
             _access: access,
-            daemon: start(site, &sections),
+            daemon: start(cluster, &sections),
         }
     }
 
@@ -88,11 +88,11 @@ impl TunnelSwitchWithRadius {
 
 /// Sends a CoA or Disconnect request for [`USER`], and returns the code of the answer and its Error-Cause.
 pub fn request(
-    site: &TestCluster,
+    cluster: &TestCluster,
     code: Code,
     fill: impl FnOnce(&mut Builder) -> &mut Builder,
 ) -> (Code, Option<u32>) {
-    let socket = UdpSocket::bind((site.address(0), 0)).expect("an address of loopback");
+    let socket = UdpSocket::bind((cluster.address(0), 0)).expect("a loopback address");
     socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let now = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
     let mut builder = Builder::new(code, 1);
@@ -100,7 +100,9 @@ pub fn request(
         .u32(attribute::EVENT_TIMESTAMP, now as u32)
         .text(attribute::USER_NAME, USER);
     let request = builder.finish_request(RADIUS_SECRET.as_bytes()).expect("it fits");
-    socket.send_to(&request, (site.address(4), 3799)).expect("sent");
+    socket
+        .send_to(&request, (cluster.address(4), 3799))
+        .expect("sent");
     let mut buffer = [0; 4096];
     let length = socket.recv(&mut buffer).expect("an answer");
     let answer = Packet::parse(&buffer[..length]).expect("well-formed");
@@ -108,22 +110,22 @@ pub fn request(
     (answer.code(), cause.and_then(|cause| cause.u32().ok()))
 }
 
-pub fn until_why_contains(site: &TestCluster, words: &str) {
-    site.until(words, || {
-        text(&site.holdfast(&["why", USER, "--config", "4.toml"]).stdout).contains(words)
+pub fn until_why_contains(cluster: &TestCluster, words: &str) {
+    cluster.until(words, || {
+        text(&cluster.holdfast(&["why", USER, "--config", "4.toml"]).stdout).contains(words)
     });
 }
 
 #[test]
 fn tunnel_answered_from_another_port_survives_a_crash() {
-    let site = TestCluster::new();
-    let lns = MockLns::start(&site.address(1), true);
-    let daemon = start(&site, &forward_to(lns.address, ""));
-    let mut caller = lac(&site);
+    let cluster = TestCluster::new();
+    let lns = MockLns::start(&cluster.address(1), true);
+    let daemon = start(&cluster, &forward_to(lns.address, ""));
+    let mut caller = lac(&cluster);
     caller.place_call(1);
     caller.until("the first call is switched", |_| lns.state().calls == 1);
     drop(daemon);
-    let daemon = start(&site, &forward_to(lns.address, ""));
+    let daemon = start(&cluster, &forward_to(lns.address, ""));
     caller.place_call(2);
     caller.until("the second call is switched", |_| lns.state().calls == 2);
     assert_eq!(lns.state().dialled, 1);
@@ -132,27 +134,31 @@ fn tunnel_answered_from_another_port_survives_a_crash() {
 
 #[test]
 fn site_is_dialled_by_hostname_and_may_answer_from_another_port() {
-    let site = TestCluster::new();
+    let cluster = TestCluster::new();
     let lns = MockLns::start("127.0.0.1", true);
     let line = format!(
         "[[site]]\nname = \"far\"\nendpoints = [\"localhost:{}\"]\nuser = \"us\"\npassword = \"pw\"\n",
         lns.address.port()
     );
-    let daemon = start(&site, &line);
-    site.until("the call is connected", || lns.state().calls == 1);
+    let daemon = start(&cluster, &line);
+    cluster.until("the call is connected", || lns.state().calls == 1);
     // Long enough for the node to close the tunnel if it wrongly treats the endpoint as removed.
     std::thread::sleep(std::time::Duration::from_secs(1));
-    assert_eq!(lns.state().dialled, 1, "{}", site.log(4));
-    assert!(!site.log(4).contains("another LNS is closed"), "{}", site.log(4));
+    assert_eq!(lns.state().dialled, 1, "{}", cluster.log(4));
+    assert!(
+        !cluster.log(4).contains("another LNS is closed"),
+        "{}",
+        cluster.log(4)
+    );
     daemon.stop(Signal::SIGTERM);
 }
 
 #[test]
 fn a_call_gets_through_in_a_new_tunnel_after_the_next_lns_has_restarted() {
-    let site = TestCluster::new();
-    let lns = MockLns::start(&site.address(1), false);
-    let daemon = start(&site, &forward_to(lns.address, ""));
-    let mut caller = lac(&site);
+    let cluster = TestCluster::new();
+    let lns = MockLns::start(&cluster.address(1), false);
+    let daemon = start(&cluster, &forward_to(lns.address, ""));
+    let mut caller = lac(&cluster);
     caller.place_call(1);
     caller.until("the first call is switched", |_| lns.state().calls == 1);
     lns.state().tunnels.clear();
@@ -160,38 +166,46 @@ fn a_call_gets_through_in_a_new_tunnel_after_the_next_lns_has_restarted() {
     caller.until("the second call is switched or cleared", |caller| {
         lns.state().calls == 2 || caller.lac.call(second).over
     });
-    assert_eq!(lns.state().calls, 2, "{}", site.log(4));
+    assert_eq!(lns.state().calls, 2, "{}", cluster.log(4));
     drop(daemon);
 }
 
 #[test]
 fn secret_mismatch_backs_off_redialling_the_lns() {
-    let site = TestCluster::new();
-    let lns = MockLns::start(&site.address(1), false);
+    let cluster = TestCluster::new();
+    let lns = MockLns::start(&cluster.address(1), false);
     lns.state().secret = Some(Secret::new("theirs"));
-    let daemon = start(&site, &forward_to(lns.address, "secret = \"ours\"\n"));
-    let mut caller = lac(&site);
+    let daemon = start(&cluster, &forward_to(lns.address, "secret = \"ours\"\n"));
+    let mut caller = lac(&cluster);
     for call in 1..=20 {
         let id = caller.place_call(call);
         caller.until("the call is cleared", |caller| caller.lac.call(id).over);
     }
     let dialled = lns.state().dialled;
-    assert!((1..10).contains(&dialled), "{dialled} tunnels\n{}", site.log(4));
-    assert!(site.counter(4, "lns_held_down_total") > 0);
-    assert!(site.log(4).contains("the secret is wrong"), "{}", site.log(4));
+    assert!(
+        (1..10).contains(&dialled),
+        "{dialled} tunnels\n{}",
+        cluster.log(4)
+    );
+    assert!(cluster.counter(4, "lns_held_down_total") > 0);
+    assert!(
+        cluster.log(4).contains("the secret is wrong"),
+        "{}",
+        cluster.log(4)
+    );
     daemon.stop(Signal::SIGTERM);
 }
 
 #[test]
 fn lns_endpoints_share_the_load_and_the_backup_gets_none() {
-    let site = TestCluster::new();
-    let [a, b, backup] = [1, 2, 3].map(|node| MockLns::start(&site.address(node), false));
+    let cluster = TestCluster::new();
+    let [a, b, backup] = [1, 2, 3].map(|node| MockLns::start(&cluster.address(node), false));
     let node = TunnelSwitchWithRadius::start(
-        &site,
+        &cluster,
         format!("{},{}/{}", a.address, b.address, backup.address),
         |_| {},
     );
-    let mut caller = lac(&site);
+    let mut caller = lac(&cluster);
     let calls = || [&a, &b, &backup].map(|lns| lns.state().calls);
     for call in 1..=6 {
         caller.place_call(call);
@@ -203,32 +217,32 @@ fn lns_endpoints_share_the_load_and_the_backup_gets_none() {
 
 #[test]
 fn lns_hostname_resolving_to_the_lac_clears_the_call() {
-    let site = TestCluster::new();
+    let cluster = TestCluster::new();
     // `localhost` resolves without a DNS server, to the address of the LAC.
-    let node = TunnelSwitchWithRadius::start(&site, "localhost".to_owned(), |_| {});
-    let mut caller = lac(&site);
+    let node = TunnelSwitchWithRadius::start(&cluster, "localhost".to_owned(), |_| {});
+    let mut caller = lac(&cluster);
     let call = caller.place_call(1);
     caller.until("the call is cleared", |caller| caller.lac.call(call).over);
     assert!(!caller.lac.call(call).client.is_up());
-    until_why_contains(&site, "switching loop");
+    until_why_contains(&cluster, "switching loop");
     node.daemon.stop(Signal::SIGTERM);
 }
 
 #[test]
 fn the_idle_timeout_ends_a_switched_session() {
-    let site = TestCluster::new();
-    let lns = MockLns::start(&site.address(1), false);
-    let node = TunnelSwitchWithRadius::start(&site, lns.address.to_string(), |reply| {
+    let cluster = TestCluster::new();
+    let lns = MockLns::start(&cluster.address(1), false);
+    let node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |reply| {
         reply.u32(attribute::IDLE_TIMEOUT, 2);
     });
-    let mut caller = lac(&site);
+    let mut caller = lac(&cluster);
     caller.place_call(1);
     assert_eq!(
         node.terminate_cause(&mut caller),
         Some(terminate_cause::IDLE_TIMEOUT)
     );
-    site.until("the log names the user who went online and offline", || {
-        let log = site.log(4);
+    cluster.until("the log names the user who went online and offline", || {
+        let log = cluster.log(4);
         let has = |what| {
             log.lines()
                 .any(|line| line.contains(what) && line.contains(&format!("user={USER}")))
@@ -240,24 +254,24 @@ fn the_idle_timeout_ends_a_switched_session() {
 
 #[test]
 fn coa_sets_a_persistent_timeout_but_no_rate_on_a_switched_session() {
-    let site = TestCluster::new();
-    let lns = MockLns::start(&site.address(1), false);
-    let mut node = TunnelSwitchWithRadius::start(&site, lns.address.to_string(), |_| {});
-    let mut caller = lac(&site);
+    let cluster = TestCluster::new();
+    let lns = MockLns::start(&cluster.address(1), false);
+    let mut node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |_| {});
+    let mut caller = lac(&cluster);
     caller.place_call(1);
     caller.until("the Start is sent", |_| {
         !node.accounting.records(START).is_empty()
     });
-    let rate_limit = request(&site, Code::COA_REQUEST, |request| {
+    let rate_limit = request(&cluster, Code::COA_REQUEST, |request| {
         request.vendor(MIKROTIK, MIKROTIK_RATE_LIMIT, b"1M/1M")
     });
     assert_eq!(rate_limit, (Code::COA_NAK, Some(401)));
-    let timeout = request(&site, Code::COA_REQUEST, |request| {
+    let timeout = request(&cluster, Code::COA_REQUEST, |request| {
         request.u32(attribute::SESSION_TIMEOUT, 4)
     });
     assert_eq!(timeout, (Code::COA_ACK, None));
     drop(node.daemon);
-    node.daemon = site.start(4);
+    node.daemon = cluster.start(4);
     assert_eq!(
         node.terminate_cause(&mut caller),
         Some(terminate_cause::SESSION_TIMEOUT)
@@ -267,15 +281,15 @@ fn coa_sets_a_persistent_timeout_but_no_rate_on_a_switched_session() {
 
 #[test]
 fn a_disconnect_request_ends_both_calls_as_an_admin_reset() {
-    let site = TestCluster::new();
-    let lns = MockLns::start(&site.address(1), false);
-    let node = TunnelSwitchWithRadius::start(&site, lns.address.to_string(), |_| {});
-    let mut caller = lac(&site);
+    let cluster = TestCluster::new();
+    let lns = MockLns::start(&cluster.address(1), false);
+    let node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |_| {});
+    let mut caller = lac(&cluster);
     let call = caller.place_call(1);
     caller.until("the Start is sent", |_| {
         !node.accounting.records(START).is_empty()
     });
-    let answer = request(&site, Code::DISCONNECT_REQUEST, |request| request);
+    let answer = request(&cluster, Code::DISCONNECT_REQUEST, |request| request);
     assert_eq!(answer, (Code::DISCONNECT_ACK, None));
     assert_eq!(
         node.terminate_cause(&mut caller),
@@ -294,20 +308,20 @@ fn a_disconnect_request_ends_both_calls_as_an_admin_reset() {
 
 #[test]
 fn a_subscriber_who_hangs_up_is_accounted_as_a_user_request() {
-    let site = TestCluster::new();
-    let lns = MockLns::start(&site.address(1), false);
-    let node = TunnelSwitchWithRadius::start(&site, lns.address.to_string(), |_| {});
-    let mut caller = lac(&site);
+    let cluster = TestCluster::new();
+    let lns = MockLns::start(&cluster.address(1), false);
+    let node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |_| {});
+    let mut caller = lac(&cluster);
     let call = caller.place_call(1);
     caller.until("the Start is sent", |_| {
         !node.accounting.records(START).is_empty()
     });
-    let before = site.counter(4, "control_received_total");
+    let before = cluster.counter(4, "control_received_total");
     let terminate_request = vec![0xff, 0x03, 0xc0, 0x21, 5, 1, 0, 4];
     let subscriber = caller.lac.line.calls.get_mut(&call).expect("it was placed");
     subscriber.client.out.extend([terminate_request]);
     caller.until("the node has handled a later message", |_| {
-        site.counter(4, "control_received_total") > before + 1
+        cluster.counter(4, "control_received_total") > before + 1
     });
     caller.hang_up(1);
     assert_eq!(

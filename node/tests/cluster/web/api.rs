@@ -15,7 +15,7 @@ const MANUAL: &str = include_str!("../../../../docs/api.md");
 
 /// Sends requests with each role, and compares the answers with the description and the manual.
 struct ApiRouteChecker<'a> {
-    site: &'a TestCluster,
+    cluster: &'a TestCluster,
     description: Value,
     seen: BTreeSet<String>,
 }
@@ -29,15 +29,15 @@ impl ApiRouteChecker<'_> {
             self.description["paths"][format!("/api/v1{template}")][method.to_lowercase()].clone();
         assert_eq!(operation["security"], json!([{ "token": [role] }]), "{route}");
         assert!(MANUAL.contains(&format!("| `{route}` | {role} |")), "{route}");
-        let strangers = [
-            (HttpClient::anonymous(self.site, 1), 401),
-            (HttpClient::with_token(self.site, 1, "nobody"), 401),
+        let unauthorized = [
+            (HttpClient::anonymous(self.cluster, 1), 401),
+            (HttpClient::with_token(self.cluster, 1, "nobody"), 401),
         ];
         let lesser = ROLES
             .iter()
             .take_while(|other| **other != role)
-            .map(|other| (HttpClient::with_token(self.site, 1, other), 403));
-        for (client, status) in strangers.into_iter().chain(lesser) {
+            .map(|other| (HttpClient::with_token(self.cluster, 1, other), 403));
+        for (client, status) in unauthorized.into_iter().chain(lesser) {
             let answer = client.send(method, path, &body.to_string());
             assert_eq!(answer.status, status, "{route}: {answer:?}");
             self.check(
@@ -48,7 +48,7 @@ impl ApiRouteChecker<'_> {
         }
         self.seen.insert(route.to_owned());
         (
-            HttpClient::with_token(self.site, 1, role),
+            HttpClient::with_token(self.cluster, 1, role),
             operation["responses"].clone(),
         )
     }
@@ -111,23 +111,25 @@ fn request<'a>(route: &'a str, rest: &str) -> (&'a str, String) {
 
 #[test]
 fn every_route_enforces_its_role_and_matches_the_openapi_description() {
-    let site = TestCluster::new();
-    configure(&site, &[1, 2, 3], "requests_per_second = 10000\n");
-    let [_first, second, third] = site.start_three();
-    let description = HttpClient::anonymous(&site, 1).get("/api/v1/openapi.json").json();
+    let cluster = TestCluster::new();
+    configure(&cluster, &[1, 2, 3], "requests_per_second = 10000\n");
+    let [_first, second, third] = cluster.start_three();
+    let description = HttpClient::anonymous(&cluster, 1)
+        .get("/api/v1/openapi.json")
+        .json();
     schema::check_references(&description, &description);
     let mut survey = ApiRouteChecker {
-        site: &site,
+        cluster: &cluster,
         description,
         seen: BTreeSet::from(["GET /links/{link}/{format}".to_owned()]),
     };
     let mut events = survey.stream_events("read", "GET /events", "", Value::Null);
     let mut trace = survey.stream_events("support", "GET /trace", "?who=257", Value::Null);
-    let lacs = [1, 2].map(|tunnel| LacThread::new(&site, 2, tunnel));
+    let lacs = [1, 2].map(|tunnel| LacThread::new(&cluster, 2, tunnel));
     (1..=5).for_each(|call| lacs[0].dial(call, &(256 + call).to_string()));
     lacs[1].dial(1, "513");
-    let reader = HttpClient::with_token(&site, 1, "read");
-    let sessions = ["257", "258", "259", "260", "261", "513"].map(|user| reader.session(&site, user));
+    let reader = HttpClient::with_token(&cluster, 1, "read");
+    let sessions = ["257", "258", "259", "260", "261", "513"].map(|user| reader.session(&cluster, user));
     assert!(events.any(|event| event["session_online"]["user"] == "258"));
     assert!(trace.any(|event| event["trace"]["text"].as_str().unwrap().contains("IPCP")));
 
@@ -157,7 +159,7 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
         ),
         one
     );
-    site.until("two sessions have ended", || {
+    cluster.until("two sessions have ended", || {
         reader.get("/api/v1/sessions?find=lac-1").json()["items"]
             .as_array()
             .unwrap()
@@ -192,7 +194,7 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
     assert_eq!(reader.get("/api/v1/status?node=3").status, 503);
     second.stop(Signal::SIGKILL);
     for body in [json!({ "node": 1 }), json!({ "node": 2, "force": true })] {
-        let refused = HttpClient::with_token(&site, 1, "operate").send(
+        let refused = HttpClient::with_token(&cluster, 1, "operate").send(
             "POST",
             "/api/v1/cluster/promote",
             &body.to_string(),
@@ -205,7 +207,7 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
         "",
         json!({ "node": 1, "force": true }),
     );
-    site.until_all_groups_owned(1, &[1]);
+    cluster.until_all_groups_owned(1, &[1]);
     let paths = survey.description["paths"].as_object().unwrap().iter();
     let routes = paths.flat_map(|(path, methods)| {
         methods
@@ -215,8 +217,8 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
             .map(move |method| format!("{} {}", method.to_uppercase(), &path[7..]))
     });
     assert_eq!(survey.seen, routes.collect());
-    let log = site.log(1);
-    for (operator, said) in [
+    let log = cluster.log(1);
+    for (operator, expected) in [
         ("read", "who=257"),
         ("support", "disconnect-user"),
         ("operate", "/api/v1/forget"),
@@ -224,13 +226,13 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
     ] {
         assert!(
             log.lines()
-                .any(|line| line.contains(&format!("operator=\"{operator}\"")) && line.contains(said)),
-            "{said}\n{log}"
+                .any(|line| line.contains(&format!("operator=\"{operator}\"")) && line.contains(expected)),
+            "{expected}\n{log}"
         );
     }
     assert!(
         !log.contains("token-of")
-            && site
+            && cluster
                 .log(3)
                 .contains("an operator sent a command through another member")
     );
@@ -285,7 +287,7 @@ fn check_subscriber_routes(survey: &mut ApiRouteChecker<'_>, session: &Value) {
         ),
     );
     assert_eq!(holder["holders"][0]["user"], "257");
-    survey.site.until("the lines are ranked", || {
+    survey.cluster.until("the lines are ranked", || {
         survey
             .get("read", "/worst-lines", "?lac=lac-1")
             .as_array()
@@ -307,7 +309,7 @@ fn check_subscriber_routes(survey: &mut ApiRouteChecker<'_>, session: &Value) {
     );
     assert!(survey.ask("read", "POST /links", "", json!({ "graph": { "lac": "any" } }))["svg"].is_string());
     let with_packets =
-        HttpClient::with_token(survey.site, 1, "support").get("/api/v1/trace?who=257&packets=ticket");
+        HttpClient::with_token(survey.cluster, 1, "support").get("/api/v1/trace?who=257&packets=ticket");
     assert!(
         with_packets.status == 403 && with_packets.text.contains("role operate"),
         "{with_packets:?}"
@@ -332,7 +334,7 @@ fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
             .len(),
         3
     );
-    survey.site.until("node 1 knows the problems of node 3", || {
+    survey.cluster.until("node 1 knows the problems of node 3", || {
         let problems = survey.get("read", "/problems", "");
         problems
             .as_array()
@@ -340,7 +342,7 @@ fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
             .iter()
             .any(|it| it["code"] == "no_tun" && it["node"] == 3 && it["since_unix_s"].as_u64() > Some(0))
     });
-    let file = survey.site.path("2.toml");
+    let file = survey.cluster.path("2.toml");
     fs::write(
         &file,
         fs::read_to_string(&file).unwrap().replace("= 10000", "= 99"),
@@ -352,10 +354,10 @@ fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
         json!(["web.requests_per_second: 10000 -> 99"])
     );
     let (operator, drain) = (
-        HttpClient::with_token(survey.site, 1, "operate"),
+        HttpClient::with_token(survey.cluster, 1, "operate"),
         json!({ "action": "drain", "node": 3 }),
     );
-    survey.site.until("node 3 is drained", || {
+    survey.cluster.until("node 3 is drained", || {
         operator
             .send("POST", "/api/v1/cluster/change", &drain.to_string())
             .status
@@ -388,12 +390,12 @@ fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
 
 #[test]
 fn signed_links_and_logins_work_on_every_node_until_expired_or_revoked() {
-    let site = TestCluster::new();
-    configure(&site, &[1, 2, 3], "");
-    let [first, second, _third] = site.start_three();
+    let cluster = TestCluster::new();
+    configure(&cluster, &[1, 2, 3], "");
+    let [first, second, _third] = cluster.start_three();
     let (lac, portal) = (
-        LacThread::new(&site, 3, 1),
-        HttpClient::with_token(&site, 1, "read"),
+        LacThread::new(&cluster, 3, 1),
+        HttpClient::with_token(&cluster, 1, "read"),
     );
     lac.dial(1, "257");
     let link = |valid_for| {
@@ -407,22 +409,22 @@ fn signed_links_and_logins_work_on_every_node_until_expired_or_revoked() {
     let (short, long) = (link("1s").json(), link("1h").json());
     let path = |link: &Value, format: &str| link[format].as_str().unwrap().to_owned();
     let (customer, browser) = (
-        HttpClient::anonymous(&site, 2),
-        HttpClient::anonymous(&site, 1).logged_in("support"),
+        HttpClient::anonymous(&cluster, 2),
+        HttpClient::anonymous(&cluster, 1).logged_in("support"),
     );
-    site.until("node 2 has the graph", || {
+    cluster.until("node 2 has the graph", || {
         customer.get(&path(&long, "csv")).text.lines().count() > 1
     });
-    site.until("the short link expires", || {
+    cluster.until("the short link expires", || {
         customer.get(&path(&short, "svg")).status == 403
     });
-    site.until("node 2 has stored the keys", || {
-        fs::read_to_string(site.path("2/web-keys")).is_ok_and(|text| text.contains("\"1\":"))
+    cluster.until("node 2 has stored the keys", || {
+        fs::read_to_string(cluster.path("2/web-keys")).is_ok_and(|text| text.contains("\"1\":"))
     });
     first.stop(Signal::SIGKILL);
     second.stop(Signal::SIGKILL);
-    let _second = site.start(2);
-    let customer = HttpClient::anonymous(&site, 2);
+    let _second = cluster.start(2);
+    let customer = HttpClient::anonymous(&cluster, 2);
     let svg = customer.get(&path(&long, "svg"));
     assert!(
         svg.header("content-type") == "image/svg+xml" && svg.text.starts_with("<svg xmlns="),
@@ -434,10 +436,10 @@ fn signed_links_and_logins_work_on_every_node_until_expired_or_revoked() {
             .text
             .starts_with("from_unix_s,seconds,probes,lost,")
     );
-    assert!(site.log(2).contains("GET signed link") && !site.log(2).contains("/api/v1/links/"));
+    assert!(cluster.log(2).contains("GET signed link") && !cluster.log(2).contains("/api/v1/links/"));
 
     let at = |node| HttpClient {
-        origin: HttpClient::anonymous(&site, node).origin,
+        origin: HttpClient::anonymous(&cluster, node).origin,
         ..browser.clone()
     };
     let page = at(2).get("/lacs");
@@ -445,11 +447,11 @@ fn signed_links_and_logins_work_on_every_node_until_expired_or_revoked() {
         at(2).post_form("/logout", &[("csrf", page.field("csrf"))]).status,
         303
     );
-    site.until("the login has ended on the other node", || {
+    cluster.until("the login has ended on the other node", || {
         at(3).get("/lacs").status == 303
     });
-    let mut events = HttpClient::with_token(&site, 2, "read").events("GET", "/api/v1/events", "");
-    site.edit(2, |file| {
+    let mut events = HttpClient::with_token(&cluster, 2, "read").events("GET", "/api/v1/events", "");
+    cluster.edit(2, |file| {
         file.replace(
             &super::hash_token(&super::token("read")),
             &super::hash_token("another"),

@@ -14,13 +14,13 @@ const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 pub const ENTER: &str = "\u{e007}";
 
 pub struct Browser<'a> {
-    site: &'a TestCluster,
+    cluster: &'a TestCluster,
     session: HttpClient,
     _driver: Process,
 }
 
 impl<'a> Browser<'a> {
-    pub fn start(site: &'a TestCluster) -> Self {
+    pub fn start(cluster: &'a TestCluster) -> Self {
         let port = unused_port().unwrap();
         let mut command = Command::new("chromedriver");
         let driver = Process::start(
@@ -33,7 +33,7 @@ impl<'a> Browser<'a> {
             origin: format!("http://127.0.0.1:{port}"),
             headers: Vec::new(),
         };
-        site.until("chromedriver listens", || {
+        cluster.until("chromedriver listens", || {
             session.open("GET", "/status", "").is_ok()
         });
         let mut arguments = vec![
@@ -62,7 +62,7 @@ impl<'a> Browser<'a> {
                 .expect(&created.text)
         );
         Self {
-            site,
+            cluster,
             session,
             _driver: driver,
         }
@@ -99,7 +99,7 @@ impl<'a> Browser<'a> {
     }
 
     pub fn until_shows(&self, selector: &str, text: &str) {
-        self.site.until(&format!("{selector} shows {text:?}"), || {
+        self.cluster.until(&format!("{selector} shows {text:?}"), || {
             self.text(selector).contains(text)
         });
     }
@@ -139,7 +139,7 @@ impl<'a> Browser<'a> {
 
     /// Retries an action until it succeeds, because the page may replace the element at any moment.
     fn act(&self, selector: &str, action: &str, parameters: &Value) {
-        self.site.until(&format!("{action} {selector}"), || {
+        self.cluster.until(&format!("{action} {selector}"), || {
             let element = self.command("/element", json!({ "using": "css selector", "value": selector }));
             element
                 .and_then(|it| {

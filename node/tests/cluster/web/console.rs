@@ -22,14 +22,14 @@ fn number(text: &str) -> f64 {
 #[test]
 #[ignore = "needs chromium and chromedriver"]
 fn support_workflow_in_the_console_survives_a_failover() {
-    let site = TestCluster::new();
+    let cluster = TestCluster::new();
     configure(
-        &site,
+        &cluster,
         &[1, 2, 3],
         &format!("[[user]]\nname = '{XSS_USER_NAME}'\npassword = 'pw'\n"),
     );
-    let mut nodes = site.start_three().map(Some);
-    let lac = LacThread::new(&site, 1, 1);
+    let mut nodes = cluster.start_three().map(Some);
+    let lac = LacThread::new(&cluster, 1, 1);
     // Call 1 loses every fourth probe (the LCP echoes that measure the line), and gets the others late.
     lac.with(|caller| {
         let mut probes = 0_u32;
@@ -44,18 +44,21 @@ fn support_workflow_in_the_console_survives_a_failover() {
     [(1, "257"), (2, "258"), (3, XSS_USER_NAME)]
         .into_iter()
         .for_each(|(call, user)| lac.dial(call, user));
-    let api = HttpClient::with_token(&site, 1, "read");
-    let owner = api.session(&site, "257")["owner"].as_u64().unwrap() as u8;
-    api.session(&site, XSS_USER_NAME);
+    let api = HttpClient::with_token(&cluster, 1, "read");
+    let owner = api.session(&cluster, "257")["owner"].as_u64().unwrap() as u8;
+    api.session(&cluster, XSS_USER_NAME);
     let [serving, arrival] = others(owner)[..] else {
         unreachable!()
     };
-    let address = site.address(arrival);
+    let address = cluster.address(arrival);
     lac.with(move |caller| caller.send_to(&address));
 
-    let browser = Browser::start(&site);
+    let browser = Browser::start(&cluster);
     browser.resize(1280, 900);
-    browser.go(&format!("{}/lacs", HttpClient::anonymous(&site, serving).origin));
+    browser.go(&format!(
+        "{}/lacs",
+        HttpClient::anonymous(&cluster, serving).origin
+    ));
     browser.type_into("#name", "support");
     browser.type_into("#password", &format!("wrong{ENTER}"));
     browser.until_shows("[role=alert]", "The name or the password is wrong.");
@@ -73,14 +76,14 @@ fn support_workflow_in_the_console_survives_a_failover() {
     browser.click("main a[href^='/line?who=257']");
     browser.until_shows("#verdict", "257 has been online since");
     browser.evaluate("window.isSamePage = true");
-    shows_the_injected_loss_and_delay(&site, &browser);
+    shows_the_injected_loss_and_delay(&cluster, &browser);
 
     let session = browser.text("#sessions h2");
     nodes[usize::from(owner) - 1]
         .take()
         .unwrap()
         .stop(Signal::SIGKILL);
-    site.until("the page shows the new owner", || {
+    cluster.until("the page shows the new owner", || {
         let details = browser.text("#sessions dl").to_lowercase();
         others(owner)
             .iter()
@@ -95,13 +98,13 @@ fn support_workflow_in_the_console_survives_a_failover() {
     browser.click(".confirm summary");
     browser.click(".confirm button");
     browser.until_shows("#verdict .badge", "Offline");
-    site.until("only that session has ended", || !lac.is_up(1) && lac.is_up(2));
+    cluster.until("only that session has ended", || !lac.is_up(1) && lac.is_up(2));
     browser.click("#trace");
     browser.until_shows("#trace-state", "Tracing");
     lac.dial(9, "257");
     browser.until_shows("#trace-lines", "IPCP");
     browser.until_shows("#verdict .badge", "Online");
-    site.until("two logins and a disconnect are marked", || {
+    cluster.until("two logins and a disconnect are marked", || {
         browser.evaluate("document.querySelectorAll('.graph .mark').length") == 3
     });
 
@@ -123,29 +126,29 @@ fn support_workflow_in_the_console_survives_a_failover() {
 }
 
 /// Waits until the page, which refreshes automatically, shows the injected loss and delay.
-fn shows_the_injected_loss_and_delay(site: &TestCluster, browser: &Browser<'_>) {
-    let mut figures = Vec::new();
-    site.until("twenty probes are shown", || {
+fn shows_the_injected_loss_and_delay(cluster: &TestCluster, browser: &Browser<'_>) {
+    let mut stats = Vec::new();
+    cluster.until("twenty probes are shown", || {
         let all =
             browser.evaluate("[...document.querySelectorAll('#quality dd *')].map((it) => it.innerText)");
-        figures = serde_json::from_value::<Vec<String>>(all).unwrap_or_default();
-        figures
+        stats = serde_json::from_value::<Vec<String>>(all).unwrap_or_default();
+        stats
             .get(1)
             .and_then(|it| it.split_once(" of "))
             .is_some_and(|(_, probes)| number(probes) >= 20.0)
     });
-    let (lost, probes) = figures[1]
+    let (lost, probes) = stats[1]
         .split_once(" of ")
         .map(|(lost, probes)| (number(lost), number(probes)))
         .unwrap();
     // A change of the probing node leaves the outcome of a few probes unknown.
     assert!(
-        (lost - probes / 4.0).abs() <= 2.0 && (number(&figures[0]) - 100.0 * lost / probes).abs() <= 0.5,
-        "{figures:?}"
+        (lost - probes / 4.0).abs() <= 2.0 && (number(&stats[0]) - 100.0 * lost / probes).abs() <= 0.5,
+        "{stats:?}"
     );
     // A busy machine adds to the delay, so there is no upper bound.
-    let (lowest, mean) = (number(&figures[3]), number(&figures[2]));
-    assert!(lowest >= DELAY_MS as f64 - 10.0 && mean >= lowest, "{figures:?}");
+    let (lowest, mean) = (number(&stats[3]), number(&stats[2]));
+    assert!(lowest >= DELAY_MS as f64 - 10.0 && mean >= lowest, "{stats:?}");
     browser.until_shows("#verdict", "% loss since");
     assert_eq!(
         browser.evaluate("document.querySelector('.graph .fill.loss').getBBox().height > 0"),

@@ -7,12 +7,12 @@ use crate::members::finalize::run_previous_release;
 
 #[test]
 fn console_and_metrics_show_a_pending_finalization_until_it_is_done() {
-    let site = TestCluster::new();
-    let address = format!("{}:9701", site.address(1));
-    configure(&site, &[1], &format!("[http]\nlisten = ['{address}']\n"));
-    run_previous_release(&site);
-    let _daemon = site.start(1);
-    let browser = HttpClient::anonymous(&site, 1).logged_in("read");
+    let cluster = TestCluster::new();
+    let address = format!("{}:9701", cluster.address(1));
+    configure(&cluster, &[1], &format!("[http]\nlisten = ['{address}']\n"));
+    run_previous_release(&cluster);
+    let _daemon = cluster.start(1);
+    let browser = HttpClient::anonymous(&cluster, 1).logged_in("read");
     let prometheus = HttpClient {
         origin: format!("http://{address}"),
         headers: Vec::new(),
@@ -35,17 +35,17 @@ fn console_and_metrics_show_a_pending_finalization_until_it_is_done() {
         let page = browser.get("/").text;
         ["Automatic finalization at", "ride-through"].map(|words| page.contains(words))
     };
-    site.until("it is shown", || {
+    cluster.until("it is shown", || {
         is_shown() == [true; 2] && are_set() == [true; 3]
     });
-    let operator = HttpClient::with_token(&site, 1, "operate");
-    site.until("it is finalized", || {
+    let operator = HttpClient::with_token(&cluster, 1, "operate");
+    cluster.until("it is finalized", || {
         operator.send("POST", "/api/v1/cluster/finalize", "").status == 200
     });
-    site.until("it is gone", || {
+    cluster.until("nothing is pending", || {
         is_shown() == [false; 2] && are_set() == [false; 3]
     });
-    site.until("the audit log has it", || {
-        site.log(1).contains("POST /api/v1/cluster/finalize")
+    cluster.until("the audit log has it", || {
+        cluster.log(1).contains("POST /api/v1/cluster/finalize")
     });
 }

@@ -13,16 +13,16 @@ use crate::fixture::{TestCluster, text};
 
 #[test]
 fn console_refuses_anonymous_users_lower_roles_and_forged_forms() {
-    let site = TestCluster::new();
-    configure(&site, &[1], "");
-    let (_node, stranger) = (site.start(1), HttpClient::anonymous(&site, 1));
-    let lac = LacThread::new(&site, 1, 1);
+    let cluster = TestCluster::new();
+    configure(&cluster, &[1], "");
+    let (_node, anonymous) = (cluster.start(1), HttpClient::anonymous(&cluster, 1));
+    let lac = LacThread::new(&cluster, 1, 1);
     lac.dial(1, "257");
-    let session = HttpClient::with_token(&site, 1, "read").session(&site, "257");
-    let [reader, supporter] = ["read", "support"].map(|role| stranger.clone().logged_in(role));
+    let session = HttpClient::with_token(&cluster, 1, "read").session(&cluster, "257");
+    let [reader, supporter] = ["read", "support"].map(|role| anonymous.clone().logged_in(role));
     for page in ["/", "/search?q=nobody", "/line?who=257", "/lacs", "/lac?name=any"] {
         assert_eq!(
-            stranger.get(page).header("location"),
+            anonymous.get(page).header("location"),
             format!("/login?{}", super::query("next", page))
         );
         let answer = reader.get(page);
@@ -53,7 +53,7 @@ fn console_refuses_anonymous_users_lower_roles_and_forged_forms() {
             .status
     };
     let (csrf, name) = (full.field("csrf"), full.field("acct_session_id"));
-    assert_eq!(disconnect(&stranger, csrf, name), 303);
+    assert_eq!(disconnect(&anonymous, csrf, name), 303);
     assert_eq!(disconnect(&reader, plain.field("csrf"), name), 403);
     assert_eq!(disconnect(&supporter, plain.field("csrf"), name), 403);
     assert_eq!(disconnect(&supporter, csrf, "an earlier session"), 404);
@@ -87,15 +87,15 @@ fn console_refuses_anonymous_users_lower_roles_and_forged_forms() {
         ),
         303
     );
-    site.until("the session has ended", || !lac.is_up(1));
-    assert!(!site.log(1).contains(csrf) && !site.log(1).contains(PASSWORD));
+    cluster.until("the session has ended", || !lac.is_up(1));
+    assert!(!cluster.log(1).contains(csrf) && !cluster.log(1).contains(PASSWORD));
 }
 
 #[test]
 fn bad_requests_and_floods_are_rejected_without_affecting_sessions() {
-    let site = TestCluster::new();
-    configure(&site, &[1], "");
-    let (_node, client) = (site.start(1), HttpClient::with_token(&site, 1, "operate"));
+    let cluster = TestCluster::new();
+    configure(&cluster, &[1], "");
+    let (_node, client) = (cluster.start(1), HttpClient::with_token(&cluster, 1, "operate"));
     let bad = [
         ("GET", "/sessions?limit=0", "", 400, "limit"),
         ("GET", "/sessions?usr=257", "", 400, "unknown field `usr`"),
@@ -136,14 +136,14 @@ fn bad_requests_and_floods_are_rejected_without_affecting_sessions() {
     );
     assert_eq!(
         (
-            site.counter(1, "web_bad_requests_total"),
-            site.hits(1, "web_request_size")
+            cluster.counter(1, "web_bad_requests_total"),
+            cluster.hits(1, "web_request_size")
         ),
         (13, 1)
     );
 
-    let stranger = HttpClient::anonymous(&site, 1);
-    let log_in = |name, password| stranger.post_form("/login", &[("name", name), ("password", password)]);
+    let anonymous = HttpClient::anonymous(&cluster, 1);
+    let log_in = |name, password| anonymous.post_form("/login", &[("name", name), ("password", password)]);
     assert_eq!([(); 5].map(|()| log_in("read", "wrong").status), [401; 5]);
     let throttled = (0..3)
         .map(|_| log_in("read", "wrong"))
@@ -152,11 +152,11 @@ fn bad_requests_and_floods_are_rejected_without_affecting_sessions() {
     assert!(throttled.header("retry-after").parse::<u32>().unwrap() > 0);
     assert_eq!([(); 7].map(|()| log_in("support", PASSWORD).status), [303; 7]);
 
-    site.edit(1, |file| format!("{file}requests_per_second = 5\n"));
-    let lac = LacThread::new(&site, 1, 1);
+    cluster.edit(1, |file| format!("{file}requests_per_second = 5\n"));
+    let lac = LacThread::new(&cluster, 1, 1);
     lac.dial(1, "257");
     let idle: Vec<_> = (0..300)
-        .map(|_| TcpStream::connect((site.address(1), 9702)).unwrap())
+        .map(|_| TcpStream::connect((cluster.address(1), 9702)).unwrap())
         .collect();
     let flood = || {
         (0..200)
@@ -172,27 +172,27 @@ fn bad_requests_and_floods_are_rejected_without_affecting_sessions() {
         lac.dial(2, "258");
         floods.into_iter().map(|flood| flood.join().unwrap()).sum()
     });
-    assert!(refused > 0 && site.hits(1, "web_request_rate") > 0 && site.hits(1, "web_connections") > 0);
+    assert!(refused > 0 && cluster.hits(1, "web_request_rate") > 0 && cluster.hits(1, "web_connections") > 0);
     assert_eq!(
-        HttpClient::with_token(&site, 1, "read")
+        HttpClient::with_token(&cluster, 1, "read")
             .get("/api/v1/account")
             .status,
         200,
-        "each account has its own rate"
+        "each account has its own rate limit"
     );
-    site.until("both calls are online", || lac.is_up(1) && lac.is_up(2));
+    cluster.until("both calls are online", || lac.is_up(1) && lac.is_up(2));
     drop(idle);
 }
 
 #[test]
 fn generated_token_and_password_accounts_work_over_tls() {
-    let site = TestCluster::new();
-    let made = rcgen::generate_simple_self_signed(["lns.example".to_owned()]).unwrap();
-    fs::write(site.path("web.pem"), made.cert.pem()).unwrap();
-    fs::write(site.path("web.key"), made.signing_key.serialize_pem()).unwrap();
-    fs::write(site.path("password"), "\u{feff}pässword of twelve\r\n").unwrap();
-    let token = site.holdfast(&["account", "token", "a \"portal\"", "--role", "read"]);
-    let password = site.holdfast(&[
+    let cluster = TestCluster::new();
+    let generated = rcgen::generate_simple_self_signed(["lns.example".to_owned()]).unwrap();
+    fs::write(cluster.path("web.pem"), generated.cert.pem()).unwrap();
+    fs::write(cluster.path("web.key"), generated.signing_key.serialize_pem()).unwrap();
+    fs::write(cluster.path("password"), "\u{feff}pässword of twelve\r\n").unwrap();
+    let token = cluster.holdfast(&["account", "token", "a \"portal\"", "--role", "read"]);
+    let password = cluster.holdfast(&[
         "account",
         "password",
         "desk",
@@ -203,26 +203,26 @@ fn generated_token_and_password_accounts_work_over_tls() {
     ]);
     let files = format!(
         "certificate = {:?}\nkey = {:?}\n",
-        site.path("web.pem"),
-        site.path("web.key")
+        cluster.path("web.pem"),
+        cluster.path("web.key")
     );
     configure(
-        &site,
+        &cluster,
         &[1],
         &(files + &text(&token.stdout) + &text(&password.stdout)),
     );
-    let _node = site.start(1);
+    let _node = cluster.start(1);
     let mut roots = RootCertStore::empty();
-    roots.add(made.cert.der().clone()).unwrap();
+    roots.add(generated.cert.der().clone()).unwrap();
     let config = Arc::new(
         ClientConfig::builder()
             .with_root_certificates(roots)
             .with_no_client_auth(),
     );
-    let ask = |head: &str, body: &str| {
+    let send = |head: &str, body: &str| {
         let connection = ClientConnection::new(config.clone(), "lns.example".try_into().unwrap()).unwrap();
         let (mut stream, mut answer) = (
-            StreamOwned::new(connection, TcpStream::connect((site.address(1), 9702)).ok()?),
+            StreamOwned::new(connection, TcpStream::connect((cluster.address(1), 9702)).ok()?),
             String::new(),
         );
         write!(
@@ -235,10 +235,10 @@ fn generated_token_and_password_accounts_work_over_tls() {
     };
     let token = text(&token.stderr).split_whitespace().last().unwrap().to_owned();
     let account = format!("GET /api/v1/account HTTP/1.1\r\nAuthorization: Bearer {token}");
-    site.until("the token works", || {
-        ask(&account, "").is_some_and(|answer| answer.contains(r#""name":"a \"portal\"""#))
+    cluster.until("the token works", || {
+        send(&account, "").is_some_and(|answer| answer.contains(r#""name":"a \"portal\"""#))
     });
-    let login = ask(
+    let login = send(
         "POST /login HTTP/1.1\r\nContent-Type: application/x-www-form-urlencoded",
         "name=desk&password=p%C3%A4ssword+of+twelve",
     )
@@ -251,10 +251,10 @@ fn generated_token_and_password_accounts_work_over_tls() {
 
 #[test]
 fn subscriber_page_shows_one_access_line_and_is_always_audit_logged() {
-    let site = TestCluster::new();
-    configure(&site, &[1], "[log]\nlevel = 'error'\n");
-    let (_node, reader) = (site.start(1), HttpClient::with_token(&site, 1, "read"));
-    let lac = LacThread::new(&site, 1, 1);
+    let cluster = TestCluster::new();
+    configure(&cluster, &[1], "[log]\nlevel = 'error'\n");
+    let (_node, reader) = (cluster.start(1), HttpClient::with_token(&cluster, 1, "read"));
+    let lac = LacThread::new(&cluster, 1, 1);
     // Two lines log in as the same user. Their calling numbers are 0301 and 0302.
     [1, 2].into_iter().for_each(|call| lac.dial(call, "257"));
     let bins = |line| {
@@ -265,10 +265,10 @@ fn subscriber_page_shows_one_access_line_and_is_always_audit_logged() {
             .unwrap()
             .len()
     };
-    site.until("both lines are measured", || bins("0301") > 0 && bins("0302") > 0);
+    cluster.until("both lines are measured", || bins("0301") > 0 && bins("0302") > 0);
     assert_eq!(bins("0303"), 0);
     lac.with(|caller| caller.hang_up(1));
-    site.until("the first line is offline", || {
+    cluster.until("the first line is offline", || {
         reader.get("/line?who=257&line=0301").text.contains(">Offline<")
     });
     let other = reader.get("/line?who=257&line=0302");
@@ -283,8 +283,8 @@ fn subscriber_page_shows_one_access_line_and_is_always_audit_logged() {
         reader.send("POST", "/api/v1/forget", r#"{"user": "258"}"#).status,
         403
     );
-    site.until("the look and the refusal are logged", || {
-        let log = site.log(1);
+    cluster.until("the query and the refusal are logged", || {
+        let log = cluster.log(1);
         log.contains("who=257 line=0302")
             && log
                 .lines()

@@ -79,7 +79,7 @@ struct StreamPermit {
     caller: AuthenticatedAccount,
     headers: HeaderMap,
     connection: Connection,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 #[derive(Clone)]
@@ -98,7 +98,7 @@ impl FromRequestParts<Arc<WebState>> for StreamPermit {
                 .clone(),
             headers: parts.headers.clone(),
             connection: access_control::connection(parts),
-            _place: web.acquire_stream_permit()?,
+            _permit: web.acquire_stream_permit()?,
         })
     }
 }

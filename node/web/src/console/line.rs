@@ -241,12 +241,12 @@ fn disconnect_form(session: &SessionInfo, ids: &str, frame: &PageLayout, page: &
     }
 }
 
-fn trace(who: &str) -> Markup {
+fn trace(query: &str) -> Markup {
     html! {
         section.card aria-labelledby="trace-heading" {
             div.heading {
                 h2 #trace-heading { "Trace" }
-                button #trace type="button" data-url=(url("/api/v1/trace", &[("who", who)])) { "Start trace" }
+                button #trace type="button" data-url=(url("/api/v1/trace", &[("who", query)])) { "Start trace" }
             }
             p.legend #trace-state role="status" { "Shows this subscriber's L2TP and PPP negotiation on all nodes, for up to five minutes." }
             div #trace-lines role="log" aria-label="Trace" aria-live="off" tabindex="0" hidden {}

@@ -144,12 +144,12 @@ fn totals(status: &StatusReport, cluster: Option<&ClusterStatus>, lacs: &[LacInf
         ),
         Some(cluster) => {
             let alive = cluster.nodes.iter().filter(|node| node.state == "alive").count();
-            let is_lonely = cluster
+            let no_quorum = cluster
                 .conditions
                 .iter()
                 .any(|it| it.code == ConditionCode::NoQuorum.name());
             let quorum = match cluster.leader.get() {
-                leader if leader == 0 || is_lonely => "no quorum".to_owned(),
+                leader if leader == 0 || no_quorum => "no quorum".to_owned(),
                 leader => format!("quorum, node {leader} leads"),
             };
             (format!("{alive} of {}", cluster.nodes.len()), quorum)

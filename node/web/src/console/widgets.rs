@@ -108,8 +108,8 @@ pub fn table<const N: usize>(columns: [Column; N], rows: impl IntoIterator<Item 
 }
 
 /// Renders key numbers in large type, each with its name and a remark.
-pub fn stat_tiles<const N: usize>(figures: [(&str, String, String); N]) -> Markup {
-    html! { dl.figures { @for (name, value, remark) in figures { div { dt { (name) } dd { strong { (value) } " " small { (remark) } } } } } }
+pub fn stat_tiles<const N: usize>(stats: [(&str, String, String); N]) -> Markup {
+    html! { dl.figures { @for (name, value, remark) in stats { div { dt { (name) } dd { strong { (value) } " " small { (remark) } } } } } }
 }
 
 /// Renders untrusted text safely, or a dash if it is empty.

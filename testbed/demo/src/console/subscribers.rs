@@ -67,11 +67,11 @@ pub fn start(index: usize, lac: &'static DemoLacProfile, routes: AnycastNextHops
         index as u16 + 1,
         settings,
     )?;
-    let begun = Instant::now();
+    let start = Instant::now();
     let by_call = Arc::<SubscriberNumbersByCall>::default();
     let shared = by_call.clone();
     line.impair = Box::new(move |call, frame| {
-        let (loss, delay_ms) = quality(lac, *lock(&shared).get(&call)?, begun.elapsed().as_secs_f64());
+        let (loss, delay_ms) = quality(lac, *lock(&shared).get(&call)?, start.elapsed().as_secs_f64());
         // Only LCP echoes and IP packets are lost, so that every subscriber gets online at once.
         let is_lost =
             matches!(frame, [0xff, 3, 0xc0, 0x21, 9, ..] | [0xff, 3, 0, 0x21, ..]) && random_bool(loss);
@@ -80,7 +80,7 @@ pub fn start(index: usize, lac: &'static DemoLacProfile, routes: AnycastNextHops
     let cpe = |number| Cpe {
         number,
         call: None,
-        next_change: begun,
+        next_change: start,
     };
     let cpes = numbers(index, lac).map(cpe).collect();
     thread::Builder::new()
@@ -116,7 +116,7 @@ fn run(
 }
 
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("nothing panics with it")
+    mutex.lock().expect("the lock is not poisoned")
 }
 
 impl Cpe {

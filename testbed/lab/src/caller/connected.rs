@@ -136,13 +136,13 @@ impl ConnectedLac {
         self.target = format!("{target}:1701").parse().expect("an address");
     }
 
-    /// Runs the LAC until `happens` returns true.
-    pub fn until(&mut self, what: &str, mut happens: impl FnMut(&mut Self) -> bool) {
-        let begun = Instant::now();
-        while !happens(self) {
+    /// Runs the LAC until `done` returns true.
+    pub fn until(&mut self, what: &str, mut done: impl FnMut(&mut Self) -> bool) {
+        let start = Instant::now();
+        while !done(self) {
             assert!(
-                begun.elapsed() < WAIT_TIMEOUT,
-                "in vain: {what}: {:?}",
+                start.elapsed() < WAIT_TIMEOUT,
+                "timed out: {what}: {:?}",
                 self.lac.line.calls
             );
             self.step();

@@ -128,5 +128,5 @@ pub fn ocrq(local: SessionId, call_serial: u32, called_number: Vec<u8>) -> Ocrq 
 /// Wraps a subscriber's frame in a data message for the LNS.
 pub fn data_message(tunnel: TunnelId, session: SessionId, frame: &[u8]) -> Vec<u8> {
     let message = DataHeader::short(tunnel, session).message(frame);
-    message.expect("a frame is not that long")
+    message.expect("the frame fits a datagram")
 }

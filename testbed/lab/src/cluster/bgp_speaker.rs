@@ -34,15 +34,15 @@ pub struct BgpSpeaker {
 }
 
 impl BgpSpeaker {
-    /// Starts BIRD with `configuration`; its files in `folder` begin with `name`.
-    pub fn start(namespace: &Namespace, folder: &Path, name: &str, configuration: &str) -> Result<Self> {
-        let file = folder.join(format!("{name}.conf"));
+    /// Starts BIRD with `configuration`; its files in `dir` begin with `name`.
+    pub fn start(namespace: &Namespace, dir: &Path, name: &str, configuration: &str) -> Result<Self> {
+        let file = dir.join(format!("{name}.conf"));
         fs::write(&file, configuration)?;
-        let control = folder.join(format!("{name}.ctl"));
+        let control = dir.join(format!("{name}.ctl"));
         let log = File::options()
             .create(true)
             .append(true)
-            .open(folder.join(format!("{name}.log")))?;
+            .open(dir.join(format!("{name}.log")))?;
         let mut command = namespace.command("bird");
         command
             .arg("-f")
@@ -60,7 +60,7 @@ impl BgpSpeaker {
         let deadline = Instant::now() + START_TIMEOUT;
         while let Err(error) = speaker.birdc(&["show", "status"]) {
             if speaker.process.status().is_some() || Instant::now() > deadline {
-                let log = fs::read_to_string(folder.join(format!("{name}.log")))?;
+                let log = fs::read_to_string(dir.join(format!("{name}.log")))?;
                 return Err(Error::Unmet(format!("BIRD of {name}: {error}\n{log}")));
             }
             std::thread::sleep(POLL);
@@ -99,7 +99,7 @@ fn near_and_far(side: &RouterParams) -> [&'static str; 2] {
 pub fn bird_router_config(side: &RouterParams) -> String {
     let RouterParams { number, bfd_ms, .. } = *side;
     let [near, far] = near_and_far(side);
-    let by_the_other = match side.apart {
+    let by_the_other = match side.unlinked {
         true => String::new(),
         false => format!("route {far} via 10.30.0.{};", 3 - number),
     };
@@ -131,7 +131,7 @@ protocol bgp lns {{
 pub fn frr_router_config(side: &RouterParams) -> Configuration {
     let RouterParams { number, bfd_ms, .. } = *side;
     let [near, far] = near_and_far(side);
-    let by_the_other = match side.apart {
+    let by_the_other = match side.unlinked {
         true => "",
         false => "  redistribute kernel route-map far\n",
     };

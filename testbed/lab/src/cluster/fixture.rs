@@ -107,7 +107,7 @@ pub struct ChaosFixture {
     image: Option<Image>,
     pub bed: ChaosLab,
     pub rng: StdRng,
-    pub setting: ScenarioParams,
+    pub params: ScenarioParams,
     /// Number of failures in a randomized scenario.
     pub rounds: u32,
     /// For how long the soak causes faults.
@@ -115,56 +115,56 @@ pub struct ChaosFixture {
     /// The simulator's counters at the start of the current scenario.
     before: SimulatorReport,
     /// Offset up to which each node's log has been checked.
-    printed: BTreeMap<u8, usize>,
+    log_offsets: BTreeMap<u8, usize>,
     times: ScenarioTimings,
     notes: Vec<String>,
-    broken: Vec<String>,
-    begun: Instant,
+    violations: Vec<String>,
+    started: Instant,
 }
 
 impl ChaosFixture {
     /// Establishes the sessions.
-    pub fn open(bed: ChaosLab, setting: ScenarioParams, image: Option<Image>) -> Result<Self> {
+    pub fn open(bed: ChaosLab, params: ScenarioParams, image: Option<Image>) -> Result<Self> {
         let plan = LoadGeneratorConfig {
-            tunnels: setting.tunnels,
-            sessions: setting.sessions + SPARE_SUBSCRIBERS.max(setting.tunnels),
-            sequencing: setting.sequencing,
-            outgoing: !setting.sequencing,
-            seed: setting.seed,
+            tunnels: params.tunnels,
+            sessions: params.sessions + SPARE_SUBSCRIBERS.max(params.tunnels),
+            sequencing: params.sequencing,
+            outgoing: !params.sequencing,
+            seed: params.seed,
             ..bed.plan()
         };
         let simulator = Simulator::spawn_by(bed.lac.command(current_executable()), &bed.with_version(plan))?;
-        let mut stage = Self {
+        let mut fixture = Self {
             simulator,
             real: None,
             checks: None,
             image,
             bed,
-            rng: StdRng::seed_from_u64(setting.seed),
-            setting,
+            rng: StdRng::seed_from_u64(params.seed),
+            params,
             rounds: ROUNDS,
             duration: Duration::from_secs(SOAK_SECONDS),
             before: SimulatorReport::default(),
-            printed: BTreeMap::new(),
+            log_offsets: BTreeMap::new(),
             times: ScenarioTimings::default(),
             notes: Vec::new(),
-            broken: Vec::new(),
-            begun: Instant::now(),
+            violations: Vec::new(),
+            started: Instant::now(),
         };
-        stage.establish()?;
-        Ok(stage)
+        fixture.establish()?;
+        Ok(fixture)
     }
 
     /// Dials the permanent subscribers that are not online.
     fn establish(&mut self) -> Result<()> {
-        let all = u64::from(self.setting.sessions);
+        let all = u64::from(self.params.sessions);
         let open = self.simulator.report()?.sessions_open;
         let missing = u32::try_from(all.saturating_sub(open)).unwrap_or(0);
         if missing > 0 {
             self.simulator.dial(missing, Some(100))?;
         }
-        let patience = DIAL_TIMEOUT + Duration::from_secs((missing / MIN_SETUP_RATE).into());
-        self.simulator.wait_until("all sessions up", patience, |report| {
+        let timeout = DIAL_TIMEOUT + Duration::from_secs((missing / MIN_SETUP_RATE).into());
+        self.simulator.wait_until("all sessions up", timeout, |report| {
             report.sessions_open == all && report.sessions_pending == 0
         })?;
         Ok(())
@@ -172,7 +172,7 @@ impl ChaosFixture {
 
     /// Prepares a scenario: connects all subscribers, starts pings and HELLOs, and resets the measurements.
     pub fn begin(&mut self) -> Result<()> {
-        self.begun = Instant::now();
+        self.started = Instant::now();
         self.establish()?;
         self.connect_real_client()?;
         let has_radius = self.bed.radius().is_ok();
@@ -180,7 +180,7 @@ impl ChaosFixture {
             .then(|| InvariantChecks::begin(&self.bed))
             .transpose()?;
         self.simulator.request(&Command::Ping {
-            interval_ms: self.setting.slow_interval().as_millis() as u64,
+            interval_ms: self.params.slow_interval().as_millis() as u64,
             host: Some(CORE),
             fast_sessions: FAST_SESSIONS,
             fast_interval_us: if has_radius {
@@ -197,8 +197,8 @@ impl ChaosFixture {
         self.take_panics();
         self.times = ScenarioTimings::default();
         self.notes.clear();
-        self.broken.clear();
-        let far_end = self.bed.far_end.as_mut();
+        self.violations.clear();
+        let far_end = self.bed.remote_lns.as_mut();
         let lost = far_end.map_or(Ok(0), RemoteLns::begin)?;
         if lost > 0 {
             self.violation(format!(
@@ -233,8 +233,8 @@ impl ChaosFixture {
     }
 
     pub fn real_client(&self) -> Result<&RealClient> {
-        let gone = || Error::Unmet("there is no real client".into());
-        self.real.as_ref().ok_or_else(gone)
+        let no_client = || Error::Unmet("there is no real client".into());
+        self.real.as_ref().ok_or_else(no_client)
     }
 
     /// Stops the real client. The next scenario connects a new one.
@@ -258,7 +258,7 @@ impl ChaosFixture {
         self.measure_baseline()?;
         self.simulator.request(&Command::Mark)?;
         action(&mut self.bed)?;
-        self.simulator.dial(self.setting.tunnels, None)?;
+        self.simulator.dial(self.params.tunnels, None)?;
         self.observe(MIN_OBSERVATION_TIME, SETTLE_TIMEOUT)?;
         self.finish_calls()
     }
@@ -273,7 +273,7 @@ impl ChaosFixture {
         self.measure_baseline()?;
         self.simulator.request(&Command::Mark)?;
         action(&mut self.bed)?;
-        self.simulator.dial(self.setting.tunnels, None)?;
+        self.simulator.dial(self.params.tunnels, None)?;
         self.observe(time, time).map(drop)
     }
 
@@ -340,7 +340,7 @@ impl ChaosFixture {
     /// Waits between `least` and `most` until all tunnels have answered and no call is pending, then records
     /// the measurements.
     pub fn observe(&mut self, least: Duration, most: Duration) -> Result<OutageReport> {
-        let begun = Instant::now();
+        let start = Instant::now();
         let report = loop {
             let report = self.simulator.report()?;
             let answered = report
@@ -348,7 +348,7 @@ impl ChaosFixture {
                 .as_ref()
                 .is_some_and(|since| since.control_gaps_ms.iter().all(Option::is_some));
             let settled = answered && report.sessions_pending == 0;
-            if begun.elapsed() >= most || settled && begun.elapsed() >= least {
+            if start.elapsed() >= most || settled && start.elapsed() >= least {
                 break report;
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -382,7 +382,7 @@ impl ChaosFixture {
     pub fn hang_up_spare_calls(&mut self) -> Result<()> {
         self.simulator.dial(0, None)?;
         self.simulator.request(&Command::HangUp {
-            from: self.setting.sessions,
+            from: self.params.sessions,
             sessions: None,
             by: HangUpMethod::Disconnect,
         })?;
@@ -396,7 +396,7 @@ impl ChaosFixture {
 
     /// Records a violation, which fails the scenario.
     pub fn violation(&mut self, what: String) {
-        self.broken.push(what);
+        self.violations.push(what);
     }
 
     /// Every call placed so far must have come up.
@@ -508,7 +508,7 @@ impl ChaosFixture {
         })?;
         let checked = self.simulator.check(CHECK_TIMEOUT)?;
         let real_client = self.check_real_client();
-        let far_end = self.bed.far_end.as_ref();
+        let far_end = self.bed.remote_lns.as_ref();
         let lines = far_end.map_or(Ok((0, 0)), RemoteLns::disturbed)?;
         let report = self.simulator.report()?;
         let sessions = self.simulator.sessions()?;
@@ -518,7 +518,7 @@ impl ChaosFixture {
         stuck_since.control_channels_stuck -= before.control_channels_stuck;
         let mut verdict = ScenarioResult {
             scenario: scenario.into(),
-            seed: self.setting.seed,
+            seed: self.params.seed,
             nodes: self.bed.nodes.len(),
             sessions: report
                 .since_mark
@@ -537,8 +537,8 @@ impl ChaosFixture {
             losses: difference(&report.losses, &before.losses),
             failures: difference(&report.failures, &before.failures),
             notes: std::mem::take(&mut self.notes),
-            broken: std::mem::take(&mut self.broken),
-            seconds: self.begun.elapsed().as_secs_f64(),
+            broken: std::mem::take(&mut self.violations),
+            seconds: self.started.elapsed().as_secs_f64(),
             ..ScenarioResult::default()
         };
         verdict.set_times(&self.times);
@@ -555,20 +555,20 @@ impl ChaosFixture {
             return;
         };
         match checks.finish(&self.bed, &mut self.simulator) {
-            Ok(violations) => self.broken.extend(violations),
+            Ok(violations) => self.violations.extend(violations),
             Err(error) => self.violation(format!("the standing checks could not finish: {error}")),
         }
         self.note(checks.summary());
         let panics = self.take_panics();
-        self.broken.extend(panics);
+        self.violations.extend(panics);
     }
 
     /// Returns the panics that the nodes have logged since the last call.
     pub fn take_panics(&mut self) -> Vec<String> {
         let mut panics = Vec::new();
         for (id, node) in &self.bed.nodes {
-            let (text, end) = node.log_since(self.printed.get(id).copied().unwrap_or(0));
-            self.printed.insert(*id, end);
+            let (text, end) = node.log_since(self.log_offsets.get(id).copied().unwrap_or(0));
+            self.log_offsets.insert(*id, end);
             let lines = text.lines().filter(|line| line.contains("panicked at"));
             panics.extend(lines.map(|line| format!("node {id}: {line}")));
         }
@@ -577,7 +577,7 @@ impl ChaosFixture {
 
     /// Saves logs, configurations and the simulator's events and sessions to a persistent directory.
     fn save_evidence(&mut self, scenario: &str, sessions: &[SessionReport]) -> Result<PathBuf> {
-        let name = format!("holdfast-chaos-{scenario}-{}", self.setting.seed);
+        let name = format!("holdfast-chaos-{scenario}-{}", self.params.seed);
         let to = std::env::temp_dir().join(name);
         copy_dir(self.bed.directory(), &to)?;
         let events: Vec<_> = self

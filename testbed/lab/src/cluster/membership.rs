@@ -13,10 +13,10 @@ use super::mesh::PORT;
 
 /// Returns each member's cluster sections. A single node has none.
 ///
-/// Writes certificates and keys to `folder`, which must not contain any yet.
+/// Writes certificates and keys to `dir`, which must not contain any yet.
 pub fn sections(
     program: &Path,
-    folder: &Path,
+    dir: &Path,
     members: &BTreeMap<u8, Ipv4Addr>,
     witnesses: &[u8],
 ) -> Result<BTreeMap<u8, String>> {
@@ -24,8 +24,8 @@ pub fn sections(
         return Ok(BTreeMap::new());
     }
     let mut command = Command::new(program);
-    command.args(["cluster", "init"]).arg(folder);
-    command.arg("--install").arg(folder);
+    command.args(["cluster", "init"]).arg(dir);
+    command.arg("--install").arg(dir);
     for (member, address) in members {
         command.arg("--member").arg(format!("{member}={address}:{PORT}"));
     }
@@ -38,7 +38,7 @@ pub fn sections(
         .map(|member| {
             Ok((
                 *member,
-                fs::read_to_string(folder.join(format!("node-{member}.toml")))?,
+                fs::read_to_string(dir.join(format!("node-{member}.toml")))?,
             ))
         })
         .collect()

@@ -68,10 +68,10 @@ struct SwitchState {
     links: BTreeMap<(u8, u8), ImpairedLink<Vec<u8>>>,
     /// A node and an IP protocol. Such packets from or to the node are dropped, as by a firewall.
     blocked: Option<(u8, u8)>,
-    /// One-way delay of every packet. `under_way` holds the delayed packets with their arrival time and
+    /// One-way delay of every packet. `in_flight` holds the delayed packets with their arrival time and
     /// receiver.
     latency: Duration,
-    under_way: VecDeque<(Duration, u8, Vec<u8>)>,
+    in_flight: VecDeque<(Duration, u8, Vec<u8>)>,
 }
 
 impl EmulatedClusterNetwork {
@@ -83,7 +83,7 @@ impl EmulatedClusterNetwork {
                 links: BTreeMap::new(),
                 blocked: None,
                 latency: Duration::ZERO,
-                under_way: VecDeque::new(),
+                in_flight: VecDeque::new(),
             }),
             stop: AtomicBool::new(false),
         });
@@ -115,7 +115,7 @@ impl EmulatedClusterNetwork {
             .into_descriptors()
             .into_iter()
             .next()
-            .expect("one was asked for");
+            .expect("one queue was requested");
         let mut state = self.shared.lock();
         let others: Vec<u8> = state.ports.keys().copied().collect();
         state.ports.insert(node, Arc::new(File::from(queue)));
@@ -253,10 +253,10 @@ impl SwitchState {
             {
                 continue;
             }
-            let (arrival, under_way) = (now + self.latency, &mut self.under_way);
+            let (arrival, in_flight) = (now + self.latency, &mut self.in_flight);
             if let Some(link) = self.links.get_mut(&(from, to)) {
                 link.offer(now, buffer[..length].to_vec(), |packet| {
-                    under_way.push_back((arrival, to, packet));
+                    in_flight.push_back((arrival, to, packet));
                 });
             }
         }
@@ -265,16 +265,16 @@ impl SwitchState {
     fn deliver_due(&mut self, now: Duration) {
         for ((_, to), link) in &mut self.links {
             while let Some(packet) = link.take_due(now) {
-                self.under_way.push_back((now + self.latency, *to, packet));
+                self.in_flight.push_back((now + self.latency, *to, packet));
             }
         }
-        while let Some((_, to, packet)) = self.under_way.pop_front_if(|(arrival, ..)| *arrival <= now) {
+        while let Some((_, to, packet)) = self.in_flight.pop_front_if(|(arrival, ..)| *arrival <= now) {
             deliver(&self.ports, to, &packet);
         }
     }
 
     fn poll_timeout(&self) -> Option<Duration> {
-        let next = self.under_way.front().map(|(arrival, ..)| *arrival);
+        let next = self.in_flight.front().map(|(arrival, ..)| *arrival);
         self.links
             .values()
             .filter_map(ImpairedLink::poll_timeout)

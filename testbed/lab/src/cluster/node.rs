@@ -55,10 +55,10 @@ pub struct NodeTemplate {
     /// The `holdfast` program.
     pub program: PathBuf,
     /// The lab's directory.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     pub bfd_ms: u32,
     /// The LD_PRELOAD library; see [`process_faults`].
-    pub ailments: PathBuf,
+    pub fault_library: PathBuf,
     /// Whether the pool has IPv6 prefixes, which are announced to the core router.
     pub ipv6: bool,
     /// See [`ipsec`].
@@ -77,7 +77,7 @@ pub struct NodeTemplate {
 impl NodeTemplate {
     /// `[anycast]` of a node.
     fn anycast_section(&self, id: u8) -> String {
-        let (bfd_ms, socket) = (self.bfd_ms, self.folder.join(format!("n{id}.ctl")));
+        let (bfd_ms, socket) = (self.bfd_ms, self.dir.join(format!("n{id}.ctl")));
         let neighbour6 = match self.ipv6 {
             true => format!(", \"{}\"", router6(id)),
             false => String::new(),
@@ -112,10 +112,10 @@ pub struct Node {
     speaker: Option<BgpSpeaker>,
     /// `holdfast anycast watch`, which starts and stops with BIRD, not with the daemon.
     watch: Option<ProcessGroup>,
-    common: NodeTemplate,
+    template: NodeTemplate,
     config: PathBuf,
     /// The directory whose files activate this node's [`process_faults`].
-    ailments: PathBuf,
+    fault_dir: PathBuf,
     pub namespace: Namespace,
 }
 
@@ -182,8 +182,10 @@ impl ParsedClusterStatus {
     /// Whether there is a leader, all members are alive and caught up, and every group has a stable owner.
     pub fn is_settled(&self) -> bool {
         let near = |member: &MemberStatus| member.behind.is_some_and(|behind| behind <= MAX_BEHIND);
-        let well = |member: &MemberStatus| member.state == ALIVE && near(member);
-        self.leader != 0 && self.groups_without_owner + self.groups_moved == 0 && self.nodes.iter().all(well)
+        let healthy = |member: &MemberStatus| member.state == ALIVE && near(member);
+        self.leader != 0
+            && self.groups_without_owner + self.groups_moved == 0
+            && self.nodes.iter().all(healthy)
     }
 }
 
@@ -198,28 +200,28 @@ impl Node {
         sections: &str,
         witness: bool,
     ) -> Result<Self> {
-        let folder = common.folder.join(format!("node{id}"));
-        fs::create_dir_all(&folder)?;
+        let dir = common.dir.join(format!("node{id}"));
+        fs::create_dir_all(&dir)?;
         let own = match (witness, common.ipsec) {
             (true, _) => Ipv4Addr::LOCALHOST,
             (false, true) => Ipv4Addr::UNSPECIFIED,
             (false, false) => ANYCAST,
         };
         let address = (own, 1701).into();
-        let config = folder.join("holdfast.toml");
+        let config = dir.join("holdfast.toml");
         let mut daemon = Daemon::with_config(namespace.launcher(), &common.program, &config, address);
-        let ailments = folder.join("ailments");
-        daemon.set_environment("LD_PRELOAD", &common.ailments.display().to_string());
-        daemon.set_environment(process_faults::VARIABLE, &ailments.display().to_string());
+        let fault_dir = dir.join("ailments");
+        daemon.set_environment("LD_PRELOAD", &common.fault_library.display().to_string());
+        daemon.set_environment(process_faults::VARIABLE, &fault_dir.display().to_string());
         let node = Self {
             id,
             witness,
             daemon,
             speaker: None,
             watch: None,
-            common: common.clone(),
+            template: common.clone(),
             config,
-            ailments,
+            fault_dir,
             namespace,
         };
         node.configure(sections)?;
@@ -228,7 +230,7 @@ impl Node {
 
     /// Sets the binary for the next start.
     pub fn set_program(&mut self, program: &Path) {
-        self.common.program = program.to_owned();
+        self.template.program = program.to_owned();
         self.daemon.set_program(program);
     }
 
@@ -256,30 +258,30 @@ impl Node {
         let anycast = if self.witness {
             String::new()
         } else {
-            self.common.anycast_section(self.id)
+            self.template.anycast_section(self.id)
         };
         let settings = Settings {
             id: u64::from(self.id),
             shards: 1,
             tun: "always",
-            lac: if self.common.ipsec {
+            lac: if self.template.ipsec {
                 ipsec::LAC
             } else {
-                lac_keys(self.common.mppe, self.common.l2tpv3.is_some())
+                lac_keys(self.template.mppe, self.template.l2tpv3.is_some())
             },
-            max_sessions: self.common.sessions.max(Settings::default().max_sessions),
+            max_sessions: self.template.sessions.max(Settings::default().max_sessions),
             pool: POOL,
-            pool_lines: match self.common.ipv6 {
+            pool_lines: match self.template.ipv6 {
                 true => {
                     format!("link_prefixes = [{LINK_POOL:?}]\ndelegated_prefixes = [{DELEGATED_POOL:?}]\n")
                 }
                 false => String::new(),
             },
-            sections: anycast + HTTP + SITE_USER + &self.common.sections + sections,
+            sections: anycast + HTTP + SITE_USER + &self.template.sections + sections,
             ..Settings::default()
         };
-        let folder = self.common.folder.join(format!("node{}", self.id));
-        let text = node_config::config(&folder, &folder.join("data"), self.daemon.address(), &settings);
+        let dir = self.template.dir.join(format!("node{}", self.id));
+        let text = node_config::config(&dir, &dir.join("data"), self.daemon.address(), &settings);
         Ok(node_config::write(&self.config, &text)?)
     }
 
@@ -311,9 +313,9 @@ impl Node {
     }
 
     fn register(&self, pid: Option<u32>) {
-        self.common
+        self.template
             .faults
-            .set_process(self.id, pid, self.ailments.clone());
+            .set_process(self.id, pid, self.fault_dir.clone());
     }
 
     /// The control socket.
@@ -338,7 +340,7 @@ impl Node {
         if self.speaker.is_none() && !self.witness {
             let configuration = self.speaker_configuration()?;
             let name = format!("n{}", self.id);
-            let speaker = BgpSpeaker::start(&self.namespace, &self.common.folder, &name, &configuration)?;
+            let speaker = BgpSpeaker::start(&self.namespace, &self.template.dir, &name, &configuration)?;
             self.speaker = Some(speaker);
             self.watch = Some(self.start_watch()?);
         }
@@ -346,9 +348,9 @@ impl Node {
     }
 
     fn start_watch(&self) -> Result<ProcessGroup> {
-        let log = self.common.folder.join(format!("n{}.watch.log", self.id));
+        let log = self.template.dir.join(format!("n{}.watch.log", self.id));
         let log = File::options().create(true).append(true).open(log)?;
-        let mut command = self.namespace.command(&self.common.program);
+        let mut command = self.namespace.command(&self.template.program);
         command
             .args(["anycast", "watch", "--config"])
             .arg(&self.config)
@@ -359,7 +361,7 @@ impl Node {
     }
 
     fn speaker_configuration(&self) -> Result<String> {
-        let mut command = std::process::Command::new(&self.common.program);
+        let mut command = std::process::Command::new(&self.template.program);
         command
             .args(["anycast", "bird-config", "--config"])
             .arg(&self.config);
@@ -383,12 +385,12 @@ impl Node {
     }
 
     /// Injects a fault, which lasts until [`Self::clear_faults`].
-    pub fn inject_fault(&self, ailment: ProcessFault) -> Result<()> {
-        process_faults::inject(&self.ailments, ailment)
+    pub fn inject_fault(&self, fault: ProcessFault) -> Result<()> {
+        process_faults::inject(&self.fault_dir, fault)
     }
 
     pub fn clear_faults(&self) -> Result<()> {
-        process_faults::clear(&self.ailments)
+        process_faults::clear(&self.fault_dir)
     }
 
     /// Starts or kills `holdfast anycast watch`, which withdraws the routes if the daemon and its parent
@@ -493,7 +495,7 @@ impl Node {
 
     /// Runs a `holdfast` command with `--json` and returns the parsed output.
     pub fn run_cli(&self, arguments: &[&str]) -> Result<serde_json::Value> {
-        let mut command = std::process::Command::new(&self.common.program);
+        let mut command = std::process::Command::new(&self.template.program);
         command
             .args(arguments)
             .arg("--json")
@@ -506,7 +508,7 @@ impl Node {
 
     /// Waits for this node's turn in a rolling restart.
     pub fn wait_for_turn(&self) -> Result<()> {
-        let mut command = std::process::Command::new(&self.common.program);
+        let mut command = std::process::Command::new(&self.template.program);
         run(command.args(["cluster", "turn", "--config"]).arg(&self.config))?;
         Ok(())
     }
@@ -533,10 +535,10 @@ impl Node {
 
     /// Returns the reason why `/ready` fails, or an empty string if the node is ready.
     pub fn unready_reason(&self) -> Result<String> {
-        let asked = self
+        let result = self
             .namespace
             .enter(|| get(([127, 0, 0, 1], 9701).into(), "/ready"))?;
-        match asked? {
+        match result? {
             (200, _) => Ok(String::new()),
             (_, why) => Ok(why),
         }

@@ -31,21 +31,21 @@ impl ChaosFixture {
         self.measure_baseline()?;
         self.simulator.request(&Command::Mark)?;
         action(&mut self.bed)?;
-        let look = self.setting.slow_interval() * PINGS;
+        let window = self.params.slow_interval() * PINGS;
         let rate = f64::from(CALLS) / time.as_secs_f64();
         self.simulator.dial_paced(CALLS, rate)?;
-        std::thread::sleep(time.saturating_sub(look));
+        std::thread::sleep(time.saturating_sub(window));
         let before = self.pings()?;
-        let since = self.observe(look, look)?;
+        let since = self.observe(window, window)?;
         let gap = MedianAndMax::of(&since.fast_gaps_ms);
         self.note(format!("{what}: data gap {} / {} ms", gap.median, gap.longest));
         let after = self.pings()?;
-        let dark = count_blackholed(&before, &after);
-        if dark > 0 {
+        let blackholed = count_blackholed(&before, &after);
+        if blackholed > 0 {
             self.violation(format!(
-                "{what}: {dark} of {} sessions had no answer from the core in the last {} s of {}",
+                "{what}: {blackholed} of {} sessions had no answer from the core in the last {} s of {}",
                 before.len(),
-                look.as_secs(),
+                window.as_secs(),
                 time.as_secs()
             ));
         }
@@ -64,14 +64,14 @@ impl ChaosFixture {
 
 /// Counts the sessions that sent at least two pings since `before` and got no reply.
 fn count_blackholed(before: &PingCountsBySubscriber, after: &PingCountsBySubscriber) -> usize {
-    let is_dark = |subscriber: &u32, (sent, answered): &(u32, u32)| {
+    let is_blackholed = |subscriber: &u32, (sent, answered): &(u32, u32)| {
         after
             .get(subscriber)
             .is_some_and(|(sent_since, answered_since)| sent_since - sent > 1 && answered_since == answered)
     };
     before
         .iter()
-        .filter(|(subscriber, pings)| is_dark(subscriber, pings))
+        .filter(|(subscriber, pings)| is_blackholed(subscriber, pings))
         .count()
 }
 

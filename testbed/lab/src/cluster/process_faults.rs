@@ -43,9 +43,9 @@ pub fn compile(directory: &Path) -> Result<PathBuf> {
 }
 
 /// Activates a fault on the node that uses `directory`.
-pub fn inject(directory: &Path, ailment: ProcessFault) -> Result<()> {
+pub fn inject(directory: &Path, fault: ProcessFault) -> Result<()> {
     fs::create_dir_all(directory)?;
-    File::create(directory.join(format!("{ailment:?}")))?;
+    File::create(directory.join(format!("{fault:?}")))?;
     Ok(())
 }
 

@@ -83,7 +83,7 @@ struct RelayInner {
     state: Mutex<RelayState>,
     sockets: [UdpSocket; 2],
     stop: AtomicBool,
-    begun: Instant,
+    started: Instant,
 }
 
 /// A socket towards the server, and the client that uses it.
@@ -93,7 +93,7 @@ struct UpstreamSocket {
     socket: UdpSocket,
     from: Option<SocketAddr>,
     /// Requests by RADIUS identifier.
-    asked: BTreeMap<u8, RequestInfo>,
+    requests: BTreeMap<u8, RequestInfo>,
 }
 
 impl RadiusRelay {
@@ -112,7 +112,7 @@ impl RadiusRelay {
                     port,
                     socket,
                     from: None,
-                    asked: BTreeMap::new(),
+                    requests: BTreeMap::new(),
                 });
             }
             sockets
@@ -125,13 +125,13 @@ impl RadiusRelay {
             state: Mutex::default(),
             sockets,
             stop: AtomicBool::new(false),
-            begun: Instant::now(),
+            started: Instant::now(),
         });
         let of_thread = shared.clone();
         let thread = std::thread::Builder::new().name("relay".into()).spawn(move || {
-            let mut turn = 0;
+            let mut next = 0;
             while !of_thread.stop.load(Ordering::Relaxed) {
-                of_thread.relay_pending(&mut upstream, &mut turn);
+                of_thread.relay_pending(&mut upstream, &mut next);
             }
         })?;
         Ok(Self {
@@ -149,11 +149,11 @@ impl RadiusRelay {
     /// that test logins).
     pub fn held_users(&self, node: u8) -> BTreeSet<String> {
         let state = self.shared.lock();
-        let there = state
+        let matching = state
             .waiting
             .iter()
             .filter(|waiting| node_of(waiting.to) == Some(node) && !waiting.user.starts_with(CANARY));
-        there.map(|waiting| waiting.user.clone()).collect()
+        matching.map(|waiting| waiting.user.clone()).collect()
     }
 
     /// Drops all replies from these ports to a node. The server still gets the requests, which is the harder case for
@@ -208,7 +208,7 @@ impl RelayInner {
     }
 
     fn log(&self, state: &mut RelayState, line: &str) {
-        let at = self.begun.elapsed().as_secs_f64();
+        let at = self.started.elapsed().as_secs_f64();
         writeln!(state.history, "{at:.3} {line}").expect("writing to a string cannot fail");
     }
 
@@ -259,7 +259,7 @@ impl RelayInner {
         let upstream = &mut upstream[index];
         if upstream.from != Some(from) {
             upstream.from = Some(from);
-            upstream.asked.clear();
+            upstream.requests.clear();
         }
         let subject = request_info(&packet);
         let line = format!(
@@ -269,7 +269,7 @@ impl RelayInner {
             subject.user
         );
         self.log(&mut self.lock(), &line);
-        upstream.asked.insert(packet.id(), subject);
+        upstream.requests.insert(packet.id(), subject);
         // Sending fails if the server is dead. The node detects that by a timeout.
         let _ = upstream.socket.send(octets);
     }
@@ -278,7 +278,7 @@ impl RelayInner {
         let (Some(to), Some(id)) = (upstream.from, octets.get(1)) else {
             return;
         };
-        let Some(subject) = upstream.asked.get(id) else {
+        let Some(subject) = upstream.requests.get(id) else {
             return;
         };
         let mut state = self.lock();

@@ -30,23 +30,17 @@ pub struct RealClient {
 }
 
 impl RealClient {
-    /// Boots the guest in the LAC namespace, with its files in `folder`, and dials as `user` with extra pppd
+    /// Boots the guest in the LAC namespace, with its files in `dir`, and dials as `user` with extra pppd
     /// `options`. The password equals the user name.
-    pub fn connect(
-        image: &Image,
-        lac: &Namespace,
-        folder: &Path,
-        user: &str,
-        options: &[&str],
-    ) -> Result<Self> {
+    pub fn connect(image: &Image, lac: &Namespace, dir: &Path, user: &str, options: &[&str]) -> Result<Self> {
         // Clean up after a previous client that was disturbed.
         let _ = lac.ip(&format!("link del {TAP}"));
         let _ = Self::set_upstream_enabled(lac, true);
-        let _ = fs::remove_dir_all(folder.join("guest"));
+        let _ = fs::remove_dir_all(dir.join("guest"));
         lac.ip(&format!("tuntap add {TAP} mode tap"))?;
         lac.ip(&format!("addr add {GATEWAY}/24 dev {TAP}"))?;
         lac.ip(&format!("link set {TAP} up"))?;
-        let guest = Guest::boot(image, &image.client(), lac, TAP, &folder.join("guest"), ADDRESS)?;
+        let guest = Guest::boot(image, &image.client(), lac, TAP, &dir.join("guest"), ADDRESS)?;
         guest.check(&format!(
             "ip addr add {ADDRESS}/24 dev eth0; ip route add {ANYCAST} via {GATEWAY}"
         ))?;
@@ -96,9 +90,9 @@ impl RealClient {
         &self.interface.name
     }
 
-    /// Blackholes all packets from the client (`heard` is false), or lets them through again.
-    pub fn set_upstream_enabled(lac: &Namespace, heard: bool) -> Result<()> {
-        let order = if heard { "del" } else { "add" };
+    /// Blackholes all packets from the client (`enabled` is false), or lets them through again.
+    pub fn set_upstream_enabled(lac: &Namespace, enabled: bool) -> Result<()> {
+        let order = if enabled { "del" } else { "add" };
         lac.ip(&format!("rule {order} from {ADDRESS} blackhole"))?;
         Ok(())
     }

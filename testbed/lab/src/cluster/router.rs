@@ -14,7 +14,7 @@ pub struct RouterSetup {
     pub program: RoutingDaemon,
     /// Whether the routers have no direct link. Each then announces only the network behind it (LACs or core)
     /// to the nodes.
-    pub apart: bool,
+    pub unlinked: bool,
 }
 
 /// The routing daemon on the routers.
@@ -30,7 +30,7 @@ pub enum RoutingDaemon {
 pub struct RouterParams {
     /// 1: towards the LACs; 2: towards the core.
     pub number: u8,
-    pub apart: bool,
+    pub unlinked: bool,
     pub bfd_ms: u32,
     /// Whether the router also peers with the nodes over IPv6.
     pub ipv6: bool,
@@ -41,8 +41,8 @@ pub struct RouterParams {
 pub struct Router {
     process: Option<RoutingProcess>,
     program: RoutingDaemon,
-    side: RouterParams,
-    folder: PathBuf,
+    params: RouterParams,
+    dir: PathBuf,
     pub namespace: Namespace,
 }
 
@@ -53,18 +53,18 @@ enum RoutingProcess {
 }
 
 impl Router {
-    /// Starts the router, with its files in `folder`.
+    /// Starts the router, with its files in `dir`.
     pub fn start(
         namespace: Namespace,
         program: RoutingDaemon,
-        side: RouterParams,
-        folder: &Path,
+        params: RouterParams,
+        dir: &Path,
     ) -> Result<Self> {
         let mut router = Self {
             process: None,
             program,
-            side,
-            folder: folder.to_owned(),
+            params,
+            dir: dir.to_owned(),
             namespace,
         };
         router.resume()?;
@@ -81,17 +81,17 @@ impl Router {
         if self.process.is_some() {
             return Ok(());
         }
-        let name = format!("r{}", self.side.number);
+        let name = format!("r{}", self.params.number);
         self.process = Some(match self.program {
             RoutingDaemon::Bird => {
-                let configuration = bgp_speaker::bird_router_config(&self.side);
-                let speaker = BgpSpeaker::start(&self.namespace, &self.folder, &name, &configuration)?;
+                let configuration = bgp_speaker::bird_router_config(&self.params);
+                let speaker = BgpSpeaker::start(&self.namespace, &self.dir, &name, &configuration)?;
                 RoutingProcess::Bird(speaker)
             }
             RoutingDaemon::Frr => {
-                let configuration = bgp_speaker::frr_router_config(&self.side);
-                let folder = self.folder.join(&name);
-                RoutingProcess::Frr(Frr::start(&self.namespace, &folder, &configuration)?)
+                let configuration = bgp_speaker::frr_router_config(&self.params);
+                let dir = self.dir.join(&name);
+                RoutingProcess::Frr(Frr::start(&self.namespace, &dir, &configuration)?)
             }
         });
         Ok(())

@@ -132,7 +132,7 @@ impl InvariantChecks {
             self.balances.len() / 2,
             sum(|it| it.forwarded.saturating_sub(it.billed)),
             sum(|it| it.forwarded),
-            sum(|it| it.excused),
+            sum(|it| it.exempt),
             self.login_delays.len(),
             self.login_delays.iter().max().map_or(0.0, Duration::as_secs_f64),
             self.graphs.values().map(|(probes, _)| probes).sum::<u64>(),
@@ -194,11 +194,11 @@ impl InvariantChecks {
             let Some(Reply::Series(series)) = replies.first() else {
                 return Err(Error::Unmet(format!("{user} has no graph: {replies:?}")));
             };
-            let untrue = service_checks::false_loss(&series.bins);
-            let seen = (series.bins.iter().map(|bin| bin.probes).sum(), untrue.len());
+            let spurious = service_checks::false_loss(&series.bins);
+            let seen = (series.bins.iter().map(|bin| bin.probes).sum(), spurious.len());
             let (_, reported) = self.graphs.insert(user.clone(), seen).unwrap_or_default();
             found.extend(
-                untrue
+                spurious
                     .iter()
                     .skip(reported)
                     .map(|what| format!("{user} answered every probe, but {what}")),

@@ -69,7 +69,7 @@ pub struct ChaosLabSettings {
     /// Whether FreeRADIUS in the core authenticates the subscribers. Also enables IPv6.
     pub radius: bool,
     /// Whether all sessions are switched to a next LNS in the core.
-    pub onward: bool,
+    pub switched: bool,
     /// The LACs must use IPsec in routed mode.
     pub ipsec: bool,
     /// The subscribers must use MPPE.
@@ -77,7 +77,7 @@ pub struct ChaosLabSettings {
     /// The transport of the simulated LACs, if they use L2TPv3.
     pub l2tpv3: Option<crate::caller::v3::Transport>,
     /// Whether the nodes dial site-to-site tunnels.
-    pub lines: bool,
+    pub sites: bool,
     pub seed: u64,
     /// Enables IPv6 even without `radius`.
     pub ipv6: bool,
@@ -96,23 +96,23 @@ pub struct ChaosLab {
     pub nodes: BTreeMap<u8, Node>,
     /// Router 1 faces the LACs, and router 2 faces the core.
     routers: [Router; 2],
-    apart: bool,
+    unlinked: bool,
     pub mesh: EmulatedClusterNetwork,
     /// The remote LNS of the nodes' site-to-site tunnels.
-    pub far_end: Option<RemoteLns>,
+    pub remote_lns: Option<RemoteLns>,
     /// A non-member host on the cluster network, created on first use.
-    outside: Option<NonMemberHost>,
+    non_member: Option<NonMemberHost>,
     pub lac: Namespace,
     /// The RADIUS server and the relay in front of it.
     radius: Option<(FreeRadius, RadiusRelay)>,
     /// The next LNS for tunnel switching.
     _next_lns: Option<NodeUnderTest>,
     pub core: Namespace,
-    common: NodeTemplate,
+    template: NodeTemplate,
     next_program: Option<PathBuf>,
     /// The cluster sections of each node that has a certificate, listing all such nodes as members.
     sections: BTreeMap<u8, String>,
-    folder: ScratchDir,
+    dir: ScratchDir,
 }
 
 /// A directory that is removed on drop.
@@ -137,11 +137,11 @@ impl ChaosLab {
         let [lac, r1, r2, core] = ["lac", "r1", "r2", "core"].map(host);
         let (lac, r1, r2, core) = (lac?, r1?, r2?, core?);
         connect(&lac, &r1, &r2, &core)?;
-        if !routers.apart {
+        if !routers.unlinked {
             link_routers(&r1, &r2)?;
         }
-        let folder = std::env::temp_dir().join(lac.name());
-        fs::create_dir_all(&folder)?;
+        let dir = std::env::temp_dir().join(lac.name());
+        fs::create_dir_all(&dir)?;
         let ipv6 = settings.radius || settings.ipv6;
         if ipv6 {
             prepare_ipv6(&r2, &core)?;
@@ -155,7 +155,7 @@ impl ChaosLab {
             }
             false => None,
         };
-        let next_lns = match settings.onward {
+        let next_lns = match settings.switched {
             true => {
                 // The next LNS replies to the anycast address, from which the nodes dial.
                 r2.ip(&format!("route add {ANYCAST} via 10.30.0.1"))?;
@@ -163,7 +163,7 @@ impl ChaosLab {
             }
             false => None,
         };
-        let far_end = match settings.lines {
+        let remote_lns = match settings.sites {
             true => Some(RemoteLns::start(
                 &settings.program,
                 &lac,
@@ -174,11 +174,11 @@ impl ChaosLab {
         let start = |namespace, number| {
             let side = RouterParams {
                 number,
-                apart: routers.apart,
+                unlinked: routers.unlinked,
                 bfd_ms: settings.bfd_ms,
                 ipv6: ipv6 && number == 2,
             };
-            Router::start(namespace, routers.program, side, &folder)
+            Router::start(namespace, routers.program, side, &dir)
         };
         let faults = FaultRegistry::default();
         let mut bed = Self {
@@ -186,20 +186,20 @@ impl ChaosLab {
             faults: faults.clone(),
             nodes: BTreeMap::new(),
             routers: [start(r1, 1)?, start(r2, 2)?],
-            apart: routers.apart,
+            unlinked: routers.unlinked,
             mesh: EmulatedClusterNetwork::start(settings.seed)?,
-            far_end,
-            outside: None,
+            remote_lns,
+            non_member: None,
             lac,
             radius,
             _next_lns: next_lns,
             core,
-            common: NodeTemplate {
+            template: NodeTemplate {
                 faults,
                 program: settings.program.clone(),
-                folder: folder.clone(),
+                dir: dir.clone(),
                 bfd_ms: settings.bfd_ms,
-                ailments: process_faults::compile(&folder)?,
+                fault_library: process_faults::compile(&dir)?,
                 ipv6,
                 ipsec: settings.ipsec,
                 mppe: settings.mppe,
@@ -207,19 +207,19 @@ impl ChaosLab {
                 sessions: settings.sessions,
                 sections: [
                     (settings.radius, radius::sections as fn() -> String),
-                    (settings.onward, next_lns::sections),
+                    (settings.switched, next_lns::sections),
                     (settings.ipsec, ipsec::sections),
-                    (settings.lines, site_tunnels::sections),
+                    (settings.sites, site_tunnels::sections),
                 ]
                 .into_iter()
-                .filter(|(is_there, _)| *is_there)
+                .filter(|(enabled, _)| *enabled)
                 .map(|(_, sections)| sections())
                 .chain([settings.sections.clone()])
                 .collect(),
             },
             next_program: settings.next_program.clone(),
             sections: BTreeMap::new(),
-            folder: ScratchDir(folder),
+            dir: ScratchDir(dir),
         };
         bed.start_nodes(settings)?;
         Ok(bed)
@@ -239,9 +239,9 @@ impl ChaosLab {
         if ids.len() > 1 {
             let certified = (1..=LAST_NODE).map(|id| (id, mesh::address(id)));
             let certified = certified.collect();
-            let NodeTemplate { program, folder, .. } = &self.common;
+            let NodeTemplate { program, dir, .. } = &self.template;
             self.sections =
-                membership::sections(program, &folder.join("cluster"), &certified, witness.as_slice())?;
+                membership::sections(program, &dir.join("cluster"), &certified, witness.as_slice())?;
         }
         for id in &ids {
             let sections = self.sections_of(*id, &ids, false);
@@ -313,7 +313,7 @@ impl ChaosLab {
 
     /// Switches the simulated LACs to L2TPv3, if the nodes expect that.
     pub fn with_version(&self, plan: LoadGeneratorConfig) -> LoadGeneratorConfig {
-        match self.common.l2tpv3 {
+        match self.template.l2tpv3 {
             Some(transport) => l2tpv3::plan(plan, transport),
             None => plan,
         }
@@ -356,22 +356,22 @@ impl ChaosLab {
     pub fn programs(&self) -> Result<[PathBuf; 2]> {
         let next = self.next_program.clone();
         let next = next.ok_or_else(|| Error::Unmet("there is no binary of a later release".into()))?;
-        Ok([self.common.program.clone(), next])
+        Ok([self.template.program.clone(), next])
     }
 
     /// Returns the nodes' initial binary.
     pub fn program(&self) -> &Path {
-        &self.common.program
+        &self.template.program
     }
 
     /// Returns the directory with the logs and data.
     pub fn directory(&self) -> &Path {
-        &self.folder.0
+        &self.dir.0
     }
 
     /// Returns the options that pppd needs in this lab.
     pub fn client_options(&self) -> &'static [&'static str] {
-        if self.common.mppe { mppe::OPTIONS } else { &[] }
+        if self.template.mppe { mppe::OPTIONS } else { &[] }
     }
 
     /// Returns the current end offset of each node's log.

@@ -27,13 +27,13 @@ pub struct TlsFiles {
     pub certificate: PathBuf,
     /// The client's key, encrypted with the password.
     pub key: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl TlsFiles {
     /// Writes an unencrypted copy of the key and returns its path.
     pub fn without_password(&self) -> Result<PathBuf> {
-        let plain = self.folder.join("client-plain.key");
+        let plain = self.dir.join("client-plain.key");
         let password = format!("pass:{PASSWORD}");
         run(Command::new("openssl")
             .args(["pkey", "-passin", &password, "-in"])
@@ -44,10 +44,10 @@ impl TlsFiles {
     }
 }
 
-/// Runs the scripts in a subdirectory of `folder`.
-pub(super) fn make(tree: &Path, folder: &Path, port: u16) -> Result<TlsFiles> {
+/// Runs the scripts in a subdirectory of `dir`.
+pub(super) fn make(tree: &Path, dir: &Path, port: u16) -> Result<TlsFiles> {
     install_missing(NEEDED)?;
-    let certificates = folder.join("certs");
+    let certificates = dir.join("certs");
     let scripts = [tree.join(SCRIPTS), tree.join(DEFAULT_CONFIG_DIR).join("certs")];
     let scripts = scripts
         .iter()
@@ -62,7 +62,7 @@ pub(super) fn make(tree: &Path, folder: &Path, port: u16) -> Result<TlsFiles> {
         ca: certificates.join("ca.pem"),
         certificate: certificates.join("client.pem"),
         key: certificates.join("client.key"),
-        folder: certificates,
+        dir: certificates,
     })
 }
 
@@ -74,7 +74,7 @@ pub(super) fn copy(from: &Path, to: &Path) -> Result<()> {
 
 /// Returns the configuration of a RadSec listener for the default virtual server.
 pub(super) fn site(files: &TlsFiles) -> String {
-    let (folder, port) = (files.folder.display(), files.port);
+    let (dir, port) = (files.dir.display(), files.port);
     format!(
         r#"
 listen {{
@@ -86,9 +86,9 @@ listen {{
   clients = radsec
   tls {{
     private_key_password = {PASSWORD}
-    private_key_file = {folder}/server.key
-    certificate_file = {folder}/server.pem
-    ca_file = {folder}/ca.pem
+    private_key_file = {dir}/server.key
+    certificate_file = {dir}/server.pem
+    ca_file = {dir}/ca.pem
     cipher_list = "DEFAULT"
     require_client_cert = yes
   }}

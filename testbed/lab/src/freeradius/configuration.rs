@@ -22,12 +22,12 @@ pub(super) struct ExtraConfig {
 /// database. This FreeRADIUS version adds a Message-Authenticator to replies only if configured to.
 pub(super) fn configuration(
     tree: &Path,
-    folder: &Path,
+    dir: &Path,
     address: Ipv4Addr,
     (auth_port, acct_port): (u16, u16),
     more: &ExtraConfig,
 ) -> String {
-    let (tree, folder) = (tree.display(), folder.display());
+    let (tree, dir) = (tree.display(), dir.display());
     let ExtraConfig {
         modules,
         policies,
@@ -39,11 +39,11 @@ pub(super) fn configuration(
     } = more;
     format!(
         r#"
-prefix = {folder}
+prefix = {dir}
 libdir = {tree}/usr/lib/freeradius
-raddbdir = {folder}
-logdir = {folder}
-run_dir = {folder}
+raddbdir = {dir}
+logdir = {dir}
+run_dir = {dir}
 name = freeradius
 max_request_time = 30
 cleanup_delay = 5
@@ -73,10 +73,10 @@ modules {{
     use_mppe = yes
   }}
   files {{
-    usersfile = {folder}/users
+    usersfile = {dir}/users
   }}
   detail requests {{
-    filename = {folder}/requests
+    filename = {dir}/requests
     header = "%t"
     permissions = 0600
     suppress {{
@@ -84,7 +84,7 @@ modules {{
     }}
   }}
   detail records {{
-    filename = {folder}/records
+    filename = {dir}/records
     header = "%t"
     permissions = 0600
   }}

@@ -15,14 +15,14 @@ use super::configuration::ExtraConfig;
 const USERS: &str = "&User-Name =~ /^q/";
 
 /// Writes the schema and query files, and returns the configuration that uses them.
-pub(super) fn prepare(tree: &Path, folder: &Path, leases: &[Ipv4Addr]) -> Result<ExtraConfig> {
+pub(super) fn prepare(tree: &Path, dir: &Path, leases: &[Ipv4Addr]) -> Result<ExtraConfig> {
     let shipped = tree.join(DEFAULT_CONFIG_DIR);
     let read = |path: &str| {
         let path = shipped.join("mods-config/sql").join(path);
         fs::read_to_string(&path).map_err(|source| Error::io(&path, source))
     };
     let write = |name: &str, text: &str| {
-        let path = folder.join(name);
+        let path = dir.join(name);
         fs::write(&path, text).map_err(|source| Error::io(&path, source))
     };
     let mut schema = read("main/sqlite/schema.sql")? + &read("ippool/sqlite/schema.sql")?;
@@ -44,7 +44,7 @@ pub(super) fn prepare(tree: &Path, folder: &Path, leases: &[Ipv4Addr]) -> Result
         &add_missing_and(&read("ippool/sqlite/queries.conf")?),
     )?;
     Ok(ExtraConfig {
-        modules: modules(folder),
+        modules: modules(dir),
         policies: format!("  $INCLUDE {}/policy.d/accounting", shipped.display()),
         preacct: "    acct_unique".to_owned(),
         accounting: format!("    if ({USERS}) {{\n      sql\n      sqlippool\n    }}"),
@@ -74,8 +74,8 @@ fn add_missing_and(queries: &str) -> String {
     )
 }
 
-fn modules(folder: &Path) -> String {
-    let folder = folder.display();
+fn modules(dir: &Path) -> String {
+    let dir = dir.display();
     format!(
         r#"
   expr {{
@@ -84,9 +84,9 @@ fn modules(folder: &Path) -> String {
     driver = "rlm_sql_sqlite"
     dialect = "sqlite"
     sqlite {{
-      filename = "{folder}/database"
+      filename = "{dir}/database"
       busy_timeout = 5000
-      bootstrap = "{folder}/schema.sql"
+      bootstrap = "{dir}/schema.sql"
     }}
     acct_table1 = "radacct"
     acct_table2 = "radacct"
@@ -104,7 +104,7 @@ fn modules(folder: &Path) -> String {
       max = ${{thread[pool].max_servers}}
       spare = 0
     }}
-    $INCLUDE {folder}/accounting.conf
+    $INCLUDE {dir}/accounting.conf
   }}
   sqlippool {{
     sql_module_instance = "sql"
@@ -115,7 +115,7 @@ fn modules(folder: &Path) -> String {
     attribute_name = Framed-IP-Address
     req_attribute_name = Framed-IP-Address
     pool_key = "%{{NAS-Port}}"
-    $INCLUDE {folder}/leases.conf
+    $INCLUDE {dir}/leases.conf
   }}"#
     )
 }

@@ -47,24 +47,24 @@ const SHIPPED_SECRET: &str = "testing123";
 
 pub(super) fn prepare(
     tree: &Path,
-    folder: &Path,
+    dir: &Path,
     (auth_port, acct_port): (u16, u16),
     users: &str,
     lines: &str,
 ) -> Result<()> {
-    certificates::copy(&tree.join(DEFAULT_CONFIG_DIR), folder)?;
-    let made = certificates::make(tree, folder, 0)?;
+    certificates::copy(&tree.join(DEFAULT_CONFIG_DIR), dir)?;
+    let generated = certificates::make(tree, dir, 0)?;
     for (kind, names) in [("sites", SITES), ("mods", MODULES)] {
         for name in names {
-            let link = folder.join(format!("{kind}-enabled/{name}"));
+            let link = dir.join(format!("{kind}-enabled/{name}"));
             let _ = fs::remove_file(&link);
             symlink(format!("../{kind}-available/{name}"), &link)
                 .map_err(|source| Error::io(&link, source))?;
         }
     }
-    let here = folder.display();
+    let here = dir.display();
     let edit = |file: &str, changes: &[(&str, &str)]| {
-        let path = folder.join(file);
+        let path = dir.join(file);
         let mut text = fs::read_to_string(&path).map_err(|source| Error::io(&path, source))?;
         for (from, to) in changes {
             if !text.contains(from) {
@@ -92,14 +92,14 @@ pub(super) fn prepare(
         ],
     )?;
     let (auth, acct) = (format!("port = {auth_port}"), format!("port = {acct_port}"));
-    let site = folder.join("sites-available/default");
+    let site = dir.join("sites-available/default");
     let text = fs::read_to_string(&site).map_err(|source| Error::io(&site, source))?;
     // The `listen` sections alternate between authentication and accounting, for IPv4 and then IPv6.
     let mut ports = [&auth, &acct].into_iter().cycle();
     let text: String = text
         .split_inclusive('\n')
         .map(|line| match line.trim() {
-            "port = 0" => format!("{}\n", ports.next().expect("it has no end")),
+            "port = 0" => format!("{}\n", ports.next().expect("the port iterator is infinite")),
             "ipaddr = *" => "ipaddr = 127.0.0.1\n".to_owned(),
             line if line.starts_with("ipv6addr = ::") => "ipv6addr = ::1\n".to_owned(),
             "post-auth {" => format!("post-auth {{\n{lines}\n"),
@@ -107,7 +107,7 @@ pub(super) fn prepare(
         })
         .collect();
     fs::write(&site, text).map_err(|source| Error::io(&site, source))?;
-    let certificates = made.ca.parent().unwrap_or(folder).display().to_string();
+    let certificates = generated.ca.parent().unwrap_or(dir).display().to_string();
     edit(
         "mods-available/eap",
         &[
@@ -130,7 +130,7 @@ pub(super) fn prepare(
         ],
     )?;
     edit("clients.conf", &[(SHIPPED_SECRET, SECRET)])?;
-    let authorize = folder.join("mods-config/files/authorize");
+    let authorize = dir.join("mods-config/files/authorize");
     let shipped = fs::read_to_string(&authorize).map_err(|source| Error::io(&authorize, source))?;
     fs::write(&authorize, format!("{users}\n{shipped}")).map_err(|source| Error::io(&authorize, source))
 }

@@ -199,10 +199,10 @@ impl Channel {
         if self.repeat.is_none() {
             self.timeouts += 1;
         }
-        let gave_up = self
+        let timed_out = self
             .unanswered_since
             .is_some_and(|since| now >= since + FULL_CYCLE);
-        if self.timeouts == MAX_TIMEOUTS || self.repeat.is_some() && gave_up {
+        if self.timeouts == MAX_TIMEOUTS || self.repeat.is_some() && timed_out {
             return Err(PeerDead);
         }
         self.next = 0;
@@ -226,8 +226,8 @@ impl Channel {
             self.next += 1;
             self.retransmitted += u64::from(first.is_none());
             self.sent = self.sent.max(self.next);
-            let patience = self.retransmit_timeout();
-            self.deadline.get_or_insert(now + patience);
+            let timeout = self.retransmit_timeout();
+            self.deadline.get_or_insert(now + timeout);
             self.unanswered_since.get_or_insert(now);
             self.acknowledgement_due = false;
             return Some(OutgoingDatagram { octets, first, hello });
@@ -292,7 +292,7 @@ mod tests {
     fn feed(channel: &mut Channel, octets: &[u8]) -> (Vec<MessageTag>, usize) {
         let (mut tags, mut delivered) = (Vec::new(), Vec::new());
         let Ok(Packet::Control(packet)) = header::decode(octets) else {
-            panic!("control expected")
+            panic!("expected a control message")
         };
         channel.handle_input(NOW, &packet, &mut tags, &mut delivered);
         (tags, delivered.len())
@@ -352,7 +352,7 @@ mod tests {
                 break;
             }
             let again = channel.poll_transmit(now).unwrap();
-            assert_eq!(again.first, None, "not for the first time");
+            assert_eq!(again.first, None, "a retransmission is not a first transmission");
         }
         assert_eq!(waited, [1, 2, 4, 8, 16]);
     }

@@ -51,15 +51,15 @@ impl Options {
             concurrency: self.concurrency,
         })?;
         let all = u64::from(sessions);
-        simulator.wait_until("the end of the set-ups", SETUP_TIMEOUT, |report| {
+        simulator.wait_until("call setup to finish", SETUP_TIMEOUT, |report| {
             report.sessions_asked == all && report.sessions_pending == 0
         })?;
         std::thread::sleep(Duration::from_secs(self.stay));
         let report = simulator.report()?;
         simulator.request(&Command::Close)?;
         println!("{}", serde_json::to_string_pretty(&report)?);
-        let unharmed = report.sessions_open == all && report.sessions_renegotiated == 0;
-        Ok(if unharmed {
+        let intact = report.sessions_open == all && report.sessions_renegotiated == 0;
+        Ok(if intact {
             ExitCode::SUCCESS
         } else {
             ExitCode::FAILURE

@@ -81,7 +81,7 @@ impl CommandStreams {
     }
 
     fn write_line(&mut self, line: &OutputLine) -> io::Result<()> {
-        let mut text = serde_json::to_vec(line).expect("lines are plain data");
+        let mut text = serde_json::to_vec(line).expect("serializable");
         text.push(b'\n');
         self.output.write_all(&text)
     }

@@ -196,7 +196,7 @@ impl LacFleet {
         while let Some((due, owner)) = self.timers.take_due(now) {
             match owner {
                 TimerOwner::Tunnel(index) => {
-                    if self.tunnels[index as usize].reminder.take(due) {
+                    if self.tunnels[index as usize].timer.take(due) {
                         self.handle_tunnel_timeout(now, index);
                     }
                 }
@@ -242,9 +242,9 @@ impl LacFleet {
             self.counts.stray += 1;
             return;
         }
-        let mut happenings = Vec::new();
-        tunnel.handle_control(now, &self.traits[usize::from(lac)], packet, &mut happenings);
-        self.process_tunnel_events(now, index, happenings);
+        let mut events = Vec::new();
+        tunnel.handle_control(now, &self.traits[usize::from(lac)], packet, &mut events);
+        self.process_tunnel_events(now, index, events);
     }
 
     fn handle_data(&mut self, now: Duration, lac: u16, packet: &DataPacket<'_>) {
@@ -264,12 +264,12 @@ impl LacFleet {
     /// Counts missing and repeated sequence numbers if the call requires sequencing.
     fn check_sequence_number(&mut self, subscriber: u32, ns: Option<u16>) {
         let call = self.subscribers[subscriber as usize].call.as_mut();
-        let Some(numbers) = call.and_then(|call| call.numbers.as_mut()) else {
+        let Some(numbers) = call.and_then(|call| call.seen_ns.as_mut()) else {
             return;
         };
         match ns {
-            Some(ns) => self.counts.numbers_repeated += u64::from(!numbers.insert(ns)),
-            None => self.counts.numbers_missing += 1,
+            Some(ns) => self.counts.seq_repeated += u64::from(!numbers.insert(ns)),
+            None => self.counts.seq_missing += 1,
         }
     }
 
@@ -278,9 +278,9 @@ impl LacFleet {
     }
 
     fn handle_tunnel_timeout(&mut self, now: Duration, index: u32) {
-        let mut happenings = Vec::new();
-        self.tunnels[index as usize].handle_timeout(now, &mut happenings);
-        self.process_tunnel_events(now, index, happenings);
+        let mut events = Vec::new();
+        self.tunnels[index as usize].handle_timeout(now, &mut events);
+        self.process_tunnel_events(now, index, events);
     }
 
     fn handle_subscriber_timeout(&mut self, now: Duration, index: u32) {
@@ -290,9 +290,9 @@ impl LacFleet {
     }
 
     /// Handles a tunnel's events, then sends its pending datagrams.
-    fn process_tunnel_events(&mut self, now: Duration, index: u32, happenings: Vec<TunnelEvent>) {
-        for happening in happenings {
-            self.handle_tunnel_event(now, index, happening);
+    fn process_tunnel_events(&mut self, now: Duration, index: u32, events: Vec<TunnelEvent>) {
+        for event in events {
+            self.handle_tunnel_event(now, index, event);
         }
         self.flush_tunnel(now, index);
     }
@@ -316,7 +316,7 @@ impl LacFleet {
         let tunnel = &mut self.tunnels[index as usize];
         let due = tunnel.poll_timeout();
         self.timers
-            .schedule(TimerOwner::Tunnel(index), &mut tunnel.reminder, due);
+            .schedule(TimerOwner::Tunnel(index), &mut tunnel.timer, due);
     }
 
     fn schedule_subscriber_timer(&mut self, index: u32) {
@@ -334,13 +334,13 @@ impl LacFleet {
         let (Some(peer_tunnel), Some(session)) = (tunnel.peer(), call.peer) else {
             return;
         };
-        let ns = call.numbered.then_some(call.data_ns);
-        call.data_ns = call.data_ns.wrapping_add(u16::from(call.numbered));
+        let ns = call.sequenced.then_some(call.data_ns);
+        call.data_ns = call.data_ns.wrapping_add(u16::from(call.sequenced));
         let header = DataHeader {
             ns,
             ..DataHeader::short(peer_tunnel, session)
         };
-        let octets = header.message(frame).expect("a frame is not that long");
+        let octets = header.message(frame).expect("the frame fits in a data message");
         self.outbox.push_back(DatagramToSend {
             lac: tunnel.lac,
             to: tunnel.remote,
@@ -384,7 +384,7 @@ fn start_setup_timing(
 ) {
     let MessageTag::Call(index) = tag else { return };
     if let Some(call) = &mut subscribers[index as usize].call {
-        call.asked_at = Some(now);
-        counts.first_asked.get_or_insert(now);
+        call.requested_at = Some(now);
+        counts.first_icrq.get_or_insert(now);
     }
 }

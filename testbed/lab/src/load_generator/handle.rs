@@ -127,7 +127,7 @@ impl Simulator {
             lines,
             events: VecDeque::new(),
         };
-        let mut text = serde_json::to_vec(plan).expect("a plan is plain data");
+        let mut text = serde_json::to_vec(plan).expect("serializable");
         text.push(b'\n');
         simulator.commands.write_all(&text)?;
         simulator.wait_event(ANSWER_TIMEOUT, |event| matches!(event, Event::Ready { .. }))?;
@@ -136,7 +136,7 @@ impl Simulator {
 
     /// Sends a command and waits for its reply.
     pub fn request(&mut self, command: &Command) -> Result<CommandReply, Error> {
-        let mut text = serde_json::to_vec(command).expect("a command is plain data");
+        let mut text = serde_json::to_vec(command).expect("serializable");
         text.push(b'\n');
         self.commands.write_all(&text)?;
         loop {
@@ -246,9 +246,9 @@ impl Simulator {
     ) -> Result<SimulatorReport, Error> {
         let deadline = Instant::now() + within;
         loop {
-            let asked = Instant::now();
+            let polled_at = Instant::now();
             let report = self.report()?;
-            let answered_in = asked.elapsed();
+            let answered_in = polled_at.elapsed();
             if done(&report) {
                 return Ok(report);
             }

@@ -104,7 +104,7 @@ impl<T: Clone> ImpairedLink<T> {
     /// Removes and returns the next delayed item that is due.
     pub fn take_due(&mut self, now: Duration) -> Option<T> {
         let due = self.delayed.peek().is_some_and(|Reverse(next)| next.due <= now);
-        due.then(|| self.delayed.pop().expect("just seen").0.item)
+        due.then(|| self.delayed.pop().expect("just peeked").0.item)
     }
 
     /// When the next delayed item is due.
@@ -196,7 +196,7 @@ mod tests {
         assert!((9_500..9_900).contains(&arrived.len()), "{}", arrived.len());
         assert!(
             arrived.windows(2).any(|pair| pair[0] > pair[1]),
-            "something is reordered"
+            "some packets are reordered"
         );
         assert_eq!(arrived, run(bad, 7));
         assert_ne!(arrived, run(bad, 8));

@@ -25,7 +25,7 @@ pub struct Call {
     /// The Call Serial Number.
     pub serial: u32,
     /// When the ICRQ was first sent.
-    pub asked_at: Option<Duration>,
+    pub requested_at: Option<Duration>,
     pub client: Option<Client>,
     /// IPCP has opened at least once, so an unexpected end counts as a lost session.
     pub established: bool,
@@ -37,9 +37,9 @@ pub struct Call {
     /// Ns of the next data message.
     pub data_ns: u16,
     /// Whether to send sequence numbers, because they are required or because the LNS sends them.
-    pub numbered: bool,
+    pub sequenced: bool,
     /// Sequence numbers received from the LNS, if sequencing is required.
-    pub numbers: Option<SeenSequenceNumbers>,
+    pub seen_ns: Option<SeenSequenceNumbers>,
     pub ping: PingState,
     pub check: PendingLivenessReplies,
 }
@@ -51,15 +51,15 @@ impl Call {
             local,
             peer: None,
             serial,
-            asked_at: None,
+            requested_at: None,
             client: None,
             established: false,
             renegotiated: false,
             marked: false,
             ending: false,
             data_ns: 0,
-            numbered: sequencing,
-            numbers: sequencing.then(SeenSequenceNumbers::default),
+            sequenced: sequencing,
+            seen_ns: sequencing.then(SeenSequenceNumbers::default),
             ping: PingState::default(),
             check: PendingLivenessReplies::default(),
         }

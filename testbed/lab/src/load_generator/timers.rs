@@ -42,7 +42,7 @@ impl Timers {
     /// Removes and returns the next expired timer.
     pub fn take_due(&mut self, now: Duration) -> Option<(Duration, TimerOwner)> {
         let due = self.heap.peek().is_some_and(|Reverse((due, _))| *due <= now);
-        due.then(|| self.heap.pop().expect("just seen").0)
+        due.then(|| self.heap.pop().expect("just peeked").0)
     }
 }
 

@@ -44,7 +44,7 @@ impl TinyLns {
         if self.dead {
             return;
         }
-        match decode(octets).expect("the simulator sends no garbage unasked") {
+        match decode(octets).expect("the simulator sends valid datagrams") {
             Packet::Control(packet) => {
                 let Some(local) = packet.header.tunnel else {
                     return self.open(from, packet.body);
@@ -196,7 +196,7 @@ impl TinyLns {
             priority: false,
         };
         let mut octets = vec![0; header.len() + frame.len()];
-        let start = header.write(frame.len(), &mut octets).expect("it fits");
+        let start = header.write(frame.len(), &mut octets).expect("the header fits");
         octets[start..].copy_from_slice(frame);
         self.outbox.push((peer.remote, octets));
     }

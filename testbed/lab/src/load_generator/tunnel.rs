@@ -92,14 +92,14 @@ pub struct Tunnel {
     /// Subscriber index by local session ID.
     calls: HashMap<SessionId, u32>,
     last_session: u16,
-    last_heard: Duration,
+    last_received: Duration,
     hello_interval: Duration,
-    hello_out: bool,
+    hello_pending: bool,
     /// Whether the tunnel has been established since its last SCCRQ.
     up: bool,
     /// A liveness check is waiting for the acknowledgement of its HELLO.
     pub check_pending: bool,
-    pub reminder: ArmedTimer,
+    pub timer: ArmedTimer,
 }
 
 impl Tunnel {
@@ -114,12 +114,12 @@ impl Tunnel {
             challenge: [0; 16],
             calls: HashMap::new(),
             last_session: 0,
-            last_heard: Duration::ZERO,
+            last_received: Duration::ZERO,
             hello_interval: Duration::ZERO,
-            hello_out: false,
+            hello_pending: false,
             up: false,
             check_pending: false,
-            reminder: ArmedTimer::default(),
+            timer: ArmedTimer::default(),
         }
     }
 
@@ -128,11 +128,11 @@ impl Tunnel {
         let waiting = std::mem::take(&mut self.waiting);
         *self = Self {
             waiting,
-            reminder: self.reminder,
+            timer: self.timer,
             ..Self::new(self.lac, self.remote)
         };
         (self.local, self.challenge) = (local, challenge);
-        (self.last_heard, self.hello_interval) = (now, traits.hello_interval);
+        (self.last_received, self.hello_interval) = (now, traits.hello_interval);
         self.state = State::WaitReply;
         let sccrq = Sccrq {
             framing: framing::SYNCHRONOUS | framing::ASYNCHRONOUS,
@@ -151,7 +151,7 @@ impl Tunnel {
     /// Discards all state, as after a power loss.
     pub fn reset(&mut self) {
         *self = Self {
-            reminder: self.reminder,
+            timer: self.timer,
             ..Self::new(self.lac, self.remote)
         };
     }
@@ -173,7 +173,7 @@ impl Tunnel {
 
     /// Whether a HELLO is not acknowledged yet.
     pub fn awaits_hello(&self) -> bool {
-        self.hello_out
+        self.hello_pending
     }
 
     /// Returns the number of retransmissions since the tunnel was last opened.
@@ -253,13 +253,13 @@ impl Tunnel {
 
     /// Sends a HELLO.
     pub fn hello(&mut self) {
-        self.hello_out = true;
+        self.hello_pending = true;
         self.send(&Message::Hello, None, MessageTag::Hello);
     }
 
     /// Records traffic from the LNS. Any message, including data, postpones the next HELLO.
     pub fn note_received(&mut self, now: Duration) {
-        self.last_heard = now;
+        self.last_received = now;
     }
 
     pub fn handle_control(
@@ -267,35 +267,35 @@ impl Tunnel {
         now: Duration,
         traits: &LacSettings,
         packet: &ControlPacket<'_>,
-        happenings: &mut Vec<TunnelEvent>,
+        events: &mut Vec<TunnelEvent>,
     ) {
         self.note_received(now);
         let (mut acknowledged, mut messages) = (Vec::new(), Vec::new());
         self.channel
             .handle_input(now, packet, &mut acknowledged, &mut messages);
-        self.hello_out &= !acknowledged.contains(&MessageTag::Hello);
-        happenings.extend(acknowledged.into_iter().map(TunnelEvent::Acknowledged));
+        self.hello_pending &= !acknowledged.contains(&MessageTag::Hello);
+        events.extend(acknowledged.into_iter().map(TunnelEvent::Acknowledged));
         for message in messages {
-            self.handle_message(traits, &message, happenings);
+            self.handle_message(traits, &message, events);
         }
         if self.state == State::Closing && self.channel.is_idle() {
             self.state = State::Idle;
-            happenings.push(TunnelEvent::Closed);
+            events.push(TunnelEvent::Closed);
         }
     }
 
     pub fn poll_timeout(&self) -> Option<Duration> {
         let wants_hello =
-            self.state == State::Established && !self.hello_interval.is_zero() && !self.hello_out;
-        let hello = wants_hello.then(|| self.last_heard + self.hello_interval);
+            self.state == State::Established && !self.hello_interval.is_zero() && !self.hello_pending;
+        let hello = wants_hello.then(|| self.last_received + self.hello_interval);
         [self.channel.poll_timeout(), hello].into_iter().flatten().min()
     }
 
-    pub fn handle_timeout(&mut self, now: Duration, happenings: &mut Vec<TunnelEvent>) {
+    pub fn handle_timeout(&mut self, now: Duration, events: &mut Vec<TunnelEvent>) {
         if self.channel.handle_timeout(now).is_err() {
             let was = std::mem::replace(&mut self.state, State::Idle);
             self.channel = Channel::new();
-            happenings.push(match was {
+            events.push(match was {
                 State::Closing => TunnelEvent::Closed,
                 _ => TunnelEvent::Down {
                     reason: UNANSWERED.into(),
@@ -306,8 +306,8 @@ impl Tunnel {
         }
         let hello_due = self.state == State::Established
             && !self.hello_interval.is_zero()
-            && now >= self.last_heard + self.hello_interval;
-        if hello_due && !self.hello_out {
+            && now >= self.last_received + self.hello_interval;
+        if hello_due && !self.hello_pending {
             self.hello();
         }
     }
@@ -325,7 +325,7 @@ impl Tunnel {
         &mut self,
         traits: &LacSettings,
         incoming: &IncomingMessage,
-        happenings: &mut Vec<TunnelEvent>,
+        events: &mut Vec<TunnelEvent>,
     ) {
         let context = Context {
             secret: traits.secret.as_ref(),
@@ -333,13 +333,13 @@ impl Tunnel {
         };
         let message = match Message::decode(&incoming.body, &context) {
             Ok(message) => message,
-            Err(fault) => return self.fail_protocol(format!("malformed message: {fault}"), happenings),
+            Err(fault) => return self.fail_protocol(format!("malformed message: {fault}"), events),
         };
         match (self.state, message) {
-            (State::WaitReply, Message::Sccrp(sccrp)) => self.handle_sccrp(traits, &sccrp, happenings),
+            (State::WaitReply, Message::Sccrp(sccrp)) => self.handle_sccrp(traits, &sccrp, events),
             (_, Message::StopCcn(stop)) => {
                 let reason = format!("StopCCN {:?}", stop.result);
-                self.end(reason, happenings);
+                self.end(reason, events);
             }
             (
                 State::Established,
@@ -352,7 +352,7 @@ impl Tunnel {
                 }),
             ) => {
                 if let Some((session, subscriber)) = self.call_of(incoming.session) {
-                    happenings.push(TunnelEvent::CallTaken {
+                    events.push(TunnelEvent::CallTaken {
                         subscriber,
                         session,
                         peer,
@@ -363,7 +363,7 @@ impl Tunnel {
                 if let Some((session, subscriber)) = self.call_of(incoming.session) {
                     self.calls.remove(&session);
                     let reason = format!("CDN {:?}", cdn.result);
-                    happenings.push(TunnelEvent::CallEnded { subscriber, reason });
+                    events.push(TunnelEvent::CallEnded { subscriber, reason });
                 }
             }
             // The OCCN needs no action, because the PPP client has already started on the OCRP.
@@ -371,52 +371,52 @@ impl Tunnel {
             // Late answers to a tunnel that is going down or has gone.
             (State::Closing | State::Idle, _) => {}
             (State::WaitReply | State::Established, message) => {
-                self.fail_protocol(format!("unexpected {:?}", message.message_type()), happenings);
+                self.fail_protocol(format!("unexpected {:?}", message.message_type()), events);
             }
         }
     }
 
-    fn handle_sccrp(&mut self, traits: &LacSettings, sccrp: &Sccrp, happenings: &mut Vec<TunnelEvent>) {
+    fn handle_sccrp(&mut self, traits: &LacSettings, sccrp: &Sccrp, events: &mut Vec<TunnelEvent>) {
         self.channel.peer = Some(sccrp.assigned_tunnel_id);
         self.channel.peer_window = sccrp.receive_window;
         if let Some(secret) = traits.secret.as_ref().filter(|_| traits.challenges()) {
             let expected = challenge::response(MessageType::Sccrp, secret, &self.challenge);
             if sccrp.response != Some(expected) {
-                return self.fail_authentication("LNS does not know the secret".into(), happenings);
+                return self.fail_authentication("LNS does not know the secret".into(), events);
             }
         }
         let response = match (&sccrp.challenge, &traits.secret) {
             (None, _) => None,
-            (Some(asked), Some(secret)) => Some(challenge::response(MessageType::Scccn, secret, asked)),
-            (Some(_), None) => return self.fail_authentication("LNS wants a secret".into(), happenings),
+            (Some(nonce), Some(secret)) => Some(challenge::response(MessageType::Scccn, secret, nonce)),
+            (Some(_), None) => return self.fail_authentication("LNS wants a secret".into(), events),
         };
         self.send(&Message::Scccn(Scccn { response }), None, MessageTag::Plain);
         self.state = State::Established;
         self.up = true;
-        happenings.push(TunnelEvent::Up);
+        events.push(TunnelEvent::Up);
     }
 
     /// Closes the tunnel because tunnel authentication failed.
-    fn fail_authentication(&mut self, reason: String, happenings: &mut Vec<TunnelEvent>) {
+    fn fail_authentication(&mut self, reason: String, events: &mut Vec<TunnelEvent>) {
         self.close(stop_result::NOT_AUTHORIZED);
-        happenings.push(TunnelEvent::Down { reason, stuck: false });
+        events.push(TunnelEvent::Down { reason, stuck: false });
     }
 
     /// Closes the tunnel because the LNS violated the protocol.
-    fn fail_protocol(&mut self, reason: String, happenings: &mut Vec<TunnelEvent>) {
+    fn fail_protocol(&mut self, reason: String, events: &mut Vec<TunnelEvent>) {
         self.close(stop_result::STATE_MACHINE_ERROR);
-        happenings.push(TunnelEvent::Down { reason, stuck: false });
+        events.push(TunnelEvent::Down { reason, stuck: false });
     }
 
     /// Handles the LNS's StopCCN. The channel keeps acknowledging retransmissions until the tunnel is
     /// reopened.
-    fn end(&mut self, reason: String, happenings: &mut Vec<TunnelEvent>) {
+    fn end(&mut self, reason: String, events: &mut Vec<TunnelEvent>) {
         let was = std::mem::replace(&mut self.state, State::Idle);
         match was {
             State::Idle => {}
-            State::Closing => happenings.push(TunnelEvent::Closed),
+            State::Closing => events.push(TunnelEvent::Closed),
             State::WaitReply | State::Established => {
-                happenings.push(TunnelEvent::Down { reason, stuck: false });
+                events.push(TunnelEvent::Down { reason, stuck: false });
             }
         }
     }

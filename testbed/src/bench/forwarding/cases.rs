@@ -114,7 +114,7 @@ impl fmt::Display for FrameLoopCase {
 pub enum BenchCase {
     Udp {
         direction: Direction,
-        sending: SendMode,
+        send_mode: SendMode,
         size: PacketSize,
         sessions: usize,
     },
@@ -124,9 +124,9 @@ pub enum BenchCase {
     },
     Latency {
         direction: Direction,
-        beside: BackgroundLoad,
+        background: BackgroundLoad,
     },
-    Wheel(FrameLoopCase),
+    FrameLoop(FrameLoopCase),
     /// Setup rate in sessions per second.
     Setup {
         tunnels: u32,
@@ -147,13 +147,16 @@ impl fmt::Display for BenchCase {
         match self {
             Self::Udp {
                 direction,
-                sending,
+                send_mode,
                 size,
                 sessions,
-            } => write!(f, "udp-{direction}-{sending}-{size}-s{sessions}"),
+            } => write!(f, "udp-{direction}-{send_mode}-{size}-s{sessions}"),
             Self::Tcp { direction, flows } => write!(f, "tcp-{direction}-f{flows}"),
-            Self::Latency { direction, beside } => write!(f, "latency-{direction}-{beside}"),
-            Self::Wheel(wheel) => wheel.fmt(f),
+            Self::Latency {
+                direction,
+                background,
+            } => write!(f, "latency-{direction}-{background}"),
+            Self::FrameLoop(wheel) => wheel.fmt(f),
             Self::Setup { tunnels, radius } => {
                 write!(f, "setup-{}t{tunnels}", if *radius { "radius-" } else { "" })
             }
@@ -184,14 +187,16 @@ pub struct CaseGroup {
 
 impl CaseGroup {
     pub fn has_loop_cases(&self) -> bool {
-        self.cells.iter().any(|cell| matches!(cell, BenchCase::Wheel(_)))
+        self.cells
+            .iter()
+            .any(|cell| matches!(cell, BenchCase::FrameLoop(_)))
     }
 
     /// Whether any case uses inner IPv6 packets.
     pub fn has_ipv6(&self) -> bool {
         self.cells
             .iter()
-            .any(|cell| matches!(cell, BenchCase::Wheel(FrameLoopCase { ipv6: true, .. })))
+            .any(|cell| matches!(cell, BenchCase::FrameLoop(FrameLoopCase { ipv6: true, .. })))
     }
 
     /// Returns the full name of a case in this group.
@@ -253,9 +258,9 @@ pub fn quick(sending: SendMode) -> Vec<CaseGroup> {
 pub fn quick_case_names() -> [Vec<String>; 2] {
     let stages = quick(SendMode::Plain);
     [false, true].map(|is_fast| {
-        let meant = stages.iter().filter(|stage| stage.fast.is_empty() != is_fast);
-        meant
-            .flat_map(|stage| stage.cells.iter().map(|cell| stage.name_of(cell)))
+        let selected = stages.iter().filter(|group| group.fast.is_empty() != is_fast);
+        selected
+            .flat_map(|group| group.cells.iter().map(|cell| group.name_of(cell)))
             .collect()
     })
 }
@@ -298,8 +303,11 @@ fn one_core() -> CaseGroup {
     cells.extend(udp(SendMode::Plain, PacketSize::Mix, 1000));
     cells.extend(tcp(1));
     cells.extend(tcp(8));
-    for beside in [BackgroundLoad::Nothing, BackgroundLoad::HalfPeak] {
-        cells.extend(BOTH_DIRECTIONS.map(|direction| BenchCase::Latency { direction, beside }));
+    for background in [BackgroundLoad::Nothing, BackgroundLoad::HalfPeak] {
+        cells.extend(BOTH_DIRECTIONS.map(|direction| BenchCase::Latency {
+            direction,
+            background,
+        }));
     }
     CaseGroup {
         name: "",
@@ -413,7 +421,7 @@ fn tunnel_switching() -> CaseGroup {
         cells: sizes
             .map(|(sending, octets)| BenchCase::Udp {
                 direction: Direction::Up,
-                sending,
+                send_mode: sending,
                 size: PacketSize::Octets(octets),
                 sessions: 1000,
             })
@@ -478,7 +486,7 @@ fn fast_many_sessions() -> CaseGroup {
 }
 
 fn fast_latency() -> CaseGroup {
-    let beside = BackgroundLoad::Nothing;
+    let background = BackgroundLoad::Nothing;
     CaseGroup {
         name: "fast",
         cores: 1,
@@ -488,7 +496,10 @@ fn fast_latency() -> CaseGroup {
         forwards: false,
         fast: &[ServerKind::Holdfast, ServerKind::Fast],
         cells: BOTH_DIRECTIONS
-            .map(|direction| BenchCase::Latency { direction, beside })
+            .map(|direction| BenchCase::Latency {
+                direction,
+                background,
+            })
             .to_vec(),
     }
 }
@@ -496,7 +507,7 @@ fn fast_latency() -> CaseGroup {
 fn loop_cases(sizes: &[u16], sessions: usize, ipv6: bool) -> Vec<BenchCase> {
     let cells = sizes.iter().flat_map(|&octets| {
         BOTH_DIRECTIONS.map(|direction| {
-            BenchCase::Wheel(FrameLoopCase {
+            BenchCase::FrameLoop(FrameLoopCase {
                 direction,
                 octets,
                 sessions,
@@ -525,7 +536,7 @@ fn setup_rates() -> CaseGroup {
 fn udp(sending: SendMode, size: PacketSize, sessions: usize) -> [BenchCase; 2] {
     BOTH_DIRECTIONS.map(|direction| BenchCase::Udp {
         direction,
-        sending,
+        send_mode: sending,
         size,
         sessions,
     })
@@ -546,13 +557,13 @@ mod tests {
         let stages = full();
         let names: Vec<String> = stages
             .iter()
-            .flat_map(|stage| stage.cells.iter().map(|cell| stage.name_of(cell)))
+            .flat_map(|group| group.cells.iter().map(|cell| group.name_of(cell)))
             .collect();
         let unique: BTreeSet<&String> = names.iter().collect();
         assert_eq!(unique.len(), names.len());
-        let mut stage = several_cores("2-shards", 2);
-        stage.retain_matching(&["2-shards/udp-up-gso-64".to_owned()]);
-        let kept: Vec<String> = stage.cells.iter().map(|cell| stage.name_of(cell)).collect();
+        let mut group = several_cores("2-shards", 2);
+        group.retain_matching(&["2-shards/udp-up-gso-64".to_owned()]);
+        let kept: Vec<String> = group.cells.iter().map(|cell| group.name_of(cell)).collect();
         assert_eq!(
             kept,
             ["2-shards/udp-up-gso-64-s1", "2-shards/udp-up-gso-64-s1000"]

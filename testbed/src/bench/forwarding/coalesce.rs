@@ -46,13 +46,13 @@ pub struct WrongChecksum;
 
 /// Returns the run that starts with the first packet. `packets` must not be empty.
 pub fn first_run(packets: &[&[u8]]) -> Result<CoalescedSegments, WrongChecksum> {
-    let alone = CoalescedSegments {
+    let single = CoalescedSegments {
         packets: 1,
         header: vec![0; VNET_HEADER],
         skip: 0,
     };
     let Some(first) = Segment::parse(packets[0]) else {
-        return Ok(alone);
+        return Ok(single);
     };
     let mut count = 1;
     let mut total = packets[0].len();
@@ -67,7 +67,7 @@ pub fn first_run(packets: &[&[u8]]) -> Result<CoalescedSegments, WrongChecksum> 
         count += 1;
     }
     if count == 1 {
-        return Ok(alone);
+        return Ok(single);
     }
     if !tcp_checksum_is_valid(packets[0]) {
         return Err(WrongChecksum);
@@ -141,7 +141,7 @@ fn header(first: &Segment<'_>, last: &Segment<'_>, total: usize) -> Vec<u8> {
     }
     header.extend_from_slice(&first.packet[..first.headers]);
     let (ip, tcp) = header[VNET_HEADER..].split_at_mut(IP_HEADER);
-    let total = u16::try_from(total).expect("a run is bounded");
+    let total = u16::try_from(total).expect("the coalesced length fits in u16");
     ip[2..4].copy_from_slice(&total.to_be_bytes());
     ip[10..12].fill(0);
     let sum = !super::packet::sum(0, ip);

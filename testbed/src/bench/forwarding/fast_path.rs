@@ -21,13 +21,13 @@ use super::sessions::Subscriber;
 use super::topology::{BenchTopology, FIRST_SUBSCRIBER, LACS, POOL, lac_address};
 
 /// Runs one frame loop case on a server whose sessions are up.
-pub fn measure(stand: &ServerFixture<'_>, wheel: &FrameLoopCase) -> Result<Vec<MeasuredValue>> {
-    let Some(threads) = stand.threads else {
+pub fn measure(fixture: &ServerFixture<'_>, wheel: &FrameLoopCase) -> Result<Vec<MeasuredValue>> {
+    let Some(threads) = fixture.threads else {
         return Ok(Vec::new());
     };
-    let mut members = loop_sessions(&stand.sessions.first_subscribers(LACS, wheel.sessions));
+    let mut members = loop_sessions(&fixture.sessions.first_subscribers(LACS, wheel.sessions));
     if wheel.ipv6 {
-        let Server::Holdfast(node) = &stand.server else {
+        let Server::Holdfast(node) = &fixture.server else {
             return Ok(Vec::new());
         };
         move_to_ipv6(&mut members, node)?;
@@ -37,11 +37,11 @@ pub fn measure(stand: &ServerFixture<'_>, wheel: &FrameLoopCase) -> Result<Vec<M
         octets: wheel.octets,
         members: &members,
     };
-    let before = fast_path_packets(&stand.server)?;
-    let server = Some(stand.server.pid());
-    let turned = frame_loop::measure_loop(stand.bed, threads, server, &load, stand.plan.times.steady)?;
+    let before = fast_path_packets(&fixture.server)?;
+    let server = Some(fixture.server.pid());
+    let turned = frame_loop::measure_loop(fixture.bed, threads, server, &load, fixture.plan.times.steady)?;
     let mut readings = readings(&turned)?;
-    readings.extend(fast_path_share_since(&stand.server, before, turned.forwarded)?);
+    readings.extend(fast_path_share_since(&fixture.server, before, turned.forwarded)?);
     Ok(readings)
 }
 
@@ -132,10 +132,10 @@ pub fn measure_kernel_routing(
 }
 
 fn readings(turned: &FrameLoopResult) -> Result<Vec<MeasuredValue>> {
-    expect_that(turned.strange == 0, || {
+    expect_that(turned.misrouted == 0, || {
         format!(
             "{} of {} packets were delivered to the wrong session",
-            turned.strange, turned.forwarded
+            turned.misrouted, turned.forwarded
         )
     })?;
     let Some(rate) = turned.rate else {
@@ -152,7 +152,7 @@ fn readings(turned: &FrameLoopResult) -> Result<Vec<MeasuredValue>> {
     Ok(vec![
         reading(PACKET_RATE, rate),
         reading(lower_is_better("cost", COST), turned.cost),
-        reading(higher_is_better("server-core", "% busy"), turned.near_busy),
-        reading(lower_is_better("other-core", "% busy"), turned.far_busy),
+        reading(higher_is_better("server-core", "% busy"), turned.server_cpu),
+        reading(lower_is_better("other-core", "% busy"), turned.peer_cpu),
     ])
 }

@@ -26,7 +26,7 @@ pub fn overhead(bed: &BenchTopology, sessions: &Sessions) -> Result<usize> {
 }
 
 fn exchange_packets(bed: &BenchTopology, sessions: &Sessions) -> Result<usize> {
-    let io = |source| Error::io("the packet that is looked at", source);
+    let io = |source| Error::io("the probe packet", source);
     let subscriber = sessions
         .subscribers
         .first()

@@ -120,20 +120,23 @@ impl ServerFixture<'_> {
         match *cell {
             BenchCase::Udp {
                 direction,
-                sending,
+                send_mode,
                 size,
                 sessions,
             } => {
                 let shape = LoadProfile {
                     direction,
-                    sending,
+                    sending: send_mode,
                     size,
                     train: self.plan.train,
                 };
                 self.udp(shape, sessions)
             }
             BenchCase::Tcp { direction, flows } => self.tcp(direction, flows),
-            BenchCase::Latency { direction, beside } => self.latency(direction, beside),
+            BenchCase::Latency {
+                direction,
+                background,
+            } => self.latency(direction, background),
             // l2tpns preallocates its tables at start, so report the total as well as the growth per session.
             BenchCase::Memory => Ok(self.memory.map_or_else(Vec::new, |(session, all)| {
                 vec![
@@ -142,7 +145,7 @@ impl ServerFixture<'_> {
                 ]
             })),
             BenchCase::Rate { direction } => self.rate(direction),
-            BenchCase::Wheel(wheel) => fast_path::measure(self, &wheel),
+            BenchCase::FrameLoop(wheel) => fast_path::measure(self, &wheel),
             // Setup cases start their own server.
             BenchCase::Setup { .. } => Ok(Vec::new()),
         }
@@ -153,18 +156,11 @@ impl ServerFixture<'_> {
         &'b self,
         shape: LoadProfile,
         sessions: usize,
-        places: &'b [usize],
+        cpus: &'b [usize],
     ) -> Result<udp::LoadWithRxCounter<'b>> {
         let lacs = if sessions > 100 { LACS } else { 1 };
         let subscribers = self.sessions.first_subscribers(lacs, sessions);
-        load_builder::through_server(
-            self.bed,
-            &self.sessions,
-            &subscribers,
-            shape,
-            self.overhead,
-            places,
-        )
+        load_builder::through_server(self.bed, &self.sessions, &subscribers, shape, self.overhead, cpus)
     }
 
     fn udp(&self, shape: LoadProfile, sessions: usize) -> Result<Vec<MeasuredValue>> {
@@ -221,8 +217,8 @@ impl ServerFixture<'_> {
         Ok(tcp_reading(transfer))
     }
 
-    fn latency(&self, direction: Direction, beside: BackgroundLoad) -> Result<Vec<MeasuredValue>> {
-        let (core, places) = self
+    fn latency(&self, direction: Direction, background: BackgroundLoad) -> Result<Vec<MeasuredValue>> {
+        let (core, cpus) = self
             .cores
             .others
             .split_first()
@@ -230,9 +226,9 @@ impl ServerFixture<'_> {
         let time = self.plan.latency;
         let probe = || latency::measure(self.bed, &self.sessions, direction, *core, time);
         let before = fast_path::fast_path_packets(&self.server)?;
-        let (latency, note) = match beside {
+        let (latency, note) = match background {
             BackgroundLoad::Nothing => (probe()?, None),
-            BackgroundLoad::HalfPeak if places.is_empty() => return Ok(Vec::new()),
+            BackgroundLoad::HalfPeak if cpus.is_empty() => return Ok(Vec::new()),
             BackgroundLoad::HalfPeak => {
                 let shape = LoadProfile {
                     direction,
@@ -240,11 +236,11 @@ impl ServerFixture<'_> {
                     size: BACKGROUND_LOAD.1,
                     train: self.plan.train,
                 };
-                let path = self.path(shape, 1, places)?;
+                let path = self.path(shape, 1, cpus)?;
                 let rate = path.search(self.plan.times)?.rate / 2.0;
                 let latency = std::thread::scope(|scope| {
                     // The load runs slightly longer than the probes.
-                    let load = scope.spawn(|| path.load.run(places, rate, time + Duration::from_millis(400)));
+                    let load = scope.spawn(|| path.load.run(cpus, rate, time + Duration::from_millis(400)));
                     let latency = probe();
                     load.join().expect("a generator does not panic")?;
                     latency

@@ -58,11 +58,11 @@ pub struct FrameLoopResult {
     pub cost: f64,
     /// CPU use of the server's threads in percent. `far_busy` covers the threads of the LAC and core
     /// interfaces.
-    pub near_busy: f64,
-    pub far_busy: f64,
+    pub server_cpu: f64,
+    pub peer_cpu: f64,
     /// Total packets forwarded. `strange` counts those that came out with the wrong session or address.
     pub forwarded: u64,
-    pub strange: u64,
+    pub misrouted: u64,
     /// Frames still in the loop at the end.
     pub left: u64,
 }
@@ -83,7 +83,7 @@ pub fn measure_loop(
         let before = turned;
         turned = measure_loop_once(bed, threads, server, load, time)?;
         turned.forwarded += before.forwarded;
-        turned.strange += before.strange;
+        turned.misrouted += before.misrouted;
     }
     expect_that(turned.forwarded > 0, || {
         format!("forwards nothing in {} direction", load.direction)
@@ -110,7 +110,7 @@ fn measure_loop_once(
     std::thread::sleep(time);
     let (after, now_used, wall) = (wheel.state()?, threads.cpu_times(server)?, start.elapsed());
     let end = last_state(&wheel)?;
-    let packets = after.turned - before.turned;
+    let packets = after.passes - before.passes;
     let [near, far] = [0, 1].map(|end| (now_used[end] - used[end]).as_secs_f64());
     // If this thread overslept, the loop stopped during the measurement, which invalidates it.
     let is_whole = end.left >= MIN_FRAMES && after.left == 0;
@@ -118,10 +118,10 @@ fn measure_loop_once(
     Ok(FrameLoopResult {
         rate: is_whole.then_some(rate),
         cost: near * 1e9 / packets.max(1) as f64,
-        near_busy: near / wall.as_secs_f64() * 100.0,
-        far_busy: far / wall.as_secs_f64() * 100.0,
-        forwarded: end.turned + end.left,
-        strange: end.strange,
+        server_cpu: near / wall.as_secs_f64() * 100.0,
+        peer_cpu: far / wall.as_secs_f64() * 100.0,
+        forwarded: end.passes + end.left,
+        misrouted: end.misrouted,
         left: end.left,
     })
 }

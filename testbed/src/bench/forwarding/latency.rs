@@ -54,12 +54,12 @@ pub fn measure(
     core: usize,
     time: Duration,
 ) -> Result<Latency> {
-    let way = open_probe_path(bed, sessions, direction)?;
+    let sockets = open_probe_path(bed, sessions, direction)?;
     let count = usize::try_from(time.as_millis()).unwrap_or(usize::MAX) * PROBES_PER_SECOND as usize / 1000;
     std::thread::scope(|scope| {
         let thread = scope.spawn(move || {
             cores::pin(&[core])?;
-            probe(&way, WARM_UP + count)
+            probe(&sockets, WARM_UP + count)
         });
         let delays = thread.join().expect("a probe does not panic")?;
         Ok(Latency {
@@ -114,26 +114,26 @@ fn upstream_probe(subscriber: &Subscriber, number: u64) -> Vec<u8> {
 }
 
 /// Sends `count` probes and returns the delay of each, or `None` for a lost probe.
-fn probe(way: &ProbeSockets, count: usize) -> Result<Vec<Option<Duration>>> {
+fn probe(sockets: &ProbeSockets, count: usize) -> Result<Vec<Option<Duration>>> {
     let io = |source| Error::io("a probe", source);
     let mut sent: Vec<Instant> = Vec::with_capacity(count);
     let mut delays = vec![None; count];
     let mut buffer = [0; 2048];
     let start = Instant::now();
     let end = Duration::from_micros(1_000_000 / PROBES_PER_SECOND) * count as u32 + PROBE_TIMEOUT;
-    let mut datagram = (way.datagram)(0);
+    let mut datagram = (sockets.datagram)(0);
     while start.elapsed() < end {
         let due = start + Duration::from_micros(1_000_000 / PROBES_PER_SECOND) * sent.len() as u32;
         if sent.len() < count && Instant::now() >= due {
             sent.push(Instant::now());
-            match way.from.send_to(&datagram, way.to) {
+            match sockets.from.send_to(&datagram, sockets.to) {
                 Ok(_) => {}
                 Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
                 Err(error) => return Err(io(error)),
             }
-            datagram = (way.datagram)(sent.len() as u64);
+            datagram = (sockets.datagram)(sent.len() as u64);
         }
-        let length = match way.at.recv(&mut buffer) {
+        let length = match sockets.at.recv(&mut buffer) {
             Ok(length) => length,
             Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => continue,
             Err(error) => return Err(io(error)),

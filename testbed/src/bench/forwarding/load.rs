@@ -56,13 +56,13 @@ pub struct SendStats {
 }
 
 impl UdpLoad {
-    /// Sends `rate` datagrams per second in total, with one thread on each core in `places`. An infinite rate
+    /// Sends `rate` datagrams per second in total, with one thread on each core in `cpus`. An infinite rate
     /// sends as fast as possible.
-    pub fn run(&self, places: &[usize], rate: f64, time: Duration) -> Result<SendStats> {
-        let barrier = Barrier::new(places.len());
-        let share = rate / places.len() as f64;
+    pub fn run(&self, cpus: &[usize], rate: f64, time: Duration) -> Result<SendStats> {
+        let barrier = Barrier::new(cpus.len());
+        let share = rate / cpus.len() as f64;
         let results = std::thread::scope(|scope| {
-            let threads: Vec<_> = places
+            let threads: Vec<_> = cpus
                 .iter()
                 .enumerate()
                 .map(|(number, core)| {
@@ -72,7 +72,7 @@ impl UdpLoad {
                         let mut sender = Sender::new(self, number);
                         barrier.wait();
                         pinned?;
-                        sender.run(share, number as f64 / places.len() as f64, time)
+                        sender.run(share, number as f64 / cpus.len() as f64, time)
                     })
                 })
                 .collect();
@@ -200,9 +200,9 @@ impl<'a> Sender<'a> {
 
     /// Sends up to `wanted` messages on the next socket. Returns the number of messages and bytes sent.
     fn send(&mut self, wanted: usize) -> Result<(u64, u64)> {
-        let turn = self.lane;
-        self.lane = (turn + 1) % self.lanes.len();
-        let lane = &mut self.lanes[turn];
+        let index = self.lane;
+        self.lane = (index + 1) % self.lanes.len();
+        let lane = &mut self.lanes[index];
         let end = (lane.next + wanted).min(lane.slices.len());
         let (slices, addresses) = (&lane.slices[lane.next..end], &lane.addresses[lane.next..end]);
         let control = self.segment.as_ref().map(ControlMessage::UdpGsoSegments);

@@ -77,7 +77,7 @@ pub fn through_server<'a>(
     subscribers: &[Subscriber],
     shape: LoadProfile,
     overhead: usize,
-    places: &'a [usize],
+    cpus: &'a [usize],
 ) -> Result<LoadWithRxCounter<'a>> {
     expect_that(!subscribers.is_empty(), || "no sessions for the load".into())?;
     let lanes = match shape.direction {
@@ -96,7 +96,7 @@ pub fn through_server<'a>(
         load,
         arrivals,
         growth,
-        places,
+        cpus,
     })
 }
 
@@ -106,7 +106,7 @@ pub fn through_kernel<'a>(
     bed: &'a BenchTopology,
     lacs: &[LacSockets],
     shape: LoadProfile,
-    places: &'a [usize],
+    cpus: &'a [usize],
 ) -> Result<LoadWithRxCounter<'a>> {
     // The datagrams must be L2TP data messages, or the LAC's steering program would not classify them as
     // load.
@@ -147,7 +147,7 @@ pub fn through_kernel<'a>(
         load: load(vec![lane], octets, datagrams),
         arrivals,
         growth: 0,
-        places,
+        cpus,
     })
 }
 

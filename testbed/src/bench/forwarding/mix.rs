@@ -110,7 +110,7 @@ pub fn isp_mix(program: &Path, baseline: Option<&Path>, rounds: usize) -> Result
     for _ in 0..rounds {
         for (subject, program) in &subjects {
             let (server, _sessions, generator) = start(&bed, &cores, *subject, program)?;
-            let mut stand = TrafficMixFixture {
+            let mut fixture = TrafficMixFixture {
                 subject: *subject,
                 server,
                 generator,
@@ -121,7 +121,7 @@ pub fn isp_mix(program: &Path, baseline: Option<&Path>, rounds: usize) -> Result
                 subject.is_limited().then_some(Workload::Downloads),
             ];
             for workload in workloads.into_iter().flatten() {
-                let measured = stand.measure(workload)?;
+                let measured = fixture.measure(workload)?;
                 eprintln!("{measured}");
                 result.add(measured);
             }
@@ -202,13 +202,17 @@ impl TrafficMixFixture<'_> {
             Workload::Mix => at_limit * MIXED_PER_DOWNLOAD,
             Workload::Downloads => 0.0,
         };
-        let eagerness = if self.subject.is_limited() {
+        let load_factor = if self.subject.is_limited() {
             OVERLOAD_FACTOR
         } else {
             1.0
         };
-        self.generator
-            .start(mixed_rate, downloads, at_limit * eagerness, SETTLE + time + SLACK)?;
+        self.generator.start(
+            mixed_rate,
+            downloads,
+            at_limit * load_factor,
+            SETTLE + time + SLACK,
+        )?;
         sleep(SETTLE);
         let pid = [self.server.pid()];
         let ([cpu_before, _], before, start) = (

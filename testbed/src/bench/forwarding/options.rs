@@ -81,7 +81,7 @@ impl ForwardingOptions {
         print!("{}", table::render_comparisons(&comparisons(results.rows())));
         if let Some(file) = json {
             let document = document(results, settings, versions);
-            let text = serde_json::to_string_pretty(&document).expect("a document is plain data");
+            let text = serde_json::to_string_pretty(&document).expect("serializable");
             fs::write(file, text).map_err(|source| Error::io(file, source))?;
         }
         Ok(ExitCode::SUCCESS)
@@ -95,7 +95,7 @@ impl ForwardingOptions {
         };
         stages
             .iter_mut()
-            .for_each(|stage| stage.retain_matching(&self.only));
+            .for_each(|group| group.retain_matching(&self.only));
         let servers = if self.server.is_empty() {
             vec![ServerKind::Holdfast, ServerKind::L2tpns]
         } else {

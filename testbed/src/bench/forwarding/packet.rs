@@ -133,7 +133,7 @@ pub fn pseudo_sum(ip: &[u8], length: u16) -> u16 {
 
 /// Whether the TCP checksum of an IPv4 packet without IP options is valid.
 pub fn tcp_checksum_is_valid(packet: &[u8]) -> bool {
-    let length = u16::try_from(packet.len() - IP_HEADER).expect("no packet is longer");
+    let length = u16::try_from(packet.len() - IP_HEADER).expect("the length fits in u16");
     let pseudo = pseudo_sum(&packet[..IP_HEADER], length);
     sum(u32::from(pseudo), &packet[IP_HEADER..]) == 0xffff
 }

@@ -36,7 +36,7 @@ pub fn measure(
     std::thread::scope(|scope| {
         let load = scope.spawn(|| {
             path.load
-                .run(path.places, offered, WARM_UP + MEASUREMENT_TIME + WARM_UP)
+                .run(path.cpus, offered, WARM_UP + MEASUREMENT_TIME + WARM_UP)
         });
         std::thread::sleep(WARM_UP);
         let (before, used, start) = (path.arrivals.read()?, CpuTime::now(server)?, Instant::now());

@@ -117,7 +117,7 @@ mod tests {
             let loss = ((offered - capacity) / offered).max(0.0);
             search.handle_step(SearchStepResult { offered, loss });
             steps += 1;
-            assert!(steps < 60, "no end: {search:?}");
+            assert!(steps < 60, "the search does not converge: {search:?}");
         }
         (search.found(), steps)
     }

@@ -135,8 +135,8 @@ impl Results {
             values
                 .values
                 .push(Some(reading.value).filter(|value| !value.is_nan()));
-            let figures: Vec<f64> = values.values.iter().copied().flatten().collect();
-            values.range = MinMedianMax::of(&figures).unwrap_or_default();
+            let samples: Vec<f64> = values.values.iter().copied().flatten().collect();
+            values.range = MinMedianMax::of(&samples).unwrap_or_default();
             values
                 .notes
                 .extend(reading.note.filter(|note| !values.notes.contains(note)));
@@ -324,7 +324,7 @@ mod tests {
             results.add("up", ServerKind::L2tpns, reading(theirs));
         }
         let [row] = results.rows() else {
-            panic!("one row: {results:?}")
+            panic!("expected one row: {results:?}")
         };
         let expected = MinMedianMax {
             minimum: 1.0,

@@ -53,8 +53,8 @@ pub fn run(plan: &BenchRunParams) -> Result<(Results, Vec<String>)> {
     let all = cores::allowed()?;
     let mut results = Results::default();
     let mut settings = Vec::new();
-    for stage in plan.stages.iter().filter(|stage| !stage.cells.is_empty()) {
-        let cores = CpuCoreAssignment::divide(&all, stage.cores);
+    for group in plan.stages.iter().filter(|group| !group.cells.is_empty()) {
+        let cores = CpuCoreAssignment::divide(&all, group.cores);
         // Child threads and processes inherit this affinity, so only the server runs on the server's cores.
         cores::pin(&cores.others)?;
         let bed = BenchTopology::build(1)?;
@@ -69,23 +69,23 @@ pub fn run(plan: &BenchRunParams) -> Result<(Results, Vec<String>)> {
         }
         println!(
             "{}{cores}",
-            if stage.name.is_empty() {
+            if group.name.is_empty() {
                 String::new()
             } else {
-                format!("{}: ", stage.name)
+                format!("{}: ", group.name)
             }
         );
-        ceilings(plan, stage, &bed, &cores, &mut results)?;
-        let threads = stage.has_loop_cases().then(|| NapiThreads::pin(&bed, &cores));
+        ceilings(plan, group, &bed, &cores, &mut results)?;
+        let threads = group.has_loop_cases().then(|| NapiThreads::pin(&bed, &cores));
         let threads = threads.transpose()?;
-        if stage.has_ipv6() {
+        if group.has_ipv6() {
             bed.enable_ipv6()?;
         }
         for round in 1..=plan.rounds {
-            bare_tcp(plan, stage, &bed, &cores, &mut results)?;
-            for kind in server_order(plan, stage, round) {
+            bare_tcp(plan, group, &bed, &cores, &mut results)?;
+            for kind in server_order(plan, group, round) {
                 println!("round {round} of {}: {kind}", plan.rounds);
-                measure_server(plan, stage, &bed, &cores, threads.as_ref(), kind, &mut results)?;
+                measure_server(plan, group, &bed, &cores, threads.as_ref(), kind, &mut results)?;
             }
         }
     }
@@ -95,9 +95,9 @@ pub fn run(plan: &BenchRunParams) -> Result<(Results, Vec<String>)> {
 
 /// Returns the servers in the order of this round. Fast path groups rotate the order, because the machine's
 /// speed may drift.
-fn server_order(plan: &BenchRunParams, stage: &CaseGroup, round: usize) -> Vec<ServerKind> {
-    let mut kinds = servers_to_measure(plan, stage);
-    if !stage.fast.is_empty() {
+fn server_order(plan: &BenchRunParams, group: &CaseGroup, round: usize) -> Vec<ServerKind> {
+    let mut kinds = servers_to_measure(plan, group);
+    if !group.fast.is_empty() {
         let first = round % kinds.len().max(1);
         kinds.rotate_left(first);
     }
@@ -106,27 +106,27 @@ fn server_order(plan: &BenchRunParams, stage: &CaseGroup, round: usize) -> Vec<S
 
 /// Returns the servers to measure in a group. For rate limits and tunnel switching, Holdfast is compared only
 /// with itself without the feature.
-fn servers_to_measure(plan: &BenchRunParams, stage: &CaseGroup) -> Vec<ServerKind> {
-    let compared = stage
+fn servers_to_measure(plan: &BenchRunParams, group: &CaseGroup) -> Vec<ServerKind> {
+    let compared = group
         .cells
         .iter()
         .any(|cell| matches!(cell, BenchCase::Udp { .. }));
     let ours = plan.servers.contains(&ServerKind::Holdfast);
-    if !stage.fast.is_empty() {
+    if !group.fast.is_empty() {
         let is_wanted = |kind: &ServerKind| match kind {
             ServerKind::L2tpns => plan.servers.contains(kind),
             _ => ours,
         };
-        return stage.fast.iter().copied().filter(is_wanted).collect();
+        return group.fast.iter().copied().filter(is_wanted).collect();
     }
-    if stage.forwards {
+    if group.forwards {
         return if ours {
             vec![ServerKind::Holdfast, ServerKind::Forwarding]
         } else {
             Vec::new()
         };
     }
-    match (stage.rate, ours) {
+    match (group.rate, ours) {
         (None, _) => plan.servers.clone(),
         (Some(_), false) => Vec::new(),
         (Some(_), true) if compared => vec![ServerKind::Holdfast, ServerKind::Rated],
@@ -137,7 +137,7 @@ fn servers_to_measure(plan: &BenchRunParams, stage: &CaseGroup) -> Vec<ServerKin
 /// Measures the limit of the generator, the veths and the counters, with kernel routing instead of a server.
 fn ceilings(
     plan: &BenchRunParams,
-    stage: &CaseGroup,
+    group: &CaseGroup,
     bed: &BenchTopology,
     cores: &CpuCoreAssignment,
     results: &mut Results,
@@ -148,10 +148,10 @@ fn ceilings(
         .enter(|| super::steering::LacSockets::bind(super::topology::lac_address(0).into()))?;
     let lacs = [lacs.map_err(|source| Error::io("a LAC's sockets", source))?];
     bed.set_peer_gro(false)?;
-    for cell in &stage.cells {
+    for cell in &group.cells {
         let BenchCase::Udp {
             direction,
-            sending,
+            send_mode,
             size: PacketSize::Octets(octets),
             ..
         } = *cell
@@ -160,7 +160,7 @@ fn ceilings(
         };
         let shape = LoadProfile {
             direction,
-            sending,
+            sending: send_mode,
             size: PacketSize::Octets(octets),
             train: plan.train,
         };
@@ -171,10 +171,10 @@ fn ceilings(
         let path = load_builder::through_kernel(bed, &lacs, shape, &cores.others)?;
         expect_exact(&path)?;
         let found = path.search(plan.times)?;
-        let name = format!("ceiling-{direction}-{sending}-{octets}");
+        let name = format!("ceiling-{direction}-{send_mode}-{octets}");
         record(
             results,
-            &stage.prefixed(&name),
+            &group.prefixed(&name),
             ServerKind::Bare,
             vec![reading(PACKET_RATE, found.rate)],
         );
@@ -185,19 +185,19 @@ fn ceilings(
 /// Measures TCP with a minimal TUN forwarder instead of a server, as a baseline.
 fn bare_tcp(
     plan: &BenchRunParams,
-    stage: &CaseGroup,
+    group: &CaseGroup,
     bed: &BenchTopology,
     cores: &CpuCoreAssignment,
     results: &mut Results,
 ) -> Result<()> {
-    for cell in &stage.cells {
+    for cell in &group.cells {
         let BenchCase::Tcp { direction, flows } = *cell else {
             continue;
         };
         let transfer = tcp::through_bare_forwarder(bed, cores, direction, flows, plan.tcp_seconds)?;
         record(
             results,
-            &stage.name_of(cell),
+            &group.name_of(cell),
             ServerKind::Bare,
             tcp_reading(transfer),
         );
@@ -223,7 +223,7 @@ fn expect_exact(path: &udp::LoadWithRxCounter<'_>) -> Result<()> {
 /// Runs all cases of a group once on one server.
 fn measure_server(
     plan: &BenchRunParams,
-    stage: &CaseGroup,
+    group: &CaseGroup,
     bed: &BenchTopology,
     cores: &CpuCoreAssignment,
     threads: Option<&NapiThreads>,
@@ -231,18 +231,18 @@ fn measure_server(
     results: &mut Results,
 ) -> Result<()> {
     if let (ServerKind::Kernel, Some(threads)) = (kind, threads) {
-        for cell in &stage.cells {
-            if let BenchCase::Wheel(wheel) = cell {
+        for cell in &group.cells {
+            if let BenchCase::FrameLoop(wheel) = cell {
                 let readings = fast_path::measure_kernel_routing(plan, bed, threads, wheel)?;
-                record(results, &stage.name_of(cell), kind, readings);
+                record(results, &group.name_of(cell), kind, readings);
             }
         }
         return Ok(());
     }
-    if stage.sessions == 0 {
-        for cell in &stage.cells {
+    if group.sessions == 0 {
+        for cell in &group.cells {
             if let Some(readings) = setup_rate::setup(plan, bed, cores, kind, cell)? {
-                record(results, &stage.name_of(cell), kind, readings);
+                record(results, &group.name_of(cell), kind, readings);
             }
         }
         return Ok(());
@@ -251,21 +251,21 @@ fn measure_server(
     let next = (kind == ServerKind::Forwarding).then(|| next_lns::start(bed, &plan.program));
     let next = next.transpose()?;
     // XDP can redirect to a veth only if its peer has GRO on.
-    bed.set_peer_gro(!stage.fast.is_empty())?;
-    let server = Server::start(kind, bed, cores, settings(stage, kind), &plan.program)?;
+    bed.set_peer_gro(!group.fast.is_empty())?;
+    let server = Server::start(kind, bed, cores, settings(group, kind), &plan.program)?;
     let sessions = if kind == ServerKind::L2tpns {
-        stage.sessions.min(L2TPNS_MAX_SESSIONS)
+        group.sessions.min(L2TPNS_MAX_SESSIONS)
     } else {
-        stage.sessions
+        group.sessions
     };
     let layout = SessionLayout {
-        lacs: plan.lacs.min(stage.tunnels as u16).clamp(1, LACS),
-        tunnels: stage.tunnels,
+        lacs: plan.lacs.min(group.tunnels as u16).clamp(1, LACS),
+        tunnels: group.tunnels,
         sessions,
-        ipv6: stage.has_ipv6(),
+        ipv6: group.has_ipv6(),
         is_v3: kind.is_v3(),
     };
-    let mut stand = ServerFixture {
+    let mut fixture = ServerFixture {
         bed,
         cores,
         plan,
@@ -276,22 +276,22 @@ fn measure_server(
         sessions: Sessions::prepare(bed, layout)?,
         overhead: 0,
         memory: None,
-        rate: stage.rate,
+        rate: group.rate,
     };
-    let few = stage.cells.contains(&BenchCase::Memory).then_some(sessions / 10);
-    let prepared = stand.prepare(sessions, few);
-    prepared.map_err(|error| stand.with_server_log(error))?;
+    let few = group.cells.contains(&BenchCase::Memory).then_some(sessions / 10);
+    let prepared = fixture.prepare(sessions, few);
+    prepared.map_err(|error| fixture.with_server_log(error))?;
     println!(
         "  {sessions} sessions up in {:.1} s",
         started.elapsed().as_secs_f32()
     );
-    for cell in &stage.cells {
-        let readings = stand
+    for cell in &group.cells {
+        let readings = fixture
             .measure(cell)
-            .map_err(|error| stand.with_server_log(error))?;
-        record(results, &stage.name_of(cell), kind, readings);
+            .map_err(|error| fixture.with_server_log(error))?;
+        record(results, &group.name_of(cell), kind, readings);
     }
-    let lost = stand.sessions.lost()?;
+    let lost = fixture.sessions.lost()?;
     if lost > 0 {
         println!("  {kind} lost {lost} sessions under load");
     }
@@ -299,16 +299,16 @@ fn measure_server(
 }
 
 /// Returns Holdfast's settings for a group.
-fn settings(stage: &CaseGroup, kind: ServerKind) -> Settings {
-    let sections = match (stage.rate, kind) {
+fn settings(group: &CaseGroup, kind: ServerKind) -> Settings {
+    let sections = match (group.rate, kind) {
         (Some(rate), ServerKind::Rated) => policy(rate),
         (_, ServerKind::Forwarding) => next_lns::sections(),
         (_, ServerKind::Ruled) => rules(UNREACHABLE_RATE, RULES),
         _ => String::new(),
     };
-    let pool = if stage.has_ipv6() { LINK_PREFIXES } else { "" };
+    let pool = if group.has_ipv6() { LINK_PREFIXES } else { "" };
     Settings {
-        shards: stage.cores,
+        shards: group.cores,
         pool_lines: pool.to_owned(),
         sections,
         lac: if kind.is_v3() {

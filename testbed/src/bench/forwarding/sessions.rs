@@ -112,15 +112,15 @@ impl Sessions {
             if missing == 0 {
                 return Ok(());
             }
-            let asked = report.sessions_asked + missing;
-            let missing = u32::try_from(missing).expect("no more than all");
+            let requested = report.sessions_asked + missing;
+            let missing = u32::try_from(missing).expect("the count fits in u32");
             self.simulator
                 .dial(missing, Some(concurrency))
                 .map_err(Error::unmet)?;
             let settled = self
                 .simulator
-                .wait_until("the end of the set-ups", DIAL_TIMEOUT, |report| {
-                    report.sessions_asked == asked && report.sessions_pending == 0
+                .wait_until("call setup to finish", DIAL_TIMEOUT, |report| {
+                    report.sessions_asked == requested && report.sessions_pending == 0
                 });
             report = settled.map_err(Error::unmet)?;
         }

@@ -95,7 +95,7 @@ fn measure(
         cpu::process_cpu_time(server.pid())?,
         cpu::CoreTicks::now(&cores.others)?,
     );
-    let begun = Instant::now();
+    let start = Instant::now();
     simulator
         .dial(SESSIONS, Some(CONCURRENCY))
         .map_err(Error::unmet)?;
@@ -118,7 +118,7 @@ fn measure(
         (Server::L2tpns(_), _) => "RADIUS on loopback, no state written to disk",
     };
     let rate = match radius {
-        Some(_) => f64::from(SESSIONS) / (accounted - begun).as_secs_f64(),
+        Some(_) => f64::from(SESSIONS) / (accounted - start).as_secs_f64(),
         None => report.setup_rate,
     };
     Ok(vec![

@@ -152,7 +152,7 @@ fn cases() -> Vec<ShapingCase> {
 
 /// Measures cases with the same shaper and rate on one session.
 fn measure_all(program: &Path, cores: &CpuCoreAssignment, cases: &[ShapingCase]) -> Result<Vec<CaseResult>> {
-    let (ShapingCase { shaper, rate, .. }, bed, folder) =
+    let (ShapingCase { shaper, rate, .. }, bed, dir) =
         (cases[0], BenchTopology::build(1)?, tempfile::tempdir()?);
     // On a veth, XDP receives only frames without segmentation offload, and frames from XDP are accepted only
     // with GRO on.
@@ -190,7 +190,7 @@ fn measure_all(program: &Path, cores: &CpuCoreAssignment, cases: &[ShapingCase])
     sessions.dial(1)?;
     sessions.expect_forwarding()?;
     let _guest = (shaper == Shaper::Cake)
-        .then(|| cake::start(&bed, rate, folder.path()))
+        .then(|| cake::start(&bed, rate, dir.path()))
         .transpose()?;
     let rows = measure_on_line(&bed, &sessions, cases)?;
     // Fails if the fast path is configured but not running.

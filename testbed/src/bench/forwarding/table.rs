@@ -71,12 +71,12 @@ pub fn format_si(value: f64) -> String {
         value if value >= 1e4 => (value / 1e3, "k"),
         value => (value, ""),
     };
-    let places = match scaled {
+    let decimals = match scaled {
         scaled if scaled >= 100.0 => 0,
         scaled if scaled >= 10.0 => 1,
         _ => 2,
     };
-    format!("{scaled:.places$}{prefix}")
+    format!("{scaled:.decimals$}{prefix}")
 }
 
 #[cfg(test)]

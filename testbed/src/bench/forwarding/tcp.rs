@@ -48,7 +48,7 @@ pub struct TcpSubscriber<'a> {
     bed: &'a BenchTopology,
     cores: &'a CpuCoreAssignment,
     address: Ipv4Addr,
-    pump: TunForwarder,
+    forwarder: TunForwarder,
 }
 
 impl<'a> TcpSubscriber<'a> {
@@ -68,8 +68,8 @@ impl<'a> TcpSubscriber<'a> {
         };
         let count = cores.others.len();
         // Use the last of the non-server cores, because the first is the busiest.
-        let places = [cores.others[count - 1], cores.others[count.saturating_sub(2)]];
-        let pump = TunForwarder::start(&bed.lac, DEVICE, ends, places)?;
+        let cpus = [cores.others[count - 1], cores.others[count.saturating_sub(2)]];
+        let forwarder = TunForwarder::start(&bed.lac, DEVICE, ends, cpus)?;
         bed.lac
             .ip(&format!("addr add {}/32 dev {DEVICE}", subscriber.address))?;
         bed.lac.ip(&format!("link set {DEVICE} up"))?;
@@ -83,7 +83,7 @@ impl<'a> TcpSubscriber<'a> {
             bed,
             cores,
             address: subscriber.address,
-            pump,
+            forwarder,
         })
     }
 
@@ -113,7 +113,7 @@ impl<'a> TcpSubscriber<'a> {
         let text = run(&mut client)?;
         let server_busy = cpu::CoreTicks::now(&self.cores.server)?.busy_since(before.0);
         let others_busy = cpu::CoreTicks::now(&self.cores.others)?.busy_since(before.1);
-        self.pump.check()?;
+        self.forwarder.check()?;
         let report = IperfReport::parse(&text)?;
         Ok(TransferResult {
             bits_per_second: report.end.sum_received.bits_per_second,
@@ -124,7 +124,7 @@ impl<'a> TcpSubscriber<'a> {
 
     /// Stops the forwarder and restores the settings for the UDP cases.
     pub fn stop(self, lac: &LacSockets) -> Result<()> {
-        drop(self.pump);
+        drop(self.forwarder);
         lac.drop_load()
             .map_err(|source| Error::io("a LAC's socket", source))?;
         self.bed.set_peer_gro(false)

@@ -53,13 +53,8 @@ pub struct TunForwarder {
 }
 
 impl TunForwarder {
-    /// Creates the TUN device `name` and starts one thread per direction, on the cores in `places`.
-    pub fn start(
-        namespace: &Namespace,
-        name: &str,
-        ends: TunnelEndpoint,
-        places: [usize; 2],
-    ) -> Result<Self> {
+    /// Creates the TUN device `name` and starts one thread per direction, on the cores in `cpus`.
+    pub fn start(namespace: &Namespace, name: &str, ends: TunnelEndpoint, cpus: [usize; 2]) -> Result<Self> {
         let io = |source| Error::io("the pump", source);
         let device = namespace.enter(|| {
             DeviceBuilder::new()
@@ -85,7 +80,7 @@ impl TunForwarder {
         };
         Ok(Self {
             stop,
-            threads: vec![spawn(places[0], outward), spawn(places[1], inward)],
+            threads: vec![spawn(cpus[0], outward), spawn(cpus[1], inward)],
         })
     }
 
@@ -150,10 +145,14 @@ fn forward_to_peer(device: &SyncDevice, ends: &TunnelEndpoint, stop: &AtomicBool
 /// may be shorter.
 fn burst_len(sizes: &[usize]) -> usize {
     let first = sizes[0];
-    let room = (BURST / (first + ENCAPSULATION)).clamp(1, SEGMENTS);
-    let same = sizes.iter().take(room).take_while(|size| **size == first).count();
+    let max_segments = (BURST / (first + ENCAPSULATION)).clamp(1, SEGMENTS);
+    let same = sizes
+        .iter()
+        .take(max_segments)
+        .take_while(|size| **size == first)
+        .count();
     let shorter = sizes.get(same).is_some_and(|size| *size < first);
-    (same + usize::from(shorter)).min(room)
+    (same + usize::from(shorter)).min(max_segments)
 }
 
 fn send(socket: &UdpSocket, peer: &SockaddrIn, segments: &[Vec<u8>], sizes: &[usize]) -> io::Result<()> {

@@ -32,7 +32,7 @@ pub struct LoadWithRxCounter<'a> {
     /// Bytes by which a datagram's UDP payload grows in transit. Negative for decapsulation.
     pub growth: i64,
     /// The generator's cores.
-    pub places: &'a [usize],
+    pub cpus: &'a [usize],
 }
 
 /// Result of a UDP case.
@@ -50,7 +50,7 @@ impl LoadWithRxCounter<'_> {
     /// Sends the load at one rate. Returns the send totals and the loss.
     pub fn step(&self, rate: f64, time: Duration) -> Result<(SendStats, SearchStepResult)> {
         let before = self.arrivals.read()?;
-        let sent = self.load.run(self.places, rate, time)?;
+        let sent = self.load.run(self.cpus, rate, time)?;
         std::thread::sleep(GRACE);
         let arrived = self.arrivals.read()?.since(before);
         let expected = sent.payload as i64 + self.growth * sent.datagrams as i64;

@@ -35,18 +35,18 @@ pub fn hold(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<Sc
     let mut run = ScaleFixture::start(setting, (sessions, tunnels), sessions, has_blocks)?;
     run.fill(setting.concurrency)?;
     run.time_queries()?;
-    run.kill(run.stage.leader()?, "leader killed")?;
+    run.kill(run.fixture.leader()?, "leader killed")?;
     // The former leader owns no tunnels now, so the busiest node has half of all sessions.
-    run.kill(run.stage.owner()?, "busiest node killed")?;
+    run.kill(run.fixture.owner()?, "busiest node killed")?;
     run.finish()
 }
 
 impl ScaleFixture {
     fn fill(&mut self, concurrency: u32) -> Result<()> {
         let (sessions, empty) = (self.result.sessions, self.usage()?);
-        self.crowd.dial(sessions, Some(concurrency))?;
+        self.bulk.dial(sessions, Some(concurrency))?;
         let report = self
-            .crowd
+            .bulk
             .wait_until("the end of the setup", STEP_TIMEOUT, |report| {
                 report.calls_to_place + report.sessions_pending == 0
             })?;
@@ -87,14 +87,14 @@ impl ScaleFixture {
     /// Returns the nodes' CPU use in cores, and the sample with the median memory. The median hides the brief
     /// peak while the traffic counters are written.
     fn idle_usage(&self) -> Result<(f64, ResourceUsage)> {
-        let (first, begun, mut samples) = (self.usage()?, Instant::now(), Vec::new());
+        let (first, start, mut samples) = (self.usage()?, Instant::now(), Vec::new());
         for _ in 0..IDLE_SAMPLES {
             std::thread::sleep(SETTLE_TIME / IDLE_SAMPLES);
             samples.push(self.usage()?);
         }
         let cpu = samples.last().map_or(first.cpu, |last| last.cpu) - first.cpu;
         samples.sort_by_key(|usage| usage.memory_bytes);
-        Ok((cpu.div_duration_f64(begun.elapsed()), samples[samples.len() / 2]))
+        Ok((cpu.div_duration_f64(start.elapsed()), samples[samples.len() / 2]))
     }
 
     /// Shows that the core reaches the fixed addresses, and gives every session counters to store and report.
@@ -106,14 +106,14 @@ impl ScaleFixture {
             fast_sessions: 0,
             fast_interval_us: 0,
         };
-        self.crowd.request(&ping(all / PINGS_PER_MS))?;
-        self.crowd
+        self.bulk.request(&ping(all / PINGS_PER_MS))?;
+        self.bulk
             .wait_until("a ping of each session", STEP_TIMEOUT, |report| {
                 report.pings_sent >= all
             })?;
-        self.crowd.request(&ping(0))?;
+        self.bulk.request(&ping(0))?;
         std::thread::sleep(Duration::from_secs(1));
-        let report = self.crowd.report()?;
+        let report = self.bulk.report()?;
         self.record(
             "pings to the core that were answered",
             100.0 * report.pings_answered as f64 / report.pings_sent as f64,
@@ -124,7 +124,7 @@ impl ScaleFixture {
 
     fn usage(&self) -> Result<ResourceUsage> {
         let mut usage = ResourceUsage::default();
-        for pid in self.stage.bed.nodes.values().filter_map(Node::pid) {
+        for pid in self.fixture.bed.nodes.values().filter_map(Node::pid) {
             usage.memory_bytes += MemoryUsage::of(pid)?.pss;
             usage.map_bytes += map_bytes(pid)?;
             usage.cpu += cpu::process_cpu_time(pid)?;
@@ -159,29 +159,29 @@ impl ScaleFixture {
 
     fn time(&mut self, name: &str, query: impl Fn(&Node) -> Result<()>) -> Result<()> {
         let mut times = Vec::new();
-        for node in self.stage.bed.nodes.values().cycle().take(QUERY_ROUNDS) {
-            let begun = Instant::now();
+        for node in self.fixture.bed.nodes.values().cycle().take(QUERY_ROUNDS) {
+            let start = Instant::now();
             self.result
                 .violations
                 .extend(query(node).err().map(|error| format!("{name}: {error}")));
-            times.push(begun.elapsed().as_secs_f64() * 1e3);
+            times.push(start.elapsed().as_secs_f64() * 1e3);
         }
         self.record(format!("{name}, longest of {QUERY_ROUNDS}"), longest(times), "ms");
         Ok(())
     }
 
     fn kill(&mut self, victim: u8, event: &str) -> Result<()> {
-        let logs = self.stage.bed.log_ends();
-        self.stage.begin()?;
-        self.stage.simulator.request(&Command::Mark)?;
+        let logs = self.fixture.bed.log_ends();
+        self.fixture.begin()?;
+        self.fixture.simulator.request(&Command::Mark)?;
         let before = self.observe(OBSERVATION_TIME)?;
         self.record(
             format!("{event}: longest data gap before"),
             longest(before.fast_gaps_ms),
             "ms",
         );
-        self.stage.simulator.request(&Command::Mark)?;
-        self.stage.bed.node(victim)?.kill()?;
+        self.fixture.simulator.request(&Command::Mark)?;
+        self.fixture.bed.node(victim)?.kill()?;
         let after = self.observe(OBSERVATION_TIME)?;
         self.record(
             format!("{event}: longest data gap"),

@@ -31,11 +31,11 @@ pub fn redial(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<
         2 * sessions,
         has_blocks,
     )?;
-    run.stage.begin()?;
+    run.fixture.begin()?;
     run.stop_pings()?;
     run.dial_all("first dial", false)?;
     for number in 1..=REDIALS {
-        run.crowd.request(&Command::Close)?;
+        run.bulk.request(&Command::Close)?;
         run.dial_all(&format!("redial {number}"), true)?;
     }
     run.finish()
@@ -44,17 +44,17 @@ pub fn redial(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<
 impl ScaleFixture {
     /// Dials all sessions. With `kills`, kills the leader when a fifth of them are up.
     fn dial_all(&mut self, name: &str, kills: bool) -> Result<()> {
-        let (all, before, begun) = (
+        let (all, before, start) = (
             u64::from(self.result.sessions),
-            self.crowd.report()?,
+            self.bulk.report()?,
             Instant::now(),
         );
-        let (logs, mut waits) = (self.stage.bed.log_ends(), ResponseTimes::default());
+        let (logs, mut waits) = (self.fixture.bed.log_ends(), ResponseTimes::default());
         self.dial_until(all / 5, &mut waits)?;
-        let victim = kills.then(|| self.stage.leader()).transpose()?;
+        let victim = kills.then(|| self.fixture.leader()).transpose()?;
         if let Some(victim) = victim {
-            self.stage.simulator.request(&Command::Mark)?;
-            self.stage.bed.node(victim)?.kill()?;
+            self.fixture.simulator.request(&Command::Mark)?;
+            self.fixture.bed.node(victim)?.kill()?;
             let gaps = self.observe(PERIOD)?.control_gaps_ms;
             self.record(
                 format!("{name}: longest wait of a HELLO at the kill"),
@@ -65,7 +65,7 @@ impl ScaleFixture {
         let report = self.dial_until(all, &mut waits)?;
         self.record(
             format!("{name}: until all sessions are up"),
-            begun.elapsed().as_secs_f64(),
+            start.elapsed().as_secs_f64(),
             "s",
         );
         self.record(
@@ -91,29 +91,34 @@ impl ScaleFixture {
 
     /// Dials until `open` sessions are up. Like a CPE, a subscriber redials after a failed call.
     fn dial_until(&mut self, open: u64, waits: &mut ResponseTimes) -> Result<SimulatorReport> {
-        let begun = Instant::now();
+        let start = Instant::now();
         loop {
-            self.crowd.dial(self.result.sessions, None)?;
+            self.bulk.dial(self.result.sessions, None)?;
             self.watch_period(waits)?;
-            let report = self.crowd.report()?;
+            let report = self.bulk.report()?;
             if report.sessions_open >= open {
                 return Ok(report);
             }
-            if begun.elapsed() > STEP_TIMEOUT {
+            if start.elapsed() > STEP_TIMEOUT {
                 return Err(format!("not all calls came up: {report:?}").into());
             }
         }
     }
 
     fn watch_period(&mut self, waits: &mut ResponseTimes) -> Result<()> {
-        self.stage.simulator.request(&Command::Mark)?;
-        let running = self.stage.bed.nodes.values().filter(|node| node.pid().is_some());
+        self.fixture.simulator.request(&Command::Mark)?;
+        let running = self
+            .fixture
+            .bed
+            .nodes
+            .values()
+            .filter(|node| node.pid().is_some());
         if waits.hellos.len().is_multiple_of(PERIODS_PER_STATUS)
             && let Some(node) = running.cycle().nth(waits.status.len())
         {
-            let begun = Instant::now();
+            let start = Instant::now();
             node.run_cli(&["status"])?;
-            waits.status.push(begun.elapsed().as_secs_f64() * 1e3);
+            waits.status.push(start.elapsed().as_secs_f64() * 1e3);
         }
         let wait = longest(self.observe(PERIOD)?.control_gaps_ms.into_iter().flatten());
         if wait > SLOW_HELLO_MS {

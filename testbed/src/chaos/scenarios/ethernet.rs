@@ -58,19 +58,19 @@ const FAULTS: [(&str, ScenarioStepFn, ScenarioStepFn); 5] = [
     ),
 ];
 
-pub fn fail_owner(stage: &mut ChaosFixture) -> Result<()> {
-    with_traffic(stage, inject_faults)
+pub fn fail_owner(fixture: &mut ChaosFixture) -> Result<()> {
+    with_traffic(fixture, inject_faults)
 }
 
 /// Runs another scenario while the pseudowires carry traffic. `play` receives a function that checks that
 /// they still forward, in their original sessions.
 pub(super) fn with_pseudowires(
-    stage: &mut ChaosFixture,
+    fixture: &mut ChaosFixture,
     play: impl FnOnce(&mut ChaosFixture, &dyn Fn(&ChaosLab) -> Result<()>) -> Result<()>,
 ) -> Result<()> {
-    with_traffic(stage, |stage, _, traffic| {
-        let before = sessions(&stage.bed)?;
-        play(stage, &|bed| {
+    with_traffic(fixture, |fixture, _, traffic| {
+        let before = sessions(&fixture.bed)?;
+        play(fixture, &|bed| {
             traffic.wait_for_all()?;
             expect_sessions(bed, &before)
         })
@@ -78,22 +78,22 @@ pub(super) fn with_pseudowires(
 }
 
 fn with_traffic(
-    stage: &mut ChaosFixture,
+    fixture: &mut ChaosFixture,
     play: impl FnOnce(&mut ChaosFixture, &Namespace, &TrafficThread) -> Result<()>,
 ) -> Result<()> {
-    let switch = build_switch(&stage.bed)?;
-    let _far = start_remote_peer(&stage.bed, &switch)?;
+    let switch = build_switch(&fixture.bed)?;
+    let _far = start_remote_peer(&fixture.bed, &switch)?;
     let sections = format!(
         "\n[[pseudowire]]\nname = 'static'\ntrunk = 'trunk'\nvlan = 100\nsignalling = 'static'\npeer = '{PEER}'\npeer_port = 1702\n\
          send_session_id = 1\nreceive_session_id = 1\nsequencing = true\nbroadcast_rate = 100000\n\n\
          [[pseudowire]]\nname = 'dialled'\ntrunk = 'trunk'\nvlan = 101\nsignalling = 'dial'\npeer = '{PEER}'\nlac = 'others'\nbroadcast_rate = 100000\n"
     );
-    stage
+    fixture
         .bed
         .nodes
         .values()
         .try_for_each(|node| node.reconfigure(|text| text + &sections))?;
-    let peer = stage.bed.lac.enter(|| UdpSocket::bind((PEER, 1702)))??;
+    let peer = fixture.bed.lac.enter(|| UdpSocket::bind((PEER, 1702)))??;
     peer.connect((ANYCAST, 1701))?;
     peer.set_nonblocking(true)?;
     let traffic = TrafficThread::start([
@@ -106,19 +106,19 @@ fn with_traffic(
             PseudowireEndpoint::Port(Port::open(&switch, "far", Some(5))?),
         ],
     ]);
-    let played = play(stage, &switch, &traffic);
+    let result = play(fixture, &switch, &traffic);
     traffic
         .stop()
         .into_iter()
-        .for_each(|fault| stage.violation(fault));
-    played?;
-    stage
+        .for_each(|fault| fixture.violation(fault));
+    result?;
+    fixture
         .bed
         .nodes
         .values()
         .try_for_each(|node| node.reconfigure(|text| text.replace(&sections, "")))?;
     Ok(retry(|| {
-        let sessions = stage.bed.nodes[&1].sessions().map_err(Error::unmet)?;
+        let sessions = fixture.bed.nodes[&1].sessions().map_err(Error::unmet)?;
         expect_that(
             !sessions
                 .iter()
@@ -128,27 +128,27 @@ fn with_traffic(
     })?)
 }
 
-fn inject_faults(stage: &mut ChaosFixture, switch: &Namespace, traffic: &TrafficThread) -> Result<()> {
+fn inject_faults(fixture: &mut ChaosFixture, switch: &Namespace, traffic: &TrafficThread) -> Result<()> {
     traffic.silence_far_hosts()?;
-    let before = sessions(&stage.bed)?;
-    for (turn, (name, inflict, repair)) in FAULTS.into_iter().enumerate() {
-        let owner = wait_for_pseudowires(&stage.bed)?[turn % 2].owner.get() as u8;
-        stage.measure_event(|bed| {
+    let before = sessions(&fixture.bed)?;
+    for (round, (name, inflict, repair)) in FAULTS.into_iter().enumerate() {
+        let owner = wait_for_pseudowires(&fixture.bed)?[round % 2].owner.get() as u8;
+        fixture.measure_event(|bed| {
             traffic.take_longest_gap();
             inflict(bed, switch, owner)
         })?;
         // The switch remembers a MAC address's port for five minutes, so frames reach the silent host only if
         // the new owner announces that address.
         traffic.wait_for_all()?;
-        stage.note(format!(
+        fixture.note(format!(
             "{name}: {} ms to a silent host",
             traffic.take_longest_gap().as_millis()
         ));
-        repair(&mut stage.bed, switch, owner)?;
-        stage.restore()?;
+        repair(&mut fixture.bed, switch, owner)?;
+        fixture.restore()?;
         traffic.wait_for_all()?;
     }
-    expect_sessions(&stage.bed, &before)
+    expect_sessions(&fixture.bed, &before)
 }
 
 /// The tunnel and session ID of each pseudowire.

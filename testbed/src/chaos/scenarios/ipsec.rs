@@ -14,38 +14,38 @@ use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::{ANYCAST, CORE, ChaosLab, FIRST_LAC};
 use holdfast_lab::error::expect_that;
 
-pub fn kill_announcer_and_fail_owner_link(stage: &mut ChaosFixture) -> Result<()> {
+pub fn kill_announcer_and_fail_owner_link(fixture: &mut ChaosFixture) -> Result<()> {
     let filter = format!("udp and (src {ANYCAST} and dst net 10.10.1.0/28 or port 9)");
     let capture = Capture::start(
-        &stage.bed.router(2).namespace,
+        &fixture.bed.router(2).namespace,
         "any",
         &filter,
-        stage.bed.directory(),
+        fixture.bed.directory(),
     )?;
-    let holder = wait_for_announcer(&stage.bed, None)?;
-    let mut took = Duration::ZERO;
-    stage.measure_event(|bed| {
+    let holder = wait_for_announcer(&fixture.bed, None)?;
+    let mut elapsed = Duration::ZERO;
+    fixture.measure_event(|bed| {
         let killed = Instant::now();
         bed.node(holder)?.kill()?;
         wait_for_announcer(bed, Some(holder))?;
-        took = killed.elapsed();
+        elapsed = killed.elapsed();
         Ok(())
     })?;
-    stage.note(format!(
+    fixture.note(format!(
         "the IPsec address left node {holder} within {} ms",
-        took.as_millis()
+        elapsed.as_millis()
     ));
-    stage.restore()?;
+    fixture.restore()?;
 
     // The owner's default route still leads to the LACs, through the core.
-    let owner = stage.owner()?;
-    stage.measure_event(|bed| bed.set_router_link(1, owner, false))?;
-    stage.bed.set_router_link(1, owner, true)?;
-    stage.restore()?;
-    wait_for_announcer(&stage.bed, None)?;
+    let owner = fixture.owner()?;
+    fixture.measure_event(|bed| bed.set_router_link(1, owner, false))?;
+    fixture.bed.set_router_link(1, owner, true)?;
+    fixture.restore()?;
+    wait_for_announcer(&fixture.bed, None)?;
 
     let last = || std::net::UdpSocket::bind((CORE, 0))?.send_to(b"end", (FIRST_LAC, 9));
-    stage.bed.core.enter(last)??;
+    fixture.bed.core.enter(last)??;
     let ports = retry(|| {
         let ports = capture.fields(&["udp.dstport"])?;
         expect_that(ports.lines().any(|port| port == "9"), || {

@@ -38,22 +38,22 @@ struct ClientAddresses {
     lan: Ipv6Addr,
 }
 
-pub fn renew_and_rebind(stage: &mut ChaosFixture) -> Result<()> {
-    let client = stage.redial_as(USER, &["+ipv6"])?;
+pub fn renew_and_rebind(fixture: &mut ChaosFixture) -> Result<()> {
+    let client = fixture.redial_as(USER, &["+ipv6"])?;
     let link = global_address(client.guest(), client.interface())?;
     start_dhcp6c(client.guest())?;
     let lan = global_address(client.guest(), "eth0")?;
     let line = ClientAddresses { link, lan };
-    let prefix = delegated(stage, line)?;
+    let prefix = delegated(fixture, line)?;
     expect(prefix.contains(&lan), || {
         format!("the client's {lan} is not in {prefix}")
     })?;
-    expect_addresses(stage, line, prefix, "at first")?;
+    expect_addresses(fixture, line, prefix, "at first")?;
 
-    let first = owner(stage, line)?;
-    stage.measure_event(|bed| bed.node(first)?.kill())?;
-    expect_addresses(stage, line, prefix, "after the first kill")?;
-    let guest = stage.real_client()?.guest();
+    let first = owner(fixture, line)?;
+    fixture.measure_event(|bed| bed.node(first)?.kill())?;
+    expect_addresses(fixture, line, prefix, "after the first kill")?;
+    let guest = fixture.real_client()?.guest();
     let replies = count(guest, REPLY);
     advance_clock(guest, PAST_T1)?;
     wait_for(guest, RENEW, 1)?;
@@ -61,42 +61,47 @@ pub fn renew_and_rebind(stage: &mut ChaosFixture) -> Result<()> {
     expect(count(guest, REBIND) == 0, || {
         format!("the Renew was not answered\n{}", guest.read("dhcp6c.log"))
     })?;
-    expect_addresses(stage, line, prefix, "after the Renew")?;
-    let second = owner(stage, line)?;
+    expect_addresses(fixture, line, prefix, "after the Renew")?;
+    let second = owner(fixture, line)?;
     expect(second != first, || {
         format!("node {first} is dead and owns the session")
     })?;
-    stage.restore()?;
+    fixture.restore()?;
 
     // Drop the next Renew, so that the client must rebind.
-    let guest = stage.real_client()?.guest();
+    let guest = fixture.real_client()?.guest();
     let (renews, replies) = (count(guest, RENEW), count(guest, REPLY));
-    RealClient::set_upstream_enabled(&stage.bed.lac, false)?;
+    RealClient::set_upstream_enabled(&fixture.bed.lac, false)?;
     advance_clock(guest, PAST_T1)?;
     wait_for(guest, RENEW, renews + 1)?;
     advance_clock(guest, FROM_T1_PAST_T2)?;
     wait_for(guest, REBIND, 1)?;
-    RealClient::set_upstream_enabled(&stage.bed.lac, true)?;
-    let second = owner(stage, line)?;
-    stage.measure_event(|bed| bed.node(second)?.kill())?;
-    let guest = stage.real_client()?.guest();
+    RealClient::set_upstream_enabled(&fixture.bed.lac, true)?;
+    let second = owner(fixture, line)?;
+    fixture.measure_event(|bed| bed.node(second)?.kill())?;
+    let guest = fixture.real_client()?.guest();
     advance_clock(guest, PAST_RETRANSMISSION)?;
     wait_for(guest, REPLY, replies + 1)?;
-    expect_addresses(stage, line, prefix, "after the Rebind")?;
-    stage.note(format!(
+    expect_addresses(fixture, line, prefix, "after the Rebind")?;
+    fixture.note(format!(
         "{prefix} of nodes {first}, {second}, {}",
-        owner(stage, line)?
+        owner(fixture, line)?
     ));
-    stage.restore()?;
-    stage.real_client()?.expect_undisturbed()?;
-    stage.stop_real_client();
+    fixture.restore()?;
+    fixture.real_client()?.expect_undisturbed()?;
+    fixture.stop_real_client();
     Ok(())
 }
 
 /// Checks that the client's addresses are unchanged, that all nodes have its prefix, and that both addresses
 /// can ping the core.
-fn expect_addresses(stage: &ChaosFixture, line: ClientAddresses, prefix: Ipv6Net, when: &str) -> Result<()> {
-    let client = stage.real_client()?;
+fn expect_addresses(
+    fixture: &ChaosFixture,
+    line: ClientAddresses,
+    prefix: Ipv6Net,
+    when: &str,
+) -> Result<()> {
+    let client = fixture.real_client()?;
     let found = ClientAddresses {
         link: global_address(client.guest(), client.interface())?,
         lan: global_address(client.guest(), "eth0")?,
@@ -104,7 +109,7 @@ fn expect_addresses(stage: &ChaosFixture, line: ClientAddresses, prefix: Ipv6Net
     expect((found.link, found.lan) == (line.link, line.lan), || {
         format!("{when}: the client had {line:?} and has {found:?}")
     })?;
-    let known = delegated(stage, line)?;
+    let known = delegated(fixture, line)?;
     expect(known == prefix, || format!("{when}: {prefix} has become {known}"))?;
     for address in [line.link, line.lan] {
         let ping = client
@@ -116,9 +121,9 @@ fn expect_addresses(stage: &ChaosFixture, line: ClientAddresses, prefix: Ipv6Net
 }
 
 /// Returns the delegated prefix, on which all running nodes must agree.
-fn delegated(stage: &ChaosFixture, line: ClientAddresses) -> Result<Ipv6Net> {
+fn delegated(fixture: &ChaosFixture, line: ClientAddresses) -> Result<Ipv6Net> {
     let mut all = Vec::new();
-    for node in stage.bed.nodes.values().filter(|node| node.pid().is_some()) {
+    for node in fixture.bed.nodes.values().filter(|node| node.pid().is_some()) {
         let mut sessions = node.sessions()?;
         sessions.retain(|session| is_client_session(session, line));
         let prefixes: Vec<_> = sessions
@@ -145,8 +150,8 @@ fn is_client_session(session: &SessionInfo, line: ClientAddresses) -> bool {
 }
 
 /// The node that owns the client's session.
-fn owner(stage: &ChaosFixture, line: ClientAddresses) -> Result<u8> {
-    for node in stage.bed.nodes.values().filter(|node| node.pid().is_some()) {
+fn owner(fixture: &ChaosFixture, line: ClientAddresses) -> Result<u8> {
+    for node in fixture.bed.nodes.values().filter(|node| node.pid().is_some()) {
         let sessions = node.sessions()?;
         let is_clients = |tunnel| {
             sessions

@@ -7,12 +7,12 @@ use holdfast_lab::error::expect_that;
 
 use super::kill;
 
-pub fn kill_owner(stage: &mut ChaosFixture) -> Result<()> {
-    let sessions = stage.bed.node(1)?.sessions()?;
+pub fn kill_owner(fixture: &mut ChaosFixture) -> Result<()> {
+    let sessions = fixture.bed.node(1)?.sessions()?;
     let pseudowires = sessions.iter().filter_map(|session| session.pseudowire.as_ref());
     let cookies: std::collections::BTreeSet<_> = pseudowires.map(|wire| wire.cookie_bytes_up).collect();
     expect_that(cookies == [0, 8].into(), || {
         format!("LACs with a cookie or sites without one do not use L2TPv3: {cookies:?}")
     })?;
-    kill::owner(stage)
+    kill::owner(fixture)
 }

@@ -24,13 +24,13 @@ enum LinkFailure {
     /// The link to this router is down.
     Link(u8),
     /// This traffic from the router to the node is dropped.
-    Deaf(u8, BlockedTraffic),
+    DropInbound(u8, BlockedTraffic),
     /// This traffic from the node to the router is dropped.
-    Mute(u8, BlockedTraffic),
+    DropOutbound(u8, BlockedTraffic),
     /// All packets from the other nodes are dropped.
-    DeafToMembers,
+    DropFromMembers,
     /// All packets to the other nodes are dropped.
-    MuteToMembers,
+    DropToMembers,
     /// UDP to and from the other nodes is dropped.
     WithoutUdp,
 }
@@ -38,16 +38,16 @@ enum LinkFailure {
 const ALL: &[LinkFailure] = &[
     LinkFailure::Link(1),
     LinkFailure::Link(2),
-    LinkFailure::Deaf(1, BlockedTraffic::Everything),
-    LinkFailure::Deaf(2, BlockedTraffic::Everything),
-    LinkFailure::Mute(1, BlockedTraffic::Everything),
-    LinkFailure::Mute(2, BlockedTraffic::Everything),
-    LinkFailure::Deaf(1, BlockedTraffic::Bfd),
-    LinkFailure::Mute(2, BlockedTraffic::Bfd),
-    LinkFailure::Mute(1, BlockedTraffic::Bgp),
-    LinkFailure::Deaf(2, BlockedTraffic::Bgp),
-    LinkFailure::DeafToMembers,
-    LinkFailure::MuteToMembers,
+    LinkFailure::DropInbound(1, BlockedTraffic::Everything),
+    LinkFailure::DropInbound(2, BlockedTraffic::Everything),
+    LinkFailure::DropOutbound(1, BlockedTraffic::Everything),
+    LinkFailure::DropOutbound(2, BlockedTraffic::Everything),
+    LinkFailure::DropInbound(1, BlockedTraffic::Bfd),
+    LinkFailure::DropOutbound(2, BlockedTraffic::Bfd),
+    LinkFailure::DropOutbound(1, BlockedTraffic::Bgp),
+    LinkFailure::DropInbound(2, BlockedTraffic::Bgp),
+    LinkFailure::DropFromMembers,
+    LinkFailure::DropToMembers,
     LinkFailure::WithoutUdp,
 ];
 
@@ -66,23 +66,23 @@ struct LinkFailureRound {
     killed: Option<KilledProcess>,
 }
 
-pub fn random_failures(stage: &mut ChaosFixture) -> Result<()> {
-    let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
-    for _ in 0..stage.rounds {
-        let round = LinkFailureRound::choose(&mut stage.rng, &nodes);
-        run_round(stage, round)?;
+pub fn random_failures(fixture: &mut ChaosFixture) -> Result<()> {
+    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
+    for _ in 0..fixture.rounds {
+        let round = LinkFailureRound::choose(&mut fixture.rng, &nodes);
+        run_round(fixture, round)?;
     }
     Ok(())
 }
 
-fn run_round(stage: &mut ChaosFixture, round: LinkFailureRound) -> Result<()> {
+fn run_round(fixture: &mut ChaosFixture, round: LinkFailureRound) -> Result<()> {
     let LinkFailureRound {
         node,
         failure,
         killed,
     } = round;
-    let wait = MAX_KILL_DELAY.mul_f64(stage.rng.random());
-    stage.outage(&round.to_string(), FAILURE_DURATION, |bed| {
+    let wait = MAX_KILL_DELAY.mul_f64(fixture.rng.random());
+    fixture.outage(&round.to_string(), FAILURE_DURATION, |bed| {
         failure.begin(bed, node)?;
         std::thread::sleep(wait);
         match killed {
@@ -94,7 +94,7 @@ fn run_round(stage: &mut ChaosFixture, round: LinkFailureRound) -> Result<()> {
             }
         }
     })?;
-    stage.measure_event(|bed| {
+    fixture.measure_event(|bed| {
         bed.heal()?;
         match killed {
             None => Ok(()),
@@ -103,14 +103,14 @@ fn run_round(stage: &mut ChaosFixture, round: LinkFailureRound) -> Result<()> {
         }
     })?;
     // The node must own tunnel groups again, or its next failure would test nothing.
-    undrain_when_reachable(stage, node)
+    undrain_when_reachable(fixture, node)
 }
 
 impl LinkFailureRound {
     fn choose(rng: &mut StdRng, nodes: &[u8]) -> Self {
         let one_of = |rng: &mut StdRng, nodes: &[u8]| *nodes.choose(rng).expect("a cluster has nodes");
         let node = one_of(rng, nodes);
-        let failure = *ALL.choose(rng).expect("there are some");
+        let failure = *ALL.choose(rng).expect("the list is not empty");
         // Involve a second node only if a majority remains without both.
         let may_lose_two = nodes.len() - 2 > nodes.len() / 2;
         let second = if may_lose_two { one_of(rng, nodes) } else { node };
@@ -131,14 +131,14 @@ impl LinkFailure {
     fn begin(self, bed: &mut ChaosLab, node: u8) -> Result<()> {
         match self {
             Self::Link(router) => bed.set_router_link(router, node, false)?,
-            Self::Deaf(router, dropped) => {
+            Self::DropInbound(router, dropped) => {
                 firewall::block(&bed.node(node)?.namespace, &format!("r{router}"), dropped)?;
             }
-            Self::Mute(router, dropped) => {
+            Self::DropOutbound(router, dropped) => {
                 firewall::block(&bed.router(router).namespace, &format!("n{node}"), dropped)?;
             }
-            Self::DeafToMembers => bed.mesh.drop_to(node),
-            Self::MuteToMembers => bed.mesh.drop_from(node),
+            Self::DropFromMembers => bed.mesh.drop_to(node),
+            Self::DropToMembers => bed.mesh.drop_from(node),
             Self::WithoutUdp => bed.mesh.block_udp(node),
         }
         Ok(())
@@ -150,14 +150,14 @@ impl fmt::Display for LinkFailureRound {
         let node = self.node;
         match self.failure {
             LinkFailure::Link(router) => write!(f, "node {node} loses its link to router {router}"),
-            LinkFailure::Deaf(router, dropped) => {
+            LinkFailure::DropInbound(router, dropped) => {
                 write!(f, "node {node} receives {dropped} from router {router}")
             }
-            LinkFailure::Mute(router, dropped) => {
+            LinkFailure::DropOutbound(router, dropped) => {
                 write!(f, "router {router} receives {dropped} from node {node}")
             }
-            LinkFailure::DeafToMembers => write!(f, "node {node} receives nothing from the other nodes"),
-            LinkFailure::MuteToMembers => write!(f, "the other nodes receive nothing from node {node}"),
+            LinkFailure::DropFromMembers => write!(f, "node {node} receives nothing from the other nodes"),
+            LinkFailure::DropToMembers => write!(f, "the other nodes receive nothing from node {node}"),
             LinkFailure::WithoutUdp => write!(f, "no UDP between node {node} and the others"),
         }?;
         match self.killed {

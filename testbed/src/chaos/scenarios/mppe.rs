@@ -8,40 +8,40 @@ use holdfast_lab::error::expect_that;
 
 use super::kill;
 
-pub fn hand_over_and_kill(stage: &mut ChaosFixture) -> Result<()> {
-    let sessions = stage.bed.node(1)?.sessions()?;
+pub fn hand_over_and_kill(fixture: &mut ChaosFixture) -> Result<()> {
+    let sessions = fixture.bed.node(1)?.sessions()?;
     expect_that(sessions.iter().all(|session| session.mppe), || {
         format!("not all have MPPE: {sessions:?}")
     })?;
-    hand_over_idle_client(stage)?;
-    let [before, by_tls_before] = inter_node_packets(&stage.bed)?;
-    let entry = stage.least_loaded_follower()?;
-    stage.measure_event(|bed| bed.route_lacs_to("add", entry))?;
-    let [after, by_tls] = inter_node_packets(&stage.bed)?;
-    stage.bed.route_lacs_to("del", entry)?;
+    hand_over_idle_client(fixture)?;
+    let [before, by_tls_before] = inter_node_packets(&fixture.bed)?;
+    let entry = fixture.least_loaded_follower()?;
+    fixture.measure_event(|bed| bed.route_lacs_to("add", entry))?;
+    let [after, by_tls] = inter_node_packets(&fixture.bed)?;
+    fixture.bed.route_lacs_to("del", entry)?;
     expect_that(after - before > by_tls - by_tls_before, || {
         "the members sent each other no packet by UDP".to_owned()
     })?;
-    kill::owner(stage)
+    kill::owner(fixture)
 }
 
 /// Moves the idle session of the real client (pppd in a VM) to another node five times, by draining its
 /// owner.
-fn hand_over_idle_client(stage: &mut ChaosFixture) -> Result<()> {
-    let Ok(address) = stage.real_client().map(|client| client.address().to_string()) else {
-        stage.note("no real client, so no idle session".to_owned());
+fn hand_over_idle_client(fixture: &mut ChaosFixture) -> Result<()> {
+    let Ok(address) = fixture.real_client().map(|client| client.address().to_string()) else {
+        fixture.note("no real client, so no idle session".to_owned());
         return Ok(());
     };
     for _ in 0..5 {
-        let sessions = stage.bed.node(1)?.sessions()?;
+        let sessions = fixture.bed.node(1)?.sessions()?;
         let session = sessions
             .iter()
             .find(|session| session.address.as_ref() == Some(&address));
         let owner = session.map_or(0, |session| session.owner.get() as u8);
-        super::restart::move_groups(&mut stage.bed, "drain", owner, |groups| groups == 0)?;
-        super::restart::move_groups(&mut stage.bed, "undrain", owner, |groups| groups > 0)?;
+        super::restart::move_groups(&mut fixture.bed, "drain", owner, |groups| groups == 0)?;
+        super::restart::move_groups(&mut fixture.bed, "undrain", owner, |groups| groups > 0)?;
     }
-    let client = stage.real_client()?;
+    let client = fixture.real_client()?;
     client.expect_undisturbed()?;
     // If a full-size packet arrives at a node that does not own the session, passing it to the owner takes
     // two datagrams.
@@ -55,23 +55,23 @@ fn hand_over_idle_client(stage: &mut ChaosFixture) -> Result<()> {
 
 /// Routes all LAC traffic to one node, then blocks that node's UDP to the other members. Packets must pass
 /// between them over TLS instead.
-pub fn without_udp(stage: &mut ChaosFixture) -> Result<()> {
-    let victim = stage.least_loaded_follower()?;
-    stage.measure_event(|bed| bed.route_lacs_to("add", victim))?;
-    let [passed_before, by_tls_before] = inter_node_packets(&stage.bed)?;
-    stage.measure_event(|bed| {
+pub fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
+    let victim = fixture.least_loaded_follower()?;
+    fixture.measure_event(|bed| bed.route_lacs_to("add", victim))?;
+    let [passed_before, by_tls_before] = inter_node_packets(&fixture.bed)?;
+    fixture.measure_event(|bed| {
         bed.mesh.block_udp(victim);
         Ok(())
     })?;
-    let [passed, by_tls] = inter_node_packets(&stage.bed)?;
+    let [passed, by_tls] = inter_node_packets(&fixture.bed)?;
     let (passed, by_tls) = (passed - passed_before, by_tls - by_tls_before);
-    stage.note(format!("{passed} packets were passed, {by_tls} of them over TLS"));
+    fixture.note(format!("{passed} packets were passed, {by_tls} of them over TLS"));
     expect_that(by_tls > 0, || {
         "the members sent each other no packet by TLS".to_owned()
     })?;
-    stage.bed.mesh.heal();
-    stage.bed.route_lacs_to("del", victim)?;
-    stage.restore()
+    fixture.bed.mesh.heal();
+    fixture.bed.route_lacs_to("del", victim)?;
+    fixture.restore()
 }
 
 fn inter_node_packets(bed: &ChaosLab) -> Result<[u64; 2]> {

@@ -31,83 +31,83 @@ const LOSSY_LINK: Impairment = Impairment {
     delay_ms: 20,
 };
 
-pub fn partition_owner(stage: &mut ChaosFixture) -> Result<()> {
-    let victim = stage.owner()?;
-    partition(stage, victim)
+pub fn partition_owner(fixture: &mut ChaosFixture) -> Result<()> {
+    let victim = fixture.owner()?;
+    partition(fixture, victim)
 }
 
-pub fn partition_leader(stage: &mut ChaosFixture) -> Result<()> {
-    let victim = stage.leader()?;
-    partition(stage, victim)
+pub fn partition_leader(fixture: &mut ChaosFixture) -> Result<()> {
+    let victim = fixture.leader()?;
+    partition(fixture, victim)
 }
 
 /// Partitions a node from the other members. It still reaches the LACs and the core.
-fn partition(stage: &mut ChaosFixture, victim: u8) -> Result<()> {
-    stage.note(format!("node {victim}"));
-    stage.measure_event_for(PARTITION, |bed| {
+fn partition(fixture: &mut ChaosFixture, victim: u8) -> Result<()> {
+    fixture.note(format!("node {victim}"));
+    fixture.measure_event_for(PARTITION, |bed| {
         bed.mesh.drop_from(victim);
         bed.mesh.drop_to(victim);
         Ok(())
     })?;
-    stage.measure_event(|bed| {
+    fixture.measure_event(|bed| {
         bed.mesh.heal();
         Ok(())
     })?;
-    stage.restore()
+    fixture.restore()
 }
 
-pub fn one_way(stage: &mut ChaosFixture) -> Result<()> {
-    for deaf in [true, false] {
-        let victim = stage.owner()?;
-        stage.measure_event_for(PHASE_DURATION, |bed| {
-            if deaf {
+pub fn one_way(fixture: &mut ChaosFixture) -> Result<()> {
+    for inbound in [true, false] {
+        let victim = fixture.owner()?;
+        fixture.measure_event_for(PHASE_DURATION, |bed| {
+            if inbound {
                 bed.mesh.drop_to(victim);
             } else {
                 bed.mesh.drop_from(victim);
             }
             Ok(())
         })?;
-        stage.measure_event(|bed| {
+        fixture.measure_event(|bed| {
             bed.mesh.heal();
             Ok(())
         })?;
-        stage.restore()?;
+        fixture.restore()?;
     }
     Ok(())
 }
 
 /// Blocks UDP between the leader and the other nodes. The leader must keep working over TCP.
-pub fn without_udp(stage: &mut ChaosFixture) -> Result<()> {
-    let victim = stage.leader()?;
-    stage.note(format!("node {victim}"));
-    let before = groups_by_node(&stage.bed)?;
-    stage.measure_event_for(PARTITION, |bed| {
+pub fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
+    let victim = fixture.leader()?;
+    fixture.note(format!("node {victim}"));
+    let before = groups_by_node(&fixture.bed)?;
+    fixture.measure_event_for(PARTITION, |bed| {
         bed.mesh.block_udp(victim);
         Ok(())
     })?;
-    let after = groups_by_node(&stage.bed)?;
+    let after = groups_by_node(&fixture.bed)?;
     if after != before {
-        stage.violation(format!(
+        fixture.violation(format!(
             "TCP passes, and groups moved: {before:?}, then {after:?}"
         ));
     }
-    let warnings = stage.bed.cluster_view()?.warnings;
+    let warnings = fixture.bed.cluster_view()?.warnings;
     if !warnings
         .iter()
         .any(|warning| warning.starts_with("no UDP arrives"))
     {
-        stage.violation(format!("cluster status lacks the expected warning: {warnings:?}"));
+        fixture.violation(format!("cluster status lacks the expected warning: {warnings:?}"));
     }
-    stage.measure_event(|bed| {
+    fixture.measure_event(|bed| {
         bed.mesh.heal();
         Ok(())
     })?;
-    stage.restore()
+    fixture.restore()
 }
 
 /// Each router loses its link to a different node.
-pub fn routers_differ(stage: &mut ChaosFixture) -> Result<()> {
-    let ids: Vec<u8> = stage.bed.nodes.keys().copied().collect();
+pub fn routers_differ(fixture: &mut ChaosFixture) -> Result<()> {
+    let ids: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     let [first, second, ..] = ids[..] else {
         return Err(Error::Unmet("routers-differ needs two nodes".into()));
     };
@@ -117,30 +117,30 @@ pub fn routers_differ(stage: &mut ChaosFixture) -> Result<()> {
             bed.set_router_link(2, second, up)
         }
     };
-    stage.measure_event_for(PHASE_DURATION, set(false))?;
-    stage.measure_event(set(true))?;
-    stage.restore()
+    fixture.measure_event_for(PHASE_DURATION, set(false))?;
+    fixture.measure_event(set(true))?;
+    fixture.restore()
 }
 
 /// A node that cannot reach the LACs must give up its tunnels. Tests the owner of the most tunnel groups,
 /// then the leader, then all nodes at once.
-pub fn no_route_to_lacs(stage: &mut ChaosFixture) -> Result<()> {
-    let victim = stage.owner()?;
-    without_lac_route(stage, victim, NO_ROUTE_DURATION)?;
-    let victim = stage.leader()?;
-    without_lac_route(stage, victim, PHASE_DURATION)?;
-    let before = groups_by_node(&stage.bed)?;
+pub fn no_route_to_lacs(fixture: &mut ChaosFixture) -> Result<()> {
+    let victim = fixture.owner()?;
+    without_lac_route(fixture, victim, NO_ROUTE_DURATION)?;
+    let victim = fixture.leader()?;
+    without_lac_route(fixture, victim, PHASE_DURATION)?;
+    let before = groups_by_node(&fixture.bed)?;
     let all: Vec<u8> = before.keys().copied().collect();
-    stage.measure_event_for(ALL_NO_ROUTE_DURATION, set_lac_routes(&all, false))?;
-    let view = stage.bed.cluster_view()?;
+    fixture.measure_event_for(ALL_NO_ROUTE_DURATION, set_lac_routes(&all, false))?;
+    let view = fixture.bed.cluster_view()?;
     if !view.nodes.iter().all(|member| member.no_way_to_lacs) {
-        stage.violation(format!("all nodes are without a route to the LACs: {view:?}"));
+        fixture.violation(format!("all nodes are without a route to the LACs: {view:?}"));
     }
-    stage.measure_event(set_lac_routes(&all, true))?;
-    stage.restore()?;
-    let after = groups_by_node(&stage.bed)?;
+    fixture.measure_event(set_lac_routes(&all, true))?;
+    fixture.restore()?;
+    let after = groups_by_node(&fixture.bed)?;
     if after != before {
-        stage.violation(format!(
+        fixture.violation(format!(
             "no node had a route to the LACs, and groups moved: {before:?}, then {after:?}"
         ));
     }
@@ -148,27 +148,27 @@ pub fn no_route_to_lacs(stage: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Checks that a node without a route to the LACs loses its groups, and gets them back only after an undrain.
-fn without_lac_route(stage: &mut ChaosFixture, victim: u8, time: Duration) -> Result<()> {
-    stage.note(format!("node {victim}"));
-    stage.measure_event_for(time, set_lac_routes(&[victim], false))?;
-    let without = member(&stage.bed, victim)?;
+fn without_lac_route(fixture: &mut ChaosFixture, victim: u8, time: Duration) -> Result<()> {
+    fixture.note(format!("node {victim}"));
+    fixture.measure_event_for(time, set_lac_routes(&[victim], false))?;
+    let without = member(&fixture.bed, victim)?;
     if !without.no_way_to_lacs || without.groups > 0 {
-        stage.violation(format!("without a route to the LACs: {without:?}"));
+        fixture.violation(format!("without a route to the LACs: {without:?}"));
     }
-    stage.measure_event(set_lac_routes(&[victim], true))?;
+    fixture.measure_event(set_lac_routes(&[victim], true))?;
     let deadline = Instant::now() + REACHABILITY_TIMEOUT;
-    while member(&stage.bed, victim)?.no_way_to_lacs && Instant::now() < deadline {
+    while member(&fixture.bed, victim)?.no_way_to_lacs && Instant::now() < deadline {
         std::thread::sleep(POLL_INTERVAL);
     }
-    let back = member(&stage.bed, victim)?;
+    let back = member(&fixture.bed, victim)?;
     if back.no_way_to_lacs || back.groups > 0 {
-        stage.violation(format!(
+        fixture.violation(format!(
             "with its route restored, and without an operator command: {back:?}"
         ));
     }
-    stage.restore()?;
-    stage.measure_event(|bed| move_groups(bed, "undrain", victim, |groups| groups > 0))?;
-    stage.restore()
+    fixture.restore()?;
+    fixture.measure_event(|bed| move_groups(bed, "undrain", victim, |groups| groups > 0))?;
+    fixture.restore()
 }
 
 /// Returns an action that removes or restores these nodes' routes to the LACs. The core stays reachable and
@@ -199,42 +199,42 @@ pub(super) fn member(bed: &ChaosLab, id: u8) -> Result<MemberStatus> {
 }
 
 /// A node returns, and the routers rehash half of all flows. No group may change its owner.
-pub fn ecmp_return(stage: &mut ChaosFixture) -> Result<()> {
-    let victim = stage.least_loaded_follower()?;
-    stage.bed.node(victim)?.terminate()?;
-    stage.bed.wait_routes()?;
-    let before = stage.bed.cluster_view()?;
-    stage.measure_event(|bed| {
+pub fn ecmp_return(fixture: &mut ChaosFixture) -> Result<()> {
+    let victim = fixture.least_loaded_follower()?;
+    fixture.bed.node(victim)?.terminate()?;
+    fixture.bed.wait_routes()?;
+    let before = fixture.bed.cluster_view()?;
+    fixture.measure_event(|bed| {
         bed.node(victim)?.start()?;
         bed.wait_routes()
     })?;
-    let after = stage.bed.cluster_view()?;
+    let after = fixture.bed.cluster_view()?;
     for member in &after.nodes {
-        let had = before.nodes.iter().find(|other| other.id == member.id);
-        if had.is_some_and(|had| had.groups != member.groups) {
-            stage.violation(format!("ownership moved to or from node {}", member.id));
+        let previous = before.nodes.iter().find(|other| other.id == member.id);
+        if previous.is_some_and(|previous| previous.groups != member.groups) {
+            fixture.violation(format!("ownership moved to or from node {}", member.id));
         }
     }
-    stage.restore()
+    fixture.restore()
 }
 
-pub fn lossy(stage: &mut ChaosFixture) -> Result<()> {
-    stage.measure_event_for(PHASE_DURATION, |bed| {
+pub fn lossy(fixture: &mut ChaosFixture) -> Result<()> {
+    fixture.measure_event_for(PHASE_DURATION, |bed| {
         bed.mesh.impair_all(LOSSY_LINK);
         Ok(())
     })?;
-    let victim = stage.owner()?;
-    stage.measure_event(|bed| bed.node(victim)?.kill())?;
-    stage.restore()
+    let victim = fixture.owner()?;
+    fixture.measure_event(|bed| bed.node(victim)?.kill())?;
+    fixture.restore()
 }
 
-pub fn slow_disk(stage: &mut ChaosFixture) -> Result<()> {
-    for victim in [stage.leader()?, stage.least_loaded_follower()?] {
-        stage.measure_event_for(PHASE_DURATION, |bed| {
+pub fn slow_disk(fixture: &mut ChaosFixture) -> Result<()> {
+    for victim in [fixture.leader()?, fixture.least_loaded_follower()?] {
+        fixture.measure_event_for(PHASE_DURATION, |bed| {
             bed.node(victim)?.inject_fault(ProcessFault::SlowDisk)
         })?;
-        stage.measure_event(|bed| bed.node(victim)?.clear_faults())?;
-        stage.restore()?;
+        fixture.measure_event(|bed| bed.node(victim)?.clear_faults())?;
+        fixture.restore()?;
     }
     Ok(())
 }

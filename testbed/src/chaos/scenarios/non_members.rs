@@ -24,26 +24,26 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts a node of another cluster, with an unused ID and then with a member's ID. Then connects with that
 /// cluster's certificates and with none, and finally sends random data.
-pub fn connect_non_members(stage: &mut ChaosFixture) -> Result<()> {
-    let victim = stage.owner()?;
-    let seed: u64 = stage.rng.random();
+pub fn connect_non_members(fixture: &mut ChaosFixture) -> Result<()> {
+    let victim = fixture.owner()?;
+    let seed: u64 = fixture.rng.random();
     let mut intruders = vec![UnauthorizedTlsClient::without_certificate()?];
     for number in [FOREIGN_NODE_ID, victim] {
-        let mut folder = None;
-        stage.measure_event(|bed| {
-            folder = Some(bed.start_foreign_node(number)?);
+        let mut dir = None;
+        fixture.measure_event(|bed| {
+            dir = Some(bed.start_foreign_node(number)?);
             Ok(())
         })?;
         std::thread::sleep(FOREIGN_NODE_RUNTIME);
-        stage.bed.stop_foreign_node();
-        if let Some(folder) = folder {
-            intruders.push(UnauthorizedTlsClient::with_foreign_certificate(&folder, number)?);
+        fixture.bed.stop_foreign_node();
+        if let Some(dir) = dir {
+            intruders.push(UnauthorizedTlsClient::with_foreign_certificate(&dir, number)?);
         }
     }
-    let members: Vec<SocketAddr> = stage.bed.nodes.keys().map(|id| cluster_address(*id)).collect();
-    let before = refusals(&stage.bed)?;
+    let members: Vec<SocketAddr> = fixture.bed.nodes.keys().map(|id| cluster_address(*id)).collect();
+    let before = refusals(&fixture.bed)?;
     let mut let_in = 0;
-    stage.measure_event(|bed| {
+    fixture.measure_event(|bed| {
         bed.run_as_outsider(|| {
             for intruder in &intruders {
                 for member in &members {
@@ -53,22 +53,22 @@ pub fn connect_non_members(stage: &mut ChaosFixture) -> Result<()> {
             Ok(())
         })
     })?;
-    let intrusions = refusals(&stage.bed)? - before;
-    stage.measure_event(|bed| {
+    let intrusions = refusals(&fixture.bed)? - before;
+    fixture.measure_event(|bed| {
         bed.run_as_outsider(|| members.iter().try_for_each(|member| send_garbage(*member, seed)))
     })?;
-    let noise = refusals(&stage.bed)? - before - intrusions;
+    let noise = refusals(&fixture.bed)? - before - intrusions;
     let tried = intruders.len() * members.len();
     if let_in > 0 {
-        stage.violation(format!("{let_in} of {tried} intruders were answered"));
+        fixture.violation(format!("{let_in} of {tried} intruders were answered"));
     }
     if intrusions < tried as u64 || noise < u64::from(GARBAGE) {
-        stage.violation("not everything was counted".into());
+        fixture.violation("not everything was counted".into());
     }
-    stage.note(format!(
+    fixture.note(format!(
         "{tried} intruders, {intrusions} refusals counted; {noise} for noise"
     ));
-    stage.restore()
+    fixture.restore()
 }
 
 fn cluster_address(node: u8) -> SocketAddr {

@@ -21,137 +21,138 @@ const OUTAGE: Duration = Duration::from_secs(45);
 const BRIEF: Duration = Duration::from_secs(8);
 
 /// Kills the leader and promotes the follower. Once the former leader has rejoined, does the reverse.
-pub fn promote_each(stage: &mut ChaosFixture) -> Result<()> {
-    let (leader, follower) = (stage.leader()?, stage.least_loaded_follower()?);
-    promote_survivor(stage, follower, OUTAGE)?;
-    promote_survivor(stage, leader, BRIEF)
+pub fn promote_each(fixture: &mut ChaosFixture) -> Result<()> {
+    let (leader, follower) = (fixture.leader()?, fixture.least_loaded_follower()?);
+    promote_survivor(fixture, follower, OUTAGE)?;
+    promote_survivor(fixture, leader, BRIEF)
 }
 
 /// The survivor is partitioned first, so it lacks the calls that the majority has answered since.
-pub fn promote_one_of_three(stage: &mut ChaosFixture) -> Result<()> {
-    let survivor = stage.least_loaded_follower()?;
-    inject_and_clear_calls(stage, BRIEF, |bed| partition(bed, survivor))?;
-    promote_survivor(stage, survivor, OUTAGE)?;
-    match stage.bed.sum_counters(|name| name == "tunnels_caught_up_total")? {
-        0 => Err(Error::Unmet(
-            "the survivor lacked no message of any tunnel".into(),
-        )),
+pub fn promote_one_of_three(fixture: &mut ChaosFixture) -> Result<()> {
+    let survivor = fixture.least_loaded_follower()?;
+    inject_and_clear_calls(fixture, BRIEF, |bed| partition(bed, survivor))?;
+    promote_survivor(fixture, survivor, OUTAGE)?;
+    match fixture
+        .bed
+        .sum_counters(|name| name == "tunnels_caught_up_total")?
+    {
+        0 => Err(Error::Unmet("no tunnel had to catch up on the survivor".into())),
         _ => Ok(()),
     }
 }
 
 /// Node 2 is promoted while node 1 still runs behind a partition. When the partition heals, node 1 must exit
 /// as obsolete despite its lower ID.
-pub fn promote_one_in_partition(stage: &mut ChaosFixture) -> Result<()> {
-    inject_and_clear_calls(stage, BRIEF, |bed| partition(bed, 2))?;
-    inject_and_clear_calls(stage, OUTAGE, |bed| promote(bed, 2))?;
-    expect_new_calls(stage)?;
-    stage.measure_event(|bed| heal(bed, 1))?;
-    add_again(stage, 2, 1)?;
-    stage.restore()
+pub fn promote_one_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
+    inject_and_clear_calls(fixture, BRIEF, |bed| partition(bed, 2))?;
+    inject_and_clear_calls(fixture, OUTAGE, |bed| promote(bed, 2))?;
+    expect_new_calls(fixture)?;
+    fixture.measure_event(|bed| heal(bed, 1))?;
+    add_again(fixture, 2, 1)?;
+    fixture.restore()
 }
 
 /// Both nodes are promoted and answer calls. When the partition heals, node 2 must exit as obsolete, although
 /// it was promoted later.
-pub fn promote_both_in_partition(stage: &mut ChaosFixture) -> Result<()> {
-    inject_and_clear_calls(stage, BRIEF, |bed| {
+pub fn promote_both_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
+    inject_and_clear_calls(fixture, BRIEF, |bed| {
         partition(bed, 2)?;
         promote(bed, 1)?;
         promote(bed, 2)?;
         bed.wait_routes()
     })?;
-    inject_and_clear_calls(stage, BRIEF, |bed| heal(bed, 2))?;
+    inject_and_clear_calls(fixture, BRIEF, |bed| heal(bed, 2))?;
     // As a one-member cluster, node 2 could run alone. It must still refuse to serve when it restarts out of
     // node 1's reach.
-    partition(&mut stage.bed, 2)?;
-    start_obsolete(&mut stage.bed, 2)?;
-    let announcing = stage
+    partition(&mut fixture.bed, 2)?;
+    start_obsolete(&mut fixture.bed, 2)?;
+    let announcing = fixture
         .bed
         .router(1)
         .nodes_for(&holdfast_lab::cluster::ANYCAST.to_string())?;
     if announcing != [1] {
-        stage.violation(format!("the LACs' router sends to the nodes {announcing:?}"));
+        fixture.violation(format!("the LACs' router sends to the nodes {announcing:?}"));
     }
-    stage.bed.mesh.heal();
-    expect_new_calls(stage)?;
-    add_again(stage, 1, 2)?;
-    stage.restore()
+    fixture.bed.mesh.heal();
+    expect_new_calls(fixture)?;
+    add_again(fixture, 1, 2)?;
+    fixture.restore()
 }
 
 /// Upgrades from the previous release as the package does. The promoted node must still be able to roll back.
-pub fn upgrade(stage: &mut ChaosFixture) -> Result<()> {
-    let [old, new] = stage.bed.programs()?;
-    let version = upgrade::wait_table_version(&stage.bed, |version| version > 1)?;
-    stage
+pub fn upgrade(fixture: &mut ChaosFixture) -> Result<()> {
+    let [old, new] = fixture.bed.programs()?;
+    let version = upgrade::wait_table_version(&fixture.bed, |version| version > 1)?;
+    fixture
         .bed
         .nodes
         .values_mut()
         .for_each(|node| node.set_program(&new));
-    restart::together(stage)?;
-    promote_survivor(stage, 1, Duration::ZERO)?;
+    restart::together(fixture)?;
+    promote_survivor(fixture, 1, Duration::ZERO)?;
     for (id, program) in [(1, &old), (2, &old), (2, &new), (1, &new)] {
-        upgrade::replace_binary(stage, id, program, version)?;
+        upgrade::replace_binary(fixture, id, program, version)?;
     }
-    upgrade::finalize(stage)?;
-    upgrade::wait_table_version(&stage.bed, |found| found > version).map(drop)
+    upgrade::finalize(fixture)?;
+    upgrade::wait_table_version(&fixture.bed, |found| found > version).map(drop)
 }
 
 /// Restarts both nodes in turn, then follows the manual's procedure for a reboot: remove the node, stop it,
 /// start it and add it again.
-pub fn maintenance(stage: &mut ChaosFixture) -> Result<()> {
-    inject_and_clear_calls(stage, BRIEF, |bed| restart::restart_all_in_turn(bed).map(drop))?;
-    stage.restore()?;
-    stage.measure_event_under_load(CALL_RATE, |bed| {
+pub fn maintenance(fixture: &mut ChaosFixture) -> Result<()> {
+    inject_and_clear_calls(fixture, BRIEF, |bed| restart::restart_all_in_turn(bed).map(drop))?;
+    fixture.restore()?;
+    fixture.measure_event_under_load(CALL_RATE, |bed| {
         retry(|| command(bed, 1, &["remove", "2"]))?;
         bed.node(2)?.terminate()
     })?;
-    expect_new_calls(stage)?;
-    stage.measure_event_under_load(CALL_RATE, |bed| start_and_add(bed, 1, 2))?;
-    stage.restore()
+    expect_new_calls(fixture)?;
+    fixture.measure_event_under_load(CALL_RATE, |bed| start_and_add(bed, 1, 2))?;
+    fixture.restore()
 }
 
 /// All other hosts lose power. After the promotion they return with their old data.
-fn promote_survivor(stage: &mut ChaosFixture, survivor: u8, outage: Duration) -> Result<()> {
-    let lost: Vec<u8> = stage
+fn promote_survivor(fixture: &mut ChaosFixture, survivor: u8, outage: Duration) -> Result<()> {
+    let lost: Vec<u8> = fixture
         .bed
         .nodes
         .keys()
         .copied()
         .filter(|id| *id != survivor)
         .collect();
-    inject_and_clear_calls(stage, outage, |bed| {
+    inject_and_clear_calls(fixture, outage, |bed| {
         lost.iter().try_for_each(|id| power_off(bed, *id))
     })?;
-    let mut took = Duration::ZERO;
-    stage.measure_event(|bed| {
-        let begun = Instant::now();
+    let mut elapsed = Duration::ZERO;
+    fixture.measure_event(|bed| {
+        let start = Instant::now();
         promote(bed, survivor)?;
-        took = begun.elapsed();
+        elapsed = start.elapsed();
         Ok(())
     })?;
-    stage.note(format!(
+    fixture.note(format!(
         "node {survivor} was promoted after {} s; the command took {:.1} s",
         outage.as_secs(),
-        took.as_secs_f64()
+        elapsed.as_secs_f64()
     ));
-    expect_new_calls(stage)?;
-    stage.bed.heal()?;
+    expect_new_calls(fixture)?;
+    fixture.bed.heal()?;
     for id in lost {
-        stage.measure_event(|bed| start_obsolete(bed, id))?;
-        add_again(stage, survivor, id)?;
+        fixture.measure_event(|bed| start_obsolete(bed, id))?;
+        add_again(fixture, survivor, id)?;
     }
-    stage.restore()
+    fixture.restore()
 }
 
 /// Injects a fault during which a node in ride-through may discard calls. The simulated LACs have no call
 /// timeout, so those calls are cleared afterwards.
 fn inject_and_clear_calls(
-    stage: &mut ChaosFixture,
+    fixture: &mut ChaosFixture,
     time: Duration,
     action: impl FnOnce(&mut ChaosLab) -> Result<()>,
 ) -> Result<()> {
-    stage.measure_event_for(time, action)?;
-    stage.hang_up_spare_calls()
+    fixture.measure_event_for(time, action)?;
+    fixture.hang_up_spare_calls()
 }
 
 fn partition(bed: &mut ChaosLab, id: u8) -> Result<()> {
@@ -189,21 +190,21 @@ fn expect_obsolete(bed: &mut ChaosLab, id: u8, printed: usize) -> Result<()> {
 }
 
 /// One call per tunnel must come up.
-fn expect_new_calls(stage: &mut ChaosFixture) -> Result<()> {
-    let before = stage.simulator.report()?.sessions_failed;
-    stage.measure_event(|_| Ok(()))?;
-    match stage.simulator.report()?.sessions_failed - before {
+fn expect_new_calls(fixture: &mut ChaosFixture) -> Result<()> {
+    let before = fixture.simulator.report()?.sessions_failed;
+    fixture.measure_event(|_| Ok(()))?;
+    match fixture.simulator.report()?.sessions_failed - before {
         0 => {}
-        failed => stage.violation(format!("{failed} new calls failed on the remaining node")),
+        failed => fixture.violation(format!("{failed} new calls failed on the remaining node")),
     }
     Ok(())
 }
 
-fn add_again(stage: &mut ChaosFixture, survivor: u8, id: u8) -> Result<()> {
-    let file = config(&stage.bed, id);
+fn add_again(fixture: &mut ChaosFixture, survivor: u8, id: u8) -> Result<()> {
+    let file = config(&fixture.bed, id);
     let text = fs::read_to_string(&file)?;
     fs::write(&file, text.replace("\n[cluster]\n", "\n[cluster]\njoin = true\n"))?;
-    stage.measure_event_under_load(CALL_RATE, |bed| start_and_add(bed, survivor, id))?;
+    fixture.measure_event_under_load(CALL_RATE, |bed| start_and_add(bed, survivor, id))?;
     Ok(fs::write(file, text)?)
 }
 

@@ -31,8 +31,8 @@ const ACCOUNTING_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns the subscribers that are online according to the simulator.
-fn online_users(stage: &mut ChaosFixture) -> Result<OnlineUsers> {
-    let sessions = stage.simulator.sessions()?;
+fn online_users(fixture: &mut ChaosFixture) -> Result<OnlineUsers> {
+    let sessions = fixture.simulator.sessions()?;
     let open = sessions
         .into_iter()
         .filter(|session| session.state == SessionState::Open);
@@ -43,18 +43,18 @@ fn online_users(stage: &mut ChaosFixture) -> Result<OnlineUsers> {
 
 /// Waits until the accounting records and all session tables agree with the subscribers, then checks the
 /// records for consistency.
-pub(super) fn check_accounting(stage: &mut ChaosFixture, when: &str) -> Result<()> {
+pub(super) fn check_accounting(fixture: &mut ChaosFixture, when: &str) -> Result<()> {
     let deadline = Instant::now() + ACCOUNTING_TIMEOUT;
     let mut found = loop {
-        let found = differences(stage)?;
+        let found = differences(fixture)?;
         if found.is_empty() || Instant::now() > deadline {
             break found;
         }
         std::thread::sleep(POLL_INTERVAL * 20);
     };
-    found.extend(record_checks::inconsistencies(&subscriber_records(stage)?));
-    let told = stage.bed.radius()?.accounting();
-    let on = told
+    found.extend(record_checks::inconsistencies(&subscriber_records(fixture)?));
+    let records = fixture.bed.radius()?.accounting();
+    let on = records
         .iter()
         .filter(|record| record["Acct-Status-Type"] == "Accounting-On")
         .count();
@@ -64,29 +64,29 @@ pub(super) fn check_accounting(stage: &mut ChaosFixture, when: &str) -> Result<(
         ));
     }
     for what in found {
-        stage.violation(format!("{when}: {what}"));
+        fixture.violation(format!("{when}: {what}"));
     }
     Ok(())
 }
 
 /// How the server's records and the nodes' tables differ from what the subscribers see.
-pub(super) fn differences(stage: &mut ChaosFixture) -> Result<Vec<String>> {
-    let living = online_users(stage)?;
+pub(super) fn differences(fixture: &mut ChaosFixture) -> Result<Vec<String>> {
+    let online = online_users(fixture)?;
     Ok([
-        record_checks::missing(&subscriber_records(stage)?, &living),
-        table_differences(stage, &living)?,
+        record_checks::missing(&subscriber_records(fixture)?, &online),
+        table_differences(fixture, &online)?,
     ]
     .concat())
 }
 
 /// The Acct-Session-Ids of these subscribers' sessions that have no Stop yet.
 pub(super) fn open_sessions_of(
-    stage: &ChaosFixture,
+    fixture: &ChaosFixture,
     subscribers: std::ops::Range<u32>,
 ) -> Result<Vec<String>> {
     let (names, mut records) = (
         Vec::from_iter(subscribers.map(name_of)),
-        subscriber_records(stage)?,
+        subscriber_records(fixture)?,
     );
     records.retain(|record| names.contains(&record["User-Name"]));
     Ok(record_checks::open(&records)
@@ -96,8 +96,8 @@ pub(super) fn open_sessions_of(
 }
 
 /// The Unix time up to which each of these sessions is billed.
-pub(super) fn billed_ends(stage: &ChaosFixture, sessions: &[String]) -> Result<Vec<i64>> {
-    let records = subscriber_records(stage)?;
+pub(super) fn billed_ends(fixture: &ChaosFixture, sessions: &[String]) -> Result<Vec<i64>> {
+    let records = subscriber_records(fixture)?;
     Ok(sessions
         .iter()
         .filter_map(|id| record_checks::billed_end(&records, id)?.try_into().ok())
@@ -105,9 +105,9 @@ pub(super) fn billed_ends(stage: &ChaosFixture, sessions: &[String]) -> Result<V
 }
 
 /// Lists the differences between each node's session table and the online subscribers.
-fn table_differences(stage: &ChaosFixture, living: &OnlineUsers) -> Result<Vec<String>> {
+fn table_differences(fixture: &ChaosFixture, online: &OnlineUsers) -> Result<Vec<String>> {
     let mut wrong = Vec::new();
-    for node in stage.bed.nodes.values() {
+    for node in fixture.bed.nodes.values() {
         let mut sessions = node.sessions()?;
         // Exclude the canaries (the testbed's background test calls) by tunnel, because one that is logging
         // in has no user name yet.
@@ -121,15 +121,15 @@ fn table_differences(stage: &ChaosFixture, living: &OnlineUsers) -> Result<Vec<S
         sessions.retain(|session| session.user.is_empty() || session.user.starts_with('r'));
         for session in &sessions {
             let address = session.address.clone().unwrap_or_default();
-            if living.get(&session.user) != Some(&address) {
+            if online.get(&session.user) != Some(&address) {
                 let (id, user, state) = (node.id, &session.user, &session.state);
                 wrong.push(format!(
                     "node {id} has a session ({state}) of {user:?} with {address:?}, but the subscriber has {:?}",
-                    living.get(user)
+                    online.get(user)
                 ));
             }
         }
-        for user in living.keys() {
+        for user in online.keys() {
             let count = sessions.iter().filter(|session| session.user == *user).count();
             if count != 1 {
                 wrong.push(format!("node {} has {count} sessions of {user}", node.id));
@@ -140,19 +140,19 @@ fn table_differences(stage: &ChaosFixture, living: &OnlineUsers) -> Result<Vec<S
 }
 
 /// Returns the accounting records of the scenario's subscribers.
-fn subscriber_records(stage: &ChaosFixture) -> Result<Vec<record_checks::AccountingRecord>> {
-    let mut records = stage.bed.radius()?.accounting();
+fn subscriber_records(fixture: &ChaosFixture) -> Result<Vec<record_checks::AccountingRecord>> {
+    let mut records = fixture.bed.radius()?.accounting();
     records.retain(|record| record.get("User-Name").is_some_and(|user| user.starts_with('r')));
     Ok(records)
 }
 
 fn wait_until(
-    stage: &mut ChaosFixture,
+    fixture: &mut ChaosFixture,
     what: &str,
     holds: impl Fn(&ChaosFixture) -> Result<bool>,
 ) -> Result<()> {
     let deadline = Instant::now() + WAIT_TIMEOUT;
-    while !holds(stage)? {
+    while !holds(fixture)? {
         if Instant::now() > deadline {
             return Err(Error::Unmet(format!(
                 "{what}: timed out after {} s",

@@ -23,104 +23,109 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Checks that no tunnel is refused because of an ID in hold-down, and that existing sessions are
 /// undisturbed.
-pub fn waves(stage: &mut ChaosFixture) -> Result<()> {
+pub fn waves(fixture: &mut ChaosFixture) -> Result<()> {
     for number in 1..=WAVES {
         // A node without a free ID does not answer.
-        if let redialled @ 1.. = wave(stage, number, TUNNELS)? {
-            stage.violation(format!("in wave {number}, {redialled} tunnels got no answer"));
+        if let redialled @ 1.. = wave(fixture, number, TUNNELS)? {
+            fixture.violation(format!("in wave {number}, {redialled} tunnels got no answer"));
         }
     }
-    recover(stage)
+    recover(fixture)
 }
 
 /// Dials one larger wave. The nodes must keep announcing their routes, and keep answering the HELLOs of the
 /// established tunnels.
-pub fn storm(stage: &mut ChaosFixture) -> Result<()> {
-    let log_ends = stage.bed.log_ends();
-    wave(stage, 1, STORM_TUNNELS)?;
-    for withdrawal in stage.bed.withdrawals(log_ends) {
-        stage.violation(withdrawal);
+pub fn storm(fixture: &mut ChaosFixture) -> Result<()> {
+    let log_ends = fixture.bed.log_ends();
+    wave(fixture, 1, STORM_TUNNELS)?;
+    for withdrawal in fixture.bed.withdrawals(log_ends) {
+        fixture.violation(withdrawal);
     }
-    recover(stage)
+    recover(fixture)
 }
 
 /// Opens `tunnels` tunnels and closes them again. Returns how many were redialled because their LAC had given
 /// up.
-fn wave(stage: &mut ChaosFixture, number: usize, tunnels: u32) -> Result<u64> {
+fn wave(fixture: &mut ChaosFixture, number: usize, tunnels: u32) -> Result<u64> {
     // Stop the fast pings: 20,000 per second would use the CPU time that the waves need.
-    stage.simulator.request(&Command::Ping {
+    fixture.simulator.request(&Command::Ping {
         interval_ms: 1_000,
         host: None,
         fast_sessions: 0,
         fast_interval_us: 0,
     })?;
-    stage.bed.lac.ip("route replace local 10.10.4.0/22 dev lo")?;
+    fixture.bed.lac.ip("route replace local 10.10.4.0/22 dev lo")?;
     let plan = LoadGeneratorConfig {
         lacs: LACS,
         source: FIRST_LAC.into(),
         tunnels,
         sessions: tunnels,
         host_name: "wave%".into(),
-        ..stage.bed.plan()
+        ..fixture.bed.plan()
     };
-    let [relayed, takeovers] = ["relays_sent_total", "takeovers_total"]
-        .map(|counter| move |stage: &ChaosFixture| stage.bed.sum_counters(|name| name == counter));
+    let [relayed, failovers] = ["relays_sent_total", "takeovers_total"]
+        .map(|counter| move |fixture: &ChaosFixture| fixture.bed.sum_counters(|name| name == counter));
     // Rebalance, so that waves are comparable even after a failover.
-    let node = stage.bed.nodes.values().next().expect("there are three");
+    let node = fixture.bed.nodes.values().next().expect("a cluster has nodes");
     node.run_cli(&["cluster", "rebalance"])?;
-    let before = (relayed(stage)?, takeovers(stage)?);
+    let before = (relayed(fixture)?, failovers(fixture)?);
     // Each wave uses a new simulator with the same addresses. A reused one would still be busy with its
     // closed tunnels.
-    let mut lacs = Simulator::spawn_by(stage.bed.lac.command(current_executable()), &plan)?;
-    let begun = Instant::now();
+    let mut lacs = Simulator::spawn_by(fixture.bed.lac.command(current_executable()), &plan)?;
+    let start = Instant::now();
     // The number that connect before their LAC times out depends on the machine's speed, so redial the rest.
-    let report = watch_until(stage, "all tunnels are up", DIAL_TIMEOUT, || {
+    let report = watch_until(fixture, "all tunnels are up", DIAL_TIMEOUT, || {
         lacs.dial(tunnels, None)?;
         let report = lacs.report()?;
         Ok((report.sessions_open >= u64::from(tunnels), report))
     })?;
     let redialled = report.failures.get(UNANSWERED).copied().unwrap_or(0);
-    let took = begun.elapsed().as_secs_f64();
+    let elapsed = start.elapsed().as_secs_f64();
     // Count tunnels that the session table rejected or that were lost, and calls that failed.
-    let refused = stage.bed.sum_counters(|name| name == "tunnels_not_born_total")? + report.sessions_failed
+    let refused = fixture
+        .bed
+        .sum_counters(|name| name == "tunnels_not_born_total")?
+        + report.sessions_failed
         - redialled
         + report.tunnels_lost;
     if refused > 0 {
-        stage.violation(format!(
+        fixture.violation(format!(
             "until wave {number} {refused} tunnels were refused or lost: {:?}",
             report.failures
         ));
     }
     lacs.request(&Command::Close)?;
-    watch_until(stage, "all tunnels are closed", CLOSE_TIMEOUT, || {
+    watch_until(fixture, "all tunnels are closed", CLOSE_TIMEOUT, || {
         let report = lacs.report()?;
         Ok((report.tunnels_open == 0, report))
     })?;
-    stage.note(format!(
-        "wave {number}: {} of {tunnels} tunnels up in {took:.0} s, {redialled} dialled again, {} messages retransmitted, {} relayed, {} failovers",
+    fixture.note(format!(
+        "wave {number}: {} of {tunnels} tunnels up in {elapsed:.0} s, {redialled} dialled again, {} messages retransmitted, {} relayed, {} failovers",
         report.sessions_open,
         report.retransmitted,
-        relayed(stage)? - before.0,
-        takeovers(stage)? - before.1
+        relayed(fixture)? - before.0,
+        failovers(fixture)? - before.1
     ));
     Ok(redialled)
 }
 
 /// Repeatedly measures the HELLO response time of the established tunnels, until `poll` returns true.
 fn watch_until(
-    stage: &mut ChaosFixture,
+    fixture: &mut ChaosFixture,
     what: &str,
     limit: Duration,
     mut poll: impl FnMut() -> Result<(bool, SimulatorReport)>,
 ) -> Result<SimulatorReport> {
     let (deadline, mut longest) = (Instant::now() + limit, 0.0);
     loop {
-        stage.simulator.request(&Command::Mark)?;
-        let gaps = stage.observe(Duration::from_millis(500), limit)?.control_gaps_ms;
+        fixture.simulator.request(&Command::Mark)?;
+        let gaps = fixture
+            .observe(Duration::from_millis(500), limit)?
+            .control_gaps_ms;
         longest = gaps.into_iter().flatten().fold(longest, f64::max);
         let (is_done, report) = poll()?;
         if is_done {
-            stage.note(format!("until {what}, a HELLO waited at most {longest:.0} ms"));
+            fixture.note(format!("until {what}, a HELLO waited at most {longest:.0} ms"));
             return Ok(report);
         }
         if Instant::now() > deadline {

@@ -18,39 +18,39 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_BLACKOUT: Duration = Duration::from_secs(18);
 
 /// Restarts each node with SIGTERM while calls arrive. In a cluster, no call may fail.
-pub fn rolling(stage: &mut ChaosFixture) -> Result<()> {
-    let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
-    let alone = !stage.is_cluster();
+pub fn rolling(fixture: &mut ChaosFixture) -> Result<()> {
+    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
+    let standalone = !fixture.is_cluster();
     for id in nodes {
-        stage.measure_event_under_load(CALL_RATE, |bed| {
+        fixture.measure_event_under_load(CALL_RATE, |bed| {
             let node = bed.node(id)?;
             node.terminate()?;
-            if alone { node.start() } else { Ok(()) }
+            if standalone { node.start() } else { Ok(()) }
         })?;
-        if !alone {
-            stage.measure_event_under_load(CALL_RATE, |bed| bed.node(id)?.start())?;
+        if !standalone {
+            fixture.measure_event_under_load(CALL_RATE, |bed| bed.node(id)?.start())?;
         }
-        stage.restore()?;
+        fixture.restore()?;
     }
-    if alone {
+    if standalone {
         return Ok(());
     }
-    stage.expect_no_failures()
+    fixture.expect_no_failures()
 }
 
 /// Requests a restart of all nodes at once, as an unattended upgrade would. They must restart one at a time
 /// and get their tunnel groups back automatically.
-pub fn together(stage: &mut ChaosFixture) -> Result<()> {
+pub fn together(fixture: &mut ChaosFixture) -> Result<()> {
     let mut away: Vec<(Instant, Instant)> = Vec::new();
-    stage.measure_event_under_load(CALL_RATE, |bed| {
+    fixture.measure_event_under_load(CALL_RATE, |bed| {
         away = restart_all_in_turn(bed)?;
         Ok(())
     })?;
     away.sort();
     if away.windows(2).any(|two| two[1].0 < two[0].1) {
-        stage.violation("two nodes were down at once".into());
+        fixture.violation("two nodes were down at once".into());
     }
-    stage.measure_event_under_load(CALL_RATE, |bed| {
+    fixture.measure_event_under_load(CALL_RATE, |bed| {
         let deadline = Instant::now() + HANDOVER_TIMEOUT;
         while bed.cluster_view()?.nodes.iter().any(|member| member.groups == 0) {
             if Instant::now() > deadline {
@@ -63,8 +63,8 @@ pub fn together(stage: &mut ChaosFixture) -> Result<()> {
         }
         Ok(())
     })?;
-    stage.restore()?;
-    stage.expect_no_failures()
+    fixture.restore()?;
+    fixture.expect_no_failures()
 }
 
 /// Requests a restart of all nodes at once, and returns when each was down.
@@ -82,38 +82,40 @@ pub(super) fn restart_all_in_turn(bed: &mut ChaosLab) -> Result<Vec<(Instant, In
 /// Restarts a node when its turn comes, and returns the start and end of its downtime.
 fn restart_in_turn(node: &mut Node) -> Result<(Instant, Instant)> {
     node.run_cli(&["shutdown", "--in-turn"])?;
-    let gone = Instant::now();
+    let stopped_at = Instant::now();
     node.reap()?;
     node.start()?;
-    Ok((gone, Instant::now()))
+    Ok((stopped_at, Instant::now()))
 }
 
 /// Drains, restarts and undrains each node. No call may fail.
-pub fn drain(stage: &mut ChaosFixture) -> Result<()> {
-    let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
+pub fn drain(fixture: &mut ChaosFixture) -> Result<()> {
+    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     for id in nodes {
-        stage.measure_event_under_load(CALL_RATE, |bed| {
+        fixture.measure_event_under_load(CALL_RATE, |bed| {
             move_groups(bed, "drain", id, |groups| groups == 0)
         })?;
-        let said = stage.bed.node(id)?.unready_reason()?;
-        if !said.contains("owns no tunnel groups") {
-            stage.violation(format!("node {id} is drained, and /ready says: {said:?}"));
+        let reason = fixture.bed.node(id)?.unready_reason()?;
+        if !reason.contains("owns no tunnel groups") {
+            fixture.violation(format!("node {id} is drained, but /ready reports: {reason:?}"));
         }
-        stage.measure_event_under_load(CALL_RATE, |bed| {
+        fixture.measure_event_under_load(CALL_RATE, |bed| {
             bed.node(id)?.terminate()?;
             bed.node(id)?.start()
         })?;
-        stage.restore()?;
-        stage.measure_event_under_load(CALL_RATE, |bed| {
+        fixture.restore()?;
+        fixture.measure_event_under_load(CALL_RATE, |bed| {
             move_groups(bed, "undrain", id, |groups| groups > 0)
         })?;
-        stage.restore()?;
-        let said = stage.bed.node(id)?.unready_reason()?;
-        if !said.is_empty() {
-            stage.violation(format!("node {id} has its share, and /ready says: {said}"));
+        fixture.restore()?;
+        let reason = fixture.bed.node(id)?.unready_reason()?;
+        if !reason.is_empty() {
+            fixture.violation(format!(
+                "node {id} has its groups back, but /ready reports: {reason}"
+            ));
         }
     }
-    stage.expect_no_failures()
+    fixture.expect_no_failures()
 }
 
 /// Runs `cluster drain` or `cluster undrain`, and waits until the node's group count satisfies `wanted`.
@@ -152,11 +154,11 @@ pub(super) fn move_groups(
 }
 
 /// Kills all nodes at once, so that only the Raft logs on disk survive.
-pub fn power(stage: &mut ChaosFixture) -> Result<()> {
-    let dark = MAX_BLACKOUT.mul_f64(stage.rng.random_range(0.2..1.0));
-    let sabotage = stage.setting.sabotage;
-    stage.note(format!("down for {:.1} s", dark.as_secs_f64()));
-    stage.measure_event(|bed| {
+pub fn power(fixture: &mut ChaosFixture) -> Result<()> {
+    let downtime = MAX_BLACKOUT.mul_f64(fixture.rng.random_range(0.2..1.0));
+    let sabotage = fixture.params.sabotage;
+    fixture.note(format!("down for {:.1} s", downtime.as_secs_f64()));
+    fixture.measure_event(|bed| {
         // Send all signals first, so that no node sees another one die.
         for node in bed.nodes.values() {
             node.signal(Signal::SIGKILL)?;
@@ -164,7 +166,7 @@ pub fn power(stage: &mut ChaosFixture) -> Result<()> {
         for node in bed.nodes.values_mut() {
             node.reap()?;
         }
-        std::thread::sleep(dark);
+        std::thread::sleep(downtime);
         if sabotage {
             bed.nodes.values().try_for_each(Node::lose_data)?;
         }
@@ -176,5 +178,5 @@ pub fn power(stage: &mut ChaosFixture) -> Result<()> {
         }
         Ok(())
     })?;
-    stage.restore()
+    fixture.restore()
 }

@@ -25,47 +25,47 @@ use super::{ethernet, radius};
 /// too slow on a busy machine.
 const HELLO_INTERVAL_MS: u64 = 200;
 
-pub fn upgrade_and_roll_back(stage: &mut ChaosFixture) -> Result<()> {
-    let [previous, new] = stage.bed.programs()?;
-    stage.simulator.request(&Command::Probe {
+pub fn upgrade_and_roll_back(fixture: &mut ChaosFixture) -> Result<()> {
+    let [previous, new] = fixture.bed.programs()?;
+    fixture.simulator.request(&Command::Probe {
         interval_ms: HELLO_INTERVAL_MS,
         repeat_ms: HELLO_INTERVAL_MS,
     })?;
-    wait_table_version(&stage.bed, |version| version == ROLLBACK_VERSION)?;
-    let mut callers = LacsAndNextLns::start(&stage.bed)?;
-    callers.place_and_check(&stage.bed)?;
-    replace_all(stage, &new)?;
-    ethernet::with_pseudowires(stage, |stage, check_pseudowires| {
-        let mut place_and_check = |stage: &mut ChaosFixture, when| {
-            callers.place_and_check(&stage.bed)?;
-            check_pseudowires(&stage.bed)?;
-            radius::check_accounting(stage, when)
+    wait_table_version(&fixture.bed, |version| version == ROLLBACK_VERSION)?;
+    let mut callers = LacsAndNextLns::start(&fixture.bed)?;
+    callers.place_and_check(&fixture.bed)?;
+    replace_all(fixture, &new)?;
+    ethernet::with_pseudowires(fixture, |fixture, check_pseudowires| {
+        let mut place_and_check = |fixture: &mut ChaosFixture, when| {
+            callers.place_and_check(&fixture.bed)?;
+            check_pseudowires(&fixture.bed)?;
+            radius::check_accounting(fixture, when)
         };
-        place_and_check(stage, "after the upgrade")?;
-        take_snapshots(&stage.bed)?;
+        place_and_check(fixture, "after the upgrade")?;
+        take_snapshots(&fixture.bed)?;
         // The previous release must read these calls from the log, and the earlier ones from the snapshot.
-        place_and_check(stage, "after the snapshots")?;
+        place_and_check(fixture, "after the snapshots")?;
 
-        replace_all(stage, &previous)?;
-        place_and_check(stage, "after the rollback")?;
+        replace_all(fixture, &previous)?;
+        place_and_check(fixture, "after the rollback")?;
 
-        replace_all(stage, &new)?;
-        finalize(stage)?;
-        wait_table_version(&stage.bed, |version| version == COMMAND_VERSION)?;
-        expect_downgrade_refused(stage, 1, COMMAND_VERSION)?;
-        place_and_check(stage, "after the finalization")
+        replace_all(fixture, &new)?;
+        finalize(fixture)?;
+        wait_table_version(&fixture.bed, |version| version == COMMAND_VERSION)?;
+        expect_downgrade_refused(fixture, 1, COMMAND_VERSION)?;
+        place_and_check(fixture, "after the finalization")
     })?;
-    callers.close(&stage.bed)
+    callers.close(&fixture.bed)
 }
 
 /// A rolling restart. While the releases are mixed, the finalization must be refused.
-fn replace_all(stage: &mut ChaosFixture, program: &Path) -> Result<()> {
-    let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
+fn replace_all(fixture: &mut ChaosFixture, program: &Path) -> Result<()> {
+    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     for (position, id) in nodes.into_iter().enumerate() {
         if position > 0 {
-            expect_refusal(&stage.bed)?;
+            expect_refusal(&fixture.bed)?;
         }
-        replace_binary(stage, id, program, ROLLBACK_VERSION)?;
+        replace_binary(fixture, id, program, ROLLBACK_VERSION)?;
     }
     Ok(())
 }

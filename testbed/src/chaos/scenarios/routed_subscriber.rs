@@ -15,14 +15,14 @@ const HOST: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 9);
 const ROUTES_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub fn routed_network(stage: &mut ChaosFixture) -> Result<()> {
-    let client = stage.redial_as(SITE, &[])?;
+pub fn routed_network(fixture: &mut ChaosFixture) -> Result<()> {
+    let client = fixture.redial_as(SITE, &[])?;
     let address = client.address();
     client.add_lan_host(HOST)?;
     expect(address == ADDRESS, || format!("the site was given {address}"))?;
     // The router sends the site's traffic only to the session's owner, but every node has a route for it.
-    let owner = wait_for(stage, "one node to announce the site", |hops| hops.len() == 1)?[0];
-    for node in stage.bed.nodes.values() {
+    let owner = wait_for(fixture, "one node to announce the site", |hops| hops.len() == 1)?[0];
+    for node in fixture.bed.nodes.values() {
         for network in NETWORKS {
             let routes = node.kernel_routes(network)?;
             expect(routes.contains("dev "), || {
@@ -30,29 +30,29 @@ pub fn routed_network(stage: &mut ChaosFixture) -> Result<()> {
             })?;
         }
     }
-    stage.real_client()?.ping_from(HOST)?;
-    stage.note(format!("node {owner}"));
+    fixture.real_client()?.ping_from(HOST)?;
+    fixture.note(format!("node {owner}"));
 
     // The other nodes forward the traffic while the owner's core link is down.
-    stage.bed.set_router_link(2, owner, false)?;
-    wait_for(stage, "the other nodes to announce the site", |hops| {
+    fixture.bed.set_router_link(2, owner, false)?;
+    wait_for(fixture, "the other nodes to announce the site", |hops| {
         hops.len() == 2 && !hops.contains(&owner)
     })?;
-    stage.real_client()?.ping_from(HOST)?;
-    stage.bed.set_router_link(2, owner, true)?;
-    stage.bed.wait_routes()?;
-    wait_for(stage, "the owner to announce the site", |hops| hops == [owner])?;
+    fixture.real_client()?.ping_from(HOST)?;
+    fixture.bed.set_router_link(2, owner, true)?;
+    fixture.bed.wait_routes()?;
+    wait_for(fixture, "the owner to announce the site", |hops| hops == [owner])?;
 
-    stage.measure_event(|bed| bed.node(owner)?.kill())?;
-    stage.real_client()?.ping_from(HOST)?;
-    stage.restore()?;
-    stage.real_client()?.expect_undisturbed()?;
-    stage.real_client()?.ping_from(HOST)?;
+    fixture.measure_event(|bed| bed.node(owner)?.kill())?;
+    fixture.real_client()?.ping_from(HOST)?;
+    fixture.restore()?;
+    fixture.real_client()?.expect_undisturbed()?;
+    fixture.real_client()?.ping_from(HOST)?;
 
-    check_fixed_blocks(stage)?;
-    stage.real_client()?.hang_up()?;
-    wait_for(stage, "all nodes to withdraw the site", <[u8]>::is_empty)?;
-    for node in stage.bed.nodes.values() {
+    check_fixed_blocks(fixture)?;
+    fixture.real_client()?.hang_up()?;
+    wait_for(fixture, "all nodes to withdraw the site", <[u8]>::is_empty)?;
+    for node in fixture.bed.nodes.values() {
         for network in NETWORKS {
             let routes = node.kernel_routes(network)?;
             expect(routes.is_empty(), || {
@@ -60,47 +60,47 @@ pub fn routed_network(stage: &mut ChaosFixture) -> Result<()> {
             })?;
         }
     }
-    stage.stop_real_client();
+    fixture.stop_real_client();
     Ok(())
 }
 
 /// Configures `fixed_blocks`, so that all nodes announce the covering /24s instead of the site's own routes.
 /// Then removes the setting, and checks that those routes return.
-fn check_fixed_blocks(stage: &ChaosFixture) -> Result<()> {
+fn check_fixed_blocks(fixture: &ChaosFixture) -> Result<()> {
     let section = format!("\n[login]\nfixed_blocks = {BLOCKS:?}\n");
-    let nodes = || stage.bed.nodes.values();
+    let nodes = || fixture.bed.nodes.values();
     nodes().try_for_each(|node| node.reconfigure(|text| text + &section))?;
-    wait_for_routes(stage, BLOCKS, "all nodes to announce the blocks", |hops| {
+    wait_for_routes(fixture, BLOCKS, "all nodes to announce the blocks", |hops| {
         hops.len() == nodes().len()
     })?;
-    wait_for(stage, "no routes within the blocks", <[u8]>::is_empty)?;
-    stage.real_client()?.ping_from(HOST)?;
+    wait_for(fixture, "no routes within the blocks", <[u8]>::is_empty)?;
+    fixture.real_client()?.ping_from(HOST)?;
     nodes().try_for_each(|node| node.reconfigure(|text| text.replace(&section, "")))?;
     wait_for_routes(
-        stage,
+        fixture,
         BLOCKS,
         "all nodes to withdraw the blocks",
         <[u8]>::is_empty,
     )?;
-    wait_for(stage, "one node to announce the site", |hops| hops.len() == 1)?;
-    stage.real_client()?.ping_from(HOST)?;
+    wait_for(fixture, "one node to announce the site", |hops| hops.len() == 1)?;
+    fixture.real_client()?.ping_from(HOST)?;
     Ok(())
 }
 
 /// Waits until the core router's next hops for each of the site's networks satisfy `fits`.
-fn wait_for(stage: &ChaosFixture, what: &str, fits: impl Fn(&[u8]) -> bool) -> Result<Vec<u8>> {
-    wait_for_routes(stage, NETWORKS, what, fits)
+fn wait_for(fixture: &ChaosFixture, what: &str, fits: impl Fn(&[u8]) -> bool) -> Result<Vec<u8>> {
+    wait_for_routes(fixture, NETWORKS, what, fits)
 }
 
 fn wait_for_routes(
-    stage: &ChaosFixture,
+    fixture: &ChaosFixture,
     networks: [&str; 2],
     what: &str,
     fits: impl Fn(&[u8]) -> bool,
 ) -> Result<Vec<u8>> {
     let deadline = Instant::now() + ROUTES_TIMEOUT;
     loop {
-        let hops = networks.map(|network| stage.bed.nodes_for(network));
+        let hops = networks.map(|network| fixture.bed.nodes_for(network));
         let [first, second] = hops;
         let (first, second) = (first?, second?);
         if fits(&first) && fits(&second) {

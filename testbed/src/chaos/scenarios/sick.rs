@@ -35,94 +35,94 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Throttles a follower, then the leader. Each must lose its tunnel groups and its traffic, and get them back
 /// after recovering.
-pub fn throttled(stage: &mut ChaosFixture) -> Result<()> {
+pub fn throttled(fixture: &mut ChaosFixture) -> Result<()> {
     for choose in [ChaosFixture::least_loaded_follower, ChaosFixture::leader] {
-        rebalance(stage)?;
-        let victim = choose(stage)?;
-        while_throttled(stage, &[victim], THROTTLED, |stage| {
-            stage.outage(&format!("node {victim} throttled"), FAULT_DURATION, |_| Ok(()))?;
-            expect_out_of_service(stage, victim, "stalls repeatedly")
+        rebalance(fixture)?;
+        let victim = choose(fixture)?;
+        while_throttled(fixture, &[victim], THROTTLED, |fixture| {
+            fixture.outage(&format!("node {victim} throttled"), FAULT_DURATION, |_| Ok(()))?;
+            expect_out_of_service(fixture, victim, "stalls repeatedly")
         })?;
-        stage.finish_calls()?;
-        expect_groups_return(stage, victim)?;
+        fixture.finish_calls()?;
+        expect_groups_return(fixture, victim)?;
     }
     Ok(())
 }
 
 /// Short pauses as under a CPU quota, then pauses that each cause a failover.
-pub fn other_pauses(stage: &mut ChaosFixture) -> Result<()> {
+pub fn other_pauses(fixture: &mut ChaosFixture) -> Result<()> {
     for cycle in [QUOTA, LONG_PAUSES] {
-        rebalance(stage)?;
-        let victim = stage.leader()?;
+        rebalance(fixture)?;
+        let victim = fixture.leader()?;
         let what = format!(
             "node {victim} stopped for {} of every {} ms",
             cycle.0,
             cycle.0 + cycle.1
         );
-        while_throttled(stage, &[victim], cycle, |stage| {
-            stage.outage(&what, FAULT_DURATION, |_| Ok(()))?;
-            wait_for(stage, "the node to give up its groups", |view| {
+        while_throttled(fixture, &[victim], cycle, |fixture| {
+            fixture.outage(&what, FAULT_DURATION, |_| Ok(()))?;
+            wait_for(fixture, "the node to give up its groups", |view| {
                 !owns(view, victim)
             })
         })?;
-        stage.finish_calls()?;
-        expect_groups_return(stage, victim)?;
+        fixture.finish_calls()?;
+        expect_groups_return(fixture, victim)?;
     }
     Ok(())
 }
 
 /// Throttles all nodes. The cluster must lengthen its timers, and all nodes must stay announced.
-pub fn all_throttled(stage: &mut ChaosFixture) -> Result<()> {
-    rebalance(stage)?;
-    let all: Vec<u8> = stage.bed.nodes.keys().copied().collect();
-    while_throttled(stage, &all, THROTTLED, |stage| {
-        wait_for(stage, "long timers", |view| {
+pub fn all_throttled(fixture: &mut ChaosFixture) -> Result<()> {
+    rebalance(fixture)?;
+    let all: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
+    while_throttled(fixture, &all, THROTTLED, |fixture| {
+        wait_for(fixture, "long timers", |view| {
             has_timeout(view, Timers::TIMEOUT_MAX)
         })?;
-        let before = groups_by_node(&stage.bed)?;
-        stage.outage("all nodes throttled", FAULT_DURATION, |_| Ok(()))?;
-        expect_announced(stage)?;
-        if groups_by_node(&stage.bed)? != before {
-            stage.violation(format!("all nodes are slow, and groups moved from {before:?}"));
+        let before = groups_by_node(&fixture.bed)?;
+        fixture.outage("all nodes throttled", FAULT_DURATION, |_| Ok(()))?;
+        expect_announced(fixture)?;
+        if groups_by_node(&fixture.bed)? != before {
+            fixture.violation(format!("all nodes are slow, and groups moved from {before:?}"));
         }
         Ok(())
     })?;
-    stage.finish_calls()?;
-    recover(stage)
+    fixture.finish_calls()?;
+    recover(fixture)
 }
 
 /// Hangs the leader's control thread. The node keeps answering heartbeats.
-pub fn hung_thread(stage: &mut ChaosFixture) -> Result<()> {
-    rebalance(stage)?;
-    let victim = stage.leader()?;
-    stage.outage(
+pub fn hung_thread(fixture: &mut ChaosFixture) -> Result<()> {
+    rebalance(fixture)?;
+    let victim = fixture.leader()?;
+    fixture.outage(
         &format!("node {victim} with a hung control thread"),
         HANG,
         |bed| bed.node(victim)?.inject_fault(ProcessFault::HungControlThread),
     )?;
-    expect_out_of_service(stage, victim, "has a hung thread")?;
-    stage.measure_event(|bed| bed.node(victim)?.clear_faults())?;
-    expect_groups_return(stage, victim)
+    expect_out_of_service(fixture, victim, "has a hung thread")?;
+    fixture.measure_event(|bed| bed.node(victim)?.clear_faults())?;
+    expect_groups_return(fixture, victim)
 }
 
 /// Blocks log output on all nodes. Every call is logged, so the fault takes effect at once.
-pub fn blocked_log(stage: &mut ChaosFixture) -> Result<()> {
-    stage.outage("logs blocked", FAULT_DURATION, |bed| {
+pub fn blocked_log(fixture: &mut ChaosFixture) -> Result<()> {
+    fixture.outage("logs blocked", FAULT_DURATION, |bed| {
         inject_on_all(bed, ProcessFault::BlockedLog)
     })?;
-    expect_announced(stage)?;
-    stage.finish_calls()?;
-    stage.expect_no_failures()?;
-    stage.restore()
+    expect_announced(fixture)?;
+    fixture.finish_calls()?;
+    fixture.expect_no_failures()?;
+    fixture.restore()
 }
 
 /// Stalls the disks of all nodes. Nothing can be committed, but every node must keep forwarding.
-pub fn stalled_disks(stage: &mut ChaosFixture) -> Result<()> {
-    stage.outage("all disks stalled", DISK_STALL, |bed| {
+pub fn stalled_disks(fixture: &mut ChaosFixture) -> Result<()> {
+    fixture.outage("all disks stalled", DISK_STALL, |bed| {
         inject_on_all(bed, ProcessFault::StalledDisk)
     })?;
-    expect_announced(stage)?;
-    for node in stage.bed.nodes.values() {
+    expect_announced(fixture)?;
+    for node in fixture.bed.nodes.values() {
         for command in [
             &["status"][..],
             &["cluster", "status"],
@@ -132,74 +132,74 @@ pub fn stalled_disks(stage: &mut ChaosFixture) -> Result<()> {
             node.run_cli(command)?;
         }
     }
-    super::ride_through::end(stage)
+    super::ride_through::end(fixture)
 }
 
 /// Adds latency between the members. Calls and failover must work without any configuration change.
-pub fn high_latency(stage: &mut ChaosFixture) -> Result<()> {
-    stage.outage("members 150 ms apart", DISK_STALL, |bed| {
+pub fn high_latency(fixture: &mut ChaosFixture) -> Result<()> {
+    fixture.outage("members 150 ms apart", DISK_STALL, |bed| {
         bed.mesh.set_round_trip(ROUND_TRIP);
         Ok(())
     })?;
-    stage.finish_calls()?;
-    stage.expect_no_failures()?;
-    let view = stage.bed.cluster_view()?;
+    fixture.finish_calls()?;
+    fixture.expect_no_failures()?;
+    let view = fixture.bed.cluster_view()?;
     let far = view
         .nodes
         .iter()
         .filter(|member| member.round_trip_us >= Some(ROUND_TRIP.as_micros() as u64));
     if far.count() + 1 != view.nodes.len() || has_timeout(&view, Timers::TIMEOUT_MIN) {
-        stage.violation(format!("cluster status does not show the distance: {view:?}"));
+        fixture.violation(format!("cluster status does not show the distance: {view:?}"));
     }
-    stage.note(format!("failure timeout {} ms", view.failure_timeout_ms));
-    let victim = stage.leader()?;
-    stage.measure_event(|bed| bed.node(victim)?.kill())?;
-    recover(stage)
+    fixture.note(format!("failure timeout {} ms", view.failure_timeout_ms));
+    let victim = fixture.leader()?;
+    fixture.measure_event(|bed| bed.node(victim)?.kill())?;
+    recover(fixture)
 }
 
 /// Checks that a node warns when `holdfast anycast watch` is not running. The scenario `frozen` tests that
 /// this process withdraws the routes of a frozen daemon.
-pub fn without_watch_process(stage: &mut ChaosFixture) -> Result<()> {
-    let first = *stage.bed.nodes.keys().next().expect("a cluster has nodes");
+pub fn without_watch_process(fixture: &mut ChaosFixture) -> Result<()> {
+    let first = *fixture.bed.nodes.keys().next().expect("a cluster has nodes");
     for runs in [false, true] {
-        stage.measure_event(|bed| bed.node(first)?.set_watch(runs))?;
+        fixture.measure_event(|bed| bed.node(first)?.set_watch(runs))?;
         let is_right = |view: &ParsedClusterStatus| warns(view, "no watch process") != runs;
-        wait_for(stage, "the warning about the watch process to change", is_right)?;
+        wait_for(fixture, "the warning about the watch process to change", is_right)?;
     }
     Ok(())
 }
 
 /// Starts a node whose clock makes its certificate not yet valid. It must exit with code 1, because systemd
 /// restarts the daemon after any code but 0 and 2.
-pub fn wrong_clock(stage: &mut ChaosFixture) -> Result<()> {
-    let victim = stage.owner()?;
-    stage.measure_event(|bed| bed.node(victim)?.kill())?;
-    let node = stage.bed.node(victim)?;
+pub fn wrong_clock(fixture: &mut ChaosFixture) -> Result<()> {
+    let victim = fixture.owner()?;
+    fixture.measure_event(|bed| bed.node(victim)?.kill())?;
+    let node = fixture.bed.node(victim)?;
     let (_, offset) = node.log_since(0);
     node.inject_fault(ProcessFault::ClockBehind)?;
     node.spawn()?;
     let (code, (printed, _)) = (node.wait_exit_code(), node.log_since(offset));
     if code != Some(1) || !printed.contains("is not valid yet") {
-        stage.violation(format!(
+        fixture.violation(format!(
             "with the clock a year behind, the exit code is {code:?}:\n{printed}"
         ));
     }
-    stage.restore()
+    fixture.restore()
 }
 
-fn inject_on_all(bed: &ChaosLab, ailment: ProcessFault) -> Result<()> {
-    bed.nodes.values().try_for_each(|node| node.inject_fault(ailment))
+fn inject_on_all(bed: &ChaosLab, fault: ProcessFault) -> Result<()> {
+    bed.nodes.values().try_for_each(|node| node.inject_fault(fault))
 }
 
 /// Stops and continues the daemons of these nodes, out of step with each other, while `play` runs.
 fn while_throttled(
-    stage: &mut ChaosFixture,
+    fixture: &mut ChaosFixture,
     nodes: &[u8],
     (stopped, running): (u64, u64),
     play: impl FnOnce(&mut ChaosFixture) -> Result<()>,
 ) -> Result<()> {
     let pid = |node| {
-        stage.bed.nodes[node]
+        fixture.bed.nodes[node]
             .pid()
             .ok_or_else(|| Error::Unmet(format!("node {node} does not run")))
     };
@@ -217,61 +217,61 @@ fn while_throttled(
                 }
             });
         }
-        let played = play(stage);
+        let result = play(fixture);
         is_over.store(true, Relaxed);
-        played
+        result
     })
 }
 
 /// Rebalances the cluster, so that every node owns groups.
-fn rebalance(stage: &mut ChaosFixture) -> Result<()> {
-    wait_for(stage, "all nodes to be healthy", is_healthy)?;
-    let node = stage.bed.nodes.values().next().expect("a cluster has nodes");
+fn rebalance(fixture: &mut ChaosFixture) -> Result<()> {
+    wait_for(fixture, "all nodes to be healthy", is_healthy)?;
+    let node = fixture.bed.nodes.values().next().expect("a cluster has nodes");
     node.run_cli(&["cluster", "rebalance"]).map(drop)
 }
 
 /// Checks that the node owns no groups, is not the leader and gets no traffic, and that `cluster status`
 /// gives the reason.
-fn expect_out_of_service(stage: &mut ChaosFixture, victim: u8, why: &str) -> Result<()> {
-    let other = stage.bed.nodes.values().find(|node| node.id != victim);
+fn expect_out_of_service(fixture: &mut ChaosFixture, victim: u8, why: &str) -> Result<()> {
+    let other = fixture.bed.nodes.values().find(|node| node.id != victim);
     let leader = other.expect("a cluster has other nodes").cluster_view()?.leader;
-    if leader == victim || member(&stage.bed, victim)?.groups > 0 {
-        stage.violation(format!(
+    if leader == victim || member(&fixture.bed, victim)?.groups > 0 {
+        fixture.violation(format!(
             "node {victim} still leads or owns groups: {:?}",
-            stage.bed.cluster_view()?
+            fixture.bed.cluster_view()?
         ));
     }
-    expect_not_next_hop(stage, 1, victim)?;
-    expect_not_next_hop(stage, 2, victim)?;
-    wait_for(stage, "a warning about the node", |view| {
+    expect_not_next_hop(fixture, 1, victim)?;
+    expect_not_next_hop(fixture, 2, victim)?;
+    wait_for(fixture, "a warning about the node", |view| {
         warns(view, &format!("node {victim} {why}"))
     })
 }
 
-fn expect_groups_return(stage: &mut ChaosFixture, victim: u8) -> Result<()> {
-    wait_for(stage, "the node to take its groups back", |view| {
+fn expect_groups_return(fixture: &mut ChaosFixture, victim: u8) -> Result<()> {
+    wait_for(fixture, "the node to take its groups back", |view| {
         owns(view, victim)
     })?;
     // Restart the node to reset its backoff, which would delay its recovery in the next scenario.
-    stage.bed.node(victim)?.terminate()?;
-    recover(stage)
+    fixture.bed.node(victim)?.terminate()?;
+    recover(fixture)
 }
 
 /// Checks that both routers use all nodes.
-pub(super) fn expect_announced(stage: &mut ChaosFixture) -> Result<()> {
+pub(super) fn expect_announced(fixture: &mut ChaosFixture) -> Result<()> {
     for (router, prefix) in [(1, ANYCAST.to_string()), (2, POOL.to_owned())] {
-        let nodes = stage.bed.router(router).nodes_for(&prefix)?;
-        if nodes.len() != stage.bed.nodes.len() {
-            stage.violation(format!("router {router} sends only to the nodes {nodes:?}"));
+        let nodes = fixture.bed.router(router).nodes_for(&prefix)?;
+        if nodes.len() != fixture.bed.nodes.len() {
+            fixture.violation(format!("router {router} sends only to the nodes {nodes:?}"));
         }
     }
     Ok(())
 }
 
 /// Waits until nothing of the fault is left that would change the next scenario.
-pub(super) fn recover(stage: &mut ChaosFixture) -> Result<()> {
-    stage.restore()?;
-    wait_for(stage, "healthy nodes and the default timers", |view| {
+pub(super) fn recover(fixture: &mut ChaosFixture) -> Result<()> {
+    fixture.restore()?;
+    wait_for(fixture, "healthy nodes and the default timers", |view| {
         is_healthy(view) && has_timeout(view, Timers::TIMEOUT_MIN)
     })
 }
@@ -294,11 +294,15 @@ fn warns(view: &ParsedClusterStatus, text: &str) -> bool {
     view.warnings.iter().any(|warning| warning.contains(text))
 }
 
-fn wait_for(stage: &ChaosFixture, what: &str, is_so: impl Fn(&ParsedClusterStatus) -> bool) -> Result<()> {
+fn wait_for(
+    fixture: &ChaosFixture,
+    what: &str,
+    condition: impl Fn(&ParsedClusterStatus) -> bool,
+) -> Result<()> {
     let deadline = Instant::now() + REACTION_TIMEOUT;
     loop {
-        let view = stage.bed.cluster_view();
-        if view.as_ref().is_ok_and(&is_so) {
+        let view = fixture.bed.cluster_view();
+        if view.as_ref().is_ok_and(&condition) {
             return Ok(());
         }
         if Instant::now() > deadline {

@@ -31,42 +31,45 @@ const MESH_LOSS_PERCENT: f64 = 3.0;
 /// A busy machine may need more time than one attempt to restore the lab allows.
 const RESTORE_ATTEMPTS: usize = 4;
 
-pub fn run(stage: &mut ChaosFixture) -> Result<()> {
-    let (seed, members) = (stage.setting.seed, stage.bed.nodes.len());
+pub fn run(fixture: &mut ChaosFixture) -> Result<()> {
+    let (seed, members) = (fixture.params.seed, fixture.bed.nodes.len());
     expect_that(members >= 3, || "the soak needs at least three nodes".into())?;
-    stage.simulator.request(&Command::Ping {
+    fixture.simulator.request(&Command::Ping {
         interval_ms: PING_INTERVAL_MS,
         host: Some(CORE),
         fast_sessions: 0,
         fast_interval_us: 0,
     })?;
-    stage.simulator.request(&Command::Probe {
+    fixture.simulator.request(&Command::Probe {
         interval_ms: HELLO_INTERVAL_MS,
         repeat_ms: 0,
     })?;
-    log(stage, &format!("soak for {:?} with seed {seed}", stage.duration))?;
-    let end = Instant::now() + stage.duration;
-    churn(stage, EPISODE_PAUSE)?;
+    log(
+        fixture,
+        &format!("soak for {:?} with seed {seed}", fixture.duration),
+    )?;
+    let end = Instant::now() + fixture.duration;
+    churn(fixture, EPISODE_PAUSE)?;
     for steps in schedule::episodes(seed, members).take_while(|_| Instant::now() < end) {
-        stage.simulator.request(&Command::Mark)?;
-        let outcome = episode(stage, &steps);
-        if report_error(stage, outcome)? {
+        fixture.simulator.request(&Command::Mark)?;
+        let outcome = episode(fixture, &steps);
+        if report_error(fixture, outcome)? {
             // Continue even if not all routes are back, but stop if the cluster stays incomplete.
-            restore(stage).or_else(|_| stage.wait_settled())?;
+            restore(fixture).or_else(|_| fixture.wait_settled())?;
         }
-        redial_pending(stage)?;
-        churn(stage, EPISODE_PAUSE)?;
-        let outcome = review(stage);
-        report_error(stage, outcome)?;
+        redial_pending(fixture)?;
+        churn(fixture, EPISODE_PAUSE)?;
+        let outcome = review(fixture);
+        report_error(fixture, outcome)?;
     }
-    if let Some(checks) = &mut stage.checks {
+    if let Some(checks) = &mut fixture.checks {
         checks.waits_for_closed_tunnels = true;
     }
     Ok(())
 }
 
-fn episode(stage: &mut ChaosFixture, steps: &[ScheduledFault]) -> Result<()> {
-    let (members, mut lost) = (Vec::from_iter(stage.bed.nodes.keys().copied()), None);
+fn episode(fixture: &mut ChaosFixture, steps: &[ScheduledFault]) -> Result<()> {
+    let (members, mut lost) = (Vec::from_iter(fixture.bed.nodes.keys().copied()), None);
     for step in steps {
         let node = members[step.member];
         let fault = match step.fault {
@@ -75,20 +78,20 @@ fn episode(stage: &mut ChaosFixture, steps: &[ScheduledFault]) -> Result<()> {
         };
         lost = lost.or((fault == Fault::Replacement).then_some(node));
         match fault {
-            Fault::NoRadius | Fault::LossyMesh => log(stage, &format!("all nodes: {fault:?}"))?,
-            _ => log(stage, &format!("node {node}: {fault:?}"))?,
+            Fault::NoRadius | Fault::LossyMesh => log(fixture, &format!("all nodes: {fault:?}"))?,
+            _ => log(fixture, &format!("node {node}: {fault:?}"))?,
         }
-        inject(&mut stage.bed, fault, node)?;
-        churn(stage, step.pause)?;
+        inject(&mut fixture.bed, fault, node)?;
+        churn(fixture, step.pause)?;
     }
-    log(stage, "the faults end")?;
+    log(fixture, "the faults end")?;
     if let Some(lost) = lost {
-        let new = replace(&mut stage.bed, lost)?;
-        log(stage, &format!("node {new} has replaced node {lost}"))?;
+        let new = replace(&mut fixture.bed, lost)?;
+        log(fixture, &format!("node {new} has replaced node {lost}"))?;
     }
-    restore(stage)?;
+    restore(fixture)?;
     // Otherwise the nodes that have failed would own no tunnels in the next episode.
-    let node = stage.bed.nodes.values().next().expect("a cluster has nodes");
+    let node = fixture.bed.nodes.values().next().expect("a cluster has nodes");
     retry(|| node.run_cli(&["cluster", "rebalance"]).map_err(Error::unmet))?;
     Ok(())
 }
@@ -138,27 +141,27 @@ fn replace(bed: &mut ChaosLab, lost: u8) -> Result<u8> {
     bed.replace_node(lost)
 }
 
-fn restore(stage: &mut ChaosFixture) -> Result<()> {
-    set_radius_down(&stage.bed, false)?;
+fn restore(fixture: &mut ChaosFixture) -> Result<()> {
+    set_radius_down(&fixture.bed, false)?;
     for _ in 1..RESTORE_ATTEMPTS {
-        let Err(error) = stage.restore() else {
+        let Err(error) = fixture.restore() else {
             return Ok(());
         };
         let text = format!("the lab is not restored yet: {error}");
-        log(stage, text.lines().next().unwrap_or_default())?;
+        log(fixture, text.lines().next().unwrap_or_default())?;
     }
-    stage.restore()
+    fixture.restore()
 }
 
 /// Random subscribers hang up and redial. The first quarter stays online throughout.
-fn churn(stage: &mut ChaosFixture, time: Duration) -> Result<()> {
-    let (end, all) = (Instant::now() + time, stage.setting.sessions);
+fn churn(fixture: &mut ChaosFixture, time: Duration) -> Result<()> {
+    let (end, all) = (Instant::now() + time, fixture.params.sessions);
     while let Some(left) = end.checked_duration_since(Instant::now()) {
-        let subscriber = stage.rng.random_range(all / 4..all);
-        hang_up(stage, subscriber)?;
+        let subscriber = fixture.rng.random_range(all / 4..all);
+        hang_up(fixture, subscriber)?;
         std::thread::sleep(left.min(CHURN_INTERVAL));
-        let report = stage.simulator.report()?;
-        stage.simulator.dial(
+        let report = fixture.simulator.report()?;
+        fixture.simulator.dial(
             all.saturating_sub((report.sessions_open + report.sessions_pending) as u32),
             None,
         )?;
@@ -168,16 +171,16 @@ fn churn(stage: &mut ChaosFixture, time: Duration) -> Result<()> {
 
 /// Hangs up the pending calls, so that they are redialled. The simulated LACs have no call timeout, so a call
 /// that a node without a quorum has discarded would wait for ever.
-fn redial_pending(stage: &mut ChaosFixture) -> Result<()> {
-    let sessions = stage.simulator.sessions()?;
+fn redial_pending(fixture: &mut ChaosFixture) -> Result<()> {
+    let sessions = fixture.simulator.sessions()?;
     let mut pending = sessions
         .iter()
         .filter(|session| session.state == SessionState::Pending);
-    pending.try_for_each(|session| hang_up(stage, session.subscriber))
+    pending.try_for_each(|session| hang_up(fixture, session.subscriber))
 }
 
-fn hang_up(stage: &mut ChaosFixture, subscriber: u32) -> Result<()> {
-    stage.simulator.request(&Command::HangUp {
+fn hang_up(fixture: &mut ChaosFixture, subscriber: u32) -> Result<()> {
+    fixture.simulator.request(&Command::HangUp {
         from: subscriber,
         sessions: Some(1),
         by: HangUpMethod::Disconnect,
@@ -185,44 +188,44 @@ fn hang_up(stage: &mut ChaosFixture, subscriber: u32) -> Result<()> {
     Ok(())
 }
 
-fn review(stage: &mut ChaosFixture) -> Result<()> {
-    let checks = stage.checks.as_mut().expect("the soak has RADIUS");
-    let (mut violations, summary) = (checks.review(&stage.bed)?, checks.summary());
-    violations.extend(stage.take_panics());
-    let mut disturbed = stage.simulator.take_events();
+fn review(fixture: &mut ChaosFixture) -> Result<()> {
+    let checks = fixture.checks.as_mut().expect("the soak has RADIUS");
+    let (mut violations, summary) = (checks.review(&fixture.bed)?, checks.summary());
+    violations.extend(fixture.take_panics());
+    let mut disturbed = fixture.simulator.take_events();
     disturbed.retain(|event| matches!(event, Event::Lost { .. } | Event::Renegotiated { .. }));
     violations.extend(
         disturbed
             .first()
             .map(|first| format!("{} sessions disturbed, first {first:?}", disturbed.len())),
     );
-    violations.iter().try_for_each(|what| report(stage, what))?;
-    log(stage, &summary)
+    violations.iter().try_for_each(|what| report(fixture, what))?;
+    log(fixture, &summary)
 }
 
 /// Reports an error as a violation. Returns whether there was one.
-fn report_error(stage: &mut ChaosFixture, outcome: Result<()>) -> Result<bool> {
+fn report_error(fixture: &mut ChaosFixture, outcome: Result<()>) -> Result<bool> {
     outcome.err().map_or(Ok(false), |error| {
-        report(stage, &error.to_string()).map(|()| true)
+        report(fixture, &error.to_string()).map(|()| true)
     })
 }
 
-fn report(stage: &mut ChaosFixture, violation: &str) -> Result<()> {
-    stage.violation(format!("{}: {violation}", time(stage)?));
-    log(stage, &format!("VIOLATION {violation}"))
+fn report(fixture: &mut ChaosFixture, violation: &str) -> Result<()> {
+    fixture.violation(format!("{}: {violation}", time(fixture)?));
+    log(fixture, &format!("VIOLATION {violation}"))
 }
 
-fn log(stage: &ChaosFixture, text: &str) -> Result<()> {
-    println!("{}  {text}", time(stage)?);
+fn log(fixture: &ChaosFixture, text: &str) -> Result<()> {
+    println!("{}  {text}", time(fixture)?);
     Ok(())
 }
 
 /// Formats the time as UTC, to match the nodes' logs, and as seconds since the lab started, to match the
 /// checks.
-fn time(stage: &ChaosFixture) -> Result<String> {
+fn time(fixture: &ChaosFixture) -> Result<String> {
     let (unix, lab) = (
         holdfast_io::clock::unix().as_secs(),
-        stage.bed.recorder()?.origin.elapsed().as_secs(),
+        fixture.bed.recorder()?.origin.elapsed().as_secs(),
     );
     Ok(format!(
         "{:02}:{:02}:{:02} {lab:>4}s",

@@ -26,12 +26,12 @@ const FREEZE_TIMEOUT: Duration = Duration::from_secs(60);
 const FATAL_USER: &str = "site";
 
 /// One login makes the session table's `apply` panic on all members.
-pub fn panic(stage: &mut ChaosFixture) -> Result<()> {
-    for id in Vec::from_iter(stage.bed.nodes.keys().copied()) {
-        let node = stage.bed.node(id)?;
+pub fn panic(fixture: &mut ChaosFixture) -> Result<()> {
+    for id in Vec::from_iter(fixture.bed.nodes.keys().copied()) {
+        let node = fixture.bed.node(id)?;
         node.set_table_panic(&format!("apply:{FATAL_USER}"));
         stop_in_turn(node)?;
-        stage.restore()?;
+        fixture.restore()?;
     }
     let plan = LoadGeneratorConfig {
         lacs: 1,
@@ -40,77 +40,77 @@ pub fn panic(stage: &mut ChaosFixture) -> Result<()> {
         sessions: 1,
         user: FATAL_USER.into(),
         password: FATAL_USER.into(),
-        ..stage.bed.plan()
+        ..fixture.bed.plan()
     };
     let mut fatal = Simulator::spawn_by(
-        stage.bed.lac.command(current_executable()),
-        &stage.bed.with_version(plan),
+        fixture.bed.lac.command(current_executable()),
+        &fixture.bed.with_version(plan),
     )?;
-    stage
+    fixture
         .bed
         .nodes
         .values_mut()
         .for_each(|node| node.set_table_panic(""));
-    stay_frozen(stage, |_| Ok(fatal.dial(1, None).map(drop)?))?;
-    let panics = stage.take_panics();
-    if panics.len() != stage.bed.nodes.len() {
-        stage.violation(format!("each node should have panicked once: {panics:?}"));
+    stay_frozen(fixture, |_| Ok(fatal.dial(1, None).map(drop)?))?;
+    let panics = fixture.take_panics();
+    if panics.len() != fixture.bed.nodes.len() {
+        fixture.violation(format!("each node should have panicked once: {panics:?}"));
     }
-    let counted = packets(&stage.bed)?;
-    restart_all(stage)?;
+    let counted = packets(&fixture.bed)?;
+    restart_all(fixture)?;
     let is_kept = |now: BTreeMap<String, u64>| now.iter().all(|(id, count)| Some(count) >= counted.get(id));
-    if !packets(&stage.bed).is_ok_and(is_kept) {
-        stage.violation("the restarts have lost traffic counters".into());
+    if !packets(&fixture.bed).is_ok_and(is_kept) {
+        fixture.violation("the restarts have lost traffic counters".into());
     }
     fatal.request(&Command::Close)?;
     Ok(())
 }
 
 /// Every disk sync fails on all members, as when they share a storage system.
-pub fn disks(stage: &mut ChaosFixture) -> Result<()> {
-    stay_frozen(stage, |bed| {
+pub fn disks(fixture: &mut ChaosFixture) -> Result<()> {
+    stay_frozen(fixture, |bed| {
         bed.nodes
             .values()
             .try_for_each(|node| node.inject_fault(ProcessFault::FailingDisk))
     })?;
-    stage.bed.nodes.values().try_for_each(Node::clear_faults)?;
-    restart_all(stage)
+    fixture.bed.nodes.values().try_for_each(Node::clear_faults)?;
+    restart_all(fixture)
 }
 
-fn stay_frozen(stage: &mut ChaosFixture, cause: impl FnOnce(&mut ChaosLab) -> Result<()>) -> Result<()> {
-    stage.outage("all members frozen", FROZEN, |bed| {
+fn stay_frozen(fixture: &mut ChaosFixture, cause: impl FnOnce(&mut ChaosLab) -> Result<()>) -> Result<()> {
+    fixture.outage("all members frozen", FROZEN, |bed| {
         cause(bed)?;
         let all = poll(FREEZE_TIMEOUT, || (frozen(bed) == bed.nodes.len()).then_some(()));
         all.ok_or_else(|| Error::Unmet(format!("not all members are frozen: {:?}", bed.cluster_view())))
     })?;
-    expect_announced(stage)
+    expect_announced(fixture)
 }
 
 /// Restarts the first node, then requests a restart of all others at once, as a package upgrade would.
-fn restart_all(stage: &mut ChaosFixture) -> Result<()> {
-    let counted = packets(&stage.bed)?;
-    stage.outage("one member restarted", BETWEEN_RESTARTS, |bed| {
+fn restart_all(fixture: &mut ChaosFixture) -> Result<()> {
+    let counted = packets(&fixture.bed)?;
+    fixture.outage("one member restarted", BETWEEN_RESTARTS, |bed| {
         let first = bed.nodes.values_mut().next().expect("a cluster has nodes");
         stop_in_turn(first)?;
         first.spawn()
     })?;
-    if frozen(&stage.bed) + 1 != stage.bed.nodes.len() {
-        stage.violation("a frozen member has exited beside one that does not forward".into());
+    if frozen(&fixture.bed) + 1 != fixture.bed.nodes.len() {
+        fixture.violation("a frozen member exited while another was not forwarding".into());
     }
-    if packets(&stage.bed)? == counted {
-        stage.violation("frozen members do not save their traffic counters".into());
+    if packets(&fixture.bed)? == counted {
+        fixture.violation("frozen members do not save their traffic counters".into());
     }
-    stage.outage("the other members restarted", BETWEEN_RESTARTS, restart_others)?;
-    recover(stage)?;
-    expect_new_calls(stage)
+    fixture.outage("the other members restarted", BETWEEN_RESTARTS, restart_others)?;
+    recover(fixture)?;
+    expect_new_calls(fixture)
 }
 
-fn expect_new_calls(stage: &mut ChaosFixture) -> Result<()> {
-    stage.hang_up_spare_calls()?;
-    stage.measure_event(|_| Ok(()))?;
-    let since = stage.simulator.report()?.since_mark.unwrap_or_default();
+fn expect_new_calls(fixture: &mut ChaosFixture) -> Result<()> {
+    fixture.hang_up_spare_calls()?;
+    fixture.measure_event(|_| Ok(()))?;
+    let since = fixture.simulator.report()?.since_mark.unwrap_or_default();
     if since.new_calls_ms.iter().all(Option::is_none) {
-        stage.violation("no new call came up after the restarts".into());
+        fixture.violation("no new call came up after the restarts".into());
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Kills the owner right after it has acknowledged a message. The acknowledged state must survive.
-pub fn acknowledged(stage: &mut ChaosFixture) -> Result<()> {
+pub fn acknowledged(fixture: &mut ChaosFixture) -> Result<()> {
     for _ in 0..ROUNDS {
         for moment in [
             ProtocolMilestone::HelloAcknowledged,
@@ -26,25 +26,25 @@ pub fn acknowledged(stage: &mut ChaosFixture) -> Result<()> {
             ProtocolMilestone::CallCleared,
             ProtocolMilestone::Opened,
         ] {
-            kill_at(stage, moment)?;
+            kill_at(fixture, moment)?;
         }
     }
     Ok(())
 }
 
-fn kill_at(stage: &mut ChaosFixture, moment: ProtocolMilestone) -> Result<()> {
-    let victim = stage.owner()?;
-    let count = stage.rng.random_range(1..=u64::from(CALLS_PER_ROUND / 5));
-    let permanent = stage.setting.sessions;
+fn kill_at(fixture: &mut ChaosFixture, moment: ProtocolMilestone) -> Result<()> {
+    let victim = fixture.owner()?;
+    let count = fixture.rng.random_range(1..=u64::from(CALLS_PER_ROUND / 5));
+    let permanent = fixture.params.sessions;
     if moment == ProtocolMilestone::CallCleared {
-        stage.simulator.dial(CALLS_PER_ROUND, None)?;
-        stage
+        fixture.simulator.dial(CALLS_PER_ROUND, None)?;
+        fixture
             .simulator
             .wait_until("the calls to be cleared", DIAL_TIMEOUT, |report| {
                 report.sessions_pending == 0
             })?;
     }
-    stage.measure_kill_at(
+    fixture.measure_kill_at(
         (moment, count, Duration::ZERO),
         victim,
         |simulator| match moment {
@@ -61,23 +61,23 @@ fn kill_at(stage: &mut ChaosFixture, moment: ProtocolMilestone) -> Result<()> {
             _ => Ok(simulator.dial(CALLS_PER_ROUND, None)?),
         },
     )?;
-    stage.restore()
+    fixture.restore()
 }
 
 /// Kills the owner during a burst of calls. Established calls must survive, and the others must complete by
 /// retransmission or fail cleanly.
-pub fn burst(stage: &mut ChaosFixture) -> Result<()> {
+pub fn burst(fixture: &mut ChaosFixture) -> Result<()> {
     for _ in 0..ROUNDS {
-        let victim = stage.owner()?;
-        let count = stage.rng.random_range(1..=u64::from(SPARE_SUBSCRIBERS / 5));
-        let delay = Duration::from_micros(stage.rng.random_range(0..30_000));
-        stage.measure_kill_at(
+        let victim = fixture.owner()?;
+        let count = fixture.rng.random_range(1..=u64::from(SPARE_SUBSCRIBERS / 5));
+        let delay = Duration::from_micros(fixture.rng.random_range(0..30_000));
+        fixture.measure_kill_at(
             (ProtocolMilestone::ControlSent, count, delay),
             victim,
             |simulator| Ok(simulator.dial_paced(SPARE_SUBSCRIBERS, f64::from(SPARE_SUBSCRIBERS) / 0.1)?),
         )?;
-        stage.sleep(MAX_RESTART_DELAY);
-        stage.restore()?;
+        fixture.sleep(MAX_RESTART_DELAY);
+        fixture.restore()?;
     }
     Ok(())
 }

@@ -24,28 +24,28 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
 const MIXED_RELEASE_TIME: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub fn to_next_release(stage: &mut ChaosFixture) -> Result<()> {
-    let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
+pub fn to_next_release(fixture: &mut ChaosFixture) -> Result<()> {
+    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     let (&first, &last) = nodes.first().zip(nodes.last()).expect("a cluster has nodes");
-    let [old, next] = stage.bed.programs()?;
-    let version = wait_table_version(&stage.bed, |version| version > 1)?;
+    let [old, next] = fixture.bed.programs()?;
+    let version = wait_table_version(&fixture.bed, |version| version > 1)?;
     // Upgrade one node and roll it back, which must work before the finalization.
-    replace_binary(stage, first, &next, version)?;
-    replace_binary(stage, first, &old, version)?;
+    replace_binary(fixture, first, &next, version)?;
+    replace_binary(fixture, first, &old, version)?;
     for id in nodes {
-        replace_binary(stage, id, &next, version)?;
+        replace_binary(fixture, id, &next, version)?;
     }
-    finalize(stage)?;
-    let raised = wait_table_version(&stage.bed, |found| found > version)?;
-    expect_new_field(stage)?;
-    expect_downgrade_refused(stage, last, raised)?;
-    expect_new_field(stage)
+    finalize(fixture)?;
+    let raised = wait_table_version(&fixture.bed, |found| found > version)?;
+    expect_new_field(fixture)?;
+    expect_downgrade_refused(fixture, last, raised)?;
+    expect_new_field(fixture)
 }
 
 /// Restarts a node with another binary while calls arrive, and checks that the table stays at `version`.
-pub(super) fn replace_binary(stage: &mut ChaosFixture, id: u8, program: &Path, version: u32) -> Result<()> {
+pub(super) fn replace_binary(fixture: &mut ChaosFixture, id: u8, program: &Path, version: u32) -> Result<()> {
     let mut seen = Vec::new();
-    stage.measure_event_under_load(CALL_RATE, |bed| {
+    fixture.measure_event_under_load(CALL_RATE, |bed| {
         let node = bed.node(id)?;
         node.terminate()?;
         node.set_program(program);
@@ -54,14 +54,14 @@ pub(super) fn replace_binary(stage: &mut ChaosFixture, id: u8, program: &Path, v
         seen = views(bed)?;
         Ok(())
     })?;
-    expect_old_version(stage, version, &seen);
-    stage.restore()
+    expect_old_version(fixture, version, &seen);
+    fixture.restore()
 }
 
 /// Finalizes the upgrade on a follower while calls arrive.
-pub(super) fn finalize(stage: &mut ChaosFixture) -> Result<()> {
-    let follower = stage.least_loaded_follower()?;
-    stage.measure_event_under_load(CALL_RATE, |bed| {
+pub(super) fn finalize(fixture: &mut ChaosFixture) -> Result<()> {
+    let follower = fixture.least_loaded_follower()?;
+    fixture.measure_event_under_load(CALL_RATE, |bed| {
         let done = retry(|| {
             bed.nodes[&follower]
                 .run_cli(&["cluster", "finalize"])
@@ -76,36 +76,36 @@ pub(super) fn finalize(stage: &mut ChaosFixture) -> Result<()> {
 
 /// Downgrades a node after the finalization. The old binary must refuse to start and name the table version
 /// that it lacks.
-pub(super) fn expect_downgrade_refused(stage: &mut ChaosFixture, id: u8, needed: u32) -> Result<()> {
-    let [old, next] = stage.bed.programs()?;
-    let mut said = String::new();
-    stage.measure_event_under_load(CALL_RATE, |bed| {
+pub(super) fn expect_downgrade_refused(fixture: &mut ChaosFixture, id: u8, needed: u32) -> Result<()> {
+    let [old, next] = fixture.bed.programs()?;
+    let mut output = String::new();
+    fixture.measure_event_under_load(CALL_RATE, |bed| {
         let node = bed.node(id)?;
         node.terminate()?;
         let (_, printed) = node.log_since(usize::MAX);
         node.set_program(&old);
         node.spawn()?;
-        said = node.wait_failed_exit(printed)?;
+        output = node.wait_failed_exit(printed)?;
         Ok(())
     })?;
-    if !said.contains(&format!("version {needed} of the session table")) {
-        stage.violation(format!(
-            "node {id} does not say that it lacks version {needed}:\n{said}"
+    if !output.contains(&format!("version {needed} of the session table")) {
+        fixture.violation(format!(
+            "node {id} does not say that it lacks version {needed}:\n{output}"
         ));
     }
-    stage.note(format!("node {id} with the old binary refuses to start again"));
-    stage.bed.node(id)?.set_program(&next);
-    stage.restore()
+    fixture.note(format!("node {id} with the old binary refuses to start again"));
+    fixture.bed.node(id)?.set_program(&next);
+    fixture.restore()
 }
 
 /// Checks that the table has the old version and that no row has the new field.
-fn expect_old_version(stage: &mut ChaosFixture, version: u32, seen: &[(u8, ParsedClusterStatus)]) {
+fn expect_old_version(fixture: &mut ChaosFixture, version: u32, seen: &[(u8, ParsedClusterStatus)]) {
     for (id, view) in seen {
         if view.table_version != version {
-            stage.violation(format!("node {id}: the table has version {}", view.table_version));
+            fixture.violation(format!("node {id}: the table has version {}", view.table_version));
         }
         if view.rows_of_next_version.is_some_and(|rows| rows > 0) {
-            stage.violation(format!(
+            fixture.violation(format!(
                 "node {id}: rows with a field that old binaries lose: {view:?}"
             ));
         }
@@ -128,9 +128,9 @@ pub(super) fn wait_table_version(bed: &ChaosLab, wanted: impl Fn(u32) -> bool) -
 
 /// Waits until all nodes have the new field in the same number of rows. Only new calls have it, because
 /// existing rows are rewritten only when they change.
-fn expect_new_field(stage: &mut ChaosFixture) -> Result<()> {
+fn expect_new_field(fixture: &mut ChaosFixture) -> Result<()> {
     let mut rows = 0;
-    stage.measure_event_under_load(CALL_RATE, |bed| {
+    fixture.measure_event_under_load(CALL_RATE, |bed| {
         rows = wait(
             bed,
             CONVERGENCE_TIMEOUT,
@@ -143,7 +143,7 @@ fn expect_new_field(stage: &mut ChaosFixture) -> Result<()> {
         )?;
         Ok(())
     })?;
-    stage.note(format!("each node had the new field in {rows} rows"));
+    fixture.note(format!("each node had the new field in {rows} rows"));
     Ok(())
 }
 
@@ -151,12 +151,12 @@ fn wait<T>(
     bed: &ChaosLab,
     limit: Duration,
     what: &str,
-    look: impl Fn(&[ParsedClusterStatus]) -> Option<T>,
+    check: impl Fn(&[ParsedClusterStatus]) -> Option<T>,
 ) -> Result<T> {
     let deadline = Instant::now() + limit;
     loop {
         let views: Vec<ParsedClusterStatus> = views(bed)?.into_iter().map(|(_, view)| view).collect();
-        if let Some(found) = look(&views) {
+        if let Some(found) = check(&views) {
             return Ok(found);
         }
         if Instant::now() > deadline {

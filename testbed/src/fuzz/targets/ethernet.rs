@@ -34,7 +34,7 @@ pub fn run(input: &[u8]) {
             assert_eq!(
                 Tag::first(&out[..length]).and_then(Tag::vlan),
                 Vlan::new(VLAN),
-                "a frame has chosen its VLAN"
+                "the frame escaped its configured VLAN"
             );
         }
         let mut bytes = frame.to_vec();

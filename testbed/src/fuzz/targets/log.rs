@@ -129,8 +129,8 @@ fn undamaged() -> Files {
                 members: members(),
             };
             log.begin_snapshot(meta, table.image())
-                .expect("begins a snapshot");
-            while log.finish_snapshot().expect("goes on").is_none() {
+                .expect("the snapshot starts");
+            while log.finish_snapshot().expect("the snapshot is written").is_none() {
                 std::thread::yield_now();
             }
         }
@@ -230,9 +230,9 @@ impl Disk for MemoryDisk {
         removed.map(drop).ok_or(ErrorKind::NotFound.into())
     }
 
-    fn list(&self, folder: &Path) -> io::Result<Vec<String>> {
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let files = self.0.lock().expect("no panic while locked");
-        let inside = files.keys().filter(|path| path.parent() == Some(folder));
+        let inside = files.keys().filter(|path| path.parent() == Some(dir));
         Ok(inside
             .filter_map(|path| Some(path.file_name()?.to_str()?.to_owned()))
             .collect())

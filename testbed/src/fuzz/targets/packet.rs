@@ -55,7 +55,7 @@ fn fuzz_tunnel(v3: Option<Transport>, datagram: &[u8]) {
                 let _ = ecn::propagate(&mut octets[packet], 3);
             }
             UplinkAction::Echo { packet, .. } => {
-                let view = IpHeaderView::parse(&octets[packet.clone()]).expect("it was parsed");
+                let view = IpHeaderView::parse(&octets[packet.clone()]).expect("the packet parsed before");
                 if view.source.is_ipv6() {
                     let own = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
                     let length = ipv6_gateway::answer(&mut octets[packet.clone()], &view, own);
@@ -124,8 +124,8 @@ fn fuzz_filter(packet: &[u8]) {
     };
     let mut out = [0; MAX_ANSWER];
     if let Some(length) = denied.answer(&view, packet, None, &mut out) {
-        let told = IpHeaderView::parse(&out[..length]).expect("an answer is well formed");
-        assert_eq!((told.destination, told.length), (view.source, length));
+        let reply = IpHeaderView::parse(&out[..length]).expect("an answer is well formed");
+        assert_eq!((reply.destination, reply.length), (view.source, length));
     }
 }
 
@@ -145,7 +145,7 @@ fn fuzz_coalescing(input: &[u8]) {
     }
     while let Some(large) = coalescer.take(&mut octets) {
         added -= large.packets;
-        let whole: Vec<u8> = large.pieces().flat_map(|place| octets[place].to_vec()).collect();
+        let whole: Vec<u8> = large.pieces().flat_map(|range| octets[range].to_vec()).collect();
         if large.single().is_none() {
             let split =
                 GsoSplitLayout::new(&large.header, &whole).expect("a coalesced packet can be segmented");

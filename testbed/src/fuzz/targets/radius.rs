@@ -12,7 +12,7 @@ pub fn run(received: &[u8]) {
     let Ok(packet) = Packet::parse(received) else {
         return;
     };
-    let asked = AccessRequestInfo {
+    let info = AccessRequestInfo {
         name: b"bob",
         user: "bob",
         ms_chap: false,
@@ -20,7 +20,7 @@ pub fn run(received: &[u8]) {
         passes_on: true,
         context: Default::default(),
     };
-    let _ = reply::read(&packet, &asked);
+    let _ = reply::read(&packet, &info);
     let mut builder = Builder::new(Code(packet.code().0), packet.id());
     for attribute in packet.attributes() {
         let _ = (
@@ -35,7 +35,7 @@ pub fn run(received: &[u8]) {
         }
         builder.octets(attribute.kind, attribute.value);
     }
-    let octets = builder.finish_request(SECRET).expect("it fitted before");
+    let octets = builder.finish_request(SECRET).expect("the request fits");
     let again = Packet::parse(&octets).expect("it is well-formed");
     assert!(again.attributes().eq(packet.attributes()));
 }

@@ -31,7 +31,7 @@ const GROUP: &str = "isp";
 
 #[derive(Debug)]
 struct InFlightRequest {
-    lands_at: u64,
+    arrives_at: u64,
     key: RequestKey,
     request: Request,
 }
@@ -43,29 +43,29 @@ pub(super) struct AccountingState {
     closing: FinalCounterTracker,
     cursor: u64,
     groups: Vec<Ownership>,
-    flights: Vec<InFlightRequest>,
+    in_flight: Vec<InFlightRequest>,
     /// Pending `Acknowledge` proposals, which remove delivered records, each with the tick at which it times
-    /// out. `told` holds the `Finalize` proposals, which set a Stop's counters.
-    asked: Vec<(u64, Vec<u64>)>,
-    told: Vec<(u64, u64)>,
+    /// out. `pending_finals` holds the `Finalize` proposals, which set a Stop's counters.
+    pending_acks: Vec<(u64, Vec<u64>)>,
+    pending_finals: Vec<(u64, u64)>,
     /// No request is lost after this time, so a record that is undelivered at the end of the run is a real
     /// failure.
-    well_from: Duration,
-    dice: SimRng,
+    faults_end: Duration,
+    rng: SimRng,
 }
 
 impl AccountingState {
-    pub(super) fn new(dice: SimRng, well_from: Duration) -> Self {
+    pub(super) fn new(rng: SimRng, faults_end: Duration) -> Self {
         Self {
             sender: Sender::default(),
             closing: FinalCounterTracker::default(),
             cursor: 0,
             groups: Vec::new(),
-            flights: Vec::new(),
-            asked: Vec::new(),
-            told: Vec::new(),
-            well_from,
-            dice,
+            in_flight: Vec::new(),
+            pending_acks: Vec::new(),
+            pending_finals: Vec::new(),
+            faults_end,
+            rng,
         }
     }
 }
@@ -87,45 +87,49 @@ impl Process {
     }
 
     fn read_outbox(&mut self) {
-        if self.books.groups != self.groups {
-            self.books.groups.clone_from(&self.groups);
+        if self.accounting.groups != self.groups {
+            self.accounting.groups.clone_from(&self.groups);
             let (groups, id, registered) = (self.groups.clone(), self.id, self.runtime.has_groups());
-            let books = &mut self.books;
-            books
+            let accounting = &mut self.accounting;
+            accounting
                 .sender
                 .retain(|tunnel| registered && groups[tunnel.group().index()].owner == NodeId::new(id));
-            let sender = &books.sender;
-            books.closing.forget(|sequence| !sender.wants_traffic(sequence));
-            books.cursor = 0;
+            let sender = &accounting.sender;
+            accounting
+                .closing
+                .forget(|sequence| !sender.wants_traffic(sequence));
+            accounting.cursor = 0;
         }
         if !self.runtime.has_groups() {
             return;
         }
         let table = self.runtime.table.replica().table();
-        let records: Vec<_> = table.outbox_from(self.books.cursor).cloned().collect();
+        let records: Vec<_> = table.outbox_from(self.accounting.cursor).cloned().collect();
         let next = table.next_owed();
-        for owed in records {
-            self.books.closing.note_record(self.now, &owed);
-            if self.owns(owed.tunnel.group()) {
-                let AccountingState { sender, closing, .. } = &mut self.books;
-                sender.owe(self.now, &owed, Some(GROUP));
-                closing.request_counters(self.now, sender, owed.sequence);
+        for record in records {
+            self.accounting.closing.note_record(self.now, &record);
+            if self.owns(record.tunnel.group()) {
+                let AccountingState { sender, closing, .. } = &mut self.accounting;
+                sender.owe(self.now, &record, Some(GROUP));
+                closing.request_counters(self.now, sender, record.sequence);
             }
         }
-        self.books.cursor = next;
-        self.books.closing.seen(next);
+        self.accounting.cursor = next;
+        self.accounting.closing.seen(next);
     }
 
     fn close_stops(&mut self) {
-        let before = self.books.closing.closed_before();
-        let closed = self.books.closing.close_records(self.now);
-        let closed_before = self.books.closing.closed_before();
+        let before = self.accounting.closing.closed_before();
+        let closed = self.accounting.closing.close_records(self.now);
+        let closed_before = self.accounting.closing.closed_before();
         if closed_before == before && !self.ticks.is_multiple_of(100) {
             return;
         }
-        let names = closed.iter().map(|owed| owed.session.acct_session_id.as_str());
-        let said = names.map(|name| (name, self.counters.own(name)));
-        let frames = counter_store::encode_closing(Duration::ZERO, said, closed_before);
+        let names = closed
+            .iter()
+            .map(|record| record.session.acct_session_id.as_str());
+        let totals = names.map(|name| (name, self.counters.own(name)));
+        let frames = counter_store::encode_closing(Duration::ZERO, totals, closed_before);
         self.send_reports(&frames);
     }
 
@@ -135,14 +139,14 @@ impl Process {
             .iter()
             .map(|node| self.counters.closed_before(node.get()))
             .collect();
-        let mut known = self.books.closing.take_final(self.now, &members);
+        let mut known = self.accounting.closing.take_final(self.now, &members);
         if self.counters.is_billing {
             known = self.gather(known);
         }
         let records: Vec<_> = known
             .into_iter()
             .filter_map(|sequence| {
-                let name = &self.books.sender.owed(sequence)?.session.acct_session_id;
+                let name = &self.accounting.sender.owed(sequence)?.session.acct_session_id;
                 let traffic = Some(self.counters.all(name).into());
                 Some(FinalTraffic { sequence, traffic })
             })
@@ -154,10 +158,13 @@ impl Process {
         for FinalTraffic { sequence, traffic } in &records {
             match by_log {
                 true => self
-                    .books
-                    .told
+                    .accounting
+                    .pending_finals
                     .push((self.ticks + PROPOSAL_TIMEOUT_TICKS, *sequence)),
-                false => self.books.sender.finalize(*sequence, traffic.unwrap_or_default()),
+                false => self
+                    .accounting
+                    .sender
+                    .finalize(*sequence, traffic.unwrap_or_default()),
             }
         }
         if by_log {
@@ -171,14 +178,14 @@ impl Process {
         let mut gathered = Vec::new();
         for (sequence, has_majority) in self.finish_queries() {
             match has_majority {
-                _ if !self.books.sender.wants_traffic(sequence) => {}
+                _ if !self.accounting.sender.wants_traffic(sequence) => {}
                 true => gathered.push(sequence),
-                false => self.books.closing.want(self.now, sequence),
+                false => self.accounting.closing.want(self.now, sequence),
             }
         }
         for sequence in closed {
-            if let Some(owed) = self.books.sender.owed(sequence) {
-                self.query_stop(sequence, owed.session.acct_session_id.clone());
+            if let Some(record) = self.accounting.sender.owed(sequence) {
+                self.query_stop(sequence, record.session.acct_session_id.clone());
             }
         }
         gathered
@@ -191,23 +198,23 @@ impl Process {
         let AccountingState {
             sender,
             closing,
-            asked,
-            told,
+            pending_acks,
+            pending_finals,
             ..
-        } = &mut self.books;
-        told.retain(|(give_up_at, sequence)| {
-            match table.owed(*sequence).map(|owed| owed.traffic) {
+        } = &mut self.accounting;
+        pending_finals.retain(|(deadline, sequence)| {
+            match table.owed(*sequence).map(|record| record.traffic) {
                 None => sender.forget(*sequence),
                 Some(Some(traffic)) => sender.finalize(*sequence, traffic),
-                Some(None) if ticks < *give_up_at => return true,
+                Some(None) if ticks < *deadline => return true,
                 Some(None) => closing.request_counters(now, sender, *sequence),
             }
             false
         });
-        asked.retain(|(give_up_at, sequences)| {
-            let gone = sequences.iter().all(|sequence| table.owed(*sequence).is_none());
-            if gone || ticks >= *give_up_at {
-                sender.acknowledged(now, sequences, gone);
+        pending_acks.retain(|(deadline, sequences)| {
+            let removed = sequences.iter().all(|sequence| table.owed(*sequence).is_none());
+            if removed || ticks >= *deadline {
+                sender.acknowledged(now, sequences, removed);
                 return false;
             }
             true
@@ -216,49 +223,52 @@ impl Process {
 
     fn complete_requests(&mut self) {
         let ticks = self.ticks;
-        let landed: Vec<InFlightRequest> = self
-            .books
-            .flights
-            .extract_if(.., |flight| flight.lands_at <= ticks)
+        let arrived: Vec<InFlightRequest> = self
+            .accounting
+            .in_flight
+            .extract_if(.., |flight| flight.arrives_at <= ticks)
             .collect();
-        for flight in landed {
-            let lost = if self.world < self.books.well_from {
+        for flight in arrived {
+            let lost = if self.sim_time < self.accounting.faults_end {
                 LOSS_PER_MILLE
             } else {
                 0
             };
-            let (is_received, is_answered) = (!self.books.dice.happens(lost), !self.books.dice.happens(lost));
-            if let Request::Owed(owed, traffic) = flight.request
+            let (is_received, is_answered) = (
+                !self.accounting.rng.happens(lost),
+                !self.accounting.rng.happens(lost),
+            );
+            if let Request::Owed(record, traffic) = flight.request
                 && is_received
             {
                 self.fact(ObservedEvent::Accounted {
-                    sequence: owed.sequence,
-                    kind: owed.kind,
-                    id: owed.session.acct_session_id.clone(),
+                    sequence: record.sequence,
+                    kind: record.kind,
+                    id: record.session.acct_session_id.clone(),
                     octets: traffic.map(|traffic| traffic.input_octets),
                 });
             }
             match is_received && is_answered {
-                true => self.books.sender.answered(self.now, flight.key),
-                false => self.books.sender.unanswered(self.now, flight.key),
+                true => self.accounting.sender.answered(self.now, flight.key),
+                false => self.accounting.sender.unanswered(self.now, flight.key),
             }
         }
     }
 
     fn send_requests(&mut self) {
-        while let Some(command) = self.books.sender.poll_output(self.now) {
+        while let Some(command) = self.accounting.sender.poll_output(self.now) {
             match command {
                 Command::Send { key, request, .. } => {
-                    let lands_at = self.ticks + 1 + self.books.dice.below(FLIGHT_TICKS);
-                    self.books.flights.push(InFlightRequest {
-                        lands_at,
+                    let arrives_at = self.ticks + 1 + self.accounting.rng.below(FLIGHT_TICKS);
+                    self.accounting.in_flight.push(InFlightRequest {
+                        arrives_at,
                         key,
                         request,
                     });
                 }
                 Command::Acknowledge(sequences) => {
-                    self.books
-                        .asked
+                    self.accounting
+                        .pending_acks
                         .push((self.ticks + PROPOSAL_TIMEOUT_TICKS, sequences.clone()));
                     self.propose(Acknowledge { sequences });
                 }

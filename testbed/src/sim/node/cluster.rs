@@ -55,7 +55,7 @@ impl SimulatedClusterView {
     }
 
     fn known(&self) -> MutexGuard<'_, ClusterState> {
-        self.known.lock().expect("one thread")
+        self.known.lock().expect("not poisoned")
     }
 }
 
@@ -167,7 +167,7 @@ impl Process {
                 // Track which nodes could take over. Only a node whose lease from the leader has expired
                 // needs this, and decoding every heartbeat twice would slow the simulation down.
                 if self.cluster.fresh_until() <= self.now {
-                    self.pulse.stand_ins.note(self.now, NodeId::new(from), &probe);
+                    self.health.candidates.note(self.now, NodeId::new(from), &probe);
                 }
                 // A malformed heartbeat is dropped.
                 let _ = self.liveness.handle_message(self.now, NodeId::new(from), &probe);
@@ -196,14 +196,14 @@ impl Process {
 
     fn on_relay(&mut self, relay: RelayedControlMessage) {
         let (message, epoch) = (relay.octets.clone(), relay.epoch);
-        let packet = relay_codec::from_relay(relay).expect("a node has encoded it");
+        let packet = relay_codec::from_relay(relay).expect("a valid encoding");
         let published = self.runtime.shared.table.published();
         let will_own = |tunnel: TunnelId| epoch > u64::from(published.epoch(tunnel.group()).get());
         // An SCCRQ that turns out to be a retransmission goes on to the owner of its tunnel.
         if relay_codec::tunnel_of(&packet)
             .is_none_or(|tunnel| published.owns(tunnel) || will_own(tunnel) || !self.runtime.has_groups())
         {
-            self.relayable.note(&message);
+            self.relay_budget.note(&message);
         }
         self.runtime.handle_packet(packet);
     }
@@ -216,14 +216,14 @@ impl Process {
                 Frame::Order(order) => NodeMessage::Order(order),
                 Frame::Passed(passed) => NodeMessage::Passed(passed),
                 Frame::Relay(relay) => {
-                    let before = u32::from(!self.relayable.take(&relay.octets));
+                    let before = u32::from(!self.relay_budget.take(&relay.octets));
                     self.fact(ObservedEvent::Relayed {
                         node: self.id,
                         before,
                     });
                     NodeMessage::Relay(relay)
                 }
-                other => panic!("the engines send no {other:?}"),
+                other => panic!("unexpected engine output: {other:?}"),
             };
             self.send(to, wire);
         }
@@ -231,7 +231,11 @@ impl Process {
 
     pub(super) fn send(&mut self, to: NodeId, wire: NodeMessage) {
         let (to, after) = (to.get(), Duration::ZERO);
-        self.out.push(ProcessOutput::Wire { to, after, wire });
+        self.out.push(ProcessOutput::Message {
+            to,
+            after,
+            message: wire,
+        });
     }
 
     /// Returns the other members that are alive.
@@ -248,7 +252,7 @@ impl Process {
         let own = LocalStatus {
             incarnation: self.runtime.shared.table.published().incarnation(),
             applied: self.runtime.table.handed_out(),
-            health: self.pulse.health,
+            health: self.health.health,
         };
         rules::update_view(&mut self.liveness, self.now, self.runtime.table.replica(), own);
         self.liveness.handle_timeout(self.now);
@@ -274,7 +278,7 @@ impl Process {
                     self.send(to, NodeMessage::Probe(octets.clone()));
                     self.send(to, NodeMessage::StreamProbe(octets));
                 }
-                liveness::Output::Lonely(lonely) => self.lonely = lonely,
+                liveness::Output::Lonely(isolated) => self.isolated = isolated,
                 liveness::Output::Down(_) | liveness::Output::Back(_) => {}
             }
         }
@@ -286,13 +290,13 @@ impl Process {
         let due = self.liveness.reassign(self.now, &self.groups, &self.witnesses);
         let term = self.replica().leadership().term;
         for reassign in due {
-            let (from, steps_aside) = (reassign.from, reassign.steps_aside);
+            let (from, is_handover) = (reassign.from, reassign.steps_aside);
             let assign = rules::assign_command(reassign, term);
-            if steps_aside && !self.liveness.health()[&from].is_sick() {
-                self.fact(ObservedEvent::StepsAside {
+            if is_handover && !self.liveness.health()[&from].is_sick() {
+                self.fact(ObservedEvent::Handover {
                     node: self.id,
                     from: from.get(),
-                    heirs: assign.alive.clone(),
+                    targets: assign.alive.clone(),
                 });
             }
             self.runtime

@@ -31,9 +31,9 @@ const INTERIM_TICKS: u64 = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct CounterExchangeState {
-    pub(super) has_begun: bool,
+    pub(super) has_started: bool,
     is_disk_full: bool,
-    heard_at: BTreeMap<u64, Duration>,
+    last_seen: BTreeMap<u64, Duration>,
     reported: TotalsBySession,
     swept_at: Duration,
     pending: Vec<(Duration, PendingCounterQuery, CounterQueryPurpose)>,
@@ -51,13 +51,13 @@ impl Process {
     /// node's earlier processes.
     pub(super) fn begin_counting(&mut self) {
         let number = self.runtime.shared.table.published().incarnation();
-        if self.counters.state.has_begun || number == 0 {
+        if self.counters.state.has_started || number == 0 {
             return;
         }
         if self.id == UNRELIABLE_DISK {
-            self.counters.state.is_disk_full = self.dice.happens(300);
+            self.counters.state.is_disk_full = self.rng.happens(300);
             for text in self.counters.files.lock().iter_mut() {
-                text.truncate(self.dice.index(text.len() * 3 / 2 + 1));
+                text.truncate(self.rng.index(text.len() * 3 / 2 + 1));
             }
         }
         self.counters.restore((
@@ -67,14 +67,14 @@ impl Process {
                 number,
             },
         ));
-        self.counters.state.has_begun = true;
-        self.billing(BillingEvent::Began);
+        self.counters.state.has_started = true;
+        self.billing(BillingEvent::Started);
     }
 
     /// Records a stream message from a node. After a long silence, tells that node that the stream has
     /// reconnected and may have lost messages.
     pub(super) fn note_stream(&mut self, from: u64) {
-        let before = self.counters.state.heard_at.insert(from, self.now);
+        let before = self.counters.state.last_seen.insert(from, self.now);
         if self.counters.is_billing && before.is_none_or(|at| at + READ_TIMEOUT < self.now) {
             self.send(NodeId::new(from), NodeMessage::Connected);
         }
@@ -82,7 +82,7 @@ impl Process {
 
     pub(super) fn on_tallies(&mut self, from: NodeId, message: &[u8]) {
         let handled = self.counters.exchange.handle_message(self.now, from, message);
-        for reply in handled.expect("a node has encoded it").replies {
+        for reply in handled.expect("a valid encoding").replies {
             self.send(from, NodeMessage::Tallies(reply));
         }
     }
@@ -177,14 +177,14 @@ impl Process {
             .collect();
         for (_, query, purpose) in over {
             let answered = query.recipients().filter(|_| exchange.is_answered(&query));
-            let heard: Vec<_> = answered.map(NodeId::get).chain([self.id]).collect();
+            let responders: Vec<_> = answered.map(NodeId::get).chain([self.id]).collect();
             match (purpose, exchange.finish(query)) {
                 (CounterQueryPurpose::Stop(sequence, id, closed), true) => {
                     let octets = self.counters.all(&id).rx_octets;
                     self.billing(BillingEvent::Stop {
                         id,
                         octets,
-                        heard,
+                        responders,
                         closed,
                     });
                     stops.push((sequence, true));
@@ -197,7 +197,7 @@ impl Process {
                         self.billing(BillingEvent::Interim {
                             id,
                             octets: totals.rx_octets,
-                            heard: heard.clone(),
+                            responders: responders.clone(),
                         });
                     }
                 }
@@ -207,7 +207,10 @@ impl Process {
     }
 
     pub(super) fn billing(&mut self, what: BillingEvent) {
-        self.fact(ObservedEvent::Billing { node: self.id, what });
+        self.fact(ObservedEvent::Billing {
+            node: self.id,
+            event: what,
+        });
     }
 
     fn query(&mut self, ids: Vec<String>, purpose: CounterQueryPurpose) {
@@ -220,7 +223,7 @@ impl Process {
                 .iter()
                 .for_each(|message| self.send(node, NodeMessage::Tallies(message.clone())));
         }
-        self.billing(BillingEvent::Asked {
+        self.billing(BillingEvent::Queried {
             ids,
             is_for_stop: matches!(purpose, CounterQueryPurpose::Stop(..)),
         });
@@ -233,12 +236,12 @@ impl Process {
     fn peers(&self) -> Vec<CounterExchangePeer> {
         let members = self.replica().members();
         let peer = |node: NodeId| {
-            let heard_at = self.counters.state.heard_at.get(&node.get());
-            let is_heard = heard_at.is_some_and(|at| self.now <= *at + READ_TIMEOUT);
+            let last_seen = self.counters.state.last_seen.get(&node.get());
+            let is_alive = last_seen.is_some_and(|at| self.now <= *at + READ_TIMEOUT);
             CounterExchangePeer {
                 node,
-                is_connected: is_heard,
-                is_heard,
+                is_connected: is_alive,
+                is_heard: is_alive,
                 is_legacy: false,
                 votes: members.voters.contains(&node),
                 forwards: !self.witnesses.contains(&node),

@@ -27,7 +27,7 @@ pub(super) struct SimulatedCounterFiles(Arc<Mutex<[String; 2]>>);
 
 impl SimulatedCounterFiles {
     pub(super) fn lock(&self) -> MutexGuard<'_, [String; 2]> {
-        self.0.lock().expect("one thread")
+        self.0.lock().expect("not poisoned")
     }
 }
 
@@ -95,7 +95,7 @@ impl Counters {
     pub(super) fn take_report(&self, from: u64, report: &[u8]) {
         assert!(
             self.exchange.reports.take(NodeId::new(from), report).is_some(),
-            "our own format"
+            "the report decodes"
         );
     }
 }
@@ -105,20 +105,20 @@ impl Process {
     /// checkpoints.
     pub(super) fn carry_traffic(&mut self) {
         if self.counters.is_billing {
-            if !self.counters.state.has_begun {
+            if !self.counters.state.has_started {
                 return;
             }
             self.query_interims();
         }
         if self.ticks.is_multiple_of(PACKET_TICKS) {
             let ids: Vec<_> = self.session_ids();
-            let at = self.dice.index(ids.len());
+            let at = self.rng.index(ids.len());
             if let Some(id) = ids.into_iter().nth(at) {
                 // Leave `rx_packets` at zero. This traffic is invented even for a call that the LAC has
                 // cleared, and a received packet would make that session look alive.
                 let packet = TrafficTotals {
                     tx_packets: 1,
-                    rx_octets: 40 + self.dice.below(1400),
+                    rx_octets: 40 + self.rng.below(1400),
                     ..TrafficTotals::default()
                 };
                 if self.counters.is_billing {
@@ -170,9 +170,9 @@ impl Process {
             .replica()
             .table()
             .outbox()
-            .filter(|owed| owed.kind == AccountingKind::Stop && owed.traffic.is_none());
-        let gone = open_stops.map(|owed| owed.session.acct_session_id.clone());
-        let ids: BTreeSet<_> = self.session_ids().into_iter().chain(gone).collect();
+            .filter(|record| record.kind == AccountingKind::Stop && record.traffic.is_none());
+        let ended = open_stops.map(|record| record.session.acct_session_id.clone());
+        let ids: BTreeSet<_> = self.session_ids().into_iter().chain(ended).collect();
         ids.into_iter().collect()
     }
 
@@ -181,15 +181,15 @@ impl Process {
         if self.counters.is_billing {
             return self.report_and_write(&ids);
         }
-        let figures = self.counters.figures(&ids);
-        *self.counters.files.lock() = [figures.text, figures.others];
+        let totals = self.counters.figures(&ids);
+        *self.counters.files.lock() = [totals.text, totals.others];
         self.counters
             .exchange
             .reports
-            .retain(|id| figures.sums.get(id).is_some());
+            .retain(|id| totals.sums.get(id).is_some());
         // The timestamp is unused here.
-        let frames = counter_store::encode(Duration::ZERO, figures.sums.changed_since(&Default::default()));
-        self.show_counters(&figures.sums);
+        let frames = counter_store::encode(Duration::ZERO, totals.sums.changed_since(&Default::default()));
+        self.show_counters(&totals.sums);
         self.send_reports(&frames);
     }
 
@@ -197,7 +197,7 @@ impl Process {
         // Skip ended sessions. Their Stop takes its totals from the Raft log, which a restarting node may
         // briefly lack.
         for id in self.session_ids() {
-            let octets = sums.get(&id).expect("it is accountable").shown.rx_octets;
+            let octets = sums.get(&id).expect("the session has counters").shown.rx_octets;
             self.fact(ObservedEvent::Counted {
                 node: self.id,
                 id,

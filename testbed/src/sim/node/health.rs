@@ -26,22 +26,22 @@ pub(super) struct HealthState {
     /// The last tick, and the last one at which the table's thread did not wait for its disk.
     ticked: Option<(Duration, Duration)>,
     pub(super) health: Health,
-    pub(super) stand_ins: FailoverCandidates,
+    pub(super) candidates: FailoverCandidates,
     decider: RideThroughDecider,
 }
 
 impl Process {
     /// Updates the node's health at each tick. Returns `false` if the table's thread is hung.
     pub(super) fn check_health(&mut self) -> bool {
-        let (now, pulse) = (self.now, &mut self.pulse);
-        let (ticked, table_ran) = pulse.ticked.unwrap_or((now, now));
-        pulse
+        let (now, state) = (self.now, &mut self.health);
+        let (ticked, table_ran) = state.ticked.unwrap_or((now, now));
+        state
             .monitor
             .handle_pause(if self.busy { ticked..now } else { table_ran..now });
-        pulse.ticked = Some((now, if self.busy { table_ran } else { now }));
+        state.ticked = Some((now, if self.busy { table_ran } else { now }));
         let is_hung = self.busy && ticked > table_ran + HANG_TIMEOUT;
-        pulse.health = pulse.monitor.check(now, is_hung);
-        self.liveness.set_health(pulse.health);
+        state.health = state.monitor.check(now, is_hung);
+        self.liveness.set_health(state.health);
         !is_hung
     }
 
@@ -59,13 +59,13 @@ impl Process {
             lease_until: self.cluster.fresh_until(),
             failure_timeout: self.replica().table().timers().timeout(),
             forward_until: self.liveness.forward_until().unwrap_or(Duration::MAX),
-            routes: self.watch.ways.unwrap_or_default(),
-            health: self.pulse.health,
-            best_other: self.pulse.stand_ins.best(self.now, serves),
+            routes: self.watch.reach.unwrap_or_default(),
+            health: self.health.health,
+            best_other: self.health.candidates.best(self.now, serves),
             is_member_missing: self.others().len() + 1 < self.replica().members().all().len(),
             is_majority_possible: true,
         };
-        published.ride_through.decide(self.pulse.decider.decide(
+        published.ride_through.decide(self.health.decider.decide(
             self.now,
             &seen,
             ForwardedPacketCounts::default,
@@ -95,8 +95,8 @@ impl Process {
     /// Returns the best confirmed reachability of the LACs and the core among the other serving nodes whose
     /// threads neither stall nor hang.
     pub(super) fn best_of_healthy(&self) -> Option<Extent> {
-        let (health, mut ways) = (self.liveness.health(), self.liveness.ways());
-        ways.retain(|node, _| *node != self.node() && !health[node].is_sick());
-        best_reachability(&ways, self.node(), &self.witnesses)
+        let (health, mut reach) = (self.liveness.health(), self.liveness.ways());
+        reach.retain(|node, _| *node != self.node() && !health[node].is_sick());
+        best_reachability(&reach, self.node(), &self.witnesses)
     }
 }

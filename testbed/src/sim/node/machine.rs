@@ -50,16 +50,16 @@ pub struct Machine {
     process: Option<Process>,
     boots: u64,
     /// When the process was paused. Its inputs queue up in `backlog`.
-    stopped: Option<Duration>,
+    paused_at: Option<Duration>,
     /// When its process started, and since when it has run without a pause.
     started: Duration,
     steady_since: Duration,
     backlog: VecDeque<ProcessInput>,
     routes: SimulatedRoutingState,
-    /// The local clock read `shown` at simulation time `at`, and drifts by `rate` ppm.
+    /// The local clock read `local_time` at simulation time `at`, and drifts by `drift_ppm` ppm.
     at: Duration,
-    shown: Duration,
-    rate: i64,
+    local_time: Duration,
+    drift_ppm: i64,
     /// Offset of the wall clock from the monotonic clock. It may change at any time.
     epoch: Duration,
     /// `[cluster] failure_timeout`.
@@ -68,15 +68,15 @@ pub struct Machine {
     disk_stalled_until: Duration,
     /// Permanently out of service.
     retired: bool,
-    dice: SimRng,
+    rng: SimRng,
 }
 
 impl Machine {
     pub fn new(id: u64, setup: &SimulationParams, mut config: Arc<Config>, metrics: Arc<Metrics>) -> Self {
-        let mut dice = SimRng::new(setup.seed, 0x1000 + id);
+        let mut rng = SimRng::new(setup.seed, 0x1000 + id);
         Arc::make_mut(&mut config).node.id = holdfast_cluster::NodeId::new(id);
         let disk = SimulatedDisk::new(setup.snapshot_entries);
-        disk.set_sync_time(dice.between(Duration::from_micros(50), Duration::from_micros(1500)));
+        disk.set_sync_time(rng.between(Duration::from_micros(50), Duration::from_micros(1500)));
         Self {
             id,
             installed: PersistentNodeState {
@@ -87,20 +87,20 @@ impl Machine {
             },
             process: None,
             boots: 0,
-            stopped: None,
+            paused_at: None,
             started: Duration::ZERO,
             steady_since: Duration::ZERO,
             backlog: VecDeque::new(),
             routes: SimulatedRoutingState::default(),
             at: Duration::ZERO,
-            shown: dice.between(Duration::from_secs(10), Duration::from_secs(100_000)),
+            local_time: rng.between(Duration::from_secs(10), Duration::from_secs(100_000)),
             // A drift of 500 ppm is worse than any real clock.
-            rate: dice.below(1001) as i64 - 500,
+            drift_ppm: rng.below(1001) as i64 - 500,
             epoch: Duration::from_secs(1_800_000_000),
             shortest_timeout: Duration::ZERO,
             disk_stalled_until: Duration::ZERO,
             retired: false,
-            dice,
+            rng,
         }
     }
 
@@ -114,7 +114,7 @@ impl Machine {
 
     /// The process, if there is one and it is not stopped.
     pub fn running(&self) -> Option<&Process> {
-        self.process.as_ref().filter(|_| self.stopped.is_none())
+        self.process.as_ref().filter(|_| self.paused_at.is_none())
     }
 
     pub fn process(&self) -> Option<&Process> {
@@ -135,7 +135,7 @@ impl Machine {
     }
 
     pub fn is_stopped(&self) -> bool {
-        self.stopped.is_some()
+        self.paused_at.is_some()
     }
 
     /// When the present process started.
@@ -151,8 +151,8 @@ impl Machine {
     fn clock(&self, now: Duration) -> Duration {
         let passed = now.saturating_sub(self.at);
         let nanos = passed.as_nanos() as i128;
-        let shown = nanos + nanos * i128::from(self.rate) / 1_000_000;
-        self.shown + Duration::from_nanos(shown as u64)
+        let shown = nanos + nanos * i128::from(self.drift_ppm) / 1_000_000;
+        self.local_time + Duration::from_nanos(shown as u64)
     }
 
     /// Whether its process holds this pseudowire VLAN now. A paused process counts if it would use the VLAN
@@ -180,7 +180,7 @@ impl Machine {
 
     /// Moves the clock forward, as after a suspend.
     pub fn jump(&mut self, now: Duration, ahead: Duration) {
-        self.shown = self.clock(now) + ahead;
+        self.local_time = self.clock(now) + ahead;
         self.at = now;
         self.steady_since = now;
     }
@@ -194,7 +194,7 @@ impl Machine {
     pub fn start(&mut self, now: Duration, setup: &SimulationParams) -> u64 {
         self.boots += 1;
         (self.started, self.steady_since) = (now, now);
-        let dice = SimRng::new(self.dice.seed(), self.boots);
+        let rng = SimRng::new(self.rng.seed(), self.boots);
         self.installed.disk.begin_turn(now);
         let clock = self.clock(now);
         self.process = Some(Process::start(
@@ -202,38 +202,38 @@ impl Machine {
             (self.id, self.boots),
             setup,
             &self.installed,
-            dice,
+            rng,
         ));
         self.boots
     }
 
     pub fn die(&mut self, now: Duration, death: CrashKind) {
         self.process = None;
-        self.stopped = None;
+        self.paused_at = None;
         self.backlog.clear();
         if death == CrashKind::PowerLoss {
-            let dice = &mut self.dice;
-            self.installed.disk.lose_power(now, |most| dice.index(most + 1));
+            let rng = &mut self.rng;
+            self.installed.disk.lose_power(now, |most| rng.index(most + 1));
         }
     }
 
     pub fn stop(&mut self, now: Duration) {
-        if self.process.is_some() && self.stopped.is_none() {
-            self.stopped = Some(now);
+        if self.process.is_some() && self.paused_at.is_none() {
+            self.paused_at = Some(now);
         }
     }
 
     /// Resumes a paused process and delivers its backlog. Datagrams are dropped if the pause was too long;
     /// stream data is always delivered.
     pub fn resume(&mut self, now: Duration) -> Vec<ProcessOutput> {
-        let Some(since) = self.stopped.take() else {
+        let Some(since) = self.paused_at.take() else {
             return Vec::new();
         };
         self.steady_since = now;
         let stopped = now.saturating_sub(since);
         let mut out = Vec::new();
         for arrival in std::mem::take(&mut self.backlog) {
-            let thrown_away = match &arrival {
+            let discarded = match &arrival {
                 ProcessInput::Datagram { octets, .. } => match octets[..] {
                     // A control message with a tunnel ID.
                     [0x80..=0xff, _, _, _, high, low, ..] if [high, low] != [0, 0] => {
@@ -244,7 +244,7 @@ impl Machine {
                 ProcessInput::Wire { wire, .. } => stopped > PEER_DATAGRAM_MAX_AGE && !wire.is_stream(),
                 ProcessInput::Resume { .. } | ProcessInput::Tick { .. } => false,
             };
-            if !thrown_away {
+            if !discarded {
                 out.extend(self.handle(now, arrival));
             }
         }
@@ -258,7 +258,7 @@ impl Machine {
         order: impl FnOnce(&mut Process) -> R,
     ) -> Option<(R, Vec<ProcessOutput>)> {
         let clock = self.clock(now);
-        let process = self.process.as_mut().filter(|_| self.stopped.is_none())?;
+        let process = self.process.as_mut().filter(|_| self.paused_at.is_none())?;
         process.set_time(now, clock, self.epoch + clock);
         let result = order(process);
         Some((result, process.take_out()))
@@ -275,7 +275,7 @@ impl Machine {
         {
             return Vec::new();
         }
-        if self.stopped.is_some() {
+        if self.paused_at.is_some() {
             // Queue at most one tick, however long the pause is.
             let first_tick = || {
                 !self

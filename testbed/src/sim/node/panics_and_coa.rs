@@ -20,8 +20,8 @@ const REPEAT_TICKS: u64 = 25;
 
 impl Process {
     /// Makes a random session's actor panic. Returns a description, or `None` if this process has no session.
-    pub fn panic_a_session(&mut self, dice: &mut SimRng) -> Option<String> {
-        let ids = dice.pick(&self.runtime.sessions().collect::<Vec<_>>())?;
+    pub fn panic_a_session(&mut self, rng: &mut SimRng) -> Option<String> {
+        let ids = rng.pick(&self.runtime.sessions().collect::<Vec<_>>())?;
         self.runtime
             .shared
             .order_session(ids, SessionCommand::InjectPanic);
@@ -30,22 +30,22 @@ impl Process {
     }
 
     /// Injects a random panic or request. Returns a description, or `None` if there is no session.
-    pub fn inject_panic_or_coa(&mut self, dice: &mut SimRng) -> Option<String> {
+    pub fn inject_panic_or_coa(&mut self, rng: &mut SimRng) -> Option<String> {
         let shared = self.runtime.shared.clone();
         let own: Vec<_> = self.runtime.sessions().collect();
-        let what = match dice.below(10) {
-            0..3 => self.panic_a_session(dice)?,
+        let what = match rng.below(10) {
+            0..3 => self.panic_a_session(rng)?,
             3..5 => {
-                let (tunnel, _) = dice.pick(&own)?;
+                let (tunnel, _) = rng.pick(&own)?;
                 shared.order_tunnel(tunnel, TunnelCommand::InjectPanic);
                 format!("tunnel {tunnel} panics")
             }
             5 => {
-                let (tunnel, _) = dice.pick(&own)?;
+                let (tunnel, _) = rng.pick(&own)?;
                 shared.shard_of(tunnel).send(ShardInput::InjectPanic);
                 format!("the shard of tunnel {tunnel} panics")
             }
-            kind => self.inject_coa_request(dice, kind == 6)?,
+            kind => self.inject_coa_request(rng, kind == 6)?,
         };
         self.drain();
         Some(what)
@@ -53,7 +53,7 @@ impl Process {
 
     /// The number of CoA and Disconnect requests that this process has not answered.
     pub fn pending_coa_requests(&self) -> usize {
-        self.orders.len()
+        self.commands.len()
     }
 
     /// Returns an open session that this node owns but runs no PPP state machine for, which is a bug.
@@ -76,29 +76,29 @@ impl Process {
     }
 
     /// Injects a CoA or Disconnect request for a random session of any node.
-    fn inject_coa_request(&mut self, dice: &mut SimRng, disconnects: bool) -> Option<String> {
+    fn inject_coa_request(&mut self, rng: &mut SimRng, disconnects: bool) -> Option<String> {
         let online = self.online();
-        let (ids, row) = online.get(dice.index(online.len()))?;
+        let (ids, row) = online.get(rng.index(online.len()))?;
         let change = SessionSettingsChange {
-            rate_down: (!disconnects).then(|| 1_000_000 + dice.below(1_000_000)),
+            rate_down: (!disconnects).then(|| 1_000_000 + rng.below(1_000_000)),
             ..SessionSettingsChange::default()
         };
         let order = RemoteSessionCommand::new(*ids, row, change, disconnects);
         if disconnects {
-            self.fact(ObservedEvent::DisconnectOrdered {
+            self.fact(ObservedEvent::DisconnectRequested {
                 serial: row.call_serial,
             });
         }
         let what = format!("{order:?}");
         session_commands::send(&self.runtime.shared, &order);
-        self.orders.push(order);
+        self.commands.push(order);
         Some(what)
     }
 
     /// Answers the requests that are done, and repeats the others.
     pub(super) fn retry_coa_requests(&mut self) {
         let (shared, is_due) = (&self.runtime.shared, self.ticks.is_multiple_of(REPEAT_TICKS));
-        self.orders.retain(|order| {
+        self.commands.retain(|order| {
             let outcome = session_commands::outcome(shared, order);
             match outcome {
                 Some(RemoteCommandOutcome::Done) => shared.metrics.count(Counter::CoaDone),

@@ -43,20 +43,20 @@ pub enum ProcessOutput {
     Datagram {
         to: SocketAddr,
         octets: Vec<u8>,
-        about: DatagramOrigin,
+        origin: DatagramOrigin,
     },
     /// A message for another node, to be sent after the delay `after`.
-    Wire {
+    Message {
         to: u64,
         after: Duration,
-        wire: NodeMessage,
+        message: NodeMessage,
     },
     /// Resumes the table's thread after the delay `after`.
     Resume { after: Duration },
     /// The process takes over tunnel groups, which disturbs calls as a drain or rebalance does.
     GroupsMove,
     /// An event for the invariant checkers.
-    Fact(ObservedEvent),
+    Event(ObservedEvent),
 }
 
 /// The parts of a node that survive a process restart.
@@ -80,13 +80,13 @@ pub struct Process {
     pub(super) witnesses: BTreeSet<NodeId>,
     pub(super) witness_leadership: WitnessAsLeaderTicks,
     /// There has been no leader or no quorum for a while.
-    pub(super) lonely: bool,
+    pub(super) isolated: bool,
     /// Tasks that ask for this node's tunnel groups back. `None` unless [`SimulationParams::reclaims`] is
     /// set.
     pub(super) reclaims: Option<Vec<GroupReclaimTask>>,
     pub(super) watch: ReachabilityWatcher,
-    pub(super) cables: TrunkFailureSchedule,
-    pub(super) pulse: HealthState,
+    pub(super) trunk_faults: TrunkFailureSchedule,
+    pub(super) health: HealthState,
     pub(super) outbox: RaftOutbox,
     pub(super) inbox: VecDeque<TableThreadInput>,
     /// The table's thread waits for its disk.
@@ -95,22 +95,22 @@ pub struct Process {
     pub(super) disk_stalled_until: Duration,
     pub(super) groups: Vec<Ownership>,
     pub(super) counters: Counters,
-    pub(super) books: AccountingState,
+    pub(super) accounting: AccountingState,
     pub(super) radius: SimulatedRadius,
     /// CoA and Disconnect requests that this process has received and not answered yet.
-    pub(super) orders: Vec<RemoteSessionCommand>,
-    pub(super) relayable: RelayBudget,
+    pub(super) commands: Vec<RemoteSessionCommand>,
+    pub(super) relay_budget: RelayBudget,
     /// Start time by this node's clock.
     pub(super) started: Duration,
     /// Pauses in the stream from each other node.
     pub(super) pauses: BTreeMap<u64, StreamPauseTracker>,
-    pub(super) dice: SimRng,
+    pub(super) rng: SimRng,
     /// This node's clock.
     pub(super) now: Duration,
     /// This node's wall clock.
     pub(super) unix: Duration,
     /// The simulation's clock.
-    pub(super) world: Duration,
+    pub(super) sim_time: Duration,
     pub(super) ticks: u64,
     pub(super) out: Vec<ProcessOutput>,
 }
@@ -122,7 +122,7 @@ impl Process {
         (id, boot): (u64, u64),
         setup: &SimulationParams,
         installed: &PersistentNodeState,
-        mut dice: SimRng,
+        mut rng: SimRng,
     ) -> Self {
         let (node, outbox) = (NodeId::new(id), RaftOutbox::new(installed.disk.clone()));
         let config = ReplicaConfig {
@@ -146,9 +146,9 @@ impl Process {
             replica,
             cluster: Some(cluster.clone()),
             metrics: installed.metrics.clone(),
-            seed: dice.seed(),
+            seed: rng.seed(),
         });
-        let own_dice = |part: u64| SimRng::new(setup.seed, part | id << 32 | boot);
+        let rng_for = |part: u64| SimRng::new(setup.seed, part | id << 32 | boot);
         let mut process = Self {
             id,
             boot,
@@ -157,27 +157,27 @@ impl Process {
             liveness,
             witnesses: NodeId::each(setup.witness),
             witness_leadership: WitnessAsLeaderTicks::default(),
-            lonely: false,
+            isolated: false,
             reclaims: setup.reclaims.then(Vec::new),
             watch: ReachabilityWatcher::default(),
-            cables: TrunkFailureSchedule::of(setup),
-            pulse: HealthState::default(),
+            trunk_faults: TrunkFailureSchedule::of(setup),
+            health: HealthState::default(),
             outbox,
             inbox: VecDeque::new(),
             busy: false,
             disk_stalled_until: Duration::ZERO,
             groups: Vec::new(),
             counters,
-            books: AccountingState::new(own_dice(0), setup.troubled),
-            radius: SimulatedRadius::new(now, &installed.config, own_dice(1 << 60), setup.troubled),
-            orders: Vec::new(),
-            relayable: RelayBudget::default(),
+            accounting: AccountingState::new(rng_for(0), setup.fault_phase),
+            radius: SimulatedRadius::new(now, &installed.config, rng_for(1 << 60), setup.fault_phase),
+            commands: Vec::new(),
+            relay_budget: RelayBudget::default(),
             pauses: BTreeMap::new(),
             started: now,
-            dice,
+            rng,
             now,
             unix: Duration::ZERO,
-            world: Duration::ZERO,
+            sim_time: Duration::ZERO,
             ticks: 0,
             out: Vec::new(),
         };
@@ -200,7 +200,7 @@ impl Process {
 
     /// Sets the simulation time and this node's monotonic and wall clocks. Call before every input.
     pub fn set_time(&mut self, world: Duration, now: Duration, unix: Duration) {
-        (self.world, self.now, self.unix) = (world, now, unix);
+        (self.sim_time, self.now, self.unix) = (world, now, unix);
         self.runtime.set_time(now, unix);
     }
 
@@ -228,7 +228,7 @@ impl Process {
 
     /// Processes a datagram from a LAC.
     pub fn on_datagram(&mut self, from: SocketAddr, octets: Vec<u8>) {
-        self.relayable.note_datagram(&octets);
+        self.relay_budget.note_datagram(&octets);
         self.runtime.handle_datagram(from, octets);
         self.drain();
     }
@@ -242,8 +242,8 @@ impl Process {
         self.runtime.has_groups() && self.groups[group.index()].owner == self.node()
     }
 
-    pub(super) fn fact(&mut self, fact: ObservedEvent) {
-        self.out.push(ProcessOutput::Fact(fact));
+    pub(super) fn fact(&mut self, event: ObservedEvent) {
+        self.out.push(ProcessOutput::Event(event));
     }
 
     /// Proposes a command and ignores the result.
@@ -278,7 +278,11 @@ impl Process {
                     to,
                     octets: holdfast_lab::caller::v3::without_digest(&octets),
                 });
-                self.out.push(ProcessOutput::Datagram { to, octets, about });
+                self.out.push(ProcessOutput::Datagram {
+                    to,
+                    octets,
+                    origin: about,
+                });
             }
             Event::RideThroughReply { tunnel, to, octets } => {
                 self.fact(ObservedEvent::RideThroughReply {
@@ -289,7 +293,7 @@ impl Process {
                 self.out.push(ProcessOutput::Datagram {
                     to,
                     octets,
-                    about: DatagramOrigin::RideThrough(tunnel),
+                    origin: DatagramOrigin::RideThrough(tunnel),
                 });
             }
             Event::Skipped(tunnel) => self.fact(ObservedEvent::Skipped { tunnel }),
@@ -304,13 +308,13 @@ impl Process {
                     self.out.push(ProcessOutput::Datagram {
                         to,
                         octets: message,
-                        about,
+                        origin: about,
                     });
                 }
             }
             Event::KeysUsed { from, until } => self.fact(ObservedEvent::KeysUsed { from, until }),
-            Event::AskRadius(_, ask, taker) => self.ask_radius(*ask, taker),
-            Event::Begun((tunnel, session)) => self.fact(ObservedEvent::Begun { tunnel, session }),
+            Event::RadiusRequest(_, request, callback) => self.ask_radius(*request, callback),
+            Event::Started((tunnel, session)) => self.fact(ObservedEvent::PppStarted { tunnel, session }),
             Event::Refused {
                 ids: (tunnel, session),
                 ..

@@ -35,7 +35,7 @@ const OUTAGE_DURATION: Duration = Duration::from_secs(10);
 /// A server's reply in transit.
 #[derive(Debug)]
 struct InFlightReply {
-    lands_at: Duration,
+    arrives_at: Duration,
     endpoint: EndpointId,
     socket: u16,
     octets: Vec<u8>,
@@ -45,13 +45,13 @@ struct InFlightReply {
 pub(super) struct SimulatedRadius {
     client: Client,
     /// Reply callbacks, by request token.
-    takers: BTreeMap<u64, OutcomeCallback>,
-    flights: Vec<InFlightReply>,
+    callbacks: BTreeMap<u64, OutcomeCallback>,
+    in_flight: Vec<InFlightReply>,
     /// The servers have no faults after this time.
-    well_from: Duration,
+    faults_end: Duration,
     /// Counter that makes each Access-Accept of a run unique.
     accepts: u64,
-    dice: SimRng,
+    rng: SimRng,
 }
 
 impl std::fmt::Debug for SimulatedRadius {
@@ -61,34 +61,37 @@ impl std::fmt::Debug for SimulatedRadius {
 }
 
 impl SimulatedRadius {
-    pub(super) fn new(now: Duration, config: &Config, mut dice: SimRng, well_from: Duration) -> Self {
+    pub(super) fn new(now: Duration, config: &Config, mut rng: SimRng, faults_end: Duration) -> Self {
         let mut client = Client::default();
         client.configure(now, Settings::of(config));
         Self {
             client,
-            takers: BTreeMap::new(),
-            flights: Vec::new(),
-            well_from,
-            accepts: dice.seed(),
-            dice,
+            callbacks: BTreeMap::new(),
+            in_flight: Vec::new(),
+            faults_end,
+            accepts: rng.seed(),
+            rng,
         }
     }
 
     fn answer(&mut self, token: u64, answer: RadiusOutcome) {
-        if let Some(taker) = self.takers.remove(&token) {
-            taker(answer);
+        if let Some(callback) = self.callbacks.remove(&token) {
+            callback(answer);
         }
     }
 }
 
 impl Process {
-    pub(super) fn ask_radius(&mut self, ask: RadiusRequest, taker: OutcomeCallback) {
+    pub(super) fn ask_radius(&mut self, request: RadiusRequest, callback: OutcomeCallback) {
         let SimulatedRadius {
-            client, takers, dice, ..
+            client,
+            callbacks,
+            rng,
+            ..
         } = &mut self.radius;
-        takers.insert(ask.token, taker);
-        let asked = client.ask(self.now, &mut || random(dice), ask);
-        asked.expect("the servers are there, and few are asked");
+        callbacks.insert(request.token, callback);
+        let submitted = client.ask(self.now, &mut || random(rng), request);
+        submitted.expect("servers are configured and the queue has space");
         self.drain_client();
     }
 
@@ -96,18 +99,18 @@ impl Process {
     pub(super) fn poll_radius(&mut self) {
         let now = self.now;
         let radius = &mut self.radius;
-        let landed: Vec<InFlightReply> = radius
-            .flights
-            .extract_if(.., |flight| flight.lands_at <= now)
+        let arrived: Vec<InFlightReply> = radius
+            .in_flight
+            .extract_if(.., |flight| flight.arrives_at <= now)
             .collect();
-        for flight in landed {
+        for flight in arrived {
             radius
                 .client
                 .handle_reply(now, flight.endpoint, flight.socket, &flight.octets);
         }
         if radius.client.poll_timeout().is_some_and(|at| at <= now) {
-            let dice = &mut radius.dice;
-            radius.client.handle_timeout(now, &mut || random(dice));
+            let rng = &mut radius.rng;
+            radius.client.handle_timeout(now, &mut || random(rng));
         }
         self.drain_client();
     }
@@ -148,36 +151,36 @@ impl Process {
 
     /// Has the simulated server answer a request, and applies loss, delay and duplication.
     fn send_to_server(&mut self, endpoint: EndpointId, socket: u16, octets: &Arc<[u8]>) {
-        let troubled = self.world < self.radius.well_from;
-        let into_span = Duration::from_micros((self.world.as_micros() % OUTAGE_PERIOD.as_micros()) as u64);
+        let faults_active = self.sim_time < self.radius.faults_end;
+        let into_span = Duration::from_micros((self.sim_time.as_micros() % OUTAGE_PERIOD.as_micros()) as u64);
         let first = self
             .radius
             .client
             .endpoint(endpoint)
             .is_some_and(|server| server.address.ip() == FIRST_SERVER);
-        let dice = &mut self.radius.dice;
-        let lost = (0..2).any(|_| dice.happens(LOSS_PER_MILLE));
-        if troubled && (lost || (first && into_span < OUTAGE_DURATION)) {
+        let rng = &mut self.radius.rng;
+        let lost = (0..2).any(|_| rng.happens(LOSS_PER_MILLE));
+        if faults_active && (lost || (first && into_span < OUTAGE_DURATION)) {
             return;
         }
-        let refused = troubled && dice.happens(REJECT_PER_MILLE);
-        let (least, most) = if troubled && dice.happens(SLOW_REPLY_PER_MILLE) {
+        let refused = faults_active && rng.happens(REJECT_PER_MILLE);
+        let (least, most) = if faults_active && rng.happens(SLOW_REPLY_PER_MILLE) {
             SLOW_REPLY_MS
         } else {
             FAST_REPLY_MS
         };
-        let times = 1 + usize::from(troubled && dice.happens(DUPLICATE_PER_MILLE));
-        let arrivals: Vec<Duration> = (0..times).map(|_| self.now + dice.millis(least, most)).collect();
+        let times = 1 + usize::from(faults_active && rng.happens(DUPLICATE_PER_MILLE));
+        let arrivals: Vec<Duration> = (0..times).map(|_| self.now + rng.millis(least, most)).collect();
         let Some(reply) = self.serve(octets, refused) else {
             return;
         };
-        let flights = arrivals.into_iter().map(|lands_at| InFlightReply {
-            lands_at,
+        let flights = arrivals.into_iter().map(|arrives_at| InFlightReply {
+            arrives_at,
             endpoint,
             socket,
             octets: reply.clone(),
         });
-        self.radius.flights.extend(flights);
+        self.radius.in_flight.extend(flights);
     }
 
     fn serve(&mut self, octets: &[u8], refused: bool) -> Option<Vec<u8>> {
@@ -221,7 +224,7 @@ fn static_prefix(user: &[u8]) -> Option<Vec<u8>> {
     (number & 0xff == 1).then(|| [&[0, length][..], &network.octets()].concat())
 }
 
-fn random(dice: &mut SimRng) -> [u8; 16] {
-    let halves = [dice.seed(), dice.seed()].map(u64::to_be_bytes);
+fn random(rng: &mut SimRng) -> [u8; 16] {
+    let halves = [rng.seed(), rng.seed()].map(u64::to_be_bytes);
     *halves.as_flattened().first_chunk().expect("sixteen")
 }

@@ -46,13 +46,13 @@ pub(super) struct ReachabilityWatcher {
     lacs: Lookout,
     core: Lookout,
     sample: Sample,
-    begun: Option<Duration>,
+    started: Option<Duration>,
     /// See [`Process::time_to_first_lac`].
-    blind: Option<Duration>,
-    looks: u32,
+    time_to_first_lac: Option<Duration>,
+    polls: u32,
     next: Duration,
     /// Whether this node reaches the LACs and the core. `None` before the first poll.
-    pub(super) ways: Option<Ways>,
+    pub(super) reach: Option<Ways>,
 }
 
 impl Process {
@@ -64,13 +64,13 @@ impl Process {
         self.watch.next = self.now + POLL_INTERVAL;
         if self.witnesses.contains(&self.node()) {
             // A witness only votes and serves no LACs, so it reports no reachability.
-            self.watch.ways = Some(Ways::UNSAID);
+            self.watch.reach = Some(Ways::UNSAID);
             self.liveness.set_ways(Ways::UNSAID);
             return;
         }
         // Choose the sample of LAC addresses whose routes are checked. While it is empty, do so at every
         // poll, because a starting process may get its session table at any moment.
-        if is_sample_due(&self.watch.sample, self.watch.looks) {
+        if is_sample_due(&self.watch.sample, self.watch.polls) {
             let keep = !self.watch.lacs.way().is_sure();
             let rows = self
                 .runtime
@@ -84,10 +84,10 @@ impl Process {
                 established.filter_map(|row| Some((row.peer.as_ref()?.to_std()?.ip(), ANYCAST_ADDRESS)));
             self.watch.sample.renew(lacs, keep);
         }
-        self.watch.looks += 1;
-        let begun = *self.watch.begun.get_or_insert(self.now);
-        if self.watch.blind.is_none() && !self.watch.sample.is_empty() {
-            self.watch.blind = Some(self.now - begun);
+        self.watch.polls += 1;
+        let started = *self.watch.started.get_or_insert(self.now);
+        if self.watch.time_to_first_lac.is_none() && !self.watch.sample.is_empty() {
+            self.watch.time_to_first_lac = Some(self.now - started);
         }
         let lacs = self.watch.sample.iter().map(|(lac, _)| (lac, routes.lacs));
         let lacs: BTreeMap<IpAddr, Found> = lacs.collect();
@@ -98,18 +98,18 @@ impl Process {
             [(CORE, routes.core)].into(),
             others_have_core,
         );
-        let ways = Ways {
+        let reach = Ways {
             lacs: self.watch.lacs.way(),
             core: self.watch.core.way(),
         };
-        self.watch.ways = Some(ways);
-        self.liveness.set_ways(ways);
+        self.watch.reach = Some(reach);
+        self.liveness.set_ways(reach);
     }
 
     /// Returns how long after its start the process had no LAC addresses to check. `None` if it still has
     /// none.
     pub fn time_to_first_lac(&self) -> Option<Duration> {
-        self.watch.blind
+        self.watch.time_to_first_lac
     }
 
     /// Returns the preference of the node's route announcement. `None` if it announces nothing, for example
@@ -119,23 +119,23 @@ impl Process {
             return None;
         }
         // With full reachability, no other node can be better.
-        let is_whole = self.watch.ways.is_some_and(|ways| ways.now() == Extent::Whole);
+        let is_whole = self.watch.reach.is_some_and(|reach| reach.now() == Extent::Whole);
         let facts = ReadinessInputs {
-            is_lonely: self.lonely,
-            ways: self.watch.ways,
+            is_lonely: self.isolated,
+            ways: self.watch.reach,
             others: match is_whole {
                 true => None,
                 false => best_reachability(&self.liveness.ways(), self.node(), &self.witnesses),
             },
-            health: self.pulse.health,
+            health: self.health.health,
             healthy_others: self
-                .pulse
+                .health
                 .health
                 .is_sick()
                 .then(|| self.best_of_healthy())
                 .flatten(),
             ..ReadinessInputs::default()
         };
-        Some(facts.standing()).filter(|standing| *standing != AnnouncementLevel::Withdrawn)
+        Some(facts.standing()).filter(|level| *level != AnnouncementLevel::Withdrawn)
     }
 }

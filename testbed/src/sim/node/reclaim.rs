@@ -60,7 +60,7 @@ impl Process {
         }
         let is_owner = |node| self.groups.iter().any(|group| group.owner == node);
         let node = NodeState {
-            health: self.pulse.health,
+            health: self.health.health,
             owns_groups: is_owner(me),
             has_unowned_groups: is_owner(NodeId::NONE),
             ..NodeState::default()

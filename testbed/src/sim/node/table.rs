@@ -54,8 +54,12 @@ impl Transport for RaftOutbox {
         let (to, after, wire) = (to.get(), self.disk.taken(), NodeMessage::Raft(message));
         self.messages
             .lock()
-            .expect("one thread")
-            .push(ProcessOutput::Wire { to, after, wire });
+            .expect("not poisoned")
+            .push(ProcessOutput::Message {
+                to,
+                after,
+                message: wire,
+            });
     }
 }
 
@@ -66,15 +70,15 @@ impl Process {
         if self.busy || !has_work {
             return false;
         }
-        if self.world < self.disk_stalled_until {
-            return self.pause(self.disk_stalled_until - self.world);
+        if self.sim_time < self.disk_stalled_until {
+            return self.pause(self.disk_stalled_until - self.sim_time);
         }
-        self.outbox.disk.begin_turn(self.world);
+        self.outbox.disk.begin_turn(self.sim_time);
         if let Err(error) = self.exchange() {
             return self.die(&error);
         }
         self.out
-            .append(&mut self.outbox.messages.lock().expect("one thread"));
+            .append(&mut self.outbox.messages.lock().expect("not poisoned"));
         match self.outbox.disk.taken() {
             Duration::ZERO => self.apply(),
             taken => self.pause(taken),
@@ -101,7 +105,7 @@ impl Process {
                 after_open: row.is_open(),
             });
             self.out.extend(changed.map(|effect| {
-                ProcessOutput::Fact(ObservedEvent::Effect {
+                ProcessOutput::Event(ObservedEvent::Effect {
                     node: self.id,
                     effect,
                 })
@@ -123,7 +127,10 @@ impl Process {
 
     fn die(&mut self, error: &ReplicaError) -> bool {
         let why = error.to_string();
-        self.fact(ObservedEvent::Died { node: self.id, why });
+        self.fact(ObservedEvent::Died {
+            node: self.id,
+            reason: why,
+        });
         false
     }
 
@@ -155,7 +162,7 @@ impl Process {
             match self.runtime.table.step(self.now) {
                 Ok(EngineStepResult::Output(output)) => {
                     self.observe(output);
-                    if self.dice.happens(YIELD_PER_MILLE) {
+                    if self.rng.happens(YIELD_PER_MILLE) {
                         break self.pause(PAUSE);
                     }
                 }
@@ -166,7 +173,7 @@ impl Process {
         };
         self.runtime.table.attach_circuits(self.now, Some(&*self.cluster));
         self.runtime.table.publish();
-        self.fact(ObservedEvent::Turn { node: self.id });
+        self.fact(ObservedEvent::TableStep { node: self.id });
         is_done
     }
 

@@ -39,7 +39,7 @@ impl TrunkFailureSchedule {
         Self {
             seed: setup.seed,
             nodes: setup.nodes,
-            until: setup.troubled,
+            until: setup.fault_phase,
             pseudowires: setup.pseudowires,
         }
     }
@@ -66,17 +66,17 @@ impl Process {
     /// Checks the trunks, and moves the affected tunnel groups to a node whose trunk works. Called at each
     /// tick.
     pub(super) fn check_trunk(&mut self) {
-        if self.cables.pseudowires == 0 || !self.ticks.is_multiple_of(POLL_TICKS) {
+        if self.trunk_faults.pseudowires == 0 || !self.ticks.is_multiple_of(POLL_TICKS) {
             return;
         }
         let voters = self.replica().members().voters;
         let mut fit = self.others();
         fit.retain(|node| voters.contains(node) && !self.witnesses.contains(node));
         let view = ClusterTrunkFaults {
-            own: self.cables.faults(self.node(), self.world),
+            own: self.trunk_faults.faults(self.node(), self.sim_time),
             others: fit
                 .iter()
-                .map(|node| (*node, self.cables.faults(*node, self.world)))
+                .map(|node| (*node, self.trunk_faults.faults(*node, self.sim_time)))
                 .collect(),
         };
         fit.push(self.node());

@@ -46,20 +46,20 @@ pub(super) struct Shard {
     context: Rc<ShardContext>,
     engine: ShardEngine,
     /// Set once the table has restored the shard's tunnels.
-    runs: Arc<AtomicBool>,
+    running: Arc<AtomicBool>,
     has_started: bool,
     /// The actor of each tunnel generation (a number that rises whenever the tunnel's actor is restarted).
     /// The creation time in the key distinguishes tunnels that reuse an ID.
-    lives: BTreeMap<(TunnelId, u64, Life), Weak<RefCell<TunnelEngine>>>,
+    generations: BTreeMap<(TunnelId, u64, Life), Weak<RefCell<TunnelEngine>>>,
     inputs: UnboundedReceiver<ShardInput>,
     pub(super) packets: VecDeque<InboundMessage>,
     pub(super) tunnels: BTreeMap<TunnelId, Rc<RefCell<TunnelEngine>>>,
     pub(super) sessions: BTreeMap<SessionIds, Rc<RefCell<SessionEngine>>>,
-    mail: VecDeque<(Actor, ActorMessage)>,
+    messages: VecDeque<(Actor, ActorMessage)>,
     /// Delayed messages, sorted by due time and then by scheduling order.
-    later: BTreeMap<(Duration, u64), (Actor, ActorMessage)>,
+    delayed: BTreeMap<(Duration, u64), (Actor, ActorMessage)>,
     scheduled: u64,
-    entropy: SeededRng,
+    rng: SeededRng,
 }
 
 impl Shard {
@@ -67,23 +67,23 @@ impl Shard {
         shared: Arc<ControlPlaneState>,
         index: usize,
         inputs: UnboundedReceiver<ShardInput>,
-        mut entropy: SeededRng,
+        mut rng: SeededRng,
     ) -> Self {
-        let context = Rc::new(ShardContext::new(shared, index, entropy.seed()));
+        let context = Rc::new(ShardContext::new(shared, index, rng.seed()));
         Self {
             engine: ShardEngine::new(context.clone()),
             context,
-            runs: Arc::default(),
+            running: Arc::default(),
             has_started: false,
-            lives: BTreeMap::new(),
+            generations: BTreeMap::new(),
             inputs,
             packets: VecDeque::new(),
             tunnels: BTreeMap::new(),
             sessions: BTreeMap::new(),
-            mail: VecDeque::new(),
-            later: BTreeMap::new(),
+            messages: VecDeque::new(),
+            delayed: BTreeMap::new(),
             scheduled: 0,
-            entropy,
+            rng,
         }
     }
 
@@ -91,11 +91,17 @@ impl Shard {
     /// inputs are kept.
     pub(super) fn restore(&mut self, why: RestoreReason) {
         let (shared, index) = (self.context.shared.clone(), self.context.index);
-        self.context = Rc::new(ShardContext::new(shared.clone(), index, self.entropy.seed()));
+        self.context = Rc::new(ShardContext::new(shared.clone(), index, self.rng.seed()));
         self.engine = ShardEngine::new(self.context.clone());
-        (self.tunnels, self.sessions, self.mail, self.later, self.runs) = Default::default();
+        (
+            self.tunnels,
+            self.sessions,
+            self.messages,
+            self.delayed,
+            self.running,
+        ) = Default::default();
         self.has_started = false;
-        let (restore, runs) = (restore_tunnels(&shared, index, why), self.runs.clone());
+        let (restore, runs) = (restore_tunnels(&shared, index, why), self.running.clone());
         shared.table.query(move |table| {
             restore(table);
             runs.store(true, Relaxed);
@@ -103,25 +109,25 @@ impl Shard {
     }
 
     pub(super) fn handle_timeout(&mut self, events: &mut Vec<Event>) {
-        if !self.runs.load(Relaxed) {
+        if !self.running.load(Relaxed) {
             return;
         }
         let now = self.context.shared.clock.since_boot();
-        while let Some(due) = self.later.first_entry().filter(|first| first.key().0 <= now) {
-            self.mail.push_back(due.remove());
+        while let Some(due) = self.delayed.first_entry().filter(|first| first.key().0 <= now) {
+            self.messages.push_back(due.remove());
         }
         self.engine.handle_timeout();
         self.carry_out(None, events);
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
-        let later = self.later.first_key_value().map(|((at, _), _)| *at);
+        let later = self.delayed.first_key_value().map(|((at, _), _)| *at);
         later.into_iter().chain(self.context.poll_timeout()).min()
     }
 
     /// Handles one input. As in the daemon, the shard's actor empties its inbox before the other actors run.
     pub(super) fn step(&mut self, events: &mut Vec<Event>) -> bool {
-        if !self.runs.load(Relaxed) {
+        if !self.running.load(Relaxed) {
             return false;
         }
         if !std::mem::replace(&mut self.has_started, true) {
@@ -134,8 +140,8 @@ impl Shard {
             }
         } else if let Some(packet) = self.packets.pop_front() {
             self.engine.handle_packet(packet, self.packets.len());
-        } else if let Some((actor, mail)) = self.mail.pop_front() {
-            self.deliver(&actor, mail, events);
+        } else if let Some((actor, message)) = self.messages.pop_front() {
+            self.deliver(&actor, message, events);
         } else {
             return false;
         }
@@ -167,20 +173,20 @@ impl Shard {
         }
     }
 
-    fn deliver(&mut self, actor: &Actor, mail: ActorMessage, events: &mut Vec<Event>) {
+    fn deliver(&mut self, actor: &Actor, message: ActorMessage, events: &mut Vec<Event>) {
         if let (Actor::Tunnel(id, engine), ActorMessage::Tunnel(_, TunnelInput::Restore(image))) =
-            (actor, &mail)
+            (actor, &message)
         {
             let engine = Rc::downgrade(engine);
             let earlier = self
-                .lives
+                .generations
                 .insert((*id, image.row.created_ms, image.life), engine.clone());
             assert!(
                 earlier.is_none_or(|earlier| earlier.ptr_eq(&engine)),
                 "two actors of tunnel {id} have the same generation"
             );
         }
-        match (actor, mail) {
+        match (actor, message) {
             (Actor::Tunnel(id, engine), ActorMessage::Tunnel(_, input)) => {
                 let skips = || self.context.shared.metrics.get(Counter::TunnelsResynchronized);
                 let before = skips();
@@ -190,7 +196,7 @@ impl Shard {
             (Actor::Session(_, engine), ActorMessage::Session(ids, input)) => {
                 self.observe(ids, &mut engine.borrow_mut(), input, events)
             }
-            (_, mail) => panic!("an actor has scheduled mail for another one: {mail:?}"),
+            (_, message) => panic!("an actor scheduled a message for another actor: {message:?}"),
         }
         self.carry_out(Some(actor), events);
     }
@@ -216,29 +222,30 @@ impl Shard {
         };
         let before = directory.address_of(ids);
         engine.handle_input(input);
-        events.extend((restores && engine.core().is_some()).then_some(Event::Begun(ids)));
+        events.extend((restores && engine.core().is_some()).then_some(Event::Started(ids)));
         let reserved = directory
             .address_of(ids)
             .filter(|address| Some(*address) != before);
         events.extend(reserved.map(|address| Event::Granted(ids, address)));
     }
 
-    fn addressee(&self, mail: &ActorMessage) -> Option<Actor> {
-        Some(match mail {
+    fn addressee(&self, message: &ActorMessage) -> Option<Actor> {
+        Some(match message {
             ActorMessage::Tunnel(id, _) => Actor::Tunnel(*id, self.tunnels.get(id)?.clone()),
             ActorMessage::Session(ids, _) => Actor::Session(*ids, self.sessions.get(ids)?.clone()),
         })
     }
 
-    fn post(&mut self, mail: ActorMessage) {
-        self.mail.extend(self.addressee(&mail).map(|actor| (actor, mail)));
+    fn post(&mut self, message: ActorMessage) {
+        self.messages
+            .extend(self.addressee(&message).map(|actor| (actor, message)));
     }
 
     /// Drains the outputs of `actor`, or of the shard's own engine.
     fn carry_out(&mut self, actor: Option<&Actor>, events: &mut Vec<Event>) {
         let own = || {
             actor
-                .expect("only tunnels and sessions restart or schedule mail")
+                .expect("only tunnels and sessions restart or schedule messages")
                 .clone()
         };
         while let Some(output) = self.context.poll_output() {
@@ -256,11 +263,11 @@ impl Shard {
                         .insert(ids, Rc::new(SessionEngine::new(context, ids).into()))
                 }
                 Output::StopSession(ids) => _ = self.sessions.remove(&ids),
-                Output::Deliver(mail) | Output::Offer(mail) => self.post(mail),
-                Output::Later(delay, mail) => {
+                Output::Deliver(message) | Output::Offer(message) => self.post(message),
+                Output::Later(delay, message) => {
                     self.scheduled += 1;
-                    self.later
-                        .insert((clock.since_boot() + delay, self.scheduled), (own(), mail));
+                    self.delayed
+                        .insert((clock.since_boot() + delay, self.scheduled), (own(), message));
                 }
                 Output::Restart => self.restart(own()),
                 Output::Control {
@@ -280,8 +287,8 @@ impl Shard {
                     ..
                 } if end < clock.since_boot() => {}
                 Output::Frame { route, frame, .. } => events.push(frame_event(actor, &route, frame)),
-                Output::AskRadius(ask, taker) => match own() {
-                    Actor::Session(ids, _) => events.push(Event::AskRadius(ids, ask, taker)),
+                Output::AskRadius(request, callback) => match own() {
+                    Actor::Session(ids, _) => events.push(Event::RadiusRequest(ids, request, callback)),
                     Actor::Tunnel(..) => panic!("only sessions authenticate"),
                 },
                 Output::InspectRadius(ids, login) => self.post(ActorMessage::Session(
@@ -297,14 +304,14 @@ impl Shard {
 
     /// A supervisor drops the actor's timers. It restarts only an actor that has not been stopped.
     fn restart(&mut self, actor: Actor) {
-        self.later.retain(|_, (other, _)| !other.is(&actor));
-        let mail = match actor {
+        self.delayed.retain(|_, (other, _)| !other.is(&actor));
+        let message = match actor {
             Actor::Tunnel(id, _) => ActorMessage::Tunnel(id, TunnelInput::Restarted),
             Actor::Session(ids, _) => ActorMessage::Session(ids, SessionInput::Restarted),
         };
-        match self.addressee(&mail).is_some_and(|current| current.is(&actor)) {
-            true => self.mail.push_front((actor, mail)),
-            false => self.mail.retain(|(other, _)| !other.is(&actor)),
+        match self.addressee(&message).is_some_and(|current| current.is(&actor)) {
+            true => self.messages.push_front((actor, message)),
+            false => self.messages.retain(|(other, _)| !other.is(&actor)),
         }
     }
 }

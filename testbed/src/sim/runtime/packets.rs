@@ -41,7 +41,7 @@ impl DataplaneControl for SimulatedPacketPath {
     }
 
     fn update(&self, update: TableUpdate) {
-        self.0.lock().expect("one thread").apply(update);
+        self.0.lock().expect("not poisoned").apply(update);
     }
 
     fn path_mtu(&mut self, _: &TunnelIndexEntry) -> Option<u16> {
@@ -69,7 +69,7 @@ impl SimulatedPacketPath {
             Event::Frame { ids: (tunnel, _), .. } | Event::RideThroughReply { tunnel, .. } => Some(*tunnel),
             _ => None,
         };
-        let table = self.0.lock().expect("one thread");
+        let table = self.0.lock().expect("not poisoned");
         let tunnel = tunnel.and_then(|id| table.tunnel(id.get()));
         tunnel.is_none_or(|tunnel| table.ipsec().egress(tunnel, PayloadKind::Data).is_some())
     }
@@ -83,7 +83,7 @@ impl SimulatedPacketPath {
         mut octets: Vec<u8>,
         events: &mut Vec<Event>,
     ) -> Option<InboundMessage> {
-        let table = &mut *self.0.lock().expect("one thread");
+        let table = &mut *self.0.lock().expect("not poisoned");
         let now_ms = shared.clock.since_boot().as_millis() as u64;
         let ppp = |tunnel, session, frame: &[u8]| InboundMessage::Ppp {
             tunnel,
@@ -154,7 +154,7 @@ impl SimulatedPacketPath {
         passed: TcpForwardedPacket,
         events: &mut Vec<Event>,
     ) -> Option<InboundMessage> {
-        let table = &mut *self.0.lock().expect("one thread");
+        let table = &mut *self.0.lock().expect("not poisoned");
         let TcpForwardedPacket { tunnel, mut packet } = passed;
         let (session, frame) = packet.split_first_chunk_mut()?;
         let ids = (tunnel as u16, u16::from_be_bytes(*session));

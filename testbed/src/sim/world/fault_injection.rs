@@ -15,9 +15,9 @@ impl World {
         let machine = self.machines.get_mut(&node).expect("the node exists");
         if machine.is_dead() && !machine.is_retired() {
             let boot = machine.start(self.now, &self.setup);
-            self.gone.remove(&node);
-            let phase = self.dice.between(Duration::ZERO, TICK);
-            self.agenda
+            self.down_since.remove(&node);
+            let phase = self.rng.between(Duration::ZERO, TICK);
+            self.queue
                 .schedule(self.now + phase, ScheduledEvent::Tick { node, boot });
             self.note(&format!("node {node} starts"));
             self.network.shuffle();
@@ -29,37 +29,37 @@ impl World {
         let machine = self.machines.get_mut(&node).expect("the node exists");
         if machine.is_stopped() {
             let out = machine.resume(self.now);
-            self.gone.remove(&node);
+            self.down_since.remove(&node);
             self.send_all(node, out);
             self.note(&format!("node {node} resumes"));
             self.network.shuffle();
         }
     }
 
-    pub(super) fn record_disturbance(&mut self, lasts: Duration) {
-        let end = self.now + lasts + RECOVERY_TIME;
+    pub(super) fn record_disturbance(&mut self, duration: Duration) {
+        let end = self.now + duration + RECOVERY_TIME;
         match self.disturbances.last_mut() {
             Some((_, last)) if *last >= self.now => *last = end.max(*last),
             _ => self.disturbances.push((self.now, end)),
         }
     }
 
-    pub(super) fn stop(&mut self, node: u64, lasts: Duration) {
+    pub(super) fn stop(&mut self, node: u64, duration: Duration) {
         self.machines
             .get_mut(&node)
             .expect("the node exists")
             .stop(self.now);
-        self.gone.insert(node, self.now);
-        self.agenda
-            .schedule(self.now + lasts, ScheduledEvent::Resume(node));
+        self.down_since.insert(node, self.now);
+        self.queue
+            .schedule(self.now + duration, ScheduledEvent::Resume(node));
     }
 
     pub(super) fn die(&mut self, node: u64, death: CrashKind, back_after: Duration) {
         let machine = self.machines.get_mut(&node).expect("the node exists");
         if !machine.is_dead() {
             machine.die(self.now, death);
-            self.gone.insert(node, self.now);
-            self.agenda
+            self.down_since.insert(node, self.now);
+            self.queue
                 .schedule(self.now + back_after, ScheduledEvent::Start(node));
         }
     }
@@ -70,66 +70,72 @@ impl World {
         self.note(&format!("{fault:?}"));
         self.record_disturbance(fault.lasts());
         match fault {
-            Fault::Die { node, death, lasts } => self.die(node, death, lasts),
-            Fault::AllDie { death, lasts } => {
+            Fault::Crash {
+                node,
+                crash,
+                duration,
+            } => self.die(node, crash, duration),
+            Fault::CrashAll { crash, duration } => {
                 let ids: Vec<u64> = self.machines.keys().copied().collect();
                 for node in ids {
-                    let back = self.dice.between(lasts / 2, lasts);
-                    self.die(node, death, back);
+                    let back = self.rng.between(duration / 2, duration);
+                    self.die(node, crash, back);
                 }
             }
-            Fault::Stop { node, lasts } => self.stop(node, lasts),
-            Fault::StopLeader {
+            Fault::Pause { node, duration } => self.stop(node, duration),
+            Fault::PauseLeader {
                 leader,
                 other,
                 dies_after,
-                lasts,
+                duration,
             } => {
-                self.stop(leader, lasts);
+                self.stop(leader, duration);
                 if other != leader {
-                    self.agenda
-                        .schedule(now + dies_after, ScheduledEvent::Kill(other));
+                    self.queue.schedule(now + dies_after, ScheduledEvent::Kill(other));
                 }
             }
-            Fault::Overtaken {
+            Fault::LateProposals {
                 leader,
                 other,
                 dies_after,
-                lasts,
+                duration,
             } => {
-                self.network
-                    .cut(NetworkHost::Node(other), NetworkHost::Node(leader), now + lasts);
-                self.agenda.schedule(now + dies_after / 2, ScheduledEvent::Bustle);
-                self.agenda
-                    .schedule(now + dies_after, ScheduledEvent::Kill(other));
+                self.network.cut(
+                    NetworkHost::Node(other),
+                    NetworkHost::Node(leader),
+                    now + duration,
+                );
+                self.queue
+                    .schedule(now + dies_after / 2, ScheduledEvent::LacActivity);
+                self.queue.schedule(now + dies_after, ScheduledEvent::Kill(other));
             }
-            Fault::Cut { ways, lasts } => {
-                for (from, to) in ways {
-                    self.network.cut(from, to, now + lasts);
+            Fault::Partition { paths, duration } => {
+                for (from, to) in paths {
+                    self.network.cut(from, to, now + duration);
                 }
             }
-            Fault::CutDatagrams { ways, lasts } => {
-                for (from, to) in ways {
-                    self.network.cut_datagrams(from, to, now + lasts);
+            Fault::BlockDatagrams { paths, duration } => {
+                for (from, to) in paths {
+                    self.network.cut_datagrams(from, to, now + duration);
                 }
             }
-            Fault::CutStreams { ways, lasts } => {
-                for (from, to) in ways {
-                    self.network.cut_streams(from, to, now + lasts);
+            Fault::BlockStreams { paths, duration } => {
+                for (from, to) in paths {
+                    self.network.cut_streams(from, to, now + duration);
                 }
             }
             Fault::Links {
                 nodes,
                 side,
                 lost,
-                lasts,
-            } => self.break_links(&nodes, side, lost, lasts),
-            Fault::SlowDisk { node, sync, lasts } => {
+                duration,
+            } => self.break_links(&nodes, side, lost, duration),
+            Fault::SlowDisk { node, sync, duration } => {
                 self.machines[&node].disk().set_sync_time(sync);
-                self.agenda
-                    .schedule(now + lasts, ScheduledEvent::DiskRecovers(node));
+                self.queue
+                    .schedule(now + duration, ScheduledEvent::DiskRecovers(node));
             }
-            Fault::Shuffle => self.network.shuffle(),
+            Fault::EcmpRehash => self.network.shuffle(),
             Fault::ClockJump { node, ahead } => {
                 self.machines
                     .get_mut(&node)
@@ -140,18 +146,18 @@ impl World {
                 let machine = self.machines.get_mut(&node);
                 machine.expect("the node exists").set_wall_clock(epoch);
             }
-            Fault::Ordered { node, request } => {
+            Fault::Command { node, request } => {
                 self.request(node, request);
                 // Make all LACs send messages during the handover.
                 for _ in 0..3 {
-                    let soon = self.dice.between(Duration::ZERO, Duration::from_millis(5));
-                    self.agenda.schedule(now + soon, ScheduledEvent::Bustle);
+                    let soon = self.rng.between(Duration::ZERO, Duration::from_millis(5));
+                    self.queue.schedule(now + soon, ScheduledEvent::LacActivity);
                 }
             }
-            Fault::Members { orders } => self.queue_membership_changes(&orders),
-            Fault::DiskLost { node, orders } => {
+            Fault::Members { commands } => self.queue_membership_changes(&commands),
+            Fault::DiskLost { node, commands } => {
                 self.retire(node);
-                self.queue_membership_changes(&orders);
+                self.queue_membership_changes(&commands);
             }
             Fault::LacRestart { lac } => {
                 self.lacs[lac].restart(now);

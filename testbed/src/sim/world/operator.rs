@@ -48,11 +48,11 @@ impl World {
     }
 
     pub fn has_short_crashes(&self) -> bool {
-        self.setup.hasty
+        self.setup.brief_crashes
     }
 
     pub fn has_link_faults(&self) -> bool {
-        self.setup.wayward
+        self.setup.link_faults
     }
 
     pub fn has_membership_changes(&self) -> bool {
@@ -61,7 +61,7 @@ impl World {
 
     /// Returns whether no membership change is pending and no voter is retired.
     pub fn is_idle(&self) -> bool {
-        self.orders.is_empty()
+        self.commands.is_empty()
             && self.members().voters.iter().all(|id| {
                 self.machines
                     .get(&id.get())
@@ -75,24 +75,24 @@ impl World {
     }
 
     /// Queues membership changes, which run one after another. New machines start at once.
-    pub(super) fn queue_membership_changes(&mut self, orders: &[MembershipCommand]) {
-        for order in orders {
+    pub(super) fn queue_membership_changes(&mut self, commands: &[MembershipCommand]) {
+        for order in commands {
             if let MembershipCommand::Add(node) = order {
                 let machine = Machine::new(*node, &self.setup, self.config.clone(), self.metrics.clone());
                 self.machines.insert(*node, machine);
                 self.start(*node);
             }
         }
-        if self.orders.is_empty() {
-            self.agenda
+        if self.commands.is_empty() {
+            self.queue
                 .schedule(self.now + POLL_INTERVAL, ScheduledEvent::Operator);
         }
-        self.orders.extend(orders);
+        self.commands.extend(commands);
     }
 
     /// Advances the current membership change by one step.
     pub(super) fn advance_membership_change(&mut self) {
-        let Some(order) = self.orders.front().copied() else {
+        let Some(order) = self.commands.front().copied() else {
             return;
         };
         let done = self.leader().and_then(|leader| {
@@ -102,17 +102,17 @@ impl World {
             })
         });
         if done == Some(true) {
-            self.orders.pop_front();
-            self.orders_done += 1;
+            self.commands.pop_front();
+            self.commands_done += 1;
             self.note(&format!("{order:?} is carried out"));
             if let MembershipCommand::Remove(node) = order {
-                let notice = self.dice.millis(0, 5_000);
-                self.agenda
+                let notice = self.rng.millis(0, 5_000);
+                self.queue
                     .schedule(self.now + notice, ScheduledEvent::Retire(node));
             }
         }
-        if !self.orders.is_empty() {
-            self.agenda
+        if !self.commands.is_empty() {
+            self.queue
                 .schedule(self.now + POLL_INTERVAL, ScheduledEvent::Operator);
         }
     }
@@ -134,24 +134,24 @@ impl World {
 
     /// Injects a panic, or a CoA or Disconnect request, on a random node. This is not recorded as a
     /// disturbance, because other subscribers must be unaffected.
-    pub(super) fn inject_panic_or_coa(&mut self, mut dice: SimRng) {
+    pub(super) fn inject_panic_or_coa(&mut self, mut rng: SimRng) {
         let nodes: Vec<u64> = self.machines.keys().copied().collect();
-        if !self.troubled {
+        if !self.faults_active {
             // A restart or a failover would hide that a session has not recovered, so the last panics come after those.
             for node in nodes {
-                self.at_process(node, |process| process.panic_a_session(&mut dice));
+                self.at_process(node, |process| process.panic_a_session(&mut rng));
             }
             return;
         }
-        let node = dice.pick(&nodes).expect("there are nodes");
+        let node = rng.pick(&nodes).expect("there are nodes");
         if let Some(what) = self
-            .at_process(node, |process| process.inject_panic_or_coa(&mut dice))
+            .at_process(node, |process| process.inject_panic_or_coa(&mut rng))
             .flatten()
         {
             self.note(&format!("node {node}: {what}"));
         }
-        let next = self.now + dice.millis(0, 8_000);
-        self.agenda.schedule(next, ScheduledEvent::Meddling(dice));
+        let next = self.now + rng.millis(0, 8_000);
+        self.queue.schedule(next, ScheduledEvent::PanicOrCoa(rng));
     }
 
     /// Switches a machine off permanently.

@@ -76,12 +76,12 @@ impl World {
             OutageStep::Kill { nodes, until } => {
                 self.note(&format!("nodes {nodes:?} are dead until {until:?}"));
                 for node in nodes {
-                    let death = if self.dice.happens(500) {
+                    let death = if self.rng.happens(500) {
                         CrashKind::Killed
                     } else {
                         CrashKind::PowerLoss
                     };
-                    let back = until - self.now - self.dice.millis(0, 3_000);
+                    let back = until - self.now - self.rng.millis(0, 3_000);
                     self.die(node, death, back);
                 }
             }
@@ -102,25 +102,25 @@ impl World {
     }
 
     fn draw_outage(&mut self) {
-        let lasts = self.dice.millis(40_000, 90_000);
-        let until = self.now + lasts;
-        if until > self.setup.troubled {
+        let duration = self.rng.millis(40_000, 90_000);
+        let until = self.now + duration;
+        if until > self.setup.fault_phase {
             return;
         }
         self.outages.protected.clear();
         self.outages.shard_restarts = None;
-        self.record_disturbance(lasts);
-        self.after(lasts + PAUSE, OutageStep::Draw);
+        self.record_disturbance(duration);
+        self.after(duration + PAUSE, OutageStep::Draw);
         let mut majority: Vec<u64> = (1..=self.setup.nodes).collect();
         // The witness (a member that only votes) has the last ID and serves no LACs, so keep it out of the
         // survivors.
         let serving = majority.len() - self.setup.witness.iter().len();
-        majority[..serving].rotate_left(self.dice.index(serving));
+        majority[..serving].rotate_left(self.rng.index(serving));
         let mut survivors: Vec<u64> = majority.drain(..majority.len() / 2).collect();
-        match self.dice.below(6) {
-            0 => return self.flap(&survivors, &majority, lasts),
+        match self.rng.below(6) {
+            0 => return self.flap(&survivors, &majority, duration),
             1 => {
-                self.inject_timing_fault(TimingFault::StalledDisks, lasts);
+                self.inject_timing_fault(TimingFault::StalledDisks, duration);
                 self.outages.shard_restarts = Some(self.metrics.get(Counter::ArbiterRestarts));
                 survivors.extend(majority);
             }
@@ -133,12 +133,12 @@ impl World {
                     },
                 );
                 let nodes = survivors.pop().into_iter().collect();
-                self.after(RIDING_FROM + lasts / 4, OutageStep::Kill { nodes, until });
+                self.after(RIDING_FROM + duration / 4, OutageStep::Kill { nodes, until });
             }
             _ => {
                 // The survivors miss the majority's last changes.
-                let lag = self.dice.millis(0, 4_000);
-                self.partition(&survivors, &majority, lasts / 2);
+                let lag = self.rng.millis(0, 4_000);
+                self.partition(&survivors, &majority, duration / 2);
                 self.after(
                     lag,
                     OutageStep::Kill {
@@ -150,30 +150,30 @@ impl World {
             }
         }
         // On a lossy network, the few retransmissions that remain after the first five seconds may all be lost.
-        if !self.is_lossy() && lasts < self.setup.isolation_limit {
+        if !self.is_lossy() && duration < self.setup.isolation_limit {
             self.after(RIDING_FROM, OutageStep::Protect(survivors));
         }
     }
 
-    fn flap(&mut self, minority: &[u64], majority: &[u64], lasts: Duration) {
-        self.partition(minority, majority, lasts);
+    fn flap(&mut self, minority: &[u64], majority: &[u64], duration: Duration) {
+        self.partition(minority, majority, duration);
         let mut at = Duration::ZERO;
-        while at < lasts {
-            let node = self.dice.pick(minority).filter(|_| self.dice.happens(500));
+        while at < duration {
+            let node = self.rng.pick(minority).filter(|_| self.rng.happens(500));
             self.after(at, OutageStep::Route(node));
-            at += self.dice.millis(100, 8_000);
+            at += self.rng.millis(100, 8_000);
         }
-        self.after(lasts, OutageStep::Route(None));
+        self.after(duration, OutageStep::Route(None));
     }
 
-    fn partition(&mut self, one: &[u64], other: &[u64], lasts: Duration) {
+    fn partition(&mut self, one: &[u64], other: &[u64], duration: Duration) {
         let pairs = one.iter().flat_map(|a| {
             other
                 .iter()
                 .map(|b| (NetworkHost::Node(*a), NetworkHost::Node(*b)))
         });
-        let ways = pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect();
-        self.inject_fault(Fault::Cut { ways, lasts });
+        let paths = pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect();
+        self.inject_fault(Fault::Partition { paths, duration });
     }
 
     fn tunnels_in_use(&self, node: u64) -> BTreeSet<TunnelId> {
@@ -189,7 +189,7 @@ impl World {
     }
 
     fn after(&mut self, delay: Duration, step: OutageStep) {
-        self.agenda
+        self.queue
             .schedule(self.now + delay, ScheduledEvent::Outage(step));
     }
 }

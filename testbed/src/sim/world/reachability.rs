@@ -29,19 +29,19 @@ impl World {
         nodes: &[u64],
         side: UplinkNetwork,
         lost: LossDirection,
-        lasts: Duration,
+        duration: Duration,
     ) {
         for node in nodes {
             let failure = LinkFailure {
                 lost,
-                lasts,
-                noticed_after: self.dice.between(BFD_DETECTION_TIME.0, BFD_DETECTION_TIME.1),
-                settled_after: self.dice.between(Duration::ZERO, BGP_CONVERGENCE_MAX),
+                duration,
+                detected_after: self.rng.between(BFD_DETECTION_TIME.0, BFD_DETECTION_TIME.1),
+                settled_after: self.rng.between(Duration::ZERO, BGP_CONVERGENCE_MAX),
             };
             self.links.fail(self.now, *node, side, failure);
         }
-        self.agenda
-            .schedule(self.now + POLL_INTERVAL, ScheduledEvent::Links);
+        self.queue
+            .schedule(self.now + POLL_INTERVAL, ScheduledEvent::CheckLinks);
     }
 
     /// Records a disturbance while link failures may cause LACs to time out. If some node has a stable route
@@ -51,7 +51,7 @@ impl World {
             return;
         }
         let owners = || self.machines.values().filter(|machine| self.may_own(machine));
-        let is_sure = |machine: &Machine| {
+        let is_stable = |machine: &Machine| {
             let gap = self.links.last_gap(self.now, machine.id(), UplinkNetwork::Lacs);
             gap.is_none_or(|gap| gap.until + ROUTE_STABLE_TIME < self.now)
         };
@@ -59,11 +59,11 @@ impl World {
             self.route_missing_since(machine)
                 .is_some_and(|since| since > self.now)
         };
-        if !owners().any(is_sure) || owners().any(waits) {
+        if !owners().any(is_stable) || owners().any(waits) {
             self.record_disturbance(Duration::ZERO);
         }
-        self.agenda
-            .schedule(self.now + POLL_INTERVAL, ScheduledEvent::Links);
+        self.queue
+            .schedule(self.now + POLL_INTERVAL, ScheduledEvent::CheckLinks);
     }
 
     /// Returns whether a node can own tunnel groups: it is running, not retired and not a vote-only witness.
@@ -128,19 +128,19 @@ impl World {
     /// Returns whether the latest outage began before the process could see the route. `None` if there was no
     /// outage.
     fn started_without_route(&self, machine: &Machine, side: UplinkNetwork) -> Option<bool> {
-        let troubled = self
+        let outage_start = self
             .links
             .outage_start(self.now, machine.id(), side, STARTUP_WINDOW)?;
-        Some(troubled < machine.started() + STARTUP_WINDOW)
+        Some(outage_start < machine.started() + STARTUP_WINDOW)
     }
 
     /// Returns since when a process has been checking its routes to LACs without a pause. A new member has no
     /// LAC addresses until it has the table.
     fn monitors_lacs_since(&self, machine: &Machine) -> Duration {
         let awake = machine.steady_since().unwrap_or(self.now);
-        let blind_for = machine.running().and_then(|process| process.time_to_first_lac());
-        blind_for
-            .map_or(self.now, |blind_for| machine.started() + blind_for)
+        let delay = machine.running().and_then(|process| process.time_to_first_lac());
+        delay
+            .map_or(self.now, |delay| machine.started() + delay)
             .max(awake)
     }
 
@@ -169,17 +169,17 @@ impl World {
         // addresses.
         let machine = self.machines.get(&node);
         let awake = machine.and_then(Machine::steady_since).unwrap_or(self.now);
-        let seeing = machine.map_or(self.now, |machine| self.monitors_lacs_since(machine));
+        let monitored_since = machine.map_or(self.now, |machine| self.monitors_lacs_since(machine));
         let of = |side| {
             let awake = match side {
-                UplinkNetwork::Lacs => seeing,
+                UplinkNetwork::Lacs => monitored_since,
                 UplinkNetwork::Core => awake,
             };
             let Some(gap) = self.links.last_gap(self.now, node, side) else {
                 return (Way::There, Way::There);
             };
             let lost = gap.until + late > self.now;
-            let gone = gap.from + late < self.now && !gap.is_over(self.now);
+            let is_down = gap.from + late < self.now && !gap.is_over(self.now);
             let is_old = machine.and_then(|machine| self.started_without_route(machine, side)) == Some(true);
             let missed_from = match side {
                 // A process that has never had a core route does not report it as lost.
@@ -189,8 +189,8 @@ impl World {
             };
             let was_missed = gap.until.saturating_sub(missed_from) > missed;
             let returning = was_missed && gap.is_over(self.now) && gap.until + back > self.now;
-            let way = |lost| if lost { Way::Lost } else { Way::There };
-            (way(lost), way(gone || returning))
+            let state = |lost| if lost { Way::Lost } else { Way::There };
+            (state(lost), state(is_down || returning))
         };
         let (lacs, core) = (of(UplinkNetwork::Lacs), of(UplinkNetwork::Core));
         let extent = |lacs, core| Ways { lacs, core }.perhaps();

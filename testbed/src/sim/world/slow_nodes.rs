@@ -17,7 +17,7 @@ pub enum TimingFault {
     /// Disk syncs block on all nodes until the fault ends.
     StalledDisks,
     /// All members have this round-trip time to each other.
-    FarApart { round_trip: Duration },
+    HighLatency { round_trip: Duration },
     /// An operator reloads a node with another failure timeout, and reverts it when the fault ends.
     Timeout { node: u64, timeout: Duration },
 }
@@ -45,51 +45,53 @@ pub(super) enum TimingFaultStep {
 }
 
 impl World {
-    /// Injects a timing fault for the duration `lasts`.
-    pub fn inject_timing_fault(&mut self, sickness: TimingFault, lasts: Duration) {
-        self.note(&format!("{sickness:?} for {lasts:?}"));
-        let until = self.now + lasts;
-        match &sickness {
+    /// Injects a timing fault for the duration `duration`.
+    pub fn inject_timing_fault(&mut self, fault: TimingFault, duration: Duration) {
+        self.note(&format!("{fault:?} for {duration:?}"));
+        let until = self.now + duration;
+        match &fault {
             TimingFault::Throttled { nodes, cycle } => {
-                self.record_disturbance(lasts + cycle.stopped);
+                self.record_disturbance(duration + cycle.stopped);
                 for node in nodes.iter().copied() {
-                    let first = self.now + self.dice.between(Duration::ZERO, cycle.stopped);
+                    let first = self.now + self.rng.between(Duration::ZERO, cycle.stopped);
                     let cycle = *cycle;
-                    self.agenda.schedule(
+                    self.queue.schedule(
                         first,
-                        ScheduledEvent::Sickness(TimingFaultStep::Stop { node, cycle, until }),
+                        ScheduledEvent::TimingFault(TimingFaultStep::Stop { node, cycle, until }),
                     );
                 }
             }
             TimingFault::StalledDisks => {
-                self.record_disturbance(lasts);
+                self.record_disturbance(duration);
                 self.machines
                     .values_mut()
                     .for_each(|machine| machine.stall_disk(until));
             }
-            TimingFault::FarApart { round_trip } => {
-                self.record_disturbance(lasts);
+            TimingFault::HighLatency { round_trip } => {
+                self.record_disturbance(duration);
                 self.network.set_distance(*round_trip / 2);
             }
             TimingFault::Timeout { node, timeout } => self.set_shortest_timeout(*node, *timeout),
         }
-        self.agenda
-            .schedule(until, ScheduledEvent::Sickness(TimingFaultStep::End(sickness)));
+        self.queue
+            .schedule(until, ScheduledEvent::TimingFault(TimingFaultStep::End(fault)));
     }
 
     pub(super) fn continue_timing_fault(&mut self, step: TimingFaultStep) {
         match step {
-            TimingFaultStep::Draw(dice) if self.troubled => self.draw_timing_fault(dice),
-            TimingFaultStep::Stop { node, cycle, until } if self.troubled && self.now < until => {
+            TimingFaultStep::Draw(rng) if self.faults_active => self.draw_timing_fault(rng),
+            TimingFaultStep::Stop { node, cycle, until } if self.faults_active && self.now < until => {
                 self.stop(node, cycle.stopped);
                 let next = self.now + cycle.stopped + cycle.running;
-                self.agenda.schedule(
+                self.queue.schedule(
                     next,
-                    ScheduledEvent::Sickness(TimingFaultStep::Stop { node, cycle, until }),
+                    ScheduledEvent::TimingFault(TimingFaultStep::Stop { node, cycle, until }),
                 );
             }
-            TimingFaultStep::Cut(fault) if self.troubled => self.inject_fault(fault),
-            TimingFaultStep::End(TimingFault::FarApart { .. }) => self.network.set_distance(Duration::ZERO),
+            TimingFaultStep::Cut(fault) if self.faults_active => self.inject_fault(fault),
+            TimingFaultStep::End(TimingFault::HighLatency { .. }) => {
+                self.network.set_distance(Duration::ZERO)
+            }
             TimingFaultStep::End(TimingFault::Timeout { node, .. }) => {
                 self.set_shortest_timeout(node, Timers::TIMEOUT_MIN)
             }
@@ -105,42 +107,42 @@ impl World {
         machine.set_shortest_timeout(timeout);
     }
 
-    fn draw_timing_fault(&mut self, mut dice: SimRng) {
+    fn draw_timing_fault(&mut self, mut rng: SimRng) {
         let nodes: Vec<u64> = self.machines.keys().copied().collect();
-        let node = dice.pick(&nodes).expect("there are nodes");
-        let lasts = dice.millis(2_000, 15_000);
-        let sickness = match dice.below(8) {
+        let node = rng.pick(&nodes).expect("there are nodes");
+        let duration = rng.millis(2_000, 15_000);
+        let fault = match rng.below(8) {
             kind @ 0..3 => TimingFault::Throttled {
                 nodes: if kind == 0 { nodes } else { vec![node] },
                 cycle: ThrottleCycle {
-                    stopped: dice.millis(80, 600),
-                    running: dice.millis(10, 100),
+                    stopped: rng.millis(80, 600),
+                    running: rng.millis(10, 100),
                 },
             },
             3 => TimingFault::StalledDisks,
-            4..6 => TimingFault::FarApart {
-                round_trip: dice.millis(40, 200),
+            4..6 => TimingFault::HighLatency {
+                round_trip: rng.millis(40, 200),
             },
             _ => {
                 // The timers lengthen now, and shorten a fixed time after the fault is over.
                 let hold = Duration::from_millis(holdfast_cluster::limits::TIMERS_HOLD_MS);
-                for change in [Duration::ZERO, lasts + hold] {
-                    let victim = self.leader().filter(|_| dice.happens(700)).unwrap_or(node);
-                    let cut = Fault::Cut {
-                        ways: draw_partition(&mut dice, victim, &nodes),
-                        lasts: dice.millis(200, 5_000),
+                for change in [Duration::ZERO, duration + hold] {
+                    let victim = self.leader().filter(|_| rng.happens(700)).unwrap_or(node);
+                    let cut = Fault::Partition {
+                        paths: draw_partition(&mut rng, victim, &nodes),
+                        duration: rng.millis(200, 5_000),
                     };
-                    let at = self.now + change + dice.millis(0, 60);
-                    self.agenda
-                        .schedule(at, ScheduledEvent::Sickness(TimingFaultStep::Cut(cut)));
+                    let at = self.now + change + rng.millis(0, 60);
+                    self.queue
+                        .schedule(at, ScheduledEvent::TimingFault(TimingFaultStep::Cut(cut)));
                 }
-                let timeout = dice.between(Timers::TIMEOUT_MIN, Timers::TIMEOUT_MAX);
+                let timeout = rng.between(Timers::TIMEOUT_MIN, Timers::TIMEOUT_MAX);
                 TimingFault::Timeout { node, timeout }
             }
         };
-        self.inject_timing_fault(sickness, lasts);
-        let next = self.now + lasts + dice.millis(5_000, 50_000);
-        self.agenda
-            .schedule(next, ScheduledEvent::Sickness(TimingFaultStep::Draw(dice)));
+        self.inject_timing_fault(fault, duration);
+        let next = self.now + duration + rng.millis(5_000, 50_000);
+        self.queue
+            .schedule(next, ScheduledEvent::TimingFault(TimingFaultStep::Draw(rng)));
     }
 }

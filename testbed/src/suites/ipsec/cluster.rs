@@ -50,14 +50,14 @@ pub fn ipsec_address_fails_over(image: &Image) -> Result<()> {
 }
 
 fn start_cluster(lab: &Lab, image: &Image) -> Result<Vec<Node>> {
-    let folder = lab.directory().join("certificates");
+    let dir = lab.directory().join("certificates");
     let member = |id: u8| format!("--member={id}={}:1710", Ipv4Addr::new(10, 71, 0, id + 1));
     let mut init = std::process::Command::new(current_executable().with_file_name("holdfast"));
-    init.args(["cluster", "init", "--install", "/share"]).arg(&folder);
+    init.args(["cluster", "init", "--install", "/share"]).arg(&dir);
     run(init.args((1..=NODES).map(member)))?;
     let mut nodes = Vec::new();
     for id in 1..=NODES {
-        let file = folder.join(format!("node-{id}.toml"));
+        let file = dir.join(format!("node-{id}.toml"));
         let cluster = std::fs::read_to_string(&file).map_err(|source| Error::io(&file, source))?;
         // A guest has one slow processor.
         let cluster = cluster.replace("[cluster]\n", "[cluster]\nfailure_timeout = '2s'\n");
@@ -71,7 +71,7 @@ fn start_cluster(lab: &Lab, image: &Image) -> Result<Vec<Node>> {
             format!("node-{id}.pem"),
             format!("node-{id}.key"),
         ] {
-            node.guest.put(&folder.join(name))?;
+            node.guest.put(&dir.join(name))?;
         }
         fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
         nodes.push(node);

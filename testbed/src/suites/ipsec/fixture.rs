@@ -137,7 +137,7 @@ pub fn dial<'g>(guest: &'g Guest, user: &str) -> Result<Xl2tpdClient<'g>> {
     let dialup = DialupSettings {
         mru: 1492,
         // A client may dial before its SA exists, and that can take a minute on a busy machine.
-        is_patient: true,
+        long_retry: true,
         ..DialupSettings::new(LNS, user, user)
     };
     let mut client = Xl2tpdClient::start(guest, &dialup)?;
@@ -305,9 +305,9 @@ impl Node {
     /// Waits until the output of a command contains a text.
     pub fn expect(&self, command: &str, text: &str) -> Result<()> {
         retry(|| {
-            let said = self.cli(command)?;
-            expect_that(said.contains(text), || {
-                format!("holdfast {command} does not say {text:?}:\n{said}")
+            let output = self.cli(command)?;
+            expect_that(output.contains(text), || {
+                format!("holdfast {command} does not say {text:?}:\n{output}")
             })
         })
     }
@@ -317,8 +317,8 @@ impl Node {
         retry(|| {
             let status = self.json("status --counters")?;
             let mut rows = status["counters"].as_array().into_iter().flatten();
-            let has_it = rows.any(|row| row["labels"]["reason"] == reason && row["value"] != 0);
-            expect_that(has_it, || format!("no packet was dropped as {reason}"))
+            let found = rows.any(|row| row["labels"]["reason"] == reason && row["value"] != 0);
+            expect_that(found, || format!("no packet was dropped as {reason}"))
         })
     }
 

@@ -28,20 +28,20 @@ pub fn stops_match_traffic(program: &Path) -> Result<()> {
         sections: format!("[[radius]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"),
         ..settings()
     };
-    KeeperFixture::run_scenario(Node::new(&bed, program, settings)?, FEW_SESSIONS, |stage| {
+    KeeperFixture::run_scenario(Node::new(&bed, program, settings)?, FEW_SESSIONS, |fixture| {
         wait_for("packets to take the slow path", || {
-            Ok(stage.stream.round_to(SLOW_PATH_TARGET))
+            Ok(fixture.stream.round_to(SLOW_PATH_TARGET))
         })?;
-        stage.without_loss("kill -9 and SIGTERM with RADIUS", |node| {
-            node.own.kill()?;
+        fixture.without_loss("kill -9 and SIGTERM with RADIUS", |node| {
+            node.inner.kill()?;
             node.start()?;
-            node.own.terminate()?;
+            node.inner.terminate()?;
             node.start()
         })?;
-        stage.node.command_with_config("shutdown --disconnect")?;
+        fixture.node.command_with_config("shutdown --disconnect")?;
         wait_for("all Stops", || Ok(stops(&radius).len() == FEW_SESSIONS as usize))?;
         let stops = stops(&radius);
-        let mut all = stage.stream.subscribers.iter().zip(&stage.stream.moved);
+        let mut all = fixture.stream.subscribers.iter().zip(&fixture.stream.moved);
         all.try_for_each(|(subscriber, moved)| {
             let stop = stops.get(&subscriber.address.to_string());
             let billed = COUNTERS.map(|name| stop?.get(name)?.parse().ok());

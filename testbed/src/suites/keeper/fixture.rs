@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(45);
 /// Controls and inspects a daemon in the server namespace.
 #[derive(Debug)]
 pub struct Node<'a> {
-    pub own: NodeUnderTest,
+    pub inner: NodeUnderTest,
     pub bed: &'a BenchTopology,
 }
 
@@ -63,13 +63,13 @@ pub fn settings() -> Settings {
     }
 }
 
-pub fn wait_for(what: &str, is_so: impl FnMut() -> Result<bool>) -> Result<()> {
-    wait_within(TIMEOUT, what, is_so)
+pub fn wait_for(what: &str, condition: impl FnMut() -> Result<bool>) -> Result<()> {
+    wait_within(TIMEOUT, what, condition)
 }
 
-pub fn wait_within(limit: Duration, what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
+pub fn wait_within(limit: Duration, what: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
     let until = Instant::now() + limit;
-    while !is_so()? {
+    while !condition()? {
         expect_that(Instant::now() < until, || format!("timed out waiting for {what}"))?;
         sleep(Duration::from_millis(20));
     }
@@ -81,21 +81,21 @@ impl<'a> Node<'a> {
         let launcher = bed.server.launcher();
         let own = NodeUnderTest::with(program, &Settings { launcher, ..settings });
         let mut node = Self {
-            own: own.map_err(|source| Error::io("configuration", source))?,
+            inner: own.map_err(|source| Error::io("configuration", source))?,
             bed,
         };
-        node.own.spawn().map(|()| node)
+        node.inner.spawn().map(|()| node)
     }
 
     /// Starts the node and waits until the keeper holds its fast path.
     pub fn start(&mut self) -> Result<()> {
-        self.own.spawn()?;
+        self.inner.spawn()?;
         self.wait_for_keeper()
     }
 
     pub fn wait_for_keeper(&self) -> Result<()> {
         wait_for("two NICs and a keeper", || {
-            let fast = node_api::status(&self.own.socket())
+            let fast = node_api::status(&self.inner.socket())
                 .ok()
                 .and_then(|status| status.fast_path);
             Ok(fast.is_some_and(|fast| fast.interfaces.len() == 2 && fast.linger_s > 0))
@@ -103,21 +103,28 @@ impl<'a> Node<'a> {
     }
 
     pub fn configure(&self, before: &str, after: &str) -> Result<()> {
-        let failed = |source| Error::io(self.own.config_file(), source);
-        let text = fs::read_to_string(self.own.config_file()).map_err(failed)?;
+        let failed = |source| Error::io(self.inner.config_file(), source);
+        let text = fs::read_to_string(self.inner.config_file()).map_err(failed)?;
         expect_that(text.contains(before), || {
             format!("the configuration has no {before}")
         })?;
-        fs::write(self.own.config_file(), text.replace(before, after)).map_err(failed)
+        fs::write(self.inner.config_file(), text.replace(before, after)).map_err(failed)
     }
 
     /// Runs a `holdfast` command with this node's configuration.
     pub fn command_with_config(&self, words: &str) -> Result<String> {
-        self.command(&format!("{words} --config {}", self.own.config_file().display()))
+        self.command(&format!(
+            "{words} --config {}",
+            self.inner.config_file().display()
+        ))
     }
 
     pub fn command(&self, words: &str) -> Result<String> {
-        run(self.bed.server.command(&self.own.program).args(words.split(' ')))
+        run(self
+            .bed
+            .server
+            .command(&self.inner.program)
+            .args(words.split(' ')))
     }
 
     pub fn keeper(&self) -> Result<Option<Pid>> {
@@ -125,11 +132,11 @@ impl<'a> Node<'a> {
             .bed
             .server
             .ip(&format!("netns pids {}", self.bed.server.name()))?;
-        let is_it =
+        let is_keeper =
             |pid: &&str| fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"lns-keeper\n");
         Ok(pids
             .lines()
-            .find(is_it)
+            .find(is_keeper)
             .and_then(|pid| pid.parse().ok())
             .map(Pid::from_raw))
     }
@@ -154,12 +161,12 @@ impl<'a> Node<'a> {
             .command("nstat")
             .args(["-asz", "IcmpOutDestUnreachs"]))?;
         let number = counted.split_whitespace().nth(2).map(str::to_owned);
-        number.ok_or_else(|| Error::unmet(format!("nstat says {counted}")))
+        number.ok_or_else(|| Error::unmet(format!("unexpected nstat output: {counted}")))
     }
 
     /// Returns the number of packets that this process has dropped for `reason`.
     pub fn drops(&self, reason: &str) -> Result<u64> {
-        let status = node_api::status(&self.own.socket()).map_err(Error::unmet)?;
+        let status = node_api::status(&self.inner.socket()).map_err(Error::unmet)?;
         Ok(node_api::drops(&status, reason))
     }
 }
@@ -171,16 +178,17 @@ impl<'a> KeeperFixture<'a> {
         count: u32,
         scenario: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
-        let with_log = |node: &Node<'_>, error| Error::unmet(format!("{error}\n{}", node.own.daemon.tail()));
+        let with_log =
+            |node: &Node<'_>, error| Error::unmet(format!("{error}\n{}", node.inner.daemon.tail()));
         let sessions = dial(&node, count).map_err(|error| with_log(&node, error))?;
         let stream = PacketStream::open(node.bed, &sessions)?;
-        let mut stage = Self {
+        let mut fixture = Self {
             node,
             stream,
             sessions,
         };
-        let played = stage.wait_for_packets().and_then(|()| scenario(&mut stage));
-        played.map_err(|error| with_log(&stage.node, error))
+        let result = fixture.wait_for_packets().and_then(|()| scenario(&mut fixture));
+        result.map_err(|error| with_log(&fixture.node, error))
     }
 
     /// Waits until packets are forwarded. This also fills the kernel's neighbour table.
@@ -191,35 +199,36 @@ impl<'a> KeeperFixture<'a> {
         Ok(())
     }
 
-    /// Runs `deed` on the node under traffic, and checks that every packet arrives exactly once.
+    /// Runs `action` on the node under traffic, and checks that every packet arrives exactly once.
     pub fn without_loss(
         &mut self,
         what: &str,
-        deed: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
+        action: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
     ) -> Result<()> {
         self.stream.take_counts();
-        let begun = Instant::now();
-        let done = self.under_load(|stream| _ = stream.round(), deed);
+        let start = Instant::now();
+        let done = self.under_load(|stream| _ = stream.round(), action);
         done.map_err(|error| Error::unmet(format!("{what}: {error}")))?;
         self.stream.round();
         let tally = self.stream.take_counts();
-        println!("    {what}: {tally}, in {:.1} s", begun.elapsed().as_secs_f32());
+        println!("    {what}: {tally}, in {:.1} s", start.elapsed().as_secs_f32());
         expect_that(tally.is_faultless(), || format!("{what}: {tally}"))
     }
 
-    /// Runs `deed` on the node, and calls `send` repeatedly until it has finished.
+    /// Runs `action` on the node, and calls `send` repeatedly until it has finished.
     pub fn under_load(
         &mut self,
         send: impl Fn(&mut PacketStream),
-        deed: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
+        action: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
     ) -> Result<()> {
         let Self { node, stream, .. } = self;
         scope(|scope| {
-            let doer = scope.spawn(|| deed(node));
-            while !doer.is_finished() {
+            let worker = scope.spawn(|| action(node));
+            while !worker.is_finished() {
                 send(stream);
             }
-            doer.join()
+            worker
+                .join()
                 .expect("a failing step returns an error instead of panicking")
         })
     }
@@ -236,7 +245,7 @@ impl<'a> KeeperFixture<'a> {
     pub fn expect_exact_counters(&mut self) -> Result<()> {
         let lost = self.sessions.lost()?;
         expect_that(lost == 0, || format!("{lost} sessions were lost"))?;
-        let listed = node_api::sessions(&self.node.own.socket()).map_err(Error::unmet)?;
+        let listed = node_api::sessions(&self.node.inner.socket()).map_err(Error::unmet)?;
         let counted = listed.iter().map(|one| {
             let counts = [one.rx_packets, one.rx_octets, one.tx_packets, one.tx_octets];
             ((one.tunnel_id, one.session_id), counts)
@@ -257,7 +266,7 @@ impl<'a> KeeperFixture<'a> {
 
 fn dial(node: &Node<'_>, count: u32) -> Result<Sessions> {
     wait_for("the node to start", || {
-        Ok(node_api::sessions(&node.own.socket()).is_ok())
+        Ok(node_api::sessions(&node.inner.socket()).is_ok())
     })?;
     let layout = SessionLayout {
         is_v3: false,

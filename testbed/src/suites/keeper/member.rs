@@ -15,34 +15,34 @@ use super::FEW_SESSIONS;
 use super::fixture::{KeeperFixture, Node, build_topology, settings, wait_for};
 
 pub fn forwards_after_kill(program: &Path) -> Result<()> {
-    let (_folder, keys) = keys(program)?;
+    let (_dir, keys) = keys(program)?;
     let bed = build_topology()?;
     let mut other = Node::new(&bed, program, member(2, &keys, Settings::default()))?;
     KeeperFixture::run_scenario(
         Node::new(&bed, program, member(1, &keys, settings()))?,
         FEW_SESSIONS,
-        |stage| {
-            stage.without_loss("kill -9 of a member", |node| node.own.kill())?;
+        |fixture| {
+            fixture.without_loss("kill -9 of a member", |node| node.inner.kill())?;
             let links = bed.server.ip("link")?;
             expect_that(!links.contains("holdfast0"), || {
                 "a dead member is not withdrawn".to_owned()
             })?;
-            other.own.kill()?;
-            stage.node.own.spawn()?;
-            stage.wait_for_silence("the start of a process that is not in sync with the cluster")?;
-            other.own.spawn()?;
-            stage.wait_for_packets()?;
-            stage.expect_exact_counters()?;
-            other.own.kill()?;
-            stage.without_loss("kill -9 of both", |node| node.own.kill())?;
-            stage.node.command_with_config("cluster recover --force")?;
-            stage.node.wait_until_gone()?;
-            stage.node.own.spawn()?;
-            stage.wait_for_packets()?;
-            stage.without_loss("kill -9 of a cluster of one", |node| {
-                node.own.kill().and_then(|()| node.start())
+            other.inner.kill()?;
+            fixture.node.inner.spawn()?;
+            fixture.wait_for_silence("the start of a process that is not in sync with the cluster")?;
+            other.inner.spawn()?;
+            fixture.wait_for_packets()?;
+            fixture.expect_exact_counters()?;
+            other.inner.kill()?;
+            fixture.without_loss("kill -9 of both", |node| node.inner.kill())?;
+            fixture.node.command_with_config("cluster recover --force")?;
+            fixture.node.wait_until_gone()?;
+            fixture.node.inner.spawn()?;
+            fixture.wait_for_packets()?;
+            fixture.without_loss("kill -9 of a cluster of one", |node| {
+                node.inner.kill().and_then(|()| node.start())
             })?;
-            stage.expect_exact_counters()
+            fixture.expect_exact_counters()
         },
     )
 }
@@ -50,40 +50,40 @@ pub fn forwards_after_kill(program: &Path) -> Result<()> {
 /// Checks that a removed member, which may no longer forward on the fast path, leaves none behind when it is
 /// killed.
 pub fn removed(program: &Path) -> Result<()> {
-    let (_folder, keys) = keys(program)?;
+    let (_dir, keys) = keys(program)?;
     let bed = build_topology()?;
     let other = Node::new(&bed, program, member(2, &keys, Settings::default()))?;
     KeeperFixture::run_scenario(
         Node::new(&bed, program, member(1, &keys, settings()))?,
         FEW_SESSIONS,
-        |stage| {
-            for node in [&stage.node, &other] {
+        |fixture| {
+            for node in [&fixture.node, &other] {
                 node.configure("witness = true", "")?;
                 node.command_with_config("reload")?;
             }
             other.command_with_config("cluster remove 1")?;
             let mut before = None;
             wait_for("packets to take the slow path", || {
-                stage.stream.round();
-                let status = node_api::status(&stage.node.own.socket()).map_err(Error::unmet)?;
+                fixture.stream.round();
+                let status = node_api::status(&fixture.node.inner.socket()).map_err(Error::unmet)?;
                 let now = status.fast_path.map(|fast| fast.packets);
                 Ok(std::mem::replace(&mut before, now) == now)
             })?;
-            stage.node.own.kill()?;
-            stage.node.wait_until_gone()
+            fixture.node.inner.kill()?;
+            fixture.node.wait_until_gone()
         },
     )
 }
 
 fn keys(program: &Path) -> Result<(TempDir, PathBuf)> {
-    let folder = cleanup::temporary_dir("holdfast-keys-").map_err(|source| Error::io("keys", source))?;
-    let keys = folder.path().join("keys");
+    let dir = cleanup::temporary_dir("holdfast-keys-").map_err(|source| Error::io("keys", source))?;
+    let keys = dir.path().join("keys");
     let members = ["--member", "1=127.0.0.1:1710", "--member", "2=127.0.0.2:1710"];
     run(Command::new(program)
         .args(["cluster", "init", "--id", "pair"])
         .arg(&keys)
         .args(members))?;
-    Ok((folder, keys))
+    Ok((dir, keys))
 }
 
 fn member(id: u64, keys: &Path, settings: Settings) -> Settings {

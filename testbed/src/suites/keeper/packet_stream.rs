@@ -43,9 +43,9 @@ pub struct PacketStream {
 pub struct DeliveryCounts {
     pub sent: u64,
     pub arrived: u64,
-    pub doubled: u64,
+    pub duplicated: u64,
     /// Packets delivered in the wrong session.
-    pub astray: u64,
+    pub misrouted: u64,
 }
 
 impl PacketStream {
@@ -147,23 +147,28 @@ impl PacketStream {
         }
     }
 
-    fn record_arrival(&mut self, way: usize, payload: &[u8], is_his: impl FnOnce(&Subscriber) -> bool) {
+    fn record_arrival(
+        &mut self,
+        direction: usize,
+        payload: &[u8],
+        matches: impl FnOnce(&Subscriber) -> bool,
+    ) {
         let number = payload
             .first_chunk()
             .map_or(usize::MAX, |number| usize::from_be_bytes(*number));
-        let whose = number % self.subscribers.len();
+        let owner = number % self.subscribers.len();
         match self
             .arrived
             .get_mut(number)
-            .filter(|_| is_his(&self.subscribers[whose]))
+            .filter(|_| matches(&self.subscribers[owner]))
         {
-            None => self.tally.astray += 1,
-            Some(both) if both[way] => self.tally.doubled += 1,
+            None => self.tally.misrouted += 1,
+            Some(both) if both[direction] => self.tally.duplicated += 1,
             Some(both) => {
-                both[way] = true;
+                both[direction] = true;
                 self.tally.arrived += 1;
-                self.moved[whose][way * 2] += 1;
-                self.moved[whose][way * 2 + 1] += (HEADERS + payload.len()) as u64;
+                self.moved[owner][direction * 2] += 1;
+                self.moved[owner][direction * 2 + 1] += (HEADERS + payload.len()) as u64;
             }
         }
     }
@@ -171,7 +176,7 @@ impl PacketStream {
 
 impl DeliveryCounts {
     pub fn is_faultless(&self) -> bool {
-        self.sent > 0 && (self.arrived, self.doubled, self.astray) == (self.sent, 0, 0)
+        self.sent > 0 && (self.arrived, self.duplicated, self.misrouted) == (self.sent, 0, 0)
     }
 }
 
@@ -180,12 +185,12 @@ impl fmt::Display for DeliveryCounts {
         let Self {
             sent,
             arrived,
-            doubled,
-            astray,
+            duplicated,
+            misrouted,
         } = self;
         write!(
             f,
-            "{arrived} of {sent} packets arrived, {doubled} duplicated, {astray} misdelivered"
+            "{arrived} of {sent} packets arrived, {duplicated} duplicated, {misrouted} misdelivered"
         )
     }
 }

@@ -28,16 +28,16 @@ pub fn under_load(program: &Path) -> Result<()> {
         sections,
         ..settings()
     };
-    KeeperFixture::run_scenario(Node::new(&bed, program, settings)?, FEW_SESSIONS, |stage| {
-        let some = stage.stream.subscribers.iter().take(CHANGED);
+    KeeperFixture::run_scenario(Node::new(&bed, program, settings)?, FEW_SESSIONS, |fixture| {
+        let some = fixture.stream.subscribers.iter().take(CHANGED);
         let addresses: Vec<Ipv4Addr> = some.map(|one| one.address).collect();
-        stage.without_loss("new rate limits by CoA", |node| {
-            let mut orders = RATES
+        fixture.without_loss("new rate limits by CoA", |node| {
+            let mut requests = RATES
                 .iter()
                 .flat_map(|rate| addresses.iter().map(move |address| (*address, *rate)));
-            orders.try_for_each(|(address, rate)| set_rate(node, address, rate))
+            requests.try_for_each(|(address, rate)| set_rate(node, address, rate))
         })?;
-        let listed = node_api::sessions(&stage.node.own.socket()).map_err(Error::unmet)?;
+        let listed = node_api::sessions(&fixture.node.inner.socket()).map_err(Error::unmet)?;
         let changed = listed
             .iter()
             .filter(|one| one.rate_down_bits_per_second == RATES[1])
@@ -45,20 +45,20 @@ pub fn under_load(program: &Path) -> Result<()> {
         expect_that(changed == CHANGED, || {
             format!("{changed} sessions have their new rate limit")
         })?;
-        stage.without_loss("a packet trace of one subscriber", |node| {
+        fixture.without_loss("a packet trace of one subscriber", |node| {
             let shown =
                 node.command_with_config(&format!("trace {} --packets test --for 3s", addresses[0]))?;
             expect_that(shown.contains("UDP"), || {
                 format!("the trace shows none of the subscriber's packets:\n{shown}")
             })
         })?;
-        stage.expect_exact_counters()
+        fixture.expect_exact_counters()
     })
 }
 
 fn set_rate(node: &Node<'_>, address: Ipv4Addr, rate: u64) -> Result<()> {
     let attributes =
         format!("Framed-IP-Address={address},WISPr-Bandwidth-Max-Up={rate},WISPr-Bandwidth-Max-Down={rate}");
-    let said = radclient::send_request(Some(&node.bed.server), COA, "coa", &attributes, SECRET)?;
-    expect_that(said.contains("Received CoA-ACK"), || said.clone())
+    let reply = radclient::send_request(Some(&node.bed.server), COA, "coa", &attributes, SECRET)?;
+    expect_that(reply.contains("Received CoA-ACK"), || reply.clone())
 }

@@ -27,47 +27,47 @@ const OTHER_POOL: &str = "172.20.0.0/24";
 /// Checks that kills, restarts and an upgrade to the binary `next` lose no packets.
 pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
     let bed = build_topology()?;
-    KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, sessions, |stage| {
-        let refusals = stage.node.unreachables_sent()?;
+    KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, sessions, |fixture| {
+        let refusals = fixture.node.unreachables_sent()?;
         // Send some packets through the daemon. Their counts are not on disk yet, and must survive the kill
         // too.
         wait_for("packets to take the slow path", || {
-            Ok(stage.stream.round_to(SLOW_PATH_TARGET))
+            Ok(fixture.stream.round_to(SLOW_PATH_TARGET))
         })?;
-        stage.without_loss("kill -9", |node| node.own.kill().map(|()| sleep(DOWNTIME)))?;
-        expect_that(!stage.stream.round_to(SLOW_PATH_TARGET), || {
+        fixture.without_loss("kill -9", |node| node.inner.kill().map(|()| sleep(DOWNTIME)))?;
+        expect_that(!fixture.stream.round_to(SLOW_PATH_TARGET), || {
             "the slow path forwards without a daemon".to_owned()
         })?;
-        let begun = Instant::now();
-        stage.without_loss("the next start", |node| node.start())?;
-        let start = begun.elapsed();
-        expect_that(stage.node.drops("backlog")? > 0, || {
+        let started = Instant::now();
+        fixture.without_loss("the next start", |node| node.start())?;
+        let start = started.elapsed();
+        expect_that(fixture.node.drops("backlog")? > 0, || {
             "packets that were queued for the daemon are not counted".to_owned()
         })?;
-        stage.expect_exact_counters()?;
-        stage.without_loss("kills during startup", |node| kill_while_starting(node, start))?;
-        stage.without_loss("kill -9 of the keeper", kill_keeper)?;
-        stage.without_loss("an upgrade, with more shards and pools", |node| {
+        fixture.expect_exact_counters()?;
+        fixture.without_loss("kills during startup", |node| kill_while_starting(node, start))?;
+        fixture.without_loss("kill -9 of the keeper", kill_keeper)?;
+        fixture.without_loss("an upgrade, with more shards and pools", |node| {
             upgrade(node, next)
         })?;
-        stage.without_loss("fewer shards and pools", shrink)?;
+        fixture.without_loss("fewer shards and pools", shrink)?;
         wait_for("packets to take the slow path again", || {
-            Ok(stage.stream.round_to(SLOW_PATH_TARGET))
+            Ok(fixture.stream.round_to(SLOW_PATH_TARGET))
         })?;
-        expect_that(stage.node.unreachables_sent()? == refusals, || {
+        expect_that(fixture.node.unreachables_sent()? == refusals, || {
             "a sender received ICMP Unreachable".to_owned()
         })?;
-        stage.expect_exact_counters()
+        fixture.expect_exact_counters()
     })
 }
 
 fn kill_while_starting(node: &mut Node<'_>, start: Duration) -> Result<()> {
     for moment in 0..STARTUP_KILLS {
-        node.own.kill()?;
-        node.own.spawn()?;
+        node.inner.kill()?;
+        node.inner.spawn()?;
         sleep((start / STARTUP_KILLS).mul_f32(moment as f32 + rand::random::<f32>()));
     }
-    node.own.kill()?;
+    node.inner.kill()?;
     node.start()
 }
 
@@ -89,8 +89,8 @@ fn kill_keeper(node: &mut Node<'_>) -> Result<()> {
 }
 
 fn upgrade(node: &mut Node<'_>, next: &Path) -> Result<()> {
-    node.own.terminate()?;
-    node.own.daemon.set_program(next);
+    node.inner.terminate()?;
+    node.inner.daemon.set_program(next);
     node.configure("shards = 2", "shards = 3")?;
     node.configure(POOL, &format!("{POOL}\", \"{OTHER_POOL}"))?;
     node.start()?;
@@ -98,7 +98,7 @@ fn upgrade(node: &mut Node<'_>, next: &Path) -> Result<()> {
 }
 
 fn shrink(node: &mut Node<'_>) -> Result<()> {
-    node.own.kill()?;
+    node.inner.kill()?;
     node.configure("shards = 3", "shards = 1")?;
     node.configure(&format!(", \"{OTHER_POOL}\""), "")?;
     // Add a stale subscriber route and an operator's route.
@@ -112,10 +112,10 @@ fn shrink(node: &mut Node<'_>) -> Result<()> {
     expect_route(node, "172.22.0.0/24", true)
 }
 
-fn expect_route(node: &Node<'_>, which: &str, is_there: bool) -> Result<()> {
-    let what = format!("the route {which} to {}", if is_there { "come" } else { "go" });
+fn expect_route(node: &Node<'_>, which: &str, present: bool) -> Result<()> {
+    let what = format!("the route {which} to {}", if present { "come" } else { "go" });
     wait_for(&what, || {
-        Ok(node.bed.server.ip("route show table all")?.contains(which) == is_there)
+        Ok(node.bed.server.ip("route show table all")?.contains(which) == present)
     })
 }
 
@@ -133,18 +133,18 @@ pub fn routes_stay_announced(program: &Path) -> Result<()> {
             },
         )?,
         FEW_SESSIONS,
-        |stage| {
-            expect_route(&stage.node, &format!("{POOL} dev holdfast0 table 1701"), true)?;
-            let path = stage.node.own.directory().join("routes");
+        |fixture| {
+            expect_route(&fixture.node, &format!("{POOL} dev holdfast0 table 1701"), true)?;
+            let path = fixture.node.inner.directory().join("routes");
             let failed = |source| Error::io(&path, source);
             let file = fs::File::create(&path).map_err(failed)?;
             let _monitor =
                 ProcessGroup::spawn(bed.server.command("ip").args(["monitor", "route"]).stdout(file))?;
-            stage.without_loss("kill -9 behind an anycast address", |node| {
-                node.own.kill().and_then(|()| node.start())
+            fixture.without_loss("kill -9 behind an anycast address", |node| {
+                node.inner.kill().and_then(|()| node.start())
             })?;
-            stage.without_loss("a restart behind an anycast address", |node| {
-                node.own.terminate()?;
+            fixture.without_loss("a restart behind an anycast address", |node| {
+                node.inner.terminate()?;
                 bed.server.ip(&format!(
                     "route add {OTHER_POOL} dev holdfast0 proto 171 table 1701 metric 100"
                 ))?;
@@ -152,10 +152,10 @@ pub fn routes_stay_announced(program: &Path) -> Result<()> {
             })?;
             let withdrawn = || -> Result<Vec<String>> {
                 let changes = fs::read_to_string(&path).map_err(failed)?;
-                let gone = changes
+                let deleted = changes
                     .lines()
                     .filter(|line| line.starts_with("Deleted") && line.contains("table 1701"));
-                Ok(gone.map(str::to_owned).collect())
+                Ok(deleted.map(str::to_owned).collect())
             };
             wait_for("stale routes to be withdrawn", || {
                 Ok(withdrawn()?.concat().contains(OTHER_POOL))
@@ -169,14 +169,14 @@ pub fn routes_stay_announced(program: &Path) -> Result<()> {
 /// Checks that subscribers cannot reach a protected router while the daemon is down or starting.
 pub fn protection_survives_restart(program: &Path) -> Result<()> {
     let bed = build_topology()?;
-    KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, 1000, |stage| {
-        stage.under_load(
+    KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, 1000, |fixture| {
+        fixture.under_load(
             |stream| stream.burst_to(SocketAddrV4::new(CORE, PORT + 1)),
             |node| {
                 let router = node.bed.core.enter(|| UdpSocket::bind((CORE, PORT + 1)))?;
                 let router = router.and_then(|socket| socket.set_nonblocking(true).map(|()| socket));
                 let router = router.map_err(|source| Error::io("the router's socket", source))?;
-                node.own.kill()?;
+                node.inner.kill()?;
                 node.start()?;
                 wait_for("packets to be refused", || Ok(node.drops("protected")? > 0))?;
                 expect_that(router.recv(&mut [0]).is_err(), || {
@@ -201,12 +201,12 @@ pub fn linger_expires(program: &Path) -> Result<()> {
             },
         )?,
         FEW_SESSIONS,
-        |stage| {
-            stage.node.own.kill()?;
-            stage.wait_for_silence("the lease")?;
-            stage.node.wait_until_gone()?;
-            stage.node.start()?;
-            stage.expect_exact_counters()
+        |fixture| {
+            fixture.node.inner.kill()?;
+            fixture.wait_for_silence("the lease")?;
+            fixture.node.wait_until_gone()?;
+            fixture.node.start()?;
+            fixture.expect_exact_counters()
         },
     )
 }
@@ -214,28 +214,28 @@ pub fn linger_expires(program: &Path) -> Result<()> {
 /// Checks that operator commands and incompatible configuration changes release the keeper's resources.
 pub fn resources_are_released(program: &Path) -> Result<()> {
     let bed = build_topology()?;
-    KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, FEW_SESSIONS, |stage| {
-        let refused = stage.node.command("keeper --end");
+    KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, FEW_SESSIONS, |fixture| {
+        let refused = fixture.node.command("keeper --end");
         expect_that(refused.is_err(), || {
             "the keeper has released a running node".to_owned()
         })?;
-        stage.without_loss("SIGTERM", |node| node.own.terminate())?;
-        stage.node.command("keeper --end")?;
-        stage.node.wait_until_gone()?;
-        stage.node.start()?;
-        stage.wait_for_packets()?;
-        stage.node.own.kill()?;
-        stage.node.configure("[tun]", "[tun]\noffload = false")?;
-        stage.node.start()?;
-        stage.wait_for_packets()?;
-        stage.node.own.kill()?;
+        fixture.without_loss("SIGTERM", |node| node.inner.terminate())?;
+        fixture.node.command("keeper --end")?;
+        fixture.node.wait_until_gone()?;
+        fixture.node.start()?;
+        fixture.wait_for_packets()?;
+        fixture.node.inner.kill()?;
+        fixture.node.configure("[tun]", "[tun]\noffload = false")?;
+        fixture.node.start()?;
+        fixture.wait_for_packets()?;
+        fixture.node.inner.kill()?;
         bed.server.ip("link del holdfast0")?;
-        stage.node.start()?;
+        fixture.node.start()?;
         wait_for("packets to go through a new TUN", || {
-            Ok(stage.stream.round_to(SLOW_PATH_TARGET))
+            Ok(fixture.stream.round_to(SLOW_PATH_TARGET))
         })?;
-        stage.expect_exact_counters()?;
-        stage.node.command_with_config("shutdown --disconnect")?;
-        stage.node.wait_until_gone()
+        fixture.expect_exact_counters()?;
+        fixture.node.command_with_config("shutdown --disconnect")?;
+        fixture.node.wait_until_gone()
     })
 }

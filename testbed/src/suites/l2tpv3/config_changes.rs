@@ -45,8 +45,8 @@ pub fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
     let far = bed.start(1, settings(String::new(), "100.121.0.0/16"))?;
     let nodes = [bed.start(0, settings(site + WIRE, "100.120.0.0/16"))?, far];
     let mut lab = Lab { bed, lan, nodes };
-    let played = lab.run_scenario();
-    played.map_err(|error| {
+    let result = lab.run_scenario();
+    result.map_err(|error| {
         Error::unmet(format!(
             "{error}\n{}\n{}",
             lab.nodes[0].daemon.tail(),

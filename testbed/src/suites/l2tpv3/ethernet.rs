@@ -95,8 +95,8 @@ pub fn between_two_nodes(program: &Path) -> Result<()> {
         nodes: [near, far],
         radius,
     };
-    let played = lab.run_scenario();
-    played.map_err(|error| {
+    let result = lab.run_scenario();
+    result.map_err(|error| {
         Error::unmet(format!(
             "{error}\n{}\n{}",
             lab.nodes[0].daemon.tail(),

@@ -67,7 +67,7 @@ fn expect_remarks(capture: &Capture, secret: &str, remark: &str) -> Result<()> {
         .iter()
         .all(|wanted| messages.iter().any(|(kind, _)| kind == wanted));
     expect_that(
-        has_all && messages.iter().all(|(_, said)| *said == remark),
+        has_all && messages.iter().all(|(_, text)| *text == remark),
         || format!("with the secret \"{secret}\":\n{decoded}"),
     )
 }
@@ -87,10 +87,10 @@ pub fn softether(program: &Path) -> Result<()> {
         .arg(file.path());
     let _server = ProcessGroup::spawn(server.stdin(Stdio::null()).stdout(Stdio::null()))?;
     retry(|| {
-        let said = printed(bed.call("", "--versions 3 --timeout 5s"))?;
+        let text = printed(bed.call("", "--versions 3 --timeout 5s"))?;
         expect_that(
-            said.contains("in L2TPv3") && said.contains("pseudowire types [5, 4]"),
-            || said,
+            text.contains("in L2TPv3") && text.contains("pseudowire types [5, 4]"),
+            || text,
         )
     })
 }

@@ -22,12 +22,12 @@ const MODULES: &[&str] = &[
 const TIMEOUT: Duration = Duration::from_secs(900);
 
 pub fn with_sequence_numbers(program: &Path) -> Result<()> {
-    let folder = tempfile::tempdir().map_err(Error::unmet)?;
+    let dir = tempfile::tempdir().map_err(Error::unmet)?;
     let machine = Machine::prepare()?
         .with_program("holdfast", program)
         .with_modules(MODULES);
     let (_, output) = run_captured(
-        &mut machine.script(include_str!("linux.sh"), folder.path())?,
+        &mut machine.script(include_str!("linux.sh"), dir.path())?,
         TIMEOUT,
     );
     expect_that(output.contains("all pseudowires work"), || output.clone())

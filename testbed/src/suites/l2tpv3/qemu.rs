@@ -64,7 +64,7 @@ pub fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
             ..Settings::default()
         },
     )?;
-    let played = (0..peers.len() as u8).try_for_each(|number| {
+    let result = (0..peers.len() as u8).try_for_each(|number| {
         let [near, far] = [1, 2].map(|host| Ipv4Addr::new(10, 9, number, host));
         retry(|| {
             run(bed
@@ -75,7 +75,7 @@ pub fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
         transfer((&bed.near, &lan), far)?;
         transfer((&lan, &bed.near), near)
     });
-    played.map_err(|error| Error::unmet(format!("{error}\n{}", node.daemon.tail())))?;
+    result.map_err(|error| Error::unmet(format!("{error}\n{}", node.daemon.tail())))?;
     node.daemon.kill().map_err(Error::unmet)?;
     expect_host_hidden(&bed, &lan)
 }

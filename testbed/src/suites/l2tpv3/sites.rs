@@ -194,14 +194,14 @@ pub fn wrong_secret(program: &Path) -> Result<()> {
     retry(|| run(&mut bed.call(SECRET, "--versions 3")))?;
     // A raw socket on the node's own host also gets its own packets.
     run(&mut bed.call_from(&bed.far, SECRET, "--versions 3 --transport ip"))?;
-    let said = printed(bed.call("a wrong one", "--versions 3 --timeout 2s"))?;
+    let output = printed(bed.call("a wrong one", "--versions 3 --timeout 2s"))?;
     let status = node_api::status(&node.socket()).map_err(Error::unmet)?;
     let (refused, log) = (
         node_api::counter(&status, "control_digest_refused_total"),
         node.daemon.tail(),
     );
     expect_that(
-        refused > 0 && log.contains("configure the same secret") && !said.contains("established"),
-        || format!("{refused} refused\n{said}\n{log}"),
+        refused > 0 && log.contains("configure the same secret") && !output.contains("established"),
+        || format!("{refused} refused\n{output}\n{log}"),
     )
 }

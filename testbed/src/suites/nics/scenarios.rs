@@ -37,35 +37,35 @@ pub fn cluster(program: &Path, wiring: NicKind) -> Result<()> {
         ("reload", NicFixture::reload),
         ("an orderly restart", NicFixture::restart),
     ];
-    NicFixture::run_scenario(NicTopology::build(program, wiring, 3)?, |stage| {
-        let at_start = stage.resets()?;
+    NicFixture::run_scenario(NicTopology::build(program, wiring, 3)?, |fixture| {
+        let at_start = fixture.resets()?;
         for (name, step) in steps {
-            step(stage).map_err(|error| Error::unmet(format!("{name}: {error}")))?;
-            stage.expect_resets(name, at_start)?;
+            step(fixture).map_err(|error| Error::unmet(format!("{name}: {error}")))?;
+            fixture.expect_resets(name, at_start)?;
         }
         // Each further member would add 15 seconds to the quick run.
         let moved = if wiring == NicKind::Igb { 3 } else { 2 };
-        stage.attach_in_turn(moved)?;
-        stage.expect_resets("routes move to another NIC", at_start + moved)
+        fixture.attach_in_turn(moved)?;
+        fixture.expect_resets("routes move to another NIC", at_start + moved)
     })
 }
 
 /// Checks a standalone node: with a subscriber online, only a reload attaches the XDP program to another NIC.
 /// Only `keeper --end` detaches it.
 pub fn standalone(program: &Path) -> Result<()> {
-    NicFixture::run_scenario(NicTopology::build(program, NicKind::Veth, 1)?, |stage| {
-        stage.call()?;
-        let node = &stage.bed.members[0];
+    NicFixture::run_scenario(NicTopology::build(program, NicKind::Veth, 1)?, |fixture| {
+        fixture.call()?;
+        let node = &fixture.bed.members[0];
         node.use_spare()?;
         wait_for("status to ask for a reload", || {
             Ok(node.fast_path().text.contains("holdfast reload"))
         })?;
-        stage.expect_resets("a route moves while a subscriber is online", 2)?;
+        fixture.expect_resets("a route moves while a subscriber is online", 2)?;
         node.cli("reload")?;
         wait_for("spare to open", || Ok(node.fast_path().interfaces.len() == 3))?;
-        stage.expect_pings()?;
-        stage.hang_up()?;
-        let node = &mut stage.bed.members[0];
+        fixture.expect_pings()?;
+        fixture.hang_up()?;
+        let node = &mut fixture.bed.members[0];
         node.node.terminate()?;
         expect_that(node.programs("")? == 3, || {
             "a stop has detached the XDP program".to_owned()
@@ -79,9 +79,9 @@ pub fn standalone(program: &Path) -> Result<()> {
 
 impl NicFixture {
     fn run_scenario(bed: NicTopology, scenario: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        let mut stage = Self { lac: bed.lac()?, bed };
-        let played = stage.wait_for_fast_path().and_then(|()| scenario(&mut stage));
-        played.map_err(|error| stage.bed.with_logs(error))
+        let mut fixture = Self { lac: bed.lac()?, bed };
+        let result = fixture.wait_for_fast_path().and_then(|()| scenario(&mut fixture));
+        result.map_err(|error| fixture.bed.with_logs(error))
     }
 
     fn killed_after_first_call(&mut self) -> Result<()> {
@@ -104,8 +104,8 @@ impl NicFixture {
 
     fn firewall(&mut self) -> Result<()> {
         let add_rules = |member: &Member| {
-            let made = member.namespace.enter(|| NotrackTable::make("elsewhere", &[9]))?;
-            made.map_err(|source| Error::io("nftables", source))
+            let created = member.namespace.enter(|| NotrackTable::make("elsewhere", &[9]))?;
+            created.map_err(|source| Error::io("nftables", source))
         };
         let rules = self
             .bed
@@ -165,13 +165,13 @@ impl NicFixture {
         let members = &self.bed.members[..count];
         members.iter().try_for_each(Member::use_spare)?;
         self.poll_nics()?;
-        let mut stepped_aside = BTreeSet::new();
+        let mut handed_over = BTreeSet::new();
         wait_within(ALL_TURNS_TIMEOUT, "all turns", || {
             sleep(Duration::from_millis(250));
             let (mut withdrawn, mut done) = (Vec::new(), 0);
             for member in members {
                 let (id, has_program) = (member.id, member.programs("spare")? > 0);
-                expect_that(!has_program || stepped_aside.contains(&id), || {
+                expect_that(!has_program || handed_over.contains(&id), || {
                     format!("node {id} has attached the XDP program without withdrawing first")
                 })?;
                 if member.is_announced()? {
@@ -180,7 +180,7 @@ impl NicFixture {
                 }
                 withdrawn.push(id);
                 if member.groups()? == 0 && member.programs("spare")? == 0 {
-                    stepped_aside.insert(id);
+                    handed_over.insert(id);
                 }
             }
             expect_that(withdrawn.len() < 2, || {

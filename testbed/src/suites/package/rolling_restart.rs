@@ -46,8 +46,8 @@ pub fn restart_waits_for_missing_member(packages: &[PathBuf]) -> Result<()> {
     let lab = Lab::build(&image)?;
     let host = lab.boot_system(&debian.system(&lab.directory().join("disk")))?;
     install_first(&host, packages)?;
-    let played = form_cluster(&host).and_then(|()| upgrade(&host));
-    played.map_err(|error| with_log(&host, &error))
+    let result = form_cluster(&host).and_then(|()| upgrade(&host));
+    result.map_err(|error| with_log(&host, &error))
 }
 
 fn form_cluster(host: &Guest) -> Result<()> {

@@ -53,14 +53,14 @@ fn records(radius: &FreeRadius, status: &str) -> Vec<AccountingRecord> {
     records
 }
 
-fn wait_for_record(stage: &RadiusFixture, radius: &FreeRadius, status: &str) -> Result<AccountingRecord> {
+fn wait_for_record(fixture: &RadiusFixture, radius: &FreeRadius, status: &str) -> Result<AccountingRecord> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(record) = records(radius, status).pop() {
             return Ok(record);
         }
         let in_time = Instant::now() < deadline;
-        stage.expect(in_time, || format!("no {status} in\n{}", radius.records()))?;
+        fixture.expect(in_time, || format!("no {status} in\n{}", radius.records()))?;
         std::thread::sleep(POLL_INTERVAL);
     }
 }
@@ -71,9 +71,9 @@ fn number(record: &AccountingRecord, name: &str) -> Result<u64> {
 }
 
 /// Returns the byte count of one direction, including Gigawords.
-fn octets_of(record: &AccountingRecord, way: &str) -> Result<u64> {
-    let low = number(record, &format!("Acct-{way}-Octets"))?;
-    Ok(number(record, &format!("Acct-{way}-Gigawords"))? << 32 | low)
+fn octets_of(record: &AccountingRecord, direction: &str) -> Result<u64> {
+    let low = number(record, &format!("Acct-{direction}-Octets"))?;
+    Ok(number(record, &format!("Acct-{direction}-Gigawords"))? << 32 | low)
 }
 
 /// Sends at least 100 pings, waits for all replies, and returns the number of pings.
@@ -105,20 +105,20 @@ fn hang_up(simulator: &mut Simulator) -> Result<()> {
         by: HangUpMethod::Terminate,
     };
     simulator.request(&command).map_err(Error::unmet)?;
-    let gone = simulator.wait_until("the end of the session", TIMEOUT, |report| {
+    let ended = simulator.wait_until("the end of the session", TIMEOUT, |report| {
         report.sessions_open == 0
     });
-    gone.map(drop).map_err(Error::unmet)
+    ended.map(drop).map_err(Error::unmet)
 }
 
 /// Checks that the record counts exactly `pings` pings in each direction.
-fn expect_traffic(stage: &RadiusFixture, record: &AccountingRecord, pings: u64) -> Result<()> {
-    for way in ["Input", "Output"] {
+fn expect_traffic(fixture: &RadiusFixture, record: &AccountingRecord, pings: u64) -> Result<()> {
+    for direction in ["Input", "Output"] {
         let (octets, packets) = (
-            octets_of(record, way)?,
-            number(record, &format!("Acct-{way}-Packets"))?,
+            octets_of(record, direction)?,
+            number(record, &format!("Acct-{direction}-Packets"))?,
         );
-        stage.expect((octets, packets) == (pings * PING_OCTETS, pings), || {
+        fixture.expect((octets, packets) == (pings * PING_OCTETS, pings), || {
             format!("{pings} pings each way: {record:?}")
         })?;
     }
@@ -142,27 +142,27 @@ fn first_interim(name: &str) -> Duration {
         ),
         &session,
     );
-    Duration::from_millis(schedule.poll_timeout().expect("it has one"))
+    Duration::from_millis(schedule.poll_timeout().expect("a timer is set"))
 }
 
 fn records_match_traffic(program: &Path) -> Result<()> {
     let radius = FreeRadius::start(USERS)?;
-    let mut stage = RadiusFixture::open(program, &server(radius.auth_port, radius.acct_port, SECRET, ""))?;
-    let (mut bob, _) = stage.expect_up("bob")?;
-    let start = wait_for_record(&stage, &radius, "Start")?;
+    let mut fixture = RadiusFixture::open(program, &server(radius.auth_port, radius.acct_port, SECRET, ""))?;
+    let (mut bob, _) = fixture.expect_up("bob")?;
+    let start = wait_for_record(&fixture, &radius, "Start")?;
     let began = Instant::now();
     let pings = ping(&mut bob)?;
     // Restart just before the Interim-Update is due. It must still report all traffic.
     let due = first_interim(&start["Acct-Session-Id"]).saturating_sub(BEFORE_INTERIM);
     std::thread::sleep(due.saturating_sub(began.elapsed()));
-    stage.expect(records(&radius, "Interim-Update").is_empty(), || radius.records())?;
-    stage.node.daemon.terminate().map_err(Error::unmet)?;
-    stage.node.daemon.start().map_err(Error::unmet)?;
-    let interim = wait_for_record(&stage, &radius, "Interim-Update")?;
-    expect_traffic(&stage, &interim, pings)?;
+    fixture.expect(records(&radius, "Interim-Update").is_empty(), || radius.records())?;
+    fixture.node.daemon.terminate().map_err(Error::unmet)?;
+    fixture.node.daemon.start().map_err(Error::unmet)?;
+    let interim = wait_for_record(&fixture, &radius, "Interim-Update")?;
+    expect_traffic(&fixture, &interim, pings)?;
     hang_up(&mut bob)?;
-    let stop = wait_for_record(&stage, &radius, "Stop")?;
-    expect_traffic(&stage, &stop, pings)?;
+    let stop = wait_for_record(&fixture, &radius, "Stop")?;
+    expect_traffic(&fixture, &stop, pings)?;
     let expected = [
         ("User-Name", "bob"),
         ("Class", "0x676f6c64"),
@@ -172,7 +172,7 @@ fn records_match_traffic(program: &Path) -> Result<()> {
     ];
     for record in [&start, &interim, &stop] {
         for (name, value) in expected {
-            stage.expect(record.get(name).is_some_and(|found| found == value), || {
+            fixture.expect(record.get(name).is_some_and(|found| found == value), || {
                 format!("no {name} = {value} in {record:?}")
             })?;
         }
@@ -183,49 +183,50 @@ fn records_match_traffic(program: &Path) -> Result<()> {
             "Framed-IP-Address",
         ] {
             let is_same = record.contains_key(same) && record.get(same) == start.get(same);
-            stage.expect(is_same, || format!("{same}: {record:?} and {start:?}"))?;
+            fixture.expect(is_same, || format!("{same}: {record:?} and {start:?}"))?;
         }
     }
     let cause = stop.get("Acct-Terminate-Cause").map(String::as_str);
-    stage.expect(cause == Some("User-Request"), || format!("{stop:?}"))?;
+    fixture.expect(cause == Some("User-Request"), || format!("{stop:?}"))?;
     let kinds = ["Start", "Stop", "Accounting-On"].map(|status| records(&radius, status).len());
-    stage.expect(kinds == [1, 1, 1], || radius.records())
+    fixture.expect(kinds == [1, 1, 1], || radius.records())
 }
 
 /// Checks that Acct-Session-Time equals the time from Start to Stop, although the daemon was down for most of
 /// it.
 fn session_time_includes_downtime(program: &Path) -> Result<()> {
     let radius = Server::start(Box::new(|request: &Request| {
-        let asked = Packet::parse(&request.octets).expect("it was verified").code();
-        let answer = if asked == Code::ACCESS_REQUEST {
+        let code = Packet::parse(&request.octets).expect("a verified request").code();
+        let answer = if code == Code::ACCESS_REQUEST {
             Code::ACCESS_ACCEPT
         } else {
             Code::ACCOUNTING_RESPONSE
         };
         vec![request.reply(answer, |_| {})]
     }))?;
-    let mut stage = RadiusFixture::open(program, &server(radius.port, radius.port, scripted::SECRET, ""))?;
-    let (mut ada, _) = stage.expect_up("ada")?;
-    stage.node.daemon.kill().map_err(Error::unmet)?;
+    let mut fixture = RadiusFixture::open(program, &server(radius.port, radius.port, scripted::SECRET, ""))?;
+    let (mut ada, _) = fixture.expect_up("ada")?;
+    fixture.node.daemon.kill().map_err(Error::unmet)?;
     std::thread::sleep(DOWNTIME);
-    stage.node.daemon.start().map_err(Error::unmet)?;
+    fixture.node.daemon.start().map_err(Error::unmet)?;
     hang_up(&mut ada)?;
-    let begun = Instant::now();
-    let said = |status: u32, kind: u8| {
-        let heard = radius.requests().into_iter().find_map(|octets| {
-            let packet = Packet::parse(&octets).expect("it was verified");
+    let start = Instant::now();
+    let reported = |status: u32, kind: u8| {
+        let value = radius.requests().into_iter().find_map(|octets| {
+            let packet = Packet::parse(&octets).expect("a verified request");
             let number = |kind| packet.first(kind)?.u32().ok();
             (number(attribute::ACCT_STATUS_TYPE) == Some(status)).then(|| number(kind))?
         });
-        heard.map(u64::from)
+        value.map(u64::from)
     };
-    while said(2, attribute::ACCT_SESSION_TIME).is_none() {
-        stage.expect(begun.elapsed() < TIMEOUT, || "no Stop".to_owned())?;
+    while reported(2, attribute::ACCT_SESSION_TIME).is_none() {
+        fixture.expect(start.elapsed() < TIMEOUT, || "no Stop".to_owned())?;
         std::thread::sleep(POLL_INTERVAL);
     }
-    let [began, ended] = [1, 2].map(|status| said(status, attribute::EVENT_TIMESTAMP).unwrap_or_default());
-    let lasted = said(2, attribute::ACCT_SESSION_TIME).unwrap_or_default();
-    stage.expect(
+    let [began, ended] =
+        [1, 2].map(|status| reported(status, attribute::EVENT_TIMESTAMP).unwrap_or_default());
+    let lasted = reported(2, attribute::ACCT_SESSION_TIME).unwrap_or_default();
+    fixture.expect(
         lasted >= DOWNTIME.as_secs() && lasted.abs_diff(ended - began) <= 1,
         || format!("it lasted {lasted} s, from {began} to {ended}"),
     )
@@ -239,21 +240,21 @@ fn stop_survives_server_outage_and_restart(program: &Path) -> Result<()> {
         SECRET,
         "timeout = \"200ms\"\n",
     );
-    let mut stage = RadiusFixture::open(program, &sections)?;
-    let (mut bob, _) = stage.expect_up("bob")?;
-    wait_for_record(&stage, &radius, "Start")?;
+    let mut fixture = RadiusFixture::open(program, &sections)?;
+    let (mut bob, _) = fixture.expect_up("bob")?;
+    wait_for_record(&fixture, &radius, "Start")?;
     radius.signal(Signal::SIGSTOP)?;
     let pings = ping(&mut bob)?;
     hang_up(&mut bob)?;
-    stage.node.daemon.terminate().map_err(Error::unmet)?;
-    stage.node.daemon.start().map_err(Error::unmet)?;
-    stage.expect(records(&radius, "Stop").is_empty(), || radius.records())?;
+    fixture.node.daemon.terminate().map_err(Error::unmet)?;
+    fixture.node.daemon.start().map_err(Error::unmet)?;
+    fixture.expect(records(&radius, "Stop").is_empty(), || radius.records())?;
     radius.signal(Signal::SIGCONT)?;
-    let stop = wait_for_record(&stage, &radius, "Stop")?;
-    expect_traffic(&stage, &stop, pings)?;
+    let stop = wait_for_record(&fixture, &radius, "Stop")?;
+    expect_traffic(&fixture, &stop, pings)?;
     let is_same =
         |pair: &[AccountingRecord]| pair[0].get("Acct-Input-Octets") == pair[1].get("Acct-Input-Octets");
-    stage.expect(records(&radius, "Stop").windows(2).all(is_same), || {
+    fixture.expect(records(&radius, "Stop").windows(2).all(is_same), || {
         radius.records()
     })
 }

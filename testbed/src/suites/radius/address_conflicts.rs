@@ -49,9 +49,9 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
         })]
     };
     let radius = Server::start(Box::new(script))?;
-    let stage =
+    let fixture =
         RadiusFixture::open_for_faults(program, "100.64.0.0/27", &server(radius.port, 0, SECRET, ""))?;
-    let mut simulator = stage.subscribers(ALL, "%", "secret", AllowedAuthMethods::Pap)?;
+    let mut simulator = fixture.subscribers(ALL, "%", "secret", AllowedAuthMethods::Pap)?;
     simulator.dial(FIRST, None).map_err(Error::unmet)?;
     let up = simulator.wait_until("the first subscribers", TIMEOUT, |report| {
         report.sessions_open == u64::from(FIRST)
@@ -63,55 +63,57 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
         .filter_map(|session| session.address)
         .take(FORGOTTEN)
     {
-        node_api::inject(&stage.node.socket(), InjectedFault::ForgetAddress(address))
+        node_api::inject(&fixture.node.socket(), InjectedFault::ForgetAddress(address))
             .map_err(Error::unmet)?;
     }
     simulator.dial(ALL - FIRST, None).map_err(Error::unmet)?;
-    let settled = simulator.wait_until("the end of all set-ups", TIMEOUT, |report| {
+    let settled = simulator.wait_until("call setup to finish", TIMEOUT, |report| {
         report.sessions_asked >= u64::from(ALL) && report.sessions_pending == 0
     });
     settled.map_err(Error::unmet)?;
-    check_sessions(&stage, &simulator.sessions().map_err(Error::unmet)?)
+    check_sessions(&fixture, &simulator.sessions().map_err(Error::unmet)?)
 }
 
 /// Checks that there is at most one extra LCP negotiation per session that the table rejected, that
 /// subscribers with valid records are unaffected, and that the tunnel did not restart.
-fn check_sessions(stage: &RadiusFixture, sessions: &[SessionReport]) -> Result<()> {
-    let refused = stage.counter("sessions_refused_total")?;
-    stage.expect(refused > 0, || "the session table refused no address".into())?;
+fn check_sessions(fixture: &RadiusFixture, sessions: &[SessionReport]) -> Result<()> {
+    let refused = fixture.counter("sessions_refused_total")?;
+    fixture.expect(refused > 0, || "the session table refused no address".into())?;
     let open = |session: &&SessionReport| session.state == SessionState::Open;
     let once = sessions[0].lcp_requests;
-    let anew = sessions.iter().filter(open);
-    let anew: u32 = anew.map(|session| session.lcp_requests.abs_diff(once)).sum();
-    stage.expect(u64::from(anew) <= refused * u64::from(once), || {
-        format!("{anew} sessions restarted for {refused} refusals: {sessions:?}")
+    let restarted = sessions.iter().filter(open);
+    let restarted: u32 = restarted.map(|session| session.lcp_requests.abs_diff(once)).sum();
+    fixture.expect(u64::from(restarted) <= refused * u64::from(once), || {
+        format!("{restarted} sessions restarted for {refused} refusals: {sessions:?}")
     })?;
     // The last ones find the pool empty.
     let came_late = |session: &SessionReport| {
         let reason = session.reason.as_deref().unwrap_or_default();
         reason.to_lowercase().contains("no address available")
     };
-    let mut sound = sessions
+    let mut valid = sessions
         .iter()
         .filter(|session| !has_bad_record(session.subscriber));
-    let harmed = sound.find(|session| !open(session) && !came_late(session));
-    stage.expect(harmed.is_none(), || {
-        format!("subscribers with a valid record were affected: {harmed:?}")
+    let affected = valid.find(|session| !open(session) && !came_late(session));
+    fixture.expect(affected.is_none(), || {
+        format!("subscribers with a valid record were affected: {affected:?}")
     })?;
-    let births = stage.counter("tunnel_rebirths_total")?;
-    stage.expect(births == 0, || format!("the tunnel was restarted {births} times"))
+    let restarts = fixture.counter("tunnel_rebirths_total")?;
+    fixture.expect(restarts == 0, || {
+        format!("the tunnel was restarted {restarts} times")
+    })
 }
 
 fn has_bad_record(number: u32) -> bool {
     number >= FIRST && number.is_multiple_of(3)
 }
 
-fn write_bad_record(builder: &mut Builder, dice: &mut StdRng) {
+fn write_bad_record(builder: &mut Builder, rng: &mut StdRng) {
     const ADDRESS: u8 = 8;
     const LINK: u8 = 97;
     const DELEGATED: u8 = 123;
     let net = |text: &str| text.parse().expect("a prefix");
-    match dice.random_range(0..6) {
+    match rng.random_range(0..6) {
         0 => builder.ipv4(ADDRESS, Ipv4Addr::new(198, 51, 100, 7)),
         1 => builder.ipv4(ADDRESS, Ipv4Addr::new(100, 64, 0, 2)),
         2 => builder

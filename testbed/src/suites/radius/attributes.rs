@@ -50,21 +50,21 @@ rules = ["permit both ip from any to 192.0.2.80"]
 
 fn open(program: &Path) -> Result<(FreeRadius, RadiusFixture)> {
     let radius = FreeRadius::start(USERS)?;
-    let stage = RadiusFixture::open(
+    let fixture = RadiusFixture::open(
         program,
         &(server(radius.auth_port, radius.acct_port, SECRET, "") + SECTIONS),
     )?;
-    Ok((radius, stage))
+    Ok((radius, fixture))
 }
 
 fn logins(program: &Path) -> Result<()> {
-    let (_radius, stage) = open(program)?;
-    let _sessions = [stage.expect_up("ada")?, stage.expect_up("ada")?];
+    let (_radius, fixture) = open(program)?;
+    let _sessions = [fixture.expect_up("ada")?, fixture.expect_up("ada")?];
     for (user, attribute) in [("vrf", "ERX-Virtual-Router-Name"), ("shop", "Tunnel-Type")] {
-        stage.expect_refused(user, "Authentication failed")?;
-        stage.expect_logged(&[&format!("user={user}"), attribute, "ignore_attributes"])?;
+        fixture.expect_refused(user, "Authentication failed")?;
+        fixture.expect_logged(&[&format!("user={user}"), attribute, "ignore_attributes"])?;
     }
-    let log = stage
+    let log = fixture
         .node
         .daemon
         .printed()
@@ -73,10 +73,10 @@ fn logins(program: &Path) -> Result<()> {
         .lines()
         .filter(|line| line.contains("Mikrotik-Address-List"))
         .collect();
-    stage.expect(matches!(lines[..], [line] if line.contains("user=ada")), || {
+    fixture.expect(matches!(lines[..], [line] if line.contains("user=ada")), || {
         "the ignored attribute is logged once".into()
     })?;
-    let status = stage.status()?;
+    let status = fixture.status()?;
     let count = |name: &str| {
         let row = status.radius_attributes.iter().find(|row| row.attribute == name);
         row.map(|row| (row.rejected, row.count))
@@ -88,21 +88,21 @@ fn logins(program: &Path) -> Result<()> {
         "Ascend-Xmit-Rate",
     ]
     .map(count);
-    stage.expect(counts == [Some((false, 2)), Some((true, 1)), None, None], || {
+    fixture.expect(counts == [Some((false, 2)), Some((true, 1)), None, None], || {
         format!("{:?}", status.radius_attributes)
     })?;
-    stage.expect(stage.counter("radius_attribute_rejected_total")? == 1, || {
+    fixture.expect(fixture.counter("radius_attribute_rejected_total")? == 1, || {
         "the metric counts a rejection".into()
     })
 }
 
 fn dry_run(program: &Path) -> Result<()> {
-    let (_radius, stage) = open(program)?;
+    let (_radius, fixture) = open(program)?;
     let test = |user: &str, password: &str, method: &str| {
         let mut command = Command::new(program);
         command
             .args(["radius", "test", user, "--json", "--auth", method, "--config"])
-            .arg(stage.node.config_file());
+            .arg(fixture.node.config_file());
         let output = command.env("HOLDFAST_RADIUS_PASSWORD", password).output();
         let output = output.map_err(|error| Error::io("holdfast radius test", error))?;
         let report = serde_json::from_slice::<Value>(&output.stdout);
@@ -128,15 +128,15 @@ fn dry_run(program: &Path) -> Result<()> {
             action(&report, "Mikrotik-Address-List")
         ]);
         let expected = json!([0, 2_000_000, 1_000_000, ["garden.in"], "applied", "ignored"]);
-        stage.expect(seen == expected, || format!("{method}: {report}"))?;
+        fixture.expect(seen == expected, || format!("{method}: {report}"))?;
     }
     let (code, report) = test("ada", "wrong", "pap")?;
-    stage.expect(code == Some(1) && report["reply"] == "Access-Reject", || {
+    fixture.expect(code == Some(1) && report["reply"] == "Access-Reject", || {
         report.to_string()
     })?;
     let (code, report) = test("shop", "any", "pap")?;
     let is_rejected = code == Some(1) && action(&report, "Tunnel-Type") == "rejected";
-    stage.expect(is_rejected && !report.to_string().contains("never-shown"), || {
+    fixture.expect(is_rejected && !report.to_string().contains("never-shown"), || {
         report.to_string()
     })
 }

@@ -61,71 +61,71 @@ fn new_rates(program: &Path, subscribers: u32) -> Result<()> {
         "[coa]\nlisten = [\"{target}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
     );
     let sections = server(radius.port, 0, SECRET, "") + &coa;
-    let stage = RadiusFixture::open_with_pool(program, "100.64.0.0/10", &sections)?;
-    let mut lines = connect_subscribers(&stage, subscribers)?;
-    let (mut neighbour, _) = stage.expect_up("neighbour")?;
+    let fixture = RadiusFixture::open_with_pool(program, "100.64.0.0/10", &sections)?;
+    let mut lines = connect_subscribers(&fixture, subscribers)?;
+    let (mut neighbour, _) = fixture.expect_up("neighbour")?;
     ping(&mut neighbour)?;
-    send_coa_requests(&stage, target, subscribers)?;
-    check_rates(&stage)?;
-    check_traffic(&stage, &mut lines, &mut neighbour)
+    send_coa_requests(&fixture, target, subscribers)?;
+    check_rates(&fixture)?;
+    check_traffic(&fixture, &mut lines, &mut neighbour)
 }
 
 /// Has `radclient` send one CoA-Request per subscriber from a file, and checks that all are acknowledged.
-fn send_coa_requests(stage: &RadiusFixture, target: SocketAddr, subscribers: u32) -> Result<()> {
-    let file = stage.node.directory().join("orders");
-    let orders = build_coa_requests(&sessions(stage)?)?.join("\n\n");
-    fs::write(&file, orders).map_err(|error| Error::io("orders", error))?;
+fn send_coa_requests(fixture: &RadiusFixture, target: SocketAddr, subscribers: u32) -> Result<()> {
+    let file = fixture.node.directory().join("orders");
+    let requests = build_coa_requests(&sessions(fixture)?)?.join("\n\n");
+    fs::write(&file, requests).map_err(|error| Error::io("orders", error))?;
     let mut radclient = freeradius::radclient(None)?;
     radclient.args(["-s", "-t", "3", "-r", "4", "-p", CONCURRENT_REQUESTS, "-f"]);
     radclient.arg(&file).args([&target.to_string(), "coa", SECRET]);
-    let pid = stage.node.daemon.pid().unwrap_or_default();
-    let (used, begun) = (CpuTime::now(pid)?, Instant::now());
-    let (said, called) = std::thread::scope(|scope| {
+    let pid = fixture.node.daemon.pid().unwrap_or_default();
+    let (used, start) = (CpuTime::now(pid)?, Instant::now());
+    let (output, called) = std::thread::scope(|scope| {
         let ordering = scope.spawn(|| run_captured(&mut radclient, TIMESTAMP_WINDOW));
-        let called = call_meanwhile(stage, &ordering);
-        (ordering.join().expect("it does not panic"), called)
+        let called = call_meanwhile(fixture, &ordering);
+        (ordering.join().expect("no thread panic"), called)
     });
-    let ((_, said), called, took) = (said, called?, begun.elapsed().as_secs_f64());
+    let ((_, output), called, elapsed) = (output, called?, start.elapsed().as_secs_f64());
     let used = CpuTime::now(pid)?.since(used);
     println!(
-        "    {subscribers} CoA requests in {took:.1} s, {:.0} per second; {:.1} s of the node's CPU time; \
+        "    {subscribers} CoA requests in {elapsed:.1} s, {:.0} per second; {:.1} s of the node's CPU time; \
          {called} calls came up meanwhile",
-        f64::from(subscribers) / took,
+        f64::from(subscribers) / elapsed,
         used.user + used.system
     );
-    let summary = said.find("Packet summary").map_or(&*said, |at| &said[at..]);
+    let summary = output.find("Packet summary").map_or(&*output, |at| &output[at..]);
     let mut lines = summary.lines().filter_map(|line| line.split_once(':'));
     let accepted = lines.find(|(what, _)| what.trim() == "Accepted");
     let accepted = accepted.and_then(|(_, count)| count.trim().parse().ok());
-    stage.expect(accepted == Some(subscribers), || {
+    fixture.expect(accepted == Some(subscribers), || {
         format!("radclient's summary of {subscribers} CoA requests: {summary}")
     })
 }
 
 /// Checks that each targeted session has its new rate limits, and that other sessions have none.
-fn check_rates(stage: &RadiusFixture) -> Result<()> {
-    let has_its_own = |session: &SessionInfo| {
+fn check_rates(fixture: &RadiusFixture) -> Result<()> {
+    let has_own_rate = |session: &SessionInfo| {
         let rates = (session.rate_up_bits_per_second, session.rate_down_bits_per_second);
         rates == rate_down(&session.user).map_or((0, 0), |down| (RATE_UP, down))
     };
-    let sessions = sessions(stage)?;
-    let wrong = sessions.iter().find(|session| !has_its_own(session));
-    stage.expect(wrong.is_none(), || format!("wrong rate limits: {wrong:?}"))
+    let sessions = sessions(fixture)?;
+    let wrong = sessions.iter().find(|session| !has_own_rate(session));
+    fixture.expect(wrong.is_none(), || format!("wrong rate limits: {wrong:?}"))
 }
 
 /// Checks that no session was lost, that the new rate limit is enforced, and that an unrelated subscriber is
 /// not limited.
-fn check_traffic(stage: &RadiusFixture, lines: &mut Simulator, neighbour: &mut Simulator) -> Result<()> {
-    let begun = Instant::now();
+fn check_traffic(fixture: &RadiusFixture, lines: &mut Simulator, neighbour: &mut Simulator) -> Result<()> {
+    let start = Instant::now();
     ping(lines)?;
     std::thread::sleep(PING_DURATION);
     // The allowance grows with the time, so a slow machine cannot exceed it.
-    let allowed = || PINGS_AT_ONCE + PINGS_A_SECOND * (begun.elapsed().as_secs() + 1);
+    let allowed = || PINGS_AT_ONCE + PINGS_A_SECOND * (start.elapsed().as_secs() + 1);
     let all = lines.wait_until("more pings than the rate limit allows", PINGS_TIMEOUT, |report| {
         report.pings_sent > allowed() && report.pings_answered > 0
     });
     let (all, most) = (all.map_err(Error::unmet)?, allowed());
-    stage.expect(all.pings_answered <= most, || {
+    fixture.expect(all.pings_answered <= most, || {
         format!("the rate limit allows at most {most} answers: {all:?}")
     })?;
     let other = neighbour.wait_until("more answers without a rate limit", PINGS_TIMEOUT, |report| {
@@ -134,7 +134,7 @@ fn check_traffic(stage: &RadiusFixture, lines: &mut Simulator, neighbour: &mut S
     let other = other.map_err(Error::unmet)?;
     for report in [&all, &other] {
         let disturbed = report.sessions_lost + report.sessions_renegotiated + report.tunnels_lost;
-        stage.expect(disturbed == 0, || format!("sessions were disturbed: {report:?}"))?;
+        fixture.expect(disturbed == 0, || format!("sessions were disturbed: {report:?}"))?;
     }
     println!(
         "    {} of another subscriber's {} pings were answered meanwhile; the longest gap was {} ms",
@@ -144,9 +144,9 @@ fn check_traffic(stage: &RadiusFixture, lines: &mut Simulator, neighbour: &mut S
 }
 
 /// Connects the subscribers `line0`, `line1` and so on.
-fn connect_subscribers(stage: &RadiusFixture, subscribers: u32) -> Result<Simulator> {
+fn connect_subscribers(fixture: &RadiusFixture, subscribers: u32) -> Result<Simulator> {
     let plan = LoadGeneratorConfig {
-        target: stage.node.daemon.address(),
+        target: fixture.node.daemon.address(),
         lacs: 10,
         tunnels: TUNNELS,
         sessions: subscribers,
@@ -163,8 +163,8 @@ fn connect_subscribers(stage: &RadiusFixture, subscribers: u32) -> Result<Simula
     Ok(lines)
 }
 
-fn sessions(stage: &RadiusFixture) -> Result<Vec<SessionInfo>> {
-    node_api::sessions(&stage.node.socket()).map_err(Error::unmet)
+fn sessions(fixture: &RadiusFixture) -> Result<Vec<SessionInfo>> {
+    node_api::sessions(&fixture.node.socket()).map_err(Error::unmet)
 }
 
 /// Returns the unique downstream rate of a `lineN` user in bit/s, or `None` for other users.
@@ -178,12 +178,12 @@ fn rate_down(user: &str) -> Option<u64> {
 fn build_coa_requests(sessions: &[SessionInfo]) -> Result<Vec<String>> {
     let of_session = |(at, session): (usize, &SessionInfo)| {
         let rate = rate_down(&session.user)?;
-        let who = match at % 2 {
+        let selector = match at % 2 {
             0 => format!("User-Name={}", session.user),
             _ => format!("Acct-Session-Id={}", session.acct_session_id),
         };
         let rates = format!("WISPr-Bandwidth-Max-Up={RATE_UP},WISPr-Bandwidth-Max-Down={rate}");
-        Some(radclient::with_timestamp(&format!("{who},{rates}")))
+        Some(radclient::with_timestamp(&format!("{selector},{rates}")))
     };
     sessions.iter().enumerate().filter_map(of_session).collect()
 }
@@ -200,12 +200,12 @@ fn ping(simulator: &mut Simulator) -> Result<()> {
 }
 
 /// Places new calls one at a time until `radclient` has finished. Returns their number.
-fn call_meanwhile<T>(stage: &RadiusFixture, ordering: &ScopedJoinHandle<'_, T>) -> Result<u32> {
-    let mut newcomers = stage.subscribers(NEWCOMERS, "new%", "secret", AllowedAuthMethods::Pap)?;
+fn call_meanwhile<T>(fixture: &RadiusFixture, ordering: &ScopedJoinHandle<'_, T>) -> Result<u32> {
+    let mut new_calls = fixture.subscribers(NEWCOMERS, "new%", "secret", AllowedAuthMethods::Pap)?;
     let mut calls = 0;
     while calls < NEWCOMERS && !ordering.is_finished() {
-        let session = dial(&mut newcomers)?;
-        stage.expect(session.state == SessionState::Open, || {
+        let session = dial(&mut new_calls)?;
+        fixture.expect(session.state == SessionState::Open, || {
             format!("a new call did not come up: {session:?}")
         })?;
         calls += 1;

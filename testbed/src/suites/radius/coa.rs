@@ -40,8 +40,8 @@ fn radclient_requests(program: &Path) -> Result<()> {
         "[coa]\nlisten = [\"127.0.0.1:{port}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
     );
     let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + &coa;
-    let stage = RadiusFixture::open(program, &sections)?;
-    let (_ada, _) = stage.expect_up("ada")?;
+    let fixture = RadiusFixture::open(program, &sections)?;
+    let (_ada, _) = fixture.expect_up("ada")?;
     let change = "Session-Timeout=3600,WISPr-Bandwidth-Max-Down=2000000,Class=0x73696c766572";
     for (kind, attributes, secret, expected) in [
         (
@@ -71,13 +71,13 @@ fn radclient_requests(program: &Path) -> Result<()> {
             "Acct-Terminate-Cause = Admin-Reset",
         ),
     ] {
-        let said = radclient::send_request(None, target, kind, attributes, secret)?;
-        stage.expect(said.contains(expected), || {
-            format!("{kind} {attributes}: no \"{expected}\" in\n{said}")
+        let reply = radclient::send_request(None, target, kind, attributes, secret)?;
+        fixture.expect(reply.contains(expected), || {
+            format!("{kind} {attributes}: no \"{expected}\" in\n{reply}")
         })?;
     }
-    let begun = Instant::now();
-    while !radius.records().contains("Acct-Status-Type = Stop") && begun.elapsed() < TIMEOUT {
+    let start = Instant::now();
+    while !radius.records().contains("Acct-Status-Type = Stop") && start.elapsed() < TIMEOUT {
         std::thread::sleep(Duration::from_millis(100));
     }
     let records = radius.records();
@@ -85,7 +85,7 @@ fn radclient_requests(program: &Path) -> Result<()> {
         .split("Acct-Status-Type = Stop")
         .nth(1)
         .unwrap_or_default();
-    stage.expect(
+    fixture.expect(
         stop.contains("Acct-Terminate-Cause = Admin-Reset") && records.contains("Class = 0x73696c766572"),
         || format!("the Stop of a session that was changed and ended:\n{records}"),
     )
@@ -102,24 +102,24 @@ fn freeradius_originate_coa(program: &Path) -> Result<()> {
             "[coa]\nlisten = [\"127.0.0.1:{port}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
         );
         let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + &coa;
-        let stage = RadiusFixture::open(program, &sections)?;
+        let fixture = RadiusFixture::open(program, &sections)?;
         // The Disconnect-Request may already have arrived, so the session need not be up any more.
-        let (_ada, session) = stage.dial("ada", "secret", AllowedAuthMethods::Pap)?;
-        stage.expect(session.setup_ms.is_some(), || format!("ada logs in: {session:?}"))?;
+        let (_ada, session) = fixture.dial("ada", "secret", AllowedAuthMethods::Pap)?;
+        fixture.expect(session.setup_ms.is_some(), || format!("ada logs in: {session:?}"))?;
         let counter = if lines.is_empty() {
             "coa_out_of_window_total"
         } else {
             "coa_done_total"
         };
-        let begun = Instant::now();
-        while stage.counter(counter)? == 0 {
-            stage.expect(begun.elapsed() < TIMEOUT, || {
+        let start = Instant::now();
+        while fixture.counter(counter)? == 0 {
+            fixture.expect(start.elapsed() < TIMEOUT, || {
                 format!("{counter} stays 0 with {lines:?}:\n{}", radius.log())
             })?;
             std::thread::sleep(Duration::from_millis(100));
         }
         if lines.is_empty() {
-            stage.expect_logged(&["Event-Timestamp", "originate-coa"])?;
+            fixture.expect_logged(&["Event-Timestamp", "originate-coa"])?;
         }
     }
     Ok(())

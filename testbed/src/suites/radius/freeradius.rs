@@ -70,30 +70,30 @@ const ADD_MESSAGE_AUTHENTICATOR: &str = "update reply { Message-Authenticator :=
 fn open(program: &Path, more: &str) -> Result<(FreeRadius, RadiusFixture)> {
     let radius = FreeRadius::start(USERS)?;
     let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + GOLD + more;
-    let stage = RadiusFixture::open(program, &sections)?;
-    Ok((radius, stage))
+    let fixture = RadiusFixture::open(program, &sections)?;
+    Ok((radius, fixture))
 }
 
 fn each_authentication(program: &Path) -> Result<()> {
-    let (radius, stage) = open(program, "")?;
+    let (radius, fixture) = open(program, "")?;
     for method in [
         AllowedAuthMethods::Pap,
         AllowedAuthMethods::Chap,
         AllowedAuthMethods::MsChapV2,
     ] {
-        let (_simulator, session) = stage.dial("bob", "hello", method)?;
-        stage.expect(session.state == SessionState::Open, || {
+        let (_simulator, session) = fixture.dial("bob", "hello", method)?;
+        fixture.expect(session.state == SessionState::Open, || {
             format!("{method:?}: {session:?}\n{}", radius.log())
         })?;
-        let (_, session) = stage.dial("bob", "hallo", method)?;
-        stage.expect(session.state != SessionState::Open, || {
+        let (_, session) = fixture.dial("bob", "hallo", method)?;
+        fixture.expect(session.state != SessionState::Open, || {
             format!("{method:?}, wrong password: {session:?}")
         })?;
     }
-    stage.expect(stage.counter("auth_rejected_total")? == 3, || {
+    fixture.expect(fixture.counter("auth_rejected_total")? == 3, || {
         "three were rejected".into()
     })?;
-    let status = stage.status()?;
+    let status = fixture.status()?;
     let access = status.radius.iter().find(|server| server.purpose == "access");
     let right = access.is_some_and(|server| {
         (
@@ -103,43 +103,43 @@ fn each_authentication(program: &Path) -> Result<()> {
             server.dropped,
         ) == ("alive", 3, 3, 0)
     });
-    stage.expect(right, || format!("the server's counts: {access:?}"))
+    fixture.expect(right, || format!("the server's counts: {access:?}"))
 }
 
 fn refusals(program: &Path) -> Result<()> {
-    let (_radius, stage) = open(program, "")?;
-    stage.expect_refused("nil", "unpaid")?;
-    stage.expect_refused("chal", "token?")?;
-    stage.expect_logged(&["user=chal", "Access-Challenge"])?;
-    stage.expect_refused("eve", "Authentication failed")?;
-    stage.expect_logged(&["user=eve", "Service-Type"])?;
-    stage.expect_refused("nobody", "Authentication failed")
+    let (_radius, fixture) = open(program, "")?;
+    fixture.expect_refused("nil", "unpaid")?;
+    fixture.expect_refused("chal", "token?")?;
+    fixture.expect_logged(&["user=chal", "Access-Challenge"])?;
+    fixture.expect_refused("eve", "Authentication failed")?;
+    fixture.expect_logged(&["user=eve", "Service-Type"])?;
+    fixture.expect_refused("nobody", "Authentication failed")
 }
 
 fn addresses(program: &Path) -> Result<()> {
-    let (_radius, stage) = open(program, "")?;
-    let (_bob, session) = stage.dial("bob", "hello", AllowedAuthMethods::Pap)?;
-    stage.expect(session.address == Some(Ipv4Addr::new(100, 64, 0, 77)), || {
+    let (_radius, fixture) = open(program, "")?;
+    let (_bob, session) = fixture.dial("bob", "hello", AllowedAuthMethods::Pap)?;
+    fixture.expect(session.address == Some(Ipv4Addr::new(100, 64, 0, 77)), || {
         format!("{session:?}")
     })?;
-    let (_ada, session) = stage.expect_up("ada")?;
+    let (_ada, session) = fixture.expect_up("ada")?;
     let octets = session.address.map(|address| address.octets());
-    stage.expect(octets.is_some_and(|octets| octets[..2] == [100, 65]), || {
+    fixture.expect(octets.is_some_and(|octets| octets[..2] == [100, 65]), || {
         format!("{session:?}")
     })?;
-    let (_cid, session) = stage.expect_up("cid")?;
+    let (_cid, session) = fixture.expect_up("cid")?;
     let octets = session.address.map(|address| address.octets());
-    stage.expect(octets.is_some_and(|octets| octets[..2] == [100, 64]), || {
+    fixture.expect(octets.is_some_and(|octets| octets[..2] == [100, 64]), || {
         format!("{session:?}")
     })
 }
 
 fn requests(program: &Path) -> Result<()> {
-    let (radius, stage) = open(
+    let (radius, fixture) = open(
         program,
         "[aaa]\nnas_identifier = \"isp-1\"\nnas_ip_address = \"192.0.2.1\"\n",
     )?;
-    let (_bob, _) = stage.dial("bob", "hello", AllowedAuthMethods::Pap)?;
+    let (_bob, _) = fixture.dial("bob", "hello", AllowedAuthMethods::Pap)?;
     let requests = radius.requests();
     for expected in [
         "User-Name = \"bob\"",
@@ -163,38 +163,43 @@ fn requests(program: &Path) -> Result<()> {
         "Acct-Tunnel-Connection = ",
         "Message-Authenticator = ",
     ] {
-        stage.expect(requests.contains(expected), || {
+        fixture.expect(requests.contains(expected), || {
             format!("no {expected} in\n{requests}")
         })?;
     }
-    stage.expect(
-        !stage.node.daemon.printed().unwrap_or_default().contains("hello"),
+    fixture.expect(
+        !fixture
+            .node
+            .daemon
+            .printed()
+            .unwrap_or_default()
+            .contains("hello"),
         || "no password in the log".into(),
     )
 }
 
 fn local_users(program: &Path) -> Result<()> {
     let local = "[[user]]\nname = \"ned\"\npassword = \"secret\"\n";
-    let (radius, stage) = open(program, local)?;
-    stage.expect_refused("ned", "Authentication failed")?;
-    drop(stage);
-    let stage = RadiusFixture::open(
+    let (radius, fixture) = open(program, local)?;
+    fixture.expect_refused("ned", "Authentication failed")?;
+    drop(fixture);
+    let fixture = RadiusFixture::open(
         program,
         &(server(radius.auth_port, 0, SECRET, "") + GOLD + local + "[aaa]\nlocal = \"first\"\n"),
     )?;
-    stage.expect_up("ned")?;
-    stage.expect_up("ada")?;
-    drop(stage);
+    fixture.expect_up("ned")?;
+    fixture.expect_up("ada")?;
+    drop(fixture);
     let (auth_port, fast) = (radius.auth_port, "timeout = \"200ms\"\n");
     let fallback = server(auth_port, 0, SECRET, fast)
         + GOLD
         + local
         + "[aaa]\nlocal = \"fallback\"\npatience = \"2s\"\n";
-    let stage = RadiusFixture::open(program, &fallback)?;
-    stage.expect_refused("ned", "Authentication failed")?;
+    let fixture = RadiusFixture::open(program, &fallback)?;
+    fixture.expect_refused("ned", "Authentication failed")?;
     drop(radius);
-    stage.expect_up("ned")?;
-    stage.expect_refused("ada", "Authentication failed")
+    fixture.expect_up("ned")?;
+    fixture.expect_refused("ada", "Authentication failed")
 }
 
 /// Checks that the log names the setting that Debian's default FreeRADIUS configuration lacks, and that
@@ -204,16 +209,16 @@ fn as_shipped(program: &Path) -> Result<()> {
     let sections = |radius: &FreeRadius| {
         server(radius.auth_port, radius.acct_port, SECRET, "") + GOLD + "[aaa]\npatience = \"2s\"\n"
     };
-    let stage = RadiusFixture::open(program, &sections(&radius))?;
-    stage.expect_refused("ada", "unavailable")?;
-    stage.expect_logged(&["Message-Authenticator", ADD_MESSAGE_AUTHENTICATOR, "post-auth"])?;
-    drop((stage, radius));
+    let fixture = RadiusFixture::open(program, &sections(&radius))?;
+    fixture.expect_refused("ada", "unavailable")?;
+    fixture.expect_logged(&["Message-Authenticator", ADD_MESSAGE_AUTHENTICATOR, "post-auth"])?;
+    drop((fixture, radius));
     let lines = ADD_MESSAGE_AUTHENTICATOR
         .replace("{ ", "{\n")
         .replace(" }", "\n}");
     let radius = FreeRadius::start_as_shipped(USERS, &lines)?;
-    let stage = RadiusFixture::open(program, &sections(&radius))?;
-    stage.expect_up("ada").map(drop)
+    let fixture = RadiusFixture::open(program, &sections(&radius))?;
+    fixture.expect_up("ada").map(drop)
 }
 
 fn by_tls(program: &Path) -> Result<()> {
@@ -227,17 +232,17 @@ fn by_tls(program: &Path) -> Result<()> {
         );
         RadiusFixture::open(program, &(section + GOLD))
     };
-    let stage = open(&files.key, "")?;
-    stage.expect_refused("ada", "unavailable")?;
-    stage.expect_logged(&["is encrypted", "openssl pkey -in"])?;
-    drop(stage);
+    let fixture = open(&files.key, "")?;
+    fixture.expect_refused("ada", "unavailable")?;
+    fixture.expect_logged(&["is encrypted", "openssl pkey -in"])?;
+    drop(fixture);
     let key = files.without_password()?;
-    let stage = open(&key, "")?;
-    stage.expect_refused("ada", "unavailable")?;
-    stage.expect_logged(&[SERVER_NAME, "server_name"])?;
-    drop(stage);
-    let stage = open(&key, &format!("server_name = \"{SERVER_NAME}\""))?;
-    let up = stage.expect_up("ada");
+    let fixture = open(&key, "")?;
+    fixture.expect_refused("ada", "unavailable")?;
+    fixture.expect_logged(&[SERVER_NAME, "server_name"])?;
+    drop(fixture);
+    let fixture = open(&key, &format!("server_name = \"{SERVER_NAME}\""))?;
+    let up = fixture.expect_up("ada");
     up.map(drop)
         .map_err(|error| Error::unmet(format!("{error}\n{}", radius.log())))
 }

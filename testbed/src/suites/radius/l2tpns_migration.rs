@@ -75,10 +75,10 @@ fn startup_config() -> String {
 }
 
 fn migrate_and_roll_back(program: &Path) -> Result<()> {
-    let site = MigrationTopology::build()?;
-    let radius = FreeRadius::start_with_legacy_client(&site.access, RADIUS, &users(), OLD)?;
-    let old = L2tpns::start(&site.old, &startup_config(), &format!("{OLD_POOL}\n"), &[])?;
-    let new = HoldfastLns::import(program, &site, &old)?;
+    let topology = MigrationTopology::build()?;
+    let radius = FreeRadius::start_with_legacy_client(&topology.access, RADIUS, &users(), OLD)?;
+    let old = L2tpns::start(&topology.old, &startup_config(), &format!("{OLD_POOL}\n"), &[])?;
+    let new = HoldfastLns::import(program, &topology, &old)?;
     let blamed = |error: Error| {
         let (old, new) = (old.log(), new.daemon.tail());
         Error::unmet(format!(
@@ -86,14 +86,14 @@ fn migrate_and_roll_back(program: &Path) -> Result<()> {
             radius.log()
         ))
     };
-    move_lacs(&site, &new)
+    move_lacs(&topology, &new)
         .and_then(|()| expect_accounted(&radius))
         .map_err(blamed)
 }
 
 /// Checks that each LNS sent accounting records for exactly the sessions of `north-0` that it served.
 fn expect_accounted(radius: &FreeRadius) -> Result<()> {
-    let told_by = |nas: Ipv4Addr| -> Vec<String> {
+    let sent_by = |nas: Ipv4Addr| -> Vec<String> {
         let mut records = radius.accounting();
         let nas = nas.to_string();
         let is = |record: &AccountingRecord, name: &str, value: &str| {
@@ -101,17 +101,17 @@ fn expect_accounted(radius: &FreeRadius) -> Result<()> {
         };
         records.retain(|record| is(record, "User-Name", "north-0") && is(record, "NAS-IP-Address", &nas));
         let status = |record: AccountingRecord| record["Acct-Status-Type"].clone();
-        let mut told: Vec<String> = records.into_iter().map(status).collect();
+        let mut statuses: Vec<String> = records.into_iter().map(status).collect();
         // Ignore retransmitted records.
-        told.dedup();
-        told
+        statuses.dedup();
+        statuses
     };
-    let is_told = || told_by(OLD) == ["Start", "Stop", "Start"] && told_by(NEW) == ["Start", "Stop"];
+    let is_accounted = || sent_by(OLD) == ["Start", "Stop", "Start"] && sent_by(NEW) == ["Start", "Stop"];
     let deadline = Instant::now() + TIMEOUT;
-    while !is_told() && Instant::now() < deadline {
+    while !is_accounted() && Instant::now() < deadline {
         std::thread::sleep(POLL);
     }
-    expect_that(is_told(), || {
+    expect_that(is_accounted(), || {
         format!(
             "a Start and a Stop of each LNS, and a Start: {}",
             radius.records()
@@ -120,30 +120,30 @@ fn expect_accounted(radius: &FreeRadius) -> Result<()> {
 }
 
 /// Moves the LAC `north` to the new LNS, then `south`, and then `north` back.
-fn move_lacs(site: &MigrationTopology, new: &HoldfastLns) -> Result<()> {
-    let mut north = site.dial(0, OLD, OLD_POOL)?;
-    let mut south = site.dial(1, OLD, OLD_POOL)?;
-    site.expect_reached(&mut north, &site.old)?;
+fn move_lacs(topology: &MigrationTopology, new: &HoldfastLns) -> Result<()> {
+    let mut north = topology.dial(0, OLD, OLD_POOL)?;
+    let mut south = topology.dial(1, OLD, OLD_POOL)?;
+    topology.expect_reached(&mut north, &topology.old)?;
 
-    site.drain_l2tpns(0, &mut north)?;
-    let mut moved = site.dial(0, NEW, NEW_POOL)?;
-    site.expect_reached(&mut moved, &site.new)?;
+    topology.drain_l2tpns(0, &mut north)?;
+    let mut moved = topology.dial(0, NEW, NEW_POOL)?;
+    topology.expect_reached(&mut moved, &topology.new)?;
     expect_undisturbed(&mut south)?;
 
-    site.drain_l2tpns(1, &mut south)?;
-    let mut south = site.dial(1, NEW, NEW_POOL)?;
+    topology.drain_l2tpns(1, &mut south)?;
+    let mut south = topology.dial(1, NEW, NEW_POOL)?;
 
     new.reject_new_calls("north")?;
     expect_refused(&mut moved)?;
-    let said = new.command(&["disconnect", "--lac", "north", "--rate", "20/s"])?;
+    let output = new.command(&["disconnect", "--lac", "north", "--rate", "20/s"])?;
     expect_that(
-        said.contains("4 sessions in 1 tunnel; disconnecting them at 20/s")
-            && said.contains("4 sessions disconnected, 1 tunnel closed"),
-        || said,
+        output.contains("4 sessions in 1 tunnel; disconnecting them at 20/s")
+            && output.contains("4 sessions disconnected, 1 tunnel closed"),
+        || output,
     )?;
     until_gone(&mut moved)?;
-    let mut back = site.dial(0, OLD, OLD_POOL)?;
-    site.expect_reached(&mut back, &site.old)?;
+    let mut back = topology.dial(0, OLD, OLD_POOL)?;
+    topology.expect_reached(&mut back, &topology.old)?;
     expect_undisturbed(&mut south)
 }
 
@@ -169,10 +169,10 @@ fn expect_refused(lac: &mut Simulator) -> Result<()> {
 }
 
 fn until_gone(lac: &mut Simulator) -> Result<()> {
-    let gone = lac.wait_until("the end of the LAC's sessions", TIMEOUT, |report| {
+    let ended = lac.wait_until("the end of the LAC's sessions", TIMEOUT, |report| {
         report.sessions_open == 0
     });
-    gone.map(drop).map_err(Error::unmet)
+    ended.map(drop).map_err(Error::unmet)
 }
 
 /// The test's network namespaces, which are removed on drop.
@@ -186,15 +186,15 @@ struct MigrationTopology {
 impl MigrationTopology {
     fn build() -> Result<Self> {
         let create = Namespace::create;
-        let site = Self {
+        let topology = Self {
             access: create("access")?,
             old: create("old")?,
             new: create("new")?,
             core: create("core")?,
         };
         for (hub, network, addresses) in [
-            (&site.access, "10.73.0", vec![RADIUS, LACS[0].1, LACS[1].1]),
-            (&site.core, "203.0.113", vec![SERVER]),
+            (&topology.access, "10.73.0", vec![RADIUS, LACS[0].1, LACS[1].1]),
+            (&topology.core, "203.0.113", vec![SERVER]),
         ] {
             hub.ip("link add hub type bridge")?;
             hub.ip("link set hub up")?;
@@ -202,15 +202,15 @@ impl MigrationTopology {
                 hub.ip(&format!("addr add {address}/24 dev hub"))?;
             }
             let name = if network == "10.73.0" { "access" } else { "core" };
-            for (lns, last) in [(&site.old, 1), (&site.new, 2)] {
+            for (lns, last) in [(&topology.old, 1), (&topology.new, 2)] {
                 Veth::create([(hub, &format!("to{last}")), (lns, name)], "")?
                     .up_on_bridge("hub", format!("{network}.{last}/24"))?;
             }
         }
-        for lns in [&site.old, &site.new] {
+        for lns in [&topology.old, &topology.new] {
             lns.sysctl("ipv4/ip_forward", 1)?;
         }
-        Ok(site)
+        Ok(topology)
     }
 
     /// Connects a LAC's subscribers to an LNS, and checks their addresses.
@@ -258,7 +258,7 @@ impl MigrationTopology {
         let routes = |lns: &Namespace| lns.ip(&format!("route show {FIXED}/32"));
         let (here, there) = (routes(lns)?, routes(other)?);
         expect_that(!here.trim().is_empty() && there.trim().is_empty(), || {
-            format!("a route to {FIXED} here and none there: {here:?}, {there:?}")
+            format!("expected a route to {FIXED} on this LNS only: {here:?}, {there:?}")
         })?;
         let fixed = format!("{FIXED}/32");
         for (net, last) in [(OLD_POOL, 1), (NEW_POOL, 2), (&fixed, last)] {
@@ -331,17 +331,17 @@ fn expect_address(session: &SessionReport, lac: &str, pool: &str) -> Result<()> 
 /// The new LNS.
 struct HoldfastLns {
     daemon: Daemon,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     program: std::path::PathBuf,
 }
 
 impl HoldfastLns {
     /// Imports the l2tpns configuration, changes the addresses that must differ while both servers run, and
     /// starts Holdfast.
-    fn import(program: &Path, site: &MigrationTopology, old: &L2tpns) -> Result<Self> {
+    fn import(program: &Path, topology: &MigrationTopology, old: &L2tpns) -> Result<Self> {
         let io = |source| Error::io("the new configuration", source);
-        let folder = cleanup::temporary_dir("holdfast-moving-").map_err(io)?;
-        let file = folder.path().join("holdfast.toml");
+        let dir = cleanup::temporary_dir("holdfast-moving-").map_err(io)?;
+        let file = dir.path().join("holdfast.toml");
         let mut command = Command::new(program);
         command
             .args(["import", "l2tpns"])
@@ -357,21 +357,21 @@ impl HoldfastLns {
             .replace(OLD_POOL, NEW_POOL)
             .replace("100.66.0.1", "100.67.0.1");
         fs::write(&file, text.replace(&OLD.to_string(), &NEW.to_string())).map_err(io)?;
-        let mut daemon = Daemon::with_config(site.new.launcher(), program, &file, (NEW, 1701).into());
-        let place = |name: &str| folder.path().join(name).display().to_string();
-        daemon.set_environment("HOLDFAST_NODE__DATA_DIR", &place("data"));
-        daemon.set_environment("HOLDFAST_API__SOCKET", &place("holdfast.sock"));
+        let mut daemon = Daemon::with_config(topology.new.launcher(), program, &file, (NEW, 1701).into());
+        let path_of = |name: &str| dir.path().join(name).display().to_string();
+        daemon.set_environment("HOLDFAST_NODE__DATA_DIR", &path_of("data"));
+        daemon.set_environment("HOLDFAST_API__SOCKET", &path_of("holdfast.sock"));
         daemon.start().map_err(Error::unmet)?;
         Ok(Self {
             daemon,
-            folder,
+            dir,
             program: program.to_owned(),
         })
     }
 
     /// Rejects further calls from a LAC, with the LAC profile from the manual.
     fn reject_new_calls(&self, lac: &str) -> Result<()> {
-        let file = self.folder.path().join("holdfast.toml");
+        let file = self.dir.path().join("holdfast.toml");
         let io = |source| Error::io(&file, source);
         let profile = manual_code_block("allowed = false")?.replace("bras-north", lac);
         let text = fs::read_to_string(&file).map_err(io)?;
@@ -381,7 +381,7 @@ impl HoldfastLns {
 
     /// Runs a `holdfast` command and returns its output.
     fn command(&self, words: &[&str]) -> Result<String> {
-        let socket = self.folder.path().join("holdfast.sock");
+        let socket = self.dir.path().join("holdfast.sock");
         run(Command::new(&self.program)
             .args(words)
             .arg("--socket")

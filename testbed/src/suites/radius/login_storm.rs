@@ -40,30 +40,30 @@ fn after_an_outage(program: &Path) -> Result<()> {
         vec![request.reply(Code::ACCESS_ACCEPT, |_| {}).after(BETWEEN_ANSWERS)]
     }))?;
     let sections = server(radius.port, 0, SECRET, "") + LOGIN_TIMEOUT_CONFIG;
-    let stage = RadiusFixture::open_with_pool(program, "100.64.0.0/18", &sections)?;
-    let mut lines = stage.subscribers(LINES, "line%", "secret", AllowedAuthMethods::Pap)?;
-    let begun = Instant::now();
+    let fixture = RadiusFixture::open_with_pool(program, "100.64.0.0/18", &sections)?;
+    let mut lines = fixture.subscribers(LINES, "line%", "secret", AllowedAuthMethods::Pap)?;
+    let start = Instant::now();
     loop {
         let report = lines.report().map_err(Error::unmet)?;
         let up = u32::try_from(report.sessions_open).unwrap_or(0);
         if up == LINES {
             break;
         }
-        stage.expect(begun.elapsed() < TIMEOUT, || {
+        fixture.expect(start.elapsed() < TIMEOUT, || {
             format!("{up} of {LINES} lines are up: {report:?}")
         })?;
-        let under_way = u32::try_from(report.sessions_pending).unwrap_or(0);
+        let pending = u32::try_from(report.sessions_pending).unwrap_or(0);
         lines
-            .dial(LINES - up - under_way.min(LINES - up), None)
+            .dial(LINES - up - pending.min(LINES - up), None)
             .map_err(Error::unmet)?;
         std::thread::sleep(REDIAL);
     }
     let (answers, lost) = (
         answers.load(Ordering::Relaxed),
-        stage.counter("radius_server_lost_total")?,
+        fixture.counter("radius_server_lost_total")?,
     );
     let users: BTreeSet<Vec<u8>> = radius.requests().into_iter().collect();
-    stage.expect((answers, lost) == (LINES, 0), || {
+    fixture.expect((answers, lost) == (LINES, 0), || {
         format!(
             "{LINES} lines took {answers} answers to {} requests, and the server was declared dead {lost} \
              times",

@@ -55,12 +55,12 @@ impl Request {
 
     /// Builds a reply signed with `secret`. It has a Message-Authenticator only if `write` adds one.
     pub(super) fn signed(&self, code: Code, secret: &str, write: impl FnOnce(&mut Builder)) -> Reply {
-        let request = Packet::parse(&self.octets).expect("it was verified");
+        let request = Packet::parse(&self.octets).expect("a verified request");
         let mut builder = Builder::new(code, request.id());
         write(&mut builder);
         let octets = builder.finish_reply(secret.as_bytes(), &request.authenticator());
         Reply {
-            octets: octets.expect("it fits"),
+            octets: octets.expect("the reply fits"),
             after: Duration::ZERO,
         }
     }
@@ -75,10 +75,10 @@ impl Reply {
     /// malformed.
     pub(super) fn with_attributes(request: &Request, code: Code, attributes: &[u8]) -> Self {
         use md5::{Digest, Md5};
-        let asked = Packet::parse(&request.octets).expect("it was verified");
+        let packet = Packet::parse(&request.octets).expect("a verified request");
         let length = u16::try_from(20 + attributes.len()).expect("short").to_be_bytes();
-        let mut octets = vec![code.0, asked.id(), length[0], length[1]];
-        octets.extend(asked.authenticator());
+        let mut octets = vec![code.0, packet.id(), length[0], length[1]];
+        octets.extend(packet.authenticator());
         octets.extend(attributes);
         let signature = Md5::new().chain_update(&octets).chain_update(SECRET).finalize();
         octets[4..20].copy_from_slice(&signature);
@@ -135,7 +135,7 @@ impl Drop for Server {
 
 fn serve(socket: &UdpSocket, mut script: ReplyFn, stop: &AtomicBool, requests: &Mutex<Vec<Vec<u8>>>) {
     let mut buffer = [0; 4096];
-    let mut heard: HashMap<Vec<u8>, usize> = HashMap::new();
+    let mut seen: HashMap<Vec<u8>, usize> = HashMap::new();
     while !stop.load(Ordering::Relaxed) {
         let Ok((length, from)) = socket.recv_from(&mut buffer) else {
             continue;
@@ -147,7 +147,7 @@ fn serve(socket: &UdpSocket, mut script: ReplyFn, stop: &AtomicBool, requests: &
         let user = packet
             .first(1)
             .map(|name| String::from_utf8_lossy(name.value).into_owned());
-        let times = heard.entry(octets.clone()).or_default();
+        let times = seen.entry(octets.clone()).or_default();
         let repeats = *times;
         *times += 1;
         requests

@@ -30,7 +30,7 @@ fn single_session_server() -> Result<Server> {
 }
 
 fn answer(online: &mut BTreeSet<String>, request: &Request) -> Reply {
-    let packet = Packet::parse(&request.octets).expect("it was verified");
+    let packet = Packet::parse(&request.octets).expect("a verified request");
     if packet.code() == Code::ACCESS_REQUEST {
         return match online.contains(&request.user) {
             true => request.reply(Code::ACCESS_REJECT, |b| _ = b.text(18, "already logged in")),
@@ -48,9 +48,9 @@ fn answer(online: &mut BTreeSet<String>, request: &Request) -> Reply {
 
 fn redial(program: &Path) -> Result<()> {
     let radius = single_session_server()?;
-    let stage = RadiusFixture::open(program, &server(radius.port, radius.port, SECRET, ""))?;
-    let (mut ada, first) = stage.expect_up("ada")?;
-    stage.expect(first.state == SessionState::Open, || format!("{first:?}"))?;
+    let fixture = RadiusFixture::open(program, &server(radius.port, radius.port, SECRET, ""))?;
+    let (mut ada, first) = fixture.expect_up("ada")?;
+    fixture.expect(first.state == SessionState::Open, || format!("{first:?}"))?;
     ada.request(&Command::HangUp {
         from: 0,
         sessions: None,
@@ -58,18 +58,18 @@ fn redial(program: &Path) -> Result<()> {
     })
     .map_err(Error::unmet)?;
     let again = dial(&mut ada)?;
-    stage.expect(again.state == SessionState::Open, || {
+    fixture.expect(again.state == SessionState::Open, || {
         format!("after the loss of power: {again:?}")
     })?;
-    stage.expect(stage.counter("redials_settled_total")? == 1, || {
+    fixture.expect(fixture.counter("redials_settled_total")? == 1, || {
         "it is counted".into()
     })?;
     // A second login on the same line must fail while the first CPE still responds.
-    let there = stage.dial("ada", "secret", AllowedAuthMethods::Pap)?.1;
-    let reason = there.reason.clone().unwrap_or_default();
-    stage.expect(reason.contains("already logged in"), || format!("{there:?}"))?;
+    let duplicate = fixture.dial("ada", "secret", AllowedAuthMethods::Pap)?.1;
+    let reason = duplicate.reason.clone().unwrap_or_default();
+    fixture.expect(reason.contains("already logged in"), || format!("{duplicate:?}"))?;
     let sessions = ada.sessions().map_err(Error::unmet)?;
-    stage.expect(sessions[0].state == SessionState::Open, || {
+    fixture.expect(sessions[0].state == SessionState::Open, || {
         format!("the live session stays up: {sessions:?}")
     })
 }

@@ -93,16 +93,16 @@ fn forgeries(program: &Path) -> Result<()> {
         _ => Vec::new(),
     });
     let radius = Server::start(script)?;
-    let stage = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
-    stage.expect_refused("secret", UNAVAILABLE)?;
-    stage.expect(stage.counter("radius_dropped_total")? > 0, || {
+    let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
+    fixture.expect_refused("secret", UNAVAILABLE)?;
+    fixture.expect(fixture.counter("radius_dropped_total")? > 0, || {
         "forgeries are counted".into()
     })?;
-    stage.expect_logged(&[
+    fixture.expect_logged(&[
         "reply of a RADIUS server dropped",
         "check that both sides use the same secret",
     ])?;
-    stage.expect_refused("wait", "the true answer")
+    fixture.expect_refused("wait", "the true answer")
 }
 
 fn unsigned(program: &Path) -> Result<()> {
@@ -115,12 +115,12 @@ fn unsigned(program: &Path) -> Result<()> {
         })
     };
     let radius = Server::start(script())?;
-    let stage = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
-    stage.expect_refused("plain", UNAVAILABLE)?;
-    stage.expect_logged(&["no Message-Authenticator"])?;
-    stage.expect_refused("proxied", UNAVAILABLE)?;
-    stage.expect_logged(&["Proxy-State"])?;
-    drop(stage);
+    let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
+    fixture.expect_refused("plain", UNAVAILABLE)?;
+    fixture.expect_logged(&["no Message-Authenticator"])?;
+    fixture.expect_refused("proxied", UNAVAILABLE)?;
+    fixture.expect_logged(&["Proxy-State"])?;
+    drop(fixture);
     let lax = one_server(radius.port, "require_message_authenticator = \"no\"\n") + SHORT_LOGIN_TIMEOUT;
     RadiusFixture::open(program, &lax)?.expect_up("plain").map(drop)
 }
@@ -131,10 +131,10 @@ fn reject_after_accept(program: &Path) -> Result<()> {
         vec![accept(request), reject.after(Duration::from_millis(1))]
     });
     let radius = Server::start(script)?;
-    let stage = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
-    let (mut simulator, _) = stage.expect_up("bob")?;
+    let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
+    let (mut simulator, _) = fixture.expect_up("bob")?;
     let checked = simulator.check(Duration::from_secs(10)).map_err(Error::unmet)?;
-    stage.expect(checked.sessions_silent() == 0, || "the session lives on".into())
+    fixture.expect(checked.sessions_silent() == 0, || "the session stays up".into())
 }
 
 fn address_in_use(program: &Path) -> Result<()> {
@@ -145,18 +145,18 @@ fn address_in_use(program: &Path) -> Result<()> {
         })]
     });
     let radius = Server::start(script)?;
-    let stage = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
-    let (mut first, session) = stage.expect_up("bob")?;
-    stage.expect(session.address == Some(address), || format!("{session:?}"))?;
-    stage.expect_refused("ada", "No address available")?;
-    let (_second, session) = stage.expect_up("bob")?;
-    stage.expect(session.address == Some(address), || format!("{session:?}"))?;
-    let gone = first.wait_until(
+    let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
+    let (mut first, session) = fixture.expect_up("bob")?;
+    fixture.expect(session.address == Some(address), || format!("{session:?}"))?;
+    fixture.expect_refused("ada", "No address available")?;
+    let (_second, session) = fixture.expect_up("bob")?;
+    fixture.expect(session.address == Some(address), || format!("{session:?}"))?;
+    let ended = first.wait_until(
         "the end of the stale session",
         Duration::from_secs(20),
         |report| report.sessions_open == 0,
     );
-    gone.map(drop).map_err(Error::unmet)
+    ended.map(drop).map_err(Error::unmet)
 }
 
 fn truncated(program: &Path) -> Result<()> {
@@ -170,11 +170,11 @@ fn truncated(program: &Path) -> Result<()> {
     });
     let radius = Server::start(script)?;
     let lax = one_server(radius.port, "require_message_authenticator = \"no\"\n") + SHORT_LOGIN_TIMEOUT;
-    let stage = RadiusFixture::open(program, &lax)?;
+    let fixture = RadiusFixture::open(program, &lax)?;
     for user in ["zero", "one", "beyond"] {
-        stage.expect_refused(user, UNAVAILABLE)?;
+        fixture.expect_refused(user, UNAVAILABLE)?;
     }
-    stage.expect_logged(&[
+    fixture.expect_logged(&[
         "reply of a RADIUS server dropped",
         "Framed-IP-Address at offset 20",
     ])
@@ -193,42 +193,43 @@ fn invalid_attribute_values(program: &Path) -> Result<()> {
         })]
     });
     let radius = Server::start(script)?;
-    let stage = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
+    let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     for (user, attribute) in [
         ("rate", "WISPr-Bandwidth-Max-Down"),
         ("timeout", "Session-Timeout"),
     ] {
-        stage.expect_refused(user, "Authentication failed")?;
-        stage.expect_logged(&[&format!("user={user}"), "127.0.0.1", attribute])?;
+        fixture.expect_refused(user, "Authentication failed")?;
+        fixture.expect_logged(&[&format!("user={user}"), "127.0.0.1", attribute])?;
     }
-    stage.expect(stage.counter("radius_unusable_total")? == 2, || {
+    fixture.expect(fixture.counter("radius_unusable_total")? == 2, || {
         "they are counted".into()
     })?;
-    stage.expect_up("route")?;
-    stage.expect_logged(&["user=route", "invalid RADIUS attributes ignored", "Framed-Route"])?;
-    stage.expect(stage.counter("radius_passed_over_total")? == 1, || {
+    fixture.expect_up("route")?;
+    fixture.expect_logged(&["user=route", "invalid RADIUS attributes ignored", "Framed-Route"])?;
+    fixture.expect(fixture.counter("radius_passed_over_total")? == 1, || {
         "that is counted, too".into()
     })?;
-    stage.expect_refused("pool", "No address available")?;
-    stage.expect_logged(&["user=pool", "no-such-pool"])?;
-    stage.expect_up("bob").map(drop)
+    fixture.expect_refused("pool", "No address available")?;
+    fixture.expect_logged(&["user=pool", "no-such-pool"])?;
+    fixture.expect_up("bob").map(drop)
 }
 
 fn first_dead(program: &Path) -> Result<()> {
-    let nobody = unused_port().map_err(|error| Error::io("port", error))?;
+    let closed_port = unused_port().map_err(|error| Error::io("port", error))?;
     let radius = Server::start(Box::new(|request: &Request| vec![accept(request)]))?;
-    let sections = server(nobody, 0, SECRET, SHORT_TIMERS) + &server(radius.port, 0, SECRET, SHORT_TIMERS);
-    let stage = RadiusFixture::open(program, &sections)?;
-    stage.expect_up("bob")?;
-    let states: Vec<String> = stage
+    let sections =
+        server(closed_port, 0, SECRET, SHORT_TIMERS) + &server(radius.port, 0, SECRET, SHORT_TIMERS);
+    let fixture = RadiusFixture::open(program, &sections)?;
+    fixture.expect_up("bob")?;
+    let states: Vec<String> = fixture
         .status()?
         .radius
         .iter()
         .map(|server| server.state.clone())
         .collect();
-    stage.expect(states == ["dead", "alive"], || format!("{states:?}"))?;
-    stage.expect_logged(&["RADIUS server: dead"])?;
-    stage.expect_up("ada").map(drop)
+    fixture.expect(states == ["dead", "alive"], || format!("{states:?}"))?;
+    fixture.expect_logged(&["RADIUS server: dead"])?;
+    fixture.expect_up("ada").map(drop)
 }
 
 fn both_dead_then_back(program: &Path) -> Result<()> {
@@ -237,35 +238,35 @@ fn both_dead_then_back(program: &Path) -> Result<()> {
     let sections = server(first, 0, SECRET, SHORT_TIMERS)
         + &server(second, 0, SECRET, SHORT_TIMERS)
         + "[aaa]\npatience = \"20s\"\n";
-    let stage = RadiusFixture::open(program, &sections)?;
-    let mut simulator = stage.subscribers(1, "bob", "secret", AllowedAuthMethods::Pap)?;
+    let fixture = RadiusFixture::open(program, &sections)?;
+    let mut simulator = fixture.subscribers(1, "bob", "secret", AllowedAuthMethods::Pap)?;
     let back = thread::spawn(move || {
         thread::sleep(Duration::from_secs(3));
         let start = |port| Server::start_on(port, Box::new(|request: &Request| vec![accept(request)]));
         Ok::<_, Error>((start(first)?, start(second)?))
     });
     let session = fixture::dial(&mut simulator)?;
-    let _servers = back.join().expect("it does not panic")?;
-    stage.expect(session.state == SessionState::Open, || format!("{session:?}"))?;
-    let alive = stage
+    let _servers = back.join().expect("no thread panic")?;
+    fixture.expect(session.state == SessionState::Open, || format!("{session:?}"))?;
+    let alive = fixture
         .status()?
         .radius
         .iter()
         .any(|server| server.state == "alive");
-    stage.expect(alive, || "one is alive again".into())
+    fixture.expect(alive, || "one is alive again".into())
 }
 
 /// Checks that a server outage is reported as a temporary failure and not as a rejected login.
 fn no_server_answers(program: &Path) -> Result<()> {
-    let nobody = unused_port().map_err(|error| Error::io("port", error))?;
-    let stage = RadiusFixture::open(program, &one_server(nobody, SHORT_LOGIN_TIMEOUT))?;
-    stage.expect_refused("bob", UNAVAILABLE)?;
-    stage.expect_logged(&["user=bob", "no RADIUS server answered"])?;
-    stage.expect(stage.counter("auth_unavailable_total")? == 1, || {
+    let closed_port = unused_port().map_err(|error| Error::io("port", error))?;
+    let fixture = RadiusFixture::open(program, &one_server(closed_port, SHORT_LOGIN_TIMEOUT))?;
+    fixture.expect_refused("bob", UNAVAILABLE)?;
+    fixture.expect_logged(&["user=bob", "no RADIUS server answered"])?;
+    fixture.expect(fixture.counter("auth_unavailable_total")? == 1, || {
         "it is counted".into()
     })?;
-    stage.expect(stage.counter("auth_rejected_total")? == 0, || {
-        "nobody was rejected".into()
+    fixture.expect(fixture.counter("auth_rejected_total")? == 0, || {
+        "no login was rejected".into()
     })
 }
 
@@ -278,11 +279,11 @@ fn slow(program: &Path) -> Result<()> {
     });
     let radius = Server::start(script)?;
     let sections = server(radius.port, 0, SECRET, "timeout = \"1s\"\ntries = 4\n");
-    let stage = RadiusFixture::open(program, &sections)?;
-    stage.expect_up("bob")?;
+    let fixture = RadiusFixture::open(program, &sections)?;
+    fixture.expect_up("bob")?;
     let requests = radius.requests();
     let same = requests.iter().all(|request| *request == requests[0]);
-    stage.expect(same && requests.len() > 1, || {
+    fixture.expect(same && requests.len() > 1, || {
         format!("{} requests, all alike: {same}", requests.len())
     })
 }
@@ -301,29 +302,29 @@ fn killed_during_access_request(program: &Path) -> Result<()> {
         })
     };
     let radius = Server::start(script)?;
-    let mut stage = RadiusFixture::open(program, &server(radius.port, 0, SECRET, ""))?;
-    let mut simulator = stage.subscribers(1, "bob", "secret", AllowedAuthMethods::Pap)?;
+    let mut fixture = RadiusFixture::open(program, &server(radius.port, 0, SECRET, ""))?;
+    let mut simulator = fixture.subscribers(1, "bob", "secret", AllowedAuthMethods::Pap)?;
     simulator.dial(1, None).map_err(Error::unmet)?;
     let deadline = Instant::now() + Duration::from_secs(60);
     while radius.requests().is_empty() {
-        stage.expect(Instant::now() < deadline, || {
+        fixture.expect(Instant::now() < deadline, || {
             "an Access-Request within 60 s".into()
         })?;
         thread::sleep(Duration::from_millis(5));
     }
-    stage.node.daemon.kill().map_err(Error::unmet)?;
+    fixture.node.daemon.kill().map_err(Error::unmet)?;
     answers.store(true, Ordering::Relaxed);
-    stage.node.daemon.start().map_err(Error::unmet)?;
+    fixture.node.daemon.start().map_err(Error::unmet)?;
     let up = simulator.wait_until("the session", Duration::from_secs(60), |report| {
         report.sessions_open == 1
     });
     up.map_err(Error::unmet)?;
-    let status = stage.status()?;
+    let status = fixture.status()?;
     let accepted = status.radius.first().map(|server| server.accepted);
-    stage.expect(accepted == Some(1), || format!("granted once: {accepted:?}"))?;
+    fixture.expect(accepted == Some(1), || format!("granted once: {accepted:?}"))?;
     let requests = radius.requests();
     let other = requests
         .iter()
         .any(|request| request[4..20] != requests[0][4..20]);
-    stage.expect(other, || "another process asks with another authenticator".into())
+    fixture.expect(other, || "a new process uses a new authenticator".into())
 }

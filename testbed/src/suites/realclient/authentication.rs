@@ -109,8 +109,8 @@ pub fn secret_wrong(image: &Image) -> Result<()> {
     )?;
     let up = guest.run("ip link show ppp0")?.status == 0;
     expect_that(!up, || "the client came up with a wrong tunnel secret".to_owned())?;
-    let said = server.log().to_lowercase();
-    let why = said
+    let log = server.log().to_lowercase();
+    let why = log
         .lines()
         .any(|line| line.contains("secret") || line.contains("challenge response"));
     expect_that(why, || {

@@ -96,10 +96,7 @@ fn wait_for_nics(server: &Server) -> Result<()> {
     loop {
         let status = server.run_json(&["status", "--json"])?;
         let fast = &status["fast_path"];
-        if fast["interfaces"]
-            .as_array()
-            .is_some_and(|cards| cards.len() == 2)
-        {
+        if fast["interfaces"].as_array().is_some_and(|nics| nics.len() == 2) {
             return Ok(());
         }
         expect_that(Instant::now() < until, || format!("{fast}\n{}", server.log()))?;

@@ -85,9 +85,9 @@ pub fn host_of_the_lns(image: &Image) -> Result<()> {
         (interface.peer, SERVICE, false),
         (interface.peer, DNS_PORT, false),
     ] {
-        let heard = receives_banner(&guest, address, port)?;
-        expect_that(heard == expected, || {
-            format!("{address} port {port}: reached is {heard}\n{}", server.log())
+        let received = receives_banner(&guest, address, port)?;
+        expect_that(received == expected, || {
+            format!("{address} port {port}: reached is {received}\n{}", server.log())
         })?;
     }
     with_daemon_log(
@@ -141,22 +141,23 @@ fn is_reached_from_the_host(lab: &Lab, image: &Image, guest: &Guest, subscriber:
         run(ping.args(arguments.split_whitespace()))?;
     }
     let page = guest.start(&format!("echo {BANNER} | nc -l -p {SERVICE} -w 20"))?;
-    let mut heard = Err(std::io::ErrorKind::NotConnected.into());
+    let mut received = Err(std::io::ErrorKind::NotConnected.into());
     // The listener needs a moment.
     for _ in 0..100 {
         let address = SocketAddrV4::new(subscriber, SERVICE);
-        heard = lab.lns.enter(|| {
+        received = lab.lns.enter(|| {
             let stream = std::net::TcpStream::connect_timeout(&address.into(), TIMEOUT)?;
             stream.set_read_timeout(Some(TIMEOUT))?;
             std::io::read_to_string(stream)
         })?;
-        if heard.is_ok() {
+        if received.is_ok() {
             break;
         }
         thread::sleep(POLL * 5);
     }
     guest.finish(page, TIMEOUT)?;
-    expect_that(heard.as_ref().is_ok_and(|heard| heard.contains(BANNER)), || {
-        format!("connection from the LNS to a service of the subscriber: {heard:?}")
-    })
+    expect_that(
+        received.as_ref().is_ok_and(|received| received.contains(BANNER)),
+        || format!("connection from the LNS to a service of the subscriber: {received:?}"),
+    )
 }

@@ -77,9 +77,9 @@ pub fn delegated(image: &Image) -> Result<()> {
     let address = with_daemon_log(&server, lan_address(&guest))?;
     let session = only_session(&server)?;
     expect_in(address, session.delegated_prefix.as_deref(), DELEGATED_POOL)?;
-    let told = with_daemon_log(&server, dns_servers(&guest))?;
-    expect_that(told.iter().any(|server| server.to_string() == DNS6), || {
-        format!("the client received {told:?}")
+    let advertised = with_daemon_log(&server, dns_servers(&guest))?;
+    expect_that(advertised.iter().any(|server| server.to_string() == DNS6), || {
+        format!("the client received {advertised:?}")
     })?;
     with_daemon_log(&server, ping_both_ways(&lab, image, &guest, address))?;
     client.expect_undisturbed()

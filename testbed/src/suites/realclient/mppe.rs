@@ -129,13 +129,13 @@ pub fn optional_mppe_is_negotiated(image: &Image) -> Result<()> {
 fn expect_refusal(server: &Server, guest: &Guest, dialup: &DialupSettings, why: &str) -> Result<()> {
     let mut client = Xl2tpdClient::start(guest, dialup)?;
     client.dial()?;
-    let told = retry(|| {
-        let story = server.run_json(&["why", &dialup.user, "--json"])?.to_string();
-        expect_that(story.contains(why), || {
-            format!("{why:?} is not in {story}\n{}", client.logs())
+    let result = retry(|| {
+        let history = server.run_json(&["why", &dialup.user, "--json"])?.to_string();
+        expect_that(history.contains(why), || {
+            format!("{why:?} is not in {history}\n{}", client.logs())
         })
     });
-    with_daemon_log(server, told)?;
+    with_daemon_log(server, result)?;
     expect_that(client.count_in_ppp_log("local  IP address") == 0, || {
         format!("the interface came up\n{}", client.logs())
     })?;

@@ -55,8 +55,8 @@ fn authenticated_by_radius(image: &Image, auth: &'static [&'static str], in_log:
         format!("the address of the Accept: {interface:?}")
     })?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
-    let stranger = lab.boot_guest()?;
-    let mut client = Xl2tpdClient::start(&stranger, &DialupSettings::new(LNS_ADDRESS, "zoe", "guessed"))?;
+    let other_guest = lab.boot_guest()?;
+    let mut client = Xl2tpdClient::start(&other_guest, &DialupSettings::new(LNS_ADDRESS, "zoe", "guessed"))?;
     client.dial()?;
     with_daemon_log(&server, super::authentication::wait_for_refusal(&client, auth[0]))
 }

@@ -67,11 +67,11 @@ fn redial_after_power_loss(image: &Image, dialup: &DialupSettings) -> Result<Ppp
     let interface = with_daemon_log(&server, client.wait_up())?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
     client.expect_undisturbed()?;
-    let with_it = server
+    let matching = server
         .sessions()?
         .into_iter()
         .filter(|session| session.address == Some(interface.local.to_string()));
-    expect_that(with_it.count() == 1, || {
+    expect_that(matching.count() == 1, || {
         format!("one session with {} expected", interface.local)
     })?;
     Ok(interface)

@@ -126,11 +126,11 @@ fn expect_same_session(old: &SessionInfo, new: &SessionInfo) -> Result<()> {
     expect_that(identity(old) == identity(new), || {
         format!("another session: {old:?} became {new:?}")
     })?;
-    let went_back = counters(old)
+    let decreased = counters(old)
         .iter()
         .zip(counters(new))
         .any(|(old, new)| new < *old);
-    expect_that(!went_back, || {
+    expect_that(!decreased, || {
         format!("counters decreased: {old:?} became {new:?}")
     })
 }

@@ -165,26 +165,26 @@ fn dial_xl2tpd(image: &Image, authentication: &str, keys: &str) -> Result<()> {
 
 /// The namespaces of the remote Holdfast and of a host behind it.
 struct RemoteSite {
-    place: Namespace,
-    beyond: Namespace,
+    netns: Namespace,
+    lan: Namespace,
 }
 
 impl RemoteSite {
     fn build(lab: &Lab) -> Result<Self> {
-        let (place, beyond) = (Namespace::create("far")?, Namespace::create("beyond")?);
-        Veth::create([(&lab.lns, "far"), (&place, "eth0")], "")?
+        let (netns, lan) = (Namespace::create("far")?, Namespace::create("beyond")?);
+        Veth::create([(&lab.lns, "far"), (&netns, "eth0")], "")?
             .up_on_bridge("access", format!("{REMOTE_NODE}/24"))?;
-        Veth::create([(&place, "lan"), (&beyond, "eth0")], "")?;
-        for (network, end, link) in [(&place, 1, "lan"), (&beyond, 2, "eth0")] {
+        Veth::create([(&netns, "lan"), (&lan, "eth0")], "")?;
+        for (network, end, link) in [(&netns, 1, "lan"), (&lan, 2, "eth0")] {
             network.ip(&format!("addr add 10.99.0.{end}/24 dev {link}"))?;
             network.ip(&format!("-6 addr add 2001:db8:99::{end}/64 dev {link} nodad"))?;
             network.ip(&format!("link set {link} up"))?;
         }
-        beyond.ip("route add default via 10.99.0.1")?;
-        beyond.ip("-6 route add default via 2001:db8:99::1")?;
-        place.sysctl("ipv4/ip_forward", 1)?;
-        place.sysctl("ipv6/conf/all/forwarding", 1)?;
-        Ok(Self { place, beyond })
+        lan.ip("route add default via 10.99.0.1")?;
+        lan.ip("-6 route add default via 2001:db8:99::1")?;
+        netns.sysctl("ipv4/ip_forward", 1)?;
+        netns.sysctl("ipv6/conf/all/forwarding", 1)?;
+        Ok(Self { netns, lan })
     }
 
     fn start(&self) -> Result<NodeUnderTest> {
@@ -198,7 +198,7 @@ impl RemoteSite {
             sections: "[[user]]\nname = \"us\"\npassword = \"ours\"\n\
                        routes = [\"203.0.113.0/24\", \"2001:db8:ff::/64\"]\n"
                 .to_owned(),
-            launcher: self.place.launcher(),
+            launcher: self.netns.launcher(),
             ..node_config::Settings::default()
         };
         NodeUnderTest::start(&current_executable().with_file_name("holdfast"), &settings)
@@ -231,7 +231,7 @@ pub fn between_two_nodes(image: &Image) -> Result<()> {
             format!("{pings} {CORE_HOST_ADDRESS}"),
             format!("-6 {pings} 2001:db8:ff::2"),
         ] {
-            with_daemon_log(server, ping_from(&far.beyond, image, &to)).map_err(blamed)?;
+            with_daemon_log(server, ping_from(&far.lan, image, &to)).map_err(blamed)?;
         }
         Ok(())
     };

@@ -188,9 +188,9 @@ pub fn ping_from_behind(lab: &Lab, image: &Image, arguments: &str) -> Result<Str
     ping_from(&lab.behind, image, arguments)
 }
 
-/// Pings from the namespace `place`, using the guest image's `ping`.
-pub fn ping_from(place: &Namespace, image: &Image, arguments: &str) -> Result<String> {
-    let mut command = place.command("chroot");
+/// Pings from the namespace `netns`, using the guest image's `ping`.
+pub fn ping_from(netns: &Namespace, image: &Image, arguments: &str) -> Result<String> {
+    let mut command = netns.command("chroot");
     run(command
         .arg(image.root())
         .arg("/usr/bin/ping")

@@ -68,8 +68,10 @@ fn sections() -> String {
 
 fn set_filter_by_coa(lab: &Lab, filter: &str) -> Result<()> {
     let attributes = format!("User-Name=zoe,Filter-Id={filter}");
-    let said = radclient::send_request(Some(&lab.lns), COA, "coa", &attributes, SECRET)?;
-    expect_that(said.contains("Received CoA-ACK"), || format!("{filter}: {said}"))
+    let reply = radclient::send_request(Some(&lab.lns), COA, "coa", &attributes, SECRET)?;
+    expect_that(reply.contains("Received CoA-ACK"), || {
+        format!("{filter}: {reply}")
+    })
 }
 
 /// Checks that permitted destinations are reachable, that HTTP is redirected to the portal, and that other

@@ -8,7 +8,7 @@ pub struct Scenario {
     pub not_due: Option<&'static str>,
 }
 
-const MULTILINK: Option<&str> = Some("multilink PPP comes later");
+const MULTILINK: Option<&str> = Some("multilink PPP is not supported");
 
 const fn required(number: u16, case: &'static str) -> Scenario {
     Scenario {
@@ -55,12 +55,12 @@ pub const SCENARIOS: &[Scenario] = &[
     required(20, "Challenge Response missing, wrong, of wrong length"),
     required(21, "Challenge reflected"),
     required(22, "both sides send SCCRQ: Tie Breaker"),
-    required(23, "SCCRP where we are the responder"),
+    required(23, "SCCRP received by the responder"),
     required(24, "SCCCN on an established tunnel"),
-    required(25, "SCCCN never comes"),
+    required(25, "SCCCN never arrives"),
     required(26, "StopCCN with header Tunnel ID 0"),
     required(27, "StopCCN repeated after clearing"),
-    required(28, "StopCCN whose Assigned Tunnel ID contradicts"),
+    required(28, "StopCCN whose Assigned Tunnel ID does not match"),
     // Reliable transport.
     required(30, "old Ns"),
     required(31, "Ns ahead, inside the window"),
@@ -68,7 +68,7 @@ pub const SCENARIOS: &[Scenario] = &[
     required(33, "sequence numbers wrap"),
     required(34, "Nr acknowledges what was never sent"),
     required(35, "Nr older than the last"),
-    required(36, "ZLB with a strange Ns"),
+    required(36, "ZLB with a wrong Ns"),
     required(37, "ZLBs are never acknowledged"),
     required(38, "peer's window of 1 and 200 messages"),
     required(39, "acknowledgement lost, ICRQ repeated"),
@@ -79,7 +79,7 @@ pub const SCENARIOS: &[Scenario] = &[
     // AVPs.
     required(50, "AVP Length below 6"),
     required(51, "AVP beyond the end"),
-    required(52, "octets left over after the last AVP"),
+    required(52, "bytes left over after the last AVP"),
     required(53, "unknown AVP, M=0"),
     required(54, "unknown AVP, M=1, in a session's message"),
     required(55, "unknown AVP, M=1, in a tunnel's message"),
@@ -88,10 +88,10 @@ pub const SCENARIOS: &[Scenario] = &[
     required(58, "Message Type not first, or twice"),
     required(59, "unknown Message Type"),
     required(60, "known AVP of wrong length"),
-    required(61, "M other than expected"),
+    required(61, "unexpected M bit"),
     required(62, "hidden AVP without secret or Random Vector"),
     required(63, "hidden AVP whose inner length is too large"),
-    required(64, "hidden AVP that must not be"),
+    required(64, "hidden AVP of a type that must not be hidden"),
     required(65, "two Random Vectors"),
     required(66, "AVP in a message where it does not belong"),
     required(67, "AVP twice"),
@@ -104,10 +104,10 @@ pub const SCENARIOS: &[Scenario] = &[
     required(74, "ICCN for an unknown session"),
     required(75, "ICCN without a mandatory AVP"),
     required(76, "second ICCN"),
-    required(77, "ICCN never comes"),
+    required(77, "ICCN never arrives"),
     required(78, "CDN with header Session ID 0"),
     required(79, "CDN for an unknown session"),
-    required(80, "CDN whose Assigned Session ID contradicts"),
+    required(80, "CDN whose Assigned Session ID does not match"),
     required(81, "OCRQ to an LNS"),
     required(82, "no free Session ID"),
     required(83, "ICRQ or SCCRQ while draining"),
@@ -129,7 +129,7 @@ pub const SCENARIOS: &[Scenario] = &[
     // PPP.
     required(110, "LCP Length out of range"),
     required(111, "LCP option length out of range"),
-    required(112, "loop"),
+    required(112, "looped-back link"),
     required(113, "Configure-Ack that does not match"),
     required(114, "Configure-Reject that does not match"),
     required(115, "authentication, MRU or magic rejected"),
@@ -143,10 +143,10 @@ pub const SCENARIOS: &[Scenario] = &[
     required(123, "renegotiation of an open link"),
     required(124, "Terminate-Request"),
     required(125, "Echo-Request with our or a foreign magic"),
-    required(126, "Echo-Request of 1400 octets"),
+    required(126, "Echo-Request of 1400 bytes"),
     required(127, "PAP request repeated while pending"),
     required(128, "CHAP Response with old id, or twice"),
-    required(129, "names with any octet"),
+    required(129, "names with arbitrary bytes"),
     required(130, "IPCP address 0.0.0.0, foreign, absent"),
     required(131, "IPV6CP interface identifier"),
     required(132, "proxy LCP that cannot be used"),
@@ -169,14 +169,14 @@ pub const SCENARIOS: &[Scenario] = &[
     required(158, "CoA with one known and one unknown attribute"),
     required(159, "Disconnect for a session of another node"),
     required(160, "accounting server dead for long"),
-    required(161, "octet counter beyond 2^32"),
+    required(161, "byte counter beyond 2^32"),
     // Tunnel switching: Holdfast is the LAC.
     required(200, "a call for a tunnel that is not open yet"),
     required(201, "a password for an LNS with a secret, and for one without"),
-    required(202, "CDN of the LNS that has the session"),
+    required(202, "CDN from the next LNS"),
     required(203, "an LNS that does not answer"),
     required(204, "the node dies between ICRQ and ICRP, or later"),
-    required(205, "ICRQ of the LNS that we have called"),
+    required(205, "ICRQ from the next LNS"),
     required(206, "the subscriber hangs up before the tunnel is open"),
     required(
         207,
@@ -184,19 +184,19 @@ pub const SCENARIOS: &[Scenario] = &[
     ),
     // Site-to-site tunnels: Holdfast is the client.
     required(208, "both ends open a tunnel to each other at once"),
-    required(209, "CHAP Challenge on an open line"),
-    required(210, "the far end negotiates anew and gives another address"),
-    required(211, "the far end does not take name and password"),
-    required(212, "the owner of a line dies"),
-    required(213, "a line goes down, and stays down"),
+    required(209, "CHAP Challenge on an open link"),
+    required(210, "the peer renegotiates and assigns another address"),
+    required(211, "the peer rejects the user name and password"),
+    required(212, "the owner of a site-to-site session fails"),
+    required(213, "a site-to-site session goes down, and stays down"),
     required(
         214,
-        "DHCPv6: the delegated prefix is renewed, changed, or no more",
+        "DHCPv6: the delegated prefix is renewed, changed, or withdrawn",
     ),
-    required(215, "each end has a line to the other"),
+    required(215, "each end dials the other"),
     // Tunnel switching, continued.
-    required(216, "the LAC demands numbered data messages"),
-    required(217, "the call comes back by way of other LNSs"),
+    required(216, "the LAC requires data sequence numbers"),
+    required(217, "the call loops back through other LNSs"),
 ];
 
 const IN_LAB: Option<&str> = Some("covered by the suite `l2tpv3`");

@@ -29,7 +29,7 @@ impl World {
         };
         match self.records.get(&number) {
             Some(record) => record(&mut grant),
-            None if self.is_careless && number & 0xff >= u32::from(FIRST_BAD_CALL) => {
+            None if self.bad_records && number & 0xff >= u32::from(FIRST_BAD_CALL) => {
                 self.corrupt_grant(key, &mut grant)
             }
             None => return None,
@@ -40,7 +40,7 @@ impl World {
     fn corrupt_grant(&mut self, key: SessionIds, grant: &mut AuthorizedLogin) {
         let shared = Ipv4Addr::new(10, 255, 0, 1);
         let prefix = |text: &str| Some(text.parse().expect("a prefix"));
-        match self.entropy.next_u64() % 9 {
+        match self.rng.next_u64() % 9 {
             0 => {
                 grant.address = self
                     .random_used_address()
@@ -68,7 +68,7 @@ impl World {
             .filter(|call| call.client.is_up())
             .map(|call| call.client.address());
         let addresses: Vec<Ipv4Addr> = up.collect();
-        let at = self.entropy.next_u64() as usize % addresses.len().max(1);
+        let at = self.rng.next_u64() as usize % addresses.len().max(1);
         let address = *addresses.get(at)?;
         let (tunnel, session) = self.table().holder(address.into())?;
         Some((address, SessionKey::new(tunnel, session)))

@@ -24,7 +24,7 @@ impl World {
         let reached = |number: u16, limit: u32| (limit as u16).wrapping_sub(number) < 0x8000;
         assert!(
             reached(packet.header.nr, row.nr),
-            "Nr {} before the row's {}",
+            "Nr {} is ahead of the row's {}",
             packet.header.nr,
             row.nr
         );
@@ -32,7 +32,7 @@ impl World {
             let next = packet.header.ns.wrapping_add(1);
             assert!(
                 reached(next, row.ns),
-                "Ns {} before the row's {}",
+                "Ns {} is ahead of the row's {}",
                 packet.header.ns,
                 row.ns
             );

@@ -77,21 +77,15 @@ impl World {
         let is_taken = |_: &u64, arrival: &mut ArrivingMessage| {
             matches!(arrival, ArrivingMessage::Table(_)) && !matches!(in_flight, InFlightProposalFate::Late)
         };
-        let on_their_way: Vec<_> = self.arrivals.extract_if(.., is_taken).collect();
-        for (_, arrival) in on_their_way {
-            if let (ArrivingMessage::Table(proposal), InFlightProposalFate::Judged) = (arrival, in_flight) {
+        let in_transit: Vec<_> = self.arrivals.extract_if(.., is_taken).collect();
+        for (_, arrival) in in_transit {
+            if let (ArrivingMessage::Table(proposal), InFlightProposalFate::Applied) = (arrival, in_flight) {
                 self.at_table(*proposal);
             }
         }
         self.process += 1;
         let config = self.lns.shared.config.load_full();
-        self.lns = open(
-            self.now,
-            &self.disk,
-            &config,
-            &self.metrics,
-            self.entropy.next_u64(),
-        );
+        self.lns = open(self.now, &self.disk, &config, &self.metrics, self.rng.next_u64());
         self.start_process();
     }
 
@@ -154,7 +148,7 @@ impl World {
     pub(super) fn input_done(&mut self) {
         let crash = self.crash.take_if(|crash| crash.after == self.steps);
         self.steps += 1;
-        if crash.is_none_or(|crash| crash.says_it) {
+        if crash.is_none_or(|crash| crash.sends_output) {
             self.carry_out();
         }
         if let Some(crash) = crash {
@@ -174,8 +168,8 @@ impl World {
                 request,
                 TableRequest::ProposeExtended(ProposalReplyTarget::Change { .. }, _)
             ));
-            let way = if matches!(request, TableRequest::ProposeExtended(..)) {
-                self.way
+            let delivery = if matches!(request, TableRequest::ProposeExtended(..)) {
+                self.delivery
             } else {
                 ProposalDelivery::Open
             };
@@ -183,7 +177,7 @@ impl World {
                 request,
                 process: self.process,
             };
-            match way {
+            match delivery {
                 ProposalDelivery::Open => {
                     self.schedule(COMMIT_LATENCY, ArrivingMessage::Table(Box::new(proposal)))
                 }
@@ -197,7 +191,7 @@ impl World {
         match event {
             Event::Control { tunnel, to, octets } => {
                 tunnel.inspect(|tunnel| self.check_control(*tunnel, &octets));
-                self.said.push(octets.clone());
+                self.sent.push(octets.clone());
                 self.send_to_lac(to, octets);
             }
             Event::Frame {
@@ -208,30 +202,30 @@ impl World {
                 known,
             } => {
                 known.inspect(|_| self.check_frame(ids.0, ids.1, &frame));
-                self.said.push(frame);
+                self.sent.push(frame);
                 self.send_to_lac(to, message);
             }
-            Event::AskRadius(ids, _, taker) => {
+            Event::RadiusRequest(ids, _, callback) => {
                 self.authentications += 1;
                 if !self.radius_silent {
-                    self.answer(ids, taker);
+                    self.answer(ids, callback);
                 }
             }
             Event::Refused { user, refusal, .. } => self.refused.push((user, refusal)),
             Event::RideThroughReply { .. } | Event::Skipped(_) => {
                 panic!("a standalone node never rides through")
             }
-            Event::Begun(_) | Event::Granted(..) | Event::KeysUsed { .. } => {}
+            Event::Started(_) | Event::Granted(..) | Event::KeysUsed { .. } => {}
         }
     }
 
     /// Accepts every login, with an address derived from the user name. Authorizations that no RADIUS reply
     /// could produce are passed to the engine directly.
-    fn answer(&mut self, ids: SessionIds, taker: OutcomeCallback) {
+    fn answer(&mut self, ids: SessionIds, callback: OutcomeCallback) {
         let mut number = 0;
         self.lns.at_session(ids, |session| {
-            let name = String::from_utf8_lossy(session.core().expect("it has just asked").name());
-            number = name.parse().expect("subscribers are numbers here");
+            let name = String::from_utf8_lossy(session.core().expect("the session is running").name());
+            number = name.parse().expect("user names are numeric");
         });
         let address = Ipv4Addr::from(0x0a00_0000 + number);
         if let Some(grant) = self.custom_grant(ids, number, address) {
@@ -239,10 +233,10 @@ impl World {
         }
         let mut accept = Builder::new(Code::ACCESS_ACCEPT, 0);
         accept.octets(attribute::FRAMED_IP_ADDRESS, &address.octets());
-        taker(RadiusOutcome::Reply {
+        callback(RadiusOutcome::Reply {
             group: "default".into(),
             server: "radius".into(),
-            octets: accept.finish_reply(b"", &[0; 16]).expect("it is short"),
+            octets: accept.finish_reply(b"", &[0; 16]).expect("the reply fits"),
         });
     }
 
@@ -251,8 +245,8 @@ impl World {
             Packet::Control(packet) => packet.header.tunnel,
             Packet::Data(packet) => packet.tunnel,
         };
-        let is_meant = |lac: &Lac| lac.address == to && Some(lac.line.connection.local()) == tunnel;
-        if let Some(lac) = self.lacs.iter().position(is_meant) {
+        let matches = |lac: &Lac| lac.address == to && Some(lac.line.connection.local()) == tunnel;
+        if let Some(lac) = self.lacs.iter().position(matches) {
             self.send(|| ArrivingMessage::Lac {
                 lac,
                 datagram: datagram.clone(),

@@ -80,7 +80,7 @@ fn pending_record(kind: AccountingKind) -> Arc<Owed> {
         event_ms: 65_999,
         event_elapsed_ms: 0,
         event_unix_s: 1_800_000_060,
-        tunnel: TunnelId::new(0x0301).expect("not zero"),
+        tunnel: TunnelId::new(0x0301).expect("nonzero ID"),
         peer: test_address(9),
         host_name: b"lac".to_vec(),
         profile: "any".into(),
@@ -108,37 +108,36 @@ fn encoded_attributes(request: &Request) -> AttributeMap {
 }
 
 fn encoded_attributes_for_nas(nas: &NasAccountingSettings, request: &Request) -> AttributeMap {
-    let content = build_accounting_request(nas, request).expect("it fits");
-    let (octets, _) = content.encode(1, b"secret", [0; 16]).expect("it fits");
+    let content = build_accounting_request(nas, request).expect("packet fits");
+    let (octets, _) = content.encode(1, b"secret", [0; 16]).expect("packet fits");
     let packet = Packet::parse(&octets).expect("ours");
-    let mut said = AttributeMap::new();
+    let mut attrs = AttributeMap::new();
     for attribute in packet.attributes() {
-        said.entry(attribute.kind)
+        attrs
+            .entry(attribute.kind)
             .or_default()
             .push(attribute.value.to_vec());
     }
-    said
+    attrs
 }
 
-fn number(said: &AttributeMap, kind: u8) -> Option<u32> {
-    let [value] = said.get(&kind)?.as_slice() else {
+fn number(attrs: &AttributeMap, kind: u8) -> Option<u32> {
+    let [value] = attrs.get(&kind)?.as_slice() else {
         panic!("{kind} twice");
     };
-    Some(u32::from_be_bytes(
-        value.as_slice().try_into().expect("four octets"),
-    ))
+    Some(u32::from_be_bytes(value.as_slice().try_into().expect("4 bytes")))
 }
 
-fn text(said: &AttributeMap, kind: u8) -> String {
-    String::from_utf8(said[&kind][0].clone()).expect("text")
+fn text(attrs: &AttributeMap, kind: u8) -> String {
+    String::from_utf8(attrs[&kind][0].clone()).expect("text")
 }
 
 #[test]
 fn event_before_the_replicated_clock_is_set_has_no_timestamp() {
     let mut early = Owed::clone(&pending_record(AccountingKind::Start));
     early.event_unix_s = 0;
-    let said_early = encoded_attributes(&Request::Owed(Arc::new(early), None));
-    assert!(!said_early.contains_key(&attribute::EVENT_TIMESTAMP));
+    let early_attrs = encoded_attributes(&Request::Owed(Arc::new(early), None));
+    assert!(!early_attrs.contains_key(&attribute::EVENT_TIMESTAMP));
     let dated = encoded_attributes(&Request::Owed(pending_record(AccountingKind::Start), None));
     assert_eq!(number(&dated, attribute::EVENT_TIMESTAMP), Some(1_800_000_060));
 }
@@ -150,26 +149,26 @@ fn switched_session_is_reported_as_tunnel_link_if_configured() {
         ..nas()
     };
     for (kind, of_ours, of_others) in [(AccountingKind::Start, 1, 12), (AccountingKind::Stop, 2, 13)] {
-        let mut owed = Owed::clone(&pending_record(kind));
-        let status = |nas: &NasAccountingSettings, owed: &Owed| {
-            let said = encoded_attributes_for_nas(nas, &Request::Owed(Arc::new(owed.clone()), None));
-            number(&said, attribute::ACCT_STATUS_TYPE)
+        let mut record = Owed::clone(&pending_record(kind));
+        let status = |nas: &NasAccountingSettings, record: &Owed| {
+            let attrs = encoded_attributes_for_nas(nas, &Request::Owed(Arc::new(record.clone()), None));
+            number(&attrs, attribute::ACCT_STATUS_TYPE)
         };
-        assert_eq!(status(&linked, &owed), Some(of_ours));
-        let onward = Onward {
+        assert_eq!(status(&linked, &record), Some(of_ours));
+        let next_lns = Onward {
             name: "shops".into(),
             endpoint: test_address(7),
         };
-        owed.session = Arc::new(SessionRow {
-            onward: Some(onward),
+        record.session = Arc::new(SessionRow {
+            onward: Some(next_lns),
             ..session()
         });
-        assert_eq!(status(&nas(), &owed), Some(of_ours));
-        assert_eq!(status(&linked, &owed), Some(of_others));
+        assert_eq!(status(&nas(), &record), Some(of_ours));
+        assert_eq!(status(&linked, &record), Some(of_others));
     }
 }
 
-fn check_session(said: &AttributeMap) {
+fn check_session(attrs: &AttributeMap) {
     for (kind, expected) in [
         (32, "isp"),
         (44, "0000002a00000000deadbeef"),
@@ -177,7 +176,7 @@ fn check_session(said: &AttributeMap) {
         (89, "cui"),
         (30, "0800"),
     ] {
-        assert_eq!(text(said, kind), expected, "{kind}");
+        assert_eq!(text(attrs, kind), expected, "{kind}");
     }
     for (kind, expected) in [
         (31, "0301"),
@@ -185,10 +184,10 @@ fn check_session(said: &AttributeMap) {
         (66, "192.0.2.9"),
         (67, "192.0.2.1"),
     ] {
-        assert_eq!(text(said, kind), expected, "{kind}");
+        assert_eq!(text(attrs, kind), expected, "{kind}");
     }
     for (kind, expected) in [(68, "99"), (82, "769"), (90, "lac"), (91, "lns"), (87, "769/7")] {
-        assert_eq!(text(said, kind), expected, "{kind}");
+        assert_eq!(text(attrs, kind), expected, "{kind}");
     }
     for (kind, expected) in [
         (5, 0x0301_0007),
@@ -200,38 +199,38 @@ fn check_session(said: &AttributeMap) {
         (65, 1),
         (4, 0xc000_0201),
     ] {
-        assert_eq!(number(said, kind), Some(expected), "{kind}");
+        assert_eq!(number(attrs, kind), Some(expected), "{kind}");
     }
-    assert_eq!(said[&25], [b"gold".to_vec(), b"x".to_vec()], "each Class");
-    assert_eq!(said[&8], [[100, 64, 0, 2]]);
-    assert_eq!(said[&9], [[255; 4]]);
-    assert_eq!(said[&96], [[0, 0, 0, 0, 0, 0, 0, 9]]);
-    assert_eq!(said[&97], [[0, 64, 0x20, 0x01, 0x0d, 0xb8, 0, 1, 0, 0]]);
-    assert_eq!(said[&123], [[0, 56, 0x20, 0x01, 0x0d, 0xb8, 1, 0, 0]]);
+    assert_eq!(attrs[&25], [b"gold".to_vec(), b"x".to_vec()], "each Class");
+    assert_eq!(attrs[&8], [[100, 64, 0, 2]]);
+    assert_eq!(attrs[&9], [[255; 4]]);
+    assert_eq!(attrs[&96], [[0, 0, 0, 0, 0, 0, 0, 9]]);
+    assert_eq!(attrs[&97], [[0, 64, 0x20, 0x01, 0x0d, 0xb8, 0, 1, 0, 0]]);
+    assert_eq!(attrs[&123], [[0, 56, 0x20, 0x01, 0x0d, 0xb8, 1, 0, 0]]);
     assert!(
-        !said.contains_key(&41) && !said.contains_key(&33),
+        !attrs.contains_key(&41) && !attrs.contains_key(&33),
         "neither a delay nor Proxy-State"
     );
 }
 
 #[test]
 fn start_has_session_attributes_but_no_counters() {
-    let said = encoded_attributes(&Request::Owed(pending_record(AccountingKind::Start), None));
-    check_session(&said);
-    assert_eq!(number(&said, 40), Some(1));
-    assert_eq!(number(&said, 55), Some(1_800_000_060));
+    let attrs = encoded_attributes(&Request::Owed(pending_record(AccountingKind::Start), None));
+    check_session(&attrs);
+    assert_eq!(number(&attrs, 40), Some(1));
+    assert_eq!(number(&attrs, 55), Some(1_800_000_060));
     for kind in [42, 43, 46, 47, 48, 49, 52, 53] {
-        assert!(!said.contains_key(&kind), "{kind}");
+        assert!(!attrs.contains_key(&kind), "{kind}");
     }
 }
 
 #[test]
 fn s_161_stop_has_gigawords_terminate_cause_and_session_time() {
-    let said = encoded_attributes(&Request::Owed(
+    let attrs = encoded_attributes(&Request::Owed(
         pending_record(AccountingKind::Stop),
         Some(traffic()),
     ));
-    check_session(&said);
+    check_session(&attrs);
     let expected = [
         (40, 2),
         (42, 17),
@@ -244,7 +243,7 @@ fn s_161_stop_has_gigawords_terminate_cause_and_session_time() {
         (49, 4),
     ];
     for (kind, expected) in expected {
-        assert_eq!(number(&said, kind), Some(expected), "{kind}");
+        assert_eq!(number(&attrs, kind), Some(expected), "{kind}");
     }
 }
 
@@ -252,11 +251,11 @@ fn s_161_stop_has_gigawords_terminate_cause_and_session_time() {
 fn session_time_includes_cluster_downtime() {
     let mut stop = Owed::clone(&pending_record(AccountingKind::Stop));
     let mut session = session();
-    session.ppp.as_mut().expect("it is there").opened_elapsed_ms = 10_000;
+    session.ppp.as_mut().expect("PPP is up").opened_elapsed_ms = 10_000;
     stop.event_elapsed_ms = 3_610_000;
     stop.session = Arc::new(session);
-    let said = encoded_attributes(&Request::Owed(Arc::new(stop), Some(traffic())));
-    assert_eq!(number(&said, attribute::ACCT_SESSION_TIME), Some(3_600));
+    let attrs = encoded_attributes(&Request::Owed(Arc::new(stop), Some(traffic())));
+    assert_eq!(number(&attrs, attribute::ACCT_SESSION_TIME), Some(3_600));
 }
 
 #[test]
@@ -268,19 +267,19 @@ fn interim_has_current_counters_and_no_terminate_cause() {
         host_name: b"lac".to_vec(),
         ..TunnelRow::default()
     };
-    let said = encoded_attributes(&Request::Interim(Arc::new(InterimSnapshot {
+    let attrs = encoded_attributes(&Request::Interim(Arc::new(InterimSnapshot {
         tunnel: Arc::new(tunnel),
         session: Arc::new(session()),
         traffic: traffic(),
         lasted: Duration::from_secs(30),
         unix_s: 1_800_000_030,
     })));
-    check_session(&said);
+    check_session(&attrs);
     let expected = [(40, 3), (42, 17), (52, 3), (46, 30), (55, 1_800_000_030)];
     for (kind, expected) in expected {
-        assert_eq!(number(&said, kind), Some(expected), "{kind}");
+        assert_eq!(number(&attrs, kind), Some(expected), "{kind}");
     }
-    assert!(!said.contains_key(&49), "it has not ended");
+    assert!(!attrs.contains_key(&49), "it has not ended");
 }
 
 #[test]
@@ -290,13 +289,13 @@ fn accounting_on_and_off_have_only_nas_attributes() {
         (Request::On { unix_s }, 7, "on-6b49d200"),
         (Request::Off { unix_s }, 8, "off-6b49d200"),
     ] {
-        let said = encoded_attributes(&request);
-        assert_eq!(said.keys().copied().collect::<Vec<_>>(), [4, 32, 40, 44, 55]);
+        let attrs = encoded_attributes(&request);
+        assert_eq!(attrs.keys().copied().collect::<Vec<_>>(), [4, 32, 40, 44, 55]);
         assert_eq!(
-            (number(&said, 40), number(&said, 55)),
+            (number(&attrs, 40), number(&attrs, 55)),
             (Some(status), Some(unix_s as u32))
         );
-        assert_eq!(said[&44], [name.as_bytes()]);
+        assert_eq!(attrs[&44], [name.as_bytes()]);
     }
 }
 
@@ -317,36 +316,36 @@ fn record_encoding_is_deterministic() {
 #[test]
 fn oversized_record_error_names_the_attribute() {
     let mut session = session();
-    session.ppp.as_mut().expect("it is open").classes = vec![vec![1; MAX_VALUE_LEN]; 16];
-    let owed = Owed {
+    session.ppp.as_mut().expect("PPP is up").classes = vec![vec![1; MAX_VALUE_LEN]; 16];
+    let record = Owed {
         session: Arc::new(session),
         ..Owed::clone(&pending_record(AccountingKind::Start))
     };
-    let refused = build_accounting_request(&nas(), &Request::Owed(Arc::new(owed), None)).map(|_| ());
+    let refused = build_accounting_request(&nas(), &Request::Owed(Arc::new(record), None)).map(|_| ());
     assert_eq!(refused, Err(AttributeTooLong(attribute::CLASS)));
 }
 
 #[test]
 fn local_user_record_uses_login_name_and_omits_missing_attributes() {
     let mut session = session();
-    let ppp = session.ppp.as_mut().expect("it is open");
+    let ppp = session.ppp.as_mut().expect("PPP is up");
     (ppp.identity, ppp.link_prefix, ppp.delegated_prefix) = (None, None, None);
     session.calling_number = vec![b'1'; 1_000];
     session.tx_speed = 0;
-    let owed = Owed {
+    let record = Owed {
         session: Arc::new(session),
         peer: None,
         local: None,
         ..Owed::clone(&pending_record(AccountingKind::Start))
     };
-    let said = encoded_attributes(&Request::Owed(Arc::new(owed), None));
-    assert_eq!((text(&said, 1), number(&said, 45)), ("ann".into(), Some(2)));
+    let attrs = encoded_attributes(&Request::Owed(Arc::new(record), None));
+    assert_eq!((text(&attrs, 1), number(&attrs, 45)), ("ann".into(), Some(2)));
     assert_eq!(
-        text(&said, 31).len(),
+        text(&attrs, 31).len(),
         MAX_VALUE_LEN,
-        "cut to what an attribute holds"
+        "truncated to the attribute size limit"
     );
     for kind in [65, 66, 67, 77, 89, 97, 123] {
-        assert!(!said.contains_key(&kind), "{kind}");
+        assert!(!attrs.contains_key(&kind), "{kind}");
     }
 }

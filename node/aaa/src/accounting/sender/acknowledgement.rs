@@ -11,38 +11,38 @@ impl Sender {
     /// acknowledged again.
     pub fn acknowledged(&mut self, now: Duration, sequences: &[u64], accepted: bool) {
         for sequence in sequences {
-            if self.asked.remove(sequence) && !accepted {
+            if self.proposed.remove(sequence) && !accepted {
                 self.queue_acknowledgement(now, *sequence);
             }
         }
     }
 
     pub(super) fn queue_acknowledgement(&mut self, now: Duration, sequence: u64) {
-        self.unasked.insert(sequence);
-        self.unasked_since.get_or_insert(now);
+        self.unproposed.insert(sequence);
+        self.unproposed_since.get_or_insert(now);
     }
 
     pub(super) fn acknowledge_at(&self) -> Option<Duration> {
         let since = self
-            .unasked_since
-            .filter(|_| self.asked.len() < ACKNOWLEDGING_MAX)?;
+            .unproposed_since
+            .filter(|_| self.proposed.len() < ACKNOWLEDGING_MAX)?;
         Some(since + ACKNOWLEDGE_DELAY)
     }
 
     pub(super) fn acknowledge(&mut self, now: Duration) -> Option<Command> {
-        if now < self.acknowledge_at()? && self.unasked.len() < ACKNOWLEDGE_BATCH_MAX {
+        if now < self.acknowledge_at()? && self.unproposed.len() < ACKNOWLEDGE_BATCH_MAX {
             return None;
         }
-        let rest = match self.unasked.iter().nth(ACKNOWLEDGE_BATCH_MAX) {
-            Some(&first) => self.unasked.split_off(&first),
+        let rest = match self.unproposed.iter().nth(ACKNOWLEDGE_BATCH_MAX) {
+            Some(&first) => self.unproposed.split_off(&first),
             None => BTreeSet::new(),
         };
-        let sequences = std::mem::replace(&mut self.unasked, rest);
-        if self.unasked.is_empty() {
-            self.unasked_since = None;
+        let sequences = std::mem::replace(&mut self.unproposed, rest);
+        if self.unproposed.is_empty() {
+            self.unproposed_since = None;
         }
-        let asked = sequences.iter().copied().collect();
-        self.asked.extend(sequences);
-        Some(Command::Acknowledge(asked))
+        let proposed = sequences.iter().copied().collect();
+        self.proposed.extend(sequences);
+        Some(Command::Acknowledge(proposed))
     }
 }

@@ -13,17 +13,17 @@ impl Sender {
         let Some((group, _)) = self.remove_in_flight(key) else {
             return;
         };
-        group.silent = None;
+        group.backoff = None;
         group.answered_at = Some(now);
         match key {
             RequestKey::On(number) => group.on = group.on.filter(|(on, _)| *on != number),
             RequestKey::Owed(sequence) => {
-                self.tally.delivered += 1;
+                self.counts.delivered += 1;
                 self.drop_record(sequence);
                 self.queue_acknowledgement(now, sequence);
             }
             RequestKey::Interim(number) => {
-                self.tally.interims += 1;
+                self.counts.interims += 1;
                 self.end_interim(number);
             }
         }
@@ -34,7 +34,7 @@ impl Sender {
         if is_planted(Bug::AccountingSettledUnseen) {
             return self.answered(now, key);
         }
-        self.tally.unanswered += 1;
+        self.counts.unanswered += 1;
         let Some((group, sent_at)) = self.remove_in_flight(key) else {
             return;
         };
@@ -42,14 +42,14 @@ impl Sender {
             return self.handle_ignored_request(now, sent_at, key);
         }
         // Requests that were in flight together time out together, so increase the backoff only once.
-        let wait = match group.silent {
+        let wait = match group.backoff {
             Some(silence) if now < silence.until => None,
             Some(silence) => Some((silence.wait * 2).min(RETRY_MAX)),
             None => Some(RETRY_MIN),
         };
         if let Some(wait) = wait {
             let until = now + wait;
-            group.silent = Some(GroupBackoff { wait, until });
+            group.backoff = Some(GroupBackoff { wait, until });
         }
         for number in std::mem::take(&mut group.interims) {
             self.drop_interim(number);
@@ -60,11 +60,11 @@ impl Sender {
                 let name = self
                     .records
                     .get(&sequence)
-                    .map(|record| record.owed.session.acct_session_id.clone());
+                    .map(|record| record.record.session.acct_session_id.clone());
                 name.iter().for_each(|name| self.advance_session_queue(name));
             }
             RequestKey::Interim(number) => {
-                self.tally.interims_dropped += 1;
+                self.counts.interims_dropped += 1;
                 self.end_interim(number);
             }
         }
@@ -76,7 +76,7 @@ impl Sender {
             // An Accounting-On is sent only while no other request to its group is in flight.
             RequestKey::On(_) => return,
             RequestKey::Interim(number) => {
-                self.tally.interims_dropped += 1;
+                self.counts.interims_dropped += 1;
                 return self.end_interim(number);
             }
             RequestKey::Owed(sequence) => sequence,
@@ -84,19 +84,19 @@ impl Sender {
         let Some(record) = self.records.get_mut(&sequence) else {
             return;
         };
-        let left_out = RecordBackoff::after_failure(record.left_out, sent_at, now);
-        record.left_out = Some(left_out);
-        let notice = left_out.notice(&record.owed, &record.group);
+        let left_out = RecordBackoff::after_failure(record.backoff, sent_at, now);
+        record.backoff = Some(left_out);
+        let notice = left_out.notice(&record.record, &record.group);
         let is_given_up = notice.as_ref().is_some_and(|notice| notice.given_up);
-        self.notices.extend(notice);
+        self.warnings.extend(notice);
         if is_given_up {
-            self.tally.given_up += 1;
+            self.counts.given_up += 1;
             self.drop_record(sequence);
             return self.queue_acknowledgement(now, sequence);
         }
-        record.rests = true;
+        record.in_backoff = true;
         if let Some(group) = self.groups.get_mut(&record.group) {
-            group.resting.insert((left_out.until, sequence));
+            group.retries.insert((left_out.until, sequence));
         }
     }
 
@@ -104,15 +104,15 @@ impl Sender {
     pub(super) fn requeue_due_records(&mut self, now: Duration) {
         let mut due = Vec::new();
         for group in self.groups.values_mut() {
-            while let Some(first) = group.resting.first().filter(|(at, _)| *at <= now) {
+            while let Some(first) = group.retries.first().filter(|(at, _)| *at <= now) {
                 due.push(first.1);
-                group.resting.pop_first();
+                group.retries.pop_first();
             }
         }
         for sequence in due {
             if let Some(record) = self.records.get_mut(&sequence) {
-                record.rests = false;
-                let name = record.owed.session.acct_session_id.clone();
+                record.in_backoff = false;
+                let name = record.record.session.acct_session_id.clone();
                 self.advance_session_queue(&name);
             }
         }
@@ -125,8 +125,8 @@ impl Sender {
             RequestKey::On(_) => {}
             // The tunnel may have returned to this node meanwhile.
             RequestKey::Owed(sequence) => {
-                if let Some(owed) = self.owed(sequence).cloned() {
-                    self.advance_session_queue(&owed.session.acct_session_id);
+                if let Some(pending) = self.owed(sequence).cloned() {
+                    self.advance_session_queue(&pending.session.acct_session_id);
                 }
             }
             RequestKey::Interim(number) => self.end_interim(number),
@@ -145,9 +145,9 @@ impl Sender {
 
     /// Removes a request from the in-flight set. Returns its group and send time.
     fn remove_in_flight(&mut self, key: RequestKey) -> Option<(&mut ServerGroup, Duration)> {
-        let (group, sent_at) = self.under_way.remove(&key)?;
+        let (group, sent_at) = self.in_flight.remove(&key)?;
         let group = self.groups.get_mut(&group)?;
-        group.under_way -= 1;
+        group.in_flight -= 1;
         Some((group, sent_at))
     }
 }

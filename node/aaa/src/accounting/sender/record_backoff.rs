@@ -63,10 +63,10 @@ impl RecordBackoff {
     }
 
     /// Returns a warning if the record has just reached the warning threshold or must be abandoned.
-    pub(super) fn notice(&self, owed: &Arc<Owed>, group: &Arc<str>) -> Option<IgnoredRecordWarning> {
+    pub(super) fn notice(&self, record: &Arc<Owed>, group: &Arc<str>) -> Option<IgnoredRecordWarning> {
         let given_up = self.lasted >= IGNORED_RECORD_TIMEOUT;
         (given_up || self.attempts == ATTEMPTS_BEFORE_WARNING).then(|| IgnoredRecordWarning {
-            owed: owed.clone(),
+            owed: record.clone(),
             group: group.clone(),
             lasted: self.lasted,
             given_up,

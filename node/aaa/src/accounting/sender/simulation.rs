@@ -34,7 +34,7 @@ enum SimulationStep {
     Acknowledge {
         accepted: bool,
     },
-    Pass(u64),
+    Advance(u64),
 }
 
 fn steps() -> impl Strategy<Value = Vec<SimulationStep>> {
@@ -47,17 +47,17 @@ fn steps() -> impl Strategy<Value = Vec<SimulationStep>> {
             .prop_map(|(which, arrives, returns)| SimulationStep::Deliver { which, arrives, returns }),
         1 => (0u8..4, 0..NODES, any::<bool>()).prop_map(|(group, to, dies)| SimulationStep::Move { group: Group::new(group), to, dies }),
         4 => any::<bool>().prop_map(|accepted| SimulationStep::Acknowledge { accepted }),
-        4 => (0u64..3_000).prop_map(SimulationStep::Pass),
+        4 => (0u64..3_000).prop_map(SimulationStep::Advance),
     ];
     proptest::collection::vec(step, 1..300)
 }
 
-/// A simulated session: how often it has opened (`life`), its state and its byte counter.
+/// A simulated session: how often it has opened (`generation`), its state and its byte counter.
 #[derive(Clone, Debug, Default)]
 struct SimulatedSession {
-    life: u32,
+    generation: u32,
     is_open: bool,
-    octets: u64,
+    bytes: u64,
 }
 
 struct InFlightRequest {
@@ -74,11 +74,11 @@ struct AccountingSimulation {
     table: BTreeMap<u64, Arc<Owed>>,
     next: u64,
     calls: Vec<SimulatedSession>,
-    flights: Vec<InFlightRequest>,
-    asked: VecDeque<(usize, Vec<u64>)>,
+    in_flight: Vec<InFlightRequest>,
+    proposed: VecDeque<(usize, Vec<u64>)>,
     /// The requests that the server received for each session, in order: kind, sequence number and byte
     /// count.
-    heard: BTreeMap<String, Vec<(char, u64, u64)>>,
+    received: BTreeMap<String, Vec<(char, u64, u64)>>,
     moved: bool,
 }
 
@@ -100,7 +100,7 @@ impl AccountingSimulation {
     }
 
     fn name(&self, session: u16) -> String {
-        format!("{session}.{}", self.calls[usize::from(session)].life)
+        format!("{session}.{}", self.calls[usize::from(session)].generation)
     }
 
     fn queue_record(&mut self, session: u16, kind: AccountingKind) {
@@ -110,11 +110,11 @@ impl AccountingSimulation {
         self.nodes[owner].owe(self.now, &record, Some("isp"));
         if kind == AccountingKind::Stop {
             // As in the real table, the first counters stored for a Stop are final.
-            let told = traffic(self.calls[usize::from(session)].octets);
+            let counters = traffic(self.calls[usize::from(session)].bytes);
             let mut record = Owed::clone(&record);
-            record.traffic = Some(told);
+            record.traffic = Some(counters);
             self.table.insert(self.next, Arc::new(record));
-            self.nodes[owner].finalize(self.next, told);
+            self.nodes[owner].finalize(self.next, counters);
         }
         self.next += 1;
     }
@@ -124,22 +124,22 @@ impl AccountingSimulation {
             SimulationStep::Open(session) => {
                 let call = &mut self.calls[usize::from(session)];
                 if !call.is_open {
-                    (call.is_open, call.octets) = (true, 0);
-                    call.life += 1;
+                    (call.is_open, call.bytes) = (true, 0);
+                    call.generation += 1;
                     self.queue_record(session, AccountingKind::Start);
                 }
             }
             SimulationStep::Close(session) => {
                 let call = &mut self.calls[usize::from(session)];
                 if std::mem::take(&mut call.is_open) {
-                    call.octets += 1;
+                    call.bytes += 1;
                     self.queue_record(session, AccountingKind::Stop);
                 }
             }
             SimulationStep::Interim(session) => {
                 let call = &mut self.calls[usize::from(session)];
-                call.octets += 1;
-                let octets = call.octets;
+                call.bytes += 1;
+                let octets = call.bytes;
                 if call.is_open {
                     let (owner, name) = (self.owner_of(session), self.name(session));
                     self.nodes[owner].interim("isp", interim(&name, octets));
@@ -149,14 +149,14 @@ impl AccountingSimulation {
                 which,
                 arrives,
                 returns,
-            } if !self.flights.is_empty() => {
-                let flight = self.flights.swap_remove(which % self.flights.len());
+            } if !self.in_flight.is_empty() => {
+                let flight = self.in_flight.swap_remove(which % self.in_flight.len());
                 self.complete_request(&flight, arrives, returns);
             }
             SimulationStep::Deliver { .. } => {}
             SimulationStep::Move { group, to, dies } => self.move_group(group, to, dies),
             SimulationStep::Acknowledge { accepted } => {
-                if let Some((node, sequences)) = self.asked.pop_front() {
+                if let Some((node, sequences)) = self.proposed.pop_front() {
                     if accepted {
                         sequences
                             .iter()
@@ -165,7 +165,7 @@ impl AccountingSimulation {
                     self.nodes[node].acknowledged(self.now, &sequences, accepted);
                 }
             }
-            SimulationStep::Pass(time) => self.now += ms(time),
+            SimulationStep::Advance(time) => self.now += ms(time),
         }
         self.poll();
     }
@@ -178,8 +178,8 @@ impl AccountingSimulation {
         self.moved = true;
         if dies {
             self.nodes[from] = Sender::default();
-            self.flights.retain(|flight| flight.node != from);
-            self.asked.retain(|(node, _)| *node != from);
+            self.in_flight.retain(|flight| flight.node != from);
+            self.proposed.retain(|(node, _)| *node != from);
             for owner in &mut self.owners {
                 if *owner == from {
                     *owner = to;
@@ -197,16 +197,16 @@ impl AccountingSimulation {
     fn complete_request(&mut self, flight: &InFlightRequest, arrives: bool, returns: bool) {
         if arrives {
             let (name, what) = match &flight.request {
-                Request::Owed(owed, None) => (&owed.session, ('+', owed.sequence, 0)),
-                Request::Owed(owed, Some(traffic)) => {
-                    (&owed.session, ('-', owed.sequence, traffic.input_octets))
+                Request::Owed(record, None) => (&record.session, ('+', record.sequence, 0)),
+                Request::Owed(record, Some(traffic)) => {
+                    (&record.session, ('-', record.sequence, traffic.input_octets))
                 }
                 Request::Interim(interim) => (&interim.session, ('=', 0, interim.traffic.input_octets)),
                 Request::On { .. } | Request::Off { .. } => {
                     unreachable!("the simulation sends no Accounting-On or -Off")
                 }
             };
-            self.heard
+            self.received
                 .entry(name.acct_session_id.clone())
                 .or_default()
                 .push(what);
@@ -223,12 +223,12 @@ impl AccountingSimulation {
             while let Some(command) = sender.poll_output(self.now) {
                 match command {
                     Command::Send { key, request, .. } => {
-                        self.flights.push(InFlightRequest { node, key, request })
+                        self.in_flight.push(InFlightRequest { node, key, request })
                     }
-                    Command::Acknowledge(sequences) => self.asked.push_back((node, sequences)),
+                    Command::Acknowledge(sequences) => self.proposed.push_back((node, sequences)),
                 }
             }
-            assert!(sender.under_way.len() <= WINDOW);
+            assert!(sender.in_flight.len() <= WINDOW);
         }
     }
 
@@ -238,45 +238,45 @@ impl AccountingSimulation {
             self.step(SimulationStep::Close(session));
         }
         for _ in 0..2_000 {
-            while let Some(flight) = self.flights.pop() {
+            while let Some(flight) = self.in_flight.pop() {
                 self.complete_request(&flight, true, true);
             }
             self.step(SimulationStep::Acknowledge { accepted: true });
-            self.step(SimulationStep::Pass(40_000));
+            self.step(SimulationStep::Advance(40_000));
         }
         assert!(self.table.is_empty(), "not delivered: {:?}", self.table.keys());
         for sender in &self.nodes {
             assert_eq!((sender.waiting(), sender.poll_timeout()), (0, None));
-            assert!(sender.queues.is_empty() && sender.under_way.is_empty() && sender.interims.is_empty());
+            assert!(sender.queues.is_empty() && sender.in_flight.is_empty() && sender.interims.is_empty());
         }
     }
 
     fn check(&self) {
-        for (name, heard) in &self.heard {
-            let of = |kind| heard.iter().filter(move |(heard, ..)| *heard == kind);
+        for (name, received) in &self.received {
+            let of = |kind| received.iter().filter(move |(received, ..)| *received == kind);
             let starts: BTreeSet<_> = of('+').collect();
             let stops: BTreeSet<_> = of('-').collect();
             assert_eq!(
                 (starts.len(), stops.len()),
                 (1, 1),
-                "{name}: one of each, or the same again: {heard:?}"
+                "{name}: one of each, or the same again: {received:?}"
             );
-            let first = |kind| heard.iter().position(|(heard, ..)| *heard == kind);
-            assert!(first('+') < first('-'), "{name}: {heard:?}");
+            let first = |kind| received.iter().position(|(received, ..)| *received == kind);
+            assert!(first('+') < first('-'), "{name}: {received:?}");
             if !self.moved {
-                let octets: Vec<_> = heard.iter().map(|(.., octets)| *octets).collect();
-                assert!(octets.is_sorted(), "{name}: octets fall: {heard:?}");
+                let octets: Vec<_> = received.iter().map(|(.., octets)| *octets).collect();
+                assert!(octets.is_sorted(), "{name}: byte counters decrease: {received:?}");
                 assert!(
-                    heard.iter().rposition(|(kind, ..)| *kind == '=') < first('-'),
-                    "{name}: {heard:?}"
+                    received.iter().rposition(|(kind, ..)| *kind == '=') < first('-'),
+                    "{name}: {received:?}"
                 );
             }
         }
-        let lives: u32 = self.calls.iter().map(|call| call.life).sum();
+        let sessions: u32 = self.calls.iter().map(|call| call.generation).sum();
         assert_eq!(
-            self.heard.len(),
-            lives as usize,
-            "sessions that the server never heard of"
+            self.received.len(),
+            sessions as usize,
+            "the server received no record for some sessions"
         );
     }
 }

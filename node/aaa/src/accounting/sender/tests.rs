@@ -18,7 +18,7 @@ fn row(name: &str) -> Arc<SessionRow> {
 }
 
 pub(super) fn tunnel(id: u16) -> TunnelId {
-    TunnelId::new(id).expect("not zero")
+    TunnelId::new(id).expect("nonzero ID")
 }
 
 pub(super) fn pending_record(sequence: u64, kind: AccountingKind, name: &str, tunnel_id: u16) -> Arc<Owed> {
@@ -92,16 +92,16 @@ fn start_record_is_sent_once_and_dequeued_after_the_reply() {
     sender.owe(ms(0), &start(7, "a"), GROUP);
     assert_eq!(sent(&mut sender, ms(0)), [RequestKey::Owed(7)]);
     sender.answered(ms(5), RequestKey::Owed(7));
-    assert!(acknowledges(&mut sender, ms(5)).is_empty(), "others may join");
+    assert!(acknowledges(&mut sender, ms(5)).is_empty(), "acks are batched");
     assert_eq!(sender.poll_timeout(), Some(ms(205)));
     assert_eq!(acknowledges(&mut sender, ms(205)), [7]);
     sender.owe(ms(206), &start(7, "a"), GROUP);
     assert!(
         sent(&mut sender, ms(300)).is_empty(),
-        "the table has it still, and was asked"
+        "the record's removal is already proposed"
     );
     sender.acknowledged(ms(300), &[7], false);
-    assert_eq!(acknowledges(&mut sender, ms(500)), [7], "a proposal can vanish");
+    assert_eq!(acknowledges(&mut sender, ms(500)), [7], "a proposal can be lost");
     sender.acknowledged(ms(600), &[7], true);
     assert_eq!((sender.poll_timeout(), sender.waiting()), (None, 0));
 }
@@ -118,9 +118,9 @@ fn record_without_a_server_group_is_dequeued_without_being_sent() {
 fn outstanding_table_acknowledgements_are_limited() {
     let (mut sender, last) = (Sender::default(), ACKNOWLEDGING_MAX as u64);
     (0..=last).for_each(|sequence| sender.owe(ms(0), &start(sequence, "a"), None));
-    let asked = acknowledges(&mut sender, ms(900));
-    assert_eq!((asked.len(), sender.poll_timeout()), (ACKNOWLEDGING_MAX, None));
-    sender.acknowledged(ms(900), &asked, true);
+    let acked = acknowledges(&mut sender, ms(900));
+    assert_eq!((acked.len(), sender.poll_timeout()), (ACKNOWLEDGING_MAX, None));
+    sender.acknowledged(ms(900), &acked, true);
     assert_eq!(acknowledges(&mut sender, ms(900)), [last]);
 }
 
@@ -136,16 +136,16 @@ fn stop_waits_for_its_start_and_its_final_counters() {
     sender.finalize(8, traffic(1));
     sender.finalize(8, traffic(2));
     let Some(Command::Send {
-        request: Request::Owed(record, Some(told)),
+        request: Request::Owed(record, Some(reported)),
         ..
     }) = sender.poll_output(ms(1))
     else {
         panic!("the Stop is complete");
     };
     assert_eq!(
-        (record.sequence, told.input_octets),
+        (record.sequence, reported.input_octets),
         (8, 1),
-        "the first word counts"
+        "the first report wins"
     );
 }
 
@@ -168,7 +168,7 @@ fn requests_in_flight_are_limited_per_server_group() {
     }
     sender.owe(ms(0), &start(100, "other"), Some("other"));
     let first = sent(&mut sender, ms(0));
-    assert_eq!(first.len(), WINDOW + 1, "each group has its own");
+    assert_eq!(first.len(), WINDOW + 1, "each group has its own window");
     assert!(
         first.contains(&RequestKey::Owed(0)) && first.contains(&RequestKey::Owed(100)),
         "the oldest first"
@@ -207,7 +207,7 @@ fn s_160_dead_server_is_retried_forever_with_exponential_backoff() {
     now = sender.poll_timeout().expect("still");
     assert_eq!(sent(&mut sender, now), [RequestKey::Owed(0)]);
     sender.answered(now, RequestKey::Owed(0));
-    assert_eq!(sent(&mut sender, now).len(), WINDOW, "it is back");
+    assert_eq!(sent(&mut sender, now).len(), WINDOW, "the server is back");
 }
 
 #[test]
@@ -227,13 +227,16 @@ fn interim_is_dropped_instead_of_being_sent_late() {
     sender.interim("isp", interim("a", 2));
     let Some(Command::Send {
         key,
-        request: Request::Interim(told),
+        request: Request::Interim(reported),
         ..
     }) = sender.poll_output(ms(0))
     else {
-        panic!("one is due");
+        panic!("expected one request");
     };
-    assert_eq!(told.traffic.input_octets, 2, "the newer one has taken its place");
+    assert_eq!(
+        reported.traffic.input_octets, 2,
+        "the newer interim replaces the older"
+    );
     sender.interim("isp", interim("a", 3));
     assert!(
         sent(&mut sender, ms(0)).is_empty(),
@@ -244,7 +247,7 @@ fn interim_is_dropped_instead_of_being_sent_late() {
     sender.unanswered(ms(1), key);
     assert!(
         sent(&mut sender, ms(1)).is_empty(),
-        "the group is silent, and its interims are dropped"
+        "an unresponsive group's interims are dropped"
     );
     sender.interim("isp", interim("d", 1));
     sender.interim("isp", interim("e", 1));
@@ -294,7 +297,7 @@ fn session_has_at_most_one_request_in_flight() {
     sender.answered(ms(3), RequestKey::Owed(9));
     assert!(
         acknowledges(&mut sender, ms(203)) == [9],
-        "the interim after the Stop is none"
+        "an interim after the Stop is ignored"
     );
 }
 
@@ -440,8 +443,8 @@ fn record_ignored_by_a_live_server_is_abandoned_after_a_day() {
         "{now:?}"
     );
     let notices = sender.take_notices();
-    let said: Vec<_> = notices.iter().map(|n| (n.owed.sequence, n.given_up)).collect();
-    assert_eq!(said, [(1, false), (1, true)]);
+    let warnings: Vec<_> = notices.iter().map(|n| (n.owed.sequence, n.given_up)).collect();
+    assert_eq!(warnings, [(1, false), (1, true)]);
     assert_eq!(sender.take_tally().given_up, 1);
     let commands: Vec<_> = std::iter::from_fn(|| sender.poll_output(now)).collect();
     let [
@@ -452,7 +455,7 @@ fn record_ignored_by_a_live_server_is_abandoned_after_a_day() {
         },
     ] = &commands[..]
     else {
-        panic!("its Stop has its turn: {commands:?}");
+        panic!("expected the Stop: {commands:?}");
     };
     assert!(sequences.contains(&1));
 }

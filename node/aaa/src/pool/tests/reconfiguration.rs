@@ -27,10 +27,10 @@ fn draining_pool_keeps_existing_addresses_and_assigns_no_new_ones() {
     assert_eq!(
         reserve_from(&mut pools, Some("p"), "bob"),
         Err(AllocationError::Draining("p".to_owned())),
-        "not even the one that was his"
+        "not even the user's previous address"
     );
-    let elsewhere = reserve_from(&mut pools, None, "bob").expect("the next pool");
-    assert_eq!(elsewhere, address("10.1.0.2"));
+    let fallback = reserve_from(&mut pools, None, "bob").expect("the next pool");
+    assert_eq!(fallback, address("10.1.0.2"));
     let status = pools.status(T(1));
     assert!(status[0].draining && !status[1].draining);
     assert_eq!(
@@ -96,7 +96,7 @@ fn addresses_of_a_removed_prefix_are_kept_but_not_reassigned() {
     assert_eq!(
         reserve(&mut pools, 200, "d").as_deref(),
         Ok("10.5.0.1"),
-        "grown again, and rested"
+        "the pool grew again and the hold-down expired"
     );
 }
 
@@ -139,28 +139,28 @@ fn addresses_ending_in_0_or_255_are_assigned_last_or_skipped() {
         skip_0_and_255,
         ..pool("p", &["10.0.0.0/23"], "10.0.0.1")
     };
-    let odd = [address("10.0.0.255"), address("10.0.1.0")];
+    let edges = [address("10.0.0.255"), address("10.0.1.0")];
     let mut pools = Pools::new(&[config(false)], &[]);
     let mut all: Vec<_> = (0..509)
         .map(|user| reserve_from(&mut pools, None, &format!("u{user}")).unwrap())
         .collect();
     all[507..].sort_unstable();
-    assert_eq!(all[507..], odd, "when nothing else is left");
+    assert_eq!(all[507..], edges, "when nothing else is left");
     assert!(reserve_from(&mut pools, None, "late").is_err());
     assert_eq!(pools.status(T(0))[0].size, 509);
 
     // After `skip_0_and_255` is enabled, a user keeps such an address, but gets a different one at the next
     // login.
     let mut pools = Pools::new(&[config(false)], &[]);
-    pools.confirm(odd[0], "ada", key(1));
+    pools.confirm(edges[0], "ada", key(1));
     pools.configure(&[config(true)], &[]);
-    assert_eq!(pools.holder(odd[0]), Some("ada"));
-    pools.release(T(1), 0, odd[0], key(1));
+    assert_eq!(pools.holder(edges[0]), Some("ada"));
+    pools.release(T(1), 0, edges[0], key(1));
     let picked: Vec<_> = std::iter::once("ada".to_owned())
         .chain((0..506).map(|user| format!("u{user}")))
         .map(|user| reserve_from(&mut pools, None, &user).unwrap())
         .collect();
-    assert!(picked.iter().all(|address| !odd.contains(address)));
+    assert!(picked.iter().all(|address| !edges.contains(address)));
     assert!(reserve_from(&mut pools, None, "late").is_err());
     assert_eq!(pools.status(T(1))[0].size, 507);
 }
@@ -173,7 +173,7 @@ fn previous_address_ending_in_0_is_reused_if_no_other_is_free() {
     pools.release(T(1), 0, address("10.0.0.0"), key(2));
     assert!(
         reserve_from(&mut pools, None, "eve").is_err(),
-        "it rests for others"
+        "in hold-down for other users"
     );
     assert_eq!(reserve_from(&mut pools, None, "ada"), Ok(address("10.0.0.0")));
 }

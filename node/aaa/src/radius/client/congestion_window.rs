@@ -80,7 +80,7 @@ mod tests {
         (0..INITIAL_WINDOW).for_each(|_| window.acquire());
         assert!(!window.has_capacity());
         window.on_reply(slow, timeout);
-        assert!(!window.has_capacity(), "it has enough to do");
+        assert!(!window.has_capacity(), "the window is full");
         window.on_reply(quick, timeout);
         assert!(window.has_capacity());
         for _ in 0..2 * MAX_WINDOW {

@@ -69,10 +69,10 @@ pub(super) struct Endpoint {
     pub(super) counts: ServerCounters,
     pub(super) open: BTreeMap<SocketAndIdentifier, OutstandingPacket>,
     slots: IdentifierPool,
-    heard_at: Option<Duration>,
+    last_reply: Option<Duration>,
     /// When the last new request was sent to the server.
-    pub(super) asked_at: Duration,
-    silent: u32,
+    pub(super) last_request: Duration,
+    timeouts: u32,
     /// Whether the server has ever signed a reply with Message-Authenticator.
     signs: bool,
     /// The server's last reply, if it failed verification.
@@ -82,14 +82,14 @@ pub(super) struct Endpoint {
     pub(super) probe_at: Option<Duration>,
     /// The outstanding Status-Server probe of the TLS connection watchdog.
     pub(super) ping: Option<SocketAndIdentifier>,
-    pub(super) watch_at: Option<Duration>,
+    pub(super) watchdog_at: Option<Duration>,
     /// The unanswered reachability checks ([`super::reachability`]), oldest first.
     pub(super) checks: VecDeque<SocketAndIdentifier>,
     pub(super) window: Window,
     /// Tokens of the requests that are queued until the server has capacity.
     pub(super) waiting: FairQueue,
     /// Number of requests sent, used for round-robin among servers of equal priority.
-    pub(super) turns: u64,
+    pub(super) sent: u64,
 }
 
 impl Endpoint {
@@ -100,19 +100,19 @@ impl Endpoint {
             counts: ServerCounters::default(),
             open: BTreeMap::new(),
             slots: IdentifierPool::default(),
-            heard_at: None,
-            asked_at: Duration::ZERO,
-            silent: 0,
+            last_reply: None,
+            last_request: Duration::ZERO,
+            timeouts: 0,
             signs: false,
             discarded: None,
             probe: None,
             probe_at: None,
             ping: None,
-            watch_at: None,
+            watchdog_at: None,
             checks: VecDeque::new(),
             window: Window::default(),
             waiting: FairQueue::default(),
-            turns: 0,
+            sent: 0,
         }
     }
 
@@ -176,14 +176,16 @@ impl Endpoint {
         self.window.on_timeout();
         let sent_at = self.open.get(&slot).map(|open| open.sent_at);
         if !sent_at.is_some_and(|at| self.has_replied_since(at)) {
-            self.silent += 1;
+            self.timeouts += 1;
         }
-        Event::TimedOut { silent: self.silent }
+        Event::TimedOut {
+            silent: self.timeouts,
+        }
     }
 
     /// Returns whether the server has sent a valid reply since `then`.
     pub(super) fn has_replied_since(&self, then: Duration) -> bool {
-        self.heard_at.is_some_and(|at| at >= then)
+        self.last_reply.is_some_and(|at| at >= then)
     }
 
     /// Verifies a reply on `socket`. An invalid reply is only counted, and changes no other state (S-150).
@@ -231,9 +233,9 @@ impl Endpoint {
             return Ok(Some((slot, open, packet)));
         }
         self.signs |= authenticator::has_message_authenticator(&packet);
-        self.heard_at = Some(now);
+        self.last_reply = Some(now);
         self.discarded = None;
-        self.silent = 0;
+        self.timeouts = 0;
         if !probe {
             self.counts.last_wait = now.saturating_sub(open.sent_at);
             self.window.on_reply(self.counts.last_wait, self.settings.timeout);

@@ -19,25 +19,25 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct Attempt {
     pub(super) endpoint: EndpointId,
     pub(super) slot: SocketAndIdentifier,
-    octets: Arc<[u8]>,
+    bytes: Arc<[u8]>,
     first_sent: Duration,
     wait: Duration,
     tries_left: u32,
     /// Whether the attempt's TLS connection has closed.
     pub(super) is_lost: bool,
     /// Whether the attempt counts against the server's limit of requests in flight (its congestion window).
-    pub(super) takes_room: bool,
+    pub(super) in_window: bool,
 }
 
 /// A pending request with all its attempts.
 #[derive(Debug)]
 pub(super) struct PendingRadiusRequest {
-    pub(super) ask: RadiusRequest,
+    pub(super) request: RadiusRequest,
     pub(super) deadline: Duration,
     /// Deadline for waiting in any server's queue.
     pub(super) waits_until: Option<Duration>,
     /// The server in whose queue the request is waiting.
-    pub(super) waits_at: Option<EndpointId>,
+    pub(super) queued_on: Option<EndpointId>,
     /// The last attempt is the active one, but replies to earlier attempts are accepted too.
     pub(super) attempts: Vec<Attempt>,
     /// The servers already tried in the current round.
@@ -53,12 +53,12 @@ pub(super) struct PendingRadiusRequest {
 type ServerSortKey = (u8, usize, u64, u64);
 
 impl PendingRadiusRequest {
-    pub(super) fn new(now: Duration, ask: RadiusRequest) -> Self {
+    pub(super) fn new(now: Duration, request: RadiusRequest) -> Self {
         Self {
-            deadline: now + ask.patience,
-            ask,
+            deadline: now + request.patience,
+            request,
             waits_until: None,
-            waits_at: None,
+            queued_on: None,
             attempts: Vec::new(),
             tried: Vec::new(),
             timer: now,
@@ -73,25 +73,25 @@ impl PendingRadiusRequest {
 }
 
 /// Returns whether a server has the request's purpose and belongs to one of its groups.
-pub(super) fn serves(ask: &RadiusRequest, endpoint: &Endpoint) -> bool {
+pub(super) fn serves(request: &RadiusRequest, endpoint: &Endpoint) -> bool {
     let settings = &endpoint.settings;
-    settings.purpose == ask.purpose && ask.groups.iter().any(|group| **group == *settings.group)
+    settings.purpose == request.purpose && request.groups.iter().any(|group| **group == *settings.group)
 }
 
-fn rank(now: Duration, ask: &RadiusRequest, endpoint: &Endpoint) -> ServerSortKey {
+fn rank(now: Duration, request: &RadiusRequest, endpoint: &Endpoint) -> ServerSortKey {
     let settings = &endpoint.settings;
-    let group = ask
+    let group = request
         .groups
         .iter()
         .position(|group| **group == *settings.group)
         .unwrap_or(usize::MAX);
-    let in_order = |class| (class, group, u64::from(settings.priority), endpoint.turns);
+    let in_order = |class| (class, group, u64::from(settings.priority), endpoint.sent);
     let dead_time = settings.status_interval.is_none().then_some(settings.dead_time);
     match endpoint.health {
         Health::Alive => in_order(0),
         health @ Health::Dead { .. } if health.may_be_tried(now, dead_time) => in_order(0),
         // As with a dead server, one request tests whether the server has recovered.
-        Health::Suspect if dead_time.is_some_and(|time| now >= endpoint.asked_at + time) => in_order(0),
+        Health::Suspect if dead_time.is_some_and(|time| now >= endpoint.last_request + time) => in_order(0),
         Health::Suspect => in_order(1),
         Health::Dead { since } | Health::Trial { since } => {
             (2, 0, u64::try_from(since.as_micros()).unwrap_or(u64::MAX), 0)
@@ -114,10 +114,10 @@ impl Client {
             return;
         };
         let deadline = exchange.deadline;
-        if exchange.waits_at.is_some() || (now >= deadline && now < exchange.wait_ends) {
+        if exchange.queued_on.is_some() || (now >= deadline && now < exchange.wait_ends) {
             return self.give_up(token);
         }
-        if !exchange.ask.is_wanted() {
+        if !exchange.request.is_wanted() {
             return self.drop_cancelled(token);
         }
         let Some(attempt) = exchange.attempts.last() else {
@@ -136,11 +136,11 @@ impl Client {
         if let Some(event) = endpoint.map(|endpoint| endpoint.on_timeout(slot)) {
             self.update_health(now, id, event);
         }
-        let heard = self
+        let replied = self
             .endpoints
             .get(&id)
             .is_some_and(|endpoint| endpoint.has_replied_since(first_sent));
-        if !more && !heard {
+        if !more && !replied {
             self.update_health(now, id, Event::Exhausted);
             if !is_lost && self.is_tls(id) {
                 self.reset_connection(now, id, slot.socket);
@@ -180,7 +180,7 @@ impl Client {
         let (id, slot, octets, wait) = (
             attempt.endpoint,
             attempt.slot,
-            attempt.octets.clone(),
+            attempt.bytes.clone(),
             attempt.wait,
         );
         if let Some(endpoint) = self.endpoints.get_mut(&id) {
@@ -208,8 +208,8 @@ impl Client {
         let mut candidates: Vec<(ServerSortKey, EndpointId)> = self
             .endpoints
             .iter()
-            .filter(|(_, endpoint)| serves(&exchange.ask, endpoint))
-            .map(|(id, endpoint)| (rank(now, &exchange.ask, endpoint), *id))
+            .filter(|(_, endpoint)| serves(&exchange.request, endpoint))
+            .map(|(id, endpoint)| (rank(now, &exchange.request, endpoint), *id))
             .collect();
         candidates.sort_unstable();
         if candidates.is_empty() {
@@ -229,10 +229,10 @@ impl Client {
         let alike = candidates
             .iter()
             .take_while(|(rank, _)| (rank.0, rank.1, rank.2) == (best.0, best.1, best.2));
-        let with_room = alike
+        let available = alike
             .map(|(_, id)| *id)
             .find(|id| self.endpoints[id].has_capacity());
-        match with_room {
+        match available {
             Some(id) => self.start_attempt(now, random, token, id),
             None => {
                 self.outputs.push_back(Output::NoRoom);
@@ -253,11 +253,11 @@ impl Client {
         };
         let slot = endpoint
             .take_slot()
-            .expect("a server with room has an identifier");
-        let content = &exchange.ask.content;
+            .expect("a server with capacity has a free identifier");
+        let content = &exchange.request.content;
         let (octets, authenticator) = content
             .encode(slot.id, endpoint.settings.secret.expose(), random())
-            .expect("it was encoded when it was asked, and its length does not depend on the server");
+            .expect("the request was encoded on submission, and its length is the same for every server");
         let by = OutstandingPacketKind::Exchange(token);
         let open = OutstandingPacket {
             by,
@@ -266,8 +266,8 @@ impl Client {
         };
         endpoint.open.insert(slot, open);
         endpoint.counts.sent += 1;
-        endpoint.turns += 1;
-        endpoint.asked_at = now;
+        endpoint.sent += 1;
+        endpoint.last_request = now;
         let octets: Arc<[u8]> = octets.into();
         let is_alive = matches!(endpoint.health, Health::Alive | Health::Suspect);
         // A request is never retransmitted on a TLS connection (RFC 6613 §2.6.1), so its timeouts are
@@ -281,12 +281,12 @@ impl Client {
         exchange.attempts.push(Attempt {
             endpoint: id,
             slot,
-            octets: octets.clone(),
+            bytes: octets.clone(),
             first_sent: now,
             wait,
             tries_left: tries - 1,
             is_lost: false,
-            takes_room: true,
+            in_window: true,
         });
         endpoint.window.acquire();
         self.outputs.push_back(Output::Send {

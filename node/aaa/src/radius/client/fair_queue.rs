@@ -53,28 +53,28 @@ mod tests {
     #[test]
     fn busy_lac_does_not_delay_other_lacs() {
         let lac = |last: u8| Some(IpAddr::from([192, 0, 2, last]));
-        let mut turns = FairQueue::default();
+        let mut queue = FairQueue::default();
         for token in 0..1_000 {
-            turns.push(lac(1), token);
+            queue.push(lac(1), token);
         }
-        let mut taken: Vec<_> = (0..3).filter_map(|_| turns.pop()).collect();
-        turns.push(lac(2), 2_000);
-        turns.push(lac(2), 2_001);
-        turns.push(lac(3), 3_000);
-        taken.extend((0..6).filter_map(|_| turns.pop()));
+        let mut taken: Vec<_> = (0..3).filter_map(|_| queue.pop()).collect();
+        queue.push(lac(2), 2_000);
+        queue.push(lac(2), 2_001);
+        queue.push(lac(3), 3_000);
+        taken.extend((0..6).filter_map(|_| queue.pop()));
         assert_eq!(taken, [0, 1, 2, 2_000, 3_000, 3, 2_001, 4, 5]);
-        assert_eq!(turns.len(), 994);
-        assert_eq!(turns.into_tokens().last(), Some(999));
+        assert_eq!(queue.len(), 994);
+        assert_eq!(queue.into_tokens().last(), Some(999));
     }
 
     #[test]
     fn empty_queue_keeps_no_per_lac_state() {
-        let mut turns = FairQueue::default();
+        let mut queue = FairQueue::default();
         for token in 0..10 {
-            turns.push(None, token);
-            turns.push(Some([192, 0, 2, token as u8].into()), token);
+            queue.push(None, token);
+            queue.push(Some([192, 0, 2, token as u8].into()), token);
         }
-        while turns.pop().is_some() {}
-        assert!(turns.last.is_empty());
+        while queue.pop().is_some() {}
+        assert!(queue.last.is_empty());
     }
 }

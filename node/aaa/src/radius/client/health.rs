@@ -126,6 +126,10 @@ mod tests {
                 "{state:?}, {event:?}"
             );
         }
-        assert_eq!(dead(old).after(Event::Asked, now, None), dead(old), "probes tell");
+        assert_eq!(
+            dead(old).after(Event::Asked, now, None),
+            dead(old),
+            "only probes revive it"
+        );
     }
 }

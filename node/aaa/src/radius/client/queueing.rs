@@ -16,8 +16,8 @@ impl Client {
         else {
             return;
         };
-        endpoint.waiting.push(exchange.ask.lac, token);
-        exchange.waits_at = Some(id);
+        endpoint.waiting.push(exchange.request.lac, token);
+        exchange.queued_on = Some(id);
         let waits_until = *exchange.waits_until.get_or_insert_with(|| {
             let [octet, ..] = random();
             let to_be_answered = exchange.deadline.saturating_sub(endpoint.settings.timeout);
@@ -32,13 +32,13 @@ impl Client {
     pub(super) fn release_window(&mut self, token: u64) {
         let exchange = self.exchanges.get_mut(&token);
         let attempt = exchange.and_then(|exchange| exchange.attempts.last_mut());
-        if let Some(attempt) = attempt.filter(|attempt| attempt.takes_room) {
-            attempt.takes_room = false;
+        if let Some(attempt) = attempt.filter(|attempt| attempt.in_window) {
+            attempt.in_window = false;
             let id = attempt.endpoint;
             if let Some(endpoint) = self.endpoints.get_mut(&id) {
                 endpoint.window.release();
             }
-            self.schedule_dequeue(id, Timer::Room);
+            self.schedule_dequeue(id, Timer::Capacity);
         }
     }
 
@@ -77,11 +77,11 @@ impl Client {
     /// Sends a dequeued request, unless it has ended or been replaced since it was queued.
     fn send_dequeued(&mut self, now: Duration, random: Random<'_>, id: EndpointId, token: u64) {
         let exchange = self.exchanges.get_mut(&token);
-        let Some(exchange) = exchange.filter(|exchange| exchange.waits_at == Some(id)) else {
+        let Some(exchange) = exchange.filter(|exchange| exchange.queued_on == Some(id)) else {
             return;
         };
-        exchange.waits_at = None;
-        if exchange.ask.is_wanted() {
+        exchange.queued_on = None;
+        if exchange.request.is_wanted() {
             self.next_attempt(now, random, token);
         } else {
             self.drop_cancelled(token);

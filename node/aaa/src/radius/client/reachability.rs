@@ -162,7 +162,7 @@ impl Client {
             .map(|endpoint| ServerGroupService::of(&endpoint.settings))
             .collect();
         let all = self.measurements.iter();
-        all.map(|(service, it)| (service.clone(), it.reachability(now, alive.contains(service))))
+        all.map(|(service, entry)| (service.clone(), entry.reachability(now, alive.contains(service))))
             .collect()
     }
 
@@ -177,13 +177,13 @@ impl Client {
                 let servers = self
                     .endpoints
                     .values_mut()
-                    .filter(|it| ServerGroupService::of(&it.settings) == *service);
+                    .filter(|entry| ServerGroupService::of(&entry.settings) == *service);
                 servers.for_each(|endpoint| endpoint.trim_checks(0));
             }
         }
         let servers = self.endpoints.iter();
-        let servers =
-            servers.filter_map(|(id, it)| Some((*id, *due.get(&ServerGroupService::of(&it.settings))?)));
+        let servers = servers
+            .filter_map(|(id, entry)| Some((*id, *due.get(&ServerGroupService::of(&entry.settings))?)));
         for (id, checks) in Vec::from_iter(servers) {
             for check in checks {
                 self.send_check(now, random, id, *check);
@@ -251,7 +251,7 @@ impl Client {
         let services: BTreeSet<_> = self
             .endpoints
             .values()
-            .map(|it| ServerGroupService::of(&it.settings))
+            .map(|entry| ServerGroupService::of(&entry.settings))
             .collect();
         self.measurements.retain(|service, _| services.contains(service));
         for service in services {

@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn each_configured_port_becomes_an_endpoint() {
-        let config = Config::parse(Path::new("h.toml"), CONFIG, []).expect("no mistake");
+        let config = Config::parse(Path::new("h.toml"), CONFIG, []).expect("valid config");
         let settings = Settings::of(&config);
         let endpoints: Vec<_> = settings
             .endpoints
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn no_secret_in_debug() {
         let text = CONFIG.replace("\"s\"", "\"hush\"");
-        let config = Config::parse(Path::new("h.toml"), &text, []).expect("no mistake");
+        let config = Config::parse(Path::new("h.toml"), &text, []).expect("valid config");
         assert!(!format!("{:?}", Settings::of(&config)).contains("hush"));
     }
 }

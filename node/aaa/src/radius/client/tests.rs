@@ -48,7 +48,7 @@ fn content(name: &str) -> RequestContent {
     };
     let row = holdfast_cluster::records::SessionRow::default();
     let facts = ReportedSessionInfo {
-        tunnel: TunnelId::new(1).expect("not zero"),
+        tunnel: TunnelId::new(1).expect("nonzero ID"),
         row: &row,
         lac: None,
         local: None,
@@ -59,7 +59,7 @@ fn content(name: &str) -> RequestContent {
         identifier: "nas".to_owned(),
         ..NasIdentity::default()
     };
-    RequestContent::access(&request, &nas, &facts).expect("it fits")
+    RequestContent::access(&request, &nas, &facts).expect("packet fits")
 }
 
 fn login_request(token: u64, name: &str) -> RadiusRequest {
@@ -108,11 +108,11 @@ impl ClientFixture {
             .extend(std::iter::from_fn(|| self.client.poll_output()));
     }
 
-    fn submit(&mut self, ask: RadiusRequest) -> Result<(), SubmitError> {
+    fn submit(&mut self, request: RadiusRequest) -> Result<(), SubmitError> {
         let drawn = &mut self.drawn;
-        let asked = self.client.ask(self.now, &mut || mock_random(drawn), ask);
+        let sent_request = self.client.ask(self.now, &mut || mock_random(drawn), request);
         self.drain();
-        asked
+        sent_request
     }
 
     /// Advances time until the client produces an output, but by at most `limit`.
@@ -203,7 +203,7 @@ fn reply(to: &SentPacket, code: Code, secret: &[u8], write: impl FnOnce(&mut Bui
     write(&mut builder);
     builder
         .finish_reply(secret, &request.authenticator())
-        .expect("it fits")
+        .expect("packet fits")
 }
 
 fn signed(builder: &mut Builder) {
@@ -292,33 +292,33 @@ fn s_152_the_first_valid_reply_decides() {
 fn s_150_unverifiable_replies_are_dropped() {
     let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
     bench.submit(login_request(7, "bob")).expect("taken");
-    let asked = bench.sent().remove(0);
+    let request = bench.sent().remove(0);
     let timeout = bench.client.poll_timeout();
-    let right = reply(&asked, Code::ACCESS_ACCEPT, SECRET, signed);
-    bench.deliver(&asked, &reply(&asked, Code::ACCESS_ACCEPT, b"other", signed));
+    let right = reply(&request, Code::ACCESS_ACCEPT, SECRET, signed);
+    bench.deliver(&request, &reply(&request, Code::ACCESS_ACCEPT, b"other", signed));
     let mut forged = right.clone();
     forged[10] ^= 1;
-    bench.deliver(&asked, &forged);
+    bench.deliver(&request, &forged);
     let mut unknown = right.clone();
     unknown[1] ^= 1;
-    bench.deliver(&asked, &unknown);
-    bench.deliver(&asked, &right[..19]);
-    let elsewhere = SentPacket {
+    bench.deliver(&request, &unknown);
+    bench.deliver(&request, &right[..19]);
+    let other = SentPacket {
         endpoint: EndpointId(1),
-        ..asked.clone()
+        ..request.clone()
     };
-    bench.deliver(&elsewhere, &right);
+    bench.deliver(&other, &right);
     let other_socket = SentPacket {
         socket: 1,
-        ..asked.clone()
+        ..request.clone()
     };
     bench.deliver(&other_socket, &right);
-    bench.reply(&asked, Code::ACCOUNTING_RESPONSE, signed);
+    bench.reply(&request, Code::ACCOUNTING_RESPONSE, signed);
     assert_eq!(bench.answers(), []);
     assert_eq!(bench.client.poll_timeout(), timeout, "nothing else has changed");
     let counts = bench.client.servers()[0].counts;
     assert_eq!((counts.unverified, counts.unknown), (4, 2));
-    bench.deliver(&asked, &right);
+    bench.deliver(&request, &right);
     assert_eq!(bench.answers(), [(7, Code::ACCESS_ACCEPT)]);
 }
 
@@ -384,17 +384,17 @@ fn dead_server_is_skipped_and_then_tested_with_one_request() {
     bench.reply(sent(&all).last().expect("sent"), Code::ACCESS_ACCEPT, signed);
     assert_eq!(bench.health(), ["dead", "alive"]);
     bench.outputs.clear();
-    let asked_host = |bench: &mut ClientFixture, token: u64| {
+    let chosen_host = |bench: &mut ClientFixture, token: u64| {
         bench.submit(login_request(token, "bob")).expect("taken");
         let sent = bench.sent();
         to_host(&sent[0])
     };
-    assert_eq!(asked_host(&mut bench, 2), 2);
+    assert_eq!(chosen_host(&mut bench, 2), 2);
     bench.client.forget(2);
     bench.run_for_seconds(31);
-    assert_eq!(asked_host(&mut bench, 3), 1, "its time is over");
+    assert_eq!(chosen_host(&mut bench, 3), 1, "the dead time has expired");
     assert_eq!(bench.health(), ["on trial", "alive"]);
-    assert_eq!(asked_host(&mut bench, 4), 2, "one at a time");
+    assert_eq!(chosen_host(&mut bench, 4), 2, "one at a time");
     bench.client.forget(4);
     let all = bench.run_for_seconds(3);
     assert_eq!(to_host(&sent(&all)[0]), 2, "one try on trial");
@@ -402,8 +402,8 @@ fn dead_server_is_skipped_and_then_tested_with_one_request() {
     bench.client.forget(3);
     bench.run_for_seconds(31);
     bench.submit(login_request(5, "bob")).expect("taken");
-    let asked = bench.sent().remove(0);
-    bench.reply(&asked, Code::ACCESS_REJECT, signed);
+    let request = bench.sent().remove(0);
+    bench.reply(&request, Code::ACCESS_REJECT, signed);
     assert_eq!(bench.health(), ["alive", "alive"]);
 }
 
@@ -511,23 +511,26 @@ fn requests_are_queued_while_the_window_is_full() {
     }
     let sent = bench.sent();
     assert_eq!(sent.len(), congestion_window::INITIAL_WINDOW);
-    let somebody = Arc::new(());
+    let waiter = Arc::new(());
     for token in first..first + 3 {
-        let wanted = (token == first).then(|| Arc::downgrade(&somebody));
+        let wanted = (token == first).then(|| Arc::downgrade(&waiter));
         bench
             .submit(RadiusRequest {
                 wanted,
                 ..login_request(token, "ada")
             })
-            .expect("it waits");
+            .expect("request is queued");
         assert_eq!(std::mem::take(&mut bench.outputs), [Output::NoRoom]);
     }
-    drop(somebody);
+    drop(waiter);
     bench.reply(&sent[0], Code::ACCESS_ACCEPT, signed);
     bench.outputs.clear();
     bench.advance_until_output(Duration::ZERO);
     let unwanted = Output::Unwanted { token: first };
-    assert!(bench.outputs.contains(&unwanted), "nobody waits for him any more");
+    assert!(
+        bench.outputs.contains(&unwanted),
+        "the caller is no longer waiting"
+    );
     // The server replied quickly, so its window has grown by one.
     assert_eq!(bench.sent().iter().map(to_host).collect::<Vec<_>>(), [1, 1]);
 }
@@ -542,13 +545,13 @@ fn queued_request_fails_over_when_its_server_becomes_suspect() {
     bench.outputs.clear();
     let all = bench.run_for_seconds(3);
     assert_eq!(bench.health(), ["suspect", "alive"]);
-    let elsewhere: Vec<_> = sent(&all)
+    let other: Vec<_> = sent(&all)
         .iter()
         .filter(|sent| to_host(sent) == 2)
         .cloned()
         .collect();
-    assert_eq!(elsewhere.len(), 1);
-    bench.reply(&elsewhere[0], Code::ACCESS_ACCEPT, signed);
+    assert_eq!(other.len(), 1);
+    bench.reply(&other[0], Code::ACCESS_ACCEPT, signed);
     assert_eq!(bench.answers(), [(first, Code::ACCESS_ACCEPT)]);
 }
 
@@ -607,7 +610,7 @@ fn status_server_detects_that_a_server_has_recovered() {
     bench.submit(login_request(2, "bob")).expect("taken");
     assert_eq!(to_host(&bench.sent()[0]), 2, "no real request is risked");
     bench.reply(&probes[0], Code::ACCESS_ACCEPT, |_| {});
-    assert_eq!(bench.health()[0], "dead", "an old probe's answer is none");
+    assert_eq!(bench.health()[0], "dead", "a reply to an old probe is ignored");
     bench.reply(probes.last().expect("some"), Code::ACCESS_ACCEPT, |_| {});
     assert_eq!(bench.health(), ["alive", "alive"]);
     bench.client.forget(2);
@@ -657,10 +660,10 @@ fn a_suspect_server_is_tried_again() {
     assert_eq!(bench.health(), ["suspect", "alive"]);
     bench.run_for_seconds(31);
     bench.submit(login_request(8, "ada")).expect("taken");
-    let asked = bench.sent().remove(0);
-    assert_eq!(to_host(&asked), 1);
+    let request = bench.sent().remove(0);
+    assert_eq!(to_host(&request), 1);
     bench.submit(login_request(9, "eve")).expect("taken");
     assert_eq!(to_host(&bench.sent()[0]), 2, "one at a time");
-    bench.reply(&asked, Code::ACCESS_ACCEPT, signed);
+    bench.reply(&request, Code::ACCESS_ACCEPT, signed);
     assert_eq!(bench.health(), ["alive", "alive"]);
 }

@@ -21,10 +21,10 @@ impl Client {
             return;
         };
         let is_stream = matches!(endpoint.settings.transport, Transport::Tls(_));
-        if is_stream && endpoint.watch_at.is_none() {
+        if is_stream && endpoint.watchdog_at.is_none() {
             let at = now + INTERVAL;
-            endpoint.watch_at = Some(at);
-            self.timers.insert((at, Timer::Watch(id)));
+            endpoint.watchdog_at = Some(at);
+            self.timers.insert((at, Timer::Watchdog(id)));
         }
     }
 
@@ -36,8 +36,8 @@ impl Client {
         if let Some(slot) = endpoint.ping.take() {
             endpoint.release(slot);
         }
-        if let Some(at) = endpoint.watch_at.take() {
-            self.timers.remove(&(at, Timer::Watch(id)));
+        if let Some(at) = endpoint.watchdog_at.take() {
+            self.timers.remove(&(at, Timer::Watchdog(id)));
         }
     }
 
@@ -45,7 +45,7 @@ impl Client {
         let Some(endpoint) = self.endpoints.get_mut(&id) else {
             return;
         };
-        endpoint.watch_at = None;
+        endpoint.watchdog_at = None;
         let is_quiet = !endpoint.has_replied_since(now.saturating_sub(INTERVAL));
         if let Some(slot) = endpoint.ping.take() {
             if is_quiet {

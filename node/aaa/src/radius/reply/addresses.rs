@@ -51,15 +51,15 @@ impl AddressCollector {
         matches!(findings[0].outcome, Outcome::Applied | Outcome::Ignored(_)).then_some(profile)
     }
 
-    /// Applies one attribute. `place` is its index in the results.
+    /// Applies one attribute. `index` is its index in the results.
     pub fn apply(
         &mut self,
-        place: usize,
+        index: usize,
         a: &Attribute<'_>,
         kind: Kind,
         profile: &mut SubscriberProfile,
     ) -> Outcome {
-        self.try_apply(place, a, kind, profile)
+        self.try_apply(index, a, kind, profile)
             .unwrap_or_else(|wrong| match kind {
                 // The named pool may be a walled garden, so falling back to the default pool could lift a
                 // restriction.
@@ -71,26 +71,26 @@ impl AddressCollector {
 
     fn try_apply(
         &mut self,
-        place: usize,
+        index: usize,
         a: &Attribute<'_>,
         kind: Kind,
         profile: &mut SubscriberProfile,
     ) -> Result<Outcome, AttributeValueError> {
         let pool = || a.text().map(|name| PrefixAssignment::Pool(Some(name.to_owned())));
         match kind {
-            Kind::Address => self.address = Some((subscriber_address(a)?, place)),
-            Kind::Netmask => self.netmask = Some((a.ipv4()?, place)),
+            Kind::Address => self.address = Some((subscriber_address(a)?, index)),
+            Kind::Netmask => self.netmask = Some((a.ipv4()?, index)),
             Kind::Pool { is_standard: true } => self.pool = Some(a.text()?.to_owned()),
             Kind::Pool { is_standard: false } => _ = self.pool.get_or_insert(a.text()?.to_owned()),
             Kind::Route => return add_route(profile, a, route4(a)?),
             Kind::Route6 => return add_route(profile, a, route6(a)?),
-            Kind::Address6 => self.address6 = Some((host(a, a.ipv6()?)?, place)),
+            Kind::Address6 => self.address6 = Some((host(a, a.ipv6()?)?, index)),
             Kind::InterfaceId => {
                 let id = <[u8; 8]>::try_from(a.value).ok().filter(|id| *id != [0; 8]);
                 profile.interface_id = Some(id.ok_or(a.wrong("must be 8 octets that are not all zero"))?);
             }
             Kind::LinkPrefix => match unicast_prefix(a)? {
-                net if net.prefix_len() == net.max_prefix_len() => self.address6 = Some((net.addr(), place)),
+                net if net.prefix_len() == net.max_prefix_len() => self.address6 = Some((net.addr(), index)),
                 net => return Ok(set_prefix(&mut profile.link_prefix, net)),
             },
             Kind::DelegatedPrefix => {
@@ -113,10 +113,10 @@ impl AddressCollector {
     /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
     pub fn finish(self, profile: &mut SubscriberProfile, findings: &mut [AttributeResult<'_>]) {
         profile.service.mtu = self.mtu;
-        if let Some((address, place)) = self.address6
+        if let Some((address, index)) = self.address6
             && !set_address6(profile, address)
         {
-            findings[place].outcome = Outcome::Invalid(INCONSISTENT_IPV6_ADDRESS);
+            findings[index].outcome = Outcome::Invalid(INCONSISTENT_IPV6_ADDRESS);
         }
         if let Some(pool) = self.stateful_pool {
             profile
@@ -124,9 +124,9 @@ impl AddressCollector {
                 .get_or_insert(PrefixAssignment::Pool(Some(pool)));
         }
         profile.ipv4 = match self.address {
-            Some((NO_IPV4, place)) if self.pool.is_none() => {
+            Some((NO_IPV4, index)) if self.pool.is_none() => {
                 if profile.link_prefix.is_none() && profile.delegated_prefix.is_none() {
-                    findings[place].outcome = Outcome::Rejected(
+                    findings[index].outcome = Outcome::Rejected(
                         "is 0.0.0.0 (no IPv4), and the reply assigns no IPv6 prefix or IPv4 pool",
                     );
                 }
@@ -135,7 +135,7 @@ impl AddressCollector {
             None | Some((NAS_PICKS | USER_PICKS | NO_IPV4, _)) => Some(AddressAssignment::Pool(self.pool)),
             Some((address, _)) => Some(AddressAssignment::Fixed(address)),
         };
-        if let (Some(AddressAssignment::Fixed(address)), Some((netmask, place))) =
+        if let (Some(AddressAssignment::Fixed(address)), Some((netmask, index))) =
             (&profile.ipv4, self.netmask)
         {
             match Ipv4Net::with_netmask(*address, netmask) {
@@ -143,7 +143,7 @@ impl AddressCollector {
                 Ok(net) => {
                     profile.network = Some(net.trunc()).filter(|net| (1..32).contains(&net.prefix_len()))
                 }
-                Err(_) => findings[place].outcome = Outcome::Invalid("must be a contiguous netmask"),
+                Err(_) => findings[index].outcome = Outcome::Invalid("must be a contiguous netmask"),
             }
         }
     }

@@ -69,8 +69,8 @@ fn login(more: &str, attributes: &[RawAttribute<'_>]) -> LoginResult {
             _ => builder.vendor(*vendor, *kind, value),
         };
     }
-    let bytes = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
-    let asked = AccessRequestInfo {
+    let bytes = builder.finish_reply(b"s", &[0; 16]).expect("packet fits");
+    let request = AccessRequestInfo {
         name: b"bob",
         user: "bob",
         ms_chap: false,
@@ -85,7 +85,7 @@ fn login(more: &str, attributes: &[RawAttribute<'_>]) -> LoginResult {
             },
         },
     };
-    let reading = read(&Packet::parse(&bytes).expect("well-formed"), &asked);
+    let reading = read(&Packet::parse(&bytes).expect("well-formed"), &request);
     let is_reported =
         |finding: &&AttributeResult<'_>| matches!(finding.outcome, Outcome::Ignored(_) | Outcome::Invalid(_));
     let reported = reading.findings.iter().filter(is_reported);
@@ -130,7 +130,7 @@ impl LoginResult {
             "100.64.0.9"
         };
         let [near, far] =
-            [(near, 50_000), (far, 25)].map(|(ip, port)| (ip.parse().expect("an address"), port));
+            [(near, 50_000), (far, 25)].map(|(ip, port)| (ip.parse().expect("valid address"), port));
         let passes = |direction, (source, from), (destination, to)| {
             let transport = TransportFields::Tcp {
                 source: from,
@@ -194,7 +194,11 @@ fn a_named_access_list_applies_in_its_direction() {
         let login = login("", sent);
         assert_eq!(login.passes(PORTAL), (true, true), "{sent:?}");
         assert_eq!(login.passes(INTERNET), expected, "{sent:?}");
-        assert_eq!(login.passes(INTERNET6), expected, "IPv6 is no way out: {sent:?}");
+        assert_eq!(
+            login.passes(INTERNET6),
+            expected,
+            "IPv6 cannot bypass the filter: {sent:?}"
+        );
     }
     let both = login(
         "",
@@ -229,14 +233,14 @@ fn acl_entries_apply_in_sequence_order_with_an_implicit_deny() {
     );
     let only_denies = login("", &[cisco_av_pair("ip:outacl#1=deny udp any any")]);
     assert_eq!(only_denies.passes(INTERNET), (true, false));
-    let no_mail = login(
+    let no_smtp = login(
         "",
         &[
             cisco_av_pair("ip:inacl#1=deny tcp any any eq smtp"),
             cisco_av_pair("ip:inacl#2=permit ip any any"),
         ],
     );
-    assert_eq!(no_mail.passes(INTERNET6), (false, true));
+    assert_eq!(no_smtp.passes(INTERNET6), (false, true));
 }
 
 #[test]
@@ -602,7 +606,7 @@ fn switched_session_ignores_attributes_for_local_service() {
 
 #[test]
 fn a_prefix_of_128_bits_is_an_address() {
-    let address: std::net::Ipv6Addr = "2001:db8:7:9::a:b".parse().expect("an address");
+    let address: std::net::Ipv6Addr = "2001:db8:7:9::a:b".parse().expect("valid address");
     let prefix = [&[0, 128], &address.octets()[..]].concat();
     let (as_prefix, as_address) = (
         login("", &[(0, 97, &prefix)]),

@@ -29,7 +29,7 @@ pub(super) struct MppeCollector {
 }
 
 impl MppeCollector {
-    pub(super) fn add_attribute(&mut self, place: usize, a: &Attribute<'_>, kind: MppeAttribute) -> Outcome {
+    pub(super) fn add_attribute(&mut self, index: usize, a: &Attribute<'_>, kind: MppeAttribute) -> Outcome {
         let (mode, is_supported) = match (kind, a.u32()) {
             // Servers send this with every MS-CHAPv2 login, so it must not turn MPPE on.
             (MppeAttribute::Policy, Ok(ALLOWED)) => (None, true),
@@ -45,7 +45,7 @@ impl MppeCollector {
         };
         self.mode = self.mode.max(mode);
         if !is_supported {
-            self.excluding = Some(place);
+            self.excluding = Some(index);
         }
         Outcome::Applied
     }
@@ -68,8 +68,8 @@ impl MppeCollector {
     pub(super) fn finish(self, profile: &mut SubscriberProfile, findings: &mut [AttributeResult<'_>]) {
         profile.mppe = self.mode;
         match (self.excluding, self.mode) {
-            (Some(place), Some(Mode::Required)) => findings[place].outcome = Outcome::Rejected(OTHER_MODE),
-            (Some(place), _) => findings[place].outcome = Outcome::Ignored(OTHER_MODE),
+            (Some(index), Some(Mode::Required)) => findings[index].outcome = Outcome::Rejected(OTHER_MODE),
+            (Some(index), _) => findings[index].outcome = Outcome::Ignored(OTHER_MODE),
             // Ignore the keys unless the login used MS-CHAPv2, because the peer could not derive the same
             // ones.
             (None, _) if profile.ms_chap_success.is_none() => {}

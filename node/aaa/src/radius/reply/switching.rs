@@ -26,8 +26,8 @@ pub fn read(findings: &mut [AttributeResult<'_>], may_switch: bool) -> Vec<NextL
         return Vec::new();
     }
     let (next, wrong) = tunnel_attributes::read(findings.iter().map(|finding| finding.item.whole));
-    for (place, why) in &wrong {
-        findings[*place].outcome = match next.is_empty() {
+    for (index, why) in &wrong {
+        findings[*index].outcome = match next.is_empty() {
             true => Outcome::Rejected(why),
             false => Outcome::Invalid(why),
         };

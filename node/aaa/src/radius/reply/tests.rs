@@ -31,13 +31,13 @@ fn request_info() -> AccessRequestInfo<'static> {
 /// Builds and interprets a reply. Returns the decision, and the attributes that were ignored as invalid.
 fn interpret_reply(
     code: Code,
-    asked: &AccessRequestInfo<'_>,
+    request: &AccessRequestInfo<'_>,
     write: impl FnOnce(&mut Builder),
 ) -> (LoginDecision, Vec<String>) {
     let mut builder = Builder::new(code, 1);
     write(&mut builder);
-    let octets = builder.finish_reply(b"s", &[0; 16]).expect("it fits");
-    let ParsedReply { decision, findings } = read(&Packet::parse(&octets).expect("well-formed"), asked);
+    let octets = builder.finish_reply(b"s", &[0; 16]).expect("packet fits");
+    let ParsedReply { decision, findings } = read(&Packet::parse(&octets).expect("well-formed"), request);
     let invalid = findings
         .iter()
         .filter(|finding| matches!(finding.outcome, Outcome::Invalid(_)));
@@ -46,10 +46,10 @@ fn interpret_reply(
 
 fn decide(
     code: Code,
-    asked: &AccessRequestInfo<'_>,
+    request: &AccessRequestInfo<'_>,
     write: impl FnOnce(&mut Builder),
 ) -> Result<LoginDecision, String> {
-    match interpret_reply(code, asked, write).0 {
+    match interpret_reply(code, request, write).0 {
         LoginDecision::Unusable(why) => Err(why),
         decision => Ok(decision),
     }
@@ -115,7 +115,7 @@ fn all_known_reply_attributes_are_applied() {
         b.prefix(97, "2001:db8:1::/64".parse().expect("a prefix"))
             .text(100, "ignored");
         b.prefix(123, "2001:db8:100::/56".parse().expect("a prefix"));
-        b.ipv6(169, "2001:db8::53".parse().expect("an address"));
+        b.ipv6(169, "2001:db8::53".parse().expect("valid address"));
         b.vendor(311, 29, &[10, 0, 0, 54])
             .vendor(311, 28, &[10, 0, 0, 53]);
         b.octets(200, b"who knows").vendor(99999, 1, b"?");
@@ -446,11 +446,11 @@ fn rejects_and_challenges_refuse_the_login_with_their_message() {
         why: None,
     };
     assert_eq!(rejected, Ok(LoginDecision::Refuse(expected)));
-    let spoken = decide(Code::ACCESS_REJECT, &request_info(), |b| {
+    let with_message = decide(Code::ACCESS_REJECT, &request_info(), |b| {
         b.vendor(311, 2, b"\x07E=648 R=0 V=3 M=expired");
     });
-    let Ok(LoginDecision::Refuse(refusal)) = spoken else {
-        panic!("{spoken:?}")
+    let Ok(LoginDecision::Refuse(refusal)) = with_message else {
+        panic!("{with_message:?}")
     };
     assert_eq!(
         (refusal.message.as_slice(), refusal.ms_chap_error),
@@ -561,7 +561,7 @@ fn reply_can_select_ipv6_only_or_ipv4_only() {
 
 #[test]
 fn framed_ipv6_address_is_split_into_prefix_and_interface_id() {
-    let address = "2001:db8:7:9::a:b".parse().expect("an address");
+    let address = "2001:db8:7:9::a:b".parse().expect("valid address");
     let prefix = || PrefixAssignment::Fixed("2001:db8:7:9::/64".parse().expect("a prefix"));
     let other = "2001:db8:7:a::/64".parse().expect("a prefix");
     let own = "2001:db8:7:9::/64".parse().expect("a prefix");
@@ -580,12 +580,12 @@ fn framed_ipv6_address_is_split_into_prefix_and_interface_id() {
         assert_eq!(profile.link_prefix, Some(prefix()));
         assert_eq!(profile.interface_id, Some([0, 0, 0, 0, 0, 10, 0, 11]));
     }
-    let misfits: [&dyn Fn(&mut Builder); 3] = [
+    let invalid: [&dyn Fn(&mut Builder); 3] = [
         &|b| _ = b.ipv6(168, address).prefix(97, other),
         &|b| _ = b.ipv6(168, address).octets(96, &[1; 8]),
-        &|b| _ = b.ipv6(168, "2001:db8:7:9::".parse().expect("an address")),
+        &|b| _ = b.ipv6(168, "2001:db8:7:9::".parse().expect("valid address")),
     ];
-    for write in misfits {
+    for write in invalid {
         assert!(invalid_attributes(write)[0].starts_with("Framed-IPv6-Address"));
     }
     // Stateful-IPv6-Address-Pool selects the link prefix pool, unless Framed-IPv6-Pool is present.

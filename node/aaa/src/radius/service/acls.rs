@@ -48,7 +48,7 @@ impl FilterCollector {
     /// Adds a Cisco access list entry. An entry without a sequence number follows the previous entry.
     pub fn add_entry(
         &mut self,
-        place: usize,
+        index: usize,
         list: AclKey,
         sequence: Option<u32>,
         text: &str,
@@ -62,20 +62,20 @@ impl FilterCollector {
         let entries = self.lists.entry(list).or_default();
         let before = entries.last().map_or(0, |(sequence, _)| *sequence);
         entries.push((sequence.unwrap_or(before), entry));
-        self.last_entry = place;
+        self.last_entry = index;
         Ok(())
     }
 
     /// Appends a NAS-Filter-Rule value. A zero byte ends a rule, and a rule may continue in the next
     /// attribute (RFC 4849 §2). Many servers send one rule per attribute without the zero, so a value that
     /// starts with `permit` or `deny` starts a new rule.
-    pub fn add_filter_rule(&mut self, place: usize, value: &[u8]) {
-        let (bytes, places) = &mut self.filter_rules;
+    pub fn add_filter_rule(&mut self, index: usize, value: &[u8]) {
+        let (bytes, indexes) = &mut self.filter_rules;
         if value.starts_with(b"permit ") || value.starts_with(b"deny ") {
             bytes.push(0);
         }
         bytes.extend_from_slice(value);
-        places.push(place);
+        indexes.push(index);
     }
 
     /// Returns the session's filter names and inline rules. Calls `correct` with the index of each attribute
@@ -89,14 +89,14 @@ impl FilterCollector {
             _ => scope.name(name),
         };
         let names = self.names.iter().map(name).collect();
-        let (bytes, places) = &self.filter_rules;
-        let rules = match (places.is_empty(), self.lists.is_empty()) {
+        let (bytes, indexes) = &self.filter_rules;
+        let rules = match (indexes.is_empty(), self.lists.is_empty()) {
             (true, true) => Vec::new(),
             (true, false) => self.list_rules(),
             (false, true) => filter_rules(bytes).unwrap_or_else(|why| {
-                places
+                indexes
                     .iter()
-                    .for_each(|place| correct(*place, Outcome::Rejected(why)));
+                    .for_each(|index| correct(*index, Outcome::Rejected(why)));
                 Vec::new()
             }),
             (false, false) => {

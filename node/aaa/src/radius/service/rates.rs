@@ -102,12 +102,12 @@ impl RateCollector {
                 self.limits[direction as usize] = Some(limit);
             }
         }
-        for place in &self.overridden {
-            correct(*place, Outcome::Ignored(OVERRIDDEN));
+        for index in &self.overridden {
+            correct(*index, Outcome::Ignored(OVERRIDDEN));
         }
         let mut partial = std::mem::take(&mut self.partial);
         partial.sort_by_key(|(_, line)| line.limit.rate);
-        for (place, line) in partial {
+        for (index, line) in partial {
             let outcome = match self.rate(line.direction) {
                 None if line.traffic == RateLimitScope::AccessGroup => {
                     self.limits[line.direction as usize] = Some(line.limit);
@@ -116,7 +116,7 @@ impl RateCollector {
                 Some(whole) if whole <= line.limit.rate => Outcome::Ignored(NOT_BINDING),
                 _ => Outcome::Rejected(PARTIAL_LIMIT_UNSUPPORTED),
             };
-            correct(place, outcome);
+            correct(index, outcome);
         }
         self.limits
     }

@@ -16,12 +16,12 @@ const REQUEST: [u8; 16] = [7; 16];
 fn read_built(build: impl FnOnce(&mut Builder) -> &mut Builder) -> (Vec<NextLns>, Vec<AttributeValueError>) {
     let mut reply = Builder::new(Code::ACCESS_ACCEPT, 1);
     build(&mut reply);
-    let bytes = reply.finish_reply(SECRET, &REQUEST).expect("it fits");
-    let packet = Packet::parse(&bytes).expect("it is whole");
+    let bytes = reply.finish_reply(SECRET, &REQUEST).expect("packet fits");
+    let packet = Packet::parse(&bytes).expect("valid packet");
     let bytes = reveal_salted(&packet, SECRET, &REQUEST);
-    let items = items(&Packet::parse(&bytes).expect("as long as before"));
+    let items = items(&Packet::parse(&bytes).expect("length unchanged"));
     let (next, wrong) = read(items.iter().map(|item| item.whole));
-    let of_attribute = |(place, expected): InvalidAttribute| items[place].whole.wrong(expected);
+    let of_attribute = |(index, expected): InvalidAttribute| items[index].whole.wrong(expected);
     (next, wrong.into_iter().map(of_attribute).collect())
 }
 

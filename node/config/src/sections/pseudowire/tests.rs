@@ -38,8 +38,8 @@ fn invalid_pseudowire_settings_are_rejected() {
         ),
         (STATIC, "source = '2001:db8::1'", "same address family"),
     ] {
-        let said = parse(&[&format!("{base}{keys}")]).expect_err(error);
-        assert!(said.contains(error), "{said}");
+        let message = parse(&[&format!("{base}{keys}")]).expect_err(error);
+        assert!(message.contains(error), "{message}");
     }
 }
 
@@ -48,10 +48,11 @@ fn no_two_pseudowires_share_a_vlan_or_an_identity() {
     let [whole, seven, eight] = ["", "vlan = 7", "vlan = 8"].map(|vlan| format!("{ANSWER}{vlan}"));
     assert!(parse(&[&seven, &eight]).is_ok());
     for wires in [[&*seven, &seven], [&whole, &seven], [&seven, &whole]] {
-        assert!(parse(&wires).is_err_and(|said| said.contains("already used by the pseudowire \"w0\"")));
+        assert!(parse(&wires).is_err_and(|error| error.contains("already used by the pseudowire \"w0\"")));
     }
-    let said = parse(&[&format!("{STATIC}vlan = 7"), &format!("{STATIC}vlan = 8")]).expect_err("the same ID");
-    assert!(said.contains("another pseudowire of the same peer"), "{said}");
+    let error =
+        parse(&[&format!("{STATIC}vlan = 7"), &format!("{STATIC}vlan = 8")]).expect_err("the same ID");
+    assert!(error.contains("another pseudowire of the same peer"), "{error}");
 }
 
 #[test]

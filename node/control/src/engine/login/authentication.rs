@@ -46,9 +46,9 @@ pub fn begin(
     let tunnel = shared.directory.tunnel(ids.0);
     let profile = tunnel.as_ref().map_or("", |tunnel| &tunnel.profile);
     let groups = config.radius_groups(profile, &request.name);
-    let comes_first =
+    let local_first =
         config.aaa.local == LocalUse::First && shared.subscribers.users.load().knows(&request.name);
-    if groups.is_empty() || comes_first {
+    if groups.is_empty() || local_first {
         return Some(authorization::authenticate_local(shared, ids, &request, span));
     }
     let facts = ReportedSessionInfo {
@@ -65,7 +65,7 @@ pub fn begin(
     };
     let content = match RequestContent::access(&renamed, &NasIdentity::of(&config), &facts) {
         Ok(content) => content,
-        Err(unaskable) => return Some(Err(denial_for_request_error(shared, unaskable))),
+        Err(error) => return Some(Err(denial_for_request_error(shared, error))),
     };
     let ask = RadiusRequest {
         token: token(ids),
@@ -77,7 +77,7 @@ pub fn begin(
         lac: tunnel.as_ref().map(|tunnel| tunnel.peer.ip()),
     };
     let inbox = shared.shard_of(ids.0).clone();
-    let taker = move |answer| {
+    let callback = move |answer| {
         let answered = AccessRequestResult {
             question,
             request,
@@ -89,7 +89,7 @@ pub fn begin(
             order: SessionCommand::Judged(Box::new(answered)),
         });
     };
-    shard.emit(Output::AskRadius(Box::new(ask), Box::new(taker)));
+    shard.emit(Output::AskRadius(Box::new(ask), Box::new(callback)));
     None
 }
 
@@ -135,7 +135,7 @@ fn on_reply(
     let packet = Packet::parse(cached.as_deref().unwrap_or(octets)).expect("the client has parsed it");
     let user = names::text(&request.name);
     let (config, policies) = (shared.config.load(), shared.subscribers.policies.load());
-    let asked = AccessRequestInfo {
+    let info = AccessRequestInfo {
         name: &request.name,
         user: &user,
         ms_chap: matches!(request.credential, Credential::MsChapV2 { .. }),
@@ -147,7 +147,7 @@ fn on_reply(
             time: shared.wall_time(),
         },
     };
-    let reading = reply::read(&packet, &asked);
+    let reading = reply::read(&packet, &info);
     if reading
         .findings
         .iter()
@@ -187,7 +187,7 @@ fn denial_for_reject(
     refusal: AccessRejectReason,
 ) -> LoginDenial {
     shared.metrics.count(Counter::AuthRejected);
-    let said = [refusal.why.unwrap_or_default().as_bytes(), &refusal.message];
+    let texts = [refusal.why.unwrap_or_default().as_bytes(), &refusal.message];
     let cause = reply
         .first(attribute::ERROR_CAUSE)
         .and_then(|cause| cause.u32().ok());
@@ -195,7 +195,7 @@ fn denial_for_reject(
         refusal.ms_chap_error.map(ms_chap_error),
         cause.map(|cause| format!("Error-Cause {cause}")),
     ];
-    let reason = reason::of(Why::RadiusRefused, reason::join_non_empty(said, ": "));
+    let reason = reason::of(Why::RadiusRefused, reason::join_non_empty(texts, ": "));
     let reason = codes
         .iter()
         .flatten()

@@ -38,8 +38,8 @@ pub fn authenticate_local(
     span: impl Fn() -> EnteredSpan,
 ) -> Result<AuthorizedLogin, LoginDenial> {
     let open_sessions = |_: &str| profile_checks::other_sessions(shared, ids, &request.name);
-    let judged = shared.subscribers.users.load().judge(request, open_sessions);
-    let granted = judged.map_err(|rejection| {
+    let result = shared.subscribers.users.load().judge(request, open_sessions);
+    let granted = result.map_err(|rejection| {
         profile_checks::count_rejection(shared, &rejection);
         profile_checks::denial(&rejection)
     })?;
@@ -66,7 +66,10 @@ pub fn grant(
         conflict: shared.config.load().ppp.address_conflict,
         horizon: horizon(shared),
     };
-    let address = granted.ipv4.as_ref().map(|wish| assign(shared, claim, wish));
+    let address = granted
+        .ipv4
+        .as_ref()
+        .map(|assignment| assign(shared, claim, assignment));
     let (address, displaced) = address
         .transpose()
         .map_err(|error| no_address(shared, &error))?
@@ -176,8 +179,8 @@ fn assign(
         (AddressAssignment::Pool(pool), None) => {
             let published = shared.table.published();
             let is_own = |group| published.owner(group) == published.me();
-            let seat = allocation_request(shared, key, &is_own);
-            (pools.reserve(now, pool.as_deref(), user, seat)?, None)
+            let request = allocation_request(shared, key, &is_own);
+            (pools.reserve(now, pool.as_deref(), user, request)?, None)
         }
     };
     if let Some(displaced) = displaced.filter(|displaced| displaced.is_pending) {

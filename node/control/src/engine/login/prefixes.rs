@@ -50,22 +50,22 @@ pub fn assign(
         shared.metrics.count(Counter::PrefixExhausted);
         throttled!(of shared.lac(claim.session.0) => warn, target: LOG_TARGET, %user, "no IPv6 prefix: {why}");
     };
-    for (purpose, wish) in [
+    for (purpose, assignment) in [
         (PrefixKind::Delegated, &profile.delegated_prefix),
         (PrefixKind::Link, &profile.link_prefix),
     ] {
-        let Some(wish) = wish else { continue };
-        if let PrefixAssignment::Fixed(prefix) = wish
+        let Some(assignment) = assignment else { continue };
+        if let PrefixAssignment::Fixed(prefix) = assignment
             && let Some(why) = unfit_prefix(&shared.config.load(), *prefix, purpose == PrefixKind::Link)
         {
             without(&why);
             continue;
         }
-        match reserve(shared, claim, purpose, wish, &mut assigned) {
+        match reserve(shared, claim, purpose, assignment, &mut assigned) {
             Ok(prefix) => assigned.pair[purpose as usize] = prefix,
             Err(error) => {
                 without(&error.to_string());
-                if matches!(wish, PrefixAssignment::Fixed(_)) {
+                if matches!(assignment, PrefixAssignment::Fixed(_)) {
                     assigned.conflict = Some(error);
                 }
             }
@@ -78,7 +78,7 @@ fn reserve(
     shared: &ControlPlaneState,
     claim: FixedAddressClaim<'_>,
     purpose: PrefixKind,
-    wish: &PrefixAssignment,
+    assignment: &PrefixAssignment,
     assigned: &mut AssignedPrefixes,
 ) -> Result<Option<Ipv6Net>, PrefixError> {
     let now = shared.now().monotonic;
@@ -87,7 +87,7 @@ fn reserve(
         .prefixes
         .lock()
         .unwrap_or_else(PoisonError::into_inner);
-    match wish {
+    match assignment {
         PrefixAssignment::Fixed(prefix) => {
             // Many ISPs take the link prefix from the delegated one, which is reserved already.
             let delegated = assigned.pair[PrefixKind::Delegated as usize];
@@ -100,8 +100,8 @@ fn reserve(
         PrefixAssignment::Pool(pool) => {
             let published = shared.table.published();
             let is_own = |group| published.owner(group) == published.me();
-            let seat = authorization::allocation_request(shared, claim.session, &is_own);
-            prefixes.reserve(now, claim.session, claim.user, purpose, pool.as_deref(), seat)
+            let request = authorization::allocation_request(shared, claim.session, &is_own);
+            prefixes.reserve(now, claim.session, claim.user, purpose, pool.as_deref(), request)
         }
     }
 }

@@ -36,9 +36,9 @@ pub fn check(
         count_rejection(shared, &rejection);
         return Err(denial(&rejection));
     }
-    check_networks(shared, ids, profile).map_err(|misfit| {
+    check_networks(shared, ids, profile).map_err(|error| {
         shared.metrics.count(Counter::GrantMisfit);
-        let why = match misfit {
+        let why = match error {
             AssignmentError::Outside => {
                 shared.metrics.hit(Limit::OutsideNetworks);
                 Why::CallRefused
@@ -46,7 +46,7 @@ pub fn check(
             _ if profile.identity.server_group.is_empty() => Why::Misconfigured,
             _ => Why::RadiusUnusable,
         };
-        LoginDenial::new("Service not available", why, misfit.to_string())
+        LoginDenial::new("Service not available", why, error.to_string())
     })
 }
 

@@ -43,7 +43,7 @@ pub fn throttle_login(
 ) -> (ActiveCallGuard, Duration) {
     let lac = shared.lac(tunnel);
     let redials = shared.gate.redials.lock();
-    let mut redials = redials.expect("nothing panics with the lines locked");
+    let mut redials = redials.expect("lock is not poisoned");
     redials.dial(shared.now().monotonic, lac, row, name)
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct EarlierSessionCheck {
     shared: Arc<ControlPlaneState>,
     earlier: SessionIds,
     row: Arc<SessionRow>,
-    asked_at: Duration,
+    checked_at: Duration,
     /// The earlier session has ended, and its Stop is awaited.
     has_ended: bool,
     until: Duration,
@@ -83,16 +83,16 @@ impl EarlierSessionCheck {
     ) -> Option<Self> {
         let (earlier, row) =
             find_earlier_session(shared, ids, row, name).filter(|_| !is_planted(Bug::RedialNotSettled))?;
-        let asked_at = shared.now().monotonic;
+        let checked_at = shared.now().monotonic;
         shared.table.published().signs.expect(earlier);
         session_commands::send(shared, &RemoteSessionCommand::probe(earlier, &row));
         Some(Self {
             shared: shared.clone(),
             earlier,
             row,
-            asked_at,
+            checked_at,
             has_ended: false,
-            until: asked_at + LIVENESS_TIMEOUT + SESSION_END_TIMEOUT,
+            until: checked_at + LIVENESS_TIMEOUT + SESSION_END_TIMEOUT,
             pause: MIN_POLL_INTERVAL,
         })
     }
@@ -110,8 +110,11 @@ impl EarlierSessionCheck {
             self.until = self.shared.now().monotonic + MIN_POLL_INTERVAL + ACCOUNTING_STOP_TIMEOUT;
             return EarlierSessionAction::Wait(MIN_POLL_INTERVAL);
         };
-        let was_heard_here = facts.shared.last_received().is_some_and(|at| at > self.asked_at);
-        match was_heard_here || published.signs.has_come(self.earlier) {
+        let received_here = facts
+            .shared
+            .last_received()
+            .is_some_and(|at| at > self.checked_at);
+        match received_here || published.signs.has_come(self.earlier) {
             true => EarlierSessionAction::Settled,
             false => self.back_off(),
         }

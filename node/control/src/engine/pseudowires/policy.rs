@@ -98,14 +98,14 @@ fn check<'a>(
 /// The `[[lac]]` that describes a tunnel's peer, if the tunnel can carry signalled pseudowires.
 pub(super) fn lac_of<'a>(config: &Config, tunnel: &'a TunnelIndexEntry) -> Option<&'a str> {
     // The packet threads enforce a changed IPsec mode only on tunnels that the peer has opened.
-    let has_its_mode = |name: &&str| {
+    let mode_matches = |name: &&str| {
         config
             .lac_named(name)
             .is_some_and(|lac| lac.ipsec.mode() == tunnel.ipsec)
     };
     match tunnel.initiator {
         Initiator::Peer => Some(&tunnel.profile),
-        Initiator::Local => tunnel.profile.strip_prefix(PREFIX).filter(has_its_mode),
+        Initiator::Local => tunnel.profile.strip_prefix(PREFIX).filter(mode_matches),
     }
 }
 

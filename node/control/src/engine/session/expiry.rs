@@ -14,7 +14,7 @@ impl SessionEngine {
     /// unless the session is online, has a date, and is not already being ended for it.
     pub(super) fn expiry_wait(&self) -> Option<Duration> {
         let shared = &self.shard.shared;
-        let is_online = self.passed_on.is_some() || self.core().is_some_and(|core| core.row().is_open());
+        let is_online = self.switched.is_some() || self.core().is_some_and(|core| core.row().is_open());
         if !is_online || self.has_expired {
             return None;
         }
@@ -30,7 +30,7 @@ impl SessionEngine {
 
     pub(super) fn expire(&mut self) {
         self.has_expired = true;
-        if self.passed_on.is_some() {
+        if self.switched.is_some() {
             self.on_ended(Cause::SessionTimeout);
             return self.terminate_switched(Cause::SessionTimeout, expiry::reason());
         }

@@ -42,7 +42,7 @@ pub(super) struct PendingLogin {
     number: u64,
     /// The number by which the session's state machine (the core) identifies its authentication request.
     serial: u32,
-    stage: LoginState,
+    state: LoginState,
 }
 
 #[derive(Debug)]
@@ -68,17 +68,17 @@ impl SessionEngine {
 
     /// Returns the call's setup status for support staff, or `None` while the actor restarts.
     pub(super) fn progress(&self) -> Option<CallSetupProgress> {
-        if let Some(switching) = &self.passed_on {
+        if let Some(switching) = &self.switched {
             return Some(CallSetupProgress {
                 phase: CallSetupPhase::Switching,
                 user: switching.user().to_vec(),
                 problem: None,
             });
         }
-        let stage = self.login.as_ref().map(|login| &login.stage);
+        let state = self.login.as_ref().map(|login| &login.state);
         Some(
             self.core()?
-                .progress(matches!(stage, Some(LoginState::AtRadius { .. }))),
+                .progress(matches!(state, Some(LoginState::AtRadius { .. }))),
         )
     }
 
@@ -102,17 +102,17 @@ impl SessionEngine {
     }
 
     pub(super) fn on_login_timer(&mut self, number: u64) {
-        let Some(PendingLogin { serial, stage, .. }) = self.take_login(number) else {
+        let Some(PendingLogin { serial, state, .. }) = self.take_login(number) else {
             return;
         };
-        match stage {
+        match state {
             LoginState::Delayed(request) => self.check_earlier_session((number, serial), request),
             LoginState::Settling(request, mut settling) => {
                 let next = settling.poll();
                 self.continue_earlier_check((number, serial), request, settling, next);
             }
-            stage @ LoginState::AtRadius { .. } => {
-                self.store_login((number, serial), stage);
+            state @ LoginState::AtRadius { .. } => {
+                self.store_login((number, serial), state);
                 self.shard.emit(Output::InspectRadius(self.ids(), number));
             }
         }
@@ -120,7 +120,7 @@ impl SessionEngine {
 
     pub(super) fn on_earlier_stop(&mut self, number: u64, is_pending: bool) {
         if let Some(login) = self.take_login(number)
-            && let LoginState::Settling(request, mut settling) = login.stage
+            && let LoginState::Settling(request, mut settling) = login.state
         {
             let next = settling.handle_stop(is_pending);
             self.continue_earlier_check((number, login.serial), request, settling, next);
@@ -132,7 +132,7 @@ impl SessionEngine {
         let Some(mut login) = self.take_login(number) else {
             return;
         };
-        let LoginState::AtRadius { waited, .. } = &mut login.stage else {
+        let LoginState::AtRadius { waited, .. } = &mut login.state else {
             return;
         };
         *waited += CHECK_INTERVAL;
@@ -140,7 +140,7 @@ impl SessionEngine {
             Some(discarded) => Some(reason::of(Why::RadiusSilent, discarded.to_string())),
             None => (*waited >= OVERDUE_AFTER).then(|| reason::of(Why::RadiusSilent, "")),
         };
-        self.wait((number, login.serial), login.stage, CHECK_INTERVAL);
+        self.wait((number, login.serial), login.state, CHECK_INTERVAL);
         self.run(|core, _| core.set_radius_overdue(overdue));
     }
 
@@ -188,18 +188,18 @@ impl SessionEngine {
         self.shard.has_session(self.ids()).then_some(*login)
     }
 
-    fn store_login(&mut self, (number, serial): (u64, u32), stage: LoginState) {
+    fn store_login(&mut self, (number, serial): (u64, u32), state: LoginState) {
         self.login = Some(Box::new(PendingLogin {
             number,
             serial,
-            stage,
+            state,
         }));
     }
 
-    fn wait(&mut self, (number, serial): (u64, u32), stage: LoginState, delay: Duration) {
-        self.store_login((number, serial), stage);
-        let mail = ActorMessage::Session(self.ids(), SessionInput::LoginTimer(number));
-        self.shard.emit(Output::Later(delay, mail));
+    fn wait(&mut self, (number, serial): (u64, u32), state: LoginState, delay: Duration) {
+        self.store_login((number, serial), state);
+        let message = ActorMessage::Session(self.ids(), SessionInput::LoginTimer(number));
+        self.shard.emit(Output::Later(delay, message));
     }
 
     /// The delay before authentication: zero unless the line redials too often. The core itself slows down repeated
@@ -287,11 +287,11 @@ impl SessionEngine {
             Some(decision) => self.apply_decision(serial, decision),
             None => {
                 self.trace(|| SessionEvent::Words("waiting for RADIUS".to_owned()));
-                let stage = LoginState::AtRadius {
+                let state = LoginState::AtRadius {
                     waited: Duration::ZERO,
                     _wanted: wanted,
                 };
-                self.wait((number, serial), stage, CHECK_INTERVAL);
+                self.wait((number, serial), state, CHECK_INTERVAL);
             }
         }
     }
@@ -305,8 +305,8 @@ impl SessionEngine {
         }
         self.trace(|| SessionEvent::decided(&decision));
         if decision.is_ok() {
-            let mail = ActorMessage::Session(self.ids(), SessionInput::NcpOverdue);
-            self.shard.emit(Output::Later(OVERDUE_AFTER, mail));
+            let message = ActorMessage::Session(self.ids(), SessionInput::NcpOverdue);
+            self.shard.emit(Output::Later(OVERDUE_AFTER, message));
         }
         self.run(|core, now| match decision {
             Ok(grant) => core.handle_grant(now, serial, grant),

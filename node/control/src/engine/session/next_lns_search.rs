@@ -27,7 +27,7 @@ pub(super) struct NextLnsSearch {
     /// Addresses that were queued a second time, for a new tunnel.
     addresses_repeated: Vec<TargetLns>,
     /// The tunnel of the current attempt, and whether it was already established when the attempt began.
-    asked: Option<(TunnelId, bool)>,
+    attempt: Option<(TunnelId, bool)>,
     /// Why the last attempt failed.
     failure: Option<Reason>,
 }
@@ -45,7 +45,7 @@ impl NextLnsSearch {
             listed: Vec::new(),
             names_repeated: Vec::new(),
             addresses_repeated: Vec::new(),
-            asked: None,
+            attempt: None,
             failure: None,
         };
         let mut queue = Vec::new();
@@ -67,10 +67,10 @@ impl NextLnsSearch {
         core: &mut LnsSelection<TargetLns>,
     ) -> Option<TunnelId> {
         let (target, now) = (core.target()?.clone(), shard.now().monotonic);
-        self.asked = None;
+        self.attempt = None;
         match dialler::dial(shard, &target) {
             DialOutcome::Tunnel(tunnel) => {
-                self.asked = Some((tunnel, is_established(&shard.shared, tunnel)));
+                self.attempt = Some((tunnel, is_established(&shard.shared, tunnel)));
                 core.handle_tunnel(now, Some(tunnel));
                 return Some(tunnel);
             }
@@ -136,10 +136,10 @@ impl NextLnsSearch {
         target: &TargetLns,
         (reason, is_silent): (&Reason, bool),
     ) {
-        let (now, asked) = (shared.now().monotonic, self.asked.take());
+        let (now, attempt) = (shared.now().monotonic, self.attempt.take());
         self.failure = Some(failure(target, reason));
         let Some(address) = target.address else { return };
-        if let Some((tunnel, _)) = asked.filter(|_| !reason.cdn.is_empty()) {
+        if let Some((tunnel, _)) = attempt.filter(|_| !reason.cdn.is_empty()) {
             // The LNS works, and has refused this one call.
             return self.note_answer(shared, target, tunnel);
         }
@@ -151,7 +151,7 @@ impl NextLnsSearch {
             repeat_once(&mut self.names_repeated, core, target.with_address(None));
         }
         // An LNS that has restarted has forgotten its tunnels, and accepts a new one.
-        if asked.is_some_and(|(tunnel, was_established)| was_established && is_lost(shared, now, tunnel)) {
+        if attempt.is_some_and(|(tunnel, was_established)| was_established && is_lost(shared, now, tunnel)) {
             repeat_once(&mut self.addresses_repeated, core, target.clone());
         }
     }
@@ -163,8 +163,8 @@ impl NextLnsSearch {
 }
 
 fn in_order(shard: &ShardContext, mut targets: Vec<TargetLns>) -> Vec<TargetLns> {
-    let place = |target: &TargetLns| (target.priority, target.address);
-    dialler::endpoints(&shard.shared).sort(shard.now().monotonic, &mut targets, place);
+    let key = |target: &TargetLns| (target.priority, target.address);
+    dialler::endpoints(&shard.shared).sort(shard.now().monotonic, &mut targets, key);
     targets
 }
 

@@ -26,7 +26,7 @@ const REFUSALS_MAX: u32 = 3;
 
 impl SessionEngine {
     pub(super) fn on_restarted(&mut self) {
-        (self.core, self.login, self.passed_on) = (None, None, None);
+        (self.core, self.login, self.switched) = (None, None, None);
         match is_planted(Bug::PanicNotRecovered) {
             true => self.wake_at(None),
             false => self.ask_for_row(),
@@ -58,7 +58,7 @@ impl SessionEngine {
             authorization::address_refused(&self.shard.shared, self.tunnel, self.id);
         }
         self.refusals += u32::from(!row.is_open());
-        self.begins_anew = true;
+        self.restarting = true;
         self.restore(row, None, false);
     }
 
@@ -82,7 +82,7 @@ impl SessionEngine {
             self.core = None;
             return self.wake_at(Some(from));
         }
-        if std::mem::take(&mut self.begins_anew) {
+        if std::mem::take(&mut self.restarting) {
             self.request(SessionRequest::BegunAnew);
         }
         if session_kind::may_be_switched(&row) && self.restore_switching(&row, proxy) {
@@ -131,7 +131,7 @@ impl SessionEngine {
     /// Returns the time until which a PPP negotiation that a failover interrupted must not restart. Until
     /// then, the former owner may still send frames that would disturb it.
     fn waits_for_former_owner(&self, row: &SessionRow) -> Option<Duration> {
-        let taken = *self.shard.taken.borrow().get(&self.tunnel.group())?;
+        let taken = *self.shard.taken_at.borrow().get(&self.tunnel.group())?;
         let timers = self.shard.shared.cluster.as_ref().map(|cluster| cluster.timers());
         let from = taken.monotonic + timers.unwrap_or_default().former_owner();
         let waits = session_kind::is_connecting(row)

@@ -56,13 +56,13 @@ pub(super) struct SwitchedSubscriber {
 pub(super) struct SwitchedSession {
     /// The session's record, as last proposed to the session table.
     row: SessionRow,
-    whose: SwitchedSubscriber,
+    subscriber: SwitchedSubscriber,
     core: LnsSelection<TargetLns>,
     /// `None` once an LNS has accepted the session.
     search: Option<Box<NextLnsSearch>>,
     timeouts: Timeouts,
     /// The traffic counters at the last check of the idle timeout.
-    moved: SwitchedTraffic,
+    last_traffic: SwitchedTraffic,
     /// The subscriber has sent an LCP Terminate-Request.
     has_hung_up: bool,
 }
@@ -70,24 +70,24 @@ pub(super) struct SwitchedSession {
 impl SwitchedSession {
     fn new(
         row: &SessionRow,
-        whose: SwitchedSubscriber,
+        subscriber: SwitchedSubscriber,
         core: LnsSelection<TargetLns>,
         search: Option<NextLnsSearch>,
     ) -> Box<Self> {
         Box::new(Self {
             row: row.clone(),
-            whose,
+            subscriber,
             core,
             search: search.map(Box::new),
             timeouts: Timeouts::default(),
-            moved: SwitchedTraffic::default(),
+            last_traffic: SwitchedTraffic::default(),
             has_hung_up: false,
         })
     }
 
     /// The user name. It is empty if the session is switched because of its LAC, and the LAC has sent no name.
     pub(super) fn user(&self) -> &[u8] {
-        &self.whose.user
+        &self.subscriber.user
     }
 }
 
@@ -97,8 +97,8 @@ impl SessionEngine {
     pub(super) fn restore_switching(&mut self, row: &SessionRow, proxy: Option<&Proxy>) -> bool {
         let shared = self.shard.shared.clone();
         let call = shared.directory.onward((self.tunnel, self.id));
-        let standing = call.and_then(|call| shared.directory.session(call.0, call.1));
-        if let (Some(call), Some(facts)) = (call, standing) {
+        let existing = call.and_then(|call| shared.directory.session(call.0, call.1));
+        if let (Some(call), Some(facts)) = (call, existing) {
             let attempt = SessionKind::of(&facts.row)
                 .caller()
                 .map_or(0, |(_, attempt)| attempt);
@@ -106,7 +106,7 @@ impl SessionEngine {
             return true;
         }
         if self
-            .passed_on
+            .switched
             .as_ref()
             .is_some_and(|passed| passed.search.is_some())
         {
@@ -114,7 +114,7 @@ impl SessionEngine {
             self.run_switching(|_, _| {});
             return true;
         }
-        if SessionKind::of(row).next_lns().is_some() || self.passed_on.is_some() {
+        if SessionKind::of(row).next_lns().is_some() || self.switched.is_some() {
             // The outbound call ended while no node was running this session.
             self.clear_switched(
                 &reason::of(Why::OnwardCleared, ""),
@@ -126,12 +126,12 @@ impl SessionEngine {
         let Some((targets, terms)) = self.configured_targets(user) else {
             return false;
         };
-        let whose = SwitchedSubscriber {
+        let subscriber = SwitchedSubscriber {
             user: user.unwrap_or_default().to_vec(),
             terms,
             proxy: proxy.map(|proxy| Box::new(proxy.clone())),
         };
-        self.start_switching(targets, whose, row);
+        self.start_switching(targets, subscriber, row);
         true
     }
 
@@ -139,7 +139,7 @@ impl SessionEngine {
     fn resume(&mut self, row: &SessionRow, call: SessionIds, attempt: u32) {
         let shared = self.shard.shared.clone();
         self.core = None;
-        let remembered = self.passed_on.take().map(|passed| passed.whose);
+        let remembered = self.switched.take().map(|passed| passed.subscriber);
         let next = shared.directory.tunnel(call.0);
         let recorded = SessionKind::of(row).next_lns();
         if remembered.is_none()
@@ -151,13 +151,13 @@ impl SessionEngine {
             let reason = reason::of(Why::OnwardSilent, "a failover interrupted the setup");
             return self.clear_switched(&reason, b"");
         }
-        let whose = remembered.unwrap_or_else(|| SwitchedSubscriber {
+        let subscriber = remembered.unwrap_or_else(|| SwitchedSubscriber {
             user: row.user().unwrap_or_default().to_vec(),
             ..SwitchedSubscriber::default()
         });
-        self.passed_on = Some(SwitchedSession::new(
+        self.switched = Some(SwitchedSession::new(
             row,
-            whose,
+            subscriber,
             LnsSelection::standing(call, attempt),
             None,
         ));
@@ -228,16 +228,16 @@ impl SessionEngine {
         let proxy = core
             .handed()
             .and_then(|handed| relayed_avps::build_proxy_avps(request, handed));
-        let whose = SwitchedSubscriber {
+        let subscriber = SwitchedSubscriber {
             user: request.name.clone(),
             terms,
             proxy: proxy.map(Box::new),
         };
-        self.start_switching(targets, whose, &row);
+        self.start_switching(targets, subscriber, &row);
     }
 
     /// Starts the search for an LNS that accepts the session.
-    fn start_switching(&mut self, targets: Vec<TargetLns>, whose: SwitchedSubscriber, row: &SessionRow) {
+    fn start_switching(&mut self, targets: Vec<TargetLns>, subscriber: SwitchedSubscriber, row: &SessionRow) {
         let shared = self.shard.shared.clone();
         self.core = None;
         self.login = None;
@@ -245,7 +245,7 @@ impl SessionEngine {
             true => NUMBERED_ONWARD_FROM,
             false => ONWARD_FROM,
         };
-        let hindrance = if shared.directory.passes().is_loop(row) {
+        let blocker = if shared.directory.passes().is_loop(row) {
             Some("switching loop: the same call has come back from another LNS twice")
         } else if shared.table.published().version() < least {
             Some("a cluster member runs an older version that cannot switch this session")
@@ -254,17 +254,17 @@ impl SessionEngine {
         };
         if crate::engine::login::mppe::of_lac(&shared, self.tunnel) == holdfast_ppp::mppe::Mode::Required {
             let detail = holdfast_lns::rows::mppe::REJECT_SWITCHED;
-            return self.clear_switched(&reason::of(Why::Misconfigured, detail), &whose.user);
+            return self.clear_switched(&reason::of(Why::Misconfigured, detail), &subscriber.user);
         }
-        if let Some(hindrance) = hindrance {
-            return self.clear_switched(&reason::of(Why::OnwardSilent, hindrance), &whose.user);
+        if let Some(blocker) = blocker {
+            return self.clear_switched(&reason::of(Why::OnwardSilent, blocker), &subscriber.user);
         }
         // Start the attempt number from the replicated clock, so that it keeps rising after a failover.
         let first = self.shard.now().table_ms as u32;
         let (search, targets) = NextLnsSearch::begin(&self.shard, self.tunnel, targets);
-        self.passed_on = Some(SwitchedSession::new(
+        self.switched = Some(SwitchedSession::new(
             row,
-            whose,
+            subscriber,
             LnsSelection::begin(targets, first),
             Some(search),
         ));
@@ -274,10 +274,10 @@ impl SessionEngine {
     /// Runs `work` on the switching state machine, and carries out its commands.
     fn run_switching(&mut self, work: impl FnOnce(&mut LnsSelection<TargetLns>, Duration)) {
         let now = self.shard.now().monotonic;
-        let Some(passed) = &mut self.passed_on else { return };
+        let Some(passed) = &mut self.switched else { return };
         work(&mut passed.core, now);
         while let Some(command) = self
-            .passed_on
+            .switched
             .as_mut()
             .and_then(|passed| passed.core.poll_output())
         {
@@ -287,7 +287,7 @@ impl SessionEngine {
     }
 
     pub(super) fn set_timer(&self) {
-        let deadlines = self.passed_on.iter();
+        let deadlines = self.switched.iter();
         let deadlines = deadlines.flat_map(|passed| [passed.core.poll_timeout(), passed.timeouts.deadline()]);
         self.wake_at_or_expiry(deadlines.flatten().min());
     }
@@ -309,7 +309,7 @@ impl SessionEngine {
             C::Taken(call) => self.on_next_lns_accepted(call),
             C::SendFrame(call, frame) => send(&self.shard, call, frame),
             C::Over(reason) => {
-                let Some(passed) = self.passed_on.take() else {
+                let Some(passed) = self.switched.take() else {
                     return;
                 };
                 if passed.has_hung_up
@@ -319,7 +319,7 @@ impl SessionEngine {
                     return self.clear_call(relayed_avps::cdn_for_lac(&reason), end, passed.user());
                 }
                 let failure = passed.search.map(|search| search.into_failure());
-                self.clear_switched(failure.as_ref().unwrap_or(&reason), &passed.whose.user);
+                self.clear_switched(failure.as_ref().unwrap_or(&reason), &passed.subscriber.user);
             }
         }
     }
@@ -328,8 +328,7 @@ impl SessionEngine {
     fn find_tunnel(&mut self) {
         let shared = self.shard.shared.clone();
         let ids = (self.tunnel, self.id);
-        let (Some(passed), Some(facts)) = (&mut self.passed_on, shared.directory.session(ids.0, ids.1))
-        else {
+        let (Some(passed), Some(facts)) = (&mut self.switched, shared.directory.session(ids.0, ids.1)) else {
             return;
         };
         let search = passed.search.as_mut();
@@ -339,7 +338,7 @@ impl SessionEngine {
         };
         // A password is sent only to an LNS that has a tunnel secret, because AVP hiding needs the secret.
         let (secret, _) = &target.offer;
-        let proxy = passed.whose.proxy.as_deref().filter(|_| secret.is_some());
+        let proxy = passed.subscriber.proxy.as_deref().filter(|_| secret.is_some());
         let dial =
             relayed_avps::build_outbound_call(&facts.row, target.told, proxy, self.shard.random_block());
         let caller = Caller {
@@ -355,8 +354,8 @@ impl SessionEngine {
     pub(super) fn on_switching_timeout(&mut self) {
         let reported_until = self.shard.shared.traffic_reported_until();
         let (now, moved) = (self.shard.now().monotonic, self.switched_traffic());
-        let Some(passed) = &mut self.passed_on else { return };
-        if moved.has_data_since(std::mem::replace(&mut passed.moved, moved)) {
+        let Some(passed) = &mut self.switched else { return };
+        if moved.has_data_since(std::mem::replace(&mut passed.last_traffic, moved)) {
             passed.timeouts.note_traffic(now);
         }
         passed.timeouts.note_reports(reported_until);
@@ -377,17 +376,17 @@ impl SessionEngine {
         };
         let here = facts.shared.totals();
         let members = shared.cluster.as_ref();
-        let elsewhere = members.map(|members| members.traffic_elsewhere(&facts.row.acct_session_id));
-        let elsewhere = elsewhere.unwrap_or_default();
+        let remote = members.map(|members| members.traffic_elsewhere(&facts.row.acct_session_id));
+        let remote = remote.unwrap_or_default();
         SwitchedTraffic {
-            frames: here.received_packets + here.sent_packets + elsewhere.rx_packets + elsewhere.tx_packets,
-            bytes: here.received_octets + here.sent_octets + elsewhere.rx_octets + elsewhere.tx_octets,
+            frames: here.received_packets + here.sent_packets + remote.rx_packets + remote.tx_packets,
+            bytes: here.received_octets + here.sent_octets + remote.rx_octets + remote.tx_octets,
         }
     }
 
     fn on_next_lns_failed(&mut self, target: &TargetLns, reason: &Reason, is_silent: bool) {
         let shared = &self.shard.shared;
-        let Some(passed) = &mut self.passed_on else { return };
+        let Some(passed) = &mut self.switched else { return };
         if let Some(search) = &mut passed.search {
             search.record_failure(shared, &mut passed.core, target, (reason, is_silent));
         }
@@ -403,15 +402,15 @@ impl SessionEngine {
     }
 
     /// Handles the outcome of an outbound call for this session.
-    pub(super) fn on_outbound_call_result(&mut self, told: messages::OutboundCallResult) {
-        self.run_switching(|core, now| core.handle_outcome(now, told.attempt, told.outcome));
+    pub(super) fn on_outbound_call_result(&mut self, result: messages::OutboundCallResult) {
+        self.run_switching(|core, now| core.handle_outcome(now, result.attempt, result.outcome));
     }
 
     /// Records that an LNS has accepted the session. From now on the packet threads forward all its frames.
     fn on_next_lns_accepted(&mut self, call: SessionIds) {
         let shared = self.shard.shared.clone();
-        let Some(passed) = &mut self.passed_on else { return };
-        passed.whose.proxy = None;
+        let Some(passed) = &mut self.switched else { return };
+        passed.subscriber.proxy = None;
         if let Some((search, target)) = passed.search.take().zip(passed.core.target()) {
             search.note_answer(&shared, target, call.0);
         }
@@ -423,39 +422,44 @@ impl SessionEngine {
     fn store_next_lns(&mut self, call: SessionIds) {
         let now = self.shard.now();
         let next = self.shard.shared.directory.tunnel(call.0);
-        let (Some(passed), Some(next)) = (&mut self.passed_on, next) else {
+        let (Some(passed), Some(next)) = (&mut self.switched, next) else {
             return;
         };
         tracing::info!(
             target: LOG_TARGET,
             tunnel = %self.tunnel,
             session = %self.id,
-            user = %EscapedText(&passed.whose.user),
+            user = %EscapedText(&passed.subscriber.user),
             calling = %EscapedText(&passed.row.calling_number),
             forward = &*next.profile,
             endpoint = %next.peer,
             "subscriber switched to the next LNS"
         );
-        let onward = Onward {
+        let next_lns = Onward {
             name: next.profile.to_string(),
             endpoint: Some(next.peer.into()),
         };
-        passed.row =
-            relayed_avps::switched_row(&passed.row, onward, &passed.whose.user, &passed.whose.terms, now);
+        passed.row = relayed_avps::switched_row(
+            &passed.row,
+            next_lns,
+            &passed.subscriber.user,
+            &passed.subscriber.terms,
+            now,
+        );
         let lac = self.shard.shared.directory.tunnel(self.tunnel);
         online_log::log_online(
             self.tunnel,
             lac.as_ref().map_or(&[][..], |lac| &lac.host_name),
             &passed.row,
         );
-        let expiry = ExpiryChange::from_login(passed.whose.terms.expires_unix_s);
+        let expiry = ExpiryChange::from_login(passed.subscriber.terms.expires_unix_s);
         self.put_row(expiry);
         self.update_switched_timeouts();
     }
 
     /// Takes the time limits from the row.
     fn update_switched_timeouts(&mut self) {
-        if let Some(passed) = &mut self.passed_on {
+        if let Some(passed) = &mut self.switched {
             passed.timeouts.follow(self.shard.now(), &passed.row);
         }
         self.set_timer();
@@ -463,7 +467,7 @@ impl SessionEngine {
 
     /// Applies new time limits or accounting attributes from a CoA-Request or a Disconnect-Request.
     pub(super) fn change_switched(&mut self, change: &SessionSettingsChange) {
-        let Some(passed) = &mut self.passed_on else { return };
+        let Some(passed) = &mut self.switched else { return };
         if let Some(row) = change.applied(passed.row.clone()) {
             passed.row = row;
             self.put_row(ExpiryChange::from_coa(change.expires_unix_s));
@@ -473,14 +477,14 @@ impl SessionEngine {
 
     /// Reserves another block of sequence numbers. The LAC requires them, and half of the reserved ones are used.
     pub(super) fn reserve_switched_sequence(&mut self) {
-        if let Some(passed) = &mut self.passed_on {
+        if let Some(passed) = &mut self.switched {
             passed.row.sequence_reserved += SEQUENCE_BLOCK;
             self.put_row(ExpiryChange::Keep);
         }
     }
 
     fn put_row(&self, expiry: ExpiryChange) {
-        let Some(passed) = &self.passed_on else { return };
+        let Some(passed) = &self.switched else { return };
         let put = SessionRequest::Put {
             serial: 0,
             row: Box::new(passed.row.clone()),
@@ -498,7 +502,7 @@ impl SessionEngine {
 
     /// Ends the session as a local one would end: LCP Terminate-Request, then a CDN with the cause.
     pub(super) fn terminate_switched(&mut self, cause: Cause, reason: Reason) {
-        let Some(passed) = self.passed_on.take() else {
+        let Some(passed) = self.switched.take() else {
             return;
         };
         lcp_terminate::send_terminate_request(&self.shard, (self.tunnel, self.id));
@@ -538,14 +542,14 @@ impl SessionEngine {
 
     fn clear_call(&mut self, cdn: Cdn, mut end: SessionEndCause, user: &[u8]) {
         self.wake_at(None);
-        self.passed_on = None;
+        self.switched = None;
         end.reason = reason::with_user(end.reason, user);
         self.request(SessionRequest::End { cdn, end });
     }
 
     /// Handles a frame that the packet thread could not forward, or its copy of a Terminate-Request.
     pub(super) fn on_switched_frame(&mut self, frame: Vec<u8>) {
-        match &mut self.passed_on {
+        match &mut self.switched {
             Some(passed) if passed.search.is_none() && is_terminate_request(&frame) => {
                 passed.has_hung_up = true;
                 let ending = SessionRequest::Ending(terminate_cause::USER_REQUEST.into());

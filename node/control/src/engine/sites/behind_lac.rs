@@ -52,7 +52,7 @@ pub(super) fn call(
         && blocking_reason(shared, site).is_none()
         && !is_called_by_peer(shared, site);
     let random = || shard.entropy.borrow_mut().next_u16();
-    if may_call && attempts.patience.dials(shard.now().monotonic, random()) {
+    if may_call && attempts.backoff.dials(shard.now().monotonic, random()) {
         shared.metrics.count(Counter::SitesDialled);
         shared.order_tunnel(tunnel, TunnelCommand::CallSite(site.name.clone()));
     }
@@ -76,9 +76,9 @@ pub(super) fn clear_surplus(
     };
     let mut sessions: Vec<_> = sessions.filter_map(of_lac).collect();
     sessions.sort_unstable();
-    for (position, (is_elsewhere, _, ids)) in sessions.into_iter().enumerate() {
+    for (position, (is_remote, _, ids)) in sessions.into_iter().enumerate() {
         let is_open = open_session(shared, &site.name).is_some();
-        if position > 0 || is_elsewhere || yields_to_peer(shared, site, is_open) {
+        if position > 0 || is_remote || yields_to_peer(shared, site, is_open) {
             end(shard, ids);
         }
     }

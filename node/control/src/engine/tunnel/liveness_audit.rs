@@ -125,13 +125,13 @@ fn activity(shared: &ControlPlaneState, (tunnel, session): SessionIds) -> Option
         .session(tunnel, session)
         .filter(|facts| facts.is_served && gets_echoes(&facts.row))?;
     let reported_until = shared.traffic_reported_until();
-    let elsewhere = shared
+    let remote = shared
         .cluster
         .as_ref()
         .map(|cluster| cluster.traffic_elsewhere(&facts.row.acct_session_id));
     Some(SubscriberActivity {
         heard_at: facts.shared.last_received(),
-        packets_elsewhere: elsewhere.unwrap_or_default().rx_packets,
+        packets_elsewhere: remote.unwrap_or_default().rx_packets,
         reported_until,
         is_switched: SessionKind::of(&facts.row).next_lns().is_some(),
     })

@@ -97,10 +97,10 @@ impl TunnelEngine {
         self.record_refusal(reason, Some(call));
     }
 
-    pub(super) fn trace(&self, came: bool, datagram: &[u8]) {
+    pub(super) fn trace(&self, inbound: bool, datagram: &[u8]) {
         let shared = &self.shard.shared;
         if shared.table.published().tracer.is_active() {
-            trace_events::trace_control(shared, self.id, came, datagram);
+            trace_events::trace_control(shared, self.id, inbound, datagram);
         }
     }
 

@@ -58,10 +58,10 @@ impl TunnelEngine {
 
     pub(super) fn on_image(&mut self, image: &TunnelSnapshot) {
         // Two cores with the same generation could not distinguish the results of their proposals.
-        if self.life.is_some_and(|life| image.life <= life) {
+        if self.generation.is_some_and(|generation| image.life <= generation) {
             return;
         }
-        self.life = Some(image.life);
+        self.generation = Some(image.life);
         // An unchanged epoch means that the tunnel has had no other owner meanwhile, so a core that still
         // runs can continue.
         let is_current = |core: &Tunnel| core.life().epoch() == image.life.epoch();
@@ -101,7 +101,7 @@ impl TunnelEngine {
             .tunnel(self.id)
             .map(|facts| facts.shared);
         let config = self.shard.shared.config.load();
-        let birth = RestoreParams {
+        let params = RestoreParams {
             row,
             sessions: &image.sessions,
             life: image.life,
@@ -126,17 +126,17 @@ impl TunnelEngine {
                 .binary_search_by_key(&id, |row| row.session_id)
                 .is_err()
         });
-        let begun = |row: &&Arc<SessionRow>| {
+        let negotiating = |row: &&Arc<SessionRow>| {
             row.state() == SessionState::Connected && session_kind::is_connecting(row)
         };
-        self.begun = image
+        self.negotiating = image
             .sessions
             .iter()
-            .filter(begun)
+            .filter(negotiating)
             .filter_map(|row| row.id())
             .collect();
         let now = self.shard.now();
-        match catch_panic(|| Box::new(Tunnel::born(now, settings, &birth))) {
+        match catch_panic(|| Box::new(Tunnel::born(now, settings, &params))) {
             Some(mut core) => {
                 let (shared, tunnel) = (self.shard.shared.clone(), self.id);
                 if row.is_v3() {
@@ -190,11 +190,11 @@ impl TunnelEngine {
             self.clear_replaced(*session);
         }
         // Switched sessions may have ended, or moved to a later call, while this tunnel had no owner.
-        let brought = image
+        let switched = image
             .sessions
             .iter()
             .filter_map(|row| Some((row.id()?, SessionKind::of(row).caller()?)));
-        for (session, (caller, _)) in brought {
+        for (session, (caller, _)) in switched {
             let directory = &self.shard.shared.directory;
             let is_current = directory.onward(caller) == Some((self.id, session));
             if !is_current || directory.session(caller.0, caller.1).is_none() {

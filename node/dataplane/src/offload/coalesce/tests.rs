@@ -19,10 +19,10 @@ const FLAGS: usize = 33;
 fn written_by(coalescer: &mut Coalescer, packets: &[Vec<u8>]) -> Vec<(VnetHeader, Vec<u8>)> {
     // Put other bytes between the packets, as in a real receive buffer.
     let mut octets = Vec::new();
-    let mut places = Vec::new();
+    let mut positions = Vec::new();
     for packet in packets {
         octets.extend([0xee; 10]);
-        places.push(octets.len()..octets.len() + packet.len());
+        positions.push(octets.len()..octets.len() + packet.len());
         octets.extend(packet);
     }
     let mut written = Vec::new();
@@ -33,11 +33,11 @@ fn written_by(coalescer: &mut Coalescer, packets: &[Vec<u8>]) -> Vec<(VnetHeader
             written.push((joined.header, whole));
         }
     };
-    for place in places {
+    for range in positions {
         if coalescer.is_full() {
             write(coalescer, &mut octets);
         }
-        coalescer.add(&octets, place);
+        coalescer.add(&octets, range);
     }
     write(coalescer, &mut octets);
     written
@@ -50,10 +50,10 @@ fn written(packets: &[Vec<u8>]) -> Vec<(VnetHeader, Vec<u8>)> {
 /// Returns the number of segments in each output packet, after checking that GSO reproduces the input.
 fn run_lengths(packets: &[Vec<u8>]) -> Vec<usize> {
     let runs: Vec<Vec<Vec<u8>>> = written(packets).iter().map(segments).collect();
-    let (mut went_in, mut came_out) = (packets.to_vec(), runs.concat());
-    went_in.sort();
-    came_out.sort();
-    assert!(went_in == came_out, "the packets are not the same");
+    let (mut input, mut output) = (packets.to_vec(), runs.concat());
+    input.sort();
+    output.sort();
+    assert!(input == output, "the packets are not the same");
     runs.iter().map(Vec::len).collect()
 }
 
@@ -74,7 +74,7 @@ fn pair(v6: bool, change: impl Fn(&mut Vec<u8>)) -> Vec<Vec<u8>> {
 fn segments_of_one_connection_become_one_packet() {
     let packets = TcpSegmentSpec::default().train(3);
     let [(header, whole)] = &written(&packets)[..] else {
-        panic!("one packet")
+        panic!("expected one packet")
     };
     let expected = VnetHeader {
         kind: GsoType::Tcp4,
@@ -224,9 +224,9 @@ fn segments_with_reserved_bits_are_not_coalesced() {
 fn colliding_flows(first: TcpSegmentSpec, count: usize) -> Vec<Vec<u8>> {
     let packet = first.packet();
     let PacketClass::Flow(layout) = classify_packet(&packet) else {
-        panic!("it has ports")
+        panic!("expected ports")
     };
-    let places = bucket_start(&packet, layout);
+    let positions = bucket_start(&packet, layout);
     let others = (1..60_000).map(|port| TcpSegmentSpec { port, ..first }.packet());
     let with_address = (1..60_000u16).map(|address| {
         let mut packet = packet.clone();
@@ -234,14 +234,15 @@ fn colliding_flows(first: TcpSegmentSpec, count: usize) -> Vec<Vec<u8>> {
         fix_checksums(&mut packet);
         packet
     });
-    let is_other = |other: &Vec<u8>| bucket_start(other, layout) == places && other[12..22] != packet[12..22];
+    let is_other =
+        |other: &Vec<u8>| bucket_start(other, layout) == positions && other[12..22] != packet[12..22];
     let others: Vec<_> = others
         .take(30_000)
         .chain(with_address)
         .filter(is_other)
         .take(count)
         .collect();
-    assert_eq!(others.len(), count, "there are few places");
+    assert_eq!(others.len(), count, "enough flows share the bucket");
     others
 }
 
@@ -483,7 +484,7 @@ fn other_protocols_do_not_interrupt_coalescing() {
     PacketBuilder::ipv4(A, B, 64)
         .icmpv4_echo_request(1, 2)
         .write(&mut echo, &[7; 8])
-        .expect("a vector takes it");
+        .expect("write to a Vec");
     let mut packets = TcpSegmentSpec::default().train(4);
     packets.insert(2, echo);
     assert_eq!(run_lengths(&packets), [4, 1]);
@@ -491,7 +492,7 @@ fn other_protocols_do_not_interrupt_coalescing() {
     PacketBuilder::ipv6([0x20; 16], [0x21; 16], 64)
         .icmpv6_echo_request(1, 2)
         .write(&mut echo, &[7; 8])
-        .expect("a vector takes it");
+        .expect("write to a Vec");
     let mut packets = TcpSegmentSpec {
         v6: true,
         ..TcpSegmentSpec::default()

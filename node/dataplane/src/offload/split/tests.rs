@@ -82,7 +82,7 @@ fn a_udp_checksum_of_zero_is_written_as_all_ones() {
         kind: GsoType::Whole,
         ..header
     };
-    finish_checksum(&header, &mut whole).expect("its place is there");
+    finish_checksum(&header, &mut whole).expect("checksum offset is valid");
     assert_eq!(whole[26..28], [0xff, 0xff]);
 }
 
@@ -116,7 +116,7 @@ fn partial_checksum_is_completed_unless_out_of_bounds() {
     for (ipv6, udp) in [(false, false), (false, true), (true, false), (true, true)] {
         let flow = GsoPacketSpec::new(ipv6, udp, 33, 33);
         let (header, mut packet) = flow.large();
-        finish_checksum(&header, &mut packet).expect("its place is there");
+        finish_checksum(&header, &mut packet).expect("checksum offset is valid");
         assert_eq!(packet, flow.packets()[0]);
         let outside = VnetHeader {
             checksum_offset: 200,

@@ -105,12 +105,12 @@ fn v_04_wrong_id_or_cookie_does_not_prove_the_peer_alive() {
 
 #[test]
 fn v_05_another_address_or_transport_is_dropped() {
-    let (spoof, stranger) = (
+    let (spoof, unknown_peer) = (
         UplinkAction::Drop(DropReason::Spoof),
         SocketAddr::from(([203, 0, 113, 9], 1701)),
     );
     assert_eq!(
-        v3_fixture(Transport::Udp).input_from(stranger, &message(0)),
+        v3_fixture(Transport::Udp).input_from(unknown_peer, &message(0)),
         spoof
     );
     assert_eq!(
@@ -172,7 +172,7 @@ fn v_45_mtu_accounts_for_the_longer_header() {
         bench
             .table
             .tunnel(4)
-            .expect("it exists")
+            .expect("entry exists")
             .shared
             .set_path_mtu(1300);
         bench.table.apply(TableUpdate::Path(tunnel_id(4)));

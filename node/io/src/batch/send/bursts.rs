@@ -108,8 +108,8 @@ impl Bursts {
         in_order: bool,
     ) {
         let size = pieces.iter().map(Range::len).sum();
-        let place = self.find_entry(destination);
-        let open = self.open[place];
+        let slot = self.find_entry(destination);
+        let open = self.open[slot];
         let joins = self.bursts.get(usize::from(open)).is_some_and(|burst| {
             let youngest = usize::from(open) + 1 == self.bursts.len();
             burst.destination == *destination && burst.can_append(size, segments) && (youngest || !in_order)
@@ -132,7 +132,7 @@ impl Bursts {
             self.bursts.len() - 1
         };
         let ends = size < self.bursts[index].size;
-        self.open[place] = if ends { NONE } else { index as u16 };
+        self.open[slot] = if ends { NONE } else { index as u16 };
         for piece in pieces {
             self.add_piece(index, piece);
         }
@@ -142,15 +142,15 @@ impl Bursts {
     /// oldest burst in the set.
     fn find_entry(&self, destination: &Destination) -> usize {
         let first = hash(destination) & !(ASSOCIATIVITY - 1);
-        let ways = first..first + ASSOCIATIVITY;
+        let slots = first..first + ASSOCIATIVITY;
         let is_same = |at: &usize| {
             let burst = self.bursts.get(usize::from(self.open[*at]));
             burst.is_some_and(|burst| burst.destination == *destination)
         };
-        let same = ways.clone().find(is_same);
-        same.or_else(|| ways.clone().find(|at| self.open[*at] == NONE))
-            .or_else(|| ways.min_by_key(|at| self.open[*at]))
-            .expect("there are several ways")
+        let same = slots.clone().find(is_same);
+        same.or_else(|| slots.clone().find(|at| self.open[*at] == NONE))
+            .or_else(|| slots.min_by_key(|at| self.open[*at]))
+            .expect("the cache set is not empty")
     }
 
     fn add_piece(&mut self, index: usize, piece: &Range<usize>) {
@@ -422,7 +422,7 @@ mod tests {
                 prop_assert_eq!(came, left);
             }
             let in_order = came.iter().filter(|came| came.1).map(|came| &came.2);
-            let places = in_order.map(|pieces| left.iter().position(|left| left.1 == *pieces).expect("it left"));
+            let places = in_order.map(|pieces| left.iter().position(|left| left.1 == *pieces).expect("was sent"));
             prop_assert!(places.is_sorted());
         }
     }

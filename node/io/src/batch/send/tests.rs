@@ -10,7 +10,7 @@ fn socket() -> ShardSocket {
     let any = "127.0.0.1:0".parse().expect("an address");
     let group = SocketGroup::open(&[any], 1).expect("a free port");
     let mut sockets = group.into_shards().into_iter().flatten();
-    sockets.next().expect("one was asked for")
+    sockets.next().expect("one socket was opened")
 }
 
 fn lac() -> UdpSocket {
@@ -26,7 +26,7 @@ fn to(lac: &UdpSocket) -> Destination {
         via: IpsecPath::Plain,
         exceeds_path: false,
         socket: 0,
-        to: lac.local_addr().expect("it is bound"),
+        to: lac.local_addr().expect("a bound socket"),
         source: Some([127, 0, 0, 1].into()),
         tos: 0,
     }
@@ -43,7 +43,7 @@ fn push(batch: &mut SendBatch, lac: &UdpSocket, sizes: &[usize]) {
 fn received(lac: &UdpSocket, sizes: &[usize]) {
     let mut buffer = [0; 2048];
     for (number, size) in sizes.iter().enumerate() {
-        let length = lac.recv(&mut buffer).expect("it comes");
+        let length = lac.recv(&mut buffer).expect("a datagram arrives");
         assert_eq!(buffer[..length], vec![number as u8; *size]);
     }
 }
@@ -88,12 +88,12 @@ fn rejected_bursts_are_sent_singly_and_gso_is_suspended() {
     for _ in 0..rounds {
         assert_eq!(messages(), 4);
     }
-    assert_eq!((messages(), messages()), (1, 4), "tried once more, and refused");
+    assert_eq!((messages(), messages()), (1, 4), "GSO is retried and refused");
     without_checksums(&socket[0], false);
     for _ in 1..rounds {
         assert_eq!(messages(), 4);
     }
-    assert_eq!((messages(), messages()), (1, 1), "tried once more, and taken");
+    assert_eq!((messages(), messages()), (1, 1), "GSO is retried and accepted");
 }
 
 fn without_checksums(socket: &ShardSocket, without: bool) {
@@ -115,18 +115,18 @@ fn without_checksums(socket: &ShardSocket, without: bool) {
 fn each_datagram_of_a_failed_burst_is_counted() {
     let (socket, lac) = ([socket()], lac());
     let mut batch = SendBatch::new(&socket);
-    let stranger = Destination {
+    let foreign = Destination {
         source: Some([192, 0, 2, 77].into()),
         ..to(&lac)
     };
     for at in 0..5 {
-        batch.push(&stranger, 0..if at < 4 { 100 } else { 30 }, false);
+        batch.push(&foreign, 0..if at < 4 { 100 } else { 30 }, false);
     }
     push(&mut batch, &lac, &[60, 60]);
     let flushed = batch.flush(&socket);
     assert_eq!((flushed.sent, flushed.failed, flushed.too_big), (2, 5, 0));
     received(&lac, &[60, 60]);
-    assert_eq!(batch.sockets[0].refusals, 0, "not because it was a burst");
+    assert_eq!(batch.sockets[0].refusals, 0, "the error is not a GSO refusal");
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn send_buffer_fits_a_maximum_gso_packet_plus_one_datagram() {
     }
     assert!(
         batch.used > PACKET_AREA_SIZE,
-        "the packets fill it, not the messages"
+        "the packet area is what fills the batch"
     );
     batch.flush(&socket);
     batch.used = PACKET_AREA_SIZE;

@@ -45,7 +45,7 @@ fn worker_with_two_tunnels() -> (Worker, UdpSocket, OwnedFd) {
     let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
     for id in [4, 8] {
         let mut entry = tunnel(id);
-        entry.peer = lac.local_addr().expect("it is bound");
+        entry.peer = lac.local_addr().expect("a bound socket");
         worker.table.apply(TableUpdate::Tunnel(entry));
         let mut session = session(id, 10, [10, 0, 0, id as u8]);
         session.shared = std::sync::Arc::new(holdfast_dataplane::SharedSessionState::new(
@@ -73,7 +73,7 @@ fn data_message(tunnel: u8, source: u8, identification: u16) -> Vec<u8> {
     PacketBuilder::ip(etherparse::IpHeaders::Ipv4(header, Default::default()))
         .udp(5000, 53)
         .write(&mut packet, &[7; 20])
-        .expect("a vector takes it");
+        .expect("write to a Vec");
     packet
 }
 
@@ -93,7 +93,7 @@ fn tun_write_sizes(core: &OwnedFd) -> Vec<(u16, usize)> {
     std::iter::from_fn(|| {
         let length = recv(core.as_raw_fd(), &mut buffer, MsgFlags::empty()).ok()?;
         let header = buffer.first_chunk::<VNET_HEADER>().expect("a header comes first");
-        let header = VnetHeader::decode(*header).expect("of a known kind");
+        let header = VnetHeader::decode(*header).expect("a valid header");
         Some((header.segment, length - VNET_HEADER))
     })
     .collect()
@@ -124,8 +124,7 @@ fn gro_datagrams_are_classified_separately_and_coalesced_by_flow() {
         data_message(4, 4, 3),
     ];
     send(&lac, &datagrams, to);
-    lac.send_to(&data_message(4, 4, 4), to)
-        .expect("loopback takes it");
+    lac.send_to(&data_message(4, 4, 4), to).expect("send on loopback");
     worker.receive(0, &mut ReceiveBatch::new());
     assert_eq!(tun_write_sizes(&core), [(20, 28 + 4 * 20), (20, 28 + 2 * 20)]);
     let totals = worker.shard.counters.totals();
@@ -246,7 +245,7 @@ fn batch_larger_than_the_coalescer_is_written_completely() {
 fn cross_shard_datagrams_are_handled_before_the_socket() {
     let (mut worker, lac, core) = worker_with_two_tunnels();
     let (from, to) = (
-        lac.local_addr().expect("it is bound"),
+        lac.local_addr().expect("a bound socket"),
         worker.shard.sockets[0].address,
     );
     let handed_over = CrossShardDatagrams {
@@ -258,11 +257,11 @@ fn cross_shard_datagrams_are_handled_before_the_socket() {
         tos: 0,
     };
     let neighbour = &worker.shard.shards[0].handed_over;
-    neighbour.try_send(handed_over).expect("there is room");
+    neighbour.try_send(handed_over).expect("not full");
     let mut longer = data_message(4, 4, 2);
     longer[13] += 1; // changes the length and breaks the checksum, which prevents coalescing
     longer.push(0);
-    lac.send_to(&longer, to).expect("loopback takes it");
+    lac.send_to(&longer, to).expect("send on loopback");
     let mut poller = Poller::default();
     let mut ready = PollSet {
         trunks: 2 + worker.shard.sockets.len(),
@@ -286,7 +285,7 @@ fn cross_shard_datagrams_are_handled_before_the_socket() {
 fn ppp_frame_flood_does_not_block_control_messages() {
     let (mut worker, lac, _core) = worker_with_two_tunnels();
     let (from, to) = (
-        lac.local_addr().expect("it is bound"),
+        lac.local_addr().expect("a bound socket"),
         worker.shard.sockets[0].address,
     );
     let (inbound, _control_side) = inbound::channels(1);
@@ -316,7 +315,7 @@ fn queued_control_messages_survive_only_a_short_stall() {
         worker.shard.inbound = inbound;
         for datagram in [&data_message(4, 4, 1), &hello, &sccrq, &configure_request] {
             let sent = lac.send_to(datagram, worker.shard.sockets[0].address);
-            sent.expect("loopback takes it");
+            sent.expect("send on loopback");
         }
         let stalled = std::time::Duration::from_millis(stalled_ms);
         let last_run = crate::clock::since_boot().saturating_sub(stalled);
@@ -335,7 +334,7 @@ fn queued_control_messages_survive_only_a_short_stall() {
 fn unknown_session_frames_are_rate_limited_and_kept_only_in_a_cluster() {
     let (mut worker, lac, _core) = worker_with_two_tunnels();
     let (from, to) = (
-        lac.local_addr().expect("it is bound"),
+        lac.local_addr().expect("a bound socket"),
         worker.shard.sockets[0].address,
     );
     let (inbound, _control_side) = inbound::channels(1);
@@ -370,8 +369,8 @@ fn outer_ecn_mark_is_propagated_to_the_inner_packet() {
         let sum = holdfast_dataplane::checksum::of(&datagram[10..30]);
         datagram[20..22].copy_from_slice(&sum.to_be_bytes());
         let set = nix::sys::socket::setsockopt(&lac, nix::sys::socket::sockopt::Ipv4Tos, &tos);
-        set.expect("a socket has a TOS");
-        lac.send_to(&datagram, to).expect("loopback takes it");
+        set.expect("IP_TOS is supported");
+        lac.send_to(&datagram, to).expect("send on loopback");
     };
     let received = |worker: &mut Worker| {
         worker.receive(0, &mut ReceiveBatch::new());
@@ -392,7 +391,7 @@ fn oversized_datagram_is_counted_as_truncated() {
     let (mut worker, lac, _core) = worker_with_two_tunnels();
     let long = vec![0; MAX_DATAGRAM + 1];
     lac.send_to(&long, worker.shard.sockets[0].address)
-        .expect("loopback takes it");
+        .expect("send on loopback");
     worker.receive(0, &mut ReceiveBatch::new());
     let totals = worker.shard.counters.totals();
     assert_eq!((totals.received, totals.dropped(DropReason::Truncated)), (1, 1));

@@ -45,15 +45,15 @@ fn the_lookup_maps_of_an_earlier_process_are_emptied() {
 fn under_load(mut change: impl FnMut(&mut XdpFixture, &[SessionEntry])) {
     let sessions = subscribers();
     let mut bed = XdpFixture::new(&[tunnel(4)], &sessions);
-    let mut program = bed.kernel.program.take().expect("it is loaded");
-    let (delivered, astray) = thread::scope(|scope| {
+    let mut program = bed.kernel.program.take().expect("XDP is loaded");
+    let (delivered, misrouted) = thread::scope(|scope| {
         let load = scope.spawn(|| send(&mut program, &sessions[0]));
         while !load.is_finished() {
             change(&mut bed, &sessions);
         }
         load.join().expect("the kernel runs the program")
     });
-    assert_eq!(astray, 0, "of {delivered} packets");
+    assert_eq!(misrouted, 0, "of {delivered} packets");
     assert!(delivered > 0);
     assert_eq!(
         sessions.map(|one| one.shared.totals().sent_packets),
@@ -64,19 +64,19 @@ fn under_load(mut change: impl FnMut(&mut XdpFixture, &[SessionEntry])) {
 /// Sends packets for the test's duration. Returns how many were forwarded to the session `to`, and how many
 /// to another.
 fn send(program: &mut Ebpf, to: &SessionEntry) -> (u64, u64) {
-    let core = index_of("core").expect("it is there");
+    let core = index_of("core").expect("the interface exists");
     let frame = ethernet(&swap_addresses(&udp(false, 4000, 7, 50)));
-    let (begun, mut delivered, mut astray) = (Instant::now(), 0, 0);
-    while begun.elapsed() < TIME {
+    let (started, mut delivered, mut misrouted) = (Instant::now(), 0, 0);
+    while started.elapsed() < TIME {
         match run_on_packet(program, core, &frame) {
             (REDIRECT, out) if out[SESSION_AT..][..2] == (0x7000 | to.session.get()).to_be_bytes() => {
                 delivered += 1
             }
-            (REDIRECT, _) => astray += 1,
+            (REDIRECT, _) => misrouted += 1,
             (verdict, out) => assert_eq!((verdict, &out), (PASS, &frame)),
         }
     }
-    (delivered, astray)
+    (delivered, misrouted)
 }
 
 /// The kernel reuses the memory of a hash map entry immediately, even while an XDP program is reading it.
@@ -84,7 +84,7 @@ fn send(program: &mut Ebpf, to: &SessionEntry) -> (u64, u64) {
 fn rewriting_map_keys_never_misdirects_a_packet() {
     under_load(|bed, sessions| {
         for (pair, session) in (0..).zip(&sessions[..2]) {
-            let name = MapUpdate::Address(session.address.expect("he has one"), Some(pair * 2 + 1));
+            let name = MapUpdate::Address(session.address.expect("an assigned address"), Some(pair * 2 + 1));
             bed.kernel.apply(&name).expect("a map");
         }
     });

@@ -52,21 +52,20 @@ fn vlan_on_a_bond_uses_all_members_with_the_suggested_hash_policy() {
         Arc::default(),
         XdpRestartState::default(),
     );
-    let fast = fast.expect("the kernel takes it");
+    let fast = fast.expect("the XDP program loads");
     add_session(&fast);
 
-    let said = wait_for(&fast, "refused", |standing| standing.why.is_some());
-    let (_, remedy) = said.split_once("run: ").unwrap_or_else(|| panic!("{said}"));
+    let text = wait_for(&fast, "refused", |status| status.why.is_some());
+    let (_, remedy) = text.split_once("run: ").unwrap_or_else(|| panic!("{text}"));
     assert_eq!(remedy, "ip link set bond0 type bond xmit_hash_policy encap3+4");
     shell(remedy);
-    wait_for(&fast, "on", |standing| standing.why.is_none());
+    wait_for(&fast, "on", |status| status.why.is_none());
 
     let (lac, far) = (raw_socket("lac"), ["far1", "far2"].map(raw_socket));
     let mut used = BTreeSet::new();
     for flow in 0..32 {
         let packet = udp(false, 4000 + 101 * flow, 7, 50);
-        nix::unistd::write(&lac, &from_lac(&tunnel(4), 0, &message(&packet)))
-            .expect("the interface takes it");
+        nix::unistd::write(&lac, &from_lac(&tunnel(4), 0, &message(&packet))).expect("the frame is sent");
         let member = (0..10_000).find_map(|_| {
             std::thread::sleep(std::time::Duration::from_millis(1));
             far.iter().position(|socket| has_arrived(socket, &packet[20..]))

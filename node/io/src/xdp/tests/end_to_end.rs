@@ -20,7 +20,7 @@ const RECEIVE_BUFFER: usize = 4 << 20;
 
 /// Opens a packet socket on an interface, with a receive timeout of one second.
 pub(super) fn raw_socket(interface: &str) -> OwnedFd {
-    let index = if_nametoindex(interface).expect("it is there") as i32;
+    let index = if_nametoindex(interface).expect("the interface exists") as i32;
     let protocol = (libc::ETH_P_ALL as u16).to_be();
     // SAFETY: the descriptor is new, and the address is valid during the bind call.
     let socket = unsafe {
@@ -38,8 +38,8 @@ pub(super) fn raw_socket(interface: &str) -> OwnedFd {
         OwnedFd::from_raw_fd(socket)
     };
     setsockopt(&socket, RcvBufForce, &RECEIVE_BUFFER).expect("root may have a larger buffer");
-    let patience = TimeVal::seconds(1);
-    setsockopt(&socket, ReceiveTimeout, &patience).expect("a timeout");
+    let timeout = TimeVal::seconds(1);
+    setsockopt(&socket, ReceiveTimeout, &timeout).expect("a timeout");
     socket
 }
 
@@ -60,8 +60,8 @@ fn packets_are_forwarded_and_counted_until_the_session_ends() {
     let listen = [tunnel(4).local.expect("an address")];
     let interfaces = interfaces();
     let (config, forward_until) = (config(&interfaces, &listen), Arc::new(AtomicU64::new(u64::MAX)));
-    let fast =
-        FastPath::start(config, forward_until, Arc::default(), XdpRestartState::default()).expect("it works");
+    let fast = FastPath::start(config, forward_until, Arc::default(), XdpRestartState::default())
+        .expect("XDP starts");
     let entry = session(4, 11, [10, 0, 0, 1]);
     let carrier = tunnel(4);
     fast.update(TableUpdate::Tunnel(carrier.clone()));
@@ -75,7 +75,7 @@ fn packets_are_forwarded_and_counted_until_the_session_ends() {
     let frame = from_lac(&tunnel(4), 0, &message);
     let send = || {
         for _ in 0..PACKETS {
-            nix::unistd::write(&lac, &frame).expect("the interface takes it");
+            nix::unistd::write(&lac, &frame).expect("the frame is sent");
         }
         count_arrivals(&isp, &packet[20..])
     };

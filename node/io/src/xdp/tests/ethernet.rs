@@ -36,7 +36,7 @@ fn add_trunk() -> [String; 3] {
 }
 
 fn usable(is_whole: bool) -> Vec<UsableTrunk> {
-    let interface = nix::net::if_::if_nametoindex("trunk").expect("it exists");
+    let interface = nix::net::if_::if_nametoindex("trunk").expect("the interface exists");
     vec![UsableTrunk { interface, is_whole }]
 }
 
@@ -51,8 +51,11 @@ fn trunk_fixture(is_whole: bool) -> (XdpFixture, TrunkBpfMaps) {
         .and_then(|mut netlink| netlink.links())
         .expect("netlink");
     trunks.usable = usable(is_whole);
-    let trunk = links.iter().find(|link| link.name == "trunk").expect("it exists");
-    trunks.open(trunk, &links).expect("it shows tags");
+    let trunk = links
+        .iter()
+        .find(|link| link.name == "trunk")
+        .expect("the interface exists");
+    trunks.open(trunk, &links).expect("VLAN tags are not stripped");
     (bed, trunks)
 }
 
@@ -99,8 +102,8 @@ fn fast_path_sends_the_same_ethernet_frames_as_the_slow_path() {
     const THEIRS: [u8; 4] = [0x81, 0, 0x63, 0xe7];
     for (vlan, carries_tag) in [(0, false), (7, false), (7, true)] {
         let (mut bed, _trunks) = trunk_fixture(vlan == 0);
-        let ways = [false, true].map(|is_ipv6| [(is_ipv6, Transport::Udp), (is_ipv6, Transport::Ip)]);
-        for (is_ipv6, transport) in ways.concat() {
+        let cases = [false, true].map(|is_ipv6| [(is_ipv6, Transport::Udp), (is_ipv6, Transport::Ip)]);
+        for (is_ipv6, transport) in cases.concat() {
             for (format, payload) in [
                 (Format::default(), 20),
                 (format(8, 0xa5, true), 1_001),
@@ -251,22 +254,22 @@ fn ethernet_fast_path_needs_a_standalone_node_and_vlan_offload_disabled() {
             Arc::default(),
             XdpRestartState::default(),
         )
-        .expect("it starts")
+        .expect("XDP starts")
     };
-    let standing = |fast: &FastPath| {
+    let status = |fast: &FastPath| {
         fast.reconfigure(expected.clone());
         fast.standing().to_string()
     };
     let fast = start(true);
     assert!(
-        standing(&fast).contains("trunk: the trunk has a fault"),
+        status(&fast).contains("trunk: the trunk has a fault"),
         "{}",
-        standing(&fast)
+        status(&fast)
     );
     fast.note_trunks(usable(false));
-    assert!(standing(&fast).ends_with(SHOW_TAGS), "{}", standing(&fast));
+    assert!(status(&fast).ends_with(SHOW_TAGS), "{}", status(&fast));
     shell(SHOW_TAGS);
-    assert_eq!(standing(&fast), "active on access, core, trunk");
+    assert_eq!(status(&fast), "active on access, core, trunk");
     for hook in fast.hooks() {
         hook.release();
     }
@@ -274,9 +277,9 @@ fn ethernet_fast_path_needs_a_standalone_node_and_vlan_offload_disabled() {
     let member = start(false);
     member.note_trunks(usable(false));
     assert!(
-        standing(&member).contains("only on a node without a cluster"),
+        status(&member).contains("only on a node without a cluster"),
         "{}",
-        standing(&member)
+        status(&member)
     );
     assert_eq!(member.standing().cards, ["access", "core"]);
 }

@@ -57,7 +57,7 @@ fn rule() -> impl Strategy<Value = String> {
         (head, end(), end(), options).prop_map(|((action, direction, protocol), from, to, options)| {
             format!("{action} {direction} {protocol} from {from} to {to}{options}")
         });
-    text.prop_filter("there is such a rule", |text| text.parse::<Rule>().is_ok())
+    text.prop_filter("the rule must be valid", |text| text.parse::<Rule>().is_ok())
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn filters_give_the_same_verdicts_as_on_the_slow_path() {
             if verdict != REDIRECT && !is_denied {
                 continue;
             }
-            let view = IpHeaderView::parse(&packet).expect("the program has judged it before");
+            let view = IpHeaderView::parse(&packet).expect("the XDP program validated it");
             let passes = set.judge(Direction::In, &view, &packet, 1).is_ok();
             let is_fragment = view.later_fragment || Flow::of(&view, &packet).is_none();
             prop_assert!(is_denied != passes || is_fragment && is_denied, "{:?}", view);

@@ -27,7 +27,7 @@ fn without_a_daemon_the_last_known_mac_addresses_are_used() {
         Arc::default(),
         succession,
     );
-    let fast = fast.expect("the kernel takes it");
+    let fast = fast.expect("the XDP program loads");
     add_session(&fast);
     let _hooks = fast.hooks();
     drop(fast);
@@ -36,7 +36,7 @@ fn without_a_daemon_the_last_known_mac_addresses_are_used() {
     let up = send_up(&lac, &isp, OWN).expect("it was forwarded");
     assert_eq!(up[..12], [ROUTER, OWN].concat());
     let packet = swap_addresses(&udp(false, 4000, 7, 100));
-    nix::unistd::write(&isp, &ethernet(&packet)).expect("the interface takes it");
+    nix::unistd::write(&isp, &ethernet(&packet)).expect("the frame is sent");
     let mut frame = [0; 2048];
     loop {
         let length = nix::unistd::read(&lac, &mut frame).expect("it was forwarded");

@@ -52,29 +52,31 @@ pub(super) struct PeerNamespace {
 impl PeerNamespace {
     fn new() -> Self {
         let (jobs, work) = channel::<NamespaceJob>();
-        let (tell, told) = channel();
+        let (sender, receiver) = channel();
         std::thread::spawn(move || {
             unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-            tell.send(nix::unistd::gettid().as_raw()).expect("it waits");
+            sender
+                .send(nix::unistd::gettid().as_raw())
+                .expect("the receiver is open");
             work.into_iter().for_each(|job| job());
         });
-        let thread = told.recv().expect("it has begun");
+        let thread = receiver.recv().expect("the thread has started");
         Self { jobs, thread }
     }
 
     pub(super) fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
-        let (tell, told): (Sender<T>, Receiver<T>) = channel();
-        let job = move || tell.send(job()).expect("it waits");
-        self.jobs.send(Box::new(job)).expect("it lives");
-        told.recv().expect("it has not panicked")
+        let (sender, receiver): (Sender<T>, Receiver<T>) = channel();
+        let job = move || sender.send(job()).expect("the receiver is open");
+        self.jobs.send(Box::new(job)).expect("the thread is running");
+        receiver.recv().expect("the job did not panic")
     }
 }
 
 /// Runs a shell script in this thread's network namespace.
 pub(super) fn shell(script: &str) {
     let done = Command::new("sh").args(["-ec", script]).output().expect("sh");
-    let said = String::from_utf8_lossy(&done.stderr).into_owned();
-    assert!(done.status.success(), "{script}: {said}");
+    let text = String::from_utf8_lossy(&done.stderr).into_owned();
+    assert!(done.status.success(), "{script}: {text}");
 }
 
 /// Creates a veth pair between this namespace and the peer namespace.
@@ -117,7 +119,7 @@ fn start() -> FastPath {
         Arc::default(),
         XdpRestartState::default(),
     );
-    fast.expect("the kernel takes it")
+    fast.expect("the XDP program loads")
 }
 
 pub(super) fn add_session(fast: &FastPath) {
@@ -125,25 +127,25 @@ pub(super) fn add_session(fast: &FastPath) {
     fast.update(TableUpdate::Session(session(4, 11, [10, 0, 0, 1])));
 }
 
-/// Waits until the fast path's status satisfies `is_so`, and returns the status text.
-pub(super) fn wait_for(fast: &FastPath, what: &str, is_so: impl Fn(&FastPathStatus) -> bool) -> String {
+/// Waits until the fast path's status satisfies `condition`, and returns the status text.
+pub(super) fn wait_for(fast: &FastPath, what: &str, condition: impl Fn(&FastPathStatus) -> bool) -> String {
     let until = Instant::now() + WAIT_TIMEOUT;
     loop {
-        let standing = fast.standing();
-        if is_so(&standing) {
-            return standing.to_string();
+        let status = fast.standing();
+        if condition(&status) {
+            return status.to_string();
         }
-        assert!(Instant::now() < until, "{what}: {standing}");
+        assert!(Instant::now() < until, "{what}: {status}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-pub(super) fn is_fully_active(standing: &FastPathStatus) -> bool {
-    standing.cards == ["access", "core"] && standing.why.is_none()
+pub(super) fn is_fully_active(status: &FastPathStatus) -> bool {
+    status.cards == ["access", "core"] && status.why.is_none()
 }
 
-pub(super) fn is_off(standing: &FastPathStatus) -> bool {
-    standing.cards.is_empty()
+pub(super) fn is_off(status: &FastPathStatus) -> bool {
+    status.cards.is_empty()
 }
 
 /// Sends a subscriber's packet from the LAC to the MAC address `own`. Returns the frame that reaches the
@@ -152,7 +154,7 @@ pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<
     let packet = udp(false, 4000, 7, 50);
     let mut frame = from_lac(&tunnel(4), 0, &message(&packet));
     frame[..own.len()].copy_from_slice(&own);
-    nix::unistd::write(lac, &frame).expect("the interface takes it");
+    nix::unistd::write(lac, &frame).expect("the frame is sent");
     let mut buffer = [0; 2048];
     while let Ok(length) = nix::sys::socket::recv(isp.as_raw_fd(), &mut buffer, MsgFlags::empty()) {
         if buffer[..length].ends_with(&packet[20..]) {
@@ -165,8 +167,8 @@ pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<
 #[test]
 fn nics_are_detected_and_a_recreated_nic_is_used_again() {
     let (far, fast) = build_and_start(&["lac", "isp"]);
-    wait_for(&fast, "open towards the internet", |standing| {
-        standing.cards == ["core"]
+    wait_for(&fast, "open towards the internet", |status| {
+        status.cards == ["core"]
     });
     add_session(&fast);
     wait_for(&fast, "on", is_fully_active);
@@ -175,9 +177,9 @@ fn nics_are_detected_and_a_recreated_nic_is_used_again() {
     assert_eq!(frame[..12], [2, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 9]);
 
     shell("ip link del core");
-    let said = wait_for(&fast, "off", is_off);
+    let text = wait_for(&fast, "off", is_off);
     assert_eq!(
-        said,
+        text,
         "off: there is no route to the internet for subscribers' packets"
     );
     add_veth_pair(&far, "core", "isp", "02:00:00:00:00:02");
@@ -206,7 +208,7 @@ fn jumbo_mtu_nics_use_xdp_and_pass_jumbo_frames_to_the_kernel() {
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
     let mut jumbo = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 50)));
     jumbo.resize(8000, 0);
-    nix::unistd::write(&lac, &jumbo).expect("the interface takes it");
+    nix::unistd::write(&lac, &jumbo).expect("the frame is sent");
     assert!(send_up(&lac, &isp, OWN).is_some(), "{:?}", fast.counted());
     let counted = fast.counted();
     assert_eq!((counted.up, counted.of("size")), (1, 1));
@@ -216,9 +218,9 @@ fn jumbo_mtu_nics_use_xdp_and_pass_jumbo_frames_to_the_kernel() {
 fn attach_core() -> (u32, NicAttachments) {
     let listen = [tunnel(4).local.expect("an address")];
     let interfaces = ["core".to_owned()];
-    let mut kernel = XdpProgram::load(config(&interfaces, &listen)).expect("the kernel takes it");
-    let mut ports = NicAttachments::take(&mut kernel, Vec::new()).expect("they are there");
-    let core = if_nametoindex("core").expect("it is there");
+    let mut kernel = XdpProgram::load(config(&interfaces, &listen)).expect("the XDP program loads");
+    let mut ports = NicAttachments::take(&mut kernel, Vec::new()).expect("the maps exist");
+    let core = if_nametoindex("core").expect("the interface exists");
     ports.attach(core).expect("veth supports XDP");
     ports
         .set_ingress(core, vec![core], Some(OWN))
@@ -236,7 +238,7 @@ fn replies_are_counted_only_from_the_probed_neighbour() {
     ports.count_answers(probed);
     // The replies arrive in this order.
     for next_hop in [other, probed] {
-        nix::unistd::write(&socket, &request(next_hop).frame()).expect("the interface takes it");
+        nix::unistd::write(&socket, &request(next_hop).frame()).expect("the frame is sent");
     }
     let until = Instant::now() + WAIT_TIMEOUT;
     while ports.answers(probed) == 0 {
@@ -269,15 +271,15 @@ mod debian_kernel {
         let mut test =
             || arp_probe::test(&mut ports, core, &[request(router)]).expect("the kernel sends probes");
         shell("ip neigh flush dev core");
-        let asked = std::thread::scope(|scope| {
+        let result = std::thread::scope(|scope| {
             scope.spawn(|| {
                 std::thread::sleep(Duration::from_millis(200));
                 let resolved = Netlink::open().and_then(|mut netlink| netlink.resolve(core, router.into()));
-                resolved.expect("root may");
+                resolved.expect("permitted for root");
             });
             test()
         });
-        assert_eq!(asked, ProbeResult::Silent(router));
+        assert_eq!(result, ProbeResult::Silent(router));
         shell("case $(ip neigh show 203.0.113.2) in *lladdr*) ;; *) exit 1;; esac");
         far.run(|| enable_gro("isp"));
         assert!((0..100).any(|_| test() == ProbeResult::Answered));
@@ -289,7 +291,7 @@ fn sends_probes() -> bool {
     let (core, mut ports) = attach_core();
     match ports.probe(core, &[0; MIN_FRAME_LEN], 1) {
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => false,
-        sent => sent.map(|()| true).expect("nothing else is wrong"),
+        sent => sent.map(|()| true).expect("no other send error"),
     }
 }
 
@@ -304,13 +306,13 @@ fn nic_is_used_only_while_its_next_hop_answers_probes() {
         wait_for(&fast, "on, as the kernel says that it works", is_fully_active);
         return;
     }
-    wait_for(&fast, "half of it", |standing| standing.cards == ["access"]);
-    let said = wait_for(&fast, "no answer", |standing| standing.why.is_some());
-    assert!(said.contains("core: 203.0.113.2 has not answered"), "{said}");
+    wait_for(&fast, "half of it", |status| status.cards == ["access"]);
+    let text = wait_for(&fast, "no answer", |status| status.why.is_some());
+    assert!(text.contains("core: 203.0.113.2 has not answered"), "{text}");
     far.run(|| shell("ip addr add 203.0.113.2/24 dev isp"));
     wait_for(&fast, "on", is_fully_active);
     far.run(|| shell("ip addr del 203.0.113.2/24 dev isp"));
-    wait_for(&fast, "closed again", |standing| standing.cards == ["access"]);
+    wait_for(&fast, "closed again", |status| status.cards == ["access"]);
 }
 
 /// Without GRO, a veth peer silently drops XDP-redirected frames.
@@ -318,16 +320,16 @@ fn nic_is_used_only_while_its_next_hop_answers_probes() {
 fn nic_whose_peer_drops_redirected_frames_is_not_used() {
     let (far, fast) = build_and_start(&["lac"]);
     add_session(&fast);
-    let said = wait_for(&fast, "closed", |standing| {
-        let is_closed = !standing.cards.iter().any(|card| card == "core");
-        is_closed && standing.why.as_ref().is_some_and(|why| why.contains("core: "))
+    let text = wait_for(&fast, "closed", |status| {
+        let is_closed = !status.cards.iter().any(|nic| nic == "core");
+        is_closed && status.why.as_ref().is_some_and(|why| why.contains("core: "))
     });
     // Linux 6.3 and later report this. On older kernels, the ARP probe detects it.
     let reasons = [
         "core: the veth peer does not accept",
         "core: 203.0.113.2 has not answered",
     ];
-    assert!(reasons.iter().any(|reason| said.contains(reason)), "{said}");
+    assert!(reasons.iter().any(|reason| text.contains(reason)), "{text}");
     far.run(|| enable_gro("isp"));
     wait_for(&fast, "on", is_fully_active);
 }
@@ -357,12 +359,12 @@ fn firewall_rules_disable_the_fast_path() {
     let rules = NotrackTable::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
     let own = NotrackTable::make("access", &[1701]).expect("the kernel has nf_tables");
     add_session(&fast);
-    let said = wait_for(&fast, "off", |standing| {
-        standing.why.as_ref().is_some_and(|why| why.contains("nftables"))
+    let text = wait_for(&fast, "off", |status| {
+        status.why.as_ref().is_some_and(|why| why.contains("nftables"))
     });
     assert!(
-        said.contains("chain \"in\" of table \"holdfast-elsewhere\""),
-        "{said}"
+        text.contains("chain \"in\" of table \"holdfast-elsewhere\""),
+        "{text}"
     );
     drop(rules);
     wait_for(&fast, "on", is_fully_active);
@@ -375,8 +377,8 @@ fn shaping_in_a_child_qdisc_or_on_the_tun_disables_the_fast_path() {
     let (_far, fast) = build_and_start(&["lac", "isp"]);
     let wait_until_off = |interface: &str| {
         let expected = format!("a tc qdisc (tbf) shapes the traffic of {interface}");
-        wait_for(&fast, &expected, |standing| {
-            is_off(standing) && standing.why.as_ref().is_some_and(|why| why.contains(&expected))
+        wait_for(&fast, &expected, |status| {
+            is_off(status) && status.why.as_ref().is_some_and(|why| why.contains(&expected))
         })
     };
     shell(&format!(

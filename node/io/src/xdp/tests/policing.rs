@@ -46,7 +46,7 @@ fn policer_drops_bulk_flows_first_and_small_packets_last() {
     for (direction, is_v6) in [(Direction::Down, true), (Direction::Up, false)] {
         let mut send = |port, bytes, count| send(&mut bed, direction, (is_v6, port, bytes), count);
         assert_eq!(send(1, 1_000, 999), (120, DROP), "six eighths of the burst");
-        assert_eq!(send(2, 1_000, 999), (5, DROP), "then it is no longer thin");
+        assert_eq!(send(2, 1_000, 999), (5, DROP), "the flow is no longer sparse");
         for port in 3..6 {
             assert_eq!(send(port, 1_000, 5), (5, REDIRECT));
         }

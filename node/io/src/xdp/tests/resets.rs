@@ -32,7 +32,7 @@ fn start(expected: &ConfiguredAddresses, hooks: Vec<XdpAttachment>) -> FastPath 
         hooks,
         ..XdpRestartState::default()
     };
-    FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), succession).expect("it starts")
+    FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), succession).expect("XDP starts")
 }
 
 fn routers() -> ConfiguredAddresses {
@@ -48,9 +48,7 @@ fn router_nics_are_attached_at_start_without_a_default_route() {
     shell("ip route del default");
     let fast = start(&routers(), Vec::new());
     assert!(fast.may_reset_at_start() && !fast.needs_hooks_held());
-    wait_for(&fast, "pending", |standing| {
-        standing.pending == ["access", "core"]
-    });
+    wait_for(&fast, "pending", |status| status.pending == ["access", "core"]);
     assert_eq!(attached(), [""; 0]);
     let carriers = fast.attach().expect("links were reset");
     assert_eq!(carriers.reset, ["access", "core"]);
@@ -67,12 +65,12 @@ fn late_xdp_attach_waits_until_a_nic_reset_is_allowed() {
     fast.attach();
     add_session(&fast);
     fast.explain_pending("it waits".to_owned());
-    let said = wait_for(&fast, "pending", |standing| {
-        standing.pending == ["access"] && !is_off(standing)
+    let text = wait_for(&fast, "pending", |status| {
+        status.pending == ["access"] && !is_off(status)
     });
     assert!(
-        said.ends_with("not attached to access yet, because that resets the link; it waits"),
-        "{said}"
+        text.ends_with("not attached to access yet, because that resets the link; it waits"),
+        "{text}"
     );
     assert_eq!(attached(), ["core"]);
     fast.attach();
@@ -95,7 +93,7 @@ fn program_stays_attached_across_firewall_rules_and_a_restart() {
     // The next process keeps the program attached, although its configuration does not point to these NICs.
     let next = start(&ConfiguredAddresses::default(), hooks);
     assert!(!next.may_reset_at_start() && next.needs_hooks_held());
-    wait_for(&next, "off", |standing| standing.why.is_some());
+    wait_for(&next, "off", |status| status.why.is_some());
     drop(rules);
     add_session(&next);
     wait_for(&next, "on", is_fully_active);
@@ -117,18 +115,18 @@ fn nothing_is_attached_if_firewall_rules_exist_at_start() {
 fn a_refused_attach_is_retried_on_request() {
     let _far = build(&["lac", "isp"]);
     shell("ip link add upper type bridge; ip link set core master upper");
-    let mut other = XdpProgram::load(config(&[], &[])).expect("the kernel takes it");
-    let program = nic_attachment::xdp_program(other.program.as_mut().expect("it has its program"), PROGRAM);
+    let mut other = XdpProgram::load(config(&[], &[])).expect("the XDP program loads");
+    let program = nic_attachment::xdp_program(other.program.as_mut().expect("a loaded program"), PROGRAM);
     program
         .attach("upper", XdpMode::Skb)
         .expect("every interface supports generic XDP");
     let fast = start(&routers(), Vec::new());
     add_session(&fast);
     fast.attach();
-    let said = fast.standing().to_string();
+    let text = fast.standing().to_string();
     assert!(
-        said.starts_with("off: core: another XDP program") && said.contains("holdfast reload"),
-        "{said}"
+        text.starts_with("off: core: another XDP program") && text.contains("holdfast reload"),
+        "{text}"
     );
     shell("ip link del upper");
     assert!(
@@ -149,7 +147,10 @@ fn veth_is_attached_immediately_because_it_needs_no_reset() {
     let links = links();
     let resets = |name| {
         link_resets::on_attach(
-            links.iter().find(|link| link.name == name).expect("it exists"),
+            links
+                .iter()
+                .find(|link| link.name == name)
+                .expect("the interface exists"),
             &links,
         )
     };

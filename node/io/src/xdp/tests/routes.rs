@@ -129,8 +129,8 @@ fn xdp_forwarding_lease_never_outlasts_the_nodes_forwarding_deadline() {
         Arc::default(),
         succession,
     );
-    let fast = fast.expect("it works");
-    let word = SharedMapping::of(fast.maps().expect("it is loaded").lease, 1).expect("a map");
+    let fast = fast.expect("XDP starts");
+    let word = SharedMapping::of(fast.maps().expect("XDP is loaded").lease, 1).expect("a map");
     let lease = || Duration::from_nanos(word[0].0[0].load(Relaxed));
     assert_eq!(lease(), Duration::ZERO);
     fast.note_deposited();
@@ -159,7 +159,7 @@ fn forwarding_continues_without_the_tun_unless_a_rule_uses_iif() {
             Arc::default(),
             XdpRestartState::default(),
         );
-        let fast = fast.expect("it works");
+        let fast = fast.expect("XDP starts");
         nic_detection::add_session(&fast);
         assert!(nic_detection::send_up(&lac, &isp, OWN).is_some());
         shell("ip link del gone");
@@ -189,7 +189,7 @@ fn old_program_forwards_until_the_next_process_replaces_it() {
             Arc::default(),
             succession,
         );
-        fast.inspect(nic_detection::add_session).expect("it works")
+        fast.inspect(nic_detection::add_session).expect("XDP starts")
     };
     let hooks = start(Vec::new()).hooks();
     let next = start(hooks);

@@ -30,23 +30,23 @@ struct DatagramVariant {
     flags: u8,
     all_stations: bool,
     short_protocol: bool,
-    spoil: Option<(usize, u8)>,
+    corruption: Option<(usize, u8)>,
 }
 
 fn datagram() -> impl Strategy<Value = DatagramVariant> {
     let rare = prop::bool::weighted(0.3);
     let flags = prop::sample::select(vec![0, 0, 0, 0, 0, 0, 0, 0, 0x01, 0x08, 0x02]);
-    let spoil = prop::option::weighted(0.2, (0..90_usize, 1_u8..));
+    let corruption = prop::option::weighted(0.2, (0..90_usize, 1_u8..));
     let front = (0_u8..4, rare);
-    (front, rare, flags, prop::bool::weighted(0.8), rare, spoil).prop_map(
-        |((tos, is_tagged), with_length, flags, all_stations, short_protocol, spoil)| DatagramVariant {
+    (front, rare, flags, prop::bool::weighted(0.8), rare, corruption).prop_map(
+        |((tos, is_tagged), with_length, flags, all_stations, short_protocol, corruption)| DatagramVariant {
             tos: 0x48 | tos,
             is_tagged,
             with_length,
             flags,
             all_stations,
             short_protocol,
-            spoil,
+            corruption,
         },
     )
 }
@@ -69,7 +69,7 @@ impl DatagramVariant {
         }
         message.extend([0, 4, 0, 11]);
         message.extend(frame);
-        if let Some((at, by)) = self.spoil
+        if let Some((at, by)) = self.corruption
             && let Some(octet) = message.get_mut(at)
         {
             *octet ^= by;
@@ -96,8 +96,8 @@ fn syn_segment() -> impl Strategy<Value = Vec<u8>> {
         &[1, 1, 2, 4, 5, 0xb4, 0, 0],
     ];
     let flags = prop::sample::select(vec![SYN, SYN | ACK]);
-    let made = (any::<bool>(), flags, prop::sample::select(options));
-    made.prop_map(|(v6, flags, options)| {
+    let inputs = (any::<bool>(), flags, prop::sample::select(options));
+    inputs.prop_map(|(v6, flags, options)| {
         let segment = TcpSegmentSpec {
             v6,
             flags,
@@ -145,14 +145,14 @@ impl XdpFixture {
             return Ok(false);
         }
         prop_assert_eq!(verdict, REDIRECT);
-        let judged = uplink::classify(&mut self.table, &POLICY, entry.peer, &mut octets, 1);
-        let UplinkAction::Packet { packet, .. } = judged else {
-            return Err(TestCaseError::fail(format!("the slow path says {judged:?}")));
+        let action = uplink::classify(&mut self.table, &POLICY, entry.peer, &mut octets, 1);
+        let UplinkAction::Packet { packet, .. } = action else {
+            return Err(TestCaseError::fail(format!("the slow path returned {action:?}")));
         };
         let packet = &mut octets[packet];
         prop_assert!(
             ecn::propagate(packet, datagram.tos),
-            "the slow path drops what is marked"
+            "the slow path drops this ECN-marked packet"
         );
         decrement_ttl(packet);
         let mut padded = packet.to_vec();
@@ -186,11 +186,11 @@ impl XdpFixture {
         let (index, view) = routed.map_err(|reason| TestCaseError::fail(format!("{reason:?}")))?;
         let session = self.table.session(index);
         let mut buffer = [&[0; HEADROOM][..], &inner].concat();
-        let judged = downlink::choose_action(session, &POLICY, &mut buffer[HEADROOM..], view);
-        prop_assert!(matches!(judged, DownlinkAction::Send(_)), "{:?}", judged);
+        let action = downlink::choose_action(session, &POLICY, &mut buffer[HEADROOM..], view);
+        prop_assert!(matches!(action, DownlinkAction::Send(_)), "{:?}", action);
         let length = view.length;
         let written = downlink::encapsulate(&self.table, session, &POLICY, &mut buffer, HEADROOM, length);
-        let start = written.expect("it needs no number").start;
+        let start = written.expect("the session is unsequenced").start;
         check_outer(&out, entry, view.dscp_bits, has_valid_checksum(&inner, &view))?;
         let sliced = SlicedPacket::from_ethernet(&out).expect("well formed");
         let Some(TransportSlice::Udp(udp)) = sliced.transport else {

@@ -24,8 +24,8 @@ fn switched_frames_are_relayed_unchanged() {
 
     // An LCP Echo-Request: PPP control frames are switched on the fast path too.
     let frame = [0xff, 3, 0xc0, 0x21, 9, 1, 0, 8, 1, 2, 3, 4];
-    let ways = [("access", &lac, &next, 0, 1), ("core", &next, &lac, 1, 0)];
-    for (interface, from, to, own, other) in ways {
+    let directions = [("access", &lac, &next, 0, 1), ("core", &next, &lac, 1, 0)];
+    for (interface, from, to, own, other) in directions {
         for with_length in [false, true] {
             let mut payload = vec![if with_length { 0x40 } else { 0 }, 2];
             if with_length {

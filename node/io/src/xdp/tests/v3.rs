@@ -83,13 +83,13 @@ fn check_up(bed: &mut XdpFixture, entry: &TunnelEntry, receive: Format) {
         .iter_mut()
         .chain([&mut other.peer])
         .for_each(|end| end.set_port(port));
-    let astray = from_peer(
+    let misrouted = from_peer(
         &other,
         &receive.message(other_transport, OWN_ID, None, &in_ppp(&packet)),
     );
     let as_v2 = from_lac(&tunnel_over(entry.peer.is_ipv6()), 0, &limits::message(&packet));
     assert_eq!(
-        [astray, as_v2].map(|frame| bed.kernel.test_run("access", &frame).0),
+        [misrouted, as_v2].map(|frame| bed.kernel.test_run("access", &frame).0),
         [PASS; 2]
     );
 }
@@ -150,8 +150,8 @@ fn all_formats_are_forwarded() {
         (4, true),
         (8, true),
     ];
-    let ways = [false, true].map(|is_ipv6| [(is_ipv6, Transport::Udp), (is_ipv6, Transport::Ip)]);
-    for (is_ipv6, transport) in ways.concat() {
+    let cases = [false, true].map(|is_ipv6| [(is_ipv6, Transport::Udp), (is_ipv6, Transport::Ip)]);
+    for (is_ipv6, transport) in cases.concat() {
         for (up, down) in kinds
             .into_iter()
             .zip(kinds.into_iter().rev())

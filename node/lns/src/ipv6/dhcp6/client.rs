@@ -191,11 +191,11 @@ impl Client {
         let doubled = (self.wait * 2).clamp(Duration::from_secs(first), Duration::from_secs(longest));
         self.wait = doubled;
         self.due = now + doubled * (90 + u32::from(self.entropy.next_u16() % 21)) / 100;
-        let turn = self.lease.as_ref().map(|lease| match self.state {
+        let deadline = self.lease.as_ref().map(|lease| match self.state {
             State::Renewing => lease.rebind,
             _ => lease.end,
         });
-        self.due = self.due.min(turn.unwrap_or(Duration::MAX).max(now));
+        self.due = self.due.min(deadline.unwrap_or(Duration::MAX).max(now));
     }
 
     fn message(&self, now: Duration, duid: Duid) -> Vec<u8> {
@@ -324,10 +324,10 @@ mod tests {
     /// message.
     fn exchange(client: &mut Client, delegated: Option<Ipv6Net>) -> u8 {
         let now = client.poll_timeout();
-        let said = client.handle_timeout(now, duid()).expect("it is due");
-        let reply = build_reply(&server(delegated), &said).expect("it is answered");
+        let sent = client.handle_timeout(now, duid()).expect("the timer is due");
+        let reply = build_reply(&server(delegated), &sent).expect("a reply");
         client.handle_message(now, duid(), &reply);
-        said[0]
+        sent[0]
     }
 
     #[test]
@@ -340,23 +340,23 @@ mod tests {
         assert!(first_renewal > START + Duration::from_secs(600));
         assert_eq!(exchange(&mut client, Some(ours)), message::RENEW);
         // The server stops answering.
-        let mut said = Vec::new();
+        let mut sent = Vec::new();
         while client.prefix().is_some() {
-            said.extend(
+            sent.extend(
                 client
                     .handle_timeout(client.poll_timeout(), duid())
                     .map(|octets| octets[0]),
             );
         }
-        said.dedup();
-        assert_eq!(said, [message::RENEW, message::REBIND, message::SOLICIT]);
+        sent.dedup();
+        assert_eq!(sent, [message::RENEW, message::REBIND, message::SOLICIT]);
     }
 
     #[test]
     fn server_without_rapid_commit_gets_solicit_then_request() {
         let ours = net("2001:db8:200::/56");
         let mut client = Client::begin(START, "berlin", None, 1);
-        let solicit = client.handle_timeout(START, duid()).expect("it is due");
+        let solicit = client.handle_timeout(START, duid()).expect("the timer is due");
         let advertise = build_reply(&server(Some(ours)), &without_option(&solicit, code::RAPID_COMMIT))
             .expect("answered");
         assert!(!client.handle_message(START, duid(), &advertise));
@@ -366,7 +366,7 @@ mod tests {
 
     fn without_option(octets: &[u8], left_out: u16) -> Vec<u8> {
         let mut writer = MessageBuilder::new(octets[0], [octets[1], octets[2], octets[3]]);
-        let options = Options::parse(&octets[4..]).expect("they are ours");
+        let options = Options::parse(&octets[4..]).expect("valid options");
         options
             .all()
             .filter(|(code, _)| *code != left_out)
@@ -384,7 +384,10 @@ mod tests {
         assert_eq!(client.prefix(), Some(now));
         exchange(&mut client, None);
         assert_eq!(client.prefix(), None);
-        assert!(client.poll_timeout() > START, "a no is not asked about at once");
+        assert!(
+            client.poll_timeout() > START,
+            "no immediate retry after a refusal"
+        );
     }
 
     #[test]
@@ -393,8 +396,8 @@ mod tests {
         let mut client = Client::begin(START, "berlin", ours, 1);
         for kind in [message::REBIND, message::RENEW] {
             let now = client.poll_timeout();
-            let request = client.handle_timeout(now, duid()).expect("it is due");
-            let reply = build_reply(&server(ours), &request).expect("it is answered");
+            let request = client.handle_timeout(now, duid()).expect("the timer is due");
+            let reply = build_reply(&server(ours), &request).expect("a reply");
             client.handle_message(now, duid(), &without_option(&reply, code::IA_PD));
             assert_eq!(client.prefix(), ours);
             assert_eq!(exchange(&mut client, ours), kind);

@@ -68,14 +68,14 @@ struct ParsedReply {
 
 impl ParsedReply {
     fn of(server: &Server<'_>, request: &[u8]) -> Self {
-        let octets = build_reply(server, request).expect("it is answered");
+        let octets = build_reply(server, request).expect("a reply");
         assert_eq!(octets[1..4], [0xa, 0xb, 0xc]);
-        let said = Self {
+        let parsed = Self {
             kind: octets[0],
             options: parse_options(&octets[4..]),
         };
-        assert_eq!(said.get(code::SERVER_ID), Some(&server.duid.0[..]));
-        said
+        assert_eq!(parsed.get(code::SERVER_ID), Some(&server.duid.0[..]));
+        parsed
     }
 
     fn get(&self, code: u16) -> Option<&[u8]> {
@@ -124,21 +124,21 @@ fn expected_prefix() -> (String, u32, u32) {
 #[test]
 fn solicit_and_request_return_the_prefix_and_dns_servers() {
     let dns = dns();
-    let wish = ia(code::IA_PD, 7, &[]);
+    let ia_pd = ia(code::IA_PD, 7, &[]);
     let advertise = ParsedReply::of(
         &server(&dns),
-        &request(message::SOLICIT, &[&client_id(), ORO, &wish]),
+        &request(message::SOLICIT, &[&client_id(), ORO, &ia_pd]),
     );
     let reply = ParsedReply::of(
         &server(&dns),
-        &request(message::REQUEST, &[&client_id(), &server_id(), ORO, &wish]),
+        &request(message::REQUEST, &[&client_id(), &server_id(), ORO, &ia_pd]),
     );
     assert_eq!((advertise.kind, reply.kind), (message::ADVERTISE, message::REPLY));
-    for said in [&advertise, &reply] {
-        assert_eq!(said.get(code::CLIENT_ID), Some(CLIENT));
-        assert_eq!(said.get(code::DNS_SERVERS), Some(&dns[0].octets()[..]));
+    for parsed in [&advertise, &reply] {
+        assert_eq!(parsed.get(code::CLIENT_ID), Some(CLIENT));
+        assert_eq!(parsed.get(code::DNS_SERVERS), Some(&dns[0].octets()[..]));
         assert_eq!(
-            said.associations(code::IA_PD),
+            parsed.associations(code::IA_PD),
             [(7, vec![expected_prefix()], None)]
         );
     }
@@ -153,31 +153,31 @@ fn solicit_and_request_return_the_prefix_and_dns_servers() {
 
 #[test]
 fn rapid_commit_is_answered_by_a_reply() {
-    let wish = ia(code::IA_PD, 7, &[]);
+    let ia_pd = ia(code::IA_PD, 7, &[]);
     let rapid = option(code::RAPID_COMMIT, &[]);
-    let said = ParsedReply::of(
+    let parsed = ParsedReply::of(
         &server(&[]),
-        &request(message::SOLICIT, &[&client_id(), &rapid, &wish]),
+        &request(message::SOLICIT, &[&client_id(), &rapid, &ia_pd]),
     );
     assert_eq!(
-        (said.kind, said.get(code::RAPID_COMMIT)),
+        (parsed.kind, parsed.get(code::RAPID_COMMIT)),
         (message::REPLY, Some(&[][..]))
     );
     assert_eq!(
-        said.associations(code::IA_PD),
+        parsed.associations(code::IA_PD),
         [(7, vec![expected_prefix()], None)]
     );
 }
 
 #[test]
 fn s_138_only_the_first_of_many_ia_pds_gets_a_prefix() {
-    let mut wishes = vec![client_id()];
-    wishes.extend((0..200).map(|id| ia(code::IA_PD, id, &ia_prefix("2001:db8::/32"))));
-    let wishes: Vec<&[u8]> = wishes.iter().map(Vec::as_slice).collect();
-    let octets = build_reply(&server(&[]), &request(message::SOLICIT, &wishes)).expect("it is answered");
+    let mut requested = vec![client_id()];
+    requested.extend((0..200).map(|id| ia(code::IA_PD, id, &ia_prefix("2001:db8::/32"))));
+    let requested: Vec<&[u8]> = requested.iter().map(Vec::as_slice).collect();
+    let octets = build_reply(&server(&[]), &request(message::SOLICIT, &requested)).expect("a reply");
     assert!(octets.len() <= REPLY_BYTES_MAX, "{}", octets.len());
-    let said = ParsedReply::of(&server(&[]), &request(message::SOLICIT, &wishes));
-    let got = said.associations(code::IA_PD);
+    let parsed = ParsedReply::of(&server(&[]), &request(message::SOLICIT, &requested));
+    let got = parsed.associations(code::IA_PD);
     assert_eq!(got[0], (0, vec![expected_prefix()], None));
     assert!(got.len() > 40, "{}", got.len());
     for (id, prefixes, status) in &got[1..] {
@@ -190,8 +190,8 @@ fn ia_pd_that_hints_the_delegated_prefix_gets_it() {
     let first = ia(code::IA_PD, 1, &[]);
     let second = ia(code::IA_PD, 2, &ia_prefix(&delegated().to_string()));
     for kind in [message::SOLICIT, message::REBIND] {
-        let said = ParsedReply::of(&server(&[]), &request(kind, &[&client_id(), &first, &second]));
-        let got = said.associations(code::IA_PD);
+        let parsed = ParsedReply::of(&server(&[]), &request(kind, &[&client_id(), &first, &second]));
+        let got = parsed.associations(code::IA_PD);
         assert_eq!(
             (got[0].1.len(), &got[1]),
             (0, &(2, vec![expected_prefix()], None))
@@ -205,10 +205,10 @@ fn renew_and_rebind_work_without_a_stored_lease() {
     let renew = request(message::RENEW, &[&client_id(), &server_id(), &held]);
     let rebind = request(message::REBIND, &[&client_id(), &held]);
     for octets in [renew, rebind] {
-        let said = ParsedReply::of(&server(&[]), &octets);
-        assert_eq!(said.kind, message::REPLY);
+        let parsed = ParsedReply::of(&server(&[]), &octets);
+        assert_eq!(parsed.kind, message::REPLY);
         assert_eq!(
-            said.associations(code::IA_PD),
+            parsed.associations(code::IA_PD),
             [(7, vec![expected_prefix()], None)]
         );
     }
@@ -217,21 +217,21 @@ fn renew_and_rebind_work_without_a_stored_lease() {
 #[test]
 fn prefix_of_an_earlier_session_is_revoked() {
     let held = ia(code::IA_PD, 7, &ia_prefix("2001:db8:dead::/56"));
-    let said = ParsedReply::of(&server(&[]), &request(message::REBIND, &[&client_id(), &held]));
-    let gone = ("2001:db8:dead::/56".to_owned(), 0, 0);
+    let parsed = ParsedReply::of(&server(&[]), &request(message::REBIND, &[&client_id(), &held]));
+    let expired = ("2001:db8:dead::/56".to_owned(), 0, 0);
     assert_eq!(
-        said.associations(code::IA_PD),
-        [(7, vec![expected_prefix(), gone.clone()], None)]
+        parsed.associations(code::IA_PD),
+        [(7, vec![expected_prefix(), expired.clone()], None)]
     );
     // The prefix is also revoked if the session has no prefix to replace it.
     let none = Server {
         delegated: None,
         ..server(&[])
     };
-    let said = ParsedReply::of(&none, &request(message::REBIND, &[&client_id(), &held]));
+    let parsed = ParsedReply::of(&none, &request(message::REBIND, &[&client_id(), &held]));
     assert_eq!(
-        said.associations(code::IA_PD),
-        [(7, vec![gone], Some(status::NO_BINDING))]
+        parsed.associations(code::IA_PD),
+        [(7, vec![expired], Some(status::NO_BINDING))]
     );
 }
 
@@ -241,23 +241,26 @@ fn session_without_a_prefix_replies_no_prefix_avail() {
         delegated: None,
         ..server(&[])
     };
-    let said = ParsedReply::of(
+    let parsed = ParsedReply::of(
         &none,
         &request(message::SOLICIT, &[&client_id(), &ia(code::IA_PD, 7, &[])]),
     );
     assert_eq!(
-        said.associations(code::IA_PD),
+        parsed.associations(code::IA_PD),
         [(7, vec![], Some(status::NO_PREFIX))]
     );
 }
 
 #[test]
 fn ia_na_and_ia_ta_get_no_addrs_avail() {
-    let wishes = [ia(code::IA_NA, 1, &[]), ia(code::IA_TA, 2, &[])].concat();
-    let said = ParsedReply::of(&server(&[]), &request(message::SOLICIT, &[&client_id(), &wishes]));
+    let requested = [ia(code::IA_NA, 1, &[]), ia(code::IA_TA, 2, &[])].concat();
+    let parsed = ParsedReply::of(
+        &server(&[]),
+        &request(message::SOLICIT, &[&client_id(), &requested]),
+    );
     for (code, id) in [(code::IA_NA, 1), (code::IA_TA, 2)] {
         assert_eq!(
-            said.associations(code),
+            parsed.associations(code),
             [(id, vec![], Some(status::NO_ADDRESSES))]
         );
     }
@@ -266,21 +269,25 @@ fn ia_na_and_ia_ta_get_no_addrs_avail() {
 #[test]
 fn information_request_returns_dns_servers() {
     let dns = dns();
-    let said = ParsedReply::of(&server(&dns), &request(message::INFORMATION_REQUEST, &[ORO]));
-    assert_eq!((said.kind, said.get(code::CLIENT_ID)), (message::REPLY, None));
-    assert_eq!(said.get(code::DNS_SERVERS), Some(&dns[0].octets()[..]));
+    let parsed = ParsedReply::of(&server(&dns), &request(message::INFORMATION_REQUEST, &[ORO]));
+    assert_eq!((parsed.kind, parsed.get(code::CLIENT_ID)), (message::REPLY, None));
+    assert_eq!(parsed.get(code::DNS_SERVERS), Some(&dns[0].octets()[..]));
     let other = option(code::OPTION_REQUEST, &[0, 24]);
-    let said = ParsedReply::of(&server(&dns), &request(message::INFORMATION_REQUEST, &[&other]));
-    assert_eq!(said.get(code::DNS_SERVERS), None, "it did not ask for them");
+    let parsed = ParsedReply::of(&server(&dns), &request(message::INFORMATION_REQUEST, &[&other]));
+    assert_eq!(
+        parsed.get(code::DNS_SERVERS),
+        None,
+        "DNS servers were not requested"
+    );
 }
 
 #[test]
 fn release_and_decline_are_acknowledged() {
     let held = ia(code::IA_PD, 7, &ia_prefix(&delegated().to_string()));
     for kind in [message::RELEASE, message::DECLINE] {
-        let said = ParsedReply::of(&server(&[]), &request(kind, &[&client_id(), &server_id(), &held]));
+        let parsed = ParsedReply::of(&server(&[]), &request(kind, &[&client_id(), &server_id(), &held]));
         assert_eq!(
-            (said.kind, said.get(code::STATUS)),
+            (parsed.kind, parsed.get(code::STATUS)),
             (message::REPLY, Some(&[0, 0][..]))
         );
     }
@@ -292,8 +299,8 @@ fn confirm_reports_whether_the_addresses_are_on_link() {
         let address: Ipv6Addr = address.parse().expect("an address");
         let value = [&address.octets()[..], &[0; 8]].concat();
         let held = ia(code::IA_NA, 1, &option(code::IA_ADDRESS, &value));
-        let said = ParsedReply::of(&server(&[]), &request(message::CONFIRM, &[&client_id(), &held]));
-        assert_eq!(said.get(code::STATUS), Some(&[0, status][..]));
+        let parsed = ParsedReply::of(&server(&[]), &request(message::CONFIRM, &[&client_id(), &held]));
+        assert_eq!(parsed.get(code::STATUS), Some(&[0, status][..]));
     }
     let nothing = request(message::CONFIRM, &[&client_id(), &ia(code::IA_PD, 1, &[])]);
     assert_eq!(build_reply(&server(&[]), &nothing), Err(DiscardReason::NotForUs));
@@ -326,8 +333,8 @@ fn message_with_wrong_identifiers_or_type_is_discarded() {
             );
         }
     }
-    let asks = request(message::INFORMATION_REQUEST, &[&ia(code::IA_PD, 1, &[])]);
-    assert_eq!(build_reply(&server(&[]), &asks), Err(DiscardReason::NotForUs));
+    let with_ia = request(message::INFORMATION_REQUEST, &[&ia(code::IA_PD, 1, &[])]);
+    assert_eq!(build_reply(&server(&[]), &with_ia), Err(DiscardReason::NotForUs));
     for kind in [0, message::ADVERTISE, message::REPLY, 10, 12, 13, 14] {
         let octets = request(kind, &[&client]);
         assert_eq!(
@@ -351,9 +358,9 @@ fn malformed_message_is_discarded() {
         let octets = request(message::SOLICIT, &[&client_id(), &bad]);
         assert_eq!(build_reply(&server(&[]), &octets), Err(DiscardReason::Malformed));
     }
-    let nameless = request(message::SOLICIT, &[&option(code::CLIENT_ID, &[0, 1])]);
+    let short_duid = request(message::SOLICIT, &[&option(code::CLIENT_ID, &[0, 1])]);
     assert_eq!(
-        build_reply(&server(&[]), &nameless),
+        build_reply(&server(&[]), &short_duid),
         Err(DiscardReason::Malformed)
     );
 }

@@ -73,7 +73,7 @@ struct TunnelPair {
     secret: Option<&'static str>,
     rows: Vec<SessionRow>,
     removed: Vec<Reason>,
-    not_brought: Vec<Caller>,
+    not_placed: Vec<Caller>,
     /// All datagrams that we sent, concatenated.
     sent: Vec<u8>,
     /// The port from which the other LNS answers.
@@ -94,7 +94,7 @@ impl TunnelPair {
             secret,
             rows: Vec::new(),
             removed: Vec::new(),
-            not_brought: Vec::new(),
+            not_placed: Vec::new(),
             sent: Vec::new(),
             port: 1701,
             row,
@@ -127,7 +127,7 @@ impl TunnelPair {
                         }
                         self.ours.handle_verdict(NOW, change.revision, None);
                     }
-                    Command::NotBrought { caller, .. } => self.not_brought.push(caller),
+                    Command::NotBrought { caller, .. } => self.not_placed.push(caller),
                     _ => {}
                 }
             }
@@ -139,17 +139,17 @@ impl TunnelPair {
         match &mut self.theirs {
             Some(theirs) => theirs
                 .handle_input(NOW.monotonic, datagram)
-                .expect("it is for them"),
+                .expect("the peer accepts the datagram"),
             None => {
                 let Ok(Packet::Control(packet)) = header::decode(datagram) else {
-                    panic!("a control message");
+                    panic!("expected a control message");
                 };
                 let Ok(Message::Sccrq(sccrq)) = Message::decode(packet.body, &Default::default()) else {
                     panic!("an SCCRQ");
                 };
                 let local = TunnelId::new(9).expect("not zero");
                 let theirs = Connection::respond(settings(self.secret), NOW.monotonic, local, &sccrq);
-                self.theirs = Some(theirs.expect("it takes the tunnel"));
+                self.theirs = Some(theirs.expect("the peer accepts the tunnel"));
             }
         }
         self.send_remote_replies(events);
@@ -173,12 +173,12 @@ impl TunnelPair {
     }
 
     fn remote(&mut self) -> &mut Connection {
-        self.theirs.as_mut().expect("it has been called")
+        self.theirs.as_mut().expect("the peer was dialled")
     }
 }
 
 fn restore_tunnel(row: &TunnelRow, sessions: &[std::sync::Arc<SessionRow>], secret: Option<&str>) -> Tunnel {
-    let birth = RestoreParams {
+    let params = RestoreParams {
         v3: None,
         row,
         sessions,
@@ -187,7 +187,7 @@ fn restore_tunnel(row: &TunnelRow, sessions: &[std::sync::Arc<SessionRow>], secr
         accounting_prefix: 1,
         max_sessions: 2,
     };
-    Tunnel::born(NOW, settings(secret), &birth)
+    Tunnel::born(NOW, settings(secret), &params)
 }
 
 fn lns_at(port: u16) -> SocketAddr {
@@ -257,7 +257,7 @@ fn s_200_queued_call_is_placed_once_the_tunnel_is_established() {
     pair.ours.bring(NOW, outbound_call(1));
     assert!(
         pair.rows.is_empty(),
-        "the table takes no call of a tunnel that is not open"
+        "no call is stored before the tunnel is open"
     );
     let events = pair.run_until_idle();
     assert!(events.iter().any(is_connected), "{events:?}");
@@ -283,11 +283,11 @@ fn s_201_proxy_password_is_relayed_hidden_or_not_at_all() {
         let mut pair = TunnelPair::new(secret);
         pair.ours.bring(NOW, outbound_call(1));
         let events = pair.run_until_idle();
-        let told = events.iter().find_map(|event| match event {
+        let received = events.iter().find_map(|event| match event {
             Event::CallConnected { iccn, .. } => Some(iccn.proxy.authen_response.clone()),
             _ => None,
         });
-        assert_eq!(told.expect("connected"), secret.map(|_| PASSWORD.to_vec()));
+        assert_eq!(received.expect("connected"), secret.map(|_| PASSWORD.to_vec()));
         assert!(!pair.sent.windows(PASSWORD.len()).any(|part| part == PASSWORD));
     }
 }
@@ -324,12 +324,12 @@ fn s_203_queued_calls_fail_when_the_lns_never_answers() {
             Command::Propose(change) => pair.ours.handle_verdict(NOW, change.revision, None),
             Command::NotBrought { caller, reason } => {
                 assert_eq!(reason.why(), Why::OnwardSilent);
-                pair.not_brought.push(caller);
+                pair.not_placed.push(caller);
             }
             _ => {}
         }
     }
-    assert_eq!(pair.not_brought, [caller(1)]);
+    assert_eq!(pair.not_placed, [caller(1)]);
 }
 
 #[test]
@@ -395,7 +395,7 @@ fn outbound_calls_are_limited_by_max_sessions() {
         pair.ours.bring(NOW, outbound_call(session));
     }
     pair.run_until_idle();
-    assert_eq!(pair.not_brought, [caller(3)]);
+    assert_eq!(pair.not_placed, [caller(3)]);
 }
 
 #[test]
@@ -425,7 +425,7 @@ fn idle_outbound_tunnel_is_closed_after_a_timeout() {
         .expect("it is there");
     pair.send_remote_replies(&mut Vec::new());
     pair.run_until_idle();
-    let until = pair.ours.idle_until.expect("nobody is there");
+    let until = pair.ours.idle_until.expect("the tunnel is idle");
     assert!(pair.ours.poll_timeout() <= Some(until));
     for (monotonic, state) in [
         (until - Duration::from_millis(1), TunnelState::Established),
@@ -435,11 +435,11 @@ fn idle_outbound_tunnel_is_closed_after_a_timeout() {
         assert_eq!(pair.ours.state(), state);
     }
     pair.ours.bring(NOW, outbound_call(2));
-    let not_brought = std::iter::from_fn(|| pair.ours.poll_output()).find_map(|command| match command {
+    let not_placed = std::iter::from_fn(|| pair.ours.poll_output()).find_map(|command| match command {
         Command::NotBrought { reason, .. } => Some(reason),
         _ => None,
     });
-    assert_eq!(not_brought, Some(Reason::default()), "he asks again at once");
+    assert_eq!(not_placed, Some(Reason::default()), "the caller retries at once");
 }
 
 fn site() -> Site {
@@ -458,9 +458,9 @@ fn s_208_tunnel_that_loses_the_tie_break_closes_silently() {
         ..settings(None)
     };
     let row = first_row(NOW, with(5), tunnel, "berlin", (None, endpoint), None);
-    assert_eq!(tie_breaker(&row), Some(5), "a new owner knows it, too");
-    for (theirs, stays) in [(4, false), (6, true)] {
-        let birth = RestoreParams {
+    assert_eq!(tie_breaker(&row), Some(5), "the tie breaker survives a failover");
+    for (theirs, survives) in [(4, false), (6, true)] {
+        let params = RestoreParams {
             v3: None,
             row: &TunnelRow {
                 revision: 1,
@@ -472,22 +472,24 @@ fn s_208_tunnel_that_loses_the_tie_break_closes_silently() {
             accounting_prefix: 1,
             max_sessions: 2,
         };
-        let mut ours = Tunnel::born(NOW, with(5), &birth);
+        let mut ours = Tunnel::born(NOW, with(5), &params);
         ours.dial_out(NOW, site(), None);
         while ours.poll_output().is_some() {}
         let Ok(Message::Sccrq(mut sccrq)) =
             Message::decode(&row.unacknowledged[0].octets[12..], &Context::default())
         else {
-            panic!("it begins with an SCCRQ");
+            panic!("expected an SCCRQ first");
         };
         sccrq.tie_breaker = Some(theirs);
         ours.cross(NOW, &sccrq);
-        let said: Vec<Command> = std::iter::from_fn(|| ours.poll_output()).collect();
+        let commands: Vec<Command> = std::iter::from_fn(|| ours.poll_output()).collect();
         assert!(
-            !said.iter().any(|command| matches!(command, Command::Transmit(_))),
-            "{said:?}"
+            !commands
+                .iter()
+                .any(|command| matches!(command, Command::Transmit(_))),
+            "{commands:?}"
         );
-        assert_eq!(ours.state() == TunnelState::HalfOpen, stays, "{theirs}");
+        assert_eq!(ours.state() == TunnelState::HalfOpen, survives, "{theirs}");
     }
 }
 
@@ -496,7 +498,7 @@ fn s_212_site_to_site_call_is_resumed_after_failover_without_redialling() {
     let mut pair = TunnelPair::new(Some("hunter2"));
     pair.ours.dial_out(NOW, site(), None);
     assert!(pair.run_until_idle().iter().any(is_connected));
-    let row = pair.rows.last().expect("it is in the table").clone();
+    let row = pair.rows.last().expect("the row is stored").clone();
     assert_eq!(
         (row.state(), row.site.as_deref()),
         (SessionState::Connected, Some(&site()))
@@ -517,9 +519,9 @@ fn s_212_site_to_site_call_is_resumed_after_failover_without_redialling() {
             None,
         )
     };
-    let mut heir = restore_tunnel(&tunnel, &[row.into()], None);
-    heir.dial_out(NOW, site(), None);
-    let commands: Vec<Command> = std::iter::from_fn(|| heir.poll_output()).collect();
+    let mut restored = restore_tunnel(&tunnel, &[row.into()], None);
+    restored.dial_out(NOW, site(), None);
+    let commands: Vec<Command> = std::iter::from_fn(|| restored.poll_output()).collect();
     let is_first = matches!(&commands[0], Command::StartSession { proxy: None, .. });
     let changes = commands
         .iter()

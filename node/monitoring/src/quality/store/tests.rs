@@ -8,12 +8,8 @@ const RETENTION: Retention = Retention {
     hourly_s: 720 * 3_600,
 };
 
-fn open(folder: &tempfile::TempDir, id: u64) -> MeasurementStore {
-    let store = MeasurementStore::new(
-        folder.path().join(id.to_string()),
-        NodeId::new(id),
-        Arc::default(),
-    );
+fn open(dir: &tempfile::TempDir, id: u64) -> MeasurementStore {
+    let store = MeasurementStore::new(dir.path().join(id.to_string()), NodeId::new(id), Arc::default());
     store.load().unwrap();
     store
 }
@@ -58,8 +54,8 @@ fn fine(user: u64, bins: std::ops::Range<u64>) -> Vec<(u64, MeasurementBin)> {
 
 #[test]
 fn a_series_is_the_same_before_and_after_a_merge_and_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open(&folder, 1);
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir, 1);
     record(&store, 60, 30..40);
     let hourly = read(&store, 7, BinWidth::Hour);
     assert_eq!(
@@ -71,7 +67,7 @@ fn a_series_is_the_same_before_and_after_a_merge_and_a_restart() {
         [(0, 600, 195), (3_600, 400, 150)]
     );
     merge_all(&store);
-    let store = open(&folder, 1);
+    let store = open(&dir, 1);
     assert_eq!(store.catalog().0.len(), 4);
     assert_eq!(
         (read(&store, 7, BinWidth::Fine), read(&store, 7, BinWidth::Hour)),
@@ -85,8 +81,8 @@ fn a_series_is_the_same_before_and_after_a_merge_and_a_restart() {
 
 #[test]
 fn range_read_returns_the_lowest_keys_up_to_its_limit() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open(&folder, 1);
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir, 1);
     record(&store, 3, 0..1);
     record(&store, 20, 1..2);
     let range = SeriesKeyRange {
@@ -103,8 +99,8 @@ fn range_read_returns_the_lowest_keys_up_to_its_limit() {
 
 #[test]
 fn erasing_a_user_leaves_the_others() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open(&folder, 1);
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir, 1);
     record(&store, 9, 0..3);
     merge_all(&store);
     record(&store, 9, 3..4);
@@ -119,8 +115,8 @@ fn erasing_a_user_leaves_the_others() {
 
 #[test]
 fn damaged_file_leaves_a_gap_in_the_series() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open(&folder, 1);
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir, 1);
     record(&store, 9, 0..3);
     let (name, entry) = store
         .catalog()
@@ -137,8 +133,8 @@ fn damaged_file_leaves_a_gap_in_the_series() {
 
 #[test]
 fn replication_survives_lost_chunks_and_omits_erased_users() {
-    let folder = tempfile::tempdir().unwrap();
-    let (own, other) = (open(&folder, 1), open(&folder, 2));
+    let dir = tempfile::tempdir().unwrap();
+    let (own, other) = (open(&dir, 1), open(&dir, 2));
     record(&own, 3_000, 0..2);
     let (mut sender, mut receiver) = (FileSender::default(), FileReceiver::default());
     receiver.forget(&other, SeriesKey::of_user(b"user9"), std::time::Duration::ZERO);
@@ -164,8 +160,8 @@ fn replication_survives_lost_chunks_and_omits_erased_users() {
 /// Verifies the sizes stated in `docs/line-quality.md`.
 #[test]
 fn an_hour_of_a_busy_line_takes_631_bytes_in_100_second_bins_and_38_in_hourly_bins() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open(&folder, 1);
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir, 1);
     for number in 0..36 {
         store.memory().rotate(HOUR + number * 100);
         (0..500).for_each(|user| _ = store.memory().open.add_line(key(user), bin(0, 12)));
@@ -183,11 +179,11 @@ fn an_hour_of_a_busy_line_takes_631_bytes_in_100_second_bins_and_38_in_hourly_bi
 /// Format 1, as the first release with series wrote it.
 #[test]
 fn files_of_format_1_are_still_readable() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open(&folder, 1);
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir, 1);
     for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/quality/stored")).unwrap() {
         let file = file.unwrap();
-        fs::copy(file.path(), store.folder.join(file.file_name())).unwrap();
+        fs::copy(file.path(), store.dir.join(file.file_name())).unwrap();
     }
     store.load().unwrap();
     assert_eq!(read(&store, 2, BinWidth::Fine), fine(2, 0..3));

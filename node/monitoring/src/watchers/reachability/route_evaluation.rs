@@ -56,10 +56,11 @@ impl RouteSnapshot {
     /// Classifies the route to each LAC. A route through the TUN device `tun` is unusable.
     pub fn lacs(&self, sides: &LacAndCoreRouters, tun: Option<u32>) -> BTreeMap<IpAddr, Found> {
         let down = self.down();
-        let judge = |route: &Option<netlink::MatchedRoute>| classify_route(*route, &sides.lacs, &down, tun);
+        let classify =
+            |route: &Option<netlink::MatchedRoute>| classify_route(*route, &sides.lacs, &down, tun);
         self.lacs
             .iter()
-            .map(|(lac, route)| (*lac, judge(route)))
+            .map(|(lac, route)| (*lac, classify(route)))
             .collect()
     }
 
@@ -70,7 +71,7 @@ impl RouteSnapshot {
     /// core-side routers decides.
     pub fn core(&self, sides: &LacAndCoreRouters, tun: Option<u32>, seen: bool) -> BTreeMap<IpAddr, Found> {
         let down = self.down();
-        let judge =
+        let classify =
             |route: &Option<netlink::MatchedRoute>| match classify_route(*route, &sides.core, &down, tun) {
                 Found::Nothing => Found::Nothing,
                 Found::Default | Found::Specific => Found::Specific,
@@ -78,7 +79,7 @@ impl RouteSnapshot {
         let routes: BTreeMap<IpAddr, Found> = self
             .core
             .iter()
-            .map(|(place, route)| (*place, judge(route)))
+            .map(|(target, route)| (*target, classify(route)))
             .collect();
         if seen || self.shows_internet() {
             return routes;
@@ -122,10 +123,10 @@ fn classify_route(
     down: &BTreeSet<IpAddr>,
     tun: Option<u32>,
 ) -> Found {
-    let is_dark = !side.is_empty() && side.is_subset(down);
+    let all_down = !side.is_empty() && side.is_subset(down);
     match route {
         None => Found::Nothing,
-        Some(_) if is_dark => Found::Nothing,
+        Some(_) if all_down => Found::Nothing,
         Some(route) if tun.is_some() && route.interface == tun => Found::Nothing,
         Some(route) if route.gateway.is_some_and(|gateway| down.contains(&gateway)) => Found::Nothing,
         Some(route) if route.prefix == 0 && side.is_empty() => Found::Default,
@@ -195,9 +196,9 @@ mod tests {
             (route(24, 3, ""), Found::Specific),
         ];
         for (found, expected) in cases {
-            let look = snapshot(found, None, [false, true]);
+            let routes = snapshot(found, None, [false, true]);
             assert_eq!(
-                first_result(&look.lacs(&LacAndCoreRouters::default(), TUN)),
+                first_result(&routes.lacs(&LacAndCoreRouters::default(), TUN)),
                 Some(expected),
                 "{found:?}"
             );
@@ -233,26 +234,26 @@ mod tests {
     fn core_reachability_follows_router_state_without_an_internet_route() {
         let lac = route(16, 1, "10.1.1.1");
         for (up, expected) in [(true, Found::Specific), (false, Found::Nothing)] {
-            let look = snapshot(lac, None, [true, up]);
-            let core = look.core(&LacAndCoreRouters::default(), TUN, false);
+            let routes = snapshot(lac, None, [true, up]);
+            let core = routes.core(&LacAndCoreRouters::default(), TUN, false);
             assert_eq!(core, [(ip("10.2.1.1"), expected)].into());
             assert_eq!(
-                first_result(&look.core(&LacAndCoreRouters::default(), TUN, true)),
+                first_result(&routes.core(&LacAndCoreRouters::default(), TUN, true)),
                 Some(Found::Nothing)
             );
         }
-        let nobody_knows = snapshot(None, None, [true, true]).core(&LacAndCoreRouters::default(), TUN, false);
-        assert!(nobody_knows.is_empty());
+        let unknown = snapshot(None, None, [true, true]).core(&LacAndCoreRouters::default(), TUN, false);
+        assert!(unknown.is_empty());
     }
 
     #[test]
     fn router_state_falls_back_to_link_routes_without_bird() {
-        let mut look = snapshot(None, None, [true, true]);
-        look.routers = None;
-        assert!(look.down().is_empty());
-        look.neighbours.insert(ip("10.1.1.1"), route(0, 2, "10.2.1.1"));
-        look.neighbours.insert(ip("10.2.1.1"), None);
-        look.neighbours.insert(ip("fe80::1"), None);
-        assert_eq!(look.down(), [ip("10.1.1.1"), ip("10.2.1.1")].into());
+        let mut routes = snapshot(None, None, [true, true]);
+        routes.routers = None;
+        assert!(routes.down().is_empty());
+        routes.neighbours.insert(ip("10.1.1.1"), route(0, 2, "10.2.1.1"));
+        routes.neighbours.insert(ip("10.2.1.1"), None);
+        routes.neighbours.insert(ip("fe80::1"), None);
+        assert_eq!(routes.down(), [ip("10.1.1.1"), ip("10.2.1.1")].into());
     }
 }

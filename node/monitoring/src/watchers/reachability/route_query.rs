@@ -60,7 +60,10 @@ impl RouteQuerier {
         // Query BIRD last. BIRD marks a router as down before it removes the routes, so the states are never
         // older than the routes.
         let (routers, silent) = self.routers();
-        (routes.map(|look| RouteSnapshot { routers, ..look }), silent)
+        (
+            routes.map(|snapshot| RouteSnapshot { routers, ..snapshot }),
+            silent,
+        )
     }
 
     /// Returns the routers' states, or BIRD's error. A busy BIRD can block this thread, so it is queried less
@@ -114,7 +117,7 @@ impl RouteQuerier {
             None => RoutesByDestination::new(),
             Some((subscriber, tun)) => internet_addresses(subscriber)
                 .iter()
-                .map(|place| Ok((*place, netlink.find_forward(subscriber, tun, *place)?)))
+                .map(|target| Ok((*target, netlink.find_forward(subscriber, tun, *target)?)))
                 .collect::<io::Result<RoutesByDestination>>()?,
         };
         let neighbours = self
@@ -162,29 +165,29 @@ mod tests {
     #[test]
     fn netlink_socket_is_reused_between_queries() {
         let mut kernel = RouteQuerier::new(&config(""), None, Arc::default());
-        let home: IpAddr = Ipv4Addr::LOCALHOST.into();
+        let loopback: IpAddr = Ipv4Addr::LOCALHOST.into();
         let mut sample = Sample::default();
-        sample.renew([(home, home)], false);
+        sample.renew([(loopback, loopback)], false);
         for _ in 0..2 {
-            let (look, silent) = kernel.query(&sample);
-            let look = look.expect("anybody may ask");
-            assert!(look.lacs[&home].is_some_and(|route| route.prefix > 0));
-            assert!(silent.is_none() && look.core.is_empty());
-            assert!(kernel.netlink.is_some(), "kept for the next look");
+            let (snapshot, silent) = kernel.query(&sample);
+            let snapshot = snapshot.expect("needs no privileges");
+            assert!(snapshot.lacs[&loopback].is_some_and(|route| route.prefix > 0));
+            assert!(silent.is_none() && snapshot.core.is_empty());
+            assert!(kernel.netlink.is_some(), "kept for the next poll");
         }
     }
 
     #[test]
     fn route_query_succeeds_when_bird_does_not_answer() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let nobody = folder.path().join("bird.ctl");
+        let dir = tempfile::tempdir().expect("a folder");
+        let no_socket = dir.path().join("bird.ctl");
         let anycast = format!(
             "[anycast]\naddresses = [\"192.0.2.1\"]\nbird_socket = \"{}\"\n",
-            nobody.display()
+            no_socket.display()
         );
         let mut kernel = RouteQuerier::new(&config(&anycast), None, Arc::default());
-        let (look, silent) = kernel.query(&Sample::default());
-        assert!(look.is_ok_and(|look| look.routers.is_none()));
+        let (snapshot, silent) = kernel.query(&Sample::default());
+        assert!(snapshot.is_ok_and(|snapshot| snapshot.routers.is_none()));
         assert!(silent.is_some());
     }
 }

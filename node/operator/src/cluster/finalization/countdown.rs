@@ -57,16 +57,16 @@ pub fn evaluate(
     let each = answers.into_iter().map(|(node, answer)| match answer? {
         report if report.version < COMMAND_VERSION => Err(FinalizationBlocker::OlderRelease(node)),
         FinalizationReadiness {
-            obstacle: Some(obstacle),
+            obstacle: Some(blocker),
             ..
-        } => Err(obstacle),
+        } => Err(blocker),
         report => Ok(report
             .remaining
             .map_or(AutoFinalizeTime::Never(node), AutoFinalizeTime::In)),
     });
     let each: Vec<FinalizationPollResult> = each.collect();
     match each.iter().filter_map(|one| one.err()).min() {
-        Some(obstacle) => Err(obstacle),
+        Some(blocker) => Err(blocker),
         None => Ok(each
             .into_iter()
             .flatten()
@@ -165,7 +165,10 @@ mod tests {
                 *survey,
             );
         }
-        countdown.remaining(countdown.delay).expect("it is on").as_secs()
+        countdown
+            .remaining(countdown.delay)
+            .expect("the countdown is enabled")
+            .as_secs()
     }
 
     #[test]

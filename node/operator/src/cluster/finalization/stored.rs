@@ -36,7 +36,8 @@ impl StoredCountdown {
     pub fn read(directory: &Path, incarnation: u64) -> Self {
         let bytes = fs::read(directory.join(FILE)).unwrap_or_default();
         let stored = serde_json::from_slice::<Self>(&bytes).ok();
-        let valid = stored.filter(|it| it.target_version == COMMAND_VERSION && it.incarnation >= incarnation);
+        let valid = stored
+            .filter(|saved| saved.target_version == COMMAND_VERSION && saved.incarnation >= incarnation);
         valid.unwrap_or(Self {
             target_version: COMMAND_VERSION,
             incarnation,

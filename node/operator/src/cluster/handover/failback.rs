@@ -18,14 +18,14 @@ use crate::cluster::commands::{move_first_share, move_groups};
 const LOG_TARGET: &str = "holdfast::operator::handover::comeback";
 
 /// Takes this node's initial share of the groups, and takes it back after each recovery. Spawn it as a task.
-pub async fn run(shared: Arc<NodeHandles>, pulses: Arc<ThreadProgressRegistry>) {
+pub async fn run(shared: Arc<NodeHandles>, progress: Arc<ThreadProgressRegistry>) {
     let Some(members) = &shared.members else { return };
     // Only a founding member takes its first share here. With `[cluster] automatic`, `rolling_restart` does
     // that, and with `join`, the node waits for the operator.
     let is_founder = shared.table.published().incarnation() == 1
         && matches!(&shared.config.load().cluster, Some(cluster) if !cluster.join && !cluster.automatic);
     let mut reclaim = TunnelGroupReclaimer::monitor(clock::since_boot(), is_founder);
-    while let Some(among) = next_request(&shared, members, &mut reclaim, Some(&pulses)).await {
+    while let Some(among) = next_request(&shared, members, &mut reclaim, Some(&progress)).await {
         let moved = move_share(&shared, members, among).await;
         if !reclaim.handle_result(clock::since_boot(), moved.as_ref().ok().copied()) {
             continue;
@@ -57,7 +57,7 @@ pub(crate) async fn next_request(
     shared: &NodeHandles,
     members: &Members,
     reclaim: &mut TunnelGroupReclaimer,
-    pulses: Option<&ThreadProgressRegistry>,
+    progress: Option<&ThreadProgressRegistry>,
 ) -> Option<RebalanceScope> {
     let published = shared.table.published();
     loop {
@@ -67,7 +67,7 @@ pub(crate) async fn next_request(
         }
         let node = NodeState {
             owns_groups: published.own_groups().next().is_some(),
-            health: pulses.map_or(Health::Well, |pulses| pulses.condition().health),
+            health: progress.map_or(Health::Well, |progress| progress.condition().health),
             is_unfit: members.is_unfit(published.me()),
             is_held_down: members.fitness().is_held_down(),
             is_resetting_links: members.is_resetting_links(),

@@ -13,23 +13,23 @@ fn digests_of(pools: u8, subscribers: u8) -> ConfigDigests {
     }
 }
 
-fn hello(node: NodeId, versions: (u32, u32), said: Vec<u8>) -> Hello {
+fn hello(node: NodeId, versions: (u32, u32), reported: Vec<u8>) -> Hello {
     Hello {
         cluster_id: "c".into(),
         node,
         program: "9.9".into(),
         oldest_version: versions.0,
         newest_version: versions.1,
-        configuration: said,
+        configuration: reported,
         boot: 1,
         lineage: holdfast_cluster::replica::Lineage::default(),
         past: StoredMembership::default(),
     }
 }
 
-fn with_reports(said: &[(u64, ConfigDigests)]) -> ConfigConsistencyChecker {
+fn with_reports(reported: &[(u64, ConfigDigests)]) -> ConfigConsistencyChecker {
     let agreements = ConfigConsistencyChecker::new(digests_of(1, 1), (1, 2));
-    for (node, theirs) in said {
+    for (node, theirs) in reported {
         agreements.hello(
             NodeId::new(*node),
             &hello(NodeId::new(*node), (1, 2), theirs.encode()),
@@ -40,11 +40,11 @@ fn with_reports(said: &[(u64, ConfigDigests)]) -> ConfigConsistencyChecker {
 
 #[test]
 fn digests_round_trip_and_unknown_formats_are_rejected() {
-    let said = digests_of(1, 2).encode();
-    assert_eq!(ConfigDigests::decode(&said), Some(digests_of(1, 2)));
-    assert_eq!(ConfigDigests::decode(&said[1..]), None);
+    let reported = digests_of(1, 2).encode();
+    assert_eq!(ConfigDigests::decode(&reported), Some(digests_of(1, 2)));
+    assert_eq!(ConfigDigests::decode(&reported[1..]), None);
     assert_eq!(ConfigDigests::decode(&[]), None);
-    let mut newer = said;
+    let mut newer = reported;
     newer[0] = 2;
     assert_eq!(ConfigDigests::decode(&newer), None);
 }
@@ -56,7 +56,7 @@ fn node_whose_pools_differ_from_the_majority_must_not_start() {
     assert_eq!(
         with_reports(&[(2, same), (3, other)]).refusal(NodeId::new(3)),
         None,
-        "two against one"
+        "the majority decides"
     );
     assert!(
         with_reports(&[(2, other), (3, other)])
@@ -97,12 +97,12 @@ fn clock_skew_is_reported_until_it_is_corrected() {
     let agreements = with_reports(&[(2, digests_of(1, 1))]);
     let noon = Duration::from_secs(1_800_000_000);
     let hour = Duration::from_secs(3_600);
-    let said = |theirs: Duration| {
+    let reported = |theirs: Duration| {
         agreements.clock(NodeId::new(2), theirs, noon);
         agreements.differences(NodeId::new(2))
     };
-    assert_eq!(said(noon + Duration::from_secs(59)), []);
-    let hour_ahead = said(noon + hour);
+    assert_eq!(reported(noon + Duration::from_secs(59)), []);
+    let hour_ahead = reported(noon + hour);
     assert_eq!(hour_ahead, [MemberMismatch::Clock(3_600)]);
     assert!(
         hour_ahead[0]
@@ -110,13 +110,13 @@ fn clock_skew_is_reported_until_it_is_corrected() {
             .contains("the clock of node 2 is 60 minutes ahead of")
     );
     assert_eq!(
-        said(noon + hour + Duration::from_secs(1)),
+        reported(noon + hour + Duration::from_secs(1)),
         hour_ahead,
-        "one line is enough"
+        "logged only once"
     );
-    assert_eq!(said(noon - hour), [MemberMismatch::Clock(-3_600)]);
+    assert_eq!(reported(noon - hour), [MemberMismatch::Clock(-3_600)]);
     assert_eq!(agreements.refusal(NodeId::new(2)), None);
-    assert_eq!(said(noon), []);
+    assert_eq!(reported(noon), []);
 }
 
 #[test]
@@ -143,14 +143,14 @@ fn lac_digest_ignores_path_mtu_and_matches_earlier_releases() {
     let (plain, narrow) = (parse(""), parse("path_mtu = 1400\n"));
     assert_eq!(narrow.lacs[0].path_mtu, Some(1400));
     assert_eq!(ConfigDigests::of(&plain), ConfigDigests::of(&narrow));
-    let said_before = format!("{:?}", plain.lacs[0]).replace(", path_mtu: None", "");
-    let said_before = said_before.replace(", probe_interval: None", "");
-    let said_before = said_before.replace(
+    let old_format = format!("{:?}", plain.lacs[0]).replace(", path_mtu: None", "");
+    let old_format = old_format.replace(", probe_interval: None", "");
+    let old_format = old_format.replace(
         ", versions: [V2], require_digest: false, previous_secret: None, cookie: None, ipsec: Off, mppe: Off, outgoing_calls: true, called_numbers: [Pattern(\"*\")]",
         "",
     );
-    let said_before = said_before.replace(&format!(", pools: {:?}", DefaultPools::default()), "");
-    assert_eq!(lac_text(&plain.lacs[0]), said_before);
+    let old_format = old_format.replace(&format!(", pools: {:?}", DefaultPools::default()), "");
+    assert_eq!(lac_text(&plain.lacs[0]), old_format);
 }
 
 #[test]

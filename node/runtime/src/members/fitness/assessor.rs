@@ -99,11 +99,11 @@ struct LocalServiceOutage {
 pub struct FitnessAssessor {
     /// The time and the inputs of the last assessment.
     now: Duration,
-    view: FitnessInputs,
+    inputs: FitnessInputs,
     started: Option<Duration>,
     own: FitnessReport,
     /// The last report of each member, with its time of arrival.
-    notes: BTreeMap<NodeId, (Duration, FitnessReport)>,
+    reports: BTreeMap<NodeId, (Duration, FitnessReport)>,
     outages: BTreeMap<ServerGroupService, LocalServiceOutage>,
     /// When each missing filter was last in use.
     filters: BTreeMap<String, Duration>,
@@ -118,19 +118,19 @@ pub struct FitnessAssessor {
 
 impl FitnessAssessor {
     pub fn handle_report(&mut self, now: Duration, from: NodeId, note: FitnessReport) {
-        self.notes.insert(from, (now, note));
+        self.reports.insert(from, (now, note));
     }
 
     /// Assesses this node and returns its fitness report.
     pub fn assess(&mut self, now: Duration, view: FitnessInputs) -> FitnessReport {
         self.started.get_or_insert(now);
-        self.notes
+        self.reports
             .retain(|node, _| view.peers.get(node).is_some_and(|peer| !peer.is_older));
-        (self.now, self.view) = (now, view);
+        (self.now, self.inputs) = (now, view);
         self.update_outages();
         self.update_configuration();
         self.update_routes();
-        self.own.lacks = if self.view.is_witness {
+        self.own.lacks = if self.inputs.is_witness {
             BTreeSet::new()
         } else {
             self.deficiencies()
@@ -142,16 +142,16 @@ impl FitnessAssessor {
 
     /// Returns the unexpired report of a member or of this node.
     pub fn report_of(&self, node: NodeId) -> Option<&FitnessReport> {
-        if node == self.view.me {
+        if node == self.inputs.me {
             return Some(&self.own);
         }
-        let (at, note) = self.notes.get(&node)?;
+        let (at, note) = self.reports.get(&node)?;
         (self.now < *at + REPORT_LIFETIME).then_some(note)
     }
 
     /// Returns the members that should own no groups, possibly including this node.
     pub fn unfit(&self) -> BTreeSet<NodeId> {
-        let all = self.notes.keys().copied().chain([self.view.me]);
+        let all = self.reports.keys().copied().chain([self.inputs.me]);
         all.filter(|node| self.report_of(*node).is_some_and(|note| note.is_unfit))
             .collect()
     }
@@ -163,7 +163,7 @@ impl FitnessAssessor {
             .map(|(_, note)| note)
             .chain([&self.own]);
         notes
-            .filter(|_| !self.view.is_witness)
+            .filter(|_| !self.inputs.is_witness)
             .flat_map(|note| note.doubts.iter().cloned())
             .collect()
     }
@@ -194,12 +194,12 @@ impl FitnessAssessor {
 
     /// Returns the unexpired reports of the other members, except witnesses.
     fn serving_member_reports(&self) -> impl Iterator<Item = (NodeId, &FitnessReport)> {
-        let peers = self.view.peers.iter().filter(|(_, peer)| !peer.is_witness);
+        let peers = self.inputs.peers.iter().filter(|(_, peer)| !peer.is_witness);
         peers.filter_map(|(node, _)| Some((*node, self.report_of(*node)?)))
     }
 
     fn update_outages(&mut self) {
-        let (now, reach) = (self.now, &self.view.reach);
+        let (now, reach) = (self.now, &self.inputs.reach);
         let is_over = |service: &ServerGroupService, outage: &mut LocalServiceOutage| {
             reach.get(service).is_none_or(|reach| {
                 let is_recent = |age| outage.since + age < now;
@@ -240,14 +240,14 @@ impl FitnessAssessor {
                 .min(own.silent_since?)
                 .checked_sub(age(last).max(REPLY_TIMEOUT))
         };
-        self.notes
+        self.reports
             .values()
             .filter_map(overlap)
             .any(|overlap| overlap >= OUTAGE_PROOF_TIME)
     }
 
     fn update_configuration(&mut self) {
-        let (now, view) = (self.now, &self.view);
+        let (now, view) = (self.now, &self.inputs);
         self.filters
             .retain(|_, used| !view.is_reloaded && now < *used + RECOVERY_TIME);
         self.filters
@@ -267,7 +267,7 @@ impl FitnessAssessor {
     /// local users to RADIUS, or back, is not a fault.
     fn lacks_radius(&self) -> bool {
         let is_unexpected = |node| !self.were_without_radius.contains(&node);
-        let can_authenticate = self.view.has_radius || (self.had_radius && self.view.has_local_users);
+        let can_authenticate = self.inputs.has_radius || (self.had_radius && self.inputs.has_local_users);
         !can_authenticate
             && self
                 .serving_member_reports()
@@ -312,25 +312,26 @@ impl FitnessAssessor {
         if self.own.is_unfit {
             self.last_unfit = Some(now);
         }
-        if self.view.owns_groups {
+        if self.inputs.owns_groups {
             self.has_given_up_groups = self.own.is_unfit;
         }
     }
 
     /// Returns whether a healthy member has a strict subset of this node's deficiencies, among those that
-    /// `matters` selects.
-    fn is_outranked(&self, matters: fn(&MissingCapability) -> bool) -> bool {
-        let own = || self.own.lacks.iter().filter(|lack| matters(lack));
-        let mut healthy = self.view.peers.iter().filter(|(_, peer)| peer.is_healthy);
+    /// `is_relevant` selects.
+    fn is_outranked(&self, is_relevant: fn(&MissingCapability) -> bool) -> bool {
+        let own = || self.own.lacks.iter().filter(|missing| is_relevant(missing));
+        let mut healthy = self.inputs.peers.iter().filter(|(_, peer)| peer.is_healthy);
         healthy.any(|(node, peer)| match self.report_of(*node) {
             Some(note) => {
-                let mut theirs = note.lacks.iter().filter(|lack| matters(lack));
-                theirs.all(|lack| self.own.lacks.contains(lack)) && own().any(|lack| note.can_provide(lack))
+                let mut theirs = note.lacks.iter().filter(|missing| is_relevant(missing));
+                theirs.all(|missing| self.own.lacks.contains(missing))
+                    && own().any(|missing| note.can_provide(missing))
             }
             // The previous release reports nothing, but its configuration has served these sessions so far.
             None => {
                 peer.is_older
-                    && own().any(|lack| match lack {
+                    && own().any(|missing| match missing {
                         MissingCapability::Filter { .. } => peer.may_have_other_filters,
                         other => matches!(other, MissingCapability::AccountingServers { .. }),
                     })
@@ -339,15 +340,15 @@ impl FitnessAssessor {
     }
 
     fn update_radius_report(&mut self) {
-        let all = || self.view.reach.iter();
+        let all = || self.inputs.reach.iter();
         let accounting = all().filter(|(service, _)| service.purpose == AuthOrAccounting::Accounting);
         self.own.accounts = accounting.map(|(service, _)| service.group.clone()).collect();
-        self.own.has_radius = self.view.has_radius;
+        self.own.has_radius = self.inputs.has_radius;
         let can_compare = self.serving_member_reports().next().is_some();
-        let doubted = all().filter(|(service, reach)| {
+        let suspect = all().filter(|(service, reach)| {
             (reach.is_suspect && can_compare) || self.outages.contains_key(service)
         });
-        self.own.doubts = doubted.map(|(service, _)| service.clone()).collect();
+        self.own.doubts = suspect.map(|(service, _)| service.clone()).collect();
         let checked = self.wanted_checks();
         let results = all().filter(|(service, reach)| reach.is_suspect || checked.contains(service));
         self.own.reach = results
@@ -366,9 +367,9 @@ impl FitnessReport {
 
     /// Returns whether the sender has what another node is missing. Not reporting the deficiency is not
     /// enough, because the sender may simply not need the resource.
-    fn can_provide(&self, lack: &MissingCapability) -> bool {
-        !self.lacks.contains(lack)
-            && match lack {
+    fn can_provide(&self, missing: &MissingCapability) -> bool {
+        !self.lacks.contains(missing)
+            && match missing {
                 MissingCapability::Radius | MissingCapability::AccessReplies { .. } => self.has_radius,
                 MissingCapability::AccountingReplies { group }
                 | MissingCapability::AccountingServers { group } => self.accounts.contains(group),

@@ -62,33 +62,33 @@ impl MissingCapability {
         self.code().about(subject, self.text(who))
     }
 
-    /// Describes the cause, the effect and the remedy. `who` is "this node" or, for example, "node 2".
-    pub fn text(&self, who: impl Display) -> String {
+    /// Describes the cause, the effect and the remedy. `subject` is "this node" or, for example, "node 2".
+    pub fn text(&self, subject: impl Display) -> String {
         let check = "check its route to the servers, firewalls, its client entry on the servers and the shared secret";
         match self {
             Self::Filter { name } => format!(
-                "{who} has no [[filter]] \"{}\", so it drops all packets of the sessions that use this filter; \
+                "{subject} has no [[filter]] \"{}\", so it drops all packets of the sessions that use this filter; \
                  add the filter to its configuration and run \"holdfast reload\"",
                 EscapedText(name.as_bytes())
             ),
             Self::Radius => format!(
-                "{who} has no RADIUS server for logins, although other members do; copy their [[radius]] \
+                "{subject} has no RADIUS server for logins, although other members do; copy their [[radius]] \
                  and [aaa] sections to its configuration and run \"holdfast reload\""
             ),
             Self::AccessReplies { group } => format!(
-                "{who} gets no replies to logins from the RADIUS server group \"{group}\", which has \
+                "{subject} gets no replies to logins from the RADIUS server group \"{group}\", which has \
                  answered other members; {check}"
             ),
             Self::AccountingReplies { group } => format!(
-                "{who} gets no accounting replies from the RADIUS server group \"{group}\", so other \
+                "{subject} gets no accounting replies from the RADIUS server group \"{group}\", so other \
                  members send its records; {check}"
             ),
             Self::AccountingServers { group } => format!(
-                "{who} has no accounting server in the RADIUS server group \"{group}\", and keeps the \
+                "{subject} has no accounting server in the RADIUS server group \"{group}\", and keeps the \
                  records for a member that has one; add the [[radius]] section to its configuration and \
                  run \"holdfast reload\""
             ),
-            Self::Unknown => format!("{who} cannot do all of its work; run \"holdfast status\" on it"),
+            Self::Unknown => format!("{subject} cannot do all of its work; run \"holdfast status\" on it"),
         }
     }
 }

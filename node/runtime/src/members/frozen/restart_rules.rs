@@ -83,14 +83,14 @@ pub enum ExitReason {
 /// The state machine that decides when a frozen member exits or may be restarted.
 #[derive(Debug, Default)]
 pub struct FreezeState {
-    view: Option<FrozenRestartInputs>,
+    inputs: Option<FrozenRestartInputs>,
     /// Since when a running member has forwarded at least as well as this one.
     replaced_since: Option<Duration>,
     /// When each other member was last seen frozen.
     seen_frozen: BTreeMap<NodeId, Duration>,
-    turn: RestartRequestState,
-    first_asked: Duration,
-    last_asked: Duration,
+    restart: RestartRequestState,
+    first_request: Duration,
+    last_request: Duration,
 }
 
 impl FreezeState {
@@ -106,20 +106,20 @@ impl FreezeState {
             .iter()
             .filter(|(_, other)| matches!(other, OtherMemberStatus::Frozen(..)));
         self.seen_frozen.extend(frozen.map(|(node, _)| (*node, now)));
-        if now >= self.last_asked + REQUEST_LIFETIME {
-            self.turn = RestartRequestState::NotWanted;
+        if now >= self.last_request + REQUEST_LIFETIME {
+            self.restart = RestartRequestState::NotWanted;
         }
-        if self.view.insert(view).is_isolated {
+        if self.inputs.insert(view).is_isolated {
             return Some(ExitReason::Isolated);
         }
         // Do not exit while a restart is requested, because the planned stop would then look like a failure.
-        (self.turn == RestartRequestState::NotWanted && self.is_replaced_for(EXIT_AFTER, now))
+        (self.restart == RestartRequestState::NotWanted && self.is_replaced_for(EXIT_AFTER, now))
             .then_some(ExitReason::Replaced)
     }
 
     /// Returns the state of this member's restart request, for its reports.
     pub fn turn(&self) -> RestartRequestState {
-        self.turn
+        self.restart
     }
 
     /// Requests permission to be restarted.
@@ -127,26 +127,26 @@ impl FreezeState {
     /// # Errors
     /// The member must wait. The text gives the reason.
     pub fn request_restart(&mut self, now: Duration) -> Result<(), String> {
-        self.last_asked = now;
-        match self.turn {
+        self.last_request = now;
+        match self.restart {
             RestartRequestState::Taken => return Ok(()),
             RestartRequestState::NotWanted => {
-                (self.turn, self.first_asked) = (RestartRequestState::Wanted, now)
+                (self.restart, self.first_request) = (RestartRequestState::Wanted, now)
             }
             RestartRequestState::Wanted => {}
         }
         if !self.is_replaced_for(RESTART_AFTER, now) {
             let view = self
-                .view
+                .inputs
                 .as_ref()
-                .filter(|_| now >= self.first_asked + ANNOUNCE_TIME);
+                .filter(|_| now >= self.first_request + ANNOUNCE_TIME);
             let view = view.ok_or(
                 "this node is frozen, and is agreeing on the order of restarts with the other members",
             )?;
             self.check_order(now, view)?;
             view.check_forwarding()?;
         }
-        self.turn = RestartRequestState::Taken;
+        self.restart = RestartRequestState::Taken;
         Ok(())
     }
 
@@ -186,12 +186,12 @@ impl FreezeState {
 impl FrozenRestartInputs {
     fn check_forwarding(&self) -> Result<(), String> {
         let others = || self.others.values();
-        let has_stand_in =
+        let has_standby =
             others().any(|other| matches!(other, OtherMemberStatus::Frozen(rank, _) if *rank >= self.rank));
         // If the quorum needs this member, the others cannot start forwarding, however long it waits.
         let is_awaited =
             self.is_in_every_quorum && others().all(|other| matches!(other, OtherMemberStatus::Running(_)));
-        if has_stand_in || is_awaited || self.rank == ForwardingAbility::NotForwarding {
+        if has_standby || is_awaited || self.rank == ForwardingAbility::NotForwarding {
             return Ok(());
         }
         Err("this node is frozen, and no other member could forward its traffic; restart the other members with a \
@@ -337,23 +337,23 @@ mod tests {
     #[test]
     fn three_frozen_members_restart_one_at_a_time_and_keep_forwarding() {
         for case in 0..1_000 {
-            let asks_from = [case / 100, case / 10 % 10, case % 10];
+            let request_times = [case / 100, case / 10 % 10, case % 10];
             let (mut all, mut stopped) = ([FROZEN; 3], [0; 3]);
             let mut freezes: [FreezeState; 3] = Default::default();
             for second in 0..60 {
-                let heard = all;
-                let has_quorum = heard
+                let reported = all;
+                let has_quorum = reported
                     .iter()
                     .filter(|one| matches!(one, OtherMemberStatus::Running(_)))
                     .count()
                     >= 2;
                 for (me, freeze) in freezes.iter_mut().enumerate() {
-                    all[me] = match heard[me] {
+                    all[me] = match reported[me] {
                         OtherMemberStatus::Frozen(rank, _) => {
                             stopped[me] = second;
-                            let exits = freeze.handle_view(at(second), view(me, &heard)).is_some();
+                            let exits = freeze.handle_view(at(second), view(me, &reported)).is_some();
                             match exits
-                                || second >= asks_from[me] && freeze.request_restart(at(second)).is_ok()
+                                || second >= request_times[me] && freeze.request_restart(at(second)).is_ok()
                             {
                                 true => OtherMemberStatus::Absent,
                                 false => OtherMemberStatus::Frozen(rank, freeze.turn()),

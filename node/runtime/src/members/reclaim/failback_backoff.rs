@@ -16,10 +16,10 @@ const BACK_OFF: (Duration, Duration) = (Duration::from_secs(60), Duration::from_
 #[derive(Debug, Default)]
 pub(super) struct FailbackState {
     /// When the node last owned groups.
-    owned: Option<Duration>,
+    owned_at: Option<Duration>,
     /// When the node was last unhealthy. Set when it becomes sick, and cleared when it is healthy and owns
     /// groups again.
-    unwell: Option<Duration>,
+    unhealthy_at: Option<Duration>,
     /// Whether the node has lost all its groups since it became sick.
     was_emptied: bool,
     /// An operator has drained the node, and has not given it groups since.
@@ -31,33 +31,35 @@ pub(super) struct FailbackState {
 impl FailbackState {
     pub(super) fn is_due(&mut self, now: Duration, health: Health, owns: bool) -> bool {
         if owns {
-            self.owned = Some(now);
+            self.owned_at = Some(now);
         }
-        self.was_emptied |= self.unwell.is_some() && !owns;
+        self.was_emptied |= self.unhealthy_at.is_some() && !owns;
         // A node whose table thread hangs learns only afterwards that its groups have moved.
         if owns && health == Health::Well {
             self.is_drained = false;
             let was_emptied = std::mem::take(&mut self.was_emptied);
-            if let Some(unwell) = self.unwell.take().filter(|_| was_emptied) {
-                let wait = self.backoff_delay(unwell);
+            if let Some(unhealthy_at) = self.unhealthy_at.take().filter(|_| was_emptied) {
+                let wait = self.backoff_delay(unhealthy_at);
                 self.back_off = Some((now, (2 * wait).clamp(BACK_OFF.0, BACK_OFF.1)));
             }
         }
         let has_lost = health.is_sick()
             && self
-                .owned
+                .owned_at
                 .is_some_and(|owned| now < owned + LOSS_ATTRIBUTION_WINDOW);
-        if has_lost || (self.unwell.is_some() && health != Health::Well) {
-            self.unwell = Some(now);
+        if has_lost || (self.unhealthy_at.is_some() && health != Health::Well) {
+            self.unhealthy_at = Some(now);
         }
-        let has_waited = |unwell| now >= unwell + self.backoff_delay(unwell);
-        !self.is_drained && health == Health::Well && self.unwell.is_some_and(has_waited)
+        let has_waited = |unhealthy_at| now >= unhealthy_at + self.backoff_delay(unhealthy_at);
+        !self.is_drained && health == Health::Well && self.unhealthy_at.is_some_and(has_waited)
     }
 
     /// Returns the backoff delay. Without it, a node that stalls only under load would lose and retake its
     /// groups every minute.
-    fn backoff_delay(&self, unwell: Duration) -> Duration {
-        let relapse = self.back_off.filter(|(back, _)| unwell < *back + RELAPSE_WINDOW);
+    fn backoff_delay(&self, unhealthy_at: Duration) -> Duration {
+        let relapse = self
+            .back_off
+            .filter(|(back, _)| unhealthy_at < *back + RELAPSE_WINDOW);
         relapse.map_or(Duration::ZERO, |(_, wait)| wait)
     }
 }
@@ -72,10 +74,10 @@ mod tests {
     const EMPTY: (Health, bool) = (Well, false);
 
     /// One check per 30 seconds. Returns the checks at which the node asks for its share.
-    fn due(mut comeback: FailbackState, checks: &[(Health, bool)]) -> Vec<usize> {
+    fn due(mut failback: FailbackState, checks: &[(Health, bool)]) -> Vec<usize> {
         let is_due = |at: &usize| {
             let (health, owns) = checks[*at];
-            comeback.is_due(Duration::from_secs(30 * *at as u64), health, owns)
+            failback.is_due(Duration::from_secs(30 * *at as u64), health, owns)
         };
         (0..checks.len()).filter(is_due).collect()
     }
@@ -100,11 +102,11 @@ mod tests {
         );
         assert!(
             due(&[HEALTHY, (Stalling, true), HEALTHY, EMPTY]).is_empty(),
-            "nothing had moved"
+            "no group had moved"
         );
         assert!(
             due(&[HEALTHY, EMPTY, EMPTY, (Stalling, false), EMPTY]).is_empty(),
-            "it was empty before"
+            "the node owned no groups before"
         );
     }
 

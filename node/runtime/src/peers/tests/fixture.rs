@@ -67,15 +67,15 @@ impl PeerEventHandler for EventLog {
 
 impl EventLog {
     fn push(&self, event: RecordedPeerEvent) {
-        self.0.lock().expect("no test panics in it").push(event);
+        self.0.lock().expect("the lock is not poisoned").push(event);
     }
 
     pub fn events(&self) -> Vec<RecordedPeerEvent> {
-        self.0.lock().expect("no test panics in it").clone()
+        self.0.lock().expect("the lock is not poisoned").clone()
     }
 
     pub fn clear(&self) {
-        self.0.lock().expect("no test panics in it").clear();
+        self.0.lock().expect("the lock is not poisoned").clear();
     }
 
     pub fn has(&self, event: &RecordedPeerEvent) -> bool {
@@ -85,7 +85,7 @@ impl EventLog {
 
 pub struct RunningMember {
     pub handle: PeersHandle,
-    pub heard: EventLog,
+    pub events: EventLog,
     pub metrics: Arc<Metrics>,
 }
 
@@ -107,7 +107,7 @@ impl Drop for RunningMember {
 }
 
 pub struct TestCluster {
-    folder: TempDir,
+    dir: TempDir,
     pub authority: CertificateAuthority,
     pub members: Vec<MemberConfig>,
 }
@@ -116,7 +116,7 @@ pub struct TestCluster {
 pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     let began = Instant::now();
     while !done() {
-        assert!(began.elapsed() < WAIT_TIMEOUT, "waited in vain: {what}");
+        assert!(began.elapsed() < WAIT_TIMEOUT, "timed out: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -140,7 +140,7 @@ impl TestCluster {
             witness: false,
         };
         Self {
-            folder: tempfile::tempdir().expect("a temporary folder"),
+            dir: tempfile::tempdir().expect("a temporary directory"),
             authority: CertificateAuthority::new(CLUSTER, valid()).expect("a CA"),
             members: (1..=count).map(member).collect(),
         }
@@ -150,7 +150,7 @@ impl TestCluster {
         let member = self.members.iter().find(|member| member.id == NodeId::new(node));
         match member.expect("a member").address {
             MemberAddress::At(address) => address,
-            MemberAddress::Named { .. } => panic!("node {node} has a name"),
+            MemberAddress::Named { .. } => panic!("node {node} has a DNS name"),
         }
     }
 
@@ -169,7 +169,7 @@ impl TestCluster {
         ca: &IssuedCertificate,
         issued: &IssuedCertificate,
     ) -> ClusterConfig {
-        let path = |name: &str| self.folder.path().join(format!("{node}-{name}"));
+        let path = |name: &str| self.dir.path().join(format!("{node}-{name}"));
         let config = ClusterConfig {
             id: CLUSTER.to_owned(),
             listen: self.address(node),
@@ -197,13 +197,13 @@ impl TestCluster {
             members: self.members.clone(),
             hello: hello(node, boot),
             metrics: metrics.clone(),
-            revoked: self.folder.path().join(format!("{node}-revoked")),
+            revoked: self.dir.path().join(format!("{node}-revoked")),
         };
-        let heard = EventLog::default();
-        let handle = PeerTransport::start(config, heard.clone()).expect("started");
+        let events = EventLog::default();
+        let handle = PeerTransport::start(config, events.clone()).expect("started");
         RunningMember {
             handle,
-            heard,
+            events,
             metrics,
         }
     }
@@ -236,7 +236,7 @@ impl TestCluster {
     }
 
     fn none_revoked(&self) -> Arc<RevocationList> {
-        Arc::new(RevocationList::open(self.folder.path().join("none")).expect("there is no such file"))
+        Arc::new(RevocationList::open(self.dir.path().join("none")).expect("a missing file is valid"))
     }
 
     /// Connects to member 1 from the address of member `from`, and presents `issued`.

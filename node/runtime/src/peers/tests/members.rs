@@ -35,8 +35,8 @@ fn relay() -> Frame {
 fn frames_arrive_in_order_and_datagrams_arrive_in_both_directions() {
     let world = TestCluster::new(2);
     let nodes = world.start_all();
-    for (here, there) in [(0, 1), (1, 0)] {
-        let (me, you) = (here as u64 + 1, there as u64 + 1);
+    for (here, remote) in [(0, 1), (1, 0)] {
+        let (me, you) = (here as u64 + 1, remote as u64 + 1);
         let mut expected = vec![
             relay(),
             Frame::Order(vec![1]),
@@ -55,11 +55,11 @@ fn frames_arrive_in_order_and_datagrams_arrive_in_both_directions() {
         );
         let datagram = RecordedPeerEvent::Datagram(me, vec![5; DATAGRAM_OCTETS_MAX]);
         wait_until("the last", || {
-            nodes[there].heard.has(&datagram)
-                && nodes[there].count(Counter::PeersFramesReceived) == expected.len() as u64
+            nodes[remote].events.has(&datagram)
+                && nodes[remote].count(Counter::PeersFramesReceived) == expected.len() as u64
         });
-        let frames = nodes[there]
-            .heard
+        let frames = nodes[remote]
+            .events
             .events()
             .into_iter()
             .filter_map(|event| match event {
@@ -116,7 +116,7 @@ fn a_long_message_does_not_keep_short_ones_waiting() {
     wait_until("both", || nodes[1].count(Counter::PeersFramesReceived) == 2);
     let [first, second] = <[RecordedPeerEvent; 2]>::try_from(
         nodes[1]
-            .heard
+            .events
             .events()
             .into_iter()
             .filter(|event| matches!(event, RecordedPeerEvent::Frame(..)))
@@ -131,30 +131,30 @@ fn member_is_reported_down_and_reconnects_after_a_restart() {
     let world = TestCluster::new(3);
     let mut nodes = world.start_all();
     for node in &nodes {
-        node.heard.clear();
+        node.events.clear();
     }
     drop(nodes.pop());
     for node in &nodes {
-        wait_until("refused", || node.heard.has(&RecordedPeerEvent::Down(3, true)));
-        assert!(node.heard.has(&RecordedPeerEvent::Down(3, false)));
+        wait_until("refused", || node.events.has(&RecordedPeerEvent::Down(3, true)));
+        assert!(node.events.has(&RecordedPeerEvent::Down(3, false)));
     }
     assert_eq!(nodes[0].connected(), [2]);
     assert!(nodes[0].handle.status()[1].last_error.is_some());
     let third = world.start(3, 2);
     for node in &nodes {
-        wait_until("up again", || node.heard.has(&RecordedPeerEvent::Up(3, 2)));
+        wait_until("up again", || node.events.has(&RecordedPeerEvent::Up(3, 2)));
     }
     wait_until("up there", || third.connected() == [1, 2]);
     assert!(nodes[0].handle.send(NodeId::new(3), Frame::Order(vec![3])));
     assert!(nodes[0].handle.send_datagram(NodeId::new(3), vec![3]));
     wait_until("frame and datagram", || {
         third
-            .heard
+            .events
             .has(&RecordedPeerEvent::Frame(1, Frame::Order(vec![3])))
-            && third.heard.has(&RecordedPeerEvent::Datagram(1, vec![3]))
+            && third.events.has(&RecordedPeerEvent::Datagram(1, vec![3]))
     });
     let downs = |node: u64| {
-        let events = nodes[0].heard.events();
+        let events = nodes[0].events.events();
         events
             .iter()
             .filter(|event| matches!(event, RecordedPeerEvent::Down(n, _) if *n == node))
@@ -193,10 +193,7 @@ fn stalled_peer_has_a_bounded_queue_and_is_disconnected() {
     let mut packets = 0;
     while first.handle.send(NodeId::new(3), anchored_packet(60_000)) {
         packets += 1;
-        assert!(
-            packets < 2_000,
-            "packets of subscribers have no bound of their own"
-        );
+        assert!(packets < 2_000, "subscriber packets have no separate queue limit");
     }
     assert!(first.handle.status()[1].queued_octets <= ANCHORED_QUEUE_BYTES_MAX);
     assert!(first.metrics.hits(Limit::PeerPassed) > 0 && first.metrics.hits(Limit::PeerQueue) == 0);
@@ -204,19 +201,19 @@ fn stalled_peer_has_a_bounded_queue_and_is_disconnected() {
     let mut sent = 0;
     while first.handle.send(NodeId::new(3), frame()) {
         sent += 1;
-        assert!(sent < 200, "the queue has no end");
+        assert!(sent < 200, "the queue is unbounded");
     }
     assert!(first.handle.status()[1].queued_octets <= QUEUE_OCTETS_MAX);
     assert!(first.count(Counter::PeersFramesDropped) > 0 && first.metrics.hits(Limit::PeerQueue) > 0);
     assert!(first.handle.send(NodeId::new(2), Frame::Order(vec![1])));
-    wait_until("the other hears", || {
+    wait_until("node 2 receives the frame", || {
         second
-            .heard
+            .events
             .has(&RecordedPeerEvent::Frame(1, Frame::Order(vec![1])))
     });
-    wait_until("dropped", || first.heard.has(&RecordedPeerEvent::Down(3, false)));
+    wait_until("dropped", || first.events.has(&RecordedPeerEvent::Down(3, false)));
     assert!(
-        !first.heard.has(&RecordedPeerEvent::Down(3, true)),
+        !first.events.has(&RecordedPeerEvent::Down(3, true)),
         "it still listens"
     );
     drop(stalled);
@@ -225,10 +222,10 @@ fn stalled_peer_has_a_bounded_queue_and_is_disconnected() {
 #[test]
 fn members_can_be_added_removed_and_readdressed_at_run_time() {
     let mut world = TestCluster::new(3);
-    let newcomer = world.members[2].clone();
+    let new_member = world.members[2].clone();
     world.members.pop();
     let nodes = world.start_all();
-    world.members.push(newcomer);
+    world.members.push(new_member);
     let third = world.start(3, 1);
     let told = |members: &[holdfast_config::MemberConfig]| {
         nodes.iter().for_each(|node| node.handle.set_members(members));
@@ -250,18 +247,18 @@ fn members_can_be_added_removed_and_readdressed_at_run_time() {
     assert_eq!(nodes[0].handle.status()[0].member, moved[1]);
     assert!(nodes[0].handle.send_datagram(NodeId::new(2), vec![7]));
     wait_until("the datagram", || {
-        nodes[1].heard.has(&RecordedPeerEvent::Datagram(1, vec![7]))
+        nodes[1].events.has(&RecordedPeerEvent::Datagram(1, vec![7]))
     });
     assert!(boot(&nodes[0]) >= before && before.is_some());
     told(&world.members[..2]);
-    wait_until("the third is gone", || {
+    wait_until("node 3 is disconnected", || {
         third.connected().is_empty()
             && third.handle.status().iter().all(|peer| !peer.heard)
             && nodes.iter().all(|node| node.count(Counter::PeersLost) == 1)
     });
     assert_eq!((nodes[0].connected(), nodes[1].connected()), (vec![2], vec![1]));
     assert!(!nodes[0].handle.send(NodeId::new(3), Frame::Order(vec![1])));
-    wait_until("the third is a stranger", || {
+    wait_until("node 3 is rejected as unknown", || {
         nodes[0].count(Counter::PeersRefusedNode) > 0
     });
     // A removed member can be added again.

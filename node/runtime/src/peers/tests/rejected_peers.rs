@@ -36,16 +36,16 @@ fn assert_still_connected(nodes: &[RunningMember], mark: u8) {
     for (here, to) in [(0, 2), (1, 1)] {
         assert!(nodes[here].handle.send(NodeId::new(to), Frame::Order(vec![mark])));
     }
-    for (there, from) in [(1, 1), (0, 2)] {
+    for (remote, from) in [(1, 1), (0, 2)] {
         wait_until("the other member", || {
-            nodes[there]
-                .heard
+            nodes[remote]
+                .events
                 .has(&RecordedPeerEvent::Frame(from, Frame::Order(vec![mark])))
         });
     }
     assert!(nodes.iter().all(|node| {
         !node
-            .heard
+            .events
             .events()
             .iter()
             .any(|e| matches!(e, RecordedPeerEvent::Down(1 | 2, false)))
@@ -72,7 +72,7 @@ fn assert_rejected(
         let mut octet = [0];
         matches!(tls.read(&mut octet).await, Ok(1..))
     });
-    assert!(!answered, "a stranger was greeted");
+    assert!(!answered, "a non-member got a reply");
     wait_until("counted", || first.count(counter) == before + 1);
 }
 
@@ -127,13 +127,13 @@ fn untrusted_expired_and_mismatched_certificates_are_rejected() {
 fn certificate_of_another_cluster_with_the_same_ca_is_rejected() {
     let world = TestCluster::new(3);
     let nodes = start_first_two(&world);
-    let elsewhere = CertificateIdentity {
+    let foreign = CertificateIdentity {
         cluster_id: "c-2".to_owned(),
         node: NodeId::new(3),
     };
     let issued = world
         .authority
-        .issue_to(&elsewhere, valid())
+        .issue_to(&foreign, valid())
         .expect("a certificate");
     assert_rejected(&world, &nodes[0], 3, &issued, Counter::PeersRefusedCluster);
     assert_still_connected(&nodes, 1);
@@ -240,7 +240,7 @@ fn forged_replayed_and_late_datagrams_are_dropped() {
     send(&good);
     wait_until("heard", || {
         first
-            .heard
+            .events
             .has(&RecordedPeerEvent::Datagram(3, b"probe".to_vec()))
     });
     wait_until("counted", || {
@@ -250,7 +250,9 @@ fn forged_replayed_and_late_datagrams_are_dropped() {
     // The key is removed when the connection closes.
     let late = sealer.encrypt(b"late").expect("short");
     runtime.block_on(async { drop(tls) });
-    wait_until("no longer heard", || !first.handle.status()[1].heard);
+    wait_until("the inbound connection closes", || {
+        !first.handle.status()[1].heard
+    });
     send(&late);
     wait_until("counted", || first.count(Counter::PeersDatagramsRefused) == 4);
     // No datagram got a reply.
@@ -331,12 +333,12 @@ fn revoked_certificate_is_rejected_by_all_members_until_replaced() {
             node.connected().len() == 1 && !node.handle.status()[1].heard
         });
     }
-    wait_until("all have heard of it", || {
+    wait_until("all nodes have the revocation", || {
         nodes.iter().all(|node| node.handle.revoked() == [revocation])
     });
     assert!(
         nodes[0].connected() == [2] && nodes[1].connected() == [1],
-        "the others go on"
+        "the other members stay connected"
     );
     // Write a new certificate to the same files.
     assert_eq!(nodes[2].handle.renew(&world.cluster(3)), Ok(true));
@@ -362,14 +364,14 @@ fn valid_certificate_from_the_wrong_address_is_rejected() {
     runtime().block_on(async {
         let mut stream = world.dial(2, &stolen).await.expect("the certificate is good");
         write_hello(&mut stream, &hello(3, 9)).await.expect("sent");
-        let heard = read(&mut stream).await;
-        assert!(heard.is_err(), "{heard:?}");
+        let received = read(&mut stream).await;
+        assert!(received.is_err(), "{received:?}");
     });
     wait_until("counted", || {
         nodes[0].count(Counter::PeersRefusedNode) == refused_before + 1
     });
-    let said = nodes[0].handle.status()[1].doubled.clone().unwrap_or_default();
-    assert!(said.contains("its key was stolen"), "{said}");
+    let message = nodes[0].handle.status()[1].doubled.clone().unwrap_or_default();
+    assert!(message.contains("its key was stolen"), "{message}");
     assert_still_connected(&nodes, 1);
 }
 

@@ -66,7 +66,7 @@ impl ForwardingUpdater {
     /// Stops forwarding a session's packets. An Ethernet pseudowire is also detached from its interface.
     pub(super) fn stop_forwarding(&mut self, ids: SessionIds) {
         self.change_holders(|holders, applied| holders.remove(applied, ids));
-        self.packets.update(TableUpdate::RemoveSession(ids.0, ids.1));
+        self.dataplane.update(TableUpdate::RemoveSession(ids.0, ids.1));
     }
 
     /// Forgets the rows that a new table does not have.

@@ -15,14 +15,14 @@ const PRUNE_THRESHOLD_MIN: usize = 64;
 pub struct DnsServerLists {
     known: HashSet<Arc<Vec<IpAddr>>>,
     /// The number of lists at which unused lists are pruned next.
-    next_look: usize,
+    prune_at: usize,
 }
 
 impl Default for DnsServerLists {
     fn default() -> Self {
         Self {
             known: HashSet::new(),
-            next_look: PRUNE_THRESHOLD_MIN,
+            prune_at: PRUNE_THRESHOLD_MIN,
         }
     }
 }
@@ -34,9 +34,9 @@ impl DnsServerLists {
         if let Some(known) = self.known.get(&servers) {
             return known.clone();
         }
-        if self.known.len() >= self.next_look {
+        if self.known.len() >= self.prune_at {
             self.known.retain(|list| Arc::strong_count(list) > 1);
-            self.next_look = PRUNE_THRESHOLD_MIN.max(2 * self.known.len());
+            self.prune_at = PRUNE_THRESHOLD_MIN.max(2 * self.known.len());
         }
         let servers = Arc::new(servers);
         self.known.insert(servers.clone());
@@ -75,6 +75,9 @@ mod tests {
             servers.of(&row(number));
             assert!(servers.known.len() <= PRUNE_THRESHOLD_MIN);
         }
-        assert!(Arc::ptr_eq(&first, &servers.of(&row(1))), "somebody has it");
+        assert!(
+            Arc::ptr_eq(&first, &servers.of(&row(1))),
+            "the list is still in use"
+        );
     }
 }

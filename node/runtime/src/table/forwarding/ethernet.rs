@@ -22,17 +22,17 @@ impl ForwardingUpdater {
     pub fn attach_circuits(
         &mut self,
         now: Duration,
-        patience: Duration,
+        timeout: Duration,
         has_applied: impl Fn(NodeId, u64) -> bool,
     ) {
-        for ids in self.holders.take_attached(now, patience, has_applied) {
-            self.packets.update(TableUpdate::Attach(ids, true));
+        for ids in self.trunk_owners.take_attached(now, timeout, has_applied) {
+            self.dataplane.update(TableUpdate::Attach(ids, true));
         }
     }
 
     /// See [`TrunkOwnership::note_fenced`].
     pub fn note_fenced(&mut self, node: NodeId) {
-        self.holders.note_fenced(node);
+        self.trunk_owners.note_fenced(node);
     }
 
     pub(super) fn change_holders(&mut self, change: impl FnOnce(&mut TrunkOwnership, AppliedLogPosition)) {
@@ -40,9 +40,9 @@ impl ForwardingUpdater {
             index: self.applied,
             at: self.now,
         };
-        change(&mut self.holders, applied);
-        for ids in self.holders.take_detached() {
-            self.packets.update(TableUpdate::Attach(ids, false));
+        change(&mut self.trunk_owners, applied);
+        for ids in self.trunk_owners.take_detached() {
+            self.dataplane.update(TableUpdate::Attach(ids, false));
         }
     }
 
@@ -70,7 +70,7 @@ impl ForwardingUpdater {
                 .filter(|cookie| !cookie.as_bytes().is_empty()),
             stations,
         };
-        self.packets.update(TableUpdate::Circuit(ids, Box::new(entry)));
+        self.dataplane.update(TableUpdate::Circuit(ids, Box::new(entry)));
         if row.is_open() {
             self.change_holders(|holders, applied| holders.put(applied, ids, attachment, circuit.generation));
         }

@@ -250,11 +250,11 @@ mod tests {
         let (again, update) = known.settle(None, Some(&both));
         assert!(again == number && update.is_none());
         let (other, update) = known.settle(Some(&both), Some(&swapped));
-        assert!(other != number && update.is_some(), "who answers is another");
+        assert!(other != number && update.is_some(), "the filter order matters");
         assert_eq!(
             known.settle(Some(&both), Some(&both)).0,
             number,
-            "one session has it yet"
+            "one session still uses the set"
         );
         assert_eq!(known.settle(Some(&both), None).0, NO_FILTERS);
         let (third, update) = known.settle(None, Some(&combination(&["a"], &["deny in ip from any to any"])));
@@ -272,7 +272,7 @@ mod tests {
         let (_, update) = known.settle(None, Some(&combination(&[], &["allow all"])));
         assert!(
             is_closed(&update.expect("it is new")),
-            "a rule that a later version may know"
+            "an unknown rule fails closed"
         );
     }
 

@@ -21,7 +21,7 @@ pub(crate) struct IsolationMonitor {
     members: Arc<Members>,
     metrics: Arc<Metrics>,
     /// Whether the current isolation has been logged.
-    said: bool,
+    logged: bool,
 }
 
 impl IsolationMonitor {
@@ -29,7 +29,7 @@ impl IsolationMonitor {
         Self {
             members,
             metrics,
-            said: false,
+            logged: false,
         }
     }
 
@@ -41,8 +41,8 @@ impl IsolationMonitor {
         self.members.forward_until_ms.store(until_ms, Relaxed);
         // A process that has never been in sync is starting, not isolated.
         let cut_off = isolated && !until.is_zero();
-        if cut_off != self.said {
-            self.said = cut_off;
+        if cut_off != self.logged {
+            self.logged = cut_off;
             self.log_change(cut_off);
         }
         until

@@ -36,10 +36,10 @@ impl ForwardingUpdater {
         // Do this before loading the sessions, so that a network known to hold several users is not routed to
         // one of them even for a moment.
         while self.update_netmask_routes(table) {}
-        self.packets.begin_load();
+        self.dataplane.begin_load();
         self.put_sessions(table);
         panics::note_rebuild(None);
-        self.packets.finish_load();
+        self.dataplane.finish_load();
         while self.update_netmask_routes(table) {}
     }
 
@@ -50,11 +50,11 @@ impl ForwardingUpdater {
         // node has reserved meanwhile.
         Group::all().for_each(|group| self.set_anchor(group, false));
         let (tunnels, sessions) = self.entries_missing_from(table);
-        let is_there = |ids: SessionIds| table.session(ids.0, ids.1).is_some() && !sessions.contains(&ids);
-        self.directory.lines().retain(is_there);
-        self.directory.circuits().retain_rows(is_there);
-        for caller in self.directory.prune_outbound_legs(is_there) {
-            self.packets.update(TableUpdate::Onward(caller, None));
+        let exists = |ids: SessionIds| table.session(ids.0, ids.1).is_some() && !sessions.contains(&ids);
+        self.directory.lines().retain(exists);
+        self.directory.circuits().retain_rows(exists);
+        for caller in self.directory.prune_outbound_legs(exists) {
+            self.dataplane.update(TableUpdate::Onward(caller, None));
         }
         for (tunnel, session) in sessions {
             self.remove_session(tunnel, session);
@@ -118,7 +118,7 @@ impl ForwardingUpdater {
                 // A snapshot leaves most sessions as they were.
                 match SessionKind::of(row) {
                     SessionKind::Terminated if !has_changed && self.directory.share_row(ids, row) => self
-                        .reach
+                        .routes
                         .set_row(ids, Some(&self.directory.netmasks().effective(row))),
                     _ => self.put_session(ids.0, ids.1, row),
                 }

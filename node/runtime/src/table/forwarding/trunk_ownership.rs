@@ -134,16 +134,16 @@ impl TrunkOwnership {
     }
 
     /// Returns the sessions that may be attached now. `has_applied` returns whether a node, or with `NONE`
-    /// every other member, has applied an entry. After the timeout `patience`, a node that has not applied
+    /// every other member, has applied an entry. After the timeout `timeout`, a node that has not applied
     /// the entry has no lease either.
     pub fn take_attached(
         &mut self,
         now: Duration,
-        patience: Duration,
+        timeout: Duration,
         has_applied: impl Fn(NodeId, u64) -> bool,
     ) -> Vec<SessionIds> {
         self.leaving
-            .retain(|(index, node), since| now < *since + patience && !has_applied(*node, *index));
+            .retain(|(index, node), since| now < *since + timeout && !has_applied(*node, *index));
         let blocked = self
             .leaving
             .keys()

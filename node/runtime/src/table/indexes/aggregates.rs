@@ -44,7 +44,7 @@ impl AggregateState {
             let at = names
                 .iter()
                 .position(is_removed)
-                .expect("a configuration has no more aggregates than numbers");
+                .expect("every configured aggregate gets a number");
             name.clone_into(&mut names[at]);
             at
         });

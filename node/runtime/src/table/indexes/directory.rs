@@ -160,22 +160,22 @@ pub struct TunnelSessionIndex {
     addresses: DashMap<Ipv4Addr, SessionIds>,
     reserved: DashMap<SessionIds, Ipv4Addr>,
     users: UserIndex,
-    names: CoaIndex,
-    census: SessionCounts,
+    coa: CoaIndex,
+    counts: SessionCounts,
     profiles: DashMap<Arc<str>, LacProfileUsage>,
     /// The number of tunnels on each shard, including those whose SCCRQ is still being processed. A single
     /// lock, held briefly once per tunnel, keeps two concurrent placements from picking the same shard.
     load_of_shard: Mutex<Vec<usize>>,
     session_count: AtomicUsize,
     tunnel_count: AtomicUsize,
-    outside: AtomicUsize,
+    outside_pools: AtomicUsize,
     /// The outbound tunnels and their call counts, by `[[forward]]` or `[[site]]` and endpoint.
-    dialled: Mutex<OutboundTunnels>,
+    outbound: Mutex<OutboundTunnels>,
     /// The attempt number and the outbound call of each switched session.
-    onward: DashMap<SessionIds, (u32, SessionIds)>,
-    passes: SwitchingLoopDetector,
-    lines: SiteStatuses,
-    circuits: PseudowireIndex,
+    switched: DashMap<SessionIds, (u32, SessionIds)>,
+    loops: SwitchingLoopDetector,
+    sites: SiteStatuses,
+    pseudowires: PseudowireIndex,
     aggregates: AggregateState,
     ended: EndedSessionQueue,
     netmasks: Mutex<NetmaskIndex>,
@@ -184,7 +184,7 @@ pub struct TunnelSessionIndex {
     expiries: DashMap<SessionIds, u64, BuildTrustedKeyHasher>,
     missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
     /// The ended sessions whose traffic is not yet reported, by Acct-Session-Id.
-    departed: DashMap<String, EndedSessionCounters>,
+    unreported: DashMap<String, EndedSessionCounters>,
 }
 
 /// The traffic counters of an ended session.
@@ -214,35 +214,35 @@ impl TunnelSessionIndex {
             addresses: DashMap::with_shard_amount(LOCKS),
             reserved: DashMap::new(),
             users: UserIndex::default(),
-            census: SessionCounts::default(),
-            names: CoaIndex::default(),
+            counts: SessionCounts::default(),
+            coa: CoaIndex::default(),
             profiles: DashMap::new(),
             load_of_shard: Mutex::new(vec![0; shards]),
             session_count: AtomicUsize::new(0),
             tunnel_count: AtomicUsize::new(0),
-            outside: AtomicUsize::new(0),
-            dialled: Mutex::default(),
-            onward: DashMap::new(),
-            passes: SwitchingLoopDetector::default(),
-            lines: SiteStatuses::default(),
-            circuits: PseudowireIndex::default(),
+            outside_pools: AtomicUsize::new(0),
+            outbound: Mutex::default(),
+            switched: DashMap::new(),
+            loops: SwitchingLoopDetector::default(),
+            sites: SiteStatuses::default(),
+            pseudowires: PseudowireIndex::default(),
             aggregates: AggregateState::new(shards),
             ended: EndedSessionQueue::default(),
             netmasks: Mutex::default(),
             undecodable: UndecodableRows::default(),
             expiries: DashMap::default(),
             missing_filters: Default::default(),
-            departed: DashMap::new(),
+            unreported: DashMap::new(),
         }
     }
 
     /// Returns how many networks of open sessions are outside all pools and `[login] fixed_blocks`.
     pub fn outside(&self) -> usize {
-        self.outside.load(Relaxed)
+        self.outside_pools.load(Relaxed)
     }
 
     pub(crate) fn set_networks_outside_pools(&self, networks: usize) {
-        self.outside.store(networks, Relaxed);
+        self.outside_pools.store(networks, Relaxed);
     }
 
     /// Returns the number of sessions, counting each switched session once.
@@ -286,9 +286,9 @@ impl TunnelSessionIndex {
     }
 
     /// Returns the tunnels that match a predicate.
-    pub fn tunnels_where(&self, is_meant: impl Fn(&TunnelIndexEntry) -> bool) -> BTreeSet<TunnelId> {
-        let meant = self.tunnels.iter().filter(|facts| is_meant(facts.value()));
-        meant.map(|facts| *facts.key()).collect()
+    pub fn tunnels_where(&self, matches: impl Fn(&TunnelIndexEntry) -> bool) -> BTreeSet<TunnelId> {
+        let matching = self.tunnels.iter().filter(|facts| matches(facts.value()));
+        matching.map(|facts| *facts.key()).collect()
     }
 
     pub fn tunnel(&self, tunnel: TunnelId) -> Option<TunnelIndexEntry> {
@@ -354,14 +354,14 @@ impl TunnelSessionIndex {
 
     /// The sessions of sites that are no longer configured.
     pub fn orphaned_lines(&self, is_known: impl Fn(&str) -> bool) -> Vec<SessionIds> {
-        self.lines.forget(&is_known);
+        self.sites.forget(&is_known);
         let unknown = |site: &str| !is_known(site);
-        self.lines.sessions(unknown).collect()
+        self.sites.sessions(unknown).collect()
     }
 
     /// The status of the site-to-site tunnels.
     pub fn lines(&self) -> &SiteStatuses {
-        &self.lines
+        &self.sites
     }
 
     /// The limits, counters and status of the aggregate rate limits.
@@ -371,7 +371,7 @@ impl TunnelSessionIndex {
 
     /// The Ethernet pseudowires.
     pub fn circuits(&self) -> &PseudowireIndex {
-        &self.circuits
+        &self.pseudowires
     }
 
     /// The networks that Framed-IP-Netmasks would route, and which of them several users share. The table's
@@ -401,17 +401,17 @@ impl TunnelSessionIndex {
 
     /// Returns the outbound call of a switched session, which may still be in setup.
     pub fn onward(&self, session: SessionIds) -> Option<SessionIds> {
-        self.onward.get(&session).map(|known| known.1)
+        self.switched.get(&session).map(|known| known.1)
     }
 
     /// Returns the index of switched calls that detects switching loops.
     pub fn passes(&self) -> &SwitchingLoopDetector {
-        &self.passes
+        &self.loops
     }
 
     /// See [`lns_attempts::superseded_call`].
     pub fn outdated(&self, session: SessionIds, attempt: u32, call: SessionIds) -> Option<SessionIds> {
-        lns_attempts::superseded_call(*self.onward.get(&session)?, (attempt, call))
+        lns_attempts::superseded_call(*self.switched.get(&session)?, (attempt, call))
     }
 
     /// Counts a user's open sessions, excluding `but`. Names are compared case-insensitively, because routers
@@ -441,7 +441,7 @@ impl TunnelSessionIndex {
 
     /// Returns a superset of the sessions that have all these identifiers.
     pub fn named(&self, names: &[IdentifierHash]) -> Vec<SessionIds> {
-        self.names.rarest(names)
+        self.coa.rarest(names)
     }
 
     /// The session that has this address.
@@ -486,12 +486,12 @@ impl TunnelSessionIndex {
 
     /// Returns the path MTU to each LAC in bytes, as the minimum over its tunnels.
     pub fn ways(&self) -> BTreeMap<IpAddr, u16> {
-        let mut ways = BTreeMap::new();
+        let mut mtus = BTreeMap::new();
         for facts in &self.tunnels {
-            let mtu = ways.entry(facts.peer.ip()).or_insert(UNLIMITED);
+            let mtu = mtus.entry(facts.peer.ip()).or_insert(UNLIMITED);
             *mtu = facts.shared.path_mtu().min(*mtu);
         }
-        ways
+        mtus
     }
 
     /// Records that the LAC has acknowledged our StopCCN.
@@ -511,10 +511,10 @@ impl TunnelSessionIndex {
         })
     }
 
-    /// Calls `look` for every tunnel. The callback runs under a lock, and can block the table thread.
-    pub fn for_each_tunnel(&self, mut look: impl FnMut(TunnelId, &TunnelIndexEntry)) {
+    /// Calls `visit` for every tunnel. The callback runs under a lock, and can block the table thread.
+    pub fn for_each_tunnel(&self, mut visit: impl FnMut(TunnelId, &TunnelIndexEntry)) {
         for entry in &self.tunnels {
-            look(*entry.key(), entry.value());
+            visit(*entry.key(), entry.value());
         }
     }
 
@@ -525,7 +525,7 @@ impl TunnelSessionIndex {
 
     /// The numbers of sessions by tunnel and state.
     pub fn census(&self) -> &SessionCounts {
-        &self.census
+        &self.counts
     }
 
     /// Returns the traffic that this process has counted for a live or ended session.
@@ -535,9 +535,9 @@ impl TunnelSessionIndex {
         if let Some(facts) = live {
             return Some(facts.shared.totals());
         }
-        self.departed
+        self.unreported
             .get(acct_session_id)
-            .map(|gone| gone.shared.totals())
+            .map(|ended| ended.shared.totals())
     }
 }
 

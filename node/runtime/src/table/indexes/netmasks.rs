@@ -65,7 +65,7 @@ impl NetmaskIndex {
 
     /// Returns the withheld networks that are not in the table yet, up to the table's limit.
     pub fn unstored(&self) -> Vec<(Ipv4Addr, u8)> {
-        let room = self
+        let free = self
             .shared
             .len()
             .min(SHARED_NETWORKS_MAX)
@@ -73,7 +73,7 @@ impl NetmaskIndex {
         self.withheld()
             .map(key)
             .filter(|key| !self.stored.contains(key))
-            .take(room)
+            .take(free)
             .collect()
     }
 

@@ -116,7 +116,7 @@ mod tests {
         for random in [0, 1, 0x8000, u16::MAX] {
             assert_eq!(ids.find(&groups, random, 9, |_| true), Some(id(0x07ff)));
         }
-        assert_eq!(ids.find(&groups, 0, 8, |_| true), None, "it rests");
+        assert_eq!(ids.find(&groups, 0, 8, |_| true), None, "the ID is in hold-down");
         assert_eq!(ids.find(&groups, 0, 9, |id| id.get() < 256), None);
         assert_eq!(ids.find(&[], 0, 9, |_| true), None);
     }

@@ -54,10 +54,10 @@ impl TableThread {
     /// watchdogs monitor its progress.
     fn stay_frozen(&self, members: &Members) -> Result<(), ReplicaError> {
         members
-            .fresh_until_ms
+            .lease_until_ms
             .fetch_min(clock::since_boot().as_millis() as u64, Relaxed);
         loop {
-            self.pulse.beat(clock::since_boot());
+            self.progress.beat(clock::since_boot());
             // Update the set of live members here, because the failure detector has stopped, and relaying and
             // the status reports still need it.
             let mut alive = members.running();

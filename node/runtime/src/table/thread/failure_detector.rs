@@ -148,7 +148,7 @@ impl FailureDetector {
         self.publish();
         let timers = self.tune_timers(now, replica);
         let forward_until = self.isolation.update(now, self.liveness.forward_until());
-        let knows_until = self.isolation.unassigned_valid_until(forward_until);
+        let valid_until = self.isolation.unassigned_valid_until(forward_until);
         if self.lineage != replica.lineage() {
             // This node is joining a cluster, and has received its table.
             self.lineage = replica.lineage();
@@ -158,7 +158,7 @@ impl FailureDetector {
         if !leadership.is_self {
             return FailureDetectorOutput {
                 forward_until,
-                knows_until,
+                knows_until: valid_until,
                 ..FailureDetectorOutput::default()
             };
         }
@@ -174,7 +174,7 @@ impl FailureDetector {
             timers,
             next_leader: self.next_leader(now, &groups, replica),
             forward_until,
-            knows_until,
+            knows_until: valid_until,
         }
     }
 
@@ -182,7 +182,7 @@ impl FailureDetector {
         rules::update_view(&mut self.liveness, now, replica, own);
         self.liveness
             .set_shortest_timeout(**self.members.shortest_timeout.load());
-        self.liveness.set_ways(**self.members.own_ways.load());
+        self.liveness.set_ways(**self.members.own_reach.load());
         self.liveness.set_full(replica.reserve_in_use());
         self.liveness.set_health(own.health);
         self.liveness.set_unfit_members(self.members.fitness().unfit());
@@ -262,9 +262,9 @@ impl FailureDetector {
                 liveness::Output::Back(node) => {
                     tracing::info!(target: LOG_TARGET, node = node.get(), "a member is responding")
                 }
-                liveness::Output::Lonely(lonely) => {
-                    self.members.lonely.store(lonely, Relaxed);
-                    log_quorum_change(lonely);
+                liveness::Output::Lonely(no_quorum) => {
+                    self.members.isolated.store(no_quorum, Relaxed);
+                    log_quorum_change(no_quorum);
                 }
             }
         }
@@ -282,13 +282,13 @@ impl FailureDetector {
         let fresh = self.liveness.fresh_until().unwrap_or(Duration::MAX);
         let fresh = u64::try_from(fresh.as_millis()).unwrap_or(u64::MAX);
         // Release ordering: a thread that sees this lease also sees which groups have moved to other nodes.
-        self.members.fresh_until_ms.store(fresh, Release);
+        self.members.lease_until_ms.store(fresh, Release);
         self.members.applied.store(Arc::new(self.liveness.applied()));
         self.members.horizon.store(self.liveness.horizon(), Relaxed);
         store_if_changed(&self.members.alive, self.liveness.alive().into_keys().collect());
-        store_if_changed(&self.members.ways, self.liveness.ways());
+        store_if_changed(&self.members.reach, self.liveness.ways());
         store_if_changed(&self.members.services, self.liveness.services());
-        store_if_changed(&self.members.full, self.liveness.full());
+        store_if_changed(&self.members.disk_full, self.liveness.full());
         store_if_changed(&self.members.health, self.liveness.health());
     }
 }
@@ -309,8 +309,8 @@ fn store_if_changed<T: PartialEq>(known: &ArcSwap<T>, now: T) {
     }
 }
 
-fn log_quorum_change(lonely: bool) {
-    if lonely {
+fn log_quorum_change(no_quorum: bool) {
+    if no_quorum {
         tracing::error!(
             target: LOG_TARGET,
             "there is no quorum of the cluster: established sessions continue, but no tunnel or session can \

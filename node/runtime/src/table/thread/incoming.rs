@@ -29,7 +29,7 @@ const LOG_TARGET: &str = "holdfast::table::incoming";
 pub struct PeerDispatcher {
     table: TableHandle,
     shards: Vec<mpsc::Sender<InboundMessage>>,
-    heard: Arc<SharedPeerState>,
+    peer_state: Arc<SharedPeerState>,
     metrics: Arc<Metrics>,
     /// The members that have been connected since their process last exited.
     seen: Mutex<BTreeSet<NodeId>>,
@@ -39,21 +39,21 @@ impl PeerDispatcher {
     pub fn new(
         table: TableHandle,
         shards: Vec<mpsc::Sender<InboundMessage>>,
-        heard: Arc<SharedPeerState>,
+        peer_state: Arc<SharedPeerState>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        let _ = heard.counters.metrics.set(metrics.clone());
+        let _ = peer_state.counters.metrics.set(metrics.clone());
         Self {
             table,
             shards,
-            heard,
+            peer_state,
             metrics,
             seen: Mutex::default(),
         }
     }
 
     fn seen(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.seen.lock().expect("nothing panics with the set locked")
+        self.seen.lock().expect("the lock is not poisoned")
     }
 
     fn on_member_message(&self, from: NodeId, order: &[u8]) {
@@ -62,23 +62,23 @@ impl PeerDispatcher {
         if let Some(packet) = relay_codec::decode_disconnect(order) {
             return self.deliver(Some(packet), 0);
         }
-        if self.heard.topics.take(from, order) {
+        if self.peer_state.topics.take(from, order) {
             return;
         }
         if let Some(agreement) = ConfigDigests::decode(order) {
-            return self.heard.agreements.changed(from, agreement);
+            return self.peer_state.consistency.changed(from, agreement);
         }
         if let Some(order) = handover::HandoverMessage::decode(order) {
             return self.on_hand_over(from, order);
         }
         if let Some(message) = LeaderMessage::decode(order) {
-            if !self.heard.leader_orders.take(from, message) {
+            if !self.peer_state.leader_commands.take(from, message) {
                 self.metrics.count(Counter::OrdersDropped);
             }
             return;
         }
         if let Some(order) = RemoteSessionCommand::decode(order) {
-            if !self.heard.remote_orders.take(order) {
+            if !self.peer_state.remote_commands.take(order) {
                 self.metrics.count(Counter::OrdersDropped);
             }
             return;
@@ -87,16 +87,16 @@ impl PeerDispatcher {
             return self.table.published().signs.note(ids);
         }
         if let Some(networks) = host_addresses::decode(order) {
-            return self.heard.hosts.set(from, networks);
+            return self.peer_state.hosts.set(from, networks);
         }
-        if let Some(knock) = JoinRequest::decode(order) {
-            return self.heard.knocks.record(from, knock);
+        if let Some(join) = JoinRequest::decode(order) {
+            return self.peer_state.join_requests.record(from, join);
         }
-        if let Some(is_taken) = self.heard.inquiries.take(from, order) {
+        if let Some(is_taken) = self.peer_state.queries.take(from, order) {
             return self.metrics.add(Counter::OrdersDropped, u64::from(!is_taken));
         }
         if traces::handle_message(&self.table.published().tracer, from, order)
-            || self.heard.trunks.take(from, order)
+            || self.peer_state.trunks.take(from, order)
         {
             return;
         }
@@ -118,28 +118,30 @@ impl PeerDispatcher {
     }
 
     fn on_totals(&self, from: NodeId, report: &[u8]) {
-        let exchange = &self.heard.counters.exchange;
+        let exchange = &self.peer_state.counters.exchange;
         let Some(taken) = exchange.handle_totals(clock::since_boot(), from, report) else {
             return tracing::debug!(target: LOG_TARGET, from = from.get(), "ignoring a malformed traffic report");
         };
         self.metrics.add(Counter::ReportsRefused, taken.refused);
         if !taken.clock.is_zero() {
-            self.heard.agreements.clock(from, taken.clock, clock::unix());
+            self.peer_state
+                .consistency
+                .clock(from, taken.clock, clock::unix());
         }
     }
 
     fn on_heartbeat(&self, from: NodeId, octets: Vec<u8>) {
-        self.heard.frozen.record_heartbeat(clock::since_boot(), from);
-        self.heard.stand_ins.note(clock::since_boot(), from, &octets);
+        self.peer_state.frozen.record_heartbeat(clock::since_boot(), from);
+        self.peer_state.failover.note(clock::since_boot(), from, &octets);
         self.table.from_peer(PeerNotification::Probe(from, octets));
     }
 
     fn on_hand_over(&self, from: NodeId, order: handover::HandoverMessage) {
         match order {
-            handover::HandoverMessage::Stopping => self.heard.set_stopping(from, true),
-            handover::HandoverMessage::Drained => self.heard.drained.store(true, Relaxed),
+            handover::HandoverMessage::Stopping => self.peer_state.set_stopping(from, true),
+            handover::HandoverMessage::Drained => self.peer_state.drained.store(true, Relaxed),
             handover::HandoverMessage::HandOver(order) => {
-                if self.heard.hand_overs.try_send(order).is_err() {
+                if self.peer_state.handovers.try_send(order).is_err() {
                     tracing::warn!(
                         target: LOG_TARGET,
                         from = from.get(),
@@ -154,10 +156,10 @@ impl PeerDispatcher {
     /// process it. It goes directly to the packet thread of its tunnel.
     fn on_anchored_packet(&self, TcpForwardedPacket { tunnel, packet }: TcpForwardedPacket) {
         let tunnel = u16::try_from(tunnel).ok().and_then(TunnelId::new);
-        let entrance = self.heard.entrance.get();
+        let sink = self.peer_state.packet_sink.get();
         let taken = tunnel
-            .zip(entrance)
-            .is_some_and(|(tunnel, entrance)| entrance.take(tunnel, &packet));
+            .zip(sink)
+            .is_some_and(|(tunnel, sink)| sink.take(tunnel, &packet));
         if !taken {
             self.metrics.count(Counter::PassedDropped);
         }
@@ -191,7 +193,7 @@ impl PeerEventHandler for PeerDispatcher {
             Frame::Order(order) => self.on_member_message(from, &order),
             Frame::Passed(passed) => self.on_anchored_packet(passed),
             Frame::Probe(octets) => {
-                self.heard.probe_ways.record_tcp(clock::since_boot(), from);
+                self.peer_state.heartbeats.record_tcp(clock::since_boot(), from);
                 self.on_heartbeat(from, octets);
             }
             Frame::Counters(report) => self.on_totals(from, &report),
@@ -199,22 +201,22 @@ impl PeerEventHandler for PeerDispatcher {
     }
 
     fn on_datagram(&self, from: NodeId, octets: Vec<u8>) {
-        self.heard.probe_ways.record_udp(clock::since_boot(), from);
+        self.peer_state.heartbeats.record_udp(clock::since_boot(), from);
         self.on_heartbeat(from, octets);
     }
 
     fn on_up(&self, node: NodeId, hello: Hello) {
         self.seen().insert(node);
-        self.heard.handle_connected(node, hello.boot);
-        self.heard.counters.exchange.resynchronize(node);
-        self.heard.newcomer.store(true, Relaxed);
+        self.peer_state.handle_connected(node, hello.boot);
+        self.peer_state.counters.exchange.resynchronize(node);
+        self.peer_state.peer_connected.store(true, Relaxed);
         tracing::info!(
             target: LOG_TARGET,
             node = node.get(),
             program = hello.program,
             "connected to a member"
         );
-        self.heard.agreements.hello(node, &hello);
+        self.peer_state.consistency.hello(node, &hello);
     }
 
     fn on_superseded(&self, node: NodeId) {
@@ -223,7 +225,7 @@ impl PeerEventHandler for PeerDispatcher {
 
     fn on_down(&self, node: NodeId, refused: bool) {
         if refused {
-            self.heard
+            self.peer_state
                 .counters
                 .exchange
                 .freshness
@@ -250,8 +252,8 @@ mod tests {
         let (table, _end) = handle::channel(NodeId::new(1), metrics.clone());
         let (shard, mut delivered) = mpsc::channel(1);
         let own = ConfigDigests::decode(&[&[1_u8][..], &[0; 48]].concat()).expect("three digests");
-        let heard = Arc::new(SharedPeerState::new(ConfigConsistencyChecker::new(own, (1, 1))));
-        let incoming = PeerDispatcher::new(table, vec![shard], heard, metrics);
+        let peer_state = Arc::new(SharedPeerState::new(ConfigConsistencyChecker::new(own, (1, 1))));
+        let incoming = PeerDispatcher::new(table, vec![shard], peer_state, metrics);
         let told = |order| incoming.on_frame(NodeId::new(2), Frame::Order(order));
         for tunnel in (1..=u16::MAX).filter_map(TunnelId::new) {
             told(relay_codec::encode_disconnect(tunnel, None));

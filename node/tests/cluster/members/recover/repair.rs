@@ -19,30 +19,30 @@ const IN_APPLY: &str = "apply:514";
 const IN_DERIVED_STATE: &str = "derive:514";
 const ADMIN_RESET: u32 = 6;
 
-fn faulty(site: &TestCluster, node: u8, fault: &str, arguments: &[&str]) -> Command {
-    let mut command = site.command(&[arguments, &["--config", &format!("{node}.toml")]].concat());
+fn faulty(cluster: &TestCluster, node: u8, fault: &str, arguments: &[&str]) -> Command {
+    let mut command = cluster.command(&[arguments, &["--config", &format!("{node}.toml")]].concat());
     command.env("HOLDFAST_TEST_TABLE_PANIC", fault);
     command
 }
 
-fn start(site: &TestCluster, node: u8, fault: &str) -> Process {
-    let log = File::create(site.path(&format!("{node}.log"))).expect("a log");
+fn start(cluster: &TestCluster, node: u8, fault: &str) -> Process {
+    let log = File::create(cluster.path(&format!("{node}.log"))).expect("a log");
     Process::start(
-        faulty(site, node, fault, &["run"])
+        faulty(cluster, node, fault, &["run"])
             .stdout(Stdio::null())
             .stderr(log),
     )
 }
 
-fn recover(site: &TestCluster, fault: &str, flags: &[&str]) -> Output {
+fn recover(cluster: &TestCluster, fault: &str, flags: &[&str]) -> Output {
     let arguments = [&["cluster", "recover"], flags].concat();
-    faulty(site, 1, fault, &arguments)
+    faulty(cluster, 1, fault, &arguments)
         .output()
         .expect("the program runs")
 }
 
-fn assert_recovers(site: &TestCluster, fault: &str, flags: &[&str]) {
-    let done = recover(site, fault, &[flags, &["--force"]].concat());
+fn assert_recovers(cluster: &TestCluster, fault: &str, flags: &[&str]) {
+    let done = recover(cluster, fault, &[flags, &["--force"]].concat());
     assert!(done.status.success(), "{done:?}");
 }
 
@@ -52,8 +52,8 @@ fn suggested(message: &str, flag: &str) -> String {
     rest.chars().take_while(char::is_ascii_digit).collect()
 }
 
-fn make_standalone(site: &TestCluster, server: &MockRadius) {
-    let file = site.path("1.toml");
+fn make_standalone(cluster: &TestCluster, server: &MockRadius) {
+    let file = cluster.path("1.toml");
     let member = fs::read_to_string(&file).expect("written");
     let (head, _) = member.split_once("\n[cluster]").expect("a member's file");
     let (_, tail) = member.split_once("[[pool]]").expect("a pool");
@@ -61,47 +61,53 @@ fn make_standalone(site: &TestCluster, server: &MockRadius) {
 }
 
 /// Opens a tunnel with one harmless call, and then places the call that makes these nodes panic.
-fn trigger_panic(site: &TestCluster, nodes: &[u8]) {
-    let mut caller = connect_lac(&site.address(1), 2);
+fn trigger_panic(cluster: &TestCluster, nodes: &[u8]) {
+    let mut caller = connect_lac(&cluster.address(1), 2);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
     caller.until("the subscriber is up", |caller| caller.lac.first().client.is_up());
     caller.place_call(2);
     caller.until("the tables panic", |_| {
-        nodes.iter().all(|node| site.log(*node).contains("--drop-tunnel"))
+        nodes
+            .iter()
+            .all(|node| cluster.log(*node).contains("--drop-tunnel"))
     });
 }
 
 #[test]
 fn raft_entry_can_be_discarded_only_after_the_other_members_have_panicked() {
-    let site = TestCluster::new();
-    let [first, second, third] = [1, 2, 3].map(|node| start(&site, node, IN_APPLY));
-    site.until_balanced(1, &[1, 2, 3]);
+    let cluster = TestCluster::new();
+    let [first, second, third] = [1, 2, 3].map(|node| start(&cluster, node, IN_APPLY));
+    cluster.until_balanced(1, &[1, 2, 3]);
     first.stop(Signal::SIGKILL);
-    let refused = recover(&site, IN_APPLY, &["--before", "2", "--force"]);
+    let refused = recover(&cluster, IN_APPLY, &["--before", "2", "--force"]);
     assert!(
         text(&refused.stderr).contains("the quorum is not lost"),
         "{refused:?}"
     );
-    let first = start(&site, 1, IN_APPLY);
-    site.until_all_groups_owned(1, &[1, 2, 3]);
-    let mut line = SingleCallLac::dial(&site, 2, 1);
+    let first = start(&cluster, 1, IN_APPLY);
+    cluster.until_all_groups_owned(1, &[1, 2, 3]);
+    let mut line = SingleCallLac::dial(&cluster, 2, 1);
     line.until_up();
-    trigger_panic(&site, &[1, 2, 3]);
+    trigger_panic(&cluster, &[1, 2, 3]);
     first.stop(Signal::SIGTERM);
 
-    let reported = recover(&site, IN_APPLY, &["--force"]);
+    let reported = recover(&cluster, IN_APPLY, &["--force"]);
     let message = text(&reported.stderr);
     assert!(
         reported.status.code() == Some(1) && !message.contains("panicked at"),
         "{reported:?}"
     );
     let [index, tunnel] = ["--before", "--drop-tunnel"].map(|flag| suggested(&message, flag));
-    assert_recovers(&site, IN_APPLY, &["--before", &index, "--drop-tunnel", &tunnel]);
-    assert!(site.status(2).is_object(), "the frozen members still run");
-    let _first = start(&site, 1, IN_APPLY);
+    assert_recovers(
+        &cluster,
+        IN_APPLY,
+        &["--before", &index, "--drop-tunnel", &tunnel],
+    );
+    assert!(cluster.status(2).is_object(), "the frozen members still run");
+    let _first = start(&cluster, 1, IN_APPLY);
     assert_eq!([second.end(), third.end()], [Some(1); 2]);
-    line.route_to(&site, 1);
+    line.route_to(&cluster, 1);
     line.until_answered();
 }
 
@@ -111,52 +117,52 @@ fn repair_of_a_standalone_node_sends_acct_stop_for_dropped_sessions() {
         (IN_APPLY, &["--before", "--drop-tunnel"][..]),
         (IN_DERIVED_STATE, &["--drop-tunnel"]),
     ] {
-        let site = TestCluster::new();
-        let server = MockRadius::start(&site.address(0));
-        make_standalone(&site, &server);
-        let daemon = start(&site, 1, fault);
-        let mut line = subscriber_traffic::PingingLac::dial(&site, 1, false);
-        let kept = wait_for_records(&site, &mut line, &server, START, 1).remove(0);
-        trigger_panic(&site, &[1]);
+        let cluster = TestCluster::new();
+        let server = MockRadius::start(&cluster.address(0));
+        make_standalone(&cluster, &server);
+        let daemon = start(&cluster, 1, fault);
+        let mut line = subscriber_traffic::PingingLac::dial(&cluster, 1, false);
+        let kept = wait_for_records(&cluster, &mut line, &server, START, 1).remove(0);
+        trigger_panic(&cluster, &[1]);
         drop(daemon);
 
         let flags: Vec<_> = flags
             .iter()
-            .map(|flag| format!("{flag}={}", suggested(&site.log(1), flag)))
+            .map(|flag| format!("{flag}={}", suggested(&cluster.log(1), flag)))
             .collect();
         let flags: Vec<_> = flags.iter().map(String::as_str).collect();
         assert_eq!(
-            recover(&site, fault, &flags).status.code(),
+            recover(&cluster, fault, &flags).status.code(),
             Some(1),
             "it needs --force"
         );
-        assert_recovers(&site, fault, &flags);
-        let _daemon = start(&site, 1, fault);
-        for stop in wait_for_records(&site, &mut line, &server, STOP, 1) {
+        assert_recovers(&cluster, fault, &flags);
+        let _daemon = start(&cluster, 1, fault);
+        for stop in wait_for_records(&cluster, &mut line, &server, STOP, 1) {
             assert_ne!(stop.name, kept.name);
             assert_eq!(stop.number(TERMINATE_CAUSE), Some(ADMIN_RESET));
         }
-        line.ping_evenly(&site, &[1]);
+        line.ping_evenly(&cluster, &[1]);
     }
 }
 
 #[test]
 fn acct_stop_of_a_dropped_session_includes_its_traffic_counters() {
-    let site = TestCluster::new();
-    let server = MockRadius::start(&site.address(0));
-    make_standalone(&site, &server);
-    let daemon = site.start(1);
-    let mut line = subscriber_traffic::PingingLac::dial(&site, 1, false);
-    let pings = line.ping_evenly(&site, &[1]);
-    let tunnels = site.holdfast(&["tunnels", "--json", "--config", "1.toml"]);
+    let cluster = TestCluster::new();
+    let server = MockRadius::start(&cluster.address(0));
+    make_standalone(&cluster, &server);
+    let daemon = cluster.start(1);
+    let mut line = subscriber_traffic::PingingLac::dial(&cluster, 1, false);
+    let pings = line.ping_evenly(&cluster, &[1]);
+    let tunnels = cluster.holdfast(&["tunnels", "--json", "--config", "1.toml"]);
     let tunnels: serde_json::Value = serde_json::from_slice(&tunnels.stdout).expect("JSON");
     daemon.stop(Signal::SIGTERM);
     assert_recovers(
-        &site,
+        &cluster,
         "",
         &["--drop-tunnel", &tunnels[0]["tunnel_id"].to_string()],
     );
-    let _daemon = site.start(1);
-    let stop = wait_for_records(&site, &mut line, &server, STOP, 1).remove(0);
+    let _daemon = cluster.start(1);
+    let stop = wait_for_records(&cluster, &mut line, &server, STOP, 1).remove(0);
     assert_eq!(stop.number(INPUT_PACKETS), Some(pings));
 }

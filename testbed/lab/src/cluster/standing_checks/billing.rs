@@ -90,7 +90,7 @@ pub struct BillingComparison {
     pub billed: u64,
     pub forwarded: u64,
     /// The part of `forwarded` that may be unbilled because of a node failure.
-    pub excused: u64,
+    pub exempt: u64,
     offered: u64,
 }
 
@@ -100,13 +100,13 @@ impl BillingComparison {
             direction,
             billed,
             forwarded,
-            excused,
+            exempt,
             offered,
         } = self;
-        (!(forwarded - excused..=offered).contains(&billed)).then(|| {
+        (!(forwarded - exempt..=offered).contains(&billed)).then(|| {
             format!(
                 "{billed} bytes billed {direction}, but the nodes received {offered} and forwarded {forwarded}; failures \
-                 excuse {excused}"
+                 excuse {exempt}"
             )
         })
     }
@@ -127,7 +127,7 @@ pub fn balances(
         false => 0,
     };
     let mut by_node = BTreeMap::new();
-    let mut is_excused = |it: &&ForwardedBytes| {
+    let mut is_exempt = |it: &&ForwardedBytes| {
         let spans = by_node
             .entry(it.node)
             .or_insert_with(|| unbilled_periods(timeline, it.node, ended));
@@ -141,10 +141,10 @@ pub fn balances(
         direction,
         billed: counter(stop, name),
         forwarded: flow.forwarded.iter().map(|it| it.bytes).sum(),
-        excused: flow
+        exempt: flow
             .forwarded
             .iter()
-            .filter(&mut is_excused)
+            .filter(&mut is_exempt)
             .map(|it| it.bytes)
             .sum(),
         offered: flow.offered + overhead(packets),
@@ -154,21 +154,21 @@ pub fn balances(
 /// The periods whose traffic through `node` may be missing from the bill of a session that ended at `ended`.
 fn unbilled_periods(timeline: &Timeline, node: u8, ended: Duration) -> Vec<TimeSpan> {
     let with_interval = |span: &TimeSpan| span.start.saturating_sub(INTERVAL)..span.end;
-    let (failures, sick) = (
+    let (failures, faulty) = (
         timeline.failures(node),
-        timeline.spans(REJOIN, |state| state.sick.contains(&node)),
+        timeline.spans(REJOIN, |state| state.faulty.contains(&node)),
     );
-    let is_sick = |at: &Duration| sick.iter().any(|span| with_interval(span).contains(at));
+    let is_faulty = |at: &Duration| faulty.iter().any(|span| with_interval(span).contains(at));
     // A node that can neither reach the cluster nor write to disk has its counters only in memory, so a crash
     // loses them.
-    let is_forgotten = |span: &TimeSpan| failures.iter().any(|at| span.contains(at) && is_sick(at));
+    let is_forgotten = |span: &TimeSpan| failures.iter().any(|at| span.contains(at) && is_faulty(at));
     let absences = timeline.spans(REJOIN, |state| state.cannot_report(node));
     let absences = absences
         .iter()
         .map(with_interval)
         .filter(|span| span.contains(&ended) || is_forgotten(span));
     // A Stop does not wait for the last report of a node that the cluster considers dead.
-    let unreported = failures.iter().copied().chain(is_sick(&ended).then_some(ended));
+    let unreported = failures.iter().copied().chain(is_faulty(&ended).then_some(ended));
     unreported
         .map(|at| with_interval(&(at..at + SLACK)))
         .chain(absences)

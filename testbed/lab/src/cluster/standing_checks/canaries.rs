@@ -123,7 +123,7 @@ fn redial(
             deadline.get_or_insert(now + LOGIN_LIMIT);
         }
         for (phase, session) in phases.iter_mut().zip(&sessions[LINES as usize..]) {
-            let lasts = SHORTEST_SESSION + 2 * Duration::from_secs((session.subscriber - LINES).into());
+            let duration = SHORTEST_SESSION + 2 * Duration::from_secs((session.subscriber - LINES).into());
             let is_over = session.state == SessionState::Open || deadline.is_some_and(|at| now > at);
             let timeout = if session.lcp_requests == 0 {
                 CALL_TIMEOUT
@@ -138,7 +138,7 @@ fn redial(
                     continue;
                 }
                 CanaryState::Dialling { since, attempt } if now > attempt + timeout => since,
-                CanaryState::Online { since } if now > since + lasts && deadline.is_none() => now,
+                CanaryState::Online { since } if now > since + duration && deadline.is_none() => now,
                 CanaryState::Dialling { .. } | CanaryState::Online { .. } => continue,
             };
             *phase = CanaryState::Dialling { since, attempt: now };

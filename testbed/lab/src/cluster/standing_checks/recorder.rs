@@ -45,28 +45,28 @@ impl FaultRegistry {
         lock(&self.0).pinned = node;
     }
 
-    pub fn set_process(&self, node: u8, pid: Option<u32>, ailments: PathBuf) {
-        lock(&self.0).members.insert(node, (pid, ailments));
+    pub fn set_process(&self, node: u8, pid: Option<u32>, fault_dir: PathBuf) {
+        lock(&self.0).members.insert(node, (pid, fault_dir));
     }
 
     pub fn remove(&self, node: u8) {
         lock(&self.0).members.remove(&node);
     }
 
-    fn sample(&self, cuts: BTreeSet<(u8, u8)>, is_radius_held: bool) -> LabSnapshot {
+    fn sample(&self, partitions: BTreeSet<(u8, u8)>, is_radius_held: bool) -> LabSnapshot {
         let registry = lock(&self.0);
         let mut state = LabSnapshot {
-            cuts,
+            partitions,
             pinned: registry.pinned,
             is_radius_down: registry.is_radius_down || is_radius_held,
             ..LabSnapshot::default()
         };
-        for (node, (pid, ailments)) in &registry.members {
+        for (node, (pid, fault_dir)) in &registry.members {
             let process = pid.map_or(ProcessStatus::Stopped, |pid| {
                 daemon_state(pid).unwrap_or(ProcessStatus::Crashed)
             });
             state.members.insert(*node, process);
-            state.sick.extend(ailments.exists().then_some(node));
+            state.faulty.extend(fault_dir.exists().then_some(node));
         }
         state
     }

@@ -19,7 +19,7 @@ pub fn login_delay(wait: &TimeSpan, timeline: &Timeline) -> Duration {
 /// Lists the time intervals of a graph that report loss or echo anomalies, although the line has answered
 /// every LCP echo.
 pub fn false_loss(bins: &[Measurement]) -> Vec<String> {
-    let untrue = bins.iter().filter(|bin| bin.lost > 0 || bin.echoes.is_some());
+    let spurious = bins.iter().filter(|bin| bin.lost > 0 || bin.echoes.is_some());
     let describe = |bin: &Measurement| {
         let (lost, probes, from) = (bin.lost, bin.probes, bin.from_unix_s);
         let quirk = bin
@@ -28,7 +28,7 @@ pub fn false_loss(bins: &[Measurement]) -> Vec<String> {
             .unwrap_or_default();
         format!("{lost} of {probes} probes count as lost in the bin from Unix time {from}{quirk}")
     };
-    untrue.map(describe).collect()
+    spurious.map(describe).collect()
 }
 
 /// The tunnels, sessions and status of one node.

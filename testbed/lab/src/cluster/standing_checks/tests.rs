@@ -18,7 +18,7 @@ type InjectFaultFn = fn(&mut LabSnapshot);
 
 const NONE: InjectFaultFn = |_| {};
 const CRASH: InjectFaultFn = |state| _ = state.members.insert(1, ProcessStatus::Crashed);
-const PARTITION: InjectFaultFn = |state| state.cuts.extend([(1, 2), (1, 3)]);
+const PARTITION: InjectFaultFn = |state| state.partitions.extend([(1, 2), (1, 3)]);
 const OTHERS_CRASH: InjectFaultFn = |state| {
     state
         .members
@@ -92,7 +92,7 @@ fn billed_bytes_must_be_exact_unless_the_forwarding_node_fails() {
 fn billing_check_allows_a_bounded_loss_after_a_node_failure() {
     assert_eq!(acceptable_range(&timeline(CRASH, 60)), (91, 100));
     assert_eq!(
-        acceptable_range(&timeline(|state| _ = state.sick.insert(1), 150)),
+        acceptable_range(&timeline(|state| _ = state.faulty.insert(1), 150)),
         (92, 100)
     );
     assert_eq!(acceptable_range(&timeline(PARTITION, 150)), (33, 100));
@@ -144,7 +144,7 @@ fn login_delay_excludes_only_quorum_and_radius_outages() {
         |fault| service_checks::login_delay(&(35 * SECOND..100 * SECOND), &timeline(fault, 90)).as_secs();
     assert_eq!([NONE, CRASH, PARTITION].map(delay), [65; 3]);
     let (no_server, no_disks): (InjectFaultFn, InjectFaultFn) =
-        (|it| it.is_radius_down = true, |it| it.sick.extend([1, 2]));
+        (|it| it.is_radius_down = true, |it| it.faulty.extend([1, 2]));
     assert_eq!([OTHERS_CRASH, no_server, no_disks].map(delay), [10; 3]);
 }
 

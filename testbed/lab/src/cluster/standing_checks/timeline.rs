@@ -22,9 +22,9 @@ pub enum ProcessStatus {
 pub struct LabSnapshot {
     pub members: BTreeMap<u8, ProcessStatus>,
     /// Members with an injected process fault, such as a stalled or full disk.
-    pub sick: BTreeSet<u8>,
+    pub faulty: BTreeSet<u8>,
     /// Partitioned (sender, receiver) pairs.
-    pub cuts: BTreeSet<(u8, u8)>,
+    pub partitions: BTreeSet<(u8, u8)>,
     pub is_radius_down: bool,
     /// A static route sends all LACs to this node, whatever the nodes announce.
     pub pinned: Option<u8>,
@@ -44,7 +44,7 @@ impl LabSnapshot {
 
     /// Whether the LACs can reach a quorum of healthy nodes, and RADIUS answers.
     pub fn must_accept_logins(&self) -> bool {
-        let is_healthy = |node| self.is_running(node) && !self.sick.contains(&node);
+        let is_healthy = |node| self.is_running(node) && !self.faulty.contains(&node);
         !self.is_radius_down
             && self
                 .members
@@ -54,7 +54,8 @@ impl LabSnapshot {
     }
 
     fn has_majority(&self, node: u8, counts: impl Fn(u8) -> bool) -> bool {
-        let is_linked = |other| !self.cuts.contains(&(node, other)) && !self.cuts.contains(&(other, node));
+        let is_linked =
+            |other| !self.partitions.contains(&(node, other)) && !self.partitions.contains(&(other, node));
         let reached = self
             .members
             .keys()

@@ -20,7 +20,7 @@ const OUTSIDER_HOST: u8 = 250;
 /// A host on the cluster network that is not a member.
 #[derive(Debug)]
 pub(super) struct NonMemberHost {
-    stranger: Option<ProcessGroup>,
+    process: Option<ProcessGroup>,
     /// Number of foreign nodes started so far.
     serial: u32,
     namespace: Namespace,
@@ -31,16 +31,16 @@ impl ChaosLab {
     ///
     /// Returns the directory of that cluster's certificates.
     pub fn start_foreign_node(&mut self, number: u8) -> Result<PathBuf> {
-        let common = self.common.clone();
+        let common = self.template.clone();
         let mut members: BTreeMap<u8, Ipv4Addr> =
             self.nodes.keys().map(|id| (*id, mesh::address(*id))).collect();
         members.insert(number, mesh::address(OUTSIDER_HOST));
         let outside = self.outsider_host()?;
         outside.serial += 1;
         let name = format!("strangers{}", outside.serial);
-        let folder = common.folder.join(&name);
-        let sections = membership::sections(&common.program, &folder, &members, &[])?;
-        let config = folder.join("holdfast.toml");
+        let dir = common.dir.join(&name);
+        let sections = membership::sections(&common.program, &dir, &members, &[])?;
+        let config = dir.join("holdfast.toml");
         let settings = node_config::Settings {
             id: u64::from(number),
             sections: sections[&number].clone(),
@@ -49,9 +49,9 @@ impl ChaosLab {
         let address = (Ipv4Addr::LOCALHOST, 1701).into();
         node_config::write(
             &config,
-            &node_config::config(&folder, &folder.join("data"), address, &settings),
+            &node_config::config(&dir, &dir.join("data"), address, &settings),
         )?;
-        let log = File::create(folder.join("log"))?;
+        let log = File::create(dir.join("log"))?;
         let mut command = outside.namespace.command(&common.program);
         command
             .args(["run", "--config"])
@@ -59,13 +59,13 @@ impl ChaosLab {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
-        outside.stranger = Some(ProcessGroup::spawn(&mut command)?);
-        Ok(folder)
+        outside.process = Some(ProcessGroup::spawn(&mut command)?);
+        Ok(dir)
     }
 
     pub fn stop_foreign_node(&mut self) {
-        if let Some(outside) = &mut self.outside {
-            outside.stranger = None;
+        if let Some(outside) = &mut self.non_member {
+            outside.process = None;
         }
     }
 
@@ -75,15 +75,15 @@ impl ChaosLab {
     }
 
     fn outsider_host(&mut self) -> Result<&mut NonMemberHost> {
-        if self.outside.is_none() {
+        if self.non_member.is_none() {
             let namespace = host("outside")?;
             self.mesh.connect(OUTSIDER_HOST, &namespace)?;
-            self.outside = Some(NonMemberHost {
-                stranger: None,
+            self.non_member = Some(NonMemberHost {
+                process: None,
                 serial: 0,
                 namespace,
             });
         }
-        Ok(self.outside.as_mut().expect("just made"))
+        Ok(self.non_member.as_mut().expect("just made"))
     }
 }

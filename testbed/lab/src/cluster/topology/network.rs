@@ -25,7 +25,7 @@ impl ChaosLab {
                 recorder.capture(&router.namespace, id)?;
             }
         }
-        if self.common.ipv6 {
+        if self.template.ipv6 {
             namespace.sysctl("ipv6/conf/all/forwarding", 1)?;
             let (far, near) = (router6(id), format!("fd00:2:{id}::2"));
             let router = &self.router(2).namespace;
@@ -33,7 +33,7 @@ impl ChaosLab {
             namespace.ip(&format!("-6 addr add {near}/64 dev r2 nodad"))?;
         }
         self.mesh.connect(id, &namespace)?;
-        let node = Node::new(id, namespace, &self.common, sections, witness)?;
+        let node = Node::new(id, namespace, &self.template, sections, witness)?;
         self.nodes.insert(id, node);
         Ok(())
     }

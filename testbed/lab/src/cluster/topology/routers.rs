@@ -75,7 +75,7 @@ impl ChaosLab {
     /// Sets the link between the two routers up or down, if it exists.
     pub fn set_inter_router_link(&self, up: bool) -> Result<()> {
         let [r1, r2] = self.routers.each_ref().map(|router| &router.namespace);
-        match (self.apart, up) {
+        match (self.unlinked, up) {
             (true, _) => {}
             (false, true) => {
                 r1.ip("link set r2 up")?;

@@ -18,8 +18,8 @@ use super::LacFleet;
 const TX_SPEED: u32 = 100_000_000;
 
 impl LacFleet {
-    pub(super) fn handle_tunnel_event(&mut self, now: Duration, index: u32, happening: TunnelEvent) {
-        match happening {
+    pub(super) fn handle_tunnel_event(&mut self, now: Duration, index: u32, event: TunnelEvent) {
+        match event {
             TunnelEvent::Up => self.tunnel_up(index),
             TunnelEvent::Down { reason, stuck } => self.tunnel_down(now, index, &reason, stuck),
             TunnelEvent::Closed => self.reopen_if_wanted(now, index),
@@ -44,7 +44,7 @@ impl LacFleet {
         if let Some(call) = &mut self.subscribers[index as usize].call {
             // RFC 2661 §5.4: unless sequencing is required, the LAC sends sequence numbers only while the LNS
             // does.
-            call.numbered = self.plan.sequencing || numbered;
+            call.sequenced = self.plan.sequencing || numbered;
         }
         let call = self.subscribers[index as usize].call.as_mut();
         let is_data = matches!(
@@ -95,7 +95,7 @@ impl LacFleet {
             ),
         ];
         let tunnel = self.subscribers[index as usize].tunnel;
-        for (_, moment) in moments.into_iter().filter(|(came, _)| *came) {
+        for (_, moment) in moments.into_iter().filter(|(reached, _)| *reached) {
             self.count_milestone(tunnel, moment);
         }
         for frame in frames.drain(..) {
@@ -228,12 +228,12 @@ impl LacFleet {
             self.counts.pending -= 1;
             self.counts.established += 1;
             self.counts.last_opened = Some(now);
-            if let Some(asked) = call.asked_at {
+            if let Some(requested) = call.requested_at {
                 if let Some(mark) = &mut self.mark {
-                    mark.note_call_opened(subscriber.tunnel, asked, now);
+                    mark.note_call_opened(subscriber.tunnel, requested, now);
                 }
-                self.counts.setups.record(now - asked);
-                subscriber.setup = Some(now - asked);
+                self.counts.setups.record(now - requested);
+                subscriber.setup = Some(now - requested);
             }
         }
         subscriber.state = SessionState::Open;

@@ -88,7 +88,7 @@ impl LacFleet {
         subscriber.state = SessionState::Pending;
         subscriber.renegotiated = false;
         let tunnel = subscriber.tunnel;
-        self.counts.asked += 1;
+        self.counts.requested += 1;
         self.counts.pending += 1;
         match self.tunnels[tunnel as usize].state {
             State::Established => {
@@ -105,7 +105,7 @@ impl LacFleet {
 
     pub(super) fn open_tunnel(&mut self, now: Duration, index: u32) {
         let lac = self.tunnels[index as usize].lac;
-        self.counts.first_opening.get_or_insert(now);
+        self.counts.first_sccrq.get_or_insert(now);
         self.forget_tunnel_id(index);
         let local = self.unused_tunnel_id(lac);
         self.ids[usize::from(lac)].insert(local, index);

@@ -44,9 +44,9 @@ impl OutageMeasurement {
         self.tunnels[tunnel as usize].called = true;
     }
 
-    /// Records that a call requested at `asked` has come up.
-    pub fn note_call_opened(&mut self, tunnel: u32, asked: Duration, now: Duration) {
-        if asked >= self.at {
+    /// Records that a call requested at `requested` has come up.
+    pub fn note_call_opened(&mut self, tunnel: u32, requested: Duration, now: Duration) {
+        if requested >= self.at {
             self.tunnels[tunnel as usize].opened.get_or_insert(now);
         }
     }

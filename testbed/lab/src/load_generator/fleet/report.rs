@@ -15,7 +15,7 @@ const MAX_REASONS: usize = 32;
 /// Running totals.
 #[derive(Debug, Default)]
 pub struct RunningTotals {
-    pub asked: u64,
+    pub requested: u64,
     pub established: u64,
     pub pending: u64,
     pub hung_up: u64,
@@ -33,14 +33,14 @@ pub struct RunningTotals {
     pub received: u64,
     pub undecodable: u64,
     pub stray: u64,
-    pub numbers_repeated: u64,
-    pub numbers_missing: u64,
+    pub seq_repeated: u64,
+    pub seq_missing: u64,
     /// Retransmissions of tunnels that have ended.
     pub retransmitted: u64,
     pub setups: DurationSamples,
     /// Times of the first SCCRQ, the first ICRQ and the last IPCP completion since the last reset.
-    pub first_opening: Option<Duration>,
-    pub first_asked: Option<Duration>,
+    pub first_sccrq: Option<Duration>,
+    pub first_icrq: Option<Duration>,
     pub last_opened: Option<Duration>,
     failures: BTreeMap<String, u64>,
     losses: BTreeMap<String, u64>,
@@ -79,7 +79,7 @@ impl LacFleet {
             .count() as u64;
         SimulatorReport {
             at_ms: millis(now),
-            sessions_asked: counts.asked,
+            sessions_asked: counts.requested,
             sessions_established: counts.established,
             calls_to_place: u64::from(self.dialler.remaining()),
             sessions_pending: counts.pending,
@@ -110,8 +110,8 @@ impl LacFleet {
             datagrams_dropped: 0,
             datagrams_undecodable: counts.undecodable,
             datagrams_stray: counts.stray,
-            data_numbers_repeated: counts.numbers_repeated,
-            data_numbers_missing: counts.numbers_missing,
+            data_numbers_repeated: counts.seq_repeated,
+            data_numbers_missing: counts.seq_missing,
             marked_lost: counts.marked_lost,
             marked_renegotiated: counts.marked_renegotiated,
             since_mark: self.since_mark(now),
@@ -120,7 +120,7 @@ impl LacFleet {
 
     /// Returns sessions per second, from the first ICRQ to the last IPCP completion.
     fn setup_rate(&self) -> f64 {
-        match (self.counts.first_asked, self.counts.last_opened) {
+        match (self.counts.first_icrq, self.counts.last_opened) {
             (Some(first), Some(last)) if last > first => {
                 self.counts.setups.len() as f64 / (last - first).as_secs_f64()
             }
@@ -131,12 +131,12 @@ impl LacFleet {
     /// Returns the time from the first SCCRQ or ICRQ to the last IPCP completion.
     fn bring_up(&self) -> Duration {
         let RunningTotals {
-            first_opening,
-            first_asked,
+            first_sccrq,
+            first_icrq,
             last_opened,
             ..
         } = self.counts;
-        let first = first_opening.into_iter().chain(first_asked).min();
+        let first = first_sccrq.into_iter().chain(first_icrq).min();
         first
             .zip(last_opened)
             .map_or(Duration::ZERO, |(first, last)| last.saturating_sub(first))
@@ -180,7 +180,7 @@ impl LacFleet {
     /// Resets the setup latencies and ping gaps for a new measurement.
     pub fn reset_measurements(&mut self) {
         self.counts.setups.clear();
-        (self.counts.first_opening, self.counts.first_asked) = (None, None);
+        (self.counts.first_sccrq, self.counts.first_icrq) = (None, None);
         self.counts.last_opened = None;
         for subscriber in &mut self.subscribers {
             subscriber.past = Default::default();

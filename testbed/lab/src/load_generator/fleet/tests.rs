@@ -106,8 +106,8 @@ fn call_setups_are_paced() {
     let mut world = Fixture::new(plan());
     world.fleet.dial(world.now, 100, Some(20.0), None);
     world.run(Duration::from_secs(2));
-    let asked = world.fleet.report(world.now).sessions_asked;
-    assert!((38..=42).contains(&asked), "{asked}");
+    let requested = world.fleet.report(world.now).sessions_asked;
+    assert!((38..=42).contains(&requested), "{requested}");
 }
 
 #[test]

@@ -146,7 +146,7 @@ pub struct Client {
     held: Option<(u8, Box<[u8]>)>,
     lcp_requests: u32,
     /// Identifier of the server's last LCP Configure-Request.
-    lcp_asked: Option<u8>,
+    peer_lcp_id: Option<u8>,
 }
 
 impl Client {
@@ -189,7 +189,7 @@ impl Client {
             server: None,
             held: None,
             lcp_requests: 0,
-            lcp_asked: None,
+            peer_lcp_id: None,
         }
     }
 

@@ -209,8 +209,8 @@ impl PseudowireTopology {
             return Ok(());
         };
         Ok(retry(|| {
-            let said = node.ask(&[command])?;
-            expect_that(said.contains(text), || said.clone())
+            let output = node.ask(&[command])?;
+            expect_that(output.contains(text), || output.clone())
         })?)
     }
 

@@ -115,7 +115,7 @@ impl FrameLoopTraffic<'_> {
 
 /// Returns the four source address bytes that the XDP program compares.
 fn packet_source(packet: &[u8]) -> [u8; 4] {
-    *packet[12..].first_chunk().expect("a header is longer")
+    *packet[12..].first_chunk().expect("the IP header is complete")
 }
 
 /// Encapsulates a subscriber's packet as a LAC does, without an outer UDP checksum.

@@ -96,11 +96,9 @@ fn start_napi_thread(namespace: &Namespace, interface: &str, cores: &[usize]) ->
 }
 
 /// Returns the IDs of the kernel threads whose names match.
-fn kernel_threads(is_meant: impl Fn(&str) -> bool) -> BTreeSet<u32> {
+fn kernel_threads(matches: impl Fn(&str) -> bool) -> BTreeSet<u32> {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let ids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    ids.filter(|id| {
-        fs::read_to_string(format!("/proc/{id}/comm")).is_ok_and(|name| is_meant(name.trim_end()))
-    })
-    .collect()
+    ids.filter(|id| fs::read_to_string(format!("/proc/{id}/comm")).is_ok_and(|name| matches(name.trim_end())))
+        .collect()
 }

@@ -31,9 +31,9 @@ pub struct XdpLoopProgram {
 /// The XDP program's counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct XdpLoopCounters {
-    /// Completed passes. `strange` counts frames with the wrong session or address.
-    pub turned: u64,
-    pub strange: u64,
+    /// Completed passes. `misrouted` counts frames with the wrong session or address.
+    pub passes: u64,
+    pub misrouted: u64,
     /// Frames that arrived after the time limit.
     pub left: u64,
 }
@@ -57,12 +57,12 @@ impl XdpLoopProgram {
             .override_global("limit_ns", &limit, true)
             .load(OBJECT)
             .map_err(bpf_error)?;
-        let all = program.map_mut("sessions").expect("the object has it");
+        let all = program.map_mut("sessions").expect("the BPF object has this map");
         let mut all = Array::<_, [u8; SESSION_ENTRY_LEN]>::try_from(all).map_err(bpf_error)?;
         for (number, session) in sessions.iter().enumerate() {
             all.set(number as u32, session, 0).map_err(bpf_error)?;
         }
-        let states = program.take_map("states").expect("the object has it");
+        let states = program.take_map("states").expect("the BPF object has this map");
         let states = states.try_into().map_err(bpf_error)?;
         let mut loaded = Self { program, states };
         loaded.xdp()?.load().map_err(bpf_error)?;
@@ -71,7 +71,7 @@ impl XdpLoopProgram {
 
     /// Attaches the program: frames that arrive in `from` are sent out again from `to`.
     pub fn attach(&mut self, [from, to]: [&Namespace; 2]) -> Result<()> {
-        let out = self.program.map_mut("out").expect("the object has it");
+        let out = self.program.map_mut("out").expect("the BPF object has this map");
         let mut out = DevMap::try_from(out).map_err(bpf_error)?;
         // An interface index is valid only in its namespace.
         to.enter(|| out.set(0, if_nametoindex(INTERFACE).unwrap_or(0), None, 0))?
@@ -83,15 +83,18 @@ impl XdpLoopProgram {
     }
 
     fn xdp(&mut self) -> Result<&mut Xdp> {
-        let program = self.program.program_mut(PROGRAM).expect("the object has it");
+        let program = self
+            .program
+            .program_mut(PROGRAM)
+            .expect("the BPF object has this map");
         program.try_into().map_err(bpf_error)
     }
 
     pub fn state(&self) -> Result<XdpLoopCounters> {
-        let [_, turned, strange, left, _] = self.states.get(&0, 0).map_err(bpf_error)?;
+        let [_, passes, misrouted, left, _] = self.states.get(&0, 0).map_err(bpf_error)?;
         Ok(XdpLoopCounters {
-            turned,
-            strange,
+            passes,
+            misrouted,
             left,
         })
     }
@@ -152,19 +155,19 @@ mod tests {
         };
         let sessions = load.sessions_with_macs(&[2; 12]);
         let mut wheel =
-            XdpLoopProgram::load(&load, &sessions, Duration::from_secs(60)).expect("the kernel takes it");
-        for (session, named, strange) in [(1, 0, 0), (2, 1, 0), (2, 0, 1), (1, 9, 2)] {
+            XdpLoopProgram::load(&load, &sessions, Duration::from_secs(60)).expect("the XDP program loads");
+        for (session, named, misrouted) in [(1, 0, 0), (2, 1, 0), (2, 0, 1), (1, 9, 2)] {
             let frame = frame(session, named);
             let options = TestRunOptions {
                 data_in: Some(&frame),
                 ..TestRunOptions::default()
             };
-            let run = wheel.xdp().expect("it is one").test_run(options);
-            run.expect("the kernel runs it");
+            let run = wheel.xdp().expect("the program is of type XDP").test_run(options);
+            run.expect("the BPF test run succeeds");
             let state = wheel.state().expect("a map");
-            assert_eq!(state.strange, strange, "session {session}, packet of {named}");
+            assert_eq!(state.misrouted, misrouted, "session {session}, packet of {named}");
         }
-        assert_eq!(wheel.state().expect("a map").turned, 4);
+        assert_eq!(wheel.state().expect("a map").passes, 4);
     }
 
     #[test]

@@ -96,7 +96,7 @@ impl fmt::Display for TrafficMixResult {
             ("unlimited", Unlimited),
         ] {
             let own =
-                |figure: fn(&TrafficMixMeasurement) -> f64| self.rounds(Mix, subject).map(figure).collect();
+                |metric: fn(&TrafficMixMeasurement) -> f64| self.rounds(Mix, subject).map(metric).collect();
             line(
                 mode,
                 "mix, million packets/s per core",

@@ -42,8 +42,8 @@ impl StreamFrames {
         let kinds = MIXED.map(|(direction, bytes)| frames(bed, members, direction, bytes));
         let kinds = kinds.into_iter().collect::<Result<Vec<_>>>()?;
         // Consecutive packets differ in both subscriber and kind.
-        let turns = (0..MIXED.len()).flat_map(|round| (0..members.len()).map(move |member| (round, member)));
-        let mixed = turns.map(|(round, member)| kinds[(round + member) % MIXED.len()][member]);
+        let slots = (0..MIXED.len()).flat_map(|round| (0..members.len()).map(move |member| (round, member)));
+        let mixed = slots.map(|(round, member)| kinds[(round + member) % MIXED.len()][member]);
         Ok(Self {
             mixed: mixed.collect(),
             downloads: frames(bed, &members[..DOWNLOADS_MAX as usize], Down, DOWNLOAD_BYTES)?,

@@ -14,7 +14,7 @@ use super::Result;
 
 /// Shapes both directions to `rate` Mbit/s until the guest is dropped. The topology cannot be reused
 /// afterwards.
-pub fn start(bed: &BenchTopology, rate: u32, folder: &Path) -> Result<Guest> {
+pub fn start(bed: &BenchTopology, rate: u32, dir: &Path) -> Result<Guest> {
     for tap in 0..2 {
         bed.server.ip(&format!("tuntap add tap{tap} mode tap"))?;
         bed.server
@@ -31,14 +31,7 @@ pub fn start(bed: &BenchTopology, rate: u32, folder: &Path) -> Result<Guest> {
     system
         .arguments
         .push("vec1:transport=tap,ifname=tap1,depth=128,gro=1".into());
-    let guest = Guest::boot(
-        &image,
-        &system,
-        &bed.server,
-        "tap0",
-        folder,
-        [10, 73, 0, 2].into(),
-    )?;
+    let guest = Guest::boot(&image, &system, &bed.server, "tap0", dir, [10, 73, 0, 2].into())?;
     // With "overhead 0", CAKE counts the bytes of IP packets, as Holdfast does.
     guest.check(&format!(
         "set -e; modprobe sch_cake; ip link set vec1 name eth1; echo 1 >/proc/sys/net/ipv4/ip_forward

@@ -55,29 +55,29 @@ impl VoiceFlows {
     }
 
     pub fn measure(&self, time: Duration) -> io::Result<RoundTripStats> {
-        let (begun, gap) = (Instant::now(), INTERVAL / FLOWS as u32);
+        let (start, gap) = (Instant::now(), INTERVAL / FLOWS as u32);
         let (sent, mut round_trips) = (time.div_duration_f64(gap) as u32, Vec::new());
         for number in 0..sent {
             let flow = number as usize % FLOWS;
             let mut payload = vec![0; KINDS[flow % 2].0 - HEADERS];
-            payload[..8].copy_from_slice(&(begun.elapsed().as_nanos() as u64).to_be_bytes());
+            payload[..8].copy_from_slice(&(start.elapsed().as_nanos() as u64).to_be_bytes());
             self.0[flow].send(&payload)?;
-            self.receive(begun, gap * (number + 1), &mut round_trips)?;
+            self.receive(start, gap * (number + 1), &mut round_trips)?;
         }
-        self.receive(begun, time + REPLY_TIMEOUT, &mut round_trips)?;
+        self.receive(start, time + REPLY_TIMEOUT, &mut round_trips)?;
         round_trips.sort_unstable();
         Ok(RoundTripStats { sent, round_trips })
     }
 
     /// Echoes packets in the core and times the replies, until `begun + until`.
-    fn receive(&self, begun: Instant, until: Duration, round_trips: &mut Vec<Duration>) -> io::Result<()> {
+    fn receive(&self, start: Instant, until: Duration, round_trips: &mut Vec<Duration>) -> io::Result<()> {
         let mut ready = Vec::from_iter(
             self.0
                 .iter()
                 .map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)),
         );
         let mut buffer = [0; 512];
-        while let Some(wait) = until.checked_sub(begun.elapsed()) {
+        while let Some(wait) = until.checked_sub(start.elapsed()) {
             ppoll(&mut ready, Some(wait.into()), None)?;
             for (at, socket) in self
                 .0
@@ -86,10 +86,11 @@ impl VoiceFlows {
                 .filter(|(at, _)| ready[*at].any() == Some(true))
             {
                 let length = socket.recv(&mut buffer)?;
-                let sent =
-                    Duration::from_nanos(u64::from_be_bytes(*buffer.first_chunk().expect("it is longer")));
+                let sent = Duration::from_nanos(u64::from_be_bytes(
+                    *buffer.first_chunk().expect("the buffer has 8 bytes"),
+                ));
                 match at < FLOWS {
-                    true => round_trips.push(begun.elapsed().saturating_sub(sent)),
+                    true => round_trips.push(start.elapsed().saturating_sub(sent)),
                     false => _ = socket.send(&buffer[..length])?,
                 }
             }

@@ -47,34 +47,34 @@ enum CoaEffect {
 }
 
 /// Sends requests to every node for sessions that other nodes own, first without and then with kills.
-pub fn coa_and_disconnect(stage: &mut ChaosFixture) -> Result<()> {
-    stage.simulator.request(&Command::Mark)?;
+pub fn coa_and_disconnect(fixture: &mut ChaosFixture) -> Result<()> {
+    fixture.simulator.request(&Command::Mark)?;
     // Dial extra sessions, because the permanent ones must not be disconnected.
-    stage.simulator.dial(TARGET_SESSIONS, None)?;
-    stage
+    fixture.simulator.dial(TARGET_SESSIONS, None)?;
+    fixture
         .simulator
         .wait_until("the calls", DIAL_TIMEOUT, |report| report.sessions_pending == 0)?;
-    let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
+    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     for node in nodes {
-        check_requests_at(stage, node)?;
+        check_requests_at(fixture, node)?;
     }
     for change in [CoaEffect::Ending, CoaEffect::Lasting] {
-        owner_dies(stage, change)?;
-        owner_dies(stage, change)?;
-        receiver_dies(stage, change)?;
+        owner_dies(fixture, change)?;
+        owner_dies(fixture, change)?;
+        receiver_dies(fixture, change)?;
     }
     for _ in 0..KILLS_AFTER_DISCONNECT {
-        owner_dies_after_disconnect(stage)?;
+        owner_dies_after_disconnect(fixture)?;
     }
-    check_accounting(stage, "after the CoA and Disconnect requests")
+    check_accounting(fixture, "after the CoA and Disconnect requests")
 }
 
 /// Sends a valid CoA, an unsupported CoA and a Disconnect request to `node`, and checks the replies and the
 /// Stop.
-fn check_requests_at(stage: &mut ChaosFixture, node: u8) -> Result<()> {
-    let session = session_on_other_node(stage, node)?;
+fn check_requests_at(fixture: &mut ChaosFixture, node: u8) -> Result<()> {
+    let session = session_on_other_node(fixture, node)?;
     let user = &session.user;
-    let order = |kind: &str, more: &str| send_request(stage, node, kind, &attributes(user, more));
+    let order = |kind: &str, more: &str| send_request(fixture, node, kind, &attributes(user, more));
     let change = "Class=0x73696c766572,WISPr-Bandwidth-Max-Down=2000000";
     expect(&order("coa", change)?, "Received CoA-ACK")?;
     expect(
@@ -84,68 +84,68 @@ fn check_requests_at(stage: &mut ChaosFixture, node: u8) -> Result<()> {
     expect(&order("disconnect", "")?, "Received Disconnect-ACK")?;
     // Check the state too, because the session stays in the table until the LAC has been notified.
     let is_online = |found: &SessionInfo| found.user == *user && found.state == "open";
-    if stage.bed.nodes[&node].sessions()?.iter().any(is_online) {
-        stage.violation(format!(
+    if fixture.bed.nodes[&node].sessions()?.iter().any(is_online) {
+        fixture.violation(format!(
             "{user} was disconnected at node {node}, which still has the session"
         ));
     }
-    let stop = wait_for_stop(stage, &session)?;
+    let stop = wait_for_stop(fixture, &session)?;
     expect_attribute(&stop, "Class", "0x73696c766572")?;
     expect_attribute(&stop, "Acct-Terminate-Cause", "Admin-Reset")?;
     expect(
-        &self::send_request(stage, node, "disconnect", &attributes(user, ""))?,
+        &self::send_request(fixture, node, "disconnect", &attributes(user, ""))?,
         "Session-Context-Not-Found",
     )
 }
 
 /// Kills the owner during a CoA request that another node received.
-fn owner_dies(stage: &mut ChaosFixture, change: CoaEffect) -> Result<()> {
-    let told = *stage.bed.nodes.keys().next().expect("there are three");
-    let session = session_on_other_node(stage, told)?;
-    let victim = owner_of(stage, &session.user)?;
-    kill_during_coa(stage, &session, change, (told, victim))
+fn owner_dies(fixture: &mut ChaosFixture, change: CoaEffect) -> Result<()> {
+    let receiver = *fixture.bed.nodes.keys().next().expect("a cluster has nodes");
+    let session = session_on_other_node(fixture, receiver)?;
+    let victim = owner_of(fixture, &session.user)?;
+    kill_during_coa(fixture, &session, change, (receiver, victim))
 }
 
 /// Kills the node that received the CoA request. It gets the retransmission after its restart.
-fn receiver_dies(stage: &mut ChaosFixture, change: CoaEffect) -> Result<()> {
-    let told = *stage.bed.nodes.keys().next_back().expect("there are three");
-    let session = session_on_other_node(stage, told)?;
-    kill_during_coa(stage, &session, change, (told, told))
+fn receiver_dies(fixture: &mut ChaosFixture, change: CoaEffect) -> Result<()> {
+    let receiver = *fixture.bed.nodes.keys().next_back().expect("a cluster has nodes");
+    let session = session_on_other_node(fixture, receiver)?;
+    kill_during_coa(fixture, &session, change, (receiver, receiver))
 }
 
 /// Kills the owner after the Disconnect-ACK, while packet loss keeps the termination from reaching the
 /// subscriber.
-fn owner_dies_after_disconnect(stage: &mut ChaosFixture) -> Result<()> {
-    let told = *stage.bed.nodes.keys().next().expect("there are three");
-    let session = session_on_other_node(stage, told)?;
-    let victim = owner_of(stage, &session.user)?;
-    stage
+fn owner_dies_after_disconnect(fixture: &mut ChaosFixture) -> Result<()> {
+    let receiver = *fixture.bed.nodes.keys().next().expect("a cluster has nodes");
+    let session = session_on_other_node(fixture, receiver)?;
+    let victim = owner_of(fixture, &session.user)?;
+    fixture
         .simulator
         .request(&Command::Impair { impairment: DROP_ALL })?;
-    let said = send_request(stage, told, "disconnect", &attributes(&session.user, ""))?;
-    stage.bed.node(victim)?.kill()?;
-    stage.simulator.request(&Command::Impair {
+    let reply = send_request(fixture, receiver, "disconnect", &attributes(&session.user, ""))?;
+    fixture.bed.node(victim)?.kill()?;
+    fixture.simulator.request(&Command::Impair {
         impairment: Impairment::default(),
     })?;
-    expect(&said, "Received Disconnect-ACK")?;
-    stage.restore()?;
-    let when = format!("node {victim} killed when it had begun to end {}", session.user);
-    let stop = wait_for_stop(stage, &session).map_err(|error| Error::Unmet(format!("{when}: {error}")))?;
-    stage.note(when);
+    expect(&reply, "Received Disconnect-ACK")?;
+    fixture.restore()?;
+    let when = format!("node {victim} killed while disconnecting {}", session.user);
+    let stop = wait_for_stop(fixture, &session).map_err(|error| Error::Unmet(format!("{when}: {error}")))?;
+    fixture.note(when);
     expect_attribute(&stop, "Acct-Terminate-Cause", "Admin-Reset")
 }
 
-/// Kills node `victim` at a random point of a CoA request sent to node `told`. The request must be applied
+/// Kills node `victim` at a random point of a CoA request sent to node `receiver`. The request must be applied
 /// atomically, and the reply must match the outcome.
 fn kill_during_coa(
-    stage: &mut ChaosFixture,
+    fixture: &mut ChaosFixture,
     session: &SessionInfo,
     change: CoaEffect,
-    (told, victim): (u8, u8),
+    (receiver, victim): (u8, u8),
 ) -> Result<()> {
     let user = &session.user;
-    let delay = MAX_KILL_DELAY.mul_f64(stage.rng.random());
-    stage.bed.mesh.impair_all(Impairment {
+    let delay = MAX_KILL_DELAY.mul_f64(fixture.rng.random());
+    fixture.bed.mesh.impair_all(Impairment {
         delay_ms: MESH_DELAY_MS,
         ..Impairment::default()
     });
@@ -156,42 +156,44 @@ fn kill_during_coa(
     let wanted = attributes(user, &format!("Class={NEW_CLASS},Session-Timeout={timeout}"));
     let ChaosLab {
         nodes, core, mesh, ..
-    } = &mut stage.bed;
-    let said = std::thread::scope(|scope| {
-        let asking = scope
-            .spawn(|| radclient::send_with_retries(core, coa_address(told), "coa", &wanted, SECRET, TRIES));
+    } = &mut fixture.bed;
+    let reply = std::thread::scope(|scope| {
+        let asking = scope.spawn(|| {
+            radclient::send_with_retries(core, coa_address(receiver), "coa", &wanted, SECRET, TRIES)
+        });
         // The delay includes the start of `radclient`, so the kill may also precede the request.
         std::thread::sleep(delay);
-        let node = nodes.get_mut(&victim).expect("it owns a session or was told");
+        let node = nodes.get_mut(&victim).expect("the victim is a member");
         node.kill()?;
         mesh.heal();
-        if told == victim {
+        if receiver == victim {
             node.start()?;
         }
-        Ok::<_, Error>(asking.join().expect("it does not panic")?)
+        Ok::<_, Error>(asking.join().expect("no thread panic")?)
     })?;
-    stage.restore()?;
+    fixture.restore()?;
     let when = format!(
-        "{change:?}: node {told} told to change {user}, node {victim} killed {:.0} ms later",
+        "{change:?}: node {receiver} told to change {user}, node {victim} killed {:.0} ms later",
         delay.as_secs_f64() * 1000.0
     );
-    let word = if said.contains("Received CoA-ACK") {
+    let word = if reply.contains("Received CoA-ACK") {
         "ACK"
-    } else if change == CoaEffect::Ending && told == victim && said.contains("Session-Context-Not-Found") {
+    } else if change == CoaEffect::Ending && receiver == victim && reply.contains("Session-Context-Not-Found")
+    {
         // The restarted node sees only the retransmission, and cannot know that the original request has
         // ended the session.
         "NAK, the session is gone"
     } else {
-        return Err(Error::Unmet(format!("{when}: the answer was\n{said}")));
+        return Err(Error::Unmet(format!("{when}: the answer was\n{reply}")));
     };
-    stage.note(format!("{when}: {word}"));
+    fixture.note(format!("{when}: {word}"));
     if change == CoaEffect::Lasting {
         expect(
-            &send_request(stage, told, "disconnect", &attributes(user, ""))?,
+            &send_request(fixture, receiver, "disconnect", &attributes(user, ""))?,
             "Received Disconnect-ACK",
         )?;
     }
-    let stop = wait_for_stop(stage, session)
+    let stop = wait_for_stop(fixture, session)
         .map_err(|error| Error::Unmet(format!("{when}: {word}, but {error}")))?;
     for (name, value) in [("Class", NEW_CLASS), ("Acct-Terminate-Cause", cause)] {
         expect_attribute(&stop, name, value)
@@ -210,8 +212,8 @@ fn coa_address(node: u8) -> SocketAddr {
     (Ipv4Addr::new(10, 2, node, 2), COA_PORT).into()
 }
 
-fn send_request(stage: &ChaosFixture, node: u8, kind: &str, attributes: &str) -> Result<String> {
-    let core = Some(&stage.bed.core);
+fn send_request(fixture: &ChaosFixture, node: u8, kind: &str, attributes: &str) -> Result<String> {
+    let core = Some(&fixture.bed.core);
     Ok(radclient::send_request(
         core,
         coa_address(node),
@@ -222,23 +224,23 @@ fn send_request(stage: &ChaosFixture, node: u8, kind: &str, attributes: &str) ->
 }
 
 /// Waits for a session's Stop and returns it.
-fn wait_for_stop(stage: &mut ChaosFixture, session: &SessionInfo) -> Result<AccountingRecord> {
+fn wait_for_stop(fixture: &mut ChaosFixture, session: &SessionInfo) -> Result<AccountingRecord> {
     let (id, user) = (&session.acct_session_id, &session.user);
-    let find = |stage: &ChaosFixture| -> Result<Option<AccountingRecord>> {
-        let mut records = subscriber_records(stage)?;
+    let find = |fixture: &ChaosFixture| -> Result<Option<AccountingRecord>> {
+        let mut records = subscriber_records(fixture)?;
         records.retain(|record| record["Acct-Status-Type"] == "Stop" && record["Acct-Session-Id"] == *id);
         Ok(records.pop())
     };
-    wait_until(stage, &format!("the Stop of {user}, session {id}"), |stage| {
-        Ok(find(stage)?.is_some())
+    wait_until(fixture, &format!("the Stop of {user}, session {id}"), |fixture| {
+        Ok(find(fixture)?.is_some())
     })?;
-    find(stage)?.ok_or_else(|| Error::Unmet(format!("no Stop of {user}")))
+    find(fixture)?.ok_or_else(|| Error::Unmet(format!("no Stop of {user}")))
 }
 
-fn expect(said: &str, words: &str) -> Result<()> {
-    match said.contains(words) {
+fn expect(reply: &str, words: &str) -> Result<()> {
+    match reply.contains(words) {
         true => Ok(()),
-        false => Err(Error::Unmet(format!("no \"{words}\" in\n{said}"))),
+        false => Err(Error::Unmet(format!("no \"{words}\" in\n{reply}"))),
     }
 }
 
@@ -250,9 +252,9 @@ fn expect_attribute(record: &AccountingRecord, name: &str, value: &str) -> Resul
 }
 
 /// The node that owns a user's session.
-fn owner_of(stage: &ChaosFixture, user: &str) -> Result<u8> {
-    for node in stage.bed.nodes.values() {
-        if sessions_of(stage, node.id)?
+fn owner_of(fixture: &ChaosFixture, user: &str) -> Result<u8> {
+    for node in fixture.bed.nodes.values() {
+        if sessions_of(fixture, node.id)?
             .iter()
             .any(|found| found.user == user)
         {
@@ -263,24 +265,24 @@ fn owner_of(stage: &ChaosFixture, user: &str) -> Result<u8> {
 }
 
 /// Returns the open, non-permanent sessions that `node` owns.
-fn sessions_of(stage: &ChaosFixture, node: u8) -> Result<Vec<SessionInfo>> {
-    let node = &stage.bed.nodes[&node];
+fn sessions_of(fixture: &ChaosFixture, node: u8) -> Result<Vec<SessionInfo>> {
+    let node = &fixture.bed.nodes[&node];
     let tunnels: Vec<u16> = node.tunnels()?.iter().map(|tunnel| tunnel.tunnel_id).collect();
-    let stays = |user: &str| {
+    let stays_online = |user: &str| {
         let number = user.strip_prefix('r').and_then(|number| number.parse().ok());
-        number.is_none_or(|number: u32| number < stage.setting.sessions)
+        number.is_none_or(|number: u32| number < fixture.params.sessions)
     };
-    let is_meant = |session: &SessionInfo| {
-        session.state == "open" && !stays(&session.user) && tunnels.contains(&session.tunnel_id)
+    let matches = |session: &SessionInfo| {
+        session.state == "open" && !stays_online(&session.user) && tunnels.contains(&session.tunnel_id)
     };
     let mut sessions = node.sessions()?;
-    sessions.retain(is_meant);
+    sessions.retain(matches);
     Ok(sessions)
 }
 
-fn session_on_other_node(stage: &ChaosFixture, node: u8) -> Result<SessionInfo> {
-    for other in stage.bed.nodes.keys().filter(|id| **id != node) {
-        if let Some(session) = sessions_of(stage, *other)?.pop() {
+fn session_on_other_node(fixture: &ChaosFixture, node: u8) -> Result<SessionInfo> {
+    for other in fixture.bed.nodes.keys().filter(|id| **id != node) {
+        if let Some(session) = sessions_of(fixture, *other)?.pop() {
             return Ok(session);
         }
     }

@@ -27,12 +27,12 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const LEASE_RELEASE_DELAY: Duration = Duration::from_secs(2);
 
 /// Kills each node in turn. After each kill, all subscribers hang up and log in again.
-pub fn failovers(stage: &mut ChaosFixture) -> Result<()> {
+pub fn failovers(fixture: &mut ChaosFixture) -> Result<()> {
     assert!(LAC > FIRST_LAC);
-    let mut lines = subscribers(stage, LAC, SUBSCRIBERS.into(), USER)?;
-    expect_all_log_in(stage, &mut lines, "at first")?;
+    let mut lines = subscribers(fixture, LAC, SUBSCRIBERS.into(), USER)?;
+    expect_all_log_in(fixture, &mut lines, "at first")?;
     // Verify that Simultaneous-Use is enforced, or the rest would prove nothing.
-    let mut twice = subscribers(stage, Ipv4Addr::from(u32::from(LAC) + 50), 1, "q0")?;
+    let mut twice = subscribers(fixture, Ipv4Addr::from(u32::from(LAC) + 50), 1, "q0")?;
     let second = dial(&mut twice)?;
     let reason = second[0].reason.clone().unwrap_or_default();
     if second[0].state == SessionState::Open || !reason.contains("already logged in") {
@@ -40,17 +40,17 @@ pub fn failovers(stage: &mut ChaosFixture) -> Result<()> {
             "a second session of q0 is refused: {second:?}"
         )));
     }
-    let nodes: Vec<u8> = stage.bed.nodes.keys().copied().collect();
+    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     for node in nodes {
-        let stops = stops(stage)?;
-        stage.measure_event(|bed| bed.node(node)?.kill())?;
+        let stops = stops(fixture)?;
+        fixture.measure_event(|bed| bed.node(node)?.kill())?;
         lines.request(&Command::HangUp {
             from: 0,
             sessions: None,
             by: HangUpMethod::Terminate,
         })?;
         let deadline = Instant::now() + TIMEOUT;
-        while self::stops(stage)? < stops + usize::from(SUBSCRIBERS) {
+        while self::stops(fixture)? < stops + usize::from(SUBSCRIBERS) {
             if Instant::now() > deadline {
                 return Err(Error::Unmet(format!(
                     "the Stops of all sessions that were online when node {node} died"
@@ -60,9 +60,9 @@ pub fn failovers(stage: &mut ChaosFixture) -> Result<()> {
         }
         // Restart the killed node first. While it is unreachable it might still forward for the released
         // addresses, so no other user may get them.
-        stage.restore()?;
+        fixture.restore()?;
         std::thread::sleep(LEASE_RELEASE_DELAY);
-        expect_all_log_in(stage, &mut lines, &format!("after node {node} was killed"))?;
+        expect_all_log_in(fixture, &mut lines, &format!("after node {node} was killed"))?;
     }
     // Both the stale sessions, which still count for Simultaneous-Use, and the new calls are spread over all
     // nodes.
@@ -71,22 +71,22 @@ pub fn failovers(stage: &mut ChaosFixture) -> Result<()> {
         sessions: None,
         by: HangUpMethod::PowerLoss,
     })?;
-    expect_all_log_in(stage, &mut lines, "after a loss of power")?;
+    expect_all_log_in(fixture, &mut lines, "after a loss of power")?;
     Ok(())
 }
 
-fn subscribers(stage: &ChaosFixture, source: Ipv4Addr, sessions: u32, user: &str) -> Result<Simulator> {
+fn subscribers(fixture: &ChaosFixture, source: Ipv4Addr, sessions: u32, user: &str) -> Result<Simulator> {
     let plan = LoadGeneratorConfig {
         lacs: 1,
         source: source.into(),
         tunnels: TUNNELS.min(sessions),
         sessions,
         user: user.into(),
-        seed: stage.setting.seed,
-        ..stage.bed.plan()
+        seed: fixture.params.seed,
+        ..fixture.bed.plan()
     };
     Ok(Simulator::spawn_by(
-        stage.bed.lac.command(current_executable()),
+        fixture.bed.lac.command(current_executable()),
         &plan,
     )?)
 }
@@ -102,14 +102,14 @@ fn dial(lines: &mut Simulator) -> Result<Vec<SessionReport>> {
 }
 
 /// Dials all subscribers and checks that each logs in and gets a distinct lease.
-fn expect_all_log_in(stage: &mut ChaosFixture, lines: &mut Simulator, when: &str) -> Result<()> {
+fn expect_all_log_in(fixture: &mut ChaosFixture, lines: &mut Simulator, when: &str) -> Result<()> {
     let sessions = dial(lines)?;
     let refused = sessions
         .iter()
         .filter(|session| session.state != SessionState::Open);
     let refused: Vec<_> = refused.collect();
     if let Some(first) = refused.first() {
-        stage.violation(format!(
+        fixture.violation(format!(
             "{when}: {} of {SUBSCRIBERS} cannot log in: {first:?}",
             refused.len()
         ));
@@ -117,7 +117,7 @@ fn expect_all_log_in(stage: &mut ChaosFixture, lines: &mut Simulator, when: &str
     let has: BTreeSet<_> = sessions.iter().filter_map(|session| session.address).collect();
     let are_leases = has.iter().all(|address| leases().contains(address));
     if refused.is_empty() && !(are_leases && has.len() == sessions.len()) {
-        stage.violation(format!(
+        fixture.violation(format!(
             "{when}: not every subscriber has a unique lease: {has:?}"
         ));
     }
@@ -125,8 +125,8 @@ fn expect_all_log_in(stage: &mut ChaosFixture, lines: &mut Simulator, when: &str
 }
 
 /// Counts the Stops of this scenario's users, ignoring retransmissions.
-fn stops(stage: &ChaosFixture) -> Result<usize> {
-    let records = stage.bed.radius()?.accounting();
+fn stops(fixture: &ChaosFixture) -> Result<usize> {
+    let records = fixture.bed.radius()?.accounting();
     let stops = records.iter().filter(|record| {
         record["Acct-Status-Type"] == "Stop"
             && record.get("User-Name").is_some_and(|user| user.starts_with('q'))

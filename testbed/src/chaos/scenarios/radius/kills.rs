@@ -18,28 +18,28 @@ const COLLECT_TIME: Duration = Duration::from_millis(500);
 const MAX_KILL_DELAY: Duration = Duration::from_millis(10);
 
 /// Kills the owner at each stage of an exchange, and checks the accounting records each time.
-pub fn kills(stage: &mut ChaosFixture) -> Result<()> {
-    kill_before_reply(stage, ReplyKind::Access, "between Access-Request and Accept")?;
-    kill_after_accept(stage)?;
-    kill_after_authentication(stage)?;
-    kill_before_reply(stage, ReplyKind::Start, "right after Start")?;
-    kill_before_reply(stage, ReplyKind::Interim, "during an Interim-Update")?;
-    stage.expect_no_failures()?;
+pub fn kills(fixture: &mut ChaosFixture) -> Result<()> {
+    kill_before_reply(fixture, ReplyKind::Access, "between Access-Request and Accept")?;
+    kill_after_accept(fixture)?;
+    kill_after_authentication(fixture)?;
+    kill_before_reply(fixture, ReplyKind::Start, "right after Start")?;
+    kill_before_reply(fixture, ReplyKind::Interim, "during an Interim-Update")?;
+    fixture.expect_no_failures()?;
     // End most sessions. Their Stops must cover the interim totals, and online sessions must have no Stop.
-    stage.simulator.request(&Command::HangUp {
+    fixture.simulator.request(&Command::HangUp {
         from: 0,
-        sessions: Some(stage.setting.sessions / 4 * 3),
+        sessions: Some(fixture.params.sessions / 4 * 3),
         by: HangUpMethod::Terminate,
     })?;
-    check_accounting(stage, "after the end of most sessions")?;
-    let records = subscriber_records(stage)?;
+    check_accounting(fixture, "after the end of most sessions")?;
+    let records = subscriber_records(fixture)?;
     let counts = ["Start", "Interim-Update", "Stop"].map(|status| {
-        let of_it = records
+        let history = records
             .iter()
             .filter(|record| record["Acct-Status-Type"] == status);
-        of_it.count()
+        history.count()
     });
-    stage.note(format!(
+    fixture.note(format!(
         "{} Starts, {} interims, {} Stops, copies included",
         counts[0], counts[1], counts[2]
     ));
@@ -47,76 +47,78 @@ pub fn kills(stage: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Holds the server's replies back until the owner has been killed.
-fn kill_before_reply(stage: &mut ChaosFixture, held: ReplyKind, when: &str) -> Result<()> {
-    let victim = hold_replies(stage, held, when)?;
-    let found = stage.measure_event(|bed| {
+fn kill_before_reply(fixture: &mut ChaosFixture, held: ReplyKind, when: &str) -> Result<()> {
+    let victim = hold_replies(fixture, held, when)?;
+    let found = fixture.measure_event(|bed| {
         bed.node(victim)?.kill()?;
         bed.relay()?.release();
         Ok(())
     });
-    finish(stage, found, when)
+    finish(fixture, found, when)
 }
 
 /// Releases all Access-Accepts at once, and kills the owner before it has processed them all.
-fn kill_after_accept(stage: &mut ChaosFixture) -> Result<()> {
+fn kill_after_accept(fixture: &mut ChaosFixture) -> Result<()> {
     let when = "between Accept and IPCP";
-    let victim = hold_replies(stage, ReplyKind::Access, when)?;
-    let delay = MAX_KILL_DELAY.mul_f64(stage.rng.random());
-    let found = stage.measure_event(|bed| {
+    let victim = hold_replies(fixture, ReplyKind::Access, when)?;
+    let delay = MAX_KILL_DELAY.mul_f64(fixture.rng.random());
+    let found = fixture.measure_event(|bed| {
         bed.relay()?.release();
         std::thread::sleep(delay);
         bed.node(victim)?.kill()
     });
-    finish(stage, found, when)
+    finish(fixture, found, when)
 }
 
 /// Kills the owner as soon as a client receives its authentication success.
-fn kill_after_authentication(stage: &mut ChaosFixture) -> Result<()> {
-    let count = stage.rng.random_range(1..=u64::from(CALLS_PER_ROUND / 10));
-    let victim = owner_of_most_tunnels(stage)?;
-    let found = stage.measure_kill_at(
+fn kill_after_authentication(fixture: &mut ChaosFixture) -> Result<()> {
+    let count = fixture.rng.random_range(1..=u64::from(CALLS_PER_ROUND / 10));
+    let victim = owner_of_most_tunnels(fixture)?;
+    let found = fixture.measure_kill_at(
         (ProtocolMilestone::Authenticated, count, Duration::ZERO),
         victim,
         |simulator| Ok(simulator.dial(CALLS_PER_ROUND, None)?),
     );
-    finish(stage, found, "as a client is accepted")
+    finish(fixture, found, "as a client is accepted")
 }
 
 /// Starts holding replies of one kind, waits until some are held for the busiest node, and returns that node.
-fn hold_replies(stage: &mut ChaosFixture, held: ReplyKind, when: &str) -> Result<u8> {
-    let victim = owner_of_most_tunnels(stage)?;
-    stage.bed.relay()?.hold(held);
+fn hold_replies(fixture: &mut ChaosFixture, held: ReplyKind, when: &str) -> Result<u8> {
+    let victim = owner_of_most_tunnels(fixture)?;
+    fixture.bed.relay()?.hold(held);
     if held != ReplyKind::Interim {
-        stage.simulator.dial(CALLS_PER_ROUND, None)?;
+        fixture.simulator.dial(CALLS_PER_ROUND, None)?;
     }
-    let asked = wait_until(stage, &format!("{when}: requests of node {victim}"), |stage| {
-        Ok(!stage.bed.relay()?.held_users(victim).is_empty())
-    });
-    if asked.is_err() {
-        stage.bed.relay()?.release();
+    let waited = wait_until(
+        fixture,
+        &format!("{when}: requests of node {victim}"),
+        |fixture| Ok(!fixture.bed.relay()?.held_users(victim).is_empty()),
+    );
+    if waited.is_err() {
+        fixture.bed.relay()?.release();
         // Replies that stay held would fail all later logins, and the cluster would be blamed.
     }
-    asked?;
+    waited?;
     std::thread::sleep(COLLECT_TIME);
-    let users = stage.bed.relay()?.held_users(victim);
-    stage.note(format!(
-        "{when}: node {victim}, with answers for {} users under way",
+    let users = fixture.bed.relay()?.held_users(victim);
+    fixture.note(format!(
+        "{when}: node {victim}, with replies for {} users in flight",
         users.len()
     ));
     Ok(victim)
 }
 
-fn finish(stage: &mut ChaosFixture, found: Result<()>, when: &str) -> Result<()> {
-    stage.bed.relay()?.release();
+fn finish(fixture: &mut ChaosFixture, found: Result<()>, when: &str) -> Result<()> {
+    fixture.bed.relay()?.release();
     found.map_err(|error| Error::Unmet(format!("{when}: {error}")))?;
-    stage.restore()?;
-    check_accounting(stage, when)
+    fixture.restore()?;
+    check_accounting(fixture, when)
 }
 
 /// Returns the node with the most tunnels, which gets most of the new calls.
-fn owner_of_most_tunnels(stage: &ChaosFixture) -> Result<u8> {
+fn owner_of_most_tunnels(fixture: &ChaosFixture) -> Result<u8> {
     let mut most = (0, 0);
-    for (id, node) in &stage.bed.nodes {
+    for (id, node) in &fixture.bed.nodes {
         most = most.max((node.tunnels()?.len(), *id));
     }
     Ok(most.1)

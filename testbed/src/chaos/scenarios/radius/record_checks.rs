@@ -37,13 +37,13 @@ pub fn open(records: &[AccountingRecord]) -> Vec<&str> {
     let sessions = by_session(records);
     let open = sessions
         .into_iter()
-        .filter(|(_, of_it)| !of_it.iter().any(|record| has_status(record, "Stop")));
+        .filter(|(_, history)| !history.iter().any(|record| has_status(record, "Stop")));
     open.map(|(id, _)| id).collect()
 }
 
 /// Lists missing records: each online user needs exactly one open session with the right address, and each
 /// ended session needs a Stop.
-pub fn missing(records: &[AccountingRecord], living: &OnlineUsers) -> Vec<String> {
+pub fn missing(records: &[AccountingRecord], online: &OnlineUsers) -> Vec<String> {
     let sessions = by_session(records);
     let open = open(records);
     let mut users: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -52,19 +52,19 @@ pub fn missing(records: &[AccountingRecord], living: &OnlineUsers) -> Vec<String
         users.entry(user).or_default().push(id);
     }
     let mut missing = Vec::new();
-    for (user, address) in living {
+    for (user, address) in online {
         let known = users.get(user.as_str()).map_or(&[][..], Vec::as_slice);
-        let told = known
+        let reported = known
             .first()
             .and_then(|id| sessions[id][0].get("Framed-IP-Address"));
-        if known.len() != 1 || told != Some(address) {
+        if known.len() != 1 || reported != Some(address) {
             missing.push(format!(
                 "{user} is online with {address}, but the server has the open sessions {known:?} with \
-                 {told:?}"
+                 {reported:?}"
             ));
         }
     }
-    for (user, ids) in users.iter().filter(|(user, _)| !living.contains_key(**user)) {
+    for (user, ids) in users.iter().filter(|(user, _)| !online.contains_key(**user)) {
         missing.push(format!("no Stop of {user}, who is offline: {ids:?}"));
     }
     missing
@@ -75,18 +75,18 @@ pub fn inconsistencies(records: &[AccountingRecord]) -> Vec<String> {
     let sessions = by_session(records);
     let mut faults: Vec<String> = sessions
         .iter()
-        .flat_map(|(id, of_it)| {
-            check_session(of_it)
+        .flat_map(|(id, history)| {
+            check_session(history)
                 .into_iter()
                 .map(move |fault| format!("session {id}: {fault}"))
         })
         .collect();
-    let lives: Vec<_> = sessions
+    let spans: Vec<_> = sessions
         .iter()
-        .filter_map(|(id, of_it)| SessionSpan::of(id, of_it))
+        .filter_map(|(id, history)| SessionSpan::of(id, history))
         .collect();
-    for (at, one) in lives.iter().enumerate() {
-        for other in &lives[at + 1..] {
+    for (at, one) in spans.iter().enumerate() {
+        for other in &spans[at + 1..] {
             let both = one.begin < other.end && other.begin < one.end;
             for (what, same) in [
                 ("address", one.address == other.address),
@@ -184,9 +184,9 @@ fn check_session(records: &[&AccountingRecord]) -> Vec<String> {
 
 /// Returns the record without the attributes that differ between retransmissions.
 fn normalized(record: &AccountingRecord) -> AccountingRecord {
-    let mut said = record.clone();
-    said.retain(|name, _| !PER_COPY_ATTRIBUTES.contains(&name.as_str()));
-    said
+    let mut content = record.clone();
+    content.retain(|name, _| !PER_COPY_ATTRIBUTES.contains(&name.as_str()));
+    content
 }
 
 /// A session's start and end in Unix seconds, according to its Start and Stop.
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn open_accounting_sessions_must_match_the_online_users() {
-        let living = |all: &[&str]| -> OnlineUsers {
+        let online = |all: &[&str]| -> OnlineUsers {
             let all = all.iter();
             all.map(|name| ((*name).to_owned(), (*name).to_owned())).collect()
         };
@@ -273,18 +273,18 @@ mod tests {
             record("b", "Start", &[]),
             record("b", "Stop", &[]),
         ];
-        assert_eq!(missing(&records, &living(&["a"])), Vec::<String>::new());
-        for (who, what) in [(&["a", "b"][..], "b is online with b"), (&[], "no Stop of a")] {
-            let found = missing(&records, &living(who));
+        assert_eq!(missing(&records, &online(&["a"])), Vec::<String>::new());
+        for (users, what) in [(&["a", "b"][..], "b is online with b"), (&[], "no Stop of a")] {
+            let found = missing(&records, &online(users));
             assert!(found.len() == 1 && found[0].contains(what), "{found:?}");
         }
-        let elsewhere = OnlineUsers::from([("a".into(), "c".into())]);
-        assert!(missing(&records, &elsewhere)[0].contains("a is online with c"));
+        let wrong_address = OnlineUsers::from([("a".into(), "c".into())]);
+        assert!(missing(&records, &wrong_address)[0].contains("a is online with c"));
         let twice = [
             record("a", "Start", &[]),
             record("z", "Start", &[("User-Name", "a")]),
         ];
-        assert!(missing(&twice, &living(&["a"]))[0].contains("[\"a\", \"z\"]"));
+        assert!(missing(&twice, &online(&["a"]))[0].contains("[\"a\", \"z\"]"));
     }
 
     #[test]

@@ -36,38 +36,38 @@ const UNCHANGED: ConfigEdit<'_> = ["", ""];
 const REMOVED: &str = "# removed\n";
 
 /// One node gets no replies: first for accounting only, and then none at all.
-pub fn unreachable(stage: &mut ChaosFixture) -> Result<()> {
-    let victim = busiest(stage, |_| true)?;
+pub fn unreachable(fixture: &mut ChaosFixture) -> Result<()> {
+    let victim = busiest(fixture, |_| true)?;
     for ports in [BlockedPorts::Accounting, BlockedPorts::Both] {
-        let (before, begun) = (shares(stage)?, Instant::now());
-        stage.bed.relay()?.drop_replies(victim, ports);
-        place_calls(stage)?;
-        let logins = begun.elapsed();
-        check_accounting(stage, "while one node gets no replies")?;
-        stage.note(format!(
+        let (before, start) = (shares(fixture)?, Instant::now());
+        fixture.bed.relay()?.drop_replies(victim, ports);
+        place_calls(fixture)?;
+        let logins = start.elapsed();
+        check_accounting(fixture, "while one node gets no replies")?;
+        fixture.note(format!(
             "{ports:?} cut off: logins after {logins:.1?}, records after {:.1?}",
-            begun.elapsed()
+            start.elapsed()
         ));
-        until_all_report(stage, "radius_unreachable", &[victim])?;
-        stage.measure_event(|_| Ok(()))?;
-        check_accounting(stage, "after the calls have ended")?;
+        until_all_report(fixture, "radius_unreachable", &[victim])?;
+        fixture.measure_event(|_| Ok(()))?;
+        check_accounting(fixture, "after the calls have ended")?;
         if ports == BlockedPorts::Accounting {
-            expect_shares(stage, &before)?;
+            expect_shares(fixture, &before)?;
         }
-        stage.bed.relay()?.reconnect();
-        until_all_report(stage, "radius_unreachable", &[])?;
+        fixture.bed.relay()?.reconnect();
+        until_all_report(fixture, "radius_unreachable", &[])?;
     }
-    wait_with_groups(stage, victim)?;
-    stage.expect_no_failures()
+    wait_with_groups(fixture, victim)?;
+    fixture.expect_no_failures()
 }
 
 /// The server answers no node. Then it answers Status-Server but no login, like a proxy whose target is dead.
-pub fn down_for_all(stage: &mut ChaosFixture) -> Result<()> {
-    stage.simulator.request(&FEW_HELLOS)?;
-    let unfit = |stage: &ChaosFixture| stage.bed.sum_counters(|name| name == "unfit_total");
-    let (before, unfit_before) = (shares(stage)?, unfit(stage)?);
+pub fn down_for_all(fixture: &mut ChaosFixture) -> Result<()> {
+    fixture.simulator.request(&FEW_HELLOS)?;
+    let unfit = |fixture: &ChaosFixture| fixture.bed.sum_counters(|name| name == "unfit_total");
+    let (before, unfit_before) = (shares(fixture)?, unfit(fixture)?);
     for is_proxy in [false, true] {
-        stage.measure_event_for(OUTAGE, |bed| {
+        fixture.measure_event_for(OUTAGE, |bed| {
             let relay = bed.relay()?;
             match is_proxy {
                 true => relay.hold(ReplyKind::Access),
@@ -78,109 +78,109 @@ pub fn down_for_all(stage: &mut ChaosFixture) -> Result<()> {
             }
             Ok(())
         })?;
-        stage.bed.relay()?.reconnect();
-        stage.bed.relay()?.release();
-        stage.finish_calls()?;
-        check_accounting(stage, "after the outage")?;
+        fixture.bed.relay()?.reconnect();
+        fixture.bed.relay()?.release();
+        fixture.finish_calls()?;
+        check_accounting(fixture, "after the outage")?;
     }
-    if unfit(stage)? != unfit_before {
-        stage.violation("a node has declared itself unfit".into());
+    if unfit(fixture)? != unfit_before {
+        fixture.violation("a node has declared itself unfit".into());
     }
-    expect_shares(stage, &before)
+    expect_shares(fixture, &before)
 }
 
 /// A member starts without `[[radius]]`.
-pub fn without_servers(stage: &mut ChaosFixture) -> Result<()> {
-    let (victim, servers) = (busiest(stage, |_| true)?, servers());
-    place_calls(stage)?;
-    restart_with(stage, victim, [&servers, REMOVED])?;
-    stage.hang_up_spare_calls()?;
-    until_all_report(stage, "radius_missing", &[victim])?;
-    wait_without_groups(stage, victim)?;
-    stage.measure_event(|_| Ok(()))?;
-    check_accounting(stage, "while one node has no servers")?;
-    reload(stage, &[victim], [REMOVED, &servers])?;
-    undrain(stage, victim)?;
-    stage.expect_no_failures()
+pub fn without_servers(fixture: &mut ChaosFixture) -> Result<()> {
+    let (victim, servers) = (busiest(fixture, |_| true)?, servers());
+    place_calls(fixture)?;
+    restart_with(fixture, victim, [&servers, REMOVED])?;
+    fixture.hang_up_spare_calls()?;
+    until_all_report(fixture, "radius_missing", &[victim])?;
+    wait_without_groups(fixture, victim)?;
+    fixture.measure_event(|_| Ok(()))?;
+    check_accounting(fixture, "while one node has no servers")?;
+    reload(fixture, &[victim], [REMOVED, &servers])?;
+    undrain(fixture, victim)?;
+    fixture.expect_no_failures()
 }
 
 /// Sessions begin to use a filter that one member lacks, and that member then starts without it.
-pub fn without_filter(stage: &mut ChaosFixture) -> Result<()> {
-    let victim = busiest(stage, |_| true)?;
-    lose_filter(stage, victim, |stage| {
-        until_all_report(stage, "filter_missing", &[victim])
+pub fn without_filter(fixture: &mut ChaosFixture) -> Result<()> {
+    let victim = busiest(fixture, |_| true)?;
+    lose_filter(fixture, victim, |fixture| {
+        until_all_report(fixture, "filter_missing", &[victim])
     })
 }
 
 /// The first upgraded member lacks a filter, and then `[[radius]]`. The others, including the leader, run the
 /// previous release.
-pub fn among_previous_release(stage: &mut ChaosFixture) -> Result<()> {
-    let leader = stage.leader()?;
+pub fn among_previous_release(fixture: &mut ChaosFixture) -> Result<()> {
+    let leader = fixture.leader()?;
     let ([previous, new], victim, servers) = (
-        stage.bed.programs()?,
-        busiest(stage, |node| node != leader)?,
+        fixture.bed.programs()?,
+        busiest(fixture, |node| node != leader)?,
         servers(),
     );
-    stage.bed.node(victim)?.set_program(&new);
-    restart_with(stage, victim, UNCHANGED)?;
-    undrain(stage, victim)?;
-    lose_filter(stage, victim, |_| Ok(()))?;
-    wait_until(stage, "equal configurations agree across releases", |stage| {
-        all_report(stage, "member_disagrees", &[])
+    fixture.bed.node(victim)?.set_program(&new);
+    restart_with(fixture, victim, UNCHANGED)?;
+    undrain(fixture, victim)?;
+    lose_filter(fixture, victim, |_| Ok(()))?;
+    wait_until(fixture, "equal configurations agree across releases", |fixture| {
+        all_report(fixture, "member_disagrees", &[])
     })?;
-    place_calls(stage)?;
-    check_accounting(stage, "in a mixed cluster")?;
-    reload(stage, &[victim], [&servers, REMOVED])?;
-    stage.hang_up_spare_calls()?;
-    check_accounting(stage, "while the upgraded node has no servers")?;
-    stage.bed.node(victim)?.set_program(&previous);
-    restart_with(stage, victim, [REMOVED, &servers])?;
-    stage.restore()?;
-    undrain(stage, victim)
+    place_calls(fixture)?;
+    check_accounting(fixture, "in a mixed cluster")?;
+    reload(fixture, &[victim], [&servers, REMOVED])?;
+    fixture.hang_up_spare_calls()?;
+    check_accounting(fixture, "while the upgraded node has no servers")?;
+    fixture.bed.node(victim)?.set_program(&previous);
+    restart_with(fixture, victim, [REMOVED, &servers])?;
+    fixture.restore()?;
+    undrain(fixture, victim)
 }
 
 fn lose_filter(
-    stage: &mut ChaosFixture,
+    fixture: &mut ChaosFixture,
     victim: u8,
     check: impl Fn(&mut ChaosFixture) -> Result<()>,
 ) -> Result<()> {
-    let all = Vec::from_iter(stage.bed.nodes.keys().copied());
+    let all = Vec::from_iter(fixture.bed.nodes.keys().copied());
     let others = Vec::from_iter(all.iter().copied().filter(|node| *node != victim));
-    reload(stage, &others, USE_FILTER)?;
-    place_calls(stage)?;
-    wait_without_groups(stage, victim)?;
-    restart_with(stage, victim, UNCHANGED)?;
-    check(stage)?;
-    wait_until(stage, "the node is the last resort", |stage| {
-        let announced = stage.bed.nodes[&victim]
+    reload(fixture, &others, USE_FILTER)?;
+    place_calls(fixture)?;
+    wait_without_groups(fixture, victim)?;
+    restart_with(fixture, victim, UNCHANGED)?;
+    check(fixture)?;
+    wait_until(fixture, "the node is the last resort", |fixture| {
+        let announced = fixture.bed.nodes[&victim]
             .namespace
             .ip(&format!("route show table 1701 {ANYCAST}"))?;
         let used = [
-            stage.bed.router(1).nodes_for(&ANYCAST.to_string())?,
-            stage.bed.nodes_for(POOL)?,
+            fixture.bed.router(1).nodes_for(&ANYCAST.to_string())?,
+            fixture.bed.nodes_for(POOL)?,
         ];
         Ok(announced.contains("metric 200") && !used.concat().contains(&victim))
     })?;
-    wait_without_groups(stage, victim)?;
-    reload(stage, &[victim], USE_FILTER)?;
-    undrain(stage, victim)?;
+    wait_without_groups(fixture, victim)?;
+    reload(fixture, &[victim], USE_FILTER)?;
+    undrain(fixture, victim)?;
     // A reload refuses to remove a filter that a session uses, so only the default is undone.
-    reload(stage, &all, ["default_policy = \"filtered\"\n", ""])?;
-    stage.hang_up_spare_calls()?;
-    stage.restore()?;
-    check_accounting(stage, "after the filter is back")?;
-    stage.expect_no_failures()
+    reload(fixture, &all, ["default_policy = \"filtered\"\n", ""])?;
+    fixture.hang_up_spare_calls()?;
+    fixture.restore()?;
+    check_accounting(fixture, "after the filter is back")?;
+    fixture.expect_no_failures()
 }
 
 /// The eligible node that owns most of the tunnels in which the scenario places its calls.
-fn busiest(stage: &ChaosFixture, is_eligible: impl Fn(u8) -> bool) -> Result<u8> {
+fn busiest(fixture: &ChaosFixture, is_eligible: impl Fn(u8) -> bool) -> Result<u8> {
     let lacs = FIRST_LAC.to_bits()..FIRST_LAC.to_bits() + u32::from(LACS);
     let mut most = (0, 0);
-    for node in stage.bed.nodes.values().filter(|node| is_eligible(node.id)) {
+    for node in fixture.bed.nodes.values().filter(|node| is_eligible(node.id)) {
         let peers = node
             .tunnels()?
             .into_iter()
-            .filter_map(|it| it.peer.parse::<SocketAddrV4>().ok());
+            .filter_map(|entry| entry.peer.parse::<SocketAddrV4>().ok());
         most = most.max((
             peers.filter(|peer| lacs.contains(&peer.ip().to_bits())).count(),
             node.id,
@@ -196,12 +196,12 @@ fn servers() -> String {
 }
 
 /// Places one more call in each tunnel.
-fn place_calls(stage: &mut ChaosFixture) -> Result<()> {
-    stage.simulator.request(&FEW_HELLOS)?;
-    stage.simulator.request(&Command::Mark)?;
-    let all = u64::from(stage.setting.sessions + stage.setting.tunnels);
-    stage.simulator.dial(stage.setting.tunnels, None)?;
-    stage
+fn place_calls(fixture: &mut ChaosFixture) -> Result<()> {
+    fixture.simulator.request(&FEW_HELLOS)?;
+    fixture.simulator.request(&Command::Mark)?;
+    let all = u64::from(fixture.params.sessions + fixture.params.tunnels);
+    fixture.simulator.dial(fixture.params.tunnels, None)?;
+    fixture
         .simulator
         .wait_until("the calls are up", super::WAIT_TIMEOUT, |report| {
             report.sessions_open >= all
@@ -209,24 +209,24 @@ fn place_calls(stage: &mut ChaosFixture) -> Result<()> {
     Ok(())
 }
 
-fn reload(stage: &ChaosFixture, nodes: &[u8], [from, to]: ConfigEdit<'_>) -> Result<()> {
+fn reload(fixture: &ChaosFixture, nodes: &[u8], [from, to]: ConfigEdit<'_>) -> Result<()> {
     nodes
         .iter()
-        .try_for_each(|node| stage.bed.nodes[node].reconfigure(|text| text.replace(from, to)))
+        .try_for_each(|node| fixture.bed.nodes[node].reconfigure(|text| text.replace(from, to)))
 }
 
 /// Restarts a node with an edited configuration. As in any rolling restart, the node then asks to own tunnel
 /// groups again.
-fn restart_with(stage: &mut ChaosFixture, node: u8, [from, to]: ConfigEdit<'_>) -> Result<()> {
-    let node = stage.bed.node(node)?;
+fn restart_with(fixture: &mut ChaosFixture, node: u8, [from, to]: ConfigEdit<'_>) -> Result<()> {
+    let node = fixture.bed.node(node)?;
     node.wait_for_turn()?;
     node.terminate()?;
     node.edit_configuration(|text| text.replace(from, to))?;
     node.start()
 }
 
-fn shares(stage: &ChaosFixture) -> Result<Vec<(u8, u32)>> {
-    Ok(stage
+fn shares(fixture: &ChaosFixture) -> Result<Vec<(u8, u32)>> {
+    Ok(fixture
         .bed
         .cluster_view()?
         .nodes
@@ -235,53 +235,53 @@ fn shares(stage: &ChaosFixture) -> Result<Vec<(u8, u32)>> {
         .collect())
 }
 
-fn expect_shares(stage: &mut ChaosFixture, before: &[(u8, u32)]) -> Result<()> {
-    let now = shares(stage)?;
+fn expect_shares(fixture: &mut ChaosFixture, before: &[(u8, u32)]) -> Result<()> {
+    let now = shares(fixture)?;
     if now != before {
-        stage.violation(format!("tunnel groups have moved from {before:?} to {now:?}"));
+        fixture.violation(format!("tunnel groups have moved from {before:?} to {now:?}"));
     }
     Ok(())
 }
 
-fn wait_without_groups(stage: &mut ChaosFixture, node: u8) -> Result<()> {
-    wait_until(stage, "the node has no groups", |stage| {
-        Ok(shares(stage)?.contains(&(node, 0)))
+fn wait_without_groups(fixture: &mut ChaosFixture, node: u8) -> Result<()> {
+    wait_until(fixture, "the node has no groups", |fixture| {
+        Ok(shares(fixture)?.contains(&(node, 0)))
     })
 }
 
 /// Gives a node tunnel groups again with `cluster undrain`. On a busy machine it may have lost them to a
 /// stall before its restart, and then does not ask for them back.
-fn undrain(stage: &mut ChaosFixture, node: u8) -> Result<()> {
-    wait_until(stage, "the node accepts its share", |stage| {
-        Ok(stage.bed.nodes[&node]
+fn undrain(fixture: &mut ChaosFixture, node: u8) -> Result<()> {
+    wait_until(fixture, "the node accepts its share", |fixture| {
+        Ok(fixture.bed.nodes[&node]
             .run_cli(&["cluster", "undrain", &node.to_string()])
             .is_ok())
     })
 }
 
-fn wait_with_groups(stage: &mut ChaosFixture, node: u8) -> Result<()> {
-    wait_until(stage, "the node takes its share back", |stage| {
-        Ok(!shares(stage)?.contains(&(node, 0)))
+fn wait_with_groups(fixture: &mut ChaosFixture, node: u8) -> Result<()> {
+    wait_until(fixture, "the node takes its share back", |fixture| {
+        Ok(!shares(fixture)?.contains(&(node, 0)))
     })
 }
 
-fn until_all_report(stage: &mut ChaosFixture, code: &str, nodes: &[u8]) -> Result<()> {
+fn until_all_report(fixture: &mut ChaosFixture, code: &str, nodes: &[u8]) -> Result<()> {
     wait_until(
-        stage,
+        fixture,
         &format!("all members report {code} for {nodes:?}"),
-        |stage| all_report(stage, code, nodes),
+        |fixture| all_report(fixture, code, nodes),
     )
 }
 
 /// Whether `cluster status` on every member shows the warning `code` for exactly these nodes.
-fn all_report(stage: &ChaosFixture, code: &str, nodes: &[u8]) -> Result<bool> {
-    for node in stage.bed.nodes.values() {
+fn all_report(fixture: &ChaosFixture, code: &str, nodes: &[u8]) -> Result<bool> {
+    for node in fixture.bed.nodes.values() {
         let status = node.run_cli(&["cluster", "status"])?;
         let conditions = status["conditions"].as_array().into_iter().flatten();
         let mut named = Vec::from_iter(
             conditions
-                .filter(|it| it["code"] == code)
-                .map(|it| it["node"].clone()),
+                .filter(|entry| entry["code"] == code)
+                .map(|entry| entry["node"].clone()),
         );
         named.dedup();
         if named != nodes {

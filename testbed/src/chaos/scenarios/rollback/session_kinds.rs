@@ -123,7 +123,9 @@ impl LacsAndNextLns {
         }
         Ok(retry(|| {
             let mut open = node_api::tunnels(&bed.nodes[&1].socket()).map_err(Error::unmet)?;
-            open.retain(|it| it.state != "closed" && KINDS.iter().any(|kind| kind.name == it.profile));
+            open.retain(|session| {
+                session.state != "closed" && KINDS.iter().any(|kind| kind.name == session.profile)
+            });
             expect_that(open.is_empty(), || format!("tunnels are not closed: {open:?}"))
         })?)
     }

@@ -52,7 +52,7 @@ impl Node {
     pub(super) fn start(table: &Table) -> (Self, ForwardingUpdater) {
         let metrics = Arc::<Metrics>::default();
         let (handle, requests) = handle::channel(ME, metrics.clone());
-        let surroundings = EngineHandles {
+        let handles = EngineHandles {
             config: Arc::new(CONFIG.clone().into()),
             table: handle,
             directory: Arc::new(TunnelSessionIndex::new(1)),
@@ -61,7 +61,7 @@ impl Node {
             clock: Arc::new(StoppedClock),
             metrics,
         };
-        let shared = ControlPlaneState::new(surroundings, table, true);
+        let shared = ControlPlaneState::new(handles, table, true);
         let plan = XdpUpdateTranslator::new(&CONFIG.node.listen, XdpSessionCapacity::new(16))
             .with_trunks(&[String::new()]);
         let packets = MockPacketPath(Arc::new(Mutex::new(plan)));
@@ -86,7 +86,7 @@ impl Node {
 
     /// Describes the derived state, which must not depend on how the node reached `table`.
     pub(super) fn summary(&self, table: &Table) -> BTreeSet<String> {
-        let plan = self.packets.0.lock().expect("one thread");
+        let plan = self.packets.0.lock().expect("not poisoned");
         let (directory, packets) = (&self.shared.directory, plan.table());
         let mut lines = BTreeSet::from([
             format!(
@@ -103,7 +103,12 @@ impl Node {
             ),
             format!(
                 "half-open {}",
-                self.shared.gate.admission.lock().expect("one thread").half_open()
+                self.shared
+                    .gate
+                    .admission
+                    .lock()
+                    .expect("not poisoned")
+                    .half_open()
             ),
             format!("forwarded {:?}", packets.sizes()),
             format!("unserved {}", directory.undecodable().unserved()),
@@ -117,8 +122,8 @@ impl Node {
         for (id, tunnel) in table.tunnels() {
             let facts = directory
                 .tunnel(id)
-                .map(|it| (it.peer, it.peer_tunnel, it.state, it.ipsec));
-            let entry = packets.tunnel(id.get()).map(|it| it.peer);
+                .map(|item| (item.peer, item.peer_tunnel, item.state, item.ipsec));
+            let entry = packets.tunnel(id.get()).map(|item| item.peer);
             lines.insert(format!("{id} {facts:?} {entry:?}"));
             lines.extend(
                 tunnel
@@ -138,23 +143,29 @@ fn forwarded(packets: &ForwardingTable, tunnel: &Tunnel, ids: SessionIds) -> Str
     let checks = [
         tunnel.row().check_encoding(),
         tunnel.extensions().check(),
-        tunnel.session(ids.1).expect("it is listed").check_encoding(),
-        tunnel.session_extensions(ids.1).expect("it is listed").check(),
+        tunnel
+            .session(ids.1)
+            .expect("the session exists")
+            .check_encoding(),
+        tunnel
+            .session_extensions(ids.1)
+            .expect("the session exists")
+            .check(),
     ];
-    let obstacle = checks
+    let blocker = checks
         .into_iter()
         .filter_map(Result::err)
         .find(|what| what.prevents_service());
     assert!(
-        obstacle.is_none() || entry.is_none(),
-        "{ids:?} is forwarded despite {obstacle:?}"
+        blocker.is_none() || entry.is_none(),
+        "{ids:?} is forwarded despite {blocker:?}"
     );
-    let entry = entry.map(|it| {
+    let entry = entry.map(|item| {
         (
-            packets.encapsulation(it),
-            packets.is_ethernet(it),
-            it.is_anchored(),
-            it.down_limit(),
+            packets.encapsulation(item),
+            packets.is_ethernet(item),
+            item.is_anchored(),
+            item.down_limit(),
         )
     });
     format!("{ids:?} {entry:?}")
@@ -166,7 +177,7 @@ impl DataplaneControl for MockPacketPath {
     }
 
     fn update(&self, update: TableUpdate) {
-        self.0.lock().expect("one thread").apply(update);
+        self.0.lock().expect("not poisoned").apply(update);
     }
 
     fn path_mtu(&mut self, _: &TunnelIndexEntry) -> Option<u16> {

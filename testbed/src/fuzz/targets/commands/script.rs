@@ -153,7 +153,7 @@ impl CommandSequenceBuilder {
         mut session: Option<SessionRow>,
         arguments: [u8; 2],
     ) {
-        let life = change.life;
+        let generation = change.life;
         match operation {
             17 => self.put(change, session.map(|row| rows::damaged(row, arguments)), None),
             18 | 19 => {
@@ -163,12 +163,15 @@ impl CommandSequenceBuilder {
                 self.put(change, session, None);
             }
             20 => self.push(CreateTunnel {
-                life,
+                life: generation,
                 row: Some(rows::damaged(new, arguments)),
             }),
             21 => {
                 rows::set_extreme(&mut new, arguments);
-                self.push(CreateTunnel { life, row: Some(new) });
+                self.push(CreateTunnel {
+                    life: generation,
+                    row: Some(new),
+                });
             }
             22 => {
                 let mut tick = self.tick();

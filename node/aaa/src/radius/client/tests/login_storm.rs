@@ -44,7 +44,7 @@ impl LoginStorm {
                 self.bench.drain();
             }
             _ => {
-                let Reverse((at, event)) = self.events.pop().expect("somebody is still offline");
+                let Reverse((at, event)) = self.events.pop().expect("events remain while a line is offline");
                 self.bench.now = self.bench.now.max(at);
                 match event {
                     Event::Dials(line) => self.bench.submit(login_request(line, "bob")).expect("taken"),
@@ -112,7 +112,7 @@ fn storm_of_40000_logins_completes_in_200_s_without_wasted_requests() {
         let at = began + Duration::from_secs(5).mul_f64(line as f64 / LINES as f64);
         Reverse((at, Event::Dials(line)))
     });
-    let mut crowd = LoginStorm {
+    let mut storm = LoginStorm {
         events: dials.chain([Reverse((began, Event::Serves))]).collect(),
         bench,
         queue: VecDeque::new(),
@@ -121,16 +121,16 @@ fn storm_of_40000_logins_completes_in_200_s_without_wasted_requests() {
         redials: 0,
         deaths: 0,
     };
-    while crowd.online.len() < usize::try_from(LINES).expect("small") {
-        crowd.next();
+    while storm.online.len() < usize::try_from(LINES).expect("small") {
+        storm.next();
         assert!(
-            crowd.bench.now - began < Duration::from_secs(200),
+            storm.bench.now - began < Duration::from_secs(200),
             "{} are online",
-            crowd.online.len()
+            storm.online.len()
         );
     }
-    assert_eq!(crowd.answered, LINES, "nobody was judged in vain");
-    assert_eq!(crowd.deaths, 0, "the server has always answered");
-    let second = &crowd.bench.client.servers()[1];
-    assert_eq!(second.counts.sent, 0, "it is for when the first does not answer");
+    assert_eq!(storm.answered, LINES, "no request was wasted");
+    assert_eq!(storm.deaths, 0, "the server has always answered");
+    let second = &storm.bench.client.servers()[1];
+    assert_eq!(second.counts.sent, 0, "the backup server is unused");
 }

@@ -21,10 +21,10 @@ fn tls(host: u8, priority: u32) -> EndpointSettings {
 fn unresponsive_tls_connection_is_reopened() {
     let mut bench = ClientFixture::new(vec![tls(1, 1)]);
     bench.submit(login_request(1, "bob")).expect("taken");
-    let asked = bench.sent().remove(0);
+    let request = bench.sent().remove(0);
     let redial = Output::Redial {
-        endpoint: asked.endpoint,
-        socket: asked.socket,
+        endpoint: request.endpoint,
+        socket: request.socket,
     };
     let all = bench.run_for_seconds(7);
     assert!(all.contains(&redial), "{all:?}");
@@ -47,7 +47,7 @@ fn unresponsive_tls_connection_is_reopened() {
             .count(),
         1
     );
-    assert_eq!(bench.client.poll_timeout(), None, "nobody needs one now");
+    assert_eq!(bench.client.poll_timeout(), None, "no timer is needed");
     assert_eq!(bench.health(), ["alive"]);
 }
 
@@ -57,7 +57,7 @@ fn broken_tls_connection_fails_over_immediately() {
     bench.submit(login_request(1, "bob")).expect("taken");
     let first = bench.sent().remove(0);
     let all = bench.run_for_seconds(5);
-    assert_eq!(sent(&all), [], "nothing is sent again on one connection");
+    assert_eq!(sent(&all), [], "no retransmission on the same connection");
     bench
         .client
         .handle_disconnected(bench.now, first.endpoint, first.socket);

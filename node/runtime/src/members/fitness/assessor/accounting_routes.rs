@@ -67,7 +67,7 @@ impl FitnessAssessor {
 
     /// Whether another member has any accounting server.
     pub fn others_have_accounting(&self) -> bool {
-        self.notes.values().any(|(_, note)| !note.accounts.is_empty())
+        self.reports.values().any(|(_, note)| !note.accounts.is_empty())
     }
 
     /// Returns the route of a record whose server group is configured on this node.
@@ -133,13 +133,13 @@ impl FitnessAssessor {
 
     pub(super) fn update_routes(&mut self) {
         let mut routes = std::mem::take(&mut self.routes);
-        let notes = self.notes.values().map(|(_, note)| note).chain([&self.own]);
+        let notes = self.reports.values().map(|(_, note)| note).chain([&self.own]);
         routes
             .accounted
             .extend(notes.flat_map(|note| note.accounts.iter().cloned()));
         routes.relayed.retain(|group, _| self.is_failing(group));
         routes.held.retain(|group| {
-            !self.view.reach.keys().any(|service| service.group == *group)
+            !self.inputs.reach.keys().any(|service| service.group == *group)
                 && self.choose_relay(group).is_none()
                 && self.is_accounted_by_any(group, |_| true)
         });
@@ -147,7 +147,7 @@ impl FitnessAssessor {
     }
 
     fn is_failing(&self, group: &str) -> bool {
-        self.view
+        self.inputs
             .reach
             .get(&accounting_service(group))
             .is_some_and(|reach| reach.is_failing)
@@ -159,17 +159,17 @@ impl FitnessAssessor {
     fn is_accounted_by_any(&self, group: &str, assume: impl Fn(bool) -> bool) -> bool {
         self.started.is_none()
             || self
-                .view
+                .inputs
                 .peers
                 .iter()
-                .any(|(node, peer)| match self.notes.get(node) {
+                .any(|(node, peer)| match self.reports.get(node) {
                     Some((_, note)) => note.accounts.contains(group),
                     None => assume(peer.is_older),
                 })
     }
 
     fn choose_relay(&self, group: &str) -> Option<NodeId> {
-        let (service, lack) = (
+        let (service, missing) = (
             accounting_service(group),
             MissingCapability::AccountingReplies {
                 group: group.to_owned(),
@@ -179,12 +179,12 @@ impl FitnessAssessor {
             note.reachability_of(&service)
                 .is_some_and(|reach| reach.is_failing)
         };
-        let has_own_server = self.view.reach.contains_key(&service);
-        let candidates = self.view.peers.iter().filter_map(|(node, peer)| {
+        let has_own_server = self.inputs.reach.contains_key(&service);
+        let candidates = self.inputs.peers.iter().filter_map(|(node, peer)| {
             let note = self
                 .report_of(*node)
                 .filter(|note| note.accounts.contains(group))?;
-            let is_poor = is_failing(note) || note.lacks.contains(&lack) || peer.is_witness;
+            let is_poor = is_failing(note) || note.lacks.contains(&missing) || peer.is_witness;
             (!is_poor || !has_own_server).then_some((is_poor, *node <= self.routes.failed, *node))
         });
         candidates.min().map(|(_, _, node)| node)

@@ -33,7 +33,7 @@ struct TestCluster {
     has_status_server: bool,
     packets: u64,
     tokens: u64,
-    ever_lacked: bool,
+    ever_unfit: bool,
 }
 
 fn id(index: usize) -> NodeId {
@@ -74,7 +74,7 @@ impl TestCluster {
             ..NasIdentity::default()
         };
         self.tokens += 1;
-        let ask = RadiusRequest {
+        let request = RadiusRequest {
             token: self.tokens,
             groups: vec![GROUP.into()],
             purpose,
@@ -85,7 +85,7 @@ impl TestCluster {
         };
         self.nodes[index]
             .client
-            .ask(self.now, &mut || [127; 16], ask)
+            .ask(self.now, &mut || [127; 16], request)
             .expect("a server");
     }
 
@@ -116,7 +116,7 @@ impl TestCluster {
             .check(now, &mut || [127; 16], &node.assessor.wanted_checks());
         node.client.handle_timeout(now, &mut || [127; 16]);
         self.answer(index);
-        self.ever_lacked |= !note.lacks.is_empty();
+        self.ever_unfit |= !note.lacks.is_empty();
         others.for_each(|other| {
             self.nodes[other]
                 .assessor
@@ -138,7 +138,7 @@ impl TestCluster {
             self.packets += 1;
             let request = Packet::parse(&octets).expect("a packet");
             let purpose = node.client.endpoint(endpoint).expect("configured").purpose;
-            let realm = request.first(attribute::NAS_IDENTIFIER).map(|it| it.value);
+            let realm = request.first(attribute::NAS_IDENTIFIER).map(|attr| attr.value);
             let code = match (purpose, request.code()) {
                 _ if node.cut_off.contains(&purpose) || realm == Some(DEAD_REALM.as_bytes()) => continue,
                 (_, Code::STATUS_SERVER) if !self.has_status_server => continue,
@@ -195,7 +195,7 @@ fn one_unanswered_login_makes_an_idle_node_unfit_until_it_recovers() {
         }
         world.cut_off(&[1], &[]);
         world.advance(5);
-        assert_eq!(world.unfit(), [1], "a few replies are no recovery");
+        assert_eq!(world.unfit(), [1], "a few replies are not a recovery");
         world.advance(15);
         assert_eq!(world.unfit(), NO_NODES);
         let packets = world.packets;
@@ -234,7 +234,7 @@ fn radius_outage_on_all_nodes_makes_no_node_unfit() {
                 }
             }
         }
-        assert!(!world.ever_lacked);
+        assert!(!world.ever_unfit);
     }
 }
 
@@ -249,7 +249,7 @@ fn unresponsive_realm_on_one_node_makes_no_node_unfit() {
             }
             world.advance(1);
         }
-        assert!(!world.ever_lacked);
+        assert!(!world.ever_unfit);
     }
 }
 
@@ -350,7 +350,7 @@ fn enabling_or_disabling_radius_node_by_node_makes_no_node_unfit() {
             world.advance(30);
         }
     }
-    assert!(!world.ever_lacked);
+    assert!(!world.ever_unfit);
 }
 
 #[test]

@@ -43,9 +43,9 @@ impl TunnelSessionIndex {
 
     /// Releases a peer key if this tunnel holds it.
     pub(super) fn release_peer_key(&self, key: &PeerAddressAndTunnelId, tunnel: TunnelId) {
-        let gone = self.peers.remove_if(key, |_, known| known.tunnel == tunnel);
+        let removed = self.peers.remove_if(key, |_, known| known.tunnel == tunnel);
         // If a half-open tunnel fails, the key returns to the established tunnel that held it before.
-        if let Some(earlier) = gone.and_then(|(_, known)| known.withdrawn()) {
+        if let Some(earlier) = removed.and_then(|(_, known)| known.withdrawn()) {
             self.peers.insert(*key, earlier);
         }
     }

@@ -43,8 +43,8 @@ impl TunnelSessionIndex {
     /// The tunnel that we are opening to this address, with our tie breaker.
     pub fn being_opened(&self, to: IpAddr) -> Option<(TunnelId, u64)> {
         let known = self.lock_outbound();
-        let there = known.iter().filter(|((_, endpoint), _)| endpoint.ip() == to);
-        let mut tunnels = there.flat_map(|(_, tunnels)| tunnels.keys());
+        let matching = known.iter().filter(|((_, endpoint), _)| endpoint.ip() == to);
+        let mut tunnels = matching.flat_map(|(_, tunnels)| tunnels.keys());
         tunnels.find_map(|tunnel| {
             let facts = self.tunnel(*tunnel)?;
             let is_half_open = facts.state == TunnelState::HalfOpen;
@@ -53,7 +53,7 @@ impl TunnelSessionIndex {
     }
 
     fn lock_outbound(&self) -> MutexGuard<'_, OutboundTunnels> {
-        self.dialled.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outbound.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn update_outbound_tunnel(&self, tunnel: TunnelId, facts: &TunnelIndexEntry, is_up: bool) {

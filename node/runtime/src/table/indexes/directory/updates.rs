@@ -37,18 +37,19 @@ impl TunnelSessionIndex {
     }
 
     pub(in crate::table) fn put_outbound_leg(&self, session: SessionIds, attempt: u32, call: SessionIds) {
-        self.onward.insert(session, (attempt, call));
+        self.switched.insert(session, (attempt, call));
     }
 
     /// Removes the outbound calls that no longer exist, and returns their switched sessions.
     pub(in crate::table) fn prune_outbound_legs(
         &self,
-        is_there: impl Fn(SessionIds) -> bool,
+        exists: impl Fn(SessionIds) -> bool,
     ) -> Vec<SessionIds> {
-        self.passes.retain(&is_there);
-        let known = self.onward.iter().map(|entry| (*entry.key(), entry.value().1));
-        let gone: Vec<_> = known.filter(|(_, call)| !is_there(*call)).collect();
-        gone.into_iter()
+        self.loops.retain(&exists);
+        let known = self.switched.iter().map(|entry| (*entry.key(), entry.value().1));
+        let ended: Vec<_> = known.filter(|(_, call)| !exists(*call)).collect();
+        ended
+            .into_iter()
             .filter(|(caller, call)| self.remove_outbound_leg(*caller, *call))
             .map(|(caller, _)| caller)
             .collect()
@@ -56,7 +57,7 @@ impl TunnelSessionIndex {
 
     /// Unlinks `call` from a switched session. Returns whether it was the session's outbound call.
     pub(in crate::table) fn remove_outbound_leg(&self, session: SessionIds, call: SessionIds) -> bool {
-        let removed = self.onward.remove_if(&session, |_, known| known.1 == call);
+        let removed = self.switched.remove_if(&session, |_, known| known.1 == call);
         removed.is_some()
     }
 
@@ -204,12 +205,12 @@ impl TunnelSessionIndex {
         }
         let (names, row) = (session_match::identifier_hashes(&facts.row), facts.row.clone());
         let before = self.sessions.insert(session, Box::new(facts));
-        self.census
+        self.counts
             .replace(session.0, before.as_ref().map(|before| &*before.row), Some(&row));
         let names_before = before
             .as_ref()
             .map(|before| session_match::identifier_hashes(&before.row));
-        self.names
+        self.coa
             .replace(session, &names_before.unwrap_or_default(), &names);
         let user_before = before.as_ref().map(|before| before.user());
         self.users
@@ -259,8 +260,8 @@ impl TunnelSessionIndex {
         self.set_expiry(session, None);
         let (_, before) = removed?;
         self.session_count_changed(session.0, &before.row, false);
-        self.census.replace(session.0, Some(&before.row), None);
-        self.names
+        self.counts.replace(session.0, Some(&before.row), None);
+        self.coa
             .replace(session, &session_match::identifier_hashes(&before.row), &[]);
         self.users.replace(session, before.user(), &[]);
         self.forget_address(session, before.address);
@@ -274,15 +275,16 @@ impl TunnelSessionIndex {
         if totals.received_packets > 0 || totals.sent_packets > 0 {
             let shared = facts.shared.clone();
             let name = facts.row.acct_session_id.clone();
-            self.departed.insert(name, EndedSessionCounters { shared, index });
+            self.unreported
+                .insert(name, EndedSessionCounters { shared, index });
         }
     }
 
     /// Drops the counters of sessions that were removed up to the log entry `index`, unless `is_wanted`
     /// selects them.
     pub fn forget_departed(&self, index: u64, is_wanted: impl Fn(&str) -> bool) {
-        self.departed
-            .retain(|name, gone| gone.index > index || is_wanted(name));
+        self.unreported
+            .retain(|name, ended| ended.index > index || is_wanted(name));
     }
 
     /// Removes an address from the index if this session holds it.

@@ -38,27 +38,27 @@ impl TunnelSessionIndex {
     pub fn select(
         &self,
         most: usize,
-        is_meant: impl Fn(SessionIds, &SessionIndexEntry) -> bool,
+        matches: impl Fn(SessionIds, &SessionIndexEntry) -> bool,
     ) -> Vec<(SessionIds, Arc<SessionRow>)> {
         let sessions = self.scan();
-        let meant = sessions.filter(|entry| is_meant(*entry.key(), entry.value()));
-        meant
+        let matching = sessions.filter(|entry| matches(*entry.key(), entry.value()));
+        matching
             .take(most)
             .map(|entry| (*entry.key(), entry.row.clone()))
             .collect()
     }
 
-    /// Calls `look` for every session. The callback runs under a lock, and can block the table thread.
-    pub fn for_each_session(&self, mut look: impl FnMut(SessionIds, &SessionIndexEntry)) {
+    /// Calls `visit` for every session. The callback runs under a lock, and can block the table thread.
+    pub fn for_each_session(&self, mut visit: impl FnMut(SessionIds, &SessionIndexEntry)) {
         for entry in self.scan() {
-            look(*entry.key(), entry.value());
+            visit(*entry.key(), entry.value());
         }
     }
 
     /// The accounting IDs and the counters of the ended sessions that have not been forgotten yet.
     pub fn ended_session_counters(&self) -> Vec<(String, Arc<SharedSessionState>)> {
-        let all = self.departed.iter();
-        all.map(|gone| (gone.key().clone(), gone.shared.clone()))
+        let all = self.unreported.iter();
+        all.map(|ended| (ended.key().clone(), ended.shared.clone()))
             .collect()
     }
 

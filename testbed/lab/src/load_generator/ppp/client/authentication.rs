@@ -57,8 +57,8 @@ impl NegotiatedAuthMethod {
 impl AllowedAuthMethods {
     /// Returns the method that the server's option requests, or else the option value to suggest in a
     /// Configure-Nak.
-    pub fn negotiate_method(self, asked: &[u8]) -> Result<NegotiatedAuthMethod, &'static [u8]> {
-        let (method, wanted) = match asked {
+    pub fn negotiate_method(self, requested: &[u8]) -> Result<NegotiatedAuthMethod, &'static [u8]> {
+        let (method, wanted) = match requested {
             PAP_VALUE => (Some(NegotiatedAuthMethod::Pap), PAP_VALUE),
             CHAP_VALUE => (Some(NegotiatedAuthMethod::ChapMd5), CHAP_VALUE),
             MS_CHAP_VALUE => (Some(NegotiatedAuthMethod::MsChapV2), MS_CHAP_VALUE),
@@ -70,7 +70,7 @@ impl AllowedAuthMethods {
             Self::Chap => CHAP_VALUE,
             Self::MsChapV2 => MS_CHAP_VALUE,
         };
-        method.filter(|_| asked == wanted).ok_or(wanted)
+        method.filter(|_| requested == wanted).ok_or(wanted)
     }
 }
 

@@ -78,7 +78,11 @@ mod tests {
                 let frame = Packet { code, id: 7, data }.to_frame(PROTOCOL_IPV6CP);
                 client.handle_frame(&mut ctx, split(&frame).expect("a frame"));
             }
-            assert_eq!(frames.len(), expected, "acknowledged, asked, asked again");
+            assert_eq!(
+                frames.len(),
+                expected,
+                "expected an Ack, a request and its retransmission"
+            );
             assert!(frames.last().is_none_or(|last| last.ends_with(&given)));
         }
     }

@@ -20,7 +20,7 @@ impl Client {
         match packet.code {
             packet::CONFIGURE_REQUEST => {
                 // A retransmission has the same identifier as the original.
-                let repeated = self.lcp_asked.replace(packet.id) == Some(packet.id);
+                let repeated = self.peer_lcp_id.replace(packet.id) == Some(packet.id);
                 self.lcp_requests += u32::from(!repeated);
                 self.handle_lcp_request(ctx, packet)
             }
@@ -149,7 +149,7 @@ impl Client {
                         push_option(&mut naks, MAGIC, &magic.wrapping_add(0x5bd1_e995).to_be_bytes());
                     }
                 }
-                (AUTHENTICATION, asked) => match ctx.login.authentication.negotiate_method(asked) {
+                (AUTHENTICATION, requested) => match ctx.login.authentication.negotiate_method(requested) {
                     Ok(agreed) => method = Some(agreed),
                     Err(wanted) => push_option(&mut naks, AUTHENTICATION, wanted),
                 },

@@ -1,0 +1,239 @@
+//! Tests the checks of the source and destination addresses in a subscriber's packets.
+
+use super::*;
+
+#[test]
+fn client_broadcasts_are_counted_as_harmless_link_scope_drops() {
+    let mut bench = UplinkFixture::new();
+    let nets = ["224.0.0.0/3", "192.0.2.9/32"].map(|net| net.parse().expect("a prefix"));
+    let protected = crate::protect::ProtectedAddresses::new(nets, [], Vec::new());
+    bench.table.apply(TableUpdate::Protected(protected.into()));
+    for (source, to, reason) in [
+        (SUBSCRIBER, [255; 4], DropReason::LinkScope),
+        (SUBSCRIBER, [224, 0, 0, 252], DropReason::LinkScope),
+        ([0; 4], [255; 4], DropReason::LinkScope),
+        ([192, 168, 1, 2], [239, 255, 255, 250], DropReason::LinkScope),
+        (SUBSCRIBER, [192, 0, 2, 9], DropReason::Protected),
+    ] {
+        let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, to, 67));
+        assert_eq!(
+            bench.input(&data(10, None, &frame)),
+            UplinkAction::Drop(reason),
+            "{to:?}"
+        );
+    }
+}
+
+#[test]
+fn s_99_a_foreign_source_address_drops() {
+    let mut bench = UplinkFixture::new();
+    let mut verdict = |session: u16, source: [u8; 4]| {
+        let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, [192, 0, 2, 9], 53));
+        bench.input(&data(session, None, &frame))
+    };
+    assert_eq!(
+        verdict(10, [10, 0, 0, 2]),
+        UplinkAction::Drop(DropReason::SourceAddress)
+    );
+    assert_eq!(
+        verdict(10, [10, 8, 0, 7]),
+        UplinkAction::Drop(DropReason::SourceAddress)
+    );
+    assert!(
+        matches!(verdict(13, [10, 8, 0, 7]), UplinkAction::Packet { .. }),
+        "a prefix behind the subscriber"
+    );
+    assert_eq!(bench.dropped(10, DropReason::SourceAddress), 2);
+}
+
+#[test]
+fn s_99_source_address_belongs_to_the_most_specific_route() {
+    let mut bench = UplinkFixture::new();
+    let mut inside = session(4, 14, [10, 8, 0, 7]);
+    inside.ipv6 = true;
+    inside.routes = vec![
+        "2001:db8:0:7::/64".parse().expect("a prefix"),
+        "10.8.0.16/28".parse().expect("a prefix"),
+        "10.0.0.0/8".parse().expect("a prefix"),
+    ];
+    bench.table.apply(TableUpdate::Session(inside));
+    let mut may = |session: u16, source: &str| {
+        let frame = match source.parse().expect("valid address") {
+            std::net::IpAddr::V4(source) => {
+                in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source.octets(), [192, 0, 2, 9], 53))
+            }
+            std::net::IpAddr::V6(source) => in_ppp(&[0xff, 3, 0, 0x57], &udp6(source.octets(), FAR, 53)),
+        };
+        matches!(
+            bench.input(&data(session, None, &frame)),
+            UplinkAction::Packet { .. }
+        )
+    };
+    for (source, wide, narrow) in [
+        ("10.8.0.7", false, true),
+        ("10.8.0.17", false, true),
+        ("10.8.0.9", true, false),
+        ("10.0.0.4", true, false),
+        ("10.9.0.1", false, true),
+        ("2001:db8:0:7::1", false, true),
+        ("2001:db8:0:8::1", true, false),
+    ] {
+        assert_eq!((may(13, source), may(14, source)), (wide, narrow), "{source}");
+    }
+}
+
+#[test]
+fn s_99_ipv6_source_check_allows_link_local_dhcpv6_and_rs() {
+    let mut bench = UplinkFixture::new();
+    let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
+    let outside = [0x20, 1, 0x0d, 0xb8, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+    let mut udp = |session: u16, source: [u8; 16], to: [u8; 16], port: u16| {
+        let packet = udp6(source, to, port);
+        bench.input(&data(session, None, &in_ppp(&[0xff, 3, 0, 0x57], &packet)))
+    };
+    assert!(matches!(udp(13, inside, FAR, 53), UplinkAction::Packet { .. }));
+    assert!(
+        matches!(udp(13, outside, FAR, 53), UplinkAction::ForeignSource { .. }),
+        "the subscriber gets an ICMP error"
+    );
+    assert!(
+        matches!(udp(13, LINK_LOCAL, GROUP, 547), UplinkAction::Ppp { .. }),
+        "DHCPv6"
+    );
+    assert_eq!(
+        udp(10, LINK_LOCAL, GROUP, 547),
+        UplinkAction::Drop(DropReason::NotOpen),
+        "no IPv6 there"
+    );
+    for source in [LINK_LOCAL, [0; 16]] {
+        let frame = in_ppp(&[0x57], &icmp6(source, GROUP, 133));
+        assert!(matches!(
+            bench.input(&data(13, None, &frame)),
+            UplinkAction::Ppp { .. }
+        ));
+    }
+    assert_eq!(bench.dropped(13, DropReason::SourceAddress), 1);
+}
+
+#[test]
+fn s_99_ipv6_gateway_answers_pings_only_from_valid_sources() {
+    let mut bench = UplinkFixture::new();
+    let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
+    let outside = [0x20, 1, 0x0d, 0xb8, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+    let subscriber = [0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9];
+    let mut ping = |source, to| bench.input(&data(13, None, &in_ppp(&[0x57], &icmp6(source, to, 128))));
+    for source in [subscriber, inside] {
+        let verdict = ping(source, LINK_LOCAL);
+        assert!(matches!(verdict, UplinkAction::Echo { .. }), "{verdict:?}");
+    }
+    assert_eq!(
+        ping(outside, LINK_LOCAL),
+        UplinkAction::Drop(DropReason::SourceAddress)
+    );
+    assert_eq!(
+        ping(LINK_LOCAL, subscriber),
+        UplinkAction::Drop(DropReason::LinkScope)
+    );
+}
+
+#[test]
+fn link_scope_ipv6_never_reaches_the_core() {
+    let mut bench = UplinkFixture::new();
+    let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
+    let other = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1];
+    let cases = [
+        (LINK_LOCAL, GROUP, "to a group"),
+        (LINK_LOCAL, FAR, "from the link"),
+        (inside, LINK_LOCAL, "to the link"),
+        (inside, GROUP, "from an address of its own to a group"),
+        ([0; 16], FAR, "from nowhere"),
+        (inside, [0; 16], "to nowhere"),
+        (inside, other, "to a prefix of its own"),
+    ];
+    for (source, to, what) in cases {
+        let frame = in_ppp(&[0x57], &udp6(source, to, 53));
+        let verdict = bench.input(&data(13, None, &frame));
+        assert_eq!(verdict, UplinkAction::Drop(DropReason::LinkScope), "{what}");
+    }
+}
+
+#[test]
+fn s_139_subscriber_cannot_act_as_ipv6_router_or_dhcpv6_server() {
+    let mut bench = UplinkFixture::new();
+    let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
+    for packet in [
+        icmp6(LINK_LOCAL, GROUP, 134),
+        icmp6(inside, FAR, 134),
+        icmp6(LINK_LOCAL, GROUP, 137),
+        udp6(LINK_LOCAL, GROUP, 546),
+        udp6(inside, FAR, 546),
+    ] {
+        let verdict = bench.input(&data(13, None, &in_ppp(&[0x57], &packet)));
+        assert_eq!(verdict, UplinkAction::Drop(DropReason::Guard));
+    }
+}
+
+fn udp6(source: [u8; 16], to: [u8; 16], port: u16) -> Vec<u8> {
+    let mut packet = Vec::new();
+    PacketBuilder::ipv6(source, to, 1)
+        .udp(546, port)
+        .write(&mut packet, &[1])
+        .expect("write to a Vec");
+    packet
+}
+
+fn icmp6(source: [u8; 16], to: [u8; 16], kind: u8) -> Vec<u8> {
+    let mut packet = Vec::new();
+    PacketBuilder::ipv6(source, to, 255)
+        .icmpv6_raw(kind, 0, [0; 4])
+        .write(&mut packet, &[])
+        .expect("write to a Vec");
+    packet
+}
+
+#[test]
+fn the_ppp_protocol_and_the_ip_version_must_agree() {
+    let mut bench = UplinkFixture::new();
+    let frame = in_ppp(&[0x57], &ipv4(SUBSCRIBER, [192, 0, 2, 9], 53));
+    assert_eq!(
+        bench.input(&data(10, None, &frame)),
+        UplinkAction::Drop(DropReason::MalformedIp)
+    );
+    assert_eq!(
+        bench.input(&data(10, None, &[0x21, 0x45, 0, 0])),
+        UplinkAction::Drop(DropReason::MalformedIp)
+    );
+}
+
+#[test]
+fn s_100_subscriber_packets_to_a_tunnel_endpoint_are_dropped() {
+    let mut bench = UplinkFixture::new();
+    let to = |destination: [u8; 4], port: u16| {
+        data(10, None, &in_ppp(&[0x21], &ipv4(SUBSCRIBER, destination, port)))
+    };
+    assert_eq!(
+        bench.input(&to(ENDPOINT, 1701)),
+        UplinkAction::Drop(DropReason::Recursion)
+    );
+    assert_eq!(
+        bench.input(&to(ENDPOINT, 53)),
+        UplinkAction::Drop(DropReason::Recursion)
+    );
+    assert_eq!(bench.dropped(10, DropReason::Recursion), 2);
+    assert!(
+        matches!(
+            bench.input(&to([192, 0, 2, 9], 1701)),
+            UplinkAction::Packet { .. }
+        ),
+        "a third-party LNS"
+    );
+    bench.policy.own_address = ENDPOINT.into();
+    assert_eq!(
+        bench.input(&to(ENDPOINT, 1701)),
+        UplinkAction::Drop(DropReason::Recursion)
+    );
+    assert!(
+        matches!(bench.input(&to(ENDPOINT, 53)), UplinkAction::Packet { .. }),
+        "it is our address inside too"
+    );
+}
