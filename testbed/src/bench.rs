@@ -89,8 +89,8 @@ pub struct Options {
     /// Measure the CPU time for an ISP's traffic with rate limits, beside l2tpns, in this many rounds (needs root)
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
     isp_mix: Option<u8>,
-    /// Path of another `holdfast` binary, such as an earlier release, that `--isp-mix` measures too
-    #[arg(long, value_name = "PROGRAM", requires = "isp_mix")]
+    /// Path of another `holdfast` binary, such as an earlier release, that `--isp-mix` and the `setup` cases measure too
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "setup")]
     baseline: Option<PathBuf>,
     /// Connect N sessions and their tunnels at once, as after an outage
     ///
@@ -144,7 +144,9 @@ impl Options {
             || self.shaping.is_some()
             || self.aggregate;
         if !self.setup && !has_own_bed && counts == [None; 5] {
-            return Ok(self.path.run(&program, self.json.flatten().as_deref())?);
+            return Ok(self
+                .path
+                .run(&program, self.baseline.as_deref(), self.json.flatten().as_deref())?);
         }
         // The cluster benchmark installs its own namespace cleanup.
         if self.setup

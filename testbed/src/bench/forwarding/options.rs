@@ -66,7 +66,7 @@ pub struct ForwardingOptions {
 
 impl ForwardingOptions {
     /// Runs the selected cases and prints the results. Also writes them to the file `json`, if given.
-    pub fn run(&self, program: &Path, json: Option<&Path>) -> Result<ExitCode> {
+    pub fn run(&self, program: &Path, baseline: Option<&Path>, json: Option<&Path>) -> Result<ExitCode> {
         if !nix::unistd::Uid::effective().is_root() {
             return Err(Error::unmet(
                 "the data path is measured in network namespaces: run the bench as root",
@@ -74,7 +74,16 @@ impl ForwardingOptions {
         }
         cleanup::install_for_namespaces().map_err(|source| Error::io("signals", source))?;
         install_missing(REQUIRED_PROGRAMS)?;
-        let plan = self.plan(program);
+        let plan = self.plan(program, baseline);
+        let has_setup = plan
+            .stages
+            .iter()
+            .any(|group| group.sessions == 0 && !group.cells.is_empty());
+        if baseline.is_some() && !has_setup {
+            return Err(Error::unmet(
+                "--baseline needs --isp-mix or a setup case, such as --only setup-radius-t100",
+            ));
+        }
         let versions = versions(&plan)?;
         let (results, settings) = run::run(&plan)?;
         println!("\n{}", table::render(results.rows()));
@@ -87,7 +96,7 @@ impl ForwardingOptions {
         Ok(ExitCode::SUCCESS)
     }
 
-    fn plan(&self, program: &Path) -> BenchRunParams {
+    fn plan(&self, program: &Path, baseline: Option<&Path>) -> BenchRunParams {
         let mut stages = if self.quick {
             cases::quick(self.load)
         } else {
@@ -103,6 +112,7 @@ impl ForwardingOptions {
         };
         BenchRunParams {
             program: program.to_owned(),
+            baseline: baseline.map(Path::to_owned),
             stages,
             rounds: self.rounds,
             times: if self.quick { QUICK } else { FULL },
@@ -120,6 +130,10 @@ fn versions(plan: &BenchRunParams) -> Result<Vec<(ServerKind, String)>> {
     if plan.servers.contains(&ServerKind::Holdfast) {
         let text = holdfast_host::command::run(Command::new(&plan.program).arg("--version"))?;
         versions.push((ServerKind::Holdfast, text.trim().to_owned()));
+    }
+    if let Some(baseline) = &plan.baseline {
+        let text = holdfast_host::command::run(Command::new(baseline).arg("--version"))?;
+        versions.push((ServerKind::Baseline, text.trim().to_owned()));
     }
     if plan.servers.contains(&ServerKind::L2tpns) {
         versions.push((ServerKind::L2tpns, l2tpns::version()?));

@@ -237,7 +237,15 @@ pub fn comparisons(all: &[ResultRow]) -> Vec<Comparison> {
             ratio,
         })
     });
+    let against_baseline = all.iter().filter_map(|row| {
+        Some(Comparison {
+            cell: row.cell.clone(),
+            against: "the baseline".into(),
+            ratio: ratio(row, ServerKind::Holdfast, row, ServerKind::Baseline)?,
+        })
+    });
     against_bare
+        .chain(against_baseline)
         .chain(against_one_shard)
         .chain(against_itself)
         .chain(fast_path_comparisons(all))
@@ -437,5 +445,17 @@ mod tests {
         assert_eq!(text, expected);
         let rows: Vec<ResultRow> = serde_json::from_value(expected).unwrap();
         assert_eq!(rows, results.rows());
+    }
+
+    #[test]
+    fn holdfast_is_compared_with_the_baseline_binary() {
+        let mut results = Results::default();
+        results.add("setup", ServerKind::Baseline, reading(200.0));
+        results.add("setup", ServerKind::Holdfast, reading(300.0));
+        let found = comparisons(results.rows());
+        assert_eq!(
+            (found[0].against.as_str(), found[0].ratio.median),
+            ("the baseline", 1.5)
+        );
     }
 }

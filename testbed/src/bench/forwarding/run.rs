@@ -33,6 +33,8 @@ const RULES: u8 = 8;
 #[derive(Clone, Debug)]
 pub struct BenchRunParams {
     pub program: PathBuf,
+    /// Another `holdfast` binary for the setup cases.
+    pub baseline: Option<PathBuf>,
     pub stages: Vec<CaseGroup>,
     /// Each round measures every server once.
     pub rounds: usize,
@@ -93,11 +95,13 @@ pub fn run(plan: &BenchRunParams) -> Result<(Results, Vec<String>)> {
     Ok((results, settings))
 }
 
-/// Returns the servers in the order of this round. Fast path groups rotate the order, because the machine's
-/// speed may drift.
+/// Returns the servers in the order of this round. Fast path groups and those with a baseline rotate the
+/// order, because the machine's speed may drift.
 fn server_order(plan: &BenchRunParams, group: &CaseGroup, round: usize) -> Vec<ServerKind> {
     let mut kinds = servers_to_measure(plan, group);
-    if !group.fast.is_empty() {
+    let has_baseline = plan.baseline.is_some() && group.sessions == 0;
+    kinds.extend(has_baseline.then_some(ServerKind::Baseline));
+    if has_baseline || !group.fast.is_empty() {
         let first = round % kinds.len().max(1);
         kinds.rotate_left(first);
     }

@@ -38,6 +38,9 @@ const SLOW_PATH: &str = "fast_path = []\n";
 pub enum ServerKind {
     Holdfast,
     L2tpns,
+    /// The `--baseline` binary.
+    #[value(skip)]
+    Baseline,
     /// Holdfast with rates, where it is compared with itself.
     #[value(skip)]
     Rated,
@@ -74,6 +77,7 @@ impl fmt::Display for ServerKind {
         f.write_str(match self {
             Self::Holdfast => "holdfast",
             Self::L2tpns => "l2tpns",
+            Self::Baseline => "baseline",
             Self::Rated => "with-rates",
             Self::Forwarding => "forwarding",
             Self::Fast => "fast-path",
@@ -106,6 +110,7 @@ impl Server {
         let list = cores.server_list();
         match kind {
             ServerKind::Holdfast
+            | ServerKind::Baseline
             | ServerKind::Rated
             | ServerKind::Forwarding
             | ServerKind::Fast

@@ -38,7 +38,7 @@ pub fn setup(
     };
     let user = if radius { "line%@isp.example" } else { USER };
     // l2tpns starts the same RADIUS server itself.
-    let radius = (radius && kind == ServerKind::Holdfast)
+    let radius = (radius && kind != ServerKind::L2tpns)
         .then(|| MockRadiusServer::start_in(&bed.server, FIRST_SUBSCRIBER));
     let radius = radius.transpose()?;
     let sections = radius.as_ref().map(MockRadiusServer::section).unwrap_or_default();
@@ -47,7 +47,8 @@ pub fn setup(
         sections,
         ..Settings::default()
     };
-    let server = Server::start(kind, bed, cores, settings, &plan.program)?;
+    let baseline = plan.baseline.as_ref().filter(|_| kind == ServerKind::Baseline);
+    let server = Server::start(kind, bed, cores, settings, baseline.unwrap_or(&plan.program))?;
     let layout = SessionLayout {
         is_v3: false,
         lacs: u16::try_from(tunnels).unwrap_or(LACS).min(LACS),
