@@ -200,7 +200,11 @@ pub struct EscapedText<'a>(pub &'a [u8]);
 impl fmt::Display for EscapedText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = &self.0[..self.0.len().min(SHOWN_BYTES)];
-        f.write_str(&names::escape_for_display(shown))?;
+        let is_plain = |text: &&str| text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+        match str::from_utf8(shown).ok().filter(is_plain) {
+            Some(text) => f.write_str(text)?,
+            None => f.write_str(&names::escape_for_display(shown))?,
+        }
         match self.0.len() - shown.len() {
             0 => Ok(()),
             more => write!(f, "... ({more} bytes more)"),

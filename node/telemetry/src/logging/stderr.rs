@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, MutexGuard, Once, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::{SigSet, SigmaskHow};
 
@@ -18,6 +18,12 @@ const LOG_TARGET: &str = "holdfast::logging::stderr";
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How long an exiting process waits for the reader.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// Lines share a write up to this size (`PIPE_BUF`). The parent process uses the same descriptor, and longer
+/// writes to a pipe are not atomic.
+const WRITE_BYTES_MAX: usize = 4_096;
+/// After this many writes within a second, the thread collects lines for [`BUSY_PAUSE`] whenever the queue is empty.
+const BUSY_WRITES: u32 = 100;
+const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
 static QUEUE: LogLineQueue = LogLineQueue::new();
 static IS_DETACHED: AtomicBool = AtomicBool::new(false);
@@ -91,8 +97,10 @@ struct LogLineQueue {
 
 struct PendingLines {
     lines: VecDeque<Vec<u8>>,
-    /// The total size of the pending lines, including the line that is being written.
+    /// The total size of the pending lines, including those that are being written.
     bytes: usize,
+    /// Whether the writer thread needs a notification for the next line.
+    is_writer_waiting: bool,
 }
 
 impl LogLineQueue {
@@ -101,6 +109,7 @@ impl LogLineQueue {
             waiting: Mutex::new(PendingLines {
                 lines: VecDeque::new(),
                 bytes: 0,
+                is_writer_waiting: false,
             }),
             changed: Condvar::new(),
             dropped: AtomicU64::new(0),
@@ -119,8 +128,10 @@ impl LogLineQueue {
         }
         waiting.bytes += line.len();
         waiting.lines.push_back(line.to_vec());
-        drop(waiting);
-        self.changed.notify_all();
+        if std::mem::take(&mut waiting.is_writer_waiting) {
+            drop(waiting);
+            self.changed.notify_all();
+        }
     }
 
     fn flush(&self, timeout: Duration) {
@@ -130,19 +141,33 @@ impl LogLineQueue {
         );
     }
 
-    /// Writes the queued lines to `output` forever. Each line gets its own write, because the parent process
-    /// shares the descriptor and only short writes to a pipe are atomic.
+    /// Waits for a line, and returns as many whole lines as fit into one write.
+    fn take_lines(&self) -> Vec<u8> {
+        let waiting = self.changed.wait_while(self.lock(), |waiting| {
+            waiting.is_writer_waiting = waiting.lines.is_empty();
+            waiting.is_writer_waiting
+        });
+        let lines = &mut waiting.unwrap_or_else(PoisonError::into_inner).lines;
+        let mut text = lines.pop_front().unwrap_or_default();
+        while let Some(line) = lines.pop_front_if(|line| text.len() + line.len() <= WRITE_BYTES_MAX) {
+            text.extend(line);
+        }
+        text
+    }
+
+    /// Writes the queued lines to `output` forever.
     fn serve(&self, mut output: impl Write) -> ! {
         let mut reported = 0;
+        let (mut second, mut writes) = (Instant::now(), 0);
         loop {
-            let waiting = self
-                .changed
-                .wait_while(self.lock(), |waiting| waiting.lines.is_empty());
-            let line = waiting.unwrap_or_else(PoisonError::into_inner).lines.pop_front();
-            let line = line.unwrap_or_default();
-            let _ = output.write_all(&line);
+            let text = self.take_lines();
+            let _ = output.write_all(&text);
+            if second.elapsed() >= Duration::from_secs(1) {
+                (second, writes) = (Instant::now(), 0);
+            }
+            writes += 1;
             let mut waiting = self.lock();
-            waiting.bytes -= line.len();
+            waiting.bytes -= text.len();
             if waiting.bytes > 0 {
                 continue;
             }
@@ -156,6 +181,9 @@ impl LogLineQueue {
                     lines,
                     "log lines were dropped because the log was not read; check journald or the log collector"
                 );
+            }
+            if writes > BUSY_WRITES {
+                std::thread::sleep(BUSY_PAUSE);
             }
         }
     }
@@ -183,5 +211,14 @@ mod tests {
             .lines()
             .map(|line| line.expect("a line").parse::<u64>());
         assert!(numbers.take(kept as usize).eq((0..kept).map(Ok)));
+    }
+
+    #[test]
+    fn whole_lines_share_a_write_that_stays_atomic() {
+        let queue = LogLineQueue::new();
+        for bytes in [4_000, 96, 1, 5_000, 2] {
+            queue.push(&vec![b'x'; bytes]);
+        }
+        assert_eq!([(); 4].map(|()| queue.take_lines().len()), [4_096, 1, 5_000, 2]);
     }
 }
