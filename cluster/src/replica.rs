@@ -521,7 +521,10 @@ impl Replica {
     }
 
     fn apply(&mut self, index: u64, data: &[u8]) -> Result<(), ReplicaError> {
-        let batch = decode_batch(index, data)?;
+        let batch = match self.take_own_batch(data) {
+            Some(own) => check_version(index, own)?,
+            None => decode_batch(index, data)?,
+        };
         let ours = (batch.origin, batch.boot) == (self.config.node_id.get(), self.config.boot);
         let sequence = batch.sequence;
         let mut effects = Vec::new();
@@ -619,6 +622,10 @@ impl Replica {
 /// Decodes a log entry. Fails if it needs a newer table version than this binary supports.
 fn decode_batch(index: u64, data: &[u8]) -> Result<ExtendedBatch, ReplicaError> {
     let batch = ExtendedBatch::decode(data).map_err(|error| ReplicaError::Entry { index, error })?;
+    check_version(index, batch)
+}
+
+fn check_version(index: u64, batch: ExtendedBatch) -> Result<ExtendedBatch, ReplicaError> {
     let raised = batch.commands.iter().map(|command| match &command.kind {
         Some(Kind::Raise(raise)) => raise.version,
         _ => 0,

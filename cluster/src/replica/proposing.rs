@@ -17,6 +17,9 @@ pub(super) struct InFlightBatch {
     pub(super) tokens: Vec<Option<u64>>,
     /// Emptied when the commands are resubmitted after an election.
     commands: Vec<ExtendedCommand>,
+    /// The log entry, and the table version in it.
+    encoded: Vec<u8>,
+    version: u32,
     term: u64,
     ticks: u32,
     /// Whether this is a batch of urgent commands that did not wait for the previous batch; see
@@ -75,7 +78,8 @@ impl Replica {
             sequence: self.sequence,
             commands,
         };
-        if !self.consensus.propose(batch.encode_to_vec()) {
+        let encoded = batch.encode_to_vec();
+        if !self.consensus.propose(encoded.clone()) {
             self.batcher.put_back(tokens, batch.commands);
             return;
         }
@@ -85,8 +89,23 @@ impl Replica {
             ticks: 0,
             tokens,
             commands: batch.commands,
+            encoded,
+            version: batch.version,
             is_extra,
         });
+    }
+
+    /// Returns the batch from which this node has encoded a log entry, which saves decoding that entry.
+    pub(super) fn take_own_batch(&mut self, entry: &[u8]) -> Option<ExtendedBatch> {
+        let mut batches = self.in_flight.iter_mut();
+        let own = batches.find(|batch| !batch.commands.is_empty() && batch.encoded == entry)?;
+        Some(ExtendedBatch {
+            version: own.version,
+            origin: self.config.node_id.get(),
+            boot: self.config.boot,
+            sequence: own.sequence,
+            commands: std::mem::take(&mut own.commands),
+        })
     }
 
     /// Requeues the tunnel changes that a former leader may have lost. Their proposers would resubmit them
