@@ -153,7 +153,7 @@ pub async fn deliver_records(
         task.run_once().await;
         let wait = task.sleep_duration();
         tokio::select! {
-            () = common.table.published().accounting.news() => task.has_unread = true,
+            () = common.table.published().accounting.news(), if !task.has_unread => task.has_unread = true,
             Some(done) = task.work.join_next() => task.on_joined(done),
             () = tokio::time::sleep(wait) => {}
         }

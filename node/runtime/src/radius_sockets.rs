@@ -240,7 +240,9 @@ impl RadiusWorker {
         let mut beats = tokio::time::interval(PROGRESS_INTERVAL);
         beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            let deadline = lock(&self.client).poll_timeout();
+            // A deadline after the next tick needs no timer yet, and its reply nearly always comes first.
+            let next_tick = clock::since_boot() + PROGRESS_INTERVAL;
+            let deadline = lock(&self.client).poll_timeout().filter(|at| *at <= next_tick);
             tokio::select! {
                 _ = beats.tick() => progress.iter().for_each(|progress: &ProgressReporter| progress.beat(clock::since_boot())),
                 order = commands.recv() => match order {

@@ -190,7 +190,7 @@ pub struct Client {
     endpoints: BTreeMap<EndpointId, Endpoint>,
     next_endpoint: u32,
     measurements: BTreeMap<reachability::ServerGroupService, reachability::ReachabilityTimestamps>,
-    exchanges: BTreeMap<u64, PendingRadiusRequest>,
+    exchanges: BTreeMap<u64, Box<PendingRadiusRequest>>,
     timers: BTreeSet<(Duration, Timer)>,
     outputs: VecDeque<Output>,
 }
@@ -281,11 +281,10 @@ impl Client {
         if !self.endpoints.values().any(serves) {
             return Err(SubmitError::NoServer);
         }
-        // Check the size with a dummy secret, because the size does not depend on the server.
-        request.content.encode(0, b"any", [0; 16])?;
+        request.content.fits()?;
         let token = request.token;
         self.exchanges
-            .insert(token, PendingRadiusRequest::new(now, request));
+            .insert(token, Box::new(PendingRadiusRequest::new(now, request)));
         self.next_attempt(now, random, token);
         Ok(())
     }

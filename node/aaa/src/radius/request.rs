@@ -247,15 +247,8 @@ impl RequestContent {
         secret: &[u8],
         random: [u8; 16],
     ) -> Result<(Vec<u8>, [u8; 16]), AttributeTooLong> {
-        let mut packet = self.packet.clone();
+        let mut packet = self.complete(secret, &random)?;
         packet.set_id(id);
-        if let Some(password) = &self.password {
-            let hidden = authenticator::hide_password(password.expose(), secret, &random);
-            packet.octets(
-                attribute::USER_PASSWORD,
-                &hidden.ok_or(AttributeTooLong(attribute::USER_PASSWORD))?,
-            );
-        }
         if packet.code() != Code::ACCOUNTING_REQUEST {
             return Ok((packet.finish_access(secret, random)?, random));
         }
@@ -265,6 +258,28 @@ impl RequestContent {
             .copied()
             .expect("a packet is not shorter than its header");
         Ok((octets, field))
+    }
+
+    /// Returns the error that [`Self::encode`] would return, without the cost of signing the packet.
+    pub fn fits(&self) -> Result<(), AttributeTooLong> {
+        // The size does not depend on the secret.
+        self.complete(b"any", &[0; 16])?.fits()
+    }
+
+    /// Returns the unsigned packet with all its attributes.
+    fn complete(&self, secret: &[u8], random: &[u8; 16]) -> Result<Builder, AttributeTooLong> {
+        let mut packet = self.packet.clone();
+        if let Some(password) = &self.password {
+            let hidden = authenticator::hide_password(password.expose(), secret, random);
+            packet.octets(
+                attribute::USER_PASSWORD,
+                &hidden.ok_or(AttributeTooLong(attribute::USER_PASSWORD))?,
+            );
+        }
+        if packet.code() != Code::ACCOUNTING_REQUEST {
+            packet.message_authenticator();
+        }
+        Ok(packet)
     }
 
     /// Returns the packet type.
