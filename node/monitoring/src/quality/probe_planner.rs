@@ -120,6 +120,15 @@ impl ProbePlanner {
         quality.send_to_all(&Message::Claims(prober_election::encode(&claims)));
     }
 
+    /// The shortest time between two reads of all sessions, in seconds. It is longer during a mass redial.
+    pub fn sample_period_min_s(&self, now: Duration) -> u64 {
+        if now < self.redial_until {
+            REDIAL_PAUSE.as_secs()
+        } else {
+            1
+        }
+    }
+
     fn is_mass_redial(&mut self, now: Duration, sessions: usize) -> bool {
         if self
             .sessions

@@ -69,8 +69,9 @@ pub fn run(quality: &LineQualityHandle, stop: &Receiver<()>) {
         }
         let now_s = clock::unix().as_secs();
         let ends_bin = is_last || BinWidth::Fine.start(now_s) != BinWidth::Fine.start(sampled_s);
+        let min_s = planner.sample_period_min_s(clock::since_boot());
         let period_s =
-            (directory.sessions().div_ceil(SAMPLES_PER_SECOND) as u64).clamp(1, SAMPLE_PERIOD_MAX_S);
+            (directory.sessions().div_ceil(SAMPLES_PER_SECOND) as u64).clamp(min_s, SAMPLE_PERIOD_MAX_S);
         if ends_bin || now_s.abs_diff(sampled_s) >= period_s {
             sample(quality, tunnels, now_s.checked_sub(sampled_s));
             sampled_s = now_s;
