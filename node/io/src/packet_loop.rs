@@ -46,6 +46,7 @@ use super::xdp::RingBufferReader;
 use super::{MAX_DATAGRAM, clock};
 use anchored_sessions::InterNodeIo;
 use backlog::BacklogFilter;
+use control_moderation::ControlModeration;
 use ethernet::TrunkIoState;
 use icmp_errors::IcmpErrorGenerator;
 use line_probes::LineProbingState;
@@ -54,6 +55,7 @@ use trace_capture::PacketTracer;
 
 mod anchored_sessions;
 mod backlog;
+mod control_moderation;
 mod cross_shard;
 mod echoes;
 mod egress;
@@ -191,6 +193,7 @@ struct Worker {
     /// Rate limit for log lines about datagrams that should have been encrypted.
     clear_text: PerSecondLimiter,
     tracer: PacketTracer,
+    moderation: ControlModeration,
     stall: StallDetector,
     /// Set while the backlog of a stall is cleared.
     backlog: Option<BacklogFilter>,
@@ -249,6 +252,7 @@ impl Worker {
             early_frames: PerSecondLimiter::default(),
             clear_text: PerSecondLimiter::default(),
             tracer: PacketTracer::new(Arc::clone(&shard.capture)),
+            moderation: ControlModeration::default(),
             stall: StallDetector::new(now),
             backlog: None,
             shapers: Shapers::default(),
@@ -339,6 +343,7 @@ impl Worker {
         } else {
             Duration::ZERO
         };
+        let timeout = timeout.min(self.moderation.prepare_wait(&mut ready.poller, &ready.sockets));
         self.stall.begin_wait(now, timeout);
         ready
             .poller

@@ -34,6 +34,11 @@ impl Poller {
         self.descriptors[index].fd = descriptor.as_fd().as_raw_fd();
     }
 
+    /// Sets whether a readable descriptor is ignored.
+    pub(crate) fn set_paused(&mut self, index: usize, is_paused: bool) {
+        self.descriptors[index].events = if is_paused { 0 } else { POLLIN };
+    }
+
     /// Keeps only the first `count` descriptors.
     pub(crate) fn truncate(&mut self, count: usize) {
         self.descriptors.truncate(count);

@@ -82,6 +82,11 @@ impl ReceiveBatch {
         self.one = true;
     }
 
+    /// The number of messages that the next read can return, unless it is limited to one.
+    pub(crate) fn capacity(&self) -> usize {
+        self.wanted
+    }
+
     /// Reads up to [`BATCH`] messages without blocking, or fewer while messages are large. Returns their
     /// number, which can be 0.
     pub(crate) fn receive(&mut self, socket: &ShardSocket) -> io::Result<usize> {

@@ -28,9 +28,14 @@ const EARLY_FRAMES_PER_SECOND: u32 = 500;
 impl Worker {
     /// Handles one batch from a socket, and returns the number of its messages.
     pub(super) fn receive(&mut self, socket: usize, receive: &mut ReceiveBatch) -> usize {
-        if std::mem::take(&mut self.slept) {
+        let control = &self.shard.inbound[self.shard.settings.shard];
+        let is_control_busy = self
+            .moderation
+            .begin_batch(control.max_capacity() - control.capacity());
+        if std::mem::take(&mut self.slept) && !is_control_busy {
             receive.limit_next_to_one();
         }
+        let capacity = receive.capacity();
         let count = match receive.receive(&self.shard.sockets[socket]) {
             Ok(count) => count,
             Err(error) => {
@@ -85,6 +90,9 @@ impl Worker {
         }
         self.write_coalesced(receive.octets());
         self.finish_probe_replies(datagrams);
+        if is_control_busy && count < capacity {
+            self.moderation.end_batch(socket, datagrams);
+        }
         count
     }
 
@@ -201,6 +209,7 @@ impl Worker {
                     datagram,
                 }) {
                     self.shard.counters.count_control();
+                    self.moderation.note_control();
                 }
             }
             UplinkAction::Foreign { shard } => self.buffer_for_shard(shard, origin, octets),
@@ -270,6 +279,7 @@ impl Worker {
                     frame,
                 }) {
                     self.shard.counters.count_ppp();
+                    self.moderation.note_control();
                 }
             }
             UplinkAction::Early {

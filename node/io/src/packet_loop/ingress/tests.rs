@@ -396,3 +396,42 @@ fn oversized_datagram_is_counted_as_truncated() {
     let totals = worker.shard.counters.totals();
     assert_eq!((totals.received, totals.dropped(DropReason::Truncated)), (1, 1));
 }
+
+#[test]
+fn socket_is_left_out_of_one_wait_only_without_user_data_and_with_a_busy_control_thread() {
+    let (mut worker, lac, _core) = worker_with_two_tunnels();
+    let (senders, _control_thread) = inbound::channels(1);
+    worker.shard.inbound = senders;
+    let (mut poller, to) = (Poller::default(), worker.shard.sockets[0].address);
+    let socket = poller.add(&worker.shard.sockets[0]);
+    let (zlb, data) = (
+        &[0xc8, 2, 0, 12, 0, 4, 0, 0, 0, 0, 0, 0][..],
+        data_message(4, 4, 1),
+    );
+    let mut was_paused = false;
+    for (batch, pauses) in [
+        (vec![zlb; 8], false),
+        (vec![zlb], true),
+        (vec![zlb, &data], false),
+        (vec![zlb; crate::batch::BATCH], false),
+        (vec![zlb], true),
+    ] {
+        for datagram in &batch {
+            lac.send_to(datagram, to).expect("send on loopback");
+        }
+        for is_ready in [!was_paused, true] {
+            let timeout = worker.moderation.prepare_wait(&mut poller, &[socket]);
+            poller
+                .wait(timeout.min(std::time::Duration::from_secs(30)))
+                .expect("an open socket");
+            assert_eq!(
+                poller.is_ready(socket),
+                is_ready,
+                "before {} datagrams",
+                batch.len()
+            );
+        }
+        assert_eq!(worker.receive(0, &mut ReceiveBatch::new()), batch.len());
+        was_paused = pauses;
+    }
+}
