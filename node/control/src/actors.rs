@@ -12,7 +12,9 @@
 //! data passes through it.
 
 pub mod context;
+mod output_batch;
 mod output_executor;
+mod send_order;
 pub mod session;
 pub mod shard;
 pub mod tunnel;

@@ -441,6 +441,11 @@ impl Session {
         command
     }
 
+    /// Returns all commands at once.
+    pub fn take_output(&mut self) -> VecDeque<Command> {
+        std::mem::take(&mut self.commands)
+    }
+
     fn drain_link_output(&mut self, now: Now) {
         while let Some(output) = self.link.poll_output() {
             match output {

@@ -6,18 +6,15 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use holdfast_dataplane::routes::TrustedKeyMap;
-use holdfast_io::resolver;
+use holdfast_io::{clock, resolver};
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_telemetry::metrics::Limit;
 
 use super::context::NodeHandles;
+use super::output_batch::OutputBatch;
 use super::session::SessionActor;
 use super::tunnel::TunnelActor;
 use crate::engine::{ActorMessage, Output, SessionInput, ShardContext, handle_lookup, radius_token};
-
-/// Beyond this many queued messages, the packet thread is woken at once, without waiting until all actors
-/// have run.
-const UNSENT_MAX: usize = 64;
 
 /// Executes engine outputs for all actors of one Arbiter.
 #[derive(Debug)]
@@ -26,8 +23,11 @@ pub(super) struct OutputExecutor {
     node: Arc<NodeHandles>,
     tunnels: RefCell<TrustedKeyMap<TunnelId, Addr<TunnelActor>>>,
     sessions: RefCell<TrustedKeyMap<SessionIds, Addr<SessionActor>>>,
-    /// Messages given to the packet thread since it was last woken.
-    unsent: Cell<usize>,
+    batch: RefCell<OutputBatch>,
+    /// Whether the task of [`Self::flush_when_idle`] exists.
+    is_flush_scheduled: Cell<bool>,
+    /// Whether an engine has run since that task last checked.
+    has_run: Cell<bool>,
 }
 
 impl OutputExecutor {
@@ -38,7 +38,9 @@ impl OutputExecutor {
             node,
             tunnels: RefCell::default(),
             sessions: RefCell::default(),
-            unsent: Cell::new(0),
+            batch: RefCell::default(),
+            is_flush_scheduled: Cell::new(false),
+            has_run: Cell::new(false),
         })
     }
 
@@ -50,10 +52,21 @@ impl OutputExecutor {
         self.execute_outputs(drop);
         work();
         self.execute_outputs(own);
+        self.has_run.set(true);
+        let mut batch = self.batch.borrow_mut();
+        batch.proposals += self.context.proposals.take();
+        if batch.is_empty() {
+            return;
+        }
+        if batch.is_due(clock::since_boot()) {
+            self.flush(&mut batch);
+        } else if !self.is_flush_scheduled.replace(true) {
+            actix::spawn(self.clone().flush_when_idle());
+        }
     }
 
     fn execute_outputs(self: &Rc<Self>, mut own: impl FnMut(Output)) {
-        let (node, index) = (&self.node, self.context.index);
+        let node = &self.node;
         while let Some(output) = self.context.poll_output() {
             match output {
                 Output::StartTunnel(id) => {
@@ -73,25 +86,13 @@ impl OutputExecutor {
                 Output::Deliver(message) => self.deliver(message, false),
                 Output::Offer(message) => self.deliver(message, true),
                 Output::Later(..) | Output::Restart => own(output),
-                // If the packet thread's queue is full, the drop is counted there.
-                Output::Control {
-                    tunnel,
-                    local,
-                    peer,
-                    datagram,
-                } => {
-                    let _ = node.dataplane.queue_control(index, tunnel, local, peer, datagram);
-                    self.wake_soon();
+                Output::Control { .. } | Output::Frame { .. } | Output::AskRadius(..) => {
+                    let mut batch = self.batch.borrow_mut();
+                    batch.push(output);
+                    if batch.is_full() {
+                        self.flush(&mut batch);
+                    }
                 }
-                Output::Frame {
-                    route,
-                    frame,
-                    fresh_until,
-                } => {
-                    let _ = node.dataplane.queue_ppp(route, frame, fresh_until);
-                    self.wake_soon();
-                }
-                Output::AskRadius(request, callback) => node.radius.ask(*request, callback),
                 Output::InspectRadius(ids, login) => {
                     let input = SessionInput::RadiusPending(login, node.radius.discarded(radius_token(ids)));
                     self.deliver(ActorMessage::Session(ids, input), false);
@@ -126,19 +127,43 @@ impl OutputExecutor {
         }
     }
 
-    /// Wakes the packet thread after all actors with pending messages have run. On a core that both threads
-    /// share, waking it for each message would cost two context switches per message.
-    fn wake_soon(self: &Rc<Self>) {
-        match self.unsent.replace(self.unsent.get() + 1) {
-            0 => {
-                let shell = self.clone();
-                actix::spawn(async move {
-                    shell.unsent.set(0);
-                    shell.node.dataplane.wake(shell.context.index);
-                });
+    /// Flushes the batch once the thread has polled its other tasks, and none of them had an input.
+    async fn flush_when_idle(self: Rc<Self>) {
+        while self.has_run.take() {
+            tokio::task::yield_now().await;
+        }
+        self.is_flush_scheduled.set(false);
+        self.flush(&mut self.batch.borrow_mut());
+    }
+
+    /// Passes the batch to the other threads, and wakes each of them once.
+    fn flush(&self, batch: &mut OutputBatch) {
+        let (node, index) = (&self.node, self.context.index);
+        if batch.proposals > 0 {
+            node.table.wake();
+        }
+        let mut has_datagrams = false;
+        for output in batch.drain() {
+            has_datagrams |= !matches!(output, Output::AskRadius(..));
+            // If the packet thread's queue is full, the drop is counted there.
+            match output {
+                Output::Control {
+                    tunnel,
+                    local,
+                    peer,
+                    datagram,
+                } => _ = node.dataplane.queue_control(index, tunnel, local, peer, datagram),
+                Output::Frame {
+                    route,
+                    frame,
+                    fresh_until,
+                } => _ = node.dataplane.queue_ppp(route, frame, fresh_until),
+                Output::AskRadius(request, callback) => node.radius.ask(*request, callback),
+                _ => unreachable!("only outputs for other threads are batched"),
             }
-            UNSENT_MAX.. => self.node.dataplane.wake(self.context.index),
-            _ => {}
+        }
+        if has_datagrams {
+            node.dataplane.wake(index);
         }
     }
 }

@@ -1,10 +1,11 @@
 //! The state that the engines of one shard share. They all run on one thread.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_dataplane::routes::{BuildTrustedKeyHasher, TrustedKeyMap};
 use holdfast_lns::Now;
 use holdfast_lns::early_frames::EarlyFrames;
 use holdfast_lns::entropy::SeededRng;
@@ -33,6 +34,15 @@ pub enum TimerKey {
     Session(TunnelId, SessionId),
 }
 
+/// A check whether a call's setup is stuck. Most checks are cancelled before they are due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum SetupCheck {
+    /// The login with this number waits for RADIUS.
+    Radius(u64),
+    /// The subscriber is authenticated, but not online yet.
+    Ncp,
+}
+
 /// The timers, queues and sets of actors that the engines of one shard share.
 #[derive(Debug)]
 pub struct ShardContext {
@@ -41,12 +51,15 @@ pub struct ShardContext {
     /// The number of this shard.
     pub index: usize,
     pub(super) timers: RefCell<TimerTable<TimerKey>>,
+    pub(super) setup_checks: RefCell<TimerTable<(SessionIds, SetupCheck)>>,
+    /// The number of proposals for which the engines' caller has not yet woken the table's thread.
+    pub(crate) proposals: Cell<usize>,
     /// The tunnels that have an actor.
     pub(super) tunnels: RefCell<BTreeSet<TunnelId>>,
     /// The stored state of the tunnels that are still waiting to be restored from the session table.
     pub(super) restores: RefCell<RestoreQueue>,
     /// The sessions that have an actor, or wait for one in `starts`.
-    pub(super) sessions: RefCell<BTreeSet<SessionIds>>,
+    sessions: RefCell<TrustedKeyMap<TunnelId, HashSet<SessionId, BuildTrustedKeyHasher>>>,
     pub(super) starts: RefCell<SetupPacer>,
     /// Tunnels whose subscribers are being sent a Terminate-Request. Their replies are ignored.
     pub(super) closing: RefCell<BTreeSet<TunnelId>>,
@@ -77,6 +90,8 @@ impl ShardContext {
             shared,
             index,
             timers: RefCell::default(),
+            setup_checks: RefCell::default(),
+            proposals: Cell::default(),
             tunnels: RefCell::default(),
             restores: RefCell::default(),
             sessions: RefCell::default(),
@@ -109,7 +124,11 @@ impl ShardContext {
     pub fn poll_timeout(&self) -> Option<Duration> {
         let has_waiting = self.starts.borrow().has_waiting() || self.restores.borrow().has_waiting();
         let turn = has_waiting.then(|| self.now().monotonic + ShardEngine::TURN);
-        turn.into_iter().chain(self.timers.borrow().poll_timeout()).min()
+        let (timer, check) = (
+            self.timers.borrow().poll_timeout(),
+            self.setup_checks.borrow().poll_timeout(),
+        );
+        [turn, timer, check].into_iter().flatten().min()
     }
 
     /// Queues an output. A message for a tunnel or session that is waiting to be restored triggers its
@@ -150,19 +169,49 @@ impl ShardContext {
         self.timers.borrow_mut().set(key, deadline);
     }
 
+    /// Schedules a check, or cancels it.
+    pub(super) fn set_setup_check(&self, ids: SessionIds, check: SetupCheck, delay: Option<Duration>) {
+        let deadline = delay.map(|delay| self.shared.clock.since_boot() + delay);
+        self.setup_checks.borrow_mut().set((ids, check), deadline);
+    }
+
     pub(super) fn has_tunnel(&self, tunnel: TunnelId) -> bool {
         self.tunnels.borrow().contains(&tunnel)
     }
 
     pub(super) fn has_session(&self, ids: SessionIds) -> bool {
-        self.sessions.borrow().contains(&ids)
+        let sessions = self.sessions.borrow();
+        sessions
+            .get(&ids.0)
+            .is_some_and(|of_tunnel| of_tunnel.contains(&ids.1))
     }
 
-    /// The sessions of a tunnel that have an actor.
+    /// Returns whether the session is new.
+    pub(super) fn add_session(&self, (tunnel, session): SessionIds) -> bool {
+        self.sessions
+            .borrow_mut()
+            .entry(tunnel)
+            .or_default()
+            .insert(session)
+    }
+
+    pub(super) fn remove_session(&self, (tunnel, session): SessionIds) {
+        let mut sessions = self.sessions.borrow_mut();
+        if let Some(of_tunnel) = sessions.get_mut(&tunnel)
+            && of_tunnel.remove(&session)
+            && of_tunnel.is_empty()
+        {
+            sessions.remove(&tunnel);
+        }
+    }
+
+    /// The sessions of a tunnel that have an actor, sorted by ID.
     pub(super) fn sessions_of(&self, tunnel: TunnelId) -> Vec<SessionIds> {
-        let first = (tunnel, SessionId::new(1).expect("1 is not zero"));
-        let last = (tunnel, SessionId::new(u16::MAX).expect("0xffff is not zero"));
-        self.sessions.borrow().range(first..=last).copied().collect()
+        let sessions = self.sessions.borrow();
+        let of_tunnel = sessions.get(&tunnel).into_iter().flatten();
+        let mut ids: Vec<_> = of_tunnel.map(|session| (tunnel, *session)).collect();
+        ids.sort_unstable();
+        ids
     }
 
     pub(super) fn now(&self) -> Now {

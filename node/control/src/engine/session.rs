@@ -35,6 +35,7 @@ use holdfast_telemetry::throttled;
 
 use self::login::PendingLogin;
 use self::switching::SwitchedSession;
+use super::context::SetupCheck;
 use super::login::{authorization, prefixes, subscriber_redial};
 use super::setup_pacing::SessionStartParams;
 use super::supervision::{PanicHistory, catch_panic};
@@ -137,7 +138,7 @@ pub(super) fn start(
         SessionStartParams { row, proxy, is_new },
         shard.starts.borrow_mut(),
     );
-    if starts.take(ids).is_none() && !shard.sessions.borrow_mut().insert(ids) {
+    if starts.take(ids).is_none() && !shard.add_session(ids) {
         drop(starts);
         return restore(shard, ids, start);
     }
@@ -180,7 +181,7 @@ fn restore(
 /// Stops the actor of a session, and frees what was only reserved for it.
 pub(super) fn stop(shard: &ShardContext, tunnel: TunnelId, session: SessionId) {
     shard.set_timer(TimerKey::Session(tunnel, session), None);
-    shard.sessions.borrow_mut().remove(&(tunnel, session));
+    shard.remove_session((tunnel, session));
     shard.starts.borrow_mut().take((tunnel, session));
     shard.starts.borrow_mut().finish((tunnel, session));
     shard.emit(Output::StopSession((tunnel, session)));
@@ -300,8 +301,7 @@ impl SessionEngine {
                 core.note_traffic(now);
             }
             work(&mut core, now);
-            let commands: Vec<_> = std::iter::from_fn(|| core.poll_output()).collect();
-            (commands, core.poll_timeout(), core)
+            (core.take_output(), core.poll_timeout(), core)
         });
         let Some((commands, deadline, core)) = survived else {
             self.on_panic();
@@ -411,6 +411,7 @@ impl SessionEngine {
 
     fn on_online(&mut self) {
         self.shard.starts.borrow_mut().finish(self.ids());
+        self.shard.set_setup_check(self.ids(), SetupCheck::Ncp, None);
         if std::mem::take(&mut self.is_stuck_in_ncp) {
             self.request(SessionRequest::Refused(None));
         }

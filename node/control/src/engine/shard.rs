@@ -19,6 +19,7 @@ use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand, Tunn
 use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;
 
+use super::context::SetupCheck;
 use super::stale_packets::StalePacketFilter;
 use super::{
     ActorMessage, ControlPlaneState, Output, SessionInput, ShardContext, TimerKey, TunnelInput, accept,
@@ -84,6 +85,12 @@ impl ShardEngine {
         accept::serve_waiting(context);
         sites::poll(context);
         pseudowires::poll(context);
+        while let Some((ids, check)) = context.setup_checks.borrow_mut().pop_due(now) {
+            match check {
+                SetupCheck::Radius(login) => context.send_to_session(ids, SessionInput::LoginTimer(login)),
+                SetupCheck::Ncp => context.send_to_session(ids, SessionInput::NcpOverdue),
+            }
+        }
         while let Some(key) = context.timers.borrow_mut().pop_due(now) {
             match key {
                 TimerKey::Tunnel(tunnel) => context.send_to_tunnel(tunnel, TunnelInput::Wake),

@@ -317,7 +317,7 @@ impl ControlPlaneState {
 
     /// The LAC at the other end of a tunnel.
     pub fn lac(&self, tunnel: TunnelId) -> Option<IpAddr> {
-        self.directory.tunnel(tunnel).map(|tunnel| tunnel.peer.ip())
+        self.directory.read_tunnel(tunnel, |tunnel| tunnel.peer.ip())
     }
 
     /// The shard of a tunnel.
@@ -337,9 +337,10 @@ impl ControlPlaneState {
         let config = self.config.load();
         // A tunnel keeps the profile that it was opened with. A reload may since have added an earlier `[[lac]]`
         // section that disallows this LAC.
-        let facts = self.directory.tunnel(tunnel);
-        let now = facts.and_then(|facts| config.lac(&facts.host_name, facts.peer.ip()));
-        if now.is_some_and(|lac| !lac.allowed) {
+        let current = self
+            .directory
+            .read_tunnel(tunnel, |entry| config.lac(&entry.host_name, entry.peer.ip()));
+        if current.flatten().is_some_and(|lac| !lac.allowed) {
             return Some(CallRefusal::NotAllowed);
         }
         let lac = config.lac_named(profile);

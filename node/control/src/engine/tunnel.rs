@@ -268,7 +268,7 @@ impl TunnelEngine {
         let Some(mut core) = self.core.take() else { return };
         let now = self.shard.now();
         let max_sessions = self.shard.shared.config.load().l2tp.max_sessions_per_tunnel;
-        let shared = self.shared.clone();
+        let shared = self.shared.as_ref();
         let holds_calls = self.shard.shared.gate.departures.holds_calls(self.id.group());
         let v3 = core.is_v3().then(|| self.v3_settings()).flatten();
         let survived = catch_panic(|| {
@@ -413,7 +413,8 @@ impl TunnelEngine {
             revision,
         };
         let command = ExtendedCommand::from(change).with_extensions(extensions);
-        self.shard.shared.table.propose_extended(reply, command);
+        self.shard.shared.table.queue_proposal(reply, command);
+        self.shard.proposals.update(|count| count + 1);
         if is_planted(Bug::OutputBeforeAcceptance) {
             let refusal = None;
             self.shard.send_to_tunnel(

@@ -88,6 +88,13 @@ impl Session {
         }
     }
 
+    /// Whether the call would be recorded as failed for lack of a RADIUS reply.
+    pub fn is_radius_overdue(&self) -> bool {
+        self.reason
+            .as_ref()
+            .is_some_and(|known| known.why() == Why::RadiusSilent)
+    }
+
     /// Stores the text of a Terminate-Request with which the peer refuses the link. Binary data, which
     /// Windows sends, is ignored.
     pub(super) fn note_terminate_text(&mut self, packet: &[u8]) {

@@ -1,7 +1,7 @@
 //! The queues to the table thread. Any thread can submit proposals, queries and configuration changes.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, unbounded};
@@ -88,6 +88,7 @@ pub struct TableHandle {
     requests: Sender<TableRequest>,
     /// A separate queue, so that heartbeats do not wait behind proposals.
     peers: Sender<PeerNotification>,
+    signal: Arc<WakeSignal>,
     published: Arc<PublishedTableState>,
     metrics: Arc<Metrics>,
 }
@@ -119,6 +120,7 @@ impl TableHandle {
         if !try_send_bounded(&self.peers, PEER_MESSAGES_MAX, from) {
             self.metrics.count(Counter::PeersFramesDropped);
         }
+        self.wake();
     }
 
     /// Proposes a command. Returns `false` if the queue is full. The proposal is then lost, as it can be in a cluster,
@@ -129,12 +131,28 @@ impl TableHandle {
 
     /// Like [`Self::propose`], for a command of any table version.
     pub fn propose_extended(&self, reply: ProposalReplyTarget, command: ExtendedCommand) -> bool {
+        let is_queued = self.queue_proposal(reply, command);
+        self.wake();
+        is_queued
+    }
+
+    /// Like [`Self::propose_extended`], but a sleeping table thread continues to sleep until [`Self::wake`] or its next
+    /// tick. Several proposals then share one sync of the log.
+    pub fn queue_proposal(&self, reply: ProposalReplyTarget, command: ExtendedCommand) -> bool {
         self.metrics.count(Counter::Proposals);
-        let taken = self.request(TableRequest::ProposeExtended(reply, Box::new(command)));
+        let taken = self.queue(TableRequest::ProposeExtended(reply, Box::new(command)));
         if !taken {
             self.metrics.count(Counter::ProposalsDropped);
         }
         taken
+    }
+
+    /// Wakes the table thread.
+    pub fn wake(&self) {
+        let was_set = std::mem::replace(&mut *self.signal.lock(), true);
+        if !was_set {
+            self.signal.changed.notify_one();
+        }
     }
 
     /// The number of changes that wait to be proposed.
@@ -213,10 +231,30 @@ impl TableHandle {
     /// Stops the thread once all earlier proposals are on disk.
     pub fn stop(&self) {
         let _ = self.requests.send(TableRequest::Stop);
+        self.wake();
     }
 
     fn request(&self, request: TableRequest) -> bool {
+        let is_queued = self.queue(request);
+        self.wake();
+        is_queued
+    }
+
+    fn queue(&self, request: TableRequest) -> bool {
         self.published.failure().is_none() && try_send_bounded(&self.requests, REQUESTS_MAX, request)
+    }
+}
+
+/// Ends the sleep of the table thread.
+#[derive(Debug, Default)]
+struct WakeSignal {
+    is_set: Mutex<bool>,
+    changed: Condvar,
+}
+
+impl WakeSignal {
+    fn lock(&self) -> MutexGuard<'_, bool> {
+        self.is_set.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -231,11 +269,21 @@ fn try_send_bounded<T>(queue: &Sender<T>, most: usize, message: T) -> bool {
 pub struct TableReceiver {
     pub(crate) requests: Receiver<TableRequest>,
     pub(crate) peers: Receiver<PeerNotification>,
+    signal: Arc<WakeSignal>,
     pub(crate) published: Arc<PublishedTableState>,
     pub(crate) metrics: Arc<Metrics>,
 }
 
 impl TableReceiver {
+    /// Sleeps until [`TableHandle::wake`] or the timeout. The caller must read the queues afterwards.
+    pub(crate) fn wait(&self, timeout: Duration) {
+        let signal = &self.signal;
+        let woken = signal
+            .changed
+            .wait_timeout_while(signal.lock(), timeout, |is_set| !*is_set);
+        *woken.unwrap_or_else(PoisonError::into_inner).0 = false;
+    }
+
     /// Whether a request waits.
     pub fn has_requests(&self) -> bool {
         !self.requests.is_empty()
@@ -259,12 +307,14 @@ pub fn channel(node: NodeId, metrics: Arc<Metrics>) -> (TableHandle, TableReceiv
     let handle = TableHandle {
         requests: sender,
         peers: to_table,
+        signal: Arc::default(),
         published: published.clone(),
         metrics: metrics.clone(),
     };
     let end = TableReceiver {
         requests,
         peers,
+        signal: handle.signal.clone(),
         published,
         metrics,
     };
@@ -307,5 +357,20 @@ mod tests {
             }
         });
         assert_eq!(table.ask_soon(Table::session_count).await, Some(0));
+    }
+
+    #[test]
+    fn queued_proposal_wakes_no_thread_and_stays_ahead_of_a_query() {
+        let (table, end) = channel(NodeId::new(1), Arc::default());
+        table.queue_proposal(ProposalReplyTarget::Nobody, ExtendedCommand::default());
+        assert!(!*end.signal.lock());
+        table.query(|_| ());
+        assert!(*end.signal.lock());
+        end.wait(Duration::MAX);
+        assert!(!*end.signal.lock());
+        assert!(matches!(
+            end.poll_request(),
+            Some(TableRequest::ProposeExtended(..))
+        ));
     }
 }

@@ -15,7 +15,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::Duration;
 
-use crossbeam_channel::Select;
 use holdfast_cluster::replica::{Output, ReplicaError};
 use holdfast_cluster::{Effect, NodeId};
 use holdfast_io::{Dataplane, ProgressReporter, ThreadProgressRegistry, clock};
@@ -80,9 +79,12 @@ impl TableThread {
 
     fn run(&mut self) -> Result<(), ReplicaError> {
         let mut ticked = clock::since_boot();
+        let mut is_drained = false;
         while !self.engine.has_ended() {
-            self.wait();
-            self.take_messages()?;
+            if is_drained && self.engine.is_idle() {
+                self.queues.wait(TICK);
+            }
+            is_drained = self.take_messages()? < MESSAGES_PER_ROUND;
             let now = clock::since_boot();
             self.progress.beat(now);
             if now.saturating_sub(ticked) >= TICK {
@@ -102,18 +104,11 @@ impl TableThread {
         Ok(())
     }
 
-    /// Sleeps for at most one tick if there is nothing to do.
-    fn wait(&self) {
-        if self.engine.is_idle() {
-            let mut queues = Select::new();
-            queues.recv(&self.queues.peers);
-            queues.recv(&self.queues.requests);
-            let _ = queues.ready_timeout(TICK);
-        }
-    }
-
-    fn take_messages(&mut self) -> Result<(), ReplicaError> {
+    /// Returns the number of messages.
+    fn take_messages(&mut self) -> Result<usize, ReplicaError> {
+        let mut count = 0;
         for from in self.queues.peers.try_iter().take(MESSAGES_PER_ROUND) {
+            count += 1;
             match (from, &mut self.membership) {
                 (PeerNotification::Raft(message), _) => self.engine.replica_mut().receive(&message)?,
                 (PeerNotification::Superseded(by), _) => return Err(ReplicaError::Superseded { by }),
@@ -122,13 +117,14 @@ impl TableThread {
             }
         }
         for request in std::iter::from_fn(|| self.queues.poll_request()).take(MESSAGES_PER_ROUND) {
+            count += 1;
             let is_last = matches!(request, TableRequest::Stop);
             self.engine.handle_input(request);
             if is_last {
                 break;
             }
         }
-        Ok(())
+        Ok(count)
     }
 
     /// Runs the failure detector. On the leader, this proposes the reassignment of dead members' groups.

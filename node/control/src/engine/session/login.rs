@@ -15,7 +15,7 @@ use holdfast_aaa::radius::client::DiscardedReply;
 use holdfast_cluster::records::Why;
 use holdfast_lns::reason;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_lns::session::{AuthorizedLogin, CallSetupPhase, CallSetupProgress, LoginDenial};
+use holdfast_lns::session::{AuthorizedLogin, CallSetupPhase, CallSetupProgress, LoginDenial, Session};
 use holdfast_lns::tunnel::SessionRequest;
 use holdfast_ppp::AuthRequest;
 use holdfast_runtime::messages::{AccessRequestResult, SessionCommand};
@@ -24,6 +24,7 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
 use super::{SessionEngine, SessionInput};
+use crate::engine::context::SetupCheck;
 use crate::engine::login::authentication;
 use crate::engine::login::subscriber_redial::{self, EarlierSessionAction, EarlierSessionCheck};
 use crate::engine::trace_events::SessionEvent;
@@ -140,7 +141,7 @@ impl SessionEngine {
             Some(discarded) => Some(reason::of(Why::RadiusSilent, discarded.to_string())),
             None => (*waited >= OVERDUE_AFTER).then(|| reason::of(Why::RadiusSilent, "")),
         };
-        self.wait((number, login.serial), login.state, CHECK_INTERVAL);
+        self.wait_for_radius((number, login.serial), login.state);
         self.run(|core, _| core.set_radius_overdue(overdue));
     }
 
@@ -148,7 +149,11 @@ impl SessionEngine {
         let Some(login) = self.take_login(answered.question) else {
             return;
         };
-        self.run(|core, _| core.set_radius_overdue(None));
+        self.shard
+            .set_setup_check(self.ids(), SetupCheck::Radius(login.number), None);
+        if self.core().is_some_and(Session::is_radius_overdue) {
+            self.run(|core, _| core.set_radius_overdue(None));
+        }
         let mut decision = authentication::finish(&self.shard.shared, self.ids(), answered, || self.span());
         if let Ok(grant) = &mut decision {
             self.make_expiry_storable(&mut grant.profile);
@@ -202,6 +207,12 @@ impl SessionEngine {
         self.shard.emit(Output::Later(delay, message));
     }
 
+    fn wait_for_radius(&mut self, (number, serial): (u64, u32), state: LoginState) {
+        self.store_login((number, serial), state);
+        self.shard
+            .set_setup_check(self.ids(), SetupCheck::Radius(number), Some(CHECK_INTERVAL));
+    }
+
     /// The delay before authentication: zero unless the line redials too often. The core itself slows down repeated
     /// logins within one call.
     fn redial_delay(&mut self, request: &AuthRequest) -> Duration {
@@ -234,7 +245,7 @@ impl SessionEngine {
     }
 
     fn check_earlier_session(&mut self, login: (u64, u32), request: Box<AuthRequest>) {
-        let probe = |core: &holdfast_lns::session::Session| {
+        let probe = |core: &Session| {
             EarlierSessionCheck::begin(&self.shard.shared, self.ids(), core.row(), &request.name)
         };
         match self.core().and_then(probe) {
@@ -291,7 +302,7 @@ impl SessionEngine {
                     waited: Duration::ZERO,
                     _wanted: wanted,
                 };
-                self.wait((number, serial), state, CHECK_INTERVAL);
+                self.wait_for_radius((number, serial), state);
             }
         }
     }
@@ -305,8 +316,8 @@ impl SessionEngine {
         }
         self.trace(|| SessionEvent::decided(&decision));
         if decision.is_ok() {
-            let message = ActorMessage::Session(self.ids(), SessionInput::NcpOverdue);
-            self.shard.emit(Output::Later(OVERDUE_AFTER, message));
+            self.shard
+                .set_setup_check(self.ids(), SetupCheck::Ncp, Some(OVERDUE_AFTER));
         }
         self.run(|core, now| match decision {
             Ok(grant) => core.handle_grant(now, serial, grant),

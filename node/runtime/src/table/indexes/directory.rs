@@ -158,7 +158,7 @@ pub struct TunnelSessionIndex {
     /// Boxed, because up to half of a hash map is empty.
     sessions: DashMap<SessionIds, Box<SessionIndexEntry>, BuildTrustedKeyHasher>,
     addresses: DashMap<Ipv4Addr, SessionIds>,
-    reserved: DashMap<SessionIds, Ipv4Addr>,
+    reserved: DashMap<SessionIds, Ipv4Addr, BuildTrustedKeyHasher>,
     users: UserIndex,
     coa: CoaIndex,
     counts: SessionCounts,
@@ -172,7 +172,7 @@ pub struct TunnelSessionIndex {
     /// The outbound tunnels and their call counts, by `[[forward]]` or `[[site]]` and endpoint.
     outbound: Mutex<OutboundTunnels>,
     /// The attempt number and the outbound call of each switched session.
-    switched: DashMap<SessionIds, (u32, SessionIds)>,
+    switched: DashMap<SessionIds, (u32, SessionIds), BuildTrustedKeyHasher>,
     loops: SwitchingLoopDetector,
     sites: SiteStatuses,
     pseudowires: PseudowireIndex,
@@ -212,7 +212,7 @@ impl TunnelSessionIndex {
             ipsec: Mutex::default(),
             sessions: DashMap::with_hasher_and_shard_amount(BuildTrustedKeyHasher::default(), LOCKS),
             addresses: DashMap::with_shard_amount(LOCKS),
-            reserved: DashMap::new(),
+            reserved: DashMap::default(),
             users: UserIndex::default(),
             counts: SessionCounts::default(),
             coa: CoaIndex::default(),
@@ -222,7 +222,7 @@ impl TunnelSessionIndex {
             tunnel_count: AtomicUsize::new(0),
             outside_pools: AtomicUsize::new(0),
             outbound: Mutex::default(),
-            switched: DashMap::new(),
+            switched: DashMap::default(),
             loops: SwitchingLoopDetector::default(),
             sites: SiteStatuses::default(),
             pseudowires: PseudowireIndex::default(),
@@ -293,6 +293,11 @@ impl TunnelSessionIndex {
 
     pub fn tunnel(&self, tunnel: TunnelId) -> Option<TunnelIndexEntry> {
         self.tunnels.get(&tunnel).map(|facts| facts.clone())
+    }
+
+    /// Reads a tunnel's entry without copying it. `read` runs under a lock, and must not use this index.
+    pub fn read_tunnel<R>(&self, tunnel: TunnelId, read: impl FnOnce(&TunnelIndexEntry) -> R) -> Option<R> {
+        self.tunnels.view(&tunnel, |_, entry| read(entry))
     }
 
     /// Where the PPP frames of a session go.

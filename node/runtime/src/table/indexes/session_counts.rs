@@ -2,12 +2,13 @@
 
 use dashmap::DashMap;
 use holdfast_cluster::records::{SessionRow, SessionState};
+use holdfast_dataplane::routes::BuildTrustedKeyHasher;
 use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use holdfast_protocol::TunnelId;
 
 /// Session counts by tunnel and state. Only the sessions that are listed to operators are included.
 #[derive(Debug, Default)]
-pub struct SessionCounts(DashMap<(TunnelId, &'static str), u64>);
+pub struct SessionCounts(DashMap<(TunnelId, &'static str), u64, BuildTrustedKeyHasher>);
 
 impl SessionCounts {
     /// Updates the counts for a session that was added, changed or removed.

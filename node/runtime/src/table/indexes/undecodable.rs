@@ -30,7 +30,7 @@ impl UndecodableRows {
 
     /// Whether this node serves a session.
     pub fn serves(&self, ids: SessionIds) -> bool {
-        self.of_session(ids).is_none()
+        self.read().is_empty() || self.of_session(ids).is_none()
     }
 
     /// The number of tunnel and session rows that prevent service.
