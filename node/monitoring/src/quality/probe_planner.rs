@@ -219,3 +219,18 @@ fn candidates(
         .map(candidate)
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sessions_are_read_less_often_during_a_mass_redial() {
+        let mut planner = ProbePlanner::default();
+        for (second, sessions, period_s) in [(1, 0, 1), (2, 99, 1), (3, 199, 5), (7, 199, 5), (8, 199, 1)] {
+            let now = Duration::from_secs(second);
+            planner.is_mass_redial(now, sessions);
+            assert_eq!(planner.sample_period_min_s(now), period_s, "at {second} s");
+        }
+    }
+}
