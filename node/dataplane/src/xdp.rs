@@ -26,6 +26,7 @@ use super::entry::TableUpdate;
 use super::protect::ProtectedAddresses;
 use super::split_map::PartitionedHashMap;
 use super::table::{ForwardingTable, Session};
+pub use address_index::{AddressIndex, RadixNode};
 use filter_lists::RuleListAllocator;
 pub use filter_lists::{RuleList, XdpRule};
 use flow_entry::key;
@@ -33,6 +34,7 @@ pub use flow_entry::{FlowEntry, FlowEntryPair, Ipv6Endpoints, OUTER6, V3HeaderFi
 use pseudowires::XdpPseudowireIndex;
 pub use pseudowires::XdpPseudowireKey;
 
+mod address_index;
 mod filter_lists;
 mod flow_entry;
 mod pseudowires;
