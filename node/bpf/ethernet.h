@@ -51,6 +51,9 @@ __noinline int write_to_trunk(struct xdp_md *ctx, __u32 slot, __u32 encap, __u32
 	trunk = bpf_map_lookup_elem(&trunks, &entry->inner);
 	if (!trunk || !trunk->port || trunk->is_whole != !entry->filters)
 		goto slow;
+	why = NO_QUEUE;
+	if (bpf_get_smp_processor_id() >= trunk->cpus)
+		goto slow;
 	added = added_tag(entry);
 	tag = entry->filters || head.kind == bpf_htons(ETH_P_8021Q) ? VLAN_HEADER : 0;
 	why = SIZE;
@@ -168,11 +171,10 @@ static __always_inline int encapsulate_frame(struct xdp_md *ctx, const struct ho
 
 /* A frame from an interface that may be a trunk. Inlined, because its stack and the caller's together would exceed
  * the limit of 512 bytes. */
-static __always_inline int from_trunk(struct xdp_md *ctx)
+static __always_inline int from_trunk(struct xdp_md *ctx, struct cpu_cache *cache)
 {
 	struct tagged *frame = (void *)(long)ctx->data, head;
 	__u32 length = bpf_xdp_get_buff_len(ctx), removed, octets, encap, front;
-	struct cpu_cache *cache = cache_if_leased();
 	struct hop hop = { .is_from_trunk = 1 };
 	enum outcome why = NOT_OURS;
 	struct flow_entry *entry;
@@ -184,7 +186,7 @@ static __always_inline int from_trunk(struct xdp_md *ctx)
 	if (!entry)
 		goto slow;
 	why = LEASE;
-	if (!cache)
+	if (!is_leased(cache))
 		goto slow;
 	why = INNER;
 	if (!is_unicast(&head))

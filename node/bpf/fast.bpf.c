@@ -25,8 +25,8 @@ __noinline int is_protected4(__be32 address)
 }
 
 /* Validates an upstream packet with this PPP protocol, including its source and destination. The caller has checked
- * the bounds of 20 bytes. */
-static __always_inline enum outcome check_upstream(__u8 protocol, const void *packet, const void *end, struct packet_info *info)
+ * the bounds of 20 bytes. `sender` is the slot of the source address if that is already known, or 0. */
+static __always_inline enum outcome check_upstream(__u8 protocol, const void *packet, const void *end, __u32 sender, struct packet_info *info)
 {
 	enum outcome why;
 
@@ -35,18 +35,13 @@ static __always_inline enum outcome check_upstream(__u8 protocol, const void *pa
 		why = check_ipv4(ip, end, info);
 		if (why != FAST)
 			return why;
-		if (!ip->saddr || ip->saddr != info->entry->inner) {
-			struct prefix4 source = { .length = 32, .address = ip->saddr };
-			__u32 *owner = bpf_map_lookup_elem(&by_prefix4, &source);
-			if (!owner || *owner / 2 != info->entry->session)
-				return SOURCE;
-		}
+		if ((!ip->saddr || ip->saddr != info->entry->inner) && (sender ?: slot_of_ipv4(ip->saddr)) / 2 != info->entry->session)
+			return SOURCE;
 		return may_be_protected(bpf_ntohl(ip->daddr) >> 16) && is_protected4(ip->daddr) ? PROTECTED : FAST;
 	}
 	if (protocol == PPP_IPV6) {
 		const struct ipv6hdr *ip = packet;
-		struct prefix6 source = { .length = 128 };
-		__u32 *owner;
+		struct prefix6 destination = { .length = 128 };
 		if ((const void *)(ip + 1) > end)
 			return INNER;
 		why = check_ipv6(ip, end, info);
@@ -54,14 +49,12 @@ static __always_inline enum outcome check_upstream(__u8 protocol, const void *pa
 			return why;
 		if (!(info->entry->traits & IPV6) || is_unroutable6(&ip->saddr) || is_unroutable6(&ip->daddr))
 			return SOURCE;
-		__builtin_memcpy(source.address, &ip->saddr, 16);
-		owner = bpf_map_lookup_elem(&by_prefix6, &source);
-		if (!owner || *owner / 2 != info->entry->session)
+		if ((sender ?: slot_of_ipv6(&ip->saddr)) / 2 != info->entry->session)
 			return SOURCE;
 		if (!any_ipv6_may_be_protected() && !may_be_protected((bpf_ntohl(ip->daddr.s6_addr32[0]) * HASH_MULTIPLIER) >> 16))
 			return FAST;
-		__builtin_memcpy(source.address, &ip->daddr, 16);
-		return bpf_map_lookup_elem(&protected, &source) ? PROTECTED : FAST;
+		__builtin_memcpy(destination.address, &ip->daddr, 16);
+		return bpf_map_lookup_elem(&protected, &destination) ? PROTECTED : FAST;
 	}
 	return PPP;
 }
@@ -119,7 +112,7 @@ static __always_inline enum outcome switch_frame(struct xdp_md *ctx, const struc
 	if (why != FAST)
 		return why;
 	/* Only the subscriber's leg can have a rate. */
-	if (!is_within_rate(datagram->entry, UPSTREAM, octets) || !is_within_rate(entry, DOWNSTREAM, octets))
+	if (!is_within_rate(datagram->entry, UPSTREAM, octets, cache) || !is_within_rate(entry, DOWNSTREAM, octets, cache))
 		return RATE;
 	if (!resize_headers(ctx, frame->ethernet + datagram->encap, hop->ethernet + front))
 		return ROOM;
@@ -139,7 +132,7 @@ static __always_inline int forward_upstream(struct xdp_md *ctx, const struct fra
 	struct datagram datagram = { .v6 = frame->kind == bpf_htons(ETH_P_IPV6), .over_ip = over_ip };
 	struct packet_info info = {};
 	struct hop hop = {};
-	enum outcome why = check_outer(ip, udp, frame->end, &datagram);
+	enum outcome why = check_outer(ctx, frame, ip, udp, &datagram);
 	__u32 encap = datagram.encap;
 	enum treatment treatment;
 	const __u8 *at;
@@ -165,20 +158,12 @@ static __always_inline int forward_upstream(struct xdp_md *ctx, const struct fra
 	why = FORM;
 	if ((void *)(at + PPP_HEADER) > frame->end)
 		goto slow;
-	/* The Address, Control and first Protocol byte may be compressed away (RFC 1661 §6.5 and §6.6). */
-	if (at[0] == 0xff && at[1] == 0x03) {
-		at += 2;
-		encap += 2;
-	}
-	if (at[0] == 0) {
-		at++;
-		encap++;
-	}
+	at = skip_to_protocol(at, &encap);
 	encap++;
 	packet = (void *)ip + (encap & 127);
 	if (packet + sizeof(struct iphdr) > frame->end)
 		goto slow;
-	why = check_upstream(at[0], packet, frame->end, &info);
+	why = check_upstream(at[0], packet, frame->end, datagram.sender, &info);
 	if (why != FAST)
 		goto slow;
 	/* Reject padding after the inner packet, because it would be forwarded too. */
@@ -193,7 +178,7 @@ static __always_inline int forward_upstream(struct xdp_md *ctx, const struct fra
 	if (why != FAST)
 		goto slow;
 	why = RATE;
-	treatment = apply_rate_limit(packet, frame->end, &info, UPSTREAM);
+	treatment = apply_rate_limit(packet, frame->end, &info, UPSTREAM, cache);
 	if (treatment == QUEUE)
 		goto slow;
 	if (treatment != FORWARD)
@@ -215,13 +200,9 @@ static __always_inline enum outcome check_downstream(const struct frame *frame, 
 {
 	if (frame->kind == bpf_htons(ETH_P_IP)) {
 		const struct iphdr *ip = packet;
-		struct prefix4 destination = { .length = 32 };
 		if ((const void *)(ip + 1) > frame->end)
 			return FORM;
-		destination.address = ip->daddr;
-		info->entry = find_by_address(destination.address);
-		if (!info->entry)
-			info->entry = find(&by_prefix4, &destination);
+		info->entry = entry_in(slot_of_ipv4(ip->daddr));
 		if (!info->entry)
 			return NO_SESSION;
 		/* The LNS's own datagrams would loop forever, so the slow path drops them. */
@@ -231,11 +212,9 @@ static __always_inline enum outcome check_downstream(const struct frame *frame, 
 	}
 	if (frame->kind == bpf_htons(ETH_P_IPV6)) {
 		const struct ipv6hdr *ip = packet;
-		struct prefix6 destination = { .length = 128 };
 		if ((const void *)(ip + 1) > frame->end)
 			return FORM;
-		__builtin_memcpy(destination.address, &ip->daddr, 16);
-		info->entry = find(&by_prefix6, &destination);
+		info->entry = entry_in(slot_of_ipv6(&ip->daddr));
 		if (!info->entry)
 			return NO_SESSION;
 		return !(info->entry->traits & IPV6) || is_unroutable6(&ip->saddr) ? SOURCE : check_ipv6(ip, frame->end, info);
@@ -322,7 +301,7 @@ static __always_inline int forward_downstream(struct xdp_md *ctx, const struct f
 	if (why != FAST)
 		goto slow;
 	unfinished = partial_checksum_offset(packet, frame->end, &info);
-	treatment = apply_rate_limit(packet, frame->end, &info, DOWNSTREAM);
+	treatment = apply_rate_limit(packet, frame->end, &info, DOWNSTREAM, cache);
 	if (treatment == QUEUE) {
 		enum ring_result result = copy_to_ring(ctx, frame->ethernet, &info, unfinished);
 
@@ -380,22 +359,23 @@ static __always_inline int is_l2tp(const struct frame *frame, const void *ip, co
 SEC("xdp.frags")
 int fast(struct xdp_md *ctx)
 {
-	__u32 nic = ctx->ingress_ifindex, length = sizeof(struct iphdr);
-	struct cpu_cache *cache;
-	__u64 *address;
+	__u32 length = sizeof(struct iphdr);
+	struct cpu_cache *cache = current_cache();
 	struct frame frame;
 	const void *ip;
 	__u8 protocol;
 
-	if (!read_ethernet(ctx, &frame))
+	if (!cache || !read_ethernet(ctx, &frame))
 		goto other;
 	/* This precedes the MAC address check, because a VLAN can have its own address. */
 	count_arp_reply(&frame);
+	if (!find_own(ctx->ingress_ifindex, cache)) {
+		if (carries_ethernet)
+			return from_trunk(ctx, cache);
+		goto other;
+	}
 	/* A switch also floods frames that are for other hosts. */
-	address = bpf_map_lookup_elem(&own, &nic);
-	if (!address && carries_ethernet)
-		return from_trunk(ctx);
-	if (!address || (*(__u64 *)frame.data & 0xffffffffffffULL) != *address)
+	if ((*(__u64 *)frame.data & 0xffffffffffffULL) != cache->mac)
 		goto other;
 	ip = frame.data + frame.ethernet;
 	if (frame.kind == bpf_htons(ETH_P_IP)) {
@@ -412,8 +392,7 @@ int fast(struct xdp_md *ctx)
 	} else {
 		goto other;
 	}
-	cache = cache_if_leased();
-	if (!cache) {
+	if (!is_leased(cache)) {
 		count_outcome(LEASE);
 		return XDP_PASS;
 	}

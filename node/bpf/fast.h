@@ -94,12 +94,18 @@ struct egress {
 	__be16 is_tagged, tag;
 };
 
+struct exit {
+	struct egress egress;
+	__u32 cpus;		/* the NIC transmits only for CPUs with a lower number (node/io/src/xdp/transmit_queues.rs) */
+};
+
 /* An interface on which Ethernet pseudowires end. */
 struct trunk {
 	__u32 number;		/* its position in `[tun] fast_path` */
 	__u32 port;		/* 0: its frames take the slow path */
 	__u32 mtu;
 	__u32 is_whole;		/* whether one pseudowire has the whole port */
+	__u32 cpus;		/* as in `struct exit` */
 };
 
 /* Identifies the data messages of a static pseudowire. A keyed one has both addresses, and any other has no `own`. */
@@ -110,14 +116,17 @@ struct static_key {
 };
 
 /* The outcome of a packet. `FAST` means forwarded upstream, and a check returns it to mean "passed". The other
- * values up to `RING_FULL` are reasons for taking the slow path. */
+ * values up to `RING_FULL`, and `NO_QUEUE`, are reasons for taking the slow path. */
 enum outcome {
 	FAST, NOT_OURS, FORM, NO_SESSION, PEER, PPP, INNER, SOURCE, PROTECTED, LIFE, SETUP, SIZE, ROUTE, PORT, ROOM, LEASE,
 	RATE, FILTER, MARKS, RING_FULL,
 	RATE_UP,	/* dropped */
 	RATE_DOWN,	/* dropped */
+	NO_QUEUE,
 	DOWN,		/* forwarded to a subscriber */
 	ONWARD_TO,	/* switched to another tunnel */
 	LAST_KNOWN,	/* not an outcome: a route lookup used `last_known` */
+	SETTLED,	/* not an outcome: the result of a redirect is known (redirects.h) */
+	UNSENT,		/* not an outcome: that result was a failure */
 	OUTCOMES
 };

@@ -47,7 +47,7 @@ __noinline __u64 cost_of_share(__u32 session, __u32 direction, __u32 octets)
 		if (level && level->price[direction & 1] > price)
 			price = level->price[direction & 1];
 	}
-	return octets * price / member->weight >> LEVEL_SHIFT;
+	return price ? octets * price / member->weight >> LEVEL_SHIFT : 0;
 }
 
 __noinline int count_aggregates(__u32 session, __u32 direction, __u32 octets)
@@ -73,10 +73,10 @@ static __always_inline __u64 cost_now(const struct flow_entry *entry, enum direc
 	return share > own ? share : own;
 }
 
-/* Advances a virtual clock by `cost`, unless it is more than `room` steps ahead. */
-static __always_inline int advance(__u64 *clock, __u64 cost, __u64 room)
+/* Advances a virtual clock by `cost`, unless it is more than `room` steps ahead of `now_ns`. */
+static __always_inline int advance(__u64 *clock, __u64 cost, __u64 room, __u64 now_ns)
 {
-	__u64 now = bpf_ktime_get_boot_ns() * STEPS, until = *clock, from = until < now ? now : until;
+	__u64 now = now_ns * STEPS, until = *clock, from = until < now ? now : until;
 
 	if (from - now > room)
 		return 0;
@@ -92,25 +92,31 @@ static __always_inline int police(struct flow_entry *entry, __u32 octets)
 {
 	__u64 burst = (__u64)entry->burst << BURST_SHIFT;
 
-	return !entry->price || advance(&entry->until, cost_of(entry, octets), octets <= SMALL_FRAME ? burst : burst - burst / 8);
+	return !entry->price || advance(&entry->until, cost_of(entry, octets), octets <= SMALL_FRAME ? burst : burst - burst / 8, bpf_ktime_get_boot_ns());
 }
 
 /* Whether an IP packet need not wait on the slow path. A packet thread sends from its queue until the whole burst is
  * used, so the queue is empty when half of the burst is free again, and this packet overtakes no other. */
-static __always_inline int is_within_rate(struct flow_entry *entry, enum direction direction, __u32 octets)
+static __always_inline int is_within_rate(struct flow_entry *entry, enum direction direction, __u32 octets, struct cpu_cache *cache)
 {
-	return !entry->price || advance(&entry->until, cost_now(entry, direction, octets), (__u64)entry->burst << BURST_SHIFT >> 1);
+	if (!entry->price)
+		return 1;
+	/* A bucket that was full at the last reading of the clock is still full. Charging it as of that time can add
+	 * this packet to a burst, but never raises the rate. */
+	if (entry->until > cache->now * STEPS)
+		cache->now = bpf_ktime_get_boot_ns();
+	return advance(&entry->until, cost_now(entry, direction, octets), (__u64)entry->burst << BURST_SHIFT >> 1, cache->now);
 }
 
 /* Whether an upstream packet that would have to wait is dropped here, which limits what one subscriber costs the
  * packet threads. TCP stays below this limit even in slow start. */
-static __always_inline int is_flood(const struct flow_entry *entry, __u32 octets)
+static __always_inline int is_flood(const struct flow_entry *entry, __u32 octets, __u64 now_ns)
 {
 	__u32 session = entry->session;
 	__u64 *clock = bpf_map_lookup_elem(&excess, &session);
 	__u64 burst = FLOOD_BURST + ((__u64)entry->burst << BURST_SHIFT) / FLOOD_FACTOR;
 
-	return clock && !advance(clock, cost_now(entry, UPSTREAM, octets) / FLOOD_FACTOR, octets <= SMALL_IP ? burst : burst - burst / 8);
+	return clock && !advance(clock, cost_now(entry, UPSTREAM, octets) / FLOOD_FACTOR, octets <= SMALL_IP ? burst : burst - burst / 8, now_ns);
 }
 
 /* Call this before writing to the frame: an atomic addition waits for all earlier writes, and frame writes are slow. */

@@ -92,7 +92,7 @@ struct {
 	__type(value, __u32);
 } by_id SEC(".maps");
 
-/* Maps a subscriber's IPv4 address to the downstream slot. */
+/* Maps a subscriber's IPv4 address to the downstream slot, if `address_index` has no room. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, PAIRS_MAX);
@@ -257,7 +257,7 @@ struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, EXITS_MAX);
 	__type(key, __u32);
-	__type(value, struct egress);
+	__type(value, struct exit);
 } exits SEC(".maps");
 
 /* The MAC address of each NIC, laid out like the first bytes of a frame that is addressed to it. */
@@ -317,6 +317,8 @@ struct cached_route {
 struct cpu_cache {
 	__u64 tick, now;
 	__u32 id;		/* its upper half is the last IPv4 Identification that was sent */
+	__u32 nic;		/* the last ingress interface that was found in `own`, or 0, */
+	__u64 mac;		/* and its address */
 	struct cached_route hops[1 << ROUTE_CACHE_BITS];
 };
 
@@ -327,50 +329,56 @@ struct {
 	__type(value, struct cpu_cache);
 } recents SEC(".maps");
 
-static __always_inline void count_outcome(__u32 outcome)
+static __always_inline void add_outcomes(__u32 outcome, __u64 packets)
 {
 	__u64 *count = bpf_map_lookup_elem(&outcomes, &outcome);
 	if (count)
-		++*count;
+		*count += packets;
 }
 
-/* Returns the flow entry for a key, or NULL. An out-of-range slot number marks a slow-path session. */
-static __always_inline struct flow_entry *find(void *map, const void *key)
+static __always_inline void count_outcome(__u32 outcome)
 {
-	__u32 *slot = bpf_map_lookup_elem(map, key);
-	return slot ? bpf_map_lookup_elem(&ways, slot) : 0;
+	add_outcomes(outcome, 1);
 }
 
-/* The kernel reuses a deleted hash element immediately, even while a program reads it. These lookups therefore
- * compare the key with the flow entry, which does not change. */
-static __always_inline struct flow_entry *find_by_ids(const __be16 *ids)
-{
-	struct flow_entry *entry = find(&by_id, ids);
-	return entry && entry->ids[0] == ids[0] && entry->ids[1] == ids[1] ? entry : 0;
-}
-
-static __always_inline struct flow_entry *find_by_address(__be32 address)
-{
-	struct flow_entry *entry = find(&by_address, &address);
-	return entry && entry->inner == address ? entry : 0;
-}
-
-/* Returns NULL if the lease has expired. Reading the clock costs a tenth of the time per packet, so it is read once
- * per tick, and the lease ends one tick early. */
-static __always_inline struct cpu_cache *cache_if_leased(void)
+/* Reading the clock costs a tenth of the time per packet, so most packets use the time of an earlier one. */
+static __always_inline struct cpu_cache *current_cache(void)
 {
 	__u32 zero = 0;
-	__u64 tick = bpf_jiffies64(), *until = bpf_map_lookup_elem(&lease, &zero);
+	__u64 tick = bpf_jiffies64();
 	struct cpu_cache *cache = bpf_map_lookup_elem(&recents, &zero);
 
-	if (!until || !cache)
-		return 0;
-	if (cache->tick != tick) {
+	if (cache && cache->tick != tick) {
 		cache->tick = tick;
 		cache->now = bpf_ktime_get_boot_ns();
 		cache->id = bpf_get_prandom_u32();
+		cache->nic = 0;
 	}
-	return cache->now + TICK_NS < *until ? cache : 0;
+	return cache;
+}
+
+/* The lease ends one tick early, because the cached time can be that old. */
+static __always_inline int is_leased(const struct cpu_cache *cache)
+{
+	__u32 zero = 0;
+	__u64 *until = bpf_map_lookup_elem(&lease, &zero);
+
+	return until && cache->now + TICK_NS < *until;
+}
+
+/* Returns whether an interface is in `own`. If so, its address is in `cache->mac`. */
+static __always_inline int find_own(__u32 nic, struct cpu_cache *cache)
+{
+	const __u64 *mac;
+
+	if (cache->nic == nic)
+		return 1;
+	mac = bpf_map_lookup_elem(&own, &nic);
+	if (!mac)
+		return 0;
+	cache->nic = nic;
+	cache->mac = *mac;
+	return 1;
 }
 
 static __always_inline int can_route_without_tun(void)

@@ -5,7 +5,9 @@
 #include <linux/errno.h>
 #include <linux/if_ether.h>
 #include <linux/udp.h>
+#include "lookup.h"
 #include "packet.h"
+#include "redirects.h"
 
 #define AF_INET 2
 #define AF_INET6 10
@@ -96,7 +98,7 @@ static __always_inline int use_last_known(struct bpf_fib_lookup *fib)
  * slow path. */
 static __always_inline enum outcome lookup_route(struct xdp_md *ctx, struct hop *hop, __u32 from)
 {
-	struct egress *egress;
+	const struct exit *exit;
 	int result;
 
 	hop->fib.ifindex = from;
@@ -110,8 +112,10 @@ static __always_inline enum outcome lookup_route(struct xdp_md *ctx, struct hop 
 		result = use_last_known(&hop->fib);
 	if (result != BPF_FIB_LKUP_RET_SUCCESS)
 		return ROUTE;
-	egress = bpf_map_lookup_elem(&exits, &hop->fib.ifindex);
-	return egress ? set_egress(hop, egress) : PORT;
+	exit = bpf_map_lookup_elem(&exits, &hop->fib.ifindex);
+	if (!exit)
+		return PORT;
+	return bpf_get_smp_processor_id() < exit->cpus ? set_egress(hop, &exit->egress) : NO_QUEUE;
 }
 
 /* Resizes the headers in front of a packet from `before` to `after` bytes. Returns 0 if there is too little
@@ -153,18 +157,13 @@ static __always_inline void pad(struct xdp_md *ctx, int least)
 		bpf_xdp_adjust_tail(ctx, missing);
 }
 
-static __always_inline int send(__u32 port, enum outcome outcome)
-{
-	count_outcome(outcome);
-	return bpf_redirect_map(&ports, port, 0);
-}
-
 /* A datagram from a LAC or from another LNS. */
 struct datagram {
 	__u32 octets;		/* length of the outer IP packet */
 	__u32 encap;		/* offset of the inner frame in that packet */
 	__u8 tos;
 	__u8 v6, over_ip;
+	__u32 sender;		/* see `slot_of_sender` */
 	struct flow_entry *entry;
 };
 
@@ -222,11 +221,44 @@ static __always_inline struct flow_entry *find_static(const void *ip, const void
 	return entry && (entry->ids[0] | (__u32)entry->ids[1] << 16) == key.id ? entry : 0;
 }
 
+/* The Address, Control and first Protocol byte may be compressed away (RFC 1661 §6.5 and §6.6). Returns the last
+ * Protocol byte. The caller has checked the bounds of PPP_HEADER bytes. */
+static __always_inline const __u8 *skip_to_protocol(const __u8 *at, __u32 *offset)
+{
+	if (at[0] == 0xff && at[1] == 0x03) {
+		at += 2;
+		*offset += 2;
+	}
+	if (at[0] == 0) {
+		at++;
+		++*offset;
+	}
+	return at;
+}
+
+/* The downstream slot that `address_index` has for the source of the IP packet in the PPP frame at `offset`, or 0. Not
+ * static, so that verifiers check it once. */
+__noinline __u32 slot_of_sender(struct xdp_md *ctx, __u32 offset)
+{
+	const __u8 *at = (void *)(long)ctx->data + (offset & 127);
+
+	if ((void *)(at + PPP_HEADER + sizeof(struct iphdr)) > (void *)(long)ctx->data_end)
+		return 0;
+	at = skip_to_protocol(at, &offset);
+	if (at[0] == PPP_IPV4)
+		return walk_index(ROOT_IPV4, ((const struct iphdr *)(at + 1))->saddr, sizeof(__be32));
+	if (at[0] == PPP_IPV6)
+		return walk_index(ROOT_IPV6, *(const __be64 *)&((const struct ipv6hdr *)(at + 1))->saddr, sizeof(__be64));
+	return 0;
+}
+
 /* Validates an L2TPv2 or L2TPv3 data message, and finds its session. Messages with sequence numbers, an offset or
  * the priority bit take the slow path. `udp` points to the IP payload, which is not a UDP header if `over_ip` is
  * set. */
-static __always_inline enum outcome check_outer(const void *ip, const struct udphdr *udp, const void *end, struct datagram *datagram)
+static __always_inline enum outcome check_outer(struct xdp_md *ctx, const struct frame *frame, const void *ip, const struct udphdr *udp,
+					    struct datagram *datagram)
 {
+	const void *end = frame->end;
 	const __u8 *at = (const void *)(udp + 1), *ids = at + 2;
 	__u32 ahead = (const void *)at - ip, traits = 0;
 
@@ -261,8 +293,13 @@ static __always_inline enum outcome check_outer(const void *ip, const struct udp
 		ids += 2;
 		datagram->encap += 2;
 	}
-	if (traits)
+	if (traits) {
 		datagram->entry = find_static(ip, end, datagram->v6, datagram->over_ip ? 0 : udp->source, (const __be16 *)ids);
+	} else {
+		/* IDs are random and addresses are dense, so this saves the cache misses of `by_id`. */
+		datagram->sender = slot_of_sender(ctx, frame->ethernet + datagram->encap);
+		datagram->entry = if_has_ids(entry_in(datagram->sender - 1), (const __be16 *)ids);
+	}
 	if (!datagram->entry)
 		datagram->entry = find_by_ids((const __be16 *)ids);
 	if (!datagram->entry)

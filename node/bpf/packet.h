@@ -194,7 +194,8 @@ static __always_inline void rewrite_ipv4(struct iphdr *ip, const void *end, cons
 {
 	__u16 *first = (void *)ip, *ttl = (void *)&ip->ttl, before = *ttl;
 
-	ip->ttl--;
+	/* Reading the word after writing only one of its bytes would stall the CPU until the frame is in its cache. */
+	*ttl = before - bpf_htons(0x100);
 	ip->check = update_checksum(ip->check, before, *ttl);
 	if (info->marks != (info->tos & ECN)) {
 		before = *first;

@@ -10,6 +10,8 @@
 #define FLOW_BITS 16
 /* A flow is thin while it sends less than the rate divided by this. */
 #define THIN_SHARE 16
+/* An eighth of the policer's default burst, in steps. */
+#define RESERVE (31250000ULL * STEPS)
 
 /* A virtual clock for each flow of the policed sessions that are near their limit. Flows with the same hash count as
  * one. */
@@ -19,6 +21,15 @@ struct {
 	__type(key, __u32);
 	__type(value, __u64);
 } flows SEC(".maps");
+
+/* The time until which the packet threads count as running, in nanoseconds since boot. 0 before they start. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__uint(map_flags, BPF_F_MMAPABLE);
+	__type(key, __u32);
+	__type(value, __u64);
+} heartbeat SEC(".maps");
 
 enum treatment { FORWARD, QUEUE, DISCARD };
 
@@ -46,37 +57,64 @@ static __always_inline __u32 hash_of(const void *ip, const void *end, const stru
 }
 
 /* Bulk flows may use six eighths of the burst, thin flows seven, and packets with priority all of it. The bulk flows
- * therefore take the losses. Not static, so that verifiers check it once. */
-__noinline int police_ip(__u32 slot, __u32 octets, __u32 flow, __u32 is_priority)
+ * therefore take the losses. `flow` is the clock of the packet's flow, or NULL if the packet has priority. */
+static __always_inline int police_ip(struct flow_entry *entry, __u64 cost, __u64 *flow, __u64 now_ns)
+{
+	__u64 eighth = (__u64)entry->burst << BURST_SHIFT >> 3, eighths = 8;
+
+	if (flow)
+		eighths = advance(flow, THIN_SHARE * cost, 4 * eighth, now_ns) ? 7 : 6;
+	return advance(&entry->until, cost, eighths * eighth, now_ns);
+}
+
+static __always_inline int has_shaper_stopped(__u64 now_ns)
+{
+	__u32 zero = 0;
+	const __u64 *until = bpf_map_lookup_elem(&heartbeat, &zero);
+
+	return until && *until && *until < now_ns;
+}
+
+/* Without a daemon, a packet that must wait is lost. Thin flows and packets with priority then get the reserves that
+ * the policer gives them. These lie beyond the burst, which can be shorter than one packet. Other packets still go to
+ * the queue, because the packet threads may only be late. */
+static __always_inline int use_reserve(struct flow_entry *entry, enum direction direction, __u64 cost, __u64 *flow, __u64 now_ns)
+{
+	__u64 reserve = (RESERVE + cost_now(entry, direction, entry->mtu)) * (flow ? 1 : 2);
+
+	if (flow && !advance(flow, THIN_SHARE * cost, 4 * RESERVE, now_ns))
+		return 0;
+	return advance(&entry->until, cost, ((__u64)entry->burst << BURST_SHIFT) + reserve, now_ns);
+}
+
+/* The treatment of a packet for which `is_within_rate` has failed. Not static, so that verifiers check it once. */
+__noinline int treat_excess(__u32 slot, __u32 octets, __u32 hash, __u32 is_priority, __u64 now_ns)
 {
 	struct flow_entry *entry = bpf_map_lookup_elem(&ways, &slot);
-	__u64 *clock = bpf_map_lookup_elem(&flows, &flow), cost, eighth;
+	__u64 *flow = is_priority ? 0 : bpf_map_lookup_elem(&flows, &hash), cost;
+	enum direction direction = slot & 1;
 
-	if (!entry || !clock)
+	if (!entry)
 		return QUEUE;
-	cost = cost_of(entry, octets);
-	eighth = (__u64)entry->burst << BURST_SHIFT >> 3;
+	cost = cost_now(entry, direction, octets);
 	/* A full aggregate computes its level from the queued traffic, so traffic above the share must be queued. */
-	if (entry->is_member && cost_of_share(entry->session, slot & 1, octets) > cost)
+	if (entry->is_policed && cost == cost_of(entry, octets)) {
+		if (police_ip(entry, cost, flow, now_ns))
+			return FORWARD;
+	} else if (has_shaper_stopped(now_ns) && use_reserve(entry, direction, cost, flow, now_ns)) {
+		return FORWARD;
+	} else if (direction == DOWNSTREAM || !is_flood(entry, octets, now_ns)) {
 		return QUEUE;
-	if (is_priority)
-		return advance(&entry->until, cost, 8 * eighth) ? FORWARD : DISCARD;
-	return advance(&entry->until, cost, (advance(clock, THIN_SHARE * cost, 4 * eighth) ? 7 : 6) * eighth) ? FORWARD : DISCARD;
+	}
+	count_policed(entry, direction);
+	return DISCARD;
 }
 
 /* Charges the packet if it is to be forwarded. */
-static __always_inline enum treatment apply_rate_limit(const void *ip, const void *end, const struct packet_info *info, enum direction direction)
+static __always_inline enum treatment apply_rate_limit(const void *ip, const void *end, const struct packet_info *info, enum direction direction,
+						       struct cpu_cache *cache)
 {
-	struct flow_entry *entry = info->entry;
-	enum treatment treatment = QUEUE;
-
-	if (is_within_rate(entry, direction, info->octets))
+	if (is_within_rate(info->entry, direction, info->octets, cache))
 		return FORWARD;
-	if (entry->is_policed)
-		treatment = police_ip(entry->session * 2 + direction, info->octets, hash_of(ip, end, info), has_priority(info));
-	if (treatment == QUEUE && direction == UPSTREAM && is_flood(entry, info->octets))
-		treatment = DISCARD;
-	if (treatment == DISCARD)
-		count_policed(entry, direction);
-	return treatment;
+	return treat_excess(info->entry->session * 2 + direction, info->octets, hash_of(ip, end, info), has_priority(info), cache->now);
 }

@@ -312,7 +312,8 @@ impl Worker {
 
     /// Reads the fast path's ring, once there is one.
     fn serve_ring(&mut self, ready: &mut PollSet, receive: &mut ReceiveBatch) {
-        if self.fast_ring.is_some() {
+        if let Some(ring) = &self.fast_ring {
+            ring.send_heartbeat(self.now);
             if ready.poller.is_ready(ready.ring) {
                 self.check_for_stall(receive);
                 self.read_ring();

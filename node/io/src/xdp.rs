@@ -30,6 +30,7 @@ use nic_attachment::NicAttachments;
 use nic_monitor::NicMonitor;
 pub(crate) use rings::{RING_PACKETS, RingBufferReader};
 pub use status::FastPathStatus;
+use transmit_queues::QueueWarnings;
 use trunks::TrunkBpfMaps;
 pub use trunks::UsableTrunk;
 
@@ -49,6 +50,7 @@ mod bpf_link;
 mod bypass_checks;
 mod configured_addresses;
 mod driver_features;
+mod ethtool;
 mod host_network;
 mod link_resets;
 mod maintenance;
@@ -63,6 +65,7 @@ mod rings;
 mod status;
 #[cfg(test)]
 mod tests;
+mod transmit_queues;
 mod trunks;
 
 const LOG_TARGET: &str = "holdfast::io::fast";
@@ -161,6 +164,7 @@ struct FastPathInner {
     /// The NIC monitor. Unset until the backlog has been applied to the maps, and `None` if loading failed.
     monitor: OnceLock<Option<Mutex<NicMonitor>>>,
     status: Mutex<FastPathStatus>,
+    queue_warnings: Mutex<QueueWarnings>,
     hooks: Mutex<Vec<XdpAttachment>>,
     /// See [`XdpRestartState::is_at_work`].
     is_deferred: AtomicBool,
@@ -232,6 +236,7 @@ impl FastPath {
             state: OnceLock::new(),
             monitor: OnceLock::new(),
             status: Mutex::default(),
+            queue_warnings: Mutex::default(),
             hooks: Mutex::new(succession.hooks),
             is_deferred: succession.is_at_work.into(),
             awaits_deposit: succession.awaits_deposit.into(),
@@ -461,6 +466,23 @@ impl FastPath {
         self.shared.state().is_some_and(|state| state.is_broken)
     }
 
+    /// Names each NIC whose lack of transmit queues sends packets to the slow path, with the remedy.
+    pub fn queue_warnings(&self) -> Vec<String> {
+        lock(&self.shared.queue_warnings).texts.clone()
+    }
+
+    /// The forwarded frames that the kernel or the driver then dropped, if the kernel reports them.
+    pub fn failed_redirects(&self) -> Option<u64> {
+        self.shared.state()?.kernel.failed_redirects()
+    }
+
+    /// See [`holdfast_dataplane::xdp::AddressIndex::overflows`].
+    pub fn index_overflows(&self) -> u64 {
+        self.shared
+            .state()
+            .map_or(0, |state| state.kernel.index.overflows())
+    }
+
     /// Returns the XDP program's packet counters.
     pub fn counted(&self) -> XdpPacketCounters {
         let state = self.shared.state();
@@ -556,6 +578,8 @@ impl FastPathInner {
                     .store(follower.resets_on_detach(), Ordering::Relaxed);
                 *lock(&self.hooks) = follower.bpf_links();
                 self.publish(status);
+                let packets = self.state()?.kernel.packets_without_queue();
+                lock(&self.queue_warnings).update(follower.queue_advice(), packets, clock::since_boot());
             }
         }
         Some(follower.poll_interval())

@@ -17,7 +17,7 @@ const GENERATED: &str = "`cargo testbed chart-schema` generates this page.";
 const LABELS: &[(&[&str], &str)] = &[
     (&["aggregate_"], "aggregate, direction"),
     (&["build_info"], "id, node, version"),
-    (&["fast_path_"], "outcome"),
+    (&["fast_path_total"], "outcome"),
     (&["filter_denied_"], "direction, filter"),
     (&["filter_"], "filter"),
     (&["finalization_waiting"], "feature"),

@@ -3,10 +3,8 @@
 //! return.
 
 use std::collections::BTreeSet;
-use std::os::fd::AsRawFd;
-use std::os::unix::net::UnixDatagram;
 
-use super::{FastPathConfig, XdpAttachment, bypass_checks, driver_features, nic_selection};
+use super::{FastPathConfig, XdpAttachment, bypass_checks, driver_features, ethtool, nic_selection};
 use crate::netlink::{Link, Netlink};
 
 /// Drivers that keep the link up. Any other driver is assumed to reset it.
@@ -116,27 +114,5 @@ fn links() -> Vec<Link> {
 fn drivers(nic: &Link, links: &[Link]) -> impl Iterator<Item = String> {
     let ingress = nic_selection::ingress_interfaces(nic, links);
     let physical = links.iter().filter(move |link| ingress.contains(&link.index));
-    physical.map(|link| driver(&link.name).unwrap_or_default())
-}
-
-/// The driver's name, as `ethtool -i` shows it.
-fn driver(interface: &str) -> Option<String> {
-    /// `ETHTOOL_GDRVINFO`. Its `struct ethtool_drvinfo` has 196 bytes and starts with the command and a name
-    /// of 32 bytes.
-    const GET_DRIVER: u32 = 3;
-    let mut info = [0_u32; 49];
-    info[0] = GET_DRIVER;
-    let socket = UnixDatagram::unbound().ok()?;
-    // SAFETY: all zeros is a valid request, and the kernel writes one `struct ethtool_drvinfo` to `info`,
-    // which outlives the call.
-    let result = unsafe {
-        let mut request: libc::ifreq = std::mem::zeroed();
-        for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {
-            *to = from as libc::c_char;
-        }
-        request.ifr_ifru.ifru_data = info.as_mut_ptr().cast();
-        libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL as _, &raw mut request)
-    };
-    let name = info[1..9].iter().flat_map(|word| word.to_ne_bytes());
-    (result == 0).then(|| name.take_while(|byte| *byte != 0).map(char::from).collect())
+    physical.map(|link| ethtool::driver(&link.name).unwrap_or_default())
 }

@@ -23,13 +23,14 @@ const LOG_TARGET: &str = "holdfast::io::fast::ports";
 /// `node/bpf/maps.h`).
 const TICK: Duration = Duration::from_millis(10);
 
-/// How frames leave through an interface. Mirrors `struct egress` of `node/bpf/fast.h`.
+/// How frames leave through an interface. Mirrors `struct exit` of `node/bpf/fast.h`.
 #[derive(Clone, Copy)]
 #[repr(C)]
 struct EgressEntry {
     port: u32,
     /// A flag for whether to add a VLAN tag, and the VLAN ID, both in network byte order.
     tag: [u8; 4],
+    cpus: u32,
 }
 
 // SAFETY: the type consists of integers without padding, so any bit pattern is valid.
@@ -189,12 +190,13 @@ impl NicAttachments {
         }
     }
 
-    /// Allows the XDP program to send through this interface.
-    pub fn open(&mut self, exit: EgressInterface) -> Result<(), MapError> {
+    /// Allows the XDP program to send through this interface, on the CPUs below `cpus`.
+    pub fn open(&mut self, exit: EgressInterface, cpus: u32) -> Result<(), MapError> {
         let [high, low] = exit.vlan.unwrap_or_default().to_be_bytes();
         let entry = EgressEntry {
             port: exit.card,
             tag: [0, u8::from(exit.vlan.is_some()), high, low],
+            cpus,
         };
         self.exits.insert(exit.interface, entry, 0)
     }
@@ -316,7 +318,9 @@ impl XdpProgram {
                 link.address.filter(|_| link.name != "trunk"),
             )?;
             for exit in super::nic_selection::egress_interfaces(link.index, &links) {
-                ports.open(exit).map_err(|error| error.to_string())?;
+                ports
+                    .open(exit, super::transmit_queues::ALL_CPUS)
+                    .map_err(|error| error.to_string())?;
             }
         }
         let hooks = ports.bpf_links().cloned().collect();

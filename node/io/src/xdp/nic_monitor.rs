@@ -18,6 +18,7 @@ use super::nic_attachment::{LIKELY_CAUSES, NicAttachments, index_of};
 use super::nic_health::{NicHealth, ProbeResult};
 use super::nic_selection::{self, EgressInterface};
 use super::program::{FastPathError, format_error_chain};
+use super::transmit_queues::{self, PerCpuQueues};
 use super::trunks::{self, TrunkBpfMaps, UsableTrunk};
 use super::{ConfiguredAddresses, FastPathConfig, FastPathStatus, arp_probe, bypass_checks, driver_features};
 use crate::netlink::{Bond, Link};
@@ -65,6 +66,7 @@ struct MonitoredNic {
     resets: bool,
     trial: NicHealth,
     exits: BTreeSet<EgressInterface>,
+    queues: Option<PerCpuQueues>,
 }
 
 /// A failed attempt to attach the program. It is repeated when these settings change, or after `holdfast reload`.
@@ -99,7 +101,7 @@ impl NicMonitor {
             } else {
                 NicHealth::default()
             },
-            exits: BTreeSet::new(),
+            ..MonitoredNic::default()
         };
         Ok(Self {
             listed: config.interfaces.to_vec(),
@@ -165,6 +167,14 @@ impl NicMonitor {
     /// The NICs whose links were reset since the last call.
     pub fn take_reset(&mut self) -> Vec<String> {
         std::mem::take(&mut self.reset)
+    }
+
+    /// Describes each NIC that cannot transmit for all CPUs.
+    pub fn queue_advice(&self) -> Vec<String> {
+        self.nics
+            .values()
+            .filter_map(|nic| nic.queues.as_ref()?.advice())
+            .collect()
     }
 
     /// The time until the next poll.
@@ -422,6 +432,7 @@ impl NicMonitor {
 
     /// Opens the egress interfaces of a NIC, or closes them and returns the reason.
     fn open(&mut self, link: &Link, around: &HostNetwork) -> Result<(), String> {
+        self.follow_queues(link, &around.links);
         if self.has_trunk(link, &around.links) {
             let opened = self.open_trunk(link, &around.links);
             return opened
@@ -434,12 +445,25 @@ impl NicMonitor {
         exits.and(shown).map_err(|why| format!("{}: {why}", link.name))
     }
 
+    /// Closes the egress interfaces if the NIC's queues have changed, so that they reopen with the new limit.
+    fn follow_queues(&mut self, link: &Link, links: &[Link]) {
+        let nic = self.nics.get_mut(&link.index).expect("the NIC is attached");
+        if std::mem::replace(&mut nic.queues, PerCpuQueues::of(link, links)) != nic.queues {
+            self.ports.close(std::mem::take(&mut nic.exits));
+        }
+    }
+
+    fn cpu_limit(&self, nic: u32) -> u32 {
+        transmit_queues::cpu_limit(self.nics[&nic].queues.as_ref())
+    }
+
     fn open_trunk(&mut self, link: &Link, links: &[Link]) -> Result<(), String> {
         self.set_egress_interfaces(link.index, Vec::new())?;
         self.ports
             .set_ingress(link.index, nic_selection::ingress_interfaces(link, links), None)?;
+        let cpus = self.cpu_limit(link.index);
         self.unusable_reason(link, links)
-            .map_or_else(|| self.trunks.open(link, links), Err)
+            .map_or_else(|| self.trunks.open(link, links, cpus), Err)
     }
 
     fn usable_egress_interfaces(
@@ -479,7 +503,9 @@ impl NicMonitor {
         if let Some(why) = &self.probe_error {
             return ProbeResult::Refused(why.clone());
         }
-        arp_probe::test(&mut self.ports, nic, requests).unwrap_or_else(|error| {
+        let cpus = self.cpu_limit(nic);
+        let result = transmit_queues::run_below(cpus, || arp_probe::test(&mut self.ports, nic, requests));
+        result.unwrap_or_else(|error| {
             let why = format!("cannot send ARP probes: {error}");
             if error.kind() == io::ErrorKind::PermissionDenied {
                 tracing::info!(target: LOG_TARGET, "fast path: {why}");
@@ -491,13 +517,14 @@ impl NicMonitor {
 
     /// Opens exactly these egress interfaces of a NIC, and closes its others.
     fn set_egress_interfaces(&mut self, index: u32, exits: Vec<EgressInterface>) -> Result<(), String> {
+        let cpus = self.cpu_limit(index);
         let nic = self.nics.get_mut(&index).expect("the NIC is attached");
         let exits = BTreeSet::from_iter(exits);
         self.ports.close(nic.exits.difference(&exits).copied());
         nic.exits.retain(|exit| exits.contains(exit));
         for exit in exits {
             if !nic.exits.contains(&exit) {
-                self.ports.open(exit).map_err(format_error_chain)?;
+                self.ports.open(exit, cpus).map_err(format_error_chain)?;
                 nic.exits.insert(exit);
             }
         }

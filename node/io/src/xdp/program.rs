@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray};
-use aya::programs::Xdp;
+use aya::programs::{ProgramError, RawTracePoint, Xdp};
 use aya::{Ebpf, EbpfLoader, Pod, include_bytes_aligned};
 use holdfast_cluster::limits::{ADDRESSES_PER_SESSION_MAX, SESSIONS_MAX};
 use holdfast_config::values::reserved_networks::ROUTES_MAX;
@@ -19,8 +19,8 @@ use holdfast_dataplane::ledger::CacheLine;
 use holdfast_dataplane::protect::ProtectedAddresses;
 use holdfast_dataplane::rate::XdpAggregates;
 use holdfast_dataplane::xdp::{
-    FlowEntry, FlowEntryPair, Ipv6Endpoints, MapUpdate, OUTER6, RuleList, V3HeaderFields, VERSION_3,
-    XdpPseudowireKey,
+    AddressIndex, FlowEntry, FlowEntryPair, Ipv6Endpoints, MapUpdate, OUTER6, RadixNode, RuleList,
+    V3HeaderFields, VERSION_3, XdpPseudowireKey, XdpSessionCapacity,
 };
 use ipnet::IpNet;
 
@@ -29,13 +29,20 @@ use super::nic_attachment::index_of;
 use super::rings::RingBufferMaps;
 use crate::shared_memory::SharedMapping;
 
+const LOG_TARGET: &str = "holdfast::io::fast";
+
 /// The BPF object file, compiled by `node/bpf/build.sh`.
 pub(super) static OBJECT: &[u8] = include_bytes_aligned!("../../../bpf/fast.bpf.o");
 pub(super) const PROGRAM: &str = "fast";
 /// The program for ARP probes. It redirects a frame in the same way as [`PROGRAM`].
 pub(super) const PROBE: &str = "probe";
+/// The programs of `redirects.h`, each with its tracepoint.
+const TRACEPOINTS: [(&str, &str); 2] = [
+    ("on_transmit", "xdp_devmap_xmit"),
+    ("on_refusal", "xdp_redirect_err"),
+];
 /// The names of the per-packet outcomes, in the order of `enum outcome` in `fast.h`.
-pub const OUTCOMES: [&str; 22] = [
+pub const OUTCOMES: [&str; 23] = [
     "fast",
     "not_ours",
     "form",
@@ -58,15 +65,20 @@ pub const OUTCOMES: [&str; 22] = [
     "ring_full",
     "rate_up",
     "rate_down",
+    "no_queue",
 ];
 /// The index of `FAST` in `enum outcome`: packets forwarded from subscribers.
 const FAST: u32 = 0;
+/// The index of `NO_QUEUE`: packets on a CPU for which the NIC has no transmit queue.
+const NO_QUEUE: u32 = DOWN - 1;
 /// The index of `DOWN`: packets forwarded to subscribers.
 const DOWN: u32 = OUTCOMES.len() as u32;
 /// The index of `ONWARD_TO`: packets forwarded from tunnel to tunnel.
 const ONWARD_TO: u32 = DOWN + 1;
 /// The index of `LAST_KNOWN`: uses of a next hop's last known MAC address.
 const LAST_KNOWN: u32 = ONWARD_TO + 1;
+/// The index of `UNSENT`: failed redirects.
+const UNSENT: u32 = LAST_KNOWN + 2;
 
 /// The XDP program's packet counters since it was loaded.
 #[derive(Clone, Debug, Default)]
@@ -171,6 +183,7 @@ pub struct XdpProgram {
     extras: HashMap<MapData, u32, RawMapValue<V3HeaderFields>>,
     lists: Array<MapData, RawMapValue<RuleList>>,
     list_of: Array<MapData, u32>,
+    pub(super) index: AddressIndex<'static>,
     by_id: LookupMap,
     by_address: LookupMap,
     by_vlan: LookupMap,
@@ -183,6 +196,7 @@ pub struct XdpProgram {
     protected_now: BTreeSet<(u128, u8)>,
     lease: Array<MapData, u64>,
     outcomes: PerCpuArray<MapData, u64>,
+    has_tracepoints: bool,
 }
 
 impl XdpProgram {
@@ -193,7 +207,7 @@ impl XdpProgram {
         let tun = index_of(config.tun)?;
         let carries_ethernet = u8::from(!config.trunks().is_empty());
         let pairs = config.capacity.pairs();
-        let mut program = sized_loader(pairs)
+        let mut program = sized_loader(config.capacity)
             .override_global("carries_ethernet", &carries_ethernet, true)
             .override_global("listen_port", &port, true)
             .override_global("tun", &tun, true)
@@ -224,6 +238,7 @@ impl XdpProgram {
             counters: mapped(&aggregated, XdpAggregates::COUNTERS_LINES)?,
         };
         let (rings, readers) = (take("rings"), take("readers"));
+        let (heartbeat, index) = (take("heartbeat"), take("address_index"));
         for name in [PROGRAM, PROBE] {
             let loaded = program.program_mut(name).expect("defined in the BPF object");
             let loaded: &mut Xdp = loaded.try_into().map_err(load_error)?;
@@ -234,7 +249,8 @@ impl XdpProgram {
             slots,
             policed,
             aggregates,
-            rings: Some(RingBufferMaps::new(rings, &readers)?),
+            rings: Some(RingBufferMaps::new(rings, &readers, &heartbeat)?),
+            index: map_index(&index, config.capacity)?,
             memberships: memberships.try_into().map_err(load_error)?,
             ends6: ends6.try_into().map_err(load_error)?,
             extras: extras.try_into().map_err(load_error)?,
@@ -251,6 +267,7 @@ impl XdpProgram {
             protected_now: BTreeSet::new(),
             lease: lease.try_into().map_err(load_error)?,
             outcomes: outcomes.try_into().map_err(load_error)?,
+            has_tracepoints: attach_tracepoints(&mut program),
             program: Some(program),
         })
     }
@@ -291,6 +308,16 @@ impl XdpProgram {
         self.counter(LAST_KNOWN)
     }
 
+    /// The counter of the outcome `no_queue`.
+    pub fn packets_without_queue(&self) -> u64 {
+        self.counter(NO_QUEUE)
+    }
+
+    /// See [`super::FastPath::failed_redirects`].
+    pub fn failed_redirects(&self) -> Option<u64> {
+        self.has_tracepoints.then(|| self.counter(UNSENT))
+    }
+
     fn counter(&self, at: u32) -> u64 {
         let counted = self.outcomes.get(&at, 0);
         counted.map_or(0, |each| each.iter().sum())
@@ -313,15 +340,11 @@ impl XdpProgram {
         match change {
             MapUpdate::Write(flows, _) => self.write(flows),
             MapUpdate::Ids(ids, slot) => set_key(&mut self.by_id, *ids, *slot),
-            MapUpdate::Address(address, slot) => set_key(&mut self.by_address, address.octets(), *slot),
-            MapUpdate::Prefix(IpNet::V4(net), slot) => {
-                let key = Key::new(net.prefix_len().into(), net.network().octets());
-                set_prefix_key(&mut self.by_prefix4, &key, *slot)
-            }
-            MapUpdate::Prefix(IpNet::V6(net), slot) => {
-                let key = Key::new(net.prefix_len().into(), net.network().octets());
-                set_prefix_key(&mut self.by_prefix6, &key, *slot)
-            }
+            MapUpdate::Address(address, slot) => match self.index.set_address(*address, *slot) {
+                true => Ok(()),
+                false => set_key(&mut self.by_address, address.octets(), *slot),
+            },
+            MapUpdate::Prefix(prefix, slot) => self.set_prefix(*prefix, *slot),
             MapUpdate::Circuit(XdpPseudowireKey::Vlan(key), slot) => {
                 set_key(&mut self.by_vlan, key.to_ne_bytes(), *slot)
             }
@@ -330,6 +353,15 @@ impl XdpProgram {
             MapUpdate::Filters(filters, list) => self.list_of.set(*filters, list, 0),
             MapUpdate::Protected(protected) => self.protect(protected),
             MapUpdate::Retire(..) | MapUpdate::RetireList(_) => Ok(()),
+        }
+    }
+
+    fn set_prefix(&mut self, prefix: IpNet, slot: Option<u32>) -> Result<(), MapError> {
+        self.index.set_prefix(prefix, slot);
+        let length = prefix.prefix_len().into();
+        match prefix.network() {
+            IpAddr::V4(net) => set_prefix_key(&mut self.by_prefix4, &Key::new(length, net.octets()), slot),
+            IpAddr::V6(net) => set_prefix_key(&mut self.by_prefix6, &Key::new(length, net.octets()), slot),
         }
     }
 
@@ -362,8 +394,7 @@ impl XdpProgram {
         for policed in self.policed(flows.pair()) {
             policed.store(0, Relaxed);
         }
-        // No map key points to these slots yet, and the system call that adds a key orders these stores
-        // before its own.
+        // No map key points to these slots yet, and adding a key orders these stores before its own.
         for (slot, flow) in self.slots(flows.pair()).directions.iter().zip(flows.both) {
             // SAFETY: the entry consists of integers without padding.
             slot.fill(unsafe { std::mem::transmute::<FlowEntry, [u8; 64]>(flow) });
@@ -405,11 +436,28 @@ pub(super) fn run_on_packet(program: &mut Ebpf, interface: u32, packet: &[u8]) -
     (result.return_value, out)
 }
 
-/// Returns a loader that sizes the session maps for `pairs` slot pairs.
-fn sized_loader(pairs: u32) -> EbpfLoader<'static> {
+/// Starts to count failed redirects, and returns whether the kernel allows it. Forwarding works either way.
+fn attach_tracepoints(programs: &mut Ebpf) -> bool {
+    let attached = TRACEPOINTS.into_iter().try_for_each(|(name, tracepoint)| {
+        let program = programs.program_mut(name).expect("the object has the program");
+        let program: &mut RawTracePoint = program.try_into()?;
+        program.load()?;
+        program.attach(tracepoint).map(drop)
+    });
+    let log = |error: ProgramError| {
+        let why = format_error_chain(error);
+        tracing::info!(target: LOG_TARGET, "fast path: cannot count the frames that a NIC does not transmit: {why}");
+    };
+    attached.map_err(log).is_ok()
+}
+
+/// Returns a loader that sizes the session maps.
+fn sized_loader(capacity: XdpSessionCapacity) -> EbpfLoader<'static> {
+    let pairs = capacity.pairs();
     // A trie uses memory only for actual entries, so its limit can be the maximum for all sessions.
     let prefixes = (SESSIONS_MAX * (ROUTES_MAX + ADDRESSES_PER_SESSION_MAX)) as u32;
-    let sizes: [(&[&str], u32); 3] = [
+    let sizes: [(&[&str], u32); 4] = [
+        (&["address_index"], AddressIndex::nodes(capacity)),
         (&["ways", "policed"], 2 * pairs),
         (
             &["excess", "memberships", "by_id", "by_address", "ends6", "extras"],
@@ -473,6 +521,15 @@ fn map_slots(flows: &File, pairs: u32) -> Result<&'static [XdpFlowSlot], FastPat
     Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<XdpFlowSlot>(), lines.len()) })
 }
 
+/// Memory-maps the address index for the lifetime of the process.
+fn map_index(array: &Map, capacity: XdpSessionCapacity) -> Result<AddressIndex<'static>, FastPathError> {
+    let count = AddressIndex::nodes(capacity) as usize;
+    let lines = mapped(array, count * size_of::<RadixNode>() / size_of::<CacheLine>())?;
+    // SAFETY: the mapping has the size of `count` nodes, which consist of atomic integers.
+    let nodes = unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<RadixNode>(), count) };
+    Ok(AddressIndex::new(nodes, capacity))
+}
+
 /// Waits for an RCU grace period, after which no in-flight packet uses a removed map entry.
 pub fn wait_for_packets() {
     // SAFETY: the call takes only integers.
@@ -504,9 +561,15 @@ mod tests {
         let in_c = names_in_c();
         let (outcomes, others) = in_c.split_at(OUTCOMES.len());
         assert_eq!(outcomes, OUTCOMES.map(str::to_uppercase));
-        assert_eq!(others, ["DOWN", "ONWARD_TO", "LAST_KNOWN", "OUTCOMES"]);
-        let named = [FAST, DOWN, ONWARD_TO, LAST_KNOWN].map(|at| &in_c[at as usize]);
-        assert_eq!(named, ["FAST", "DOWN", "ONWARD_TO", "LAST_KNOWN"]);
+        assert_eq!(
+            others,
+            ["DOWN", "ONWARD_TO", "LAST_KNOWN", "SETTLED", "UNSENT", "OUTCOMES"]
+        );
+        let named = [FAST, NO_QUEUE, DOWN, ONWARD_TO, LAST_KNOWN, UNSENT].map(|at| &in_c[at as usize]);
+        assert_eq!(
+            named,
+            ["FAST", "NO_QUEUE", "DOWN", "ONWARD_TO", "LAST_KNOWN", "UNSENT"]
+        );
     }
 
     #[test]

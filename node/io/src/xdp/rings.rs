@@ -34,17 +34,25 @@ const PROMISE: Duration = Duration::from_millis(10);
 /// The thread polls this much longer, for packets that the program was writing when the promise ended.
 const GRACE: Duration = Duration::from_millis(2);
 
+/// Without a heartbeat from any packet thread for this long, the program stops relying on the shaper to protect
+/// small packets (`use_reserve` in `node/bpf/policer.h`). An idle thread wakes up often enough.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(100);
+/// The shortest time between two heartbeats, because all CPUs share their cache line.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(10);
+
 /// The maps through which the XDP program finds the rings.
 pub(super) struct RingBufferMaps {
     all: ArrayOfMaps<MapData, RingBuf<MapData>>,
     readers: &'static [CacheLine],
+    heartbeat: &'static AtomicU64,
 }
 
 impl RingBufferMaps {
-    pub(super) fn new(rings: Map, readers: &Map) -> Result<Self, FastPathError> {
+    pub(super) fn new(rings: Map, readers: &Map, heartbeat: &Map) -> Result<Self, FastPathError> {
         Ok(Self {
             all: rings.try_into().map_err(load_error)?,
             readers: mapped(readers, RINGS_MAX)?,
+            heartbeat: &mapped(heartbeat, 1)?[0].0[0],
         })
     }
 
@@ -58,6 +66,7 @@ impl RingBufferMaps {
             self.all.set(number, &records, 0).map_err(load_error)?;
             Ok(RingBufferReader {
                 records,
+                heartbeat: self.heartbeat,
                 polls_until: &words[POLLS_UNTIL],
                 last_packet: Duration::ZERO,
             })
@@ -75,11 +84,20 @@ impl RingBufferMaps {
 /// A packet thread's end of its ring.
 pub(crate) struct RingBufferReader {
     records: RingBuf<MapData>,
+    heartbeat: &'static AtomicU64,
     polls_until: &'static AtomicU64,
     last_packet: Duration,
 }
 
 impl RingBufferReader {
+    /// Tells the program that the packet threads are running. `now` is the time since boot.
+    pub(crate) fn send_heartbeat(&self, now: Duration) {
+        let until = now + HEARTBEAT_TIMEOUT;
+        if Duration::from_nanos(self.heartbeat.load(Relaxed)) + HEARTBEAT_INTERVAL < until {
+            self.heartbeat.store(until.as_nanos() as u64, Relaxed);
+        }
+    }
+
     /// Passes at most `limit` packets to `take`, and returns their number. `now` is the time since boot.
     pub(crate) fn read(&mut self, now: Duration, limit: usize, mut take: impl FnMut(&[u8])) -> usize {
         let mut count = 0;

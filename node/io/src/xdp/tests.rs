@@ -25,9 +25,11 @@ mod debian_kernel;
 mod end_to_end;
 mod ethernet;
 mod limits;
+mod lookups;
 mod neighbours;
 mod nic_detection;
 mod policing;
+mod redirects;
 mod resets;
 mod rings;
 mod routes;
@@ -235,10 +237,12 @@ fn bpf_object_was_compiled_from_the_current_source() {
         include_str!("../../../bpf/ethernet.h"),
         include_str!("../../../bpf/fast.h"),
         include_str!("../../../bpf/limits.h"),
+        include_str!("../../../bpf/lookup.h"),
         include_str!("../../../bpf/maps.h"),
         include_str!("../../../bpf/outer.h"),
         include_str!("../../../bpf/packet.h"),
         include_str!("../../../bpf/policer.h"),
+        include_str!("../../../bpf/redirects.h"),
         include_str!("../../../bpf/rings.h"),
         include_str!("../../../bpf/sum.h"),
         include_str!("../../../bpf/fast.bpf.c")

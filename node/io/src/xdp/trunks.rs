@@ -14,8 +14,9 @@ use crate::netlink::Link;
 /// `PORTS_MAX` of `node/bpf/maps.h`.
 pub const TRUNKS_MAX: usize = 64;
 
-/// The fields of `struct trunk` in `node/bpf/fast.h`: number, port, MTU, and whether one pseudowire has the whole port.
-type TrunkMapEntry = [u32; 4];
+/// The fields of `struct trunk` in `node/bpf/fast.h`: number, port, MTU, whether one pseudowire has the whole
+/// port, and the CPU limit.
+type TrunkMapEntry = [u32; 5];
 
 /// A trunk on which the slow path can serve every pseudowire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,11 +62,11 @@ impl TrunkBpfMaps {
         })
     }
 
-    /// Lets the XDP program forward the frames of a trunk.
+    /// Lets the XDP program forward the frames of a trunk, and send to it on the CPUs below `cpus`.
     ///
     /// # Errors
     /// The reason why the trunk cannot be used. The caller must then close it.
-    pub fn open(&mut self, nic: &Link, links: &[Link]) -> Result<(), String> {
+    pub fn open(&mut self, nic: &Link, links: &[Link], cpus: u32) -> Result<(), String> {
         let number = self.names.iter().position(|name| *name == nic.name);
         let usable = self.usable.iter().find(|usable| usable.interface == nic.index);
         let (number, usable) = number
@@ -84,7 +85,7 @@ impl TrunkBpfMaps {
             ));
         }
         let wanted = (
-            [number as u32, nic.index, nic.mtu, usable.is_whole.into()],
+            [number as u32, nic.index, nic.mtu, usable.is_whole.into(), cpus],
             ingress,
         );
         if self.open.get(&nic.index) == Some(&wanted) {
@@ -111,7 +112,7 @@ impl TrunkBpfMaps {
         };
         // An in-bounds write to an array map cannot fail, and a removal fails only if the entry is already
         // gone.
-        let _ = self.trunks.set(entry[0], [0; 4], 0);
+        let _ = self.trunks.set(entry[0], [0; 5], 0);
         ingress
             .iter()
             .for_each(|ifindex| _ = self.trunk_of.remove(ifindex));

@@ -60,6 +60,7 @@ codes! {
     Ipsec => "ipsec", "IPsec cannot be set up or enforced.";
     NoIpTransport => "no_ip_transport", "L2TPv3 over IP protocol 115 does not work.";
     TrunkDown => "trunk_down", "A trunk for pseudowires cannot be used.";
+    NicQueues => "nic_queues", "A NIC has no transmit queue for some CPUs, whose packets therefore take the slow path.";
     LineMeasurement => "line_measurement", "Lines are not probed as configured, or the results are not stored.";
     Unsupervised => "unsupervised", "No supervisor would restart the daemon.";
     Unwatched => "unwatched", "No watch process would withdraw the routes of a frozen daemon.";

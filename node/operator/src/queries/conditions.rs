@@ -11,7 +11,7 @@ use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_monitoring::watchers::{fitness, health, removed_members, ride_through};
 use holdfast_service::human;
 
-use super::{ipsec, pseudowires, sites};
+use super::{fast_path, ipsec, pseudowires, sites};
 use crate::backend::{ProcessState, pools, radius_status};
 use crate::cluster::status;
 use crate::recovery::{hold_down, promotion};
@@ -170,6 +170,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
             process.over_ip.warning(&shared.engine.config.load()),
         ))
         .chain(each(Code::TrunkDown, pseudowires::warnings(shared)))
+        .chain(each(Code::NicQueues, fast_path::warnings(&shared.dataplane)))
         .chain(each(Code::LineMeasurement, process.quality.warnings()))
         .chain(supervision_conditions(process))
         .chain(undecodable_rows_condition(shared))

@@ -12,6 +12,10 @@ const DROPS: &str = "Packets dropped, by reason.";
 const FAST_PATH: &str = "Packets seen by the XDP fast path, by outcome: \"fast\" was forwarded, \"rate_up\" \
      was dropped by the upload rate limit, and any other outcome is the reason why the fast path did not \
      handle the packet.";
+const FAILED_REDIRECTS: &str =
+    "Frames that the fast path forwarded and counted, but that the kernel or the driver did not transmit.";
+const INDEX_OVERFLOWS: &str = "Address blocks that did not fit into the fast path's index. Their packets \
+     stay on the fast path, and need more CPU time.";
 
 /// Returns all counters. The function is long because it is mostly a table.
 pub fn rows(common: &RuntimeHandles, filters: &Filters) -> Vec<CounterRow> {
@@ -20,6 +24,15 @@ pub fn rows(common: &RuntimeHandles, filters: &Filters) -> Vec<CounterRow> {
     rows.extend(filters.counters());
     if let Some(Ok(fast)) = common.dataplane.fast_path() {
         rows.extend(fast_path_counters(&fast.counted()));
+        let failed =
+            |frames| CounterRow::new("fast_path_failed_redirects_total", &[], frames, FAILED_REDIRECTS);
+        rows.extend(fast.failed_redirects().map(failed));
+        rows.push(CounterRow::new(
+            "fast_path_index_overflows_total",
+            &[],
+            fast.index_overflows(),
+            INDEX_OVERFLOWS,
+        ));
     }
     rows.extend(trunk_counters(common.dataplane.trunks()));
     for (shard, totals) in common.dataplane.totals().iter().enumerate() {

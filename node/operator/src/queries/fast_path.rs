@@ -36,7 +36,10 @@ pub fn build_status(
     let slow: u64 = shards.iter().map(|shard| shard.uplink + shard.downlink).sum();
     let percent = percent(counted.up + counted.down, slow);
     let on = !status.cards.is_empty();
-    let share = format!("{percent}% of packets, {sessions} sessions{}", reasons(&counted));
+    let mut share = format!("{percent}% of packets, {sessions} sessions{}", reasons(&counted));
+    if let Some(frames @ 1..) = fast.failed_redirects() {
+        share += &format!("; dropped on transmit: {frames}");
+    }
     let text = match (on, &status.why) {
         (false, _) => status.to_string(),
         (true, None) => share,
@@ -58,6 +61,14 @@ pub fn build_status(
         packets: counted.of("fast"),
         percent,
     })
+}
+
+/// Returns a warning for each NIC that lacks transmit queues.
+pub fn warnings(dataplane: &Dataplane) -> Vec<String> {
+    match dataplane.fast_path() {
+        Some(Ok(fast)) => fast.queue_warnings(),
+        _ => Vec::new(),
+    }
 }
 
 /// Formats the most frequent reasons for using the slow path, as a suffix for the status line.
@@ -95,6 +106,7 @@ fn describe_outcome(outcome: &str) -> &str {
         "lease" => "lease expired",
         "rate" => "rate limit",
         "ring_full" => "rate limit, ring full",
+        "no_queue" => "no transmit queue",
         "marks" => "ECN mark",
         other => other,
     }

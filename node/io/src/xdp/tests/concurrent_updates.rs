@@ -35,16 +35,16 @@ fn the_lookup_maps_of_an_earlier_process_are_emptied() {
         maps.map(|map| crate::xdp::map_cleanup::empty(map).expect("a map"))
             .collect::<Vec<_>>()
     };
-    // The IPv4 prefixes are the three addresses and a route.
-    assert_eq!(deleted(), [3, 3, 4, 1]);
+    // The IPv4 prefixes are the three addresses and a route. The address index needs no cleanup.
+    assert_eq!(deleted(), [3, 0, 4, 1]);
     assert_eq!(deleted(), [0; 4]);
 }
 
 /// Sends packets from the core to the first session while `change` runs repeatedly. Every packet that leaves must be in
 /// that session, and be counted for it.
-fn under_load(mut change: impl FnMut(&mut XdpFixture, &[SessionEntry])) {
+fn under_load(is_index_full: bool, mut change: impl FnMut(&mut XdpFixture, &[SessionEntry])) {
     let sessions = subscribers();
-    let mut bed = XdpFixture::new(&[tunnel(4)], &sessions);
+    let mut bed = super::lookups::fixture(is_index_full, &sessions);
     let mut program = bed.kernel.program.take().expect("XDP is loaded");
     let (delivered, misrouted) = thread::scope(|scope| {
         let load = scope.spawn(|| send(&mut program, &sessions[0]));
@@ -82,7 +82,7 @@ fn send(program: &mut Ebpf, to: &SessionEntry) -> (u64, u64) {
 /// The kernel reuses the memory of a hash map entry immediately, even while an XDP program is reading it.
 #[test]
 fn rewriting_map_keys_never_misdirects_a_packet() {
-    under_load(|bed, sessions| {
+    under_load(true, |bed, sessions| {
         for (pair, session) in (0..).zip(&sessions[..2]) {
             let name = MapUpdate::Address(session.address.expect("an assigned address"), Some(pair * 2 + 1));
             bed.kernel.apply(&name).expect("a map");
@@ -92,7 +92,7 @@ fn rewriting_map_keys_never_misdirects_a_packet() {
 
 #[test]
 fn session_updates_under_load_keep_delivery_and_counters_exact() {
-    under_load(|bed, sessions| {
+    under_load(false, |bed, sessions| {
         for (mtu, sequencing) in [(1300, false), (1400, true), (1400, false)] {
             for session in &sessions[..2] {
                 bed.apply(TableUpdate::Session(SessionEntry {

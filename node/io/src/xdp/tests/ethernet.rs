@@ -15,6 +15,7 @@ use super::*;
 use crate::netlink::{Netlink, guard_ports};
 use crate::samples::entries::{PEER_ID, format, pseudowire, session, session_id, tunnel_id};
 use crate::samples::packets::udp;
+use crate::xdp::transmit_queues::ALL_CPUS;
 use crate::xdp::trunks::TrunkBpfMaps;
 use crate::xdp::{FastPath, UsableTrunk};
 
@@ -55,7 +56,9 @@ fn trunk_fixture(is_whole: bool) -> (XdpFixture, TrunkBpfMaps) {
         .iter()
         .find(|link| link.name == "trunk")
         .expect("the interface exists");
-    trunks.open(trunk, &links).expect("VLAN tags are not stripped");
+    trunks
+        .open(trunk, &links, ALL_CPUS)
+        .expect("VLAN tags are not stripped");
     (bed, trunks)
 }
 
@@ -210,6 +213,19 @@ fn other_frames_take_the_slow_path_unchanged() {
     expect_slow("trunk", with(15, &[0]));
     // A customer poses as the peer.
     expect_slow("trunk", from_peer(&frame(&TAG, 46)));
+    // The trunk has no transmit queue for this CPU.
+    let links = Netlink::open()
+        .and_then(|mut netlink| netlink.links())
+        .expect("netlink");
+    let trunk = links
+        .iter()
+        .find(|link| link.name == "trunk")
+        .expect("the trunk exists");
+    trunks.open(trunk, &links, 0).expect("the trunk shows tags");
+    expect_slow("access", from_peer(&frame(&TAG, 46)));
+    trunks
+        .open(trunk, &links, ALL_CPUS)
+        .expect("the trunk shows tags");
     trunks.close(usable(false)[0].interface);
     expect_slow("trunk", frame(&TAG, 46));
     expect_slow("access", from_peer(&frame(&TAG, 46)));

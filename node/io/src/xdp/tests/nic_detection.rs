@@ -110,7 +110,7 @@ pub(super) fn build_and_start(taking: &'static [&'static str]) -> (PeerNamespace
     (far, start())
 }
 
-fn start() -> FastPath {
+pub(super) fn start() -> FastPath {
     let listen = [tunnel(4).local.expect("an address")];
     let forward_until = Arc::new(AtomicU64::new(u64::MAX));
     let fast = FastPath::start(

@@ -1,5 +1,7 @@
-//! Tests of sessions with `rate_mode = "police"`. The rates are so low that a test's run time does not
-//! matter.
+//! Tests of sessions with `rate_mode = "police"`, and of shaped sessions without a daemon. The rates are so
+//! low that a test's run time does not matter.
+
+use std::time::Duration;
 
 use holdfast_dataplane::DropReason;
 use holdfast_dataplane::rate::{AggregateMembership, Direction, Limits};
@@ -75,4 +77,31 @@ fn traffic_limited_by_an_aggregate_is_queued_not_policed() {
     bed.kernel.aggregates.set(1, Direction::Up, 640, 0);
     let sent = Direction::BOTH.map(|direction| send(&mut bed, direction, (false, 1, 1_000), 999));
     assert_eq!(sent, [(120, DROP), (40, PASS)]);
+}
+
+#[test]
+fn shaped_session_keeps_small_packets_and_thin_flows_without_packet_threads() {
+    // As on a slow line, one packet exceeds the burst.
+    let (mut owner, limit) = (session(4, 11, [10, 0, 0, 1]), (40, 700));
+    (owner.limits, owner.mtu) = (Limits::new(limit, limit), 1_400);
+    let shared = owner.shared.clone();
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
+    let rings = bed.kernel.rings.take().expect("the maps").open(1);
+    let ring = rings.expect("the kernel has ring buffers").remove(0);
+    ring.send_heartbeat(Duration::ZERO);
+    let mut forwarded = |port, bytes, count| {
+        Direction::BOTH.map(|direction| send(&mut bed, direction, (false, port, bytes), count).0)
+    };
+    assert_eq!(
+        forwarded(1, 900, 99),
+        [2; 2],
+        "the second packet makes it a bulk flow"
+    );
+    assert_eq!(forwarded(2, 900, 1), [1; 2], "a thin flow");
+    assert_eq!(forwarded(3, 900, 1), [0; 2], "the reserve for thin flows is used");
+    assert_eq!(forwarded(4, 300, 1), [1; 2], "a small packet");
+    ring.send_heartbeat(crate::clock::since_boot() + Duration::from_secs(3_600));
+    assert_eq!(forwarded(4, 300, 1), [0; 2], "the shaper decides again");
+    let totals = shared.totals();
+    assert_eq!([totals.sent_octets, totals.received_octets], [3_000; 2]);
 }
