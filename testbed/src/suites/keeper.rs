@@ -52,8 +52,15 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
                 member::removed(node)
             }),
         ];
+        let rollback = || {
+            let previous = node_program::build_release(node_program::PREVIOUS_RELEASE);
+            standalone::upgrade_and_rollback(&previous.map_err(Error::unmet)?, node)
+        };
+        let long: (&str, &dyn Fn() -> Result<()>) =
+            ("upgrade from the previous release, and rollback", &rollback);
+        let all = all.into_iter().chain(context.long.then_some(long));
         let mut outcome = SuiteOutcome::default();
-        for (name, test) in all.into_iter().filter(|(name, _)| name.contains(&context.filter)) {
+        for (name, test) in all.filter(|(name, _)| name.contains(&context.filter)) {
             outcome.add(name, test().map_err(|error| error.to_string()));
         }
         outcome

@@ -61,6 +61,29 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
     })
 }
 
+/// Checks that each release takes over the other's fast path and counters, with the keeper of either.
+pub fn upgrade_and_rollback(previous: &Path, current: &Path) -> Result<()> {
+    for (first, second) in [(previous, current), (current, previous)] {
+        let bed = build_topology()?;
+        KeeperFixture::run_scenario(Node::new(&bed, first, settings())?, FEW_SESSIONS, |stage| {
+            for (program, is_killed) in [(second, true), (first, true), (second, false), (first, false)] {
+                stage.without_loss("a change of release", |node| {
+                    if is_killed {
+                        node.inner.kill()?;
+                    } else {
+                        node.inner.terminate()?;
+                    }
+                    node.inner.daemon.set_program(program);
+                    node.start()
+                })?;
+                stage.expect_exact_counters()?;
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
 fn kill_while_starting(node: &mut Node<'_>, start: Duration) -> Result<()> {
     for moment in 0..STARTUP_KILLS {
         node.inner.kill()?;
