@@ -231,6 +231,21 @@ pub fn encapsulate(
     at: usize,
     length: usize,
 ) -> Result<EncapsulatedPacket, Option<u64>> {
+    encapsulate_uncounted(table, session, policy, buffer, at)
+        .inspect(|_| session.shared.count_sent(policy.shard, length))
+}
+
+/// Like [`encapsulate`], but leaves the counting to the caller.
+///
+/// # Errors
+/// See [`encapsulate`].
+pub fn encapsulate_uncounted(
+    table: &ForwardingTable,
+    session: &Session,
+    policy: &ShardSettings,
+    buffer: &mut [u8],
+    at: usize,
+) -> Result<EncapsulatedPacket, Option<u64>> {
     let ipv4 = buffer[at] >> 4 == 4;
     let (ns, refill) = if session.sequencing {
         next_sequence_number(&session.shared, policy.shard)?
@@ -238,7 +253,6 @@ pub fn encapsulate(
         (None, None)
     };
     let start = write_headers(table, session, buffer, at, ppp_protocol(ipv4), ns);
-    session.shared.count_sent(policy.shard, length);
     Ok(EncapsulatedPacket { start, ask: refill })
 }
 

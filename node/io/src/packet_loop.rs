@@ -199,6 +199,8 @@ struct Worker {
     backlog: Option<BacklogFilter>,
     shapers: Shapers,
     paths: PathMtuQuery,
+    /// Set while a packet that its session has already been billed for is sent again.
+    is_retrying: bool,
     /// Whether the thread has just slept. The first packet may then be the only one, so it is forwarded
     /// before the thread reads more.
     slept: bool,
@@ -257,6 +259,7 @@ impl Worker {
             backlog: None,
             shapers: Shapers::default(),
             paths: PathMtuQuery::default(),
+            is_retrying: false,
             slept: false,
             shard,
         }

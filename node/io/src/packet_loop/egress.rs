@@ -208,12 +208,15 @@ impl Worker {
             Err(reason) => return self.shard.counters.count_drop(reason),
         };
         let policy = &self.shard.settings;
-        let result = downlink::encapsulate(&self.table, session, policy, self.send.slot(), at, length);
+        let result = downlink::encapsulate_uncounted(&self.table, session, policy, self.send.slot(), at);
         let refill = match result {
             Ok(encapsulated) => {
                 let octets = encapsulated.start..at + length;
                 self.send.push(&destination, octets, session.sequencing);
                 self.shard.counters.count_downlink();
+                if !self.is_retrying {
+                    session.shared.count_sent(policy.shard, length);
+                }
                 encapsulated.ask
             }
             Err(refill) => {

@@ -3,7 +3,8 @@
 //! change.
 
 use holdfast_dataplane::downlink::{self, HEADROOM};
-use holdfast_dataplane::{DropReason, TableUpdate};
+use holdfast_dataplane::header::{self, Header};
+use holdfast_dataplane::{DropReason, Encapsulation, TableUpdate};
 
 use super::Worker;
 
@@ -27,9 +28,12 @@ impl Worker {
     /// it again.
     fn retry_oversized(&mut self, datagram: &[u8]) -> Option<()> {
         let packet = downlink::inner_packet(datagram)?;
-        // Look up the session by destination, as for a packet from the TUN device. The packet's bytes are
-        // counted for the session a second time.
+        // Look up the session by destination, as for a packet from the TUN device. A tunnel-switched packet can
+        // have the address of a local subscriber, who must not receive it.
         let (session, view) = downlink::route(&self.table, packet).ok()?;
+        if !is_addressed_to(datagram, &self.table.encapsulation(self.table.session(session))) {
+            return None;
+        }
         if view.length <= usize::from(self.table.session(session).mtu) {
             self.refresh_path_mtu(session);
         }
@@ -37,7 +41,9 @@ impl Worker {
             return None;
         }
         self.free_slot()[HEADROOM..HEADROOM + view.length].copy_from_slice(&packet[..view.length]);
+        self.is_retrying = true;
         self.send_or_fragment(session, view);
+        self.is_retrying = false;
         Some(())
     }
 
@@ -55,5 +61,55 @@ impl Worker {
             // A shard with a full mailbox detects the change when one of its own datagrams is rejected.
             let _ = shard.updates.try_send(TableUpdate::Path(id));
         }
+    }
+}
+
+fn is_addressed_to(datagram: &[u8], encapsulation: &Encapsulation) -> bool {
+    match (header::parse(datagram), encapsulation) {
+        (Ok(Header::Data { tunnel, session, .. }), Encapsulation::V2(peer_tunnel, peer_session)) => {
+            (tunnel, session) == (peer_tunnel.get(), peer_session.get())
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_dataplane::ip::set_checksum;
+    use holdfast_dataplane::offload::VnetHeader;
+
+    use super::*;
+    use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
+    use crate::samples::entries::session;
+
+    #[test]
+    fn retried_packet_is_billed_once_and_reaches_only_its_own_session() {
+        let (mut worker, core) = worker_with_offload();
+        let mut entry = session(4, 11, [10, 0, 0, 1]);
+        let shared = entry.shared.clone();
+        worker.table.apply(TableUpdate::Session(entry.clone()));
+        let (_, mut packet) = udp_gso_packet(1);
+        packet[6] = 0; // clears Don't Fragment
+        set_checksum(&mut packet[..20]);
+        let send = |worker: &mut Worker| {
+            nix::unistd::write(&core, &[&VnetHeader::default().encode()[..], &packet].concat())
+                .expect("there is room");
+            worker.read_tun();
+        };
+        send(&mut worker);
+
+        entry.mtu = 600;
+        worker.table.apply(TableUpdate::Session(entry));
+        let rejected = |session| [&[0, 2, 0x70, 4, 0x70, session, 0xff, 3, 0, 0x21], &packet[..]].concat();
+        assert_eq!(worker.retry_oversized(&rejected(12)), None);
+        assert_eq!(worker.retry_oversized(&rejected(11)), Some(()));
+        assert_eq!(worker.send.discard(), 3, "the packet and its two fragments");
+        assert_eq!(
+            (shared.totals().sent_packets, shared.totals().sent_octets),
+            (1, 678)
+        );
+
+        send(&mut worker);
+        assert_eq!(shared.totals().sent_packets, 3, "later fragments are billed");
     }
 }
