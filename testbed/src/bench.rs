@@ -87,6 +87,8 @@ pub struct Options {
     #[arg(long)]
     aggregate: bool,
     /// Measure the CPU time for an ISP's traffic with rate limits, beside l2tpns, in this many rounds (needs root)
+    ///
+    /// `--only` selects among its cases, which have names such as "mix/shaped" and "downloads/policed".
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
     isp_mix: Option<u8>,
     /// Path of another `holdfast` binary, such as an earlier release, that `--isp-mix` and the `setup` cases measure too
@@ -225,7 +227,12 @@ impl Options {
         if let Some(rounds) = self.isp_mix {
             crate::chaos::prepare()?;
             holdfast_host::apt::install_missing(&[("ethtool", "ethtool"), ("chrt", "util-linux")])?;
-            let result = forwarding::isp_mix(&setting.program, self.baseline.as_deref(), rounds.into());
+            let result = forwarding::isp_mix(
+                &setting.program,
+                self.baseline.as_deref(),
+                rounds.into(),
+                &self.path.only,
+            );
             self.print(&result.map_err(|error| error.to_string())?)?;
         }
         if let Some(patterns) = &self.shaping {

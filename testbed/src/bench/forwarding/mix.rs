@@ -64,14 +64,37 @@ enum ServerVariant {
     Unlimited,
     /// Without rate limits and IPv6.
     L2tpns,
-    /// The `--baseline` binary, without the aggregate.
+    /// The `--baseline` binary, with the same configuration.
     BaselineLimited,
+    BaselinePoliced,
     BaselineUnlimited,
 }
 
 impl ServerVariant {
     fn is_limited(self) -> bool {
-        matches!(self, Self::Limited | Self::Policed | Self::BaselineLimited)
+        matches!(
+            self,
+            Self::Limited | Self::Policed | Self::BaselineLimited | Self::BaselinePoliced
+        )
+    }
+
+    /// Returns the workloads whose case name contains one of the patterns.
+    fn workloads(self, patterns: &[String]) -> Vec<Workload> {
+        let mode = match self {
+            Self::Limited | Self::BaselineLimited => "shaped",
+            Self::Policed | Self::BaselinePoliced => "policed",
+            Self::Unlimited | Self::BaselineUnlimited => "unlimited",
+            Self::L2tpns => "l2tpns",
+        };
+        let is_wanted = |workload: &Workload| {
+            let name = format!("{workload:?}/{mode}").to_lowercase();
+            patterns.iter().any(|pattern| name.contains(pattern))
+        };
+        let all = [
+            Some(Workload::Mix),
+            self.is_limited().then_some(Workload::Downloads),
+        ];
+        all.into_iter().flatten().filter(is_wanted).collect()
     }
 }
 
@@ -84,7 +107,16 @@ enum Workload {
 }
 
 /// Measures each server once per round. `baseline` is another `holdfast` program to compare with.
-pub fn isp_mix(program: &Path, baseline: Option<&Path>, rounds: usize) -> Result<TrafficMixResult> {
+pub fn isp_mix(
+    program: &Path,
+    baseline: Option<&Path>,
+    rounds: usize,
+    patterns: &[String],
+) -> Result<TrafficMixResult> {
+    let mut subjects = subjects(program, baseline, patterns);
+    if subjects.is_empty() {
+        return Err("no case matches --only; a name looks like mix/shaped".into());
+    }
     let cores = CpuCoreAssignment::divide(&cores::allowed()?, 1);
     cores::pin(&cores.others)?;
     let bed = BenchTopology::build(1)?;
@@ -92,20 +124,6 @@ pub fn isp_mix(program: &Path, baseline: Option<&Path>, rounds: usize) -> Result
     let threads = NapiThreads::pin(&bed, &cores)?;
     threads.preempt_processes()?;
     generator::prepare(&bed, &cores)?;
-    let mut subjects = Vec::from(
-        [
-            ServerVariant::Limited,
-            ServerVariant::Policed,
-            ServerVariant::Unlimited,
-            ServerVariant::L2tpns,
-        ]
-        .map(|one| (one, program)),
-    );
-    if let Some(baseline) = baseline {
-        subjects.extend(
-            [ServerVariant::BaselineLimited, ServerVariant::BaselineUnlimited].map(|one| (one, baseline)),
-        );
-    }
     let mut result = TrafficMixResult::default();
     for _ in 0..rounds {
         for (subject, program) in &subjects {
@@ -116,19 +134,36 @@ pub fn isp_mix(program: &Path, baseline: Option<&Path>, rounds: usize) -> Result
                 generator,
                 threads: &threads,
             };
-            let workloads = [
-                Some(Workload::Mix),
-                subject.is_limited().then_some(Workload::Downloads),
-            ];
-            for workload in workloads.into_iter().flatten() {
+            for workload in subject.workloads(patterns) {
                 let measured = fixture.measure(workload)?;
                 eprintln!("{measured}");
                 result.add(measured);
             }
         }
-        subjects.rotate_left(1);
+        subjects.reverse();
     }
     Ok(result)
+}
+
+/// Lists the servers to measure. Each is next to its baseline, because the machine's speed drifts.
+fn subjects<'a>(
+    program: &'a Path,
+    baseline: Option<&'a Path>,
+    patterns: &[String],
+) -> Vec<(ServerVariant, &'a Path)> {
+    let all = [
+        (ServerVariant::BaselineLimited, baseline),
+        (ServerVariant::Limited, Some(program)),
+        (ServerVariant::L2tpns, Some(program)),
+        (ServerVariant::Policed, Some(program)),
+        (ServerVariant::BaselinePoliced, baseline),
+        (ServerVariant::Unlimited, Some(program)),
+        (ServerVariant::BaselineUnlimited, baseline),
+    ];
+    all.into_iter()
+        .filter(|(subject, _)| !subject.workloads(patterns).is_empty())
+        .filter_map(|(subject, program)| Some((subject, program?)))
+        .collect()
 }
 
 fn start(
@@ -142,9 +177,10 @@ fn start(
         shards: 1,
         pool_lines: LINK_PREFIXES.to_owned(),
         sections: match subject {
-            ServerVariant::Limited => [POLICY, AGGREGATE].concat(),
-            ServerVariant::Policed => [POLICY, "rate_mode = 'police'\n", AGGREGATE].concat(),
-            ServerVariant::BaselineLimited => POLICY.to_owned(),
+            ServerVariant::Limited | ServerVariant::BaselineLimited => [POLICY, AGGREGATE].concat(),
+            ServerVariant::Policed | ServerVariant::BaselinePoliced => {
+                [POLICY, "rate_mode = 'police'\n", AGGREGATE].concat()
+            }
             _ => String::new(),
         },
         ..Settings::default()
@@ -241,4 +277,19 @@ impl TrafficMixFixture<'_> {
             mixed_loss_percent: 100.0 * (mixed.sent - mixed.received).max(0.0) / mixed.sent.max(1.0),
         })
     }
+}
+
+#[test]
+fn a_pattern_selects_a_case_together_with_its_baseline() {
+    let (new, old) = (Path::new("new"), Path::new("old"));
+    let patterns = ["mix/policed".to_owned()];
+    assert_eq!(
+        subjects(new, Some(old), &patterns),
+        [
+            (ServerVariant::Policed, new),
+            (ServerVariant::BaselinePoliced, old)
+        ]
+    );
+    assert_eq!(ServerVariant::Policed.workloads(&patterns), [Workload::Mix]);
+    assert_eq!(subjects(new, None, &[String::new()]).len(), 4);
 }

@@ -5,20 +5,24 @@ use std::fmt;
 use serde::Serialize;
 
 use super::super::results::MinMedianMax;
-use super::ServerVariant::{self, BaselineLimited, BaselineUnlimited, L2tpns, Limited, Policed, Unlimited};
+use super::ServerVariant::{
+    self, BaselineLimited, BaselinePoliced, BaselineUnlimited, L2tpns, Limited, Policed, Unlimited,
+};
 use super::Workload::{self, Downloads, Mix};
 
-/// The comparisons printed for a server with rate limits.
-const RATIOS: [(&str, Workload, ServerVariant); 4] = [
-    ("mix, against l2tpns", Mix, L2tpns),
-    ("mix, against no rate limits", Mix, Unlimited),
-    ("mix, against the baseline", Mix, BaselineLimited),
-    (
-        "downloads at their limit, against the baseline",
-        Downloads,
-        BaselineLimited,
-    ),
-];
+/// The comparisons printed for a server whose configuration the baseline has as `baseline`.
+fn comparisons(baseline: ServerVariant) -> [(&'static str, Workload, ServerVariant); 4] {
+    [
+        ("mix, against l2tpns", Mix, L2tpns),
+        ("mix, against no rate limits", Mix, Unlimited),
+        ("mix, against the baseline", Mix, baseline),
+        (
+            "downloads at their limit, against the baseline",
+            Downloads,
+            baseline,
+        ),
+    ]
+}
 
 /// Result of one server under one workload. The rates include only forwarded packets.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -90,10 +94,10 @@ impl fmt::Display for TrafficMixResult {
                 )
             })
         };
-        for (mode, subject) in [
-            ("shaped", Limited),
-            ("policed", Policed),
-            ("unlimited", Unlimited),
+        for (mode, subject, baseline) in [
+            ("shaped", Limited, BaselineLimited),
+            ("policed", Policed, BaselinePoliced),
+            ("unlimited", Unlimited, BaselineUnlimited),
         ] {
             let own =
                 |metric: fn(&TrafficMixMeasurement) -> f64| self.rounds(Mix, subject).map(metric).collect();
@@ -107,11 +111,10 @@ impl fmt::Display for TrafficMixResult {
                 "mix, Gbit/s per core",
                 own(|one| one.bits_per_cpu_second / 1e9),
             )?;
-            let ratios = match subject {
-                Unlimited => &[RATIOS[0], ("mix, against the baseline", Mix, BaselineUnlimited)][..],
-                _ => &RATIOS,
-            };
-            for (name, workload, other) in ratios {
+            for (name, workload, other) in comparisons(baseline)
+                .iter()
+                .filter(|(.., other)| *other != subject)
+            {
                 let pairs = self
                     .rounds(*workload, subject)
                     .zip(self.rounds(*workload, *other));
