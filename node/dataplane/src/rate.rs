@@ -12,6 +12,7 @@ mod codel;
 mod flow;
 mod limit;
 mod line_overhead;
+mod pacer;
 mod queue;
 mod shaper;
 #[cfg(test)]
@@ -25,5 +26,6 @@ pub use buckets::Buckets;
 pub use flow::QueueBypassReason;
 pub use limit::{Bucket, Limit, Limits, RATE_MAX, XdpRateLimit};
 pub use line_overhead::{AccessLine, Medium, OVERHEAD_MAX};
+pub use pacer::ReleasePacer;
 pub use queue::DequeueResult;
 pub use shaper::{EnqueueResult, LimitAndBucket, SessionIds, Shaper};

@@ -5,6 +5,11 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::time::Duration;
 
 use libc::{POLLERR, POLLHUP, POLLIN, POLLNVAL, c_int, pollfd};
+use nix::sys::time::TimeSpec;
+
+/// Longer timeouts are rounded up to milliseconds for poll(2). The timeout of ppoll(2) does not run while the process
+/// is stopped, so the thread would seem hung for some time after the process continues.
+const EXACT_TIMEOUT_MAX: Duration = Duration::from_millis(5);
 
 /// A list of descriptors to wait for. The caller must keep them open while they are in the list.
 #[derive(Debug, Default)]
@@ -48,16 +53,20 @@ impl Poller {
         self.descriptors.len()
     }
 
-    /// Waits until a descriptor is ready or `timeout` expires. The timeout is rounded down to milliseconds.
+    /// Waits until a descriptor is ready or `timeout` expires.
     pub(crate) fn wait(&mut self, timeout: Duration) -> io::Result<()> {
-        let timeout = c_int::try_from(timeout.as_millis()).unwrap_or(c_int::MAX);
-        // SAFETY: the pointer and the count describe the vector.
-        let result = unsafe {
-            libc::poll(
-                self.descriptors.as_mut_ptr(),
-                self.descriptors.len() as libc::nfds_t,
-                timeout,
-            )
+        let (descriptors, count) = (
+            self.descriptors.as_mut_ptr(),
+            self.descriptors.len() as libc::nfds_t,
+        );
+        let result = if timeout <= EXACT_TIMEOUT_MAX {
+            let timeout = TimeSpec::from(timeout);
+            // SAFETY: the pointer and the count describe the vector, and the timeout lives through the call.
+            unsafe { libc::ppoll(descriptors, count, timeout.as_ref(), std::ptr::null()) }
+        } else {
+            let timeout = c_int::try_from(timeout.as_micros().div_ceil(1_000)).unwrap_or(c_int::MAX);
+            // SAFETY: the pointer and the count describe the vector.
+            unsafe { libc::poll(descriptors, count, timeout) }
         };
         if result >= 0 {
             return Ok(());

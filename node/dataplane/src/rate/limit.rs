@@ -10,6 +10,7 @@ use arc_swap::ArcSwapOption;
 use super::aggregate::AggregateMembership;
 use super::flow::QueueBypassReason;
 use super::line_overhead::{AccessLine, Overhead};
+use super::pacer::PAUSE_MAX;
 
 /// The highest supported rate in bit/s. A higher rate means unlimited.
 pub const RATE_MAX: u64 = 400_000_000_000;
@@ -26,7 +27,7 @@ const POLICED_BURST: Duration = Duration::from_millis(125);
 const SUBSCRIBER_POLICED_BURST: Duration = Duration::from_millis(250);
 /// Minimum default burst in bytes. One more packet may exceed the burst.
 const BURST_MIN: u64 = 800;
-/// Minimum burst duration. Shards read the clock once per batch and sleep in whole milliseconds, so a shorter
+/// Minimum burst duration. Shards read the clock once per batch and sleep for a millisecond or more, so a shorter
 /// burst would reduce throughput.
 const BURST_TIME_MIN: Duration = Duration::from_millis(4);
 /// Maximum burst: one year, in steps.
@@ -191,6 +192,11 @@ impl Limit {
     /// Returns how long it takes to send `octets` bytes at this rate.
     pub fn time_of(&self, octets: usize) -> Duration {
         Duration::from_nanos(self.cost(octets) / STEPS_PER_NS)
+    }
+
+    /// The burst, as time at this rate.
+    pub(super) fn burst_time(&self) -> Duration {
+        Duration::from_nanos(self.burst / STEPS_PER_NS)
     }
 
     /// How many bytes pass in this time.
@@ -362,10 +368,10 @@ impl Bucket {
         advance(self.virtual_clock(), now, u64::MAX, limit.cost(bytes));
     }
 
-    /// Returns whether packets have to wait. The margin covers the time between two iterations of a packet
-    /// thread.
+    /// Returns whether packets have to wait. The margin covers the time between two releases from the queues,
+    /// and a thread that is slightly late.
     pub fn is_exhausted(&self, limit: &Limit, now: Duration) -> bool {
-        !self.wait(limit, now.saturating_sub(BURST_TIME_MIN / 2)).is_zero()
+        !self.wait(limit, now.saturating_sub(PAUSE_MAX * 3 / 2)).is_zero()
     }
 
     /// Whether more than half of the burst is used, so that the fast path leaves the packets to the slow path.

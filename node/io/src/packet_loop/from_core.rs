@@ -66,13 +66,52 @@ impl Worker {
             return;
         };
         ring.read(self.now, RING_PACKETS_PER_ROUND, |packet| {
-            if !self.send.can_read_packet() {
-                self.flush();
-            }
-            self.send.read_buffer()[VNET_HEADER..][..packet.len()].copy_from_slice(packet);
-            self.handle_downstream_packet(&VnetHeader::default(), packet.len());
+            self.handle_ring_packet(packet)
         });
         self.fast_ring = Some(ring);
+    }
+
+    /// Most of these packets must wait, so they are copied straight to their queue.
+    pub(super) fn handle_ring_packet(&mut self, packet: &[u8]) {
+        let ordinary = downlink::route(&self.table, packet)
+            .ok()
+            .filter(|(session, view)| {
+                self.forwards && !self.tracer.is_on() && self.can_send_directly(*session, view.length)
+            });
+        let Some((session, view)) = ordinary else {
+            self.copy_to_read_buffer(packet);
+            return self.handle_downstream_packet(&VnetHeader::default(), packet.len());
+        };
+        if let Err(reason) = downlink::apply_filters(&self.table, session, &view, packet, 1) {
+            self.count_drops_of(session, reason, 1);
+        } else if self.shape_from_ring(session, &packet[..view.length], &view) {
+            self.copy_to_read_buffer(packet);
+            self.send_charged(session, view);
+        }
+    }
+
+    fn copy_to_read_buffer(&mut self, packet: &[u8]) {
+        if !self.send.can_read_packet() {
+            self.flush();
+        }
+        self.send.read_buffer()[VNET_HEADER..][..packet.len()].copy_from_slice(packet);
+    }
+
+    /// Sends the packet at offset [`V2_DATA_HEADERS_LEN`] of the free slot, which has passed its rate limit.
+    /// Ordinary datagrams then lie back to back, and the kernel copies a whole burst at once.
+    pub(super) fn send_charged(&mut self, session: u32, view: IpHeaderView) {
+        if self.can_send_directly(session, view.length) && self.fits_in_place(session) {
+            self.transmit_in_place(session, &view);
+        } else {
+            self.send.move_to_slot(view.length);
+            self.send_or_fragment(session, view);
+        }
+    }
+
+    fn transmit_in_place(&mut self, session: u32, view: &IpHeaderView) {
+        let packet = &mut self.send.slot()[V2_DATA_HEADERS_LEN..][..view.length];
+        downlink::clamp_mss(self.table.session(session), packet, view);
+        self.transmit(session, V2_DATA_HEADERS_LEN, view.length, view.dscp_bits);
     }
 
     /// Routes, filters and forwards the packet that was just read.
@@ -138,16 +177,14 @@ impl Worker {
 
     fn forward_single_packet(&mut self, header: &VnetHeader, session: u32, view: IpHeaderView) {
         let octets = VNET_HEADER..VNET_HEADER + view.length;
-        if let Err(reason) = finish_checksum(header, &mut self.send.read_buffer()[octets.clone()]) {
+        if let Err(reason) = finish_checksum(header, &mut self.send.read_buffer()[octets]) {
             return self.shard.counters.count_drop(reason);
         }
         if self.can_send_directly(session, view.length)
             && self.fits_in_place(session)
             && self.try_bypass_queue(session, view.length, view.length)
         {
-            let packet = &mut self.send.read_buffer()[octets];
-            downlink::clamp_mss(self.table.session(session), packet, &view);
-            self.transmit(session, V2_DATA_HEADERS_LEN, view.length, view.dscp_bits);
+            self.transmit_in_place(session, &view);
         } else {
             self.send.move_to_slot(view.length);
             self.deliver(session, view);

@@ -93,7 +93,7 @@ mod tests {
         set_checksum(&mut packet[..20]);
         let send = |worker: &mut Worker| {
             nix::unistd::write(&core, &[&VnetHeader::default().encode()[..], &packet].concat())
-                .expect("there is room");
+                .expect("not full");
             worker.read_tun();
         };
         send(&mut worker);

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use holdfast_dataplane::downlink::HEADROOM;
+use holdfast_dataplane::downlink::{HEADROOM, V2_DATA_HEADERS_LEN};
 use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::rate::{
-    DequeueResult, Direction, EnqueueResult, QueueBypassReason, SLOT_BYTES, SessionIds, Shaper,
+    DequeueResult, Direction, EnqueueResult, QueueBypassReason, ReleasePacer, SLOT_BYTES, SessionIds, Shaper,
 };
 use holdfast_dataplane::{DropReason, SessionEntry};
 
@@ -14,8 +14,8 @@ use super::Worker;
 use super::mppe_encryption::KeyAvailability;
 use crate::process::stall::LONGEST_WAIT;
 
-/// The resolution of poll(2).
-const MILLISECOND: Duration = Duration::from_millis(1);
+/// A thread does not sleep for less than this only because a queued packet is due.
+const SHORTEST_WAIT: Duration = Duration::from_millis(1);
 /// Upstream packets are written to the TUN in batches of this size.
 const RELEASED_BYTES: usize = 64 * 1024;
 
@@ -24,6 +24,7 @@ const RELEASED_BYTES: usize = 64 * 1024;
 pub(super) struct Shapers {
     pub(super) down: Shaper,
     up: Shaper,
+    pacer: ReleasePacer,
     /// Upstream packets that have left their queue.
     released: Vec<u8>,
 }
@@ -45,13 +46,17 @@ impl Shapers {
 
     /// How long the thread may sleep.
     pub(super) fn wait(&self, now: Duration) -> Duration {
-        let due = self.down.next_due().into_iter().chain(self.up.next_due()).min();
-        due.map_or(LONGEST_WAIT, |due| {
-            let wait = due.saturating_sub(now);
-            // Round up, because poll(2) would otherwise return immediately during the last millisecond.
-            let round = if wait.is_zero() { wait } else { wait + MILLISECOND };
-            round.min(LONGEST_WAIT)
-        })
+        match self.next_due() {
+            None => LONGEST_WAIT,
+            Some(due) if due <= self.pacer.paused_until().max(now) => {
+                self.pacer.paused_until().saturating_sub(now)
+            }
+            Some(due) => (due - now).clamp(SHORTEST_WAIT, LONGEST_WAIT),
+        }
+    }
+
+    fn next_due(&self) -> Option<Duration> {
+        self.down.next_due().into_iter().chain(self.up.next_due()).min()
     }
 }
 
@@ -69,6 +74,16 @@ impl Worker {
         };
         let ids = self.queue_ids(index);
         let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
+        let offered = self.shapers.down.offer(ids, packet, view, self.now, rate);
+        self.count_offered(index, offered, DropReason::RateDown)
+    }
+
+    /// Like [`Self::shape`], for a packet outside the send batch whose session is open and not anchored.
+    pub(super) fn shape_from_ring(&mut self, index: u32, packet: &[u8], view: &IpHeaderView) -> bool {
+        let Some(rate) = self.table.session(index).rate(Direction::Down) else {
+            return true;
+        };
+        let ids = self.queue_ids(index);
         let offered = self.shapers.down.offer(ids, packet, view, self.now, rate);
         self.count_offered(index, offered, DropReason::RateDown)
     }
@@ -121,8 +136,16 @@ impl Worker {
         })
     }
 
-    /// Sends the queued packets that may leave now.
+    /// Sends the queued packets that may leave now, unless the thread pauses to collect a larger batch.
     pub(super) fn send_shaped(&mut self) {
+        if self.now < self.shapers.pacer.paused_until()
+            || self.shapers.next_due().is_none_or(|due| self.now < due)
+        {
+            return;
+        }
+        // Packets that have bypassed the queues must not wait for the release.
+        self.flush();
+        self.shapers.pacer = ReleasePacer::start(self.now);
         while let Some((number, ids)) = self.shapers.down.take_due(self.now) {
             match self.session_of_queue(ids) {
                 Ok(index) => self.drain(number, index),
@@ -161,7 +184,14 @@ impl Worker {
         self.forwards.then_some(index).ok_or(DropReason::Isolated)
     }
 
+    fn note_release(&mut self, index: u32, direction: Direction) {
+        if let Some((limit, _)) = self.table.session(index).rate(direction) {
+            self.shapers.pacer.note_limit(&limit);
+        }
+    }
+
     fn drain(&mut self, number: u32, index: u32) {
+        self.note_release(index, Direction::Down);
         loop {
             let is_encrypted = self.table.session(index).encrypted;
             match is_encrypted.then(|| self.wait_for_key(index)) {
@@ -179,17 +209,20 @@ impl Worker {
             } else {
                 DropReason::RateDown
             };
-            let popped = self
-                .shapers
-                .down
-                .pop(number, self.now, rate, &mut self.send.slot()[HEADROOM..]);
+            let popped = self.shapers.down.pop(
+                number,
+                self.now,
+                rate,
+                &mut self.send.slot()[V2_DATA_HEADERS_LEN..],
+            );
             let Some(length) = self.count_popped(index, popped, reason) else {
                 return;
             };
             let buckets = &self.table.session(index).shared.buckets;
             buckets.count_held(self.shard.settings.shard, Direction::Down, length);
-            match IpHeaderView::parse(&self.send.slot()[HEADROOM..HEADROOM + length]) {
-                Ok(view) => self.send_or_fragment(index, view),
+            self.shapers.pacer.count_packet();
+            match IpHeaderView::parse(&self.send.slot()[V2_DATA_HEADERS_LEN..][..length]) {
+                Ok(view) => self.send_charged(index, view),
                 Err(reason) => self.shard.counters.count_drop(reason),
             }
         }
@@ -197,6 +230,7 @@ impl Worker {
 
     /// Appends the session's packets to `released`, which is used up to `end`, and returns the new end.
     fn drain_upstream(&mut self, number: u32, index: u32, released: &mut [u8], mut end: usize) -> usize {
+        self.note_release(index, Direction::Up);
         loop {
             if end + SLOT_BYTES > released.len() {
                 self.write_coalesced(released);
@@ -217,6 +251,7 @@ impl Worker {
                 .shared
                 .buckets
                 .count_held(self.shard.settings.shard, Direction::Up, length);
+            self.shapers.pacer.count_packet();
             self.coalesce(released, end..end + length);
             end += length;
         }
@@ -308,6 +343,77 @@ mod tests {
         assert!(received[..6].iter().all(|length| *length == received[0]) && received[6] < received[0]);
         assert_eq!(worker.shapers.wait(worker.now), LONGEST_WAIT);
         assert_eq!(worker.shard.counters.totals().downlink, 7);
+    }
+
+    fn downstream_packet(port: u16, bytes: usize) -> Vec<u8> {
+        let mut packet = Vec::new();
+        etherparse::PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, 1], 64)
+            .udp(port, 53)
+            .write(&mut packet, &vec![7; bytes - 28])
+            .expect("write to a Vec");
+        packet
+    }
+
+    /// Creates a worker whose session may send ten packets of 1,000 bytes per millisecond, and has used its burst.
+    fn worker_at_limit() -> (Worker, UdpSocket) {
+        let (mut worker, _) = worker_with_offload();
+        let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
+        lac.set_read_timeout(Some(Duration::from_secs(10)))
+            .expect("a timeout");
+        let mut tunnel = tunnel(4);
+        (tunnel.peer, tunnel.local) = (lac.local_addr().expect("a bound socket"), None);
+        worker.table.apply(TableUpdate::Tunnel(tunnel));
+        let mut entry = session(4, 11, [10, 0, 0, 1]);
+        entry.limits = Limits::new((0, 0), (80_000_000, 0));
+        worker.table.apply(TableUpdate::Session(entry.clone()));
+        worker.now = Duration::from_secs(100);
+        let limit = entry.limits.down.expect("a limit");
+        assert!(entry.shared.buckets.down.take(&limit, worker.now, 100_500));
+        (worker, lac)
+    }
+
+    #[test]
+    fn busy_thread_pauses_its_queues_but_not_voice_and_loses_no_rate() {
+        let (mut worker, _lac) = worker_at_limit();
+        (0..100).for_each(|_| worker.handle_ring_packet(&downstream_packet(1, 1_000)));
+        let sent_after = |worker: &mut Worker, ms| {
+            worker.now += Duration::from_millis(ms);
+            worker.send_shaped();
+            worker.flush();
+            worker.shard.counters.totals().sent
+        };
+        assert_eq!(sent_after(&mut worker, 6), 60);
+        assert_eq!(worker.shapers.wait(worker.now), Duration::from_millis(2));
+        assert_eq!(sent_after(&mut worker, 1), 60, "the pause");
+        worker.handle_ring_packet(&downstream_packet(2, 200));
+        assert_eq!(sent_after(&mut worker, 0), 61, "voice");
+        assert_eq!(sent_after(&mut worker, 1), 81);
+        assert_eq!(sent_after(&mut worker, 1), 91, "a light load needs no pause");
+    }
+
+    #[test]
+    fn ring_packets_leave_intact_unless_the_node_is_isolated() {
+        let (mut worker, lac) = worker_at_limit();
+        let (bulk, voice) = (downstream_packet(1, 1_000), downstream_packet(2, 200));
+        for packet in [&bulk, &bulk, &voice] {
+            worker.handle_ring_packet(packet);
+        }
+        worker.now += Duration::from_millis(1);
+        worker.send_shaped();
+        assert_eq!(
+            worker.shard.counters.totals().sent,
+            1,
+            "voice leaves before the release"
+        );
+        worker.flush();
+        for packet in [&voice, &bulk, &bulk] {
+            let mut buffer = [0; 1_500];
+            let length = lac.recv(&mut buffer).expect("a datagram");
+            assert_eq!(buffer[V2_DATA_HEADERS_LEN..length], packet[..]);
+        }
+        worker.forwards = false;
+        worker.handle_ring_packet(&voice);
+        assert_eq!(worker.shard.counters.totals().dropped(DropReason::Isolated), 1);
     }
 
     #[test]
