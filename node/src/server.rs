@@ -13,6 +13,7 @@
 
 mod bootstrap;
 mod data_dir_check;
+mod host_resources;
 mod kernel_setup;
 mod management_endpoints;
 mod ownership;

@@ -30,6 +30,9 @@ pub(crate) use uring_writes::{MIN_RING_WRITES, UringWriter, WriteCounts};
 
 const CLONE_DEVICE: &str = "/dev/net/tun";
 
+/// The most queues that a TUN device can have (`MAX_TAP_QUEUES` in Linux), and so the most shards.
+pub const QUEUES_MAX: usize = 256;
+
 /// Valid MTUs of the device in bytes, from the minimum in RFC 791 §3.2 to the limit of a packet buffer.
 pub const MTU_RANGE: std::ops::RangeInclusive<u16> = 68..=9000;
 

@@ -2,6 +2,7 @@
 //! tunnels. If an Arbiter dies, a new one replaces it, and the shard's tunnels are restored from the session
 //! table.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,12 +13,13 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::actors::shard::{Inbox, ShardActor};
 use holdfast_control::engine::{RestoreReason, restore_tunnels};
 use holdfast_io::{ThreadProgressRegistry, clock};
+use holdfast_operator::StopReason;
 use holdfast_telemetry::metrics::Counter;
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 const LOG_TARGET: &str = "holdfast::server::shards";
 
-/// A control thread is considered hung if it handles nothing for this long, not even its 10 ms timer tick. A
+/// A control thread is considered hung if it handles nothing for this long, not even its timer tick. A
 /// long backlog between two ticks, such as restoring all tunnels in a failover, is not a hang.
 const HANG_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -29,23 +31,42 @@ pub struct ShardSupervisor {
 }
 
 impl ShardSupervisor {
-    /// Starts all shards.
+    /// Starts all shards. `stop` receives a message if a dead control thread cannot be replaced.
     pub fn start(
         shared: &Arc<NodeHandles>,
         inboxes: Vec<Arc<Mutex<Inbox>>>,
         registry: &Arc<ThreadProgressRegistry>,
-    ) -> Self {
+        stop: &mpsc::Sender<StopReason>,
+    ) -> io::Result<Self> {
+        let arbiters: Vec<_> = inboxes
+            .iter()
+            .map(|_| Arbiter::try_new())
+            .collect::<io::Result<_>>()?;
         let stopping = Arc::new(AtomicBool::new(false));
         let watchers = inboxes
             .into_iter()
+            .zip(arbiters)
             .enumerate()
-            .map(|(index, inbox)| {
-                let watching =
-                    supervise_shard(shared.clone(), index, inbox, stopping.clone(), registry.clone());
-                tokio::spawn(watching)
+            .map(|(index, (inbox, arbiter))| {
+                let watching = supervise_shard(
+                    shared.clone(),
+                    index,
+                    inbox,
+                    arbiter,
+                    stopping.clone(),
+                    registry.clone(),
+                );
+                let stop = stop.clone();
+                tokio::spawn(async move {
+                    if let Err(error) = watching.await {
+                        let why = format!("the control thread of shard {index} cannot restart: {error}");
+                        // A node that is already stopping needs no second reason.
+                        let _ = stop.send(StopReason::Broken(why)).await;
+                    }
+                })
             })
             .collect();
-        Self { stopping, watchers }
+        Ok(Self { stopping, watchers })
     }
 
     /// Ends all shards' actors. Nothing is sent to any peer.
@@ -57,14 +78,15 @@ impl ShardSupervisor {
     }
 }
 
-/// Starts a shard's Arbiter, and restarts it whenever its root actor ends.
+/// Starts a shard's root actor, and restarts it on a new Arbiter whenever it ends.
 async fn supervise_shard(
     shared: Arc<NodeHandles>,
     index: usize,
     inbox: Arc<Mutex<Inbox>>,
+    mut arbiter: Arbiter,
     stopping: Arc<AtomicBool>,
     registry: Arc<ThreadProgressRegistry>,
-) {
+) -> io::Result<()> {
     let mut why = RestoreReason::AtStart;
     while !stopping.load(Relaxed) {
         if shared
@@ -79,7 +101,6 @@ async fn supervise_shard(
                 "cannot restore this shard's tunnels: the session table does not answer"
             );
         }
-        let arbiter = Arbiter::new();
         let (alive, ended) = oneshot::channel();
         let (node, inbox) = (shared.clone(), inbox.clone());
         let name = format!("control-{index}");
@@ -92,7 +113,7 @@ async fn supervise_shard(
         let _ = ended.await;
         progress.sign_off();
         if stopping.load(Relaxed) {
-            return;
+            break;
         }
         shared.metrics.count(Counter::ArbiterRestarts);
         tracing::error!(
@@ -103,6 +124,8 @@ async fn supervise_shard(
         arbiter.stop();
         // The old Arbiter's actors must be gone before their replacements start.
         let _ = tokio::task::spawn_blocking(move || arbiter.join()).await;
+        arbiter = Arbiter::try_new()?;
         why = RestoreReason::AfterCrash;
     }
+    Ok(())
 }

@@ -59,7 +59,7 @@ use super::kernel_setup::{
 };
 use super::management_endpoints::ManagementEndpoints;
 use super::ownership::{self, GroupOwnershipError};
-use super::{bootstrap, data_dir_check, peer_setup, shards};
+use super::{bootstrap, data_dir_check, host_resources, peer_setup, shards};
 
 const LOG_TARGET: &str = "holdfast::server::start";
 
@@ -91,7 +91,7 @@ pub enum StartError {
     #[error(transparent)]
     Web(#[from] holdfast_web::StartError),
     /// A thread could not be started.
-    #[error("cannot start a thread: {0}")]
+    #[error("cannot start a thread: {0}{remedy}", remedy = host_resources::thread_remedy(.0))]
     Thread(#[from] std::io::Error),
     /// There are not enough file descriptors or memory for the state that the keeper holds. The keeper is the
     /// process that keeps the XDP fast path running while the daemon restarts.
@@ -137,7 +137,7 @@ pub struct RunningNode {
 
 impl RunningNode {
     /// Starts all parts of the node. Until the node is ready, the control socket reports what it is waiting
-    /// for. `stop` receives a message if the table's thread ends or a packet thread panics.
+    /// for. `stop` receives a message if the table's thread ends or a shard loses a thread.
     ///
     /// The function is long because each step needs the results of the earlier steps.
     pub async fn start(
@@ -145,7 +145,7 @@ impl RunningNode {
         stop: mpsc::Sender<StopReason>,
         parent: Option<ParentConnection>,
     ) -> Result<Self, StartError> {
-        let count = shard_count(&config);
+        let count = host_resources::prepare(&config)?;
         let metrics = Arc::new(Metrics::default());
         let boot = rand::random();
         let (table, table_end) = handle::channel(config.node.id, metrics.clone());
@@ -259,7 +259,7 @@ impl RunningNode {
         let table = front.serve_during(report_panic(&front, table)).await?;
         let thread = TableThread::start(table_end, table, dataplane.clone(), membership, &registry)?;
         front.waits.allow_promotion(config.clone(), common.table.clone());
-        let table_thread = watch_table(thread, stop)?;
+        let table_thread = watch_table(thread, stop.clone())?;
         front
             .serve_during(take_groups(&config, &common.table, members.as_ref(), &front))
             .await?;
@@ -298,7 +298,8 @@ impl RunningNode {
         hold_down::start(&shared).await;
         shared.engine.publish_limits();
         shared.table.published().bear();
-        let shards = shards::ShardSupervisor::start(&shared, inboxes, &registry);
+        let shards = shards::ShardSupervisor::start(&shared, inboxes, &pulses, &stop)?;
+        host_resources::check_spare_threads()?;
         tracing::info!(
             target: LOG_TARGET,
             tunnels = shared.directory.tunnels(),
@@ -421,13 +422,6 @@ fn engine_state(
             TunMode::Never | TunMode::Optional
         );
     Arc::new(ControlPlaneState::new(handles, replica.table(), carries))
-}
-
-fn shard_count(config: &Config) -> usize {
-    match config.node.shards {
-        0 => std::thread::available_parallelism().map_or(1, usize::from),
-        shards => shards,
-    }
 }
 
 /// Opens the session table, connects to the other members, and checks the data directory against their

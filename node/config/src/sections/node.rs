@@ -37,7 +37,7 @@ section! {
         /// UDP addresses on which the node accepts L2TP from LACs.
         listen: Vec<SocketAddr> = list_of(|address: AddressWithPort<UDP_PORT>| address.0).example("192.0.2.1:1701")
             .default("0.0.0.0:1701, [::]:1701").restart(),
-        /// Number of packet threads. 0 starts one for each CPU core.
+        /// Number of packet threads. 0 starts one for each CPU core, up to 256.
         shards: usize = number(0..=256).default(0).restart(),
         /// The Host Name AVP that Holdfast sends to LACs.
         host_name: String = name::<64>().example("lns").unset("the node's name", String::new()).restart(),

@@ -50,6 +50,13 @@ unsafe impl GlobalAlloc for Allocator {
     }
 }
 
+/// Stops the kernel from giving this process further transparent huge pages. mimalloc asks for them, and some
+/// kernels use them unasked.
+pub fn disable_huge_pages() {
+    // A failure only costs memory.
+    let _ = nix::sys::prctl::set_thp_disable(true);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,12 +1,21 @@
-//! The host and process settings that the daemon depends on: the umask, capabilities and IP forwarding.
+//! The host and process settings that the daemon depends on: the umask, limits, capabilities and IP
+//! forwarding.
 
 use caps::{CapSet, Capability};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::stat::{Mode, umask};
 
 /// Sets the umask so that only this user can access new files, because the session table contains subscriber
 /// data.
 pub fn set_private_umask() {
     umask(Mode::from_bits_truncate(0o077));
+}
+
+/// Raises the soft limit of open files to the hard limit, and returns the limit in effect. systemd and
+/// containerd 2 set a soft limit of 1,024, for programs that use select(2).
+pub fn raise_descriptor_limit() -> u64 {
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("Linux has this limit");
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).map_or(soft, |()| hard)
 }
 
 /// The capabilities that the node uses: the first for the TUN interface and routes, and all three for the

@@ -14,8 +14,8 @@ use holdfast_cluster::liveness::Health;
 
 const LOG_TARGET: &str = "holdfast::io::pulse";
 
-/// Maximum number of monitored threads. This covers all shards and a few other threads.
-const MAX_MONITORED_THREADS: usize = 512;
+/// Maximum number of monitored threads. This covers both threads of all shards, and the other threads.
+const MAX_MONITORED_THREADS: usize = 2 * crate::tun::QUEUES_MAX + 64;
 /// The daemon needs a restart if a thread makes no progress for this long. The limit is high because a disk
 /// may block the table's thread for several seconds.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(20);

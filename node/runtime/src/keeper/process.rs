@@ -11,11 +11,10 @@ use caps::CapSet;
 use holdfast_io::anycast::parent_process::CHILD_OPTION;
 use holdfast_io::clock;
 use holdfast_io::process::auxiliary_process::{self, log_to_stderr};
-use holdfast_io::process::{service_manager, unix_socket};
+use holdfast_io::process::{host, service_manager, unix_socket};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl;
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
 use socket2::Socket;
 
@@ -45,8 +44,7 @@ pub fn run(is_spawned: bool) -> io::Result<()> {
     for set in [CapSet::Effective, CapSet::Permitted] {
         caps::clear(None, set).map_err(io::Error::other)?;
     }
-    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
+    host::raise_descriptor_limit();
     if is_spawned {
         // Detach from the daemon: leave its process group, and stop being its child.
         nix::unistd::daemon(false, false)?;
