@@ -312,6 +312,7 @@ impl Dataplane {
             fast.update(update.clone());
         }
         let (last, others) = self.inner.links.split_last().ok_or(SendError::Ended)?;
+        let update = Arc::new(update);
         for link in others {
             link.update(update.clone())?;
         }
@@ -453,7 +454,7 @@ impl Dataplane {
         let link = self.inner.links.get(shard).ok_or(SendError::Ended)?;
         link.remote
             .outgoing
-            .try_send(message)
+            .try_send(Box::new(message))
             .map_err(|refused| match refused {
                 TrySendError::Full(_) => {
                     self.inner.refused.fetch_add(1, Ordering::Relaxed);
@@ -510,9 +511,9 @@ impl Drop for SharedDataplaneState {
 }
 
 impl ShardHandle {
-    fn update(&self, update: TableUpdate) -> Result<(), SendError> {
+    fn update(&self, update: Arc<TableUpdate>) -> Result<(), SendError> {
         // Only a running thread drains the channel, so wake it before blocking on a full one.
-        let is_urgent = matches!(update, TableUpdate::Attach(..));
+        let is_urgent = matches!(*update, TableUpdate::Attach(..));
         let update = match self.remote.updates.try_send(update) {
             Ok(()) => {
                 if is_urgent || self.remote.updates.len() >= UPDATE_WAKE_THRESHOLD {

@@ -1,4 +1,7 @@
 //! The bounded channels into a packet thread.
+//!
+//! A channel writes to all of its slots when it is created. The long channels therefore hold pointers, which
+//! saves about 4 MiB per thread.
 
 use std::io;
 use std::net::SocketAddr;
@@ -66,8 +69,8 @@ impl CrossShardDatagrams {
 
 /// The receiving ends of a packet thread's channels.
 pub(crate) struct Mailbox {
-    pub(crate) updates: Receiver<TableUpdate>,
-    pub(crate) outgoing: Receiver<OutgoingMessage>,
+    pub(crate) updates: Receiver<Arc<TableUpdate>>,
+    pub(crate) outgoing: Receiver<Box<OutgoingMessage>>,
     pub(crate) handed_over: Receiver<CrossShardDatagrams>,
     pub(crate) passed: Receiver<PacketBundle>,
     pub(crate) wake: Arc<WakeSignal>,
@@ -76,8 +79,8 @@ pub(crate) struct Mailbox {
 /// The sending ends of a packet thread's channels.
 #[derive(Clone)]
 pub(crate) struct MailboxSender {
-    pub(crate) updates: Sender<TableUpdate>,
-    pub(crate) outgoing: Sender<OutgoingMessage>,
+    pub(crate) updates: Sender<Arc<TableUpdate>>,
+    pub(crate) outgoing: Sender<Box<OutgoingMessage>>,
     pub(crate) handed_over: Sender<CrossShardDatagrams>,
     pub(crate) passed: Sender<PacketBundle>,
     pub(crate) wake: Arc<WakeSignal>,

@@ -364,7 +364,7 @@ impl Worker {
     /// Applies the table updates that are queued now. Later updates wake the thread again.
     fn apply_table_updates(&mut self) {
         for _ in 0..self.shard.mailbox.updates.len() {
-            let Ok(update) = self.shard.mailbox.updates.try_recv() else {
+            let Ok(update) = self.shard.mailbox.updates.try_recv().map(Arc::unwrap_or_clone) else {
                 return;
             };
             if let TableUpdate::Session(entry) = &update {

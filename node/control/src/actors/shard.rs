@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
+use std::time::Duration;
 
 use actix::prelude::*;
 use holdfast_io::{InboundMessage, ProgressReporter, clock};
@@ -110,7 +111,10 @@ impl Actor for ShardActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        every_turn(ctx, |shard| shard.run(ShardEngine::handle_timeout));
+        every_turn(ctx, ShardEngine::TURN, |shard| {
+            shard.run(ShardEngine::handle_timeout);
+            shard.engine.next_turn()
+        });
         // The inbox is free once the shard's earlier actor, if any, is gone.
         let inbox = self.inbox.clone().lock_owned();
         ctx.wait(
@@ -139,13 +143,16 @@ impl StreamHandler<InboxMessage> for ShardActor {
     }
 }
 
-/// Calls `work` every [`ShardEngine::TURN`], and skips the ticks that a busy thread has missed. Each tick
+/// Calls `work` after `pause`, and again after each pause that it returns, without catching up. Each tick
 /// starts a bounded number of actors. `run_interval` would make up for missed ticks all at once, so each
 /// round of a slow thread would be longer than the one before, until the tunnels time out.
-fn every_turn<A: Actor<Context = Context<A>>>(ctx: &mut Context<A>, work: fn(&mut A)) {
-    ctx.run_later(ShardEngine::TURN, move |actor, ctx| {
-        work(actor);
-        every_turn(ctx, work);
+fn every_turn<A: Actor<Context = Context<A>>>(
+    ctx: &mut Context<A>,
+    pause: Duration,
+    work: fn(&mut A) -> Duration,
+) {
+    ctx.run_later(pause, move |actor, ctx| {
+        every_turn(ctx, work(actor), work);
     });
 }
 
@@ -160,11 +167,12 @@ mod tests {
         type Context = Context<Self>;
 
         fn started(&mut self, ctx: &mut Self::Context) {
-            every_turn(ctx, |slow| {
+            every_turn(ctx, ShardEngine::TURN, |slow| {
                 let events = slow.0.clone();
                 let _ = events.send("turn");
                 std::thread::sleep(3 * ShardEngine::TURN);
                 actix::spawn(async move { _ = events.send("task") });
+                ShardEngine::TURN
             });
         }
     }

@@ -41,6 +41,9 @@ impl ShardEngine {
     /// How often [`Self::handle_timeout`] must be called.
     pub const TURN: Duration = Duration::from_millis(10);
 
+    /// Replaces [`Self::TURN`] on an idle shard. It is well below the pause that counts as a stall.
+    const IDLE_TURN: Duration = Duration::from_millis(50);
+
     /// A shard without tunnels. They come from [`restore_tunnels`].
     pub fn new(context: Rc<ShardContext>) -> Self {
         Self {
@@ -67,6 +70,15 @@ impl ShardEngine {
             true => shared.metrics.count(Counter::SetupStale),
             false if ride_through::acknowledge_and_discard(&self.context, &packet) => {}
             false => self.route(packet),
+        }
+    }
+
+    /// Returns the time until [`Self::handle_timeout`] must be called again. The first shard is never idle,
+    /// so that queued SCCRQs wait no longer on a node without tunnels.
+    pub fn next_turn(&self) -> Duration {
+        match self.context.index > 0 && self.context.tunnels.borrow().is_empty() {
+            true => Self::IDLE_TURN,
+            false => Self::TURN,
         }
     }
 

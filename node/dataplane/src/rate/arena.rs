@@ -36,7 +36,9 @@ struct PacketSlot {
 #[derive(Debug, Default)]
 pub(super) struct Arena {
     octets: Vec<u8>,
+    /// The slots that have ever been used.
     slots: Vec<PacketSlot>,
+    /// Those of them that are free again.
     free: Vec<u32>,
 }
 
@@ -45,20 +47,28 @@ impl Arena {
     pub(super) fn new(slots: u32) -> Self {
         Self {
             octets: vec![0; slots as usize * SLOT_BYTES],
-            slots: vec![PacketSlot::default(); slots as usize],
-            free: (0..slots).rev().collect(),
+            slots: Vec::with_capacity(slots as usize),
+            free: Vec::with_capacity(slots as usize),
         }
     }
 
     /// How many more packets fit.
     pub(super) fn free(&self) -> u32 {
-        self.free.len() as u32
+        (self.octets.len() / SLOT_BYTES - self.slots.len() + self.free.len()) as u32
+    }
+
+    fn take_slot(&mut self) -> Option<u32> {
+        if self.free.is_empty() && self.free() > 0 {
+            self.free.push(self.slots.len() as u32);
+            self.slots.push(PacketSlot::default());
+        }
+        self.free.pop()
     }
 
     /// Appends a packet to `list`. Returns `false` if no slot is free or the packet is too long.
     pub(super) fn push(&mut self, list: &mut PacketList, packet: &[u8], since: Duration) -> bool {
         let length = packet.len();
-        let Some(at) = (length <= SLOT_BYTES).then(|| self.free.pop()).flatten() else {
+        let Some(at) = (length <= SLOT_BYTES).then(|| self.take_slot()).flatten() else {
             return false;
         };
         let start = at as usize * SLOT_BYTES;

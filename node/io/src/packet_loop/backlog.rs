@@ -256,9 +256,9 @@ pub(super) mod tests {
                 peer: from,
                 datagram: b"new".to_vec(),
             };
-            remote.outgoing.try_send(outgoing).expect("not full");
+            remote.outgoing.try_send(outgoing.into()).expect("not full");
             let update = TableUpdate::RemoveTunnel(TunnelId::new(1).expect("not zero"));
-            remote.updates.try_send(update).expect("not full");
+            remote.updates.try_send(update.into()).expect("not full");
         }
     }
 

@@ -40,7 +40,7 @@ impl Worker {
             // The message's tunnel may be new, and its table entry determines whether the message needs
             // IPsec.
             self.apply_table_updates();
-            let result = match message {
+            let result = match *message {
                 OutgoingMessage::Control {
                     tunnel,
                     local,
@@ -493,8 +493,8 @@ pub(super) mod tests {
                 peer,
                 datagram: vec![0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0],
             };
-            remote.updates.try_send(update).expect("not full");
-            remote.outgoing.try_send(message).expect("not full");
+            remote.updates.try_send(update.into()).expect("not full");
+            remote.outgoing.try_send(message.into()).expect("not full");
             worker.send_outgoing();
         }
         let totals = worker.shard.counters.totals();

@@ -59,7 +59,7 @@ impl Worker {
         self.table.follow_path(id.get());
         for shard in &self.shard.shards {
             // A shard with a full mailbox detects the change when one of its own datagrams is rejected.
-            let _ = shard.updates.try_send(TableUpdate::Path(id));
+            let _ = shard.updates.try_send(TableUpdate::Path(id).into());
         }
     }
 }

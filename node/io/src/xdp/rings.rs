@@ -18,6 +18,9 @@ use super::program::{FastPathError, load_error, mapped};
 /// Maximum number of rings. Additional packet threads get none.
 const RINGS_MAX: usize = 256;
 const RING_BYTES: u32 = 1 << 21;
+/// With more packet threads, the rings have half the size, which is still more than a TUN queue holds. The
+/// kernel allocates a whole ring at once, also for an idle thread.
+const FULL_SIZE_RINGS_MAX: usize = 32;
 /// Capacity of a ring in packets. Further packets go through the TUN interface, and are counted as
 /// `ring_full`.
 pub(crate) const RING_PACKETS: usize = RING_BYTES as usize / 1_536;
@@ -59,8 +62,9 @@ impl RingBufferMaps {
     /// Creates a ring for each packet thread, which takes an RCU grace period each. The program uses a ring
     /// after its first read.
     pub(super) fn open(&mut self, threads: usize) -> Result<Vec<RingBufferReader>, FastPathError> {
+        let bytes = RING_BYTES >> u32::from(threads > FULL_SIZE_RINGS_MAX);
         let open = |(number, CacheLine(words)): (u32, &'static CacheLine)| {
-            let definition = aya_obj::Map::new_from_params(BPF_MAP_TYPE_RINGBUF as u32, 0, 0, RING_BYTES, 0);
+            let definition = aya_obj::Map::new_from_params(BPF_MAP_TYPE_RINGBUF as u32, 0, 0, bytes, 0);
             let map = MapData::create(definition, "ring", None).map_err(load_error)?;
             let records = RingBuf::try_from(Map::RingBuf(map)).map_err(load_error)?;
             self.all.set(number, &records, 0).map_err(load_error)?;
