@@ -3,6 +3,7 @@
 
 pub mod allocator;
 pub mod auxiliary_process;
+pub(super) mod crash_signal;
 pub mod host;
 pub mod service_manager;
 pub(super) mod stall;

@@ -16,6 +16,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt;
+use std::sync::Arc;
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use libc::{c_int, ifreq};
@@ -23,6 +24,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::icmp_source::AcceptedSources;
 use super::netlink::{Netlink, Route};
+use super::process::crash_signal::CrashSignal;
 
 pub use offload::EnabledOffloads;
 pub(crate) use queue::TunQueue;
@@ -139,6 +141,8 @@ pub struct TunInterfaceHandle {
     config: TunConfig,
     index: u32,
     is_adopted: bool,
+    /// Without it, the routes of a crashed daemon stay until the kernel has removed the device.
+    crash_signal: Option<Arc<CrashSignal>>,
 }
 
 impl Tun {
@@ -195,7 +199,9 @@ impl Tun {
             config: config.clone(),
             index,
             is_adopted: exists,
+            crash_signal: CrashSignal::new().ok().map(Arc::new),
         };
+        link.set_kept(is_there);
         link.configure(exists)?;
         Ok(Self {
             queues,
@@ -235,6 +241,17 @@ impl TunInterfaceHandle {
     /// Returns the interface index, which is constant for the lifetime of the device.
     pub fn index(&self) -> u32 {
         self.index
+    }
+
+    /// Records whether the keeper holds the device. If it does, the link stays up when the daemon crashes.
+    pub fn set_kept(&self, is_kept: bool) {
+        if let Some(signal) = &self.crash_signal {
+            signal.set_tun_kept(is_kept);
+        }
+    }
+
+    pub(crate) fn crash_signal(&self) -> Option<&Arc<CrashSignal>> {
+        self.crash_signal.as_ref()
     }
 
     /// Returns the routes through the device that the previous process left in `table`, with their metrics.

@@ -14,6 +14,7 @@ use nix::net::if_::if_indextoname;
 use super::parent_process::ParentConnection;
 use super::watch_socket::WatchProcessConnection;
 use super::watchdog::{HEARTBEAT_INTERVAL, HeartbeatMessage};
+use crate::process::crash_signal::CrashSignal;
 use crate::{ThreadProgressRegistry, TunInterfaceHandle, clock};
 
 const LOG_TARGET: &str = "holdfast::anycast::heartbeat";
@@ -40,9 +41,10 @@ impl Heartbeat {
         let device = if_indextoname(link.index())?;
         let restored = Arc::new(AtomicU64::new(0));
         let stop = Arc::new(AtomicBool::new(false));
+        let signal = || link.crash_signal().cloned();
         let mut beating = HeartbeatSender {
-            parent,
-            watch: WatchProcessConnection::new(&device.to_string_lossy()),
+            parent: parent.with_crash_signal(signal()),
+            watch: WatchProcessConnection::new(&device.to_string_lossy()).with_crash_signal(signal()),
             link,
             progress,
             restored: restored.clone(),
@@ -51,6 +53,8 @@ impl Heartbeat {
         };
         let stopped = stop.clone();
         let thread = std::thread::Builder::new().name("heart".into()).spawn(move || {
+            // If arming fails, a crash only takes longer to withdraw the routes.
+            let _armed = beating.link.crash_signal().map(CrashSignal::arm);
             while !stopped.load(Ordering::Relaxed) {
                 beating.tick(clock::since_boot());
                 std::thread::park_timeout(HEARTBEAT_INTERVAL);

@@ -13,14 +13,20 @@
 //!     | <-------------------- exit code --------------------- |
 //! ```
 //!
+//! The first heartbeat carries the daemon's crash signal. With it, the parent sets the link down as soon as
+//! the daemon dies, because the kernel takes long to remove an interface with many queues.
+//!
 //! The child dies with its parent (`PR_SET_PDEATHSIG`). The parent has no persistent state, and does nothing
 //! that could block on the child, a disk or the log.
 
+use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use nix::errno::Errno;
@@ -33,8 +39,9 @@ use nix::unistd::{Pid, getppid};
 use super::watchdog::{Action, HeartbeatMessage, HeartbeatWatchdog, WatchdogTimeouts};
 use crate::clock;
 use crate::netlink::Netlink;
-use crate::process::auxiliary_process;
 use crate::process::auxiliary_process::log_to_stderr;
+use crate::process::crash_signal::{CrashObserver, CrashSignal, Observer};
+use crate::process::{auxiliary_process, unix_socket};
 
 /// The command-line option that marks the child process. Its value is the parent's process ID.
 pub const CHILD_OPTION: &str = "--child-of";
@@ -68,6 +75,8 @@ pub enum ParentError {
 #[derive(Debug)]
 pub struct ParentConnection {
     socket: UnixDatagram,
+    crash_signal: Option<Arc<CrashSignal>>,
+    has_sent: AtomicBool,
 }
 
 impl ParentConnection {
@@ -100,13 +109,24 @@ impl ParentConnection {
             step: "heartbeat socket",
             source,
         })?;
-        Ok(Self { socket })
+        Ok(Self {
+            socket,
+            crash_signal: None,
+            has_sent: AtomicBool::new(false),
+        })
+    }
+
+    /// Sets the signal that accompanies the first heartbeat.
+    pub(super) fn with_crash_signal(self, crash_signal: Option<Arc<CrashSignal>>) -> Self {
+        Self { crash_signal, ..self }
     }
 
     /// Sends a heartbeat.
     pub fn beat(&self, beat: HeartbeatMessage) {
+        let is_first = !self.has_sent.swap(true, Ordering::Relaxed);
+        let signal = self.crash_signal.as_deref().filter(|_| is_first);
         // A full socket means that the parent is stopped. It finds enough queued heartbeats when it resumes.
-        let _ = self.socket.send(&beat.encode());
+        let _ = unix_socket::send_bytes(&self.socket, &beat.encode(), signal.map(CrashSignal::file));
     }
 
     /// Notifies the parent that the daemon and its TUN device are going away.
@@ -132,6 +152,7 @@ struct Parent {
     netlink: Netlink,
     /// The index of the child's TUN device, from its heartbeats.
     interface: u32,
+    crash: Option<CrashObserver>,
 }
 
 /// Runs this executable again as a supervised child with the same arguments, and returns the child's exit
@@ -162,6 +183,7 @@ pub fn run() -> Result<ExitCode, ParentError> {
         watch: HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, clock::since_boot()),
         netlink,
         interface: 0,
+        crash: None,
     };
     let status = parent.serve(&signals).inspect_err(|_| {
         // Never leave the daemon running unsupervised.
@@ -191,6 +213,9 @@ impl Parent {
                 self.interface = beat.interface;
                 self.watch.handle_beat(clock::since_boot(), beat);
             }
+            if withdraw_if_crashed(&mut self.crash, &mut self.netlink, self.interface) {
+                self.watch.handle_farewell();
+            }
             while let Some(signal) = signals.read_signal().map_err(failed("signalfd"))? {
                 self.forward_signal(signal.ssi_signo as i32);
             }
@@ -217,20 +242,27 @@ impl Parent {
 
     /// Blocks until a descriptor is readable or the next timeout is due.
     fn sleep(&self, signals: &SignalFd) -> Result<(), ParentError> {
-        let mut fds = [
+        let mut fds = vec![
             PollFd::new(self.line.as_fd(), PollFlags::POLLIN),
             PollFd::new(signals.as_fd(), PollFlags::POLLIN),
         ];
+        fds.extend(
+            self.crash
+                .iter()
+                .map(|crash| PollFd::new(crash.as_fd(), PollFlags::POLLIN)),
+        );
         match poll(&mut fds, poll_timeout_until(self.watch.poll_timeout())) {
             Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(error) => Err(failed("poll")(error)),
         }
     }
 
-    fn next_heartbeat(&self) -> Option<HeartbeatMessage> {
-        let mut message = [0; HeartbeatMessage::BYTES];
-        let length = self.line.recv(&mut message).ok()?;
-        HeartbeatMessage::decode(&message[..length])
+    fn next_heartbeat(&mut self) -> Option<HeartbeatMessage> {
+        let (message, signal) = unix_socket::receive_bytes(&self.line).ok()?;
+        if let Ok(Some(signal)) = signal {
+            self.crash = observe_crash(signal, Observer::Parent);
+        }
+        HeartbeatMessage::decode(&message)
     }
 
     fn forward_signal(&self, signal: i32) {
@@ -259,6 +291,32 @@ impl Parent {
         // If the socket is full, it already holds this message.
         let _ = self.line.send(&LINK_IS_DOWN);
     }
+}
+
+/// Starts to wait for the crash signal that a heartbeat has carried.
+pub(super) fn observe_crash(signal: File, observer: Observer) -> Option<CrashObserver> {
+    let warn = |error: &io::Error| {
+        log_to_stderr(format_args!(
+            "cannot wait for a crash of the daemon, so its routes would be withdrawn later: {error}"
+        ));
+    };
+    CrashObserver::start(signal, observer).inspect_err(warn).ok()
+}
+
+/// Returns whether the daemon has just died. If so, sets its link down, unless the keeper goes on forwarding.
+pub(super) fn withdraw_if_crashed(
+    crash: &mut Option<CrashObserver>,
+    netlink: &mut Netlink,
+    interface: u32,
+) -> bool {
+    let Some(crash) = crash.take_if(|crash| crash.has_crashed()) else {
+        return false;
+    };
+    if !crash.is_tun_kept() {
+        // This fails if the kernel has removed the interface already.
+        let _ = netlink.set_link(interface, false);
+    }
+    true
 }
 
 /// Converts a deadline into a timeout for poll(2).

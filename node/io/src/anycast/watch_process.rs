@@ -7,6 +7,9 @@
 //! own connection ([`watch_socket`](super::watch_socket)), waits slightly longer than the parent process, and
 //! then sets the TUN link down. It never kills a process, and its own exit changes nothing.
 //!
+//! Like the parent process, it sets the link down at once when the daemon dies, because both may have been
+//! killed together.
+//!
 //! A watch process that starts while the daemon is already frozen has received no heartbeat, and does
 //! nothing.
 
@@ -19,12 +22,13 @@ use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::signal::Signal;
 use nix::sys::signalfd::SignalFd;
 
-use super::parent_process::poll_timeout_until;
+use super::parent_process::{observe_crash, poll_timeout_until, withdraw_if_crashed};
 use super::watch_socket::{self, DaemonConnection, DaemonMessage, Listener};
 use super::watchdog::{Action, HeartbeatMessage, HeartbeatWatchdog, WatchdogTimeouts};
 use crate::clock;
 use crate::netlink::Netlink;
 use crate::process::auxiliary_process::{self, log_to_stderr};
+use crate::process::crash_signal::{CrashObserver, Observer};
 
 /// No interface has this index.
 const NO_INTERFACE: u32 = i32::MAX as u32;
@@ -73,6 +77,7 @@ struct WatchProcess {
     netlink: Netlink,
     /// The index of the daemon's TUN device, from its heartbeats.
     interface: u32,
+    crash: Option<CrashObserver>,
     /// The time of the last heartbeat before the link was set down. Cleared by the next heartbeat.
     silent_since: Option<Duration>,
     last_heartbeat: Duration,
@@ -108,6 +113,7 @@ pub fn run(device: &str) -> Result<(), WatchProcessError> {
         watchdog: HeartbeatWatchdog::new(WatchdogTimeouts::BESIDE_BIRD, now),
         netlink,
         interface: 0,
+        crash: None,
         silent_since: None,
         last_heartbeat: now,
     };
@@ -143,6 +149,9 @@ impl WatchProcess {
             self.accept();
             self.read_heartbeats();
             self.read_pending_connection();
+            if withdraw_if_crashed(&mut self.crash, &mut self.netlink, self.interface) {
+                self.watchdog.handle_farewell();
+            }
             self.watchdog.handle_timeout(clock::since_boot());
             match self.watchdog.poll_output() {
                 Some(Action::LinkDown) => self.set_link_down(),
@@ -160,6 +169,11 @@ impl WatchProcess {
         ];
         let servers = self.daemon.iter().chain(&self.pending);
         fds.extend(servers.map(|server| PollFd::new(server.as_fd(), PollFlags::POLLIN)));
+        fds.extend(
+            self.crash
+                .iter()
+                .map(|crash| PollFd::new(crash.as_fd(), PollFlags::POLLIN)),
+        );
         match poll(&mut fds, poll_timeout_until(self.watchdog.poll_timeout())) {
             Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(error) => Err(failed("poll")(error)),
@@ -203,10 +217,11 @@ impl WatchProcess {
     /// Reads from the pending connection. A daemon reconnects only after its previous connection or process
     /// has ended, so the first heartbeat makes this connection replace the old one.
     fn read_pending_connection(&mut self) {
-        match self.pending.as_ref().and_then(DaemonConnection::hear) {
+        match self.pending.as_ref().and_then(DaemonConnection::receive) {
             None => {}
-            Some(DaemonMessage::Farewell) => self.pending = None,
-            Some(DaemonMessage::Beat(beat)) => {
+            Some((DaemonMessage::Farewell, _)) => self.pending = None,
+            Some((DaemonMessage::Beat(beat), signal)) => {
+                self.crash = signal.and_then(|signal| observe_crash(signal, Observer::Watch));
                 self.read_heartbeats();
                 (self.daemon, self.logged_connect) = (self.pending.take(), false);
                 self.handle_beat(beat);

@@ -6,14 +6,17 @@
 //! other's user: a fake daemon could send heartbeats for a dead one, and a fake watch process could make the
 //! daemon restore its link repeatedly.
 
+use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use socket2::Socket;
 
 use super::parent_process::LINK_IS_DOWN;
 use super::watchdog::HeartbeatMessage;
+use crate::process::crash_signal::CrashSignal;
 use crate::process::unix_socket::{self, SocketSearchResult, is_trusted_user, peer};
 
 const LOG_TARGET: &str = "holdfast::anycast::line";
@@ -34,6 +37,7 @@ pub struct WatchProcessConnection {
     search_in: u32,
     /// Another user's listener has been logged.
     refused: bool,
+    crash_signal: Option<Arc<CrashSignal>>,
 }
 
 /// The watch process's listening socket.
@@ -73,7 +77,14 @@ impl WatchProcessConnection {
             search: None,
             search_in: 0,
             refused: false,
+            crash_signal: None,
         }
+    }
+
+    /// Sets the signal that accompanies the first heartbeat of each connection. A watch process of an earlier
+    /// release discards it.
+    pub(super) fn with_crash_signal(self, crash_signal: Option<Arc<CrashSignal>>) -> Self {
+        Self { crash_signal, ..self }
     }
 
     /// Whether a watch process receives the heartbeats.
@@ -85,15 +96,16 @@ impl WatchProcessConnection {
     pub fn beat(&mut self, beat: HeartbeatMessage) {
         // Collect the search result even while connected, so that an unneeded connection is closed.
         let found = self.finish_search();
-        if self.socket.is_none() {
+        let is_first = self.socket.is_none();
+        if is_first {
             self.socket = found.or_else(|| self.connect());
         }
-        self.send(beat);
+        self.send(beat, self.crash_signal.as_deref().filter(|_| is_first));
     }
 
     /// Notifies the watch process that the daemon and its TUN device are going away.
     pub fn farewell(&self) {
-        self.send(HeartbeatMessage::SHUTDOWN);
+        self.send(HeartbeatMessage::SHUTDOWN, None);
     }
 
     /// Returns whether the watch process has set the link down since the last call.
@@ -117,11 +129,11 @@ impl WatchProcessConnection {
         received
     }
 
-    fn send(&self, beat: HeartbeatMessage) {
+    fn send(&self, beat: HeartbeatMessage, signal: Option<&CrashSignal>) {
         if let Some(socket) = &self.socket {
             // Ignore errors: a full socket means that the watch process is not reading, and a closed one is
             // detected on the next read.
-            let _ = socket.send(&beat.encode());
+            let _ = unix_socket::send_bytes(socket, &beat.encode(), signal.map(CrashSignal::file));
         }
     }
 
@@ -187,15 +199,19 @@ impl Listener {
 impl DaemonConnection {
     /// Returns the next received message, without blocking.
     pub fn hear(&self) -> Option<DaemonMessage> {
-        let mut message = [0; HeartbeatMessage::BYTES];
-        match (&self.socket)
-            .read(&mut message)
-            .map(|length| HeartbeatMessage::decode(&message[..length]))
-        {
-            Ok(Some(beat)) if beat != HeartbeatMessage::SHUTDOWN => Some(DaemonMessage::Beat(beat)),
+        self.receive().map(|(message, _)| message)
+    }
+
+    /// Like [`Self::hear`], but also returns the crash signal if the message carries it.
+    pub(super) fn receive(&self) -> Option<(DaemonMessage, Option<File>)> {
+        let received = unix_socket::receive_bytes(&self.socket);
+        match received.map(|(message, signal)| (HeartbeatMessage::decode(&message), signal)) {
+            Ok((Some(beat), signal)) if beat != HeartbeatMessage::SHUTDOWN => {
+                Some((DaemonMessage::Beat(beat), signal.ok().flatten()))
+            }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
             // The connection is closed, or the peer is not a Holdfast daemon.
-            Ok(_) | Err(_) => Some(DaemonMessage::Farewell),
+            Ok(_) | Err(_) => Some((DaemonMessage::Farewell, None)),
         }
     }
 

@@ -57,7 +57,7 @@ impl HeartbeatMessage {
         let (interface, flag) = message.split_first_chunk()?;
         Some(Self {
             interface: u32::from_ne_bytes(*interface),
-            is_indispensable: flag == [1],
+            is_indispensable: flag.starts_with(&[1]),
         })
     }
 }

@@ -48,10 +48,15 @@ fn is_trusted(uid: u32, own: u32) -> bool {
 
 /// Sends a text message, optionally with a file descriptor.
 pub fn send(socket: &Socket, words: &str, descriptor: Option<&File>) -> io::Result<()> {
+    send_bytes(socket, words.as_bytes(), descriptor)
+}
+
+/// Like [`send`], for a binary message on any Unix socket that preserves message boundaries.
+pub(crate) fn send_bytes(socket: &impl AsRawFd, bytes: &[u8], descriptor: Option<&File>) -> io::Result<()> {
     let descriptor = descriptor.map(|file| [file.as_raw_fd()]);
     let rights = descriptor.as_ref().map(|one| ControlMessage::ScmRights(one));
-    let (words, flags) = ([IoSlice::new(words.as_bytes())], MsgFlags::MSG_NOSIGNAL);
-    retry_on_eintr(|| sendmsg::<()>(socket.as_raw_fd(), &words, rights.as_slice(), flags, None)).map(drop)
+    let (bytes, flags) = ([IoSlice::new(bytes)], MsgFlags::MSG_NOSIGNAL);
+    retry_on_eintr(|| sendmsg::<()>(socket.as_raw_fd(), &bytes, rights.as_slice(), flags, None)).map(drop)
 }
 
 /// Receives a message from [`send`].
@@ -60,12 +65,20 @@ pub fn send(socket: &Socket, words: &str, descriptor: Option<&File>) -> io::Resu
 /// `UnexpectedEof` if the peer has closed the connection; ENOBUFS if this process has reached its descriptor
 /// limit.
 pub fn receive(socket: &Socket) -> io::Result<(String, Option<File>)> {
-    let (mut words, mut control) = ([0; MESSAGE_MAX], nix::cmsg_space!(RawFd));
-    let mut descriptors = Vec::new();
+    let (bytes, descriptor) = receive_bytes(socket)?;
+    Ok((String::from_utf8_lossy(&bytes).into_owned(), descriptor?))
+}
+
+/// Like [`receive`], for a message from [`send_bytes`]. The message is returned even if a limit or a security
+/// module has withheld its descriptor.
+pub(crate) fn receive_bytes(socket: &impl AsRawFd) -> io::Result<(Vec<u8>, nix::Result<Option<File>>)> {
+    let (mut bytes, mut control) = ([0; MESSAGE_MAX], nix::cmsg_space!(RawFd));
+    let (mut descriptors, mut withheld) = (Vec::new(), None);
     let length = retry_on_eintr(|| {
-        let (mut into, flags) = ([IoSliceMut::new(&mut words)], MsgFlags::MSG_CMSG_CLOEXEC);
+        let (mut into, flags) = ([IoSliceMut::new(&mut bytes)], MsgFlags::MSG_CMSG_CLOEXEC);
         let message = recvmsg::<()>(socket.as_raw_fd(), &mut into, Some(&mut control), flags)?;
-        for control in message.cmsgs()? {
+        withheld = message.cmsgs().err();
+        for control in message.cmsgs().into_iter().flatten() {
             if let ControlMessageOwned::ScmRights(numbers) = control {
                 // SAFETY: the kernel has just created these descriptors, and nothing else owns them.
                 descriptors.extend(
@@ -81,8 +94,8 @@ pub fn receive(socket: &Socket) -> io::Result<(String, Option<File>)> {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok((
-        String::from_utf8_lossy(&words[..length]).into_owned(),
-        descriptors.pop(),
+        bytes[..length].to_vec(),
+        withheld.map_or(Ok(descriptors.pop()), Err),
     ))
 }
 

@@ -14,7 +14,7 @@ use holdfast_cluster::log::LOCK_FILE;
 use holdfast_config::Config;
 use holdfast_dataplane::ledger::{self, CounterMemoryLayout, SharedMemoryCounters};
 use holdfast_io::shared_memory::{self, SharedMapping};
-use holdfast_io::{Dataplane, SocketGroup, Tun, clock};
+use holdfast_io::{Dataplane, SocketGroup, Tun, TunInterfaceHandle, clock};
 
 use super::claim::{self, InheritedResources};
 use super::connection::{DONE, END, KEEP, KeeperConnection, NAME};
@@ -62,6 +62,7 @@ pub struct DaemonDescriptors {
     /// keeper of an older release would close such a deposit when the real lease expires.
     endless_lease: DescriptorSet,
     tun: Arc<File>,
+    tun_link: TunInterfaceHandle,
     dir: PathBuf,
     linger: Duration,
 }
@@ -119,6 +120,7 @@ impl DaemonDescriptors {
             hold,
             endless_lease,
             tun: Arc::new(tun.descriptor().try_clone_to_owned()?.into()),
+            tun_link: tun.link().clone(),
             dir,
             linger: config.tun.linger,
         })
@@ -340,11 +342,18 @@ impl DescriptorSyncState {
             connection
                 .map(|mut connection| connection.request(KEEP, &wanted))
                 .transpose()?;
+            self.own.tun_link.set_kept(false);
             return Ok(ForwardingAfterExit::Idle);
         }
         let has_all = connection.is_some() && given.is_same_as(&wanted);
-        let mut connection = connection.map_or_else(find_keeper, Ok)?;
+        let link = &self.own.tun_link;
+        let mut connection = connection
+            .map_or_else(find_keeper, Ok)
+            .inspect_err(|_| link.set_kept(false))?;
+        // Set this first, so that a crash cannot take down a link that the keeper has just received.
+        link.set_kept(wanted.one(TUN).is_some());
         if !has_all && connection.request(KEEP, &wanted)?.0 != DONE {
+            link.set_kept(false);
             return Err(io::Error::other(
                 "the keeper in this network namespace is in use by another node",
             ));
