@@ -1,11 +1,13 @@
-//! The trunks, which are the local interfaces that Ethernet pseudowires attach to. There is one packet socket
-//! for each trunk and packet thread (packet(7)).
+//! The trunks, which are the local interfaces that Ethernet pseudowires attach to. A packet thread has a packet
+//! socket (packet(7)) on a trunk only if it receives one of the VLANs in use, because the kernel runs every
+//! socket's filter on each frame.
 //!
 //! Holdfast reads and writes the VLAN tags itself, so the kernel needs no interface for a VLAN. All frames of
 //! one pseudowire reach the same thread, which keeps their order.
 
 mod batch;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
@@ -61,7 +63,9 @@ pub struct TrunkSockets {
     pub interface: u32,
     /// Whether the sockets receive all frames of the port rather than only VLAN-tagged frames.
     pub is_whole: bool,
-    by_shard: Vec<Socket>,
+    by_shard: Vec<Option<Arc<Socket>>>,
+    /// The same sockets, of which there is at least one.
+    all: Vec<Arc<Socket>>,
 }
 
 impl Default for SharedTrunkState {
@@ -115,8 +119,19 @@ impl Trunk {
         self.name == attachment.trunk && attachment.vlan.map_or(self.sockets.is_whole, is_free)
     }
 
-    pub(crate) fn socket(&self, shard: usize) -> BorrowedFd<'_> {
-        self.sockets.by_shard[shard].as_fd()
+    pub(crate) fn receiving_socket(&self, shard: usize) -> Option<BorrowedFd<'_>> {
+        self.sockets.by_shard[shard].as_ref().map(AsFd::as_fd)
+    }
+
+    /// Several shards may send through the same socket.
+    pub(crate) fn sending_socket(&self, shard: usize) -> BorrowedFd<'_> {
+        self.sockets.all[shard % self.sockets.all.len()].as_fd()
+    }
+
+    /// Returns whether `shard` gets the same frames from both, through the same socket.
+    pub(crate) fn is_same_for(&self, other: &Self, shard: usize) -> bool {
+        let socket = |trunk: &Self| trunk.sockets.by_shard[shard].as_ref().map(Arc::as_ptr);
+        self.name == other.name && self.refused == other.refused && socket(self) == socket(other)
     }
 }
 
@@ -126,18 +141,47 @@ impl TrunkSockets {
     /// # Errors
     /// EPERM without `CAP_NET_RAW`, and EAFNOSUPPORT if systemd does not allow `AF_PACKET`.
     pub fn open(interface: u32, is_whole: bool, shards: usize) -> io::Result<Self> {
-        let shards = shards as u32;
-        let filter = |shard| match is_whole {
-            true if shard == interface % shards => steering::accept_all(),
-            true => steering::drop_all(),
-            false => steering::by_vlan(shard, shards),
-        };
-        let by_shard = (0..shards).map(|shard| open(interface, filter(shard)));
+        let vlans = (1..).map_while(Vlan::new).filter(|_| !is_whole);
+        Self::for_vlans(interface, &vlans.collect(), shards, None)
+    }
+
+    /// Like [`Self::open`], but only for the shards that receive `vlans`. No VLAN means the whole port. The
+    /// sockets of `known` stay in use, so that their pseudowires lose no frame.
+    ///
+    /// # Errors
+    /// See [`Self::open`].
+    pub fn for_vlans(
+        interface: u32,
+        vlans: &BTreeSet<Vlan>,
+        shards: usize,
+        known: Option<&Self>,
+    ) -> io::Result<Self> {
+        let is_whole = vlans.is_empty();
+        let mut by_shard = known.map_or_else(|| vec![None; shards], |known| known.by_shard.clone());
+        let keys = vlans.iter().map(|vlan| usize::from(vlan.get()));
+        for shard in keys
+            .chain(is_whole.then_some(interface as usize))
+            .map(|key| key % shards)
+        {
+            if by_shard[shard].is_none() {
+                let filter = match is_whole {
+                    true => steering::accept_all(),
+                    false => steering::by_vlan(shard as u32, shards as u32),
+                };
+                by_shard[shard] = Some(Arc::new(open(interface, filter)?));
+            }
+        }
         Ok(Self {
             interface,
             is_whole,
-            by_shard: by_shard.collect::<io::Result<_>>()?,
+            all: by_shard.iter().flatten().cloned().collect(),
+            by_shard,
         })
+    }
+
+    /// Returns whether the shard of this VLAN has a socket.
+    pub fn receives(&self, vlan: Vlan) -> bool {
+        self.by_shard[usize::from(vlan.get()) % self.by_shard.len()].is_some()
     }
 }
 
@@ -179,5 +223,34 @@ pub fn link_address(interface: u32) -> SockAddr {
         address.sll_protocol = (libc::ETH_P_ALL as u16).to_be();
         address.sll_ifindex = interface.cast_signed();
         SockAddr::new(storage, size_of::<libc::sockaddr_ll>() as libc::socklen_t)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::sched::{CloneFlags, unshare};
+
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root: run by the test command"]
+    fn only_shards_with_a_vlan_get_a_socket_and_keep_it() {
+        unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+        let trunk = |vlans: &[u16], known: Option<&Trunk>| {
+            let vlans = vlans.iter().copied().filter_map(Vlan::new).collect();
+            let sockets = TrunkSockets::for_vlans(1, &vlans, 64, known.map(|known| &*known.sockets));
+            Trunk {
+                name: "lo".into(),
+                sockets: Arc::new(sockets.expect("root may open packet sockets")),
+                refused: Vec::new(),
+            }
+        };
+        let receivers =
+            |trunk: &Trunk| Vec::from_iter((0..64).filter(|shard| trunk.receiving_socket(*shard).is_some()));
+        assert_eq!(receivers(&trunk(&[], None)), [1]);
+        let before = trunk(&[5, 69], None);
+        let after = trunk(&[5, 69, 118], Some(&before));
+        assert_eq!((receivers(&before), receivers(&after)), (vec![5], vec![5, 54]));
+        assert!(after.is_same_for(&before, 5) && !after.is_same_for(&before, 54));
     }
 }

@@ -62,12 +62,18 @@ impl Worker {
         };
         self.flush_trunks();
         poller.truncate(fixed);
+        let shard = self.shard.settings.shard;
         let queue = |trunk: &Trunk| {
-            poller.add(&trunk.socket(self.shard.settings.shard));
+            match trunk.receiving_socket(shard) {
+                Some(socket) => poller.add(&socket),
+                None => poller.reserve(),
+            };
+            let mut known = self.ethernet.trunks.iter().zip(&self.ethernet.queues);
+            let known = known.find(|(known, _)| known.is_same_for(trunk, shard));
             TrunkQueue {
                 writer: FrameBatchWriter::new(),
-                fresh_for: 0,
-                dropped: None,
+                fresh_for: known.map_or(0, |(_, queue)| queue.fresh_for),
+                dropped: known.and_then(|(_, queue)| queue.dropped),
             }
         };
         self.ethernet.queues = trunks.iter().map(queue).collect();
@@ -157,7 +163,7 @@ impl Worker {
                 }
                 _ => queue
                     .writer
-                    .send(trunk.socket(self.shard.settings.shard), |reason| {
+                    .send(trunk.sending_socket(self.shard.settings.shard), |reason| {
                         counters.count_drop(reason)
                     }),
             }
@@ -190,10 +196,13 @@ impl Worker {
 
     /// Handles one batch of frames from a trunk. Returns whether more frames may be queued.
     fn read_trunk(&mut self, trunk: usize) -> bool {
+        let Some(socket) = self.ethernet.trunks[trunk].receiving_socket(self.shard.settings.shard) else {
+            return false;
+        };
         let Some(mut reader) = self.ethernet.reader.take() else {
             return false;
         };
-        let received = reader.receive(self.ethernet.trunks[trunk].socket(self.shard.settings.shard));
+        let received = reader.receive(socket);
         if let Ok(count @ 1..) = received {
             // Flush all other datagrams first: they must not be sent while IP fragmentation is enabled on the
             // sockets for these frames.

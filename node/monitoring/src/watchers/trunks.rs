@@ -97,12 +97,7 @@ impl TrunkMonitor {
                 guard
                     .clone()
                     .or_else(|why| if vlans.is_empty() { Err(why) } else { Ok(()) })?;
-                let sockets = open(
-                    before.get(name),
-                    link,
-                    vlans.is_empty(),
-                    common.dataplane.shards(),
-                )?;
+                let sockets = open(before.get(name), link, vlans, common.dataplane.shards())?;
                 self.sockets.insert(name.clone(), sockets);
                 Ok(host.faults(link, vlans))
             });
@@ -235,13 +230,14 @@ impl HostInterfaces {
 fn open(
     known: Option<&Arc<TrunkSockets>>,
     link: &Link,
-    is_whole: bool,
+    vlans: &BTreeSet<Vlan>,
     shards: usize,
 ) -> Result<Arc<TrunkSockets>, String> {
-    if let Some(known) = known.filter(|known| (known.interface, known.is_whole) == (link.index, is_whole)) {
+    let known = known.filter(|known| (known.interface, known.is_whole) == (link.index, vlans.is_empty()));
+    if let Some(known) = known.filter(|known| vlans.iter().all(|vlan| known.receives(*vlan))) {
         return Ok(known.clone());
     }
-    let opened = TrunkSockets::open(link.index, is_whole, shards);
+    let opened = TrunkSockets::for_vlans(link.index, vlans, shards, known.map(Arc::as_ref));
     opened
         .map(Arc::new)
         .map_err(|error| format!("cannot be opened: {error}; the daemon needs CAP_NET_RAW and AF_PACKET"))
