@@ -9,7 +9,7 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use holdfast_protocol::v3::Transport;
@@ -23,6 +23,14 @@ const LOG_TARGET: &str = "holdfast::io::socket";
 
 /// Requested size of each socket buffer in bytes, enough for about ten milliseconds at 4 Gb/s.
 const BUFFER: usize = 4 << 20;
+
+/// How many shards receive IP protocol 115. The kernel clones each packet for every raw socket that matches
+/// its addresses, so the other shards get their packets from these, as counted in `shard_taken_over_total`.
+const RAW_RECEIVERS_MAX: usize = 8;
+
+/// Multicast groups that are reserved for documentation (RFC 6676), and so have no traffic.
+const UNUSED_GROUP_V4: Ipv4Addr = Ipv4Addr::new(233, 252, 0, 1);
+const UNUSED_GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff0e, 0, 0, 0, 0, 0xdb8, 0, 1);
 
 /// A socket option from asm-generic/socket.h.
 const SO_RCVMARK: c_int = 75;
@@ -194,14 +202,14 @@ impl SocketGroup {
         };
         let mut opened = Vec::new();
         for ip in all().filter(|ip| !is_covered(ip)).collect::<BTreeSet<_>>() {
-            for shard in 0..shards {
-                opened.push((
-                    shard,
-                    open_raw(
-                        ip,
-                        steering::raw_socket_filter(shard as u32, shards as u32, ip.is_ipv6()),
-                    )?,
-                ));
+            let receivers = shards.min(RAW_RECEIVERS_MAX);
+            for shard in 0..receivers {
+                let filter =
+                    steering::raw_socket_filter(shard as u32, receivers as u32, shards as u32, ip.is_ipv6());
+                opened.push((shard, open_raw(ip, filter)?));
+            }
+            for shard in receivers..shards {
+                opened.push((shard, open_raw_for_sending(ip)?));
             }
             // Add a socket that drops everything, and so never fills up. The kernel answers "protocol
             // unreachable" if all sockets are full, as they are during a restart, when only the keeper
@@ -252,6 +260,19 @@ fn open_raw(ip: IpAddr, filter: Vec<libc::sock_filter>) -> io::Result<ShardSocke
     set_options(&socket, ip.is_ipv6())?;
     socket.bind(&address.into())?;
     Ok(ShardSocket::new(address, socket))
+}
+
+/// Opens a raw socket that sends like any other, but whose addresses match no packet from a LAC.
+fn open_raw_for_sending(ip: IpAddr) -> io::Result<ShardSocket> {
+    let opened = open_raw(ip, steering::drop_all())?;
+    // Connecting would fix the source address of a wildcard socket. Binding it to a group does not.
+    let bind = |group: IpAddr| opened.socket.bind(&SocketAddr::new(group, 0).into());
+    match ip {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => bind(UNUSED_GROUP_V4.into())?,
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => bind(UNUSED_GROUP_V6.into())?,
+        _ => opened.socket.connect(&opened.address.into())?,
+    }
+    Ok(opened)
 }
 
 pub(super) fn set_filter(socket: &Socket, mut filter: Vec<libc::sock_filter>) -> io::Result<()> {
@@ -546,5 +567,61 @@ mod tests {
         let foreign = "192.0.2.77:1701".parse().expect("an address");
         let error = SocketGroup::open(&[foreign], 1).expect_err("not ours");
         assert!(matches!(error, SocketError::AddressNotAvailable { address } if address == foreign));
+    }
+
+    #[test]
+    #[ignore = "needs root: run by the test command"]
+    fn few_shards_receive_ip_protocol_115_and_all_send_it() {
+        nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+        let mut netlink = crate::netlink::Netlink::open().expect("a netlink socket");
+        netlink.set_link(1, true).expect("the loopback interface");
+        for addresses in [
+            ["0.0.0.0", "192.0.2.1", "192.0.2.2"],
+            ["::", "2001:db8::1", "2001:db8::2"],
+        ] {
+            let [any, lns, lac] = addresses.map(|ip| SocketAddr::new(ip.parse().expect("an address"), 0));
+            for address in [lns, lac] {
+                netlink.add_address(1, address.ip()).expect("a new address");
+            }
+            for listen in [any, lns] {
+                assert_raw_exchange(listen, lns, lac);
+            }
+        }
+    }
+
+    fn assert_raw_exchange(listen: SocketAddr, lns: SocketAddr, lac: SocketAddr) {
+        const SHARDS: usize = 20;
+        let mut group = SocketGroup::open(&[listen], SHARDS).expect("a free port");
+        group.add_ip_transport().expect("root may open raw sockets");
+        let raw = |shard: usize| &group.by_shard[shard][1].socket;
+        let peer = open_raw(lac.ip(), steering::accept_all())
+            .expect("a raw socket")
+            .socket;
+        let next_sender = |socket: &Socket| {
+            socket.set_nonblocking(false).expect("an option");
+            socket
+                .set_read_timeout(Some(std::time::Duration::from_secs(30)))
+                .expect("an option");
+            let received = socket.recv_from(&mut [std::mem::MaybeUninit::uninit(); 64]);
+            received.expect("a packet").1.as_socket()
+        };
+        for tunnel in 1..=40 {
+            peer.send_to(&[0, tunnel, 0, 1], &lns.into()).expect("a route");
+            assert_eq!(
+                next_sender(raw(usize::from(tunnel) % SHARDS % RAW_RECEIVERS_MAX)),
+                Some(lac)
+            );
+        }
+        // Without its filter, a socket shows whether it gets a clone.
+        let last = raw(SHARDS - 1);
+        set_filter(last, steering::accept_all()).expect("a filter");
+        peer.send_to(&[0, 1, 0, 1], &lns.into()).expect("a route");
+        assert_eq!(next_sender(raw(1)), Some(lac));
+        assert!(last.peek_sender().is_err(), "{listen} got a clone");
+        for shard in 0..SHARDS {
+            raw(shard).send_to(&[0, 1, 0, 1], &lac.into()).expect("a route");
+            // The route to a local address has that address as its source.
+            assert_eq!(next_sender(&peer), Some(if listen == lns { lns } else { lac }));
+        }
     }
 }

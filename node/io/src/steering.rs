@@ -89,11 +89,12 @@ fn shard_of_tunnel(shards: u32) -> [sock_filter; 8] {
     ]
 }
 
-/// Returns the filter for one shard's raw socket for IP protocol 115. Every raw socket gets a copy of each
-/// packet, so each filter accepts only those of its own shard. An SCCRQ is steered by its source address.
+/// Returns the filter for one shard's raw socket for IP protocol 115. The first `receivers` shards each get a
+/// copy of every packet, and accept those for the shards with their number modulo `receivers`. An SCCRQ is
+/// steered by its source address.
 ///
 /// The filter's offsets are relative to the IP header for IPv4, and to the payload for IPv6.
-pub(crate) fn raw_socket_filter(shard: u32, shards: u32, ipv6: bool) -> Vec<sock_filter> {
+pub(crate) fn raw_socket_filter(shard: u32, receivers: u32, shards: u32, ipv6: bool) -> Vec<sock_filter> {
     let (to_payload, source_end) = match ipv6 {
         true => (instruction(code::LOAD_X_CONSTANT, 0), 20),
         false => (instruction(code::LOAD_X_IPV4_HEADER, 0), 12),
@@ -108,9 +109,9 @@ pub(crate) fn raw_socket_filter(shard: u32, shards: u32, ipv6: bool) -> Vec<sock
     ];
     program.extend(shard_of_tunnel(shards));
     program.extend([
-        instruction(code::JUMP, 2),
+        instruction(code::JUMP, 1),
         instruction(code::LOAD_WORD, (BPF_NET_OFF as u32).wrapping_add(source_end)),
-        instruction(code::MODULO, shards),
+        instruction(code::MODULO, receivers),
         jump(code::JUMP_EQUAL, shard, 0, 1),
         instruction(code::RETURN_CONSTANT, u32::MAX),
         instruction(code::RETURN_CONSTANT, 0),
