@@ -130,7 +130,7 @@ spec:
             preStop:
               exec:
                 command: [/usr/bin/holdfast, cluster, turn, --patience={{ $patience }}s]
-          # Only the fast path needs BPF and PERFMON, and only L2TPv3 over IP and pseudowires need NET_RAW.
+          # BPF and PERFMON are for the eBPF programs. Only L2TPv3 over IP and pseudowires need NET_RAW.
           securityContext:
             {{- include "holdfast.noPrivileges" . | nindent 12 }}
               add: [NET_ADMIN, BPF, PERFMON{{ if include "holdfast.usesRawSockets" . }}, NET_RAW{{ end }}]

@@ -216,6 +216,48 @@ fn downstream_packets_of_one_session_may_use_every_shard() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
+fn tun_queue_depends_only_on_the_subscriber() {
+    let _alone = enter_new_namespace();
+    let config = TunConfig {
+        routes6: vec!["2001:db8::/32".parse().expect("a prefix")],
+        offload: false,
+        ..config()
+    };
+    let tun = Tun::open(&config, 8).expect("root may make a TUN device");
+    let delegated = ("2001:db8:8000::/40".parse().expect("a prefix"), 56);
+    tun.spread_by_subscriber(&[delegated])
+        .expect("root may load a program");
+    ip("addr add fd00::1/128 dev lo nodad");
+    let queues = tun.into_descriptors();
+    let queue_of = |address: String| {
+        let host = UdpSocket::bind("[::]:0").expect("a socket");
+        host.send_to(b"download", (address, 9)).expect("there is a route");
+        let (mut packet, started) = ([0; 1500], std::time::Instant::now());
+        let mut turns = (0..8).cycle().take_while(|_| started.elapsed() < WAIT_TIMEOUT);
+        let found = turns.find(|queue| {
+            nix::unistd::read(&queues[*queue], &mut packet)
+                .is_ok_and(|end| packet[..end].ends_with(b"download"))
+        });
+        found.expect("a queue has the packet")
+    };
+    // S is the subscriber and F is the flow.
+    for pattern in ["::ffff:10.77.0.S", "2001:db8:1:S::F", "2001:db8:8000:SF0::F"] {
+        let mut subscribers = [0; 8];
+        for subscriber in 1..=8 {
+            let address = pattern.replace('S', &subscriber.to_string());
+            let used = ["1", "2", "3", "4"].map(|flow| queue_of(address.replace('F', flow)));
+            assert_eq!(used, [used[0]; 4], "{address}");
+            subscribers[used[0]] += 1;
+        }
+        assert!(
+            subscribers.iter().all(|count| *count <= 2),
+            "{pattern}: {subscribers:?}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs root: run by the test command"]
 fn downstream_dscp_is_copied_to_the_outer_header() {
     let _guard = enter_new_namespace();
     let (_lns, lac) = lns();

@@ -8,6 +8,7 @@
 
 mod offload;
 mod queue;
+mod queue_selection;
 mod uring_writes;
 
 use std::ffi::c_char;
@@ -201,13 +202,25 @@ impl Tun {
             is_adopted: exists,
             crash_signal: CrashSignal::new().ok().map(Arc::new),
         };
-        link.set_kept(is_there);
+        link.set_kept(exists);
         link.configure(exists)?;
         Ok(Self {
             queues,
             link,
             accepted: AcceptedSources::by_device(&config.name),
         })
+    }
+
+    /// Makes the kernel select a packet's queue by its subscriber instead of its flow. `pools` are the IPv6
+    /// pools, each with the prefix length that a session gets from it.
+    ///
+    /// # Errors
+    /// The process may not load an eBPF program.
+    pub fn spread_by_subscriber(&self, pools: &[(Ipv6Net, u8)]) -> io::Result<()> {
+        match self.queues.len() {
+            1 => Ok(()),
+            queues => queue_selection::attach(self.descriptor(), queues, pools),
+        }
     }
 
     /// Returns the local source addresses that the kernel accepts from the device.

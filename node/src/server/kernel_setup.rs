@@ -129,9 +129,22 @@ pub fn start_routes(
     Ok(Some(KernelRoutes::open(tun.link(), present, restored)?))
 }
 
-pub fn describe_tun(config: &Config, tun: Result<&Tun, &String>) -> String {
+/// Spreads downstream packets over the packet threads. Returns the text for `holdfast status` if that fails.
+pub fn spread_downloads(config: &Config, tun: &Tun) -> Option<String> {
+    let error = tun
+        .spread_by_subscriber(&Vec::from_iter(config.prefix_units()))
+        .err()?;
+    let text = format!(
+        "each tunnel's downloads use one packet thread, because spreading them needs CAP_BPF: {error}"
+    );
+    tracing::info!(target: LOG_TARGET, "{text}");
+    Some(text)
+}
+
+pub fn describe_tun(config: &Config, tun: Result<&Tun, &String>, note: Option<String>) -> String {
+    let note = note.map(|note| format!("; {note}")).unwrap_or_default();
     match tun {
-        Ok(_) => format!("up, MTU {}", config.tun.mtu),
+        Ok(_) => format!("up, MTU {}{note}", config.tun.mtu),
         Err(why) if config.tun.enabled == TunMode::Auto => format!("calls are refused: {why}"),
         Err(why) => format!("subscriber traffic is not forwarded: {why}"),
     }

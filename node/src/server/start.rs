@@ -55,7 +55,8 @@ use tokio::sync::mpsc;
 
 use super::data_dir_check::LocalRaftLogState;
 use super::kernel_setup::{
-    self, describe_tun, exempt_from_conntrack, is_loopback_only, open_tun, start_anycast, start_routes,
+    self, describe_tun, exempt_from_conntrack, is_loopback_only, open_tun, spread_downloads, start_anycast,
+    start_routes,
 };
 use super::management_endpoints::ManagementEndpoints;
 use super::ownership::{self, GroupOwnershipError};
@@ -175,7 +176,8 @@ impl RunningNode {
         let coa = CoaSocket::open(&config.coa.listen)?;
         let registry = Arc::new(ThreadProgressRegistry::default());
         let presence = start_anycast(&config, tun.as_ref().ok(), parent, &registry)?;
-        let (tun_text, has_tun) = (describe_tun(&config, tun.as_ref()), tun.is_ok());
+        let note = tun.as_ref().ok().and_then(|tun| spread_downloads(&config, tun));
+        let (tun_text, has_tun) = (describe_tun(&config, tun.as_ref(), note), tun.is_ok());
         let routes = start_routes(&config, tun.as_ref().ok(), presence.as_deref())?;
         let gateway = config.gateway();
         let transport = members.clone().map(|members| {
@@ -298,7 +300,7 @@ impl RunningNode {
         hold_down::start(&shared).await;
         shared.engine.publish_limits();
         shared.table.published().bear();
-        let shards = shards::ShardSupervisor::start(&shared, inboxes, &pulses, &stop)?;
+        let shards = shards::ShardSupervisor::start(&shared, inboxes, &registry, &stop)?;
         host_resources::check_spare_threads()?;
         tracing::info!(
             target: LOG_TARGET,
