@@ -62,9 +62,13 @@ witness = true
 {{- /* Settings that a reload cannot apply. If they change, the pods restart one at a time. */ -}}
 {{- define "holdfast.restartKeys" -}}
 {{- $all := include "holdfast.sections" . | fromJson }}
-{{- $_ := unset $all.cluster "failure_timeout" }}
-{{- $_ := unset $all.node "auto_finalize" }}
-{{- pick $all "node" "tun" "api" "anycast" "cluster" "http" | toJson }}{{ ($all.coa).listen }}{{ ($all.log).format }}
+{{- range $section, $keys := .Files.Get "restart-keys.yaml" | fromYaml }}
+{{- range $key, $value := index $all $section }}
+{{- if has $key $keys }}
+{{ $section }}.{{ $key }} = {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- /* The first member that is not a witness. The check runs with its ID, so that it covers the whole configuration. */ -}}

@@ -134,7 +134,7 @@ spec:
           securityContext:
             {{- include "holdfast.noPrivileges" . | nindent 12 }}
               add: [NET_ADMIN, BPF, PERFMON{{ if include "holdfast.usesRawSockets" . }}, NET_RAW{{ end }}]
-          resources: {{- toYaml .Values.resources | nindent 12 }}
+          resources: {{- include "holdfast.resources" . | nindent 12 }}
           volumeMounts:
             - name: configuration
               mountPath: /etc/holdfast

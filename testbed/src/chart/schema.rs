@@ -114,4 +114,11 @@ mod tests {
         let file = include_str!("../../../helm/values.schema.json");
         assert_eq!(file, text(), "regenerate it: cargo testbed chart-schema");
     }
+
+    #[test]
+    fn restart_keys_are_up_to_date() {
+        let file = include_str!("../../../helm/restart-keys.yaml");
+        let text = holdfast_config::generated_docs::chart_restart_keys();
+        assert_eq!(file, text, "regenerate it: cargo testbed chart-schema");
+    }
 }

@@ -26,7 +26,7 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
             chart: context.workspace.join("helm"),
             programs: programs.clone(),
         };
-        let tests: [(&str, &dyn Fn() -> Result<()>); 8] = [
+        let tests: [(&str, &dyn Fn() -> Result<()>); 10] = [
             ("helm lint passes with Helm 3 and 4", &|| chart.lint()),
             (
                 "rendering is reproducible, and the same with Helm 3 and 4",
@@ -38,6 +38,12 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
             }),
             ("the PodDisruptionBudget protects the quorum", &|| {
                 chart.protects_quorum()
+            }),
+            ("only keys that need a restart replace the pods", &|| {
+                chart.restarts_for_restart_keys()
+            }),
+            ("the requests follow the packet threads", &|| {
+                chart.requests_follow_threads()
             }),
             ("NET_RAW only where it is used", &|| chart.adds_net_raw()),
             ("invalid values are rejected with a clear error", &|| {
@@ -171,6 +177,56 @@ impl HelmChart {
         expect_that(runs.iter().all(|object| changed.contains(object)), || {
             "auto_finalize restarts the pods".into()
         })
+    }
+
+    /// Renders the members' StatefulSet with these values of `--set`.
+    fn members(&self, settings: &str) -> Result<String> {
+        self.render(
+            "helm",
+            &values(),
+            &["--show-only", "templates/members.yaml", "--set", settings],
+        )
+    }
+
+    fn restarts_for_restart_keys(&self) -> Result<()> {
+        let before = self.members("replicas=5")?;
+        for (setting, expected) in [
+            ("config.ipsec.addresses={192.0.2.1}", true),
+            ("config.l2tp.over_ip=false", true),
+            ("config.tun.mtu=1400", true),
+            ("config.cluster.ride_through=false", false),
+        ] {
+            let restarts = self.members(setting)? != before;
+            expect_that(restarts == expected, || {
+                format!("{setting} restarts the pods: {restarts}")
+            })?;
+        }
+        Ok(())
+    }
+
+    fn requests_follow_threads(&self) -> Result<()> {
+        for (settings, cpu, memory) in [
+            ("config.node.shards=0", "1", "1024Mi"),
+            ("config.node.shards=64", "16", "1920Mi"),
+            (
+                "resources.limits.cpu=16,resources.limits.memory=8Gi",
+                "4",
+                "1152Mi",
+            ),
+            (
+                "config.node.shards=64,resources.limits.cpu=2500m,resources.limits.memory=1.5Gi",
+                "2500m",
+                "1.5Gi",
+            ),
+            ("config.node.shards=64,resources.requests.memory=9Gi", "16", "9Gi"),
+        ] {
+            let text = self.members(settings)?.replace([' ', '"'], "");
+            expect_that(
+                text.contains(&format!("requests:\ncpu:{cpu}\nmemory:{memory}\n")),
+                || format!("{settings} does not request {cpu} and {memory}"),
+            )?;
+        }
+        Ok(())
     }
 
     fn adds_net_raw(&self) -> Result<()> {
