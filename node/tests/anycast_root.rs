@@ -266,6 +266,50 @@ fn suspending_the_parent_process_does_not_withdraw_routes() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
+fn link_goes_down_before_a_killed_daemon_has_closed_its_descriptors() {
+    for kills_parent in [false, true] {
+        let namespace = Namespace::new();
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let (config, log) = (configure(directory.path(), ""), directory.path().join("log"));
+        let start = |arguments: &[&str]| {
+            let log = fs::File::options()
+                .create(true)
+                .append(true)
+                .open(&log)
+                .expect("a log");
+            let mut command = namespace.command(env!("CARGO_BIN_EXE_holdfast"));
+            Process::start(command.args(arguments).arg("--config").arg(&config).stderr(log))
+        };
+        let logged = |text: &str| fs::read_to_string(&log).expect("a log").matches(text).count();
+        let watch = kills_parent.then(|| start(&["anycast", "watch"]));
+        let mut node = Node {
+            parent: start(&["run"]),
+            dir: directory,
+        };
+        wait_until("announced and watched", || {
+            announced(&namespace) && (!kills_parent || logged("receiving heartbeats") > 0)
+        });
+        // A thread that stops in its exit keeps the descriptors of the whole process open.
+        let exiting = StoppedThread::new(node.child(), "aggregates");
+        ptrace::setoptions(exiting.0, ptrace::Options::PTRACE_O_TRACEEXIT).expect("it is stopped");
+        let timeouts = logged("has been silent");
+        kill(
+            if kills_parent { node.parent() } else { node.child() },
+            Signal::SIGKILL,
+        )
+        .expect("the process is running");
+        waitpid(exiting.0, Some(WaitPidFlag::__WALL)).expect("it stops");
+        wait_until("the link is down", || !namespace.link_is_up());
+        assert!(namespace.has_device() && !announced(&namespace));
+        drop(exiting);
+        node.wait();
+        assert!(watch.is_none_or(|watch| watch.stop(Signal::SIGTERM) == Some(0)));
+        assert_eq!(logged("has been silent"), timeouts, "a timeout set the link down");
+    }
+}
+
+#[test]
+#[ignore = "needs root: run by the test command"]
 fn a_server_dies_with_its_parent() {
     let namespace = Namespace::new();
     let mut node = Node::start(&namespace, "");

@@ -75,6 +75,19 @@ impl TestNode {
         daemon
     }
 
+    /// Starts a daemon with 64 shards, and with these soft and hard limits of open files.
+    fn start_large(&self, limits: &str) -> Process {
+        let log = fs::File::create(self.path("log")).expect("a log");
+        Process::start(
+            Command::new("prlimit")
+                .arg(format!("--nofile={limits}"))
+                .args([env!("CARGO_BIN_EXE_holdfast"), "run", "--config"])
+                .arg(self.path("h.toml"))
+                .env("HOLDFAST_NODE__SHARDS", "64")
+                .stderr(log),
+        )
+    }
+
     fn status(&self) -> Value {
         let output = self.holdfast(&["status", "--counters", "--json", "--config", "h.toml"]);
         serde_json::from_slice(&output.stdout).expect("JSON")
@@ -134,6 +147,33 @@ fn daemon_reports_its_status_and_shuts_down_on_command() {
     );
     assert_eq!(daemon.end(), Some(0));
     assert!(!node.path("h.sock").exists(), "the socket is removed on exit");
+}
+
+#[test]
+fn large_node_raises_its_descriptor_limit_and_needs_little_memory() {
+    let node = TestNode::new();
+    let daemon = node.start_large("128:1024");
+    until("it is ready", || {
+        fs::read_to_string(node.path("log")).is_ok_and(|log| log.contains("shards=64"))
+    });
+    let process = PathBuf::from(format!("/proc/{}", daemon.pid()));
+    let tasks = fs::read_dir(process.join("task")).expect("it runs").flatten();
+    let names: String = tasks
+        .flat_map(|task| fs::read_to_string(task.path().join("comm")))
+        .collect();
+    assert_eq!(names.matches("actix-rt").count(), 64, "{names}");
+    let status = fs::read_to_string(process.join("status")).expect("it runs");
+    let mut words = status.split_whitespace().skip_while(|word| *word != "RssAnon:");
+    let kibibytes: u64 = words.nth(1).and_then(|size| size.parse().ok()).expect("a size");
+    assert!(kibibytes < 200 << 10, "{status}");
+}
+
+#[test]
+fn large_node_exits_if_the_hard_descriptor_limit_is_too_low() {
+    let node = TestNode::new();
+    assert_eq!(node.start_large("256:256").end(), Some(1));
+    let log = fs::read_to_string(node.path("log")).expect("a log");
+    assert!(log.contains("the limit of open files is 256; raise"), "{log}");
 }
 
 #[test]

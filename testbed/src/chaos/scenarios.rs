@@ -90,6 +90,12 @@ pub const ALL: &[Scenario] = &[
         play: kill::forwarder,
     },
     Scenario {
+        name: "kill-many-threads",
+        about: "kill -9 the owner while all nodes have 64 packet threads",
+        needs: LabRequirement::Cluster,
+        play: kill::owner_with_many_threads,
+    },
+    Scenario {
         name: "kill-machine",
         about: "the owner's host stops responding and forwarding, as in a power failure",
         needs: LabRequirement::Cluster,

@@ -15,6 +15,30 @@ pub fn owner(fixture: &mut ChaosFixture) -> Result<()> {
     kill(fixture, victim)
 }
 
+/// Gives the nodes the threads of a large host for one failover.
+pub fn owner_with_many_threads(fixture: &mut ChaosFixture) -> Result<()> {
+    change_shards(fixture, 1, 64)?;
+    owner(fixture)?;
+    change_shards(fixture, 64, 1)
+}
+
+/// Restarts the nodes one at a time with another number of packet threads.
+fn change_shards(fixture: &mut ChaosFixture, from: usize, to: usize) -> Result<()> {
+    for id in Vec::from_iter(fixture.bed.nodes.keys().copied()) {
+        let node = fixture.bed.node(id)?;
+        node.edit_configuration(|text| {
+            text.replace(&format!("shards = {from}\n"), &format!("shards = {to}\n"))
+        })?;
+        node.terminate()?;
+        fixture.restore()?;
+        let status = fixture.bed.node(id)?.run_cli(&["status"])?;
+        if status["shards"].as_array().map(Vec::len) != Some(to) {
+            fixture.violation(format!("node {id} does not have {to} packet threads"));
+        }
+    }
+    Ok(())
+}
+
 pub fn leader(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.leader()?;
     kill(fixture, victim)
