@@ -13,7 +13,10 @@
 {{- with $limits.memory }}
 {{- if lt (include "holdfast.bytes" . | int64) (mul $mebibytes 1048576) }}{{ $_ := set $requests "memory" . }}{{ end }}
 {{- end }}
-{{- range $name, $request := $resources.requests }}{{ $_ := set $requests $name $request }}{{ end }}
+{{- range $name, $request := $resources.requests }}
+{{- $_ := set $requests $name $request }}
+{{- if kindIs "invalid" $request }}{{ $_ := unset $requests $name }}{{ end }}
+{{- end }}
 {{- toYaml (set $resources "requests" $requests) }}
 {{- end }}
 
