@@ -204,11 +204,37 @@ impl StoppedThread {
         waitpid(thread, Some(WaitPidFlag::__WALL)).expect("it stops");
         Self(thread)
     }
+
+    fn was_parked(&self) -> bool {
+        let call = fs::read_to_string(format!("/proc/{}/syscall", self.0)).expect("we trace it");
+        call.starts_with(&format!("{} ", nix::libc::SYS_futex))
+    }
 }
 
 impl Drop for StoppedThread {
     fn drop(&mut self) {
         let _ = ptrace::detach(self.0, None);
+    }
+}
+
+/// Only a thread that sends heartbeats can set the link up again.
+#[test]
+#[ignore = "needs root: run by the test command"]
+fn heartbeats_continue_while_either_of_their_threads_is_stalled() {
+    let namespace = Namespace::new();
+    let node = Node::start(&namespace, "");
+    for name in ["heart\n", "heart-backup"] {
+        let mut stalled = None;
+        wait_until("the thread is stopped between two heartbeats", || {
+            stalled = Some(StoppedThread::new(node.child(), name)).filter(StoppedThread::was_parked);
+            stalled.is_some()
+        });
+        let packets = StoppedThread::new(node.child(), "packets-0");
+        wait_until("the link is down", || !namespace.link_is_up());
+        drop(packets);
+        wait_until("the link is up and announced", || {
+            namespace.link_is_up() && announced(&namespace)
+        });
     }
 }
 

@@ -22,6 +22,7 @@ pub mod bird_config;
 mod desired_routes;
 pub mod heartbeat;
 pub mod parent_process;
+mod redundant_timer;
 mod service;
 pub mod slices;
 pub mod subscriber_routes;

@@ -4,27 +4,28 @@
 //! last resort (`watchers/health.rs`), until it is time for a restart ([`ThreadProgressRegistry::fatal`]).
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use nix::net::if_::if_indextoname;
 
 use super::parent_process::ParentConnection;
+use super::redundant_timer::{RedundantTimer, Role};
 use super::watch_socket::WatchProcessConnection;
 use super::watchdog::{HEARTBEAT_INTERVAL, HeartbeatMessage};
 use crate::process::crash_signal::CrashSignal;
-use crate::{ThreadProgressRegistry, TunInterfaceHandle, clock};
+use crate::{ThreadProgressRegistry, TunInterfaceHandle};
 
 const LOG_TARGET: &str = "holdfast::anycast::heartbeat";
 
-/// Handle of the heartbeat thread. Dropping it sends a shutdown message and stops the thread.
+/// Handle of the heartbeat threads. Dropping it sends a shutdown message and stops them.
 #[derive(Debug)]
 pub struct Heartbeat {
     restored: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 impl Heartbeat {
@@ -32,7 +33,7 @@ impl Heartbeat {
     /// thread in `progress` is hung. Sets `link` up again after either process has set it down.
     ///
     /// # Errors
-    /// The thread cannot be started, or the interface does not exist.
+    /// A thread cannot be started, or the interface does not exist.
     pub fn start(
         parent: ParentConnection,
         link: TunInterfaceHandle,
@@ -40,33 +41,46 @@ impl Heartbeat {
     ) -> io::Result<Self> {
         let device = if_indextoname(link.index())?;
         let restored = Arc::new(AtomicU64::new(0));
-        let stop = Arc::new(AtomicBool::new(false));
-        let signal = || link.crash_signal().cloned();
-        let mut beating = HeartbeatSender {
-            parent: parent.with_crash_signal(signal()),
-            watch: WatchProcessConnection::new(&device.to_string_lossy()).with_crash_signal(signal()),
+        let signal = link.crash_signal().cloned();
+        let sender = HeartbeatSender {
+            parent: parent.with_crash_signal(signal.clone()),
+            watch: WatchProcessConnection::new(&device.to_string_lossy()).with_crash_signal(signal.clone()),
             link,
             progress,
             restored: restored.clone(),
             down: false,
             late: false,
         };
-        let stopped = stop.clone();
-        let thread = std::thread::Builder::new().name("heart".into()).spawn(move || {
-            // If arming fails, a crash only takes longer to withdraw the routes.
-            let _armed = beating.link.crash_signal().map(CrashSignal::arm);
-            while !stopped.load(Ordering::Relaxed) {
-                beating.tick(clock::since_boot());
-                std::thread::park_timeout(HEARTBEAT_INTERVAL);
-            }
-            beating.parent.farewell();
-            beating.watch.farewell();
-        })?;
-        Ok(Self {
+        let timer = Arc::new(RedundantTimer::new(HEARTBEAT_INTERVAL, sender));
+        let mut heartbeat = Self {
             restored,
-            stop,
-            thread: Some(thread),
-        })
+            stop: Arc::default(),
+            threads: Vec::new(),
+        };
+        let primary = timer.clone();
+        let (arming, armed) = mpsc::channel::<()>();
+        heartbeat.spawn("heart", move |stop| {
+            // If arming fails, a crash only takes longer to withdraw the routes.
+            let _guard = signal.as_ref().map(CrashSignal::arm);
+            drop(arming);
+            primary.run(Role::Primary, stop, HeartbeatSender::tick);
+            primary.with_state(|sender| {
+                sender.parent.farewell();
+                sender.watch.farewell();
+            });
+        })?;
+        heartbeat.spawn("heart-backup", move |stop| {
+            // The first heartbeat carries the crash signal, which must be armed by then.
+            let _ = armed.recv();
+            timer.run(Role::Backup, stop, HeartbeatSender::tick);
+        })?;
+        Ok(heartbeat)
+    }
+
+    fn spawn(&mut self, name: &str, work: impl FnOnce(&AtomicBool) + Send + 'static) -> io::Result<()> {
+        let (stop, thread) = (self.stop.clone(), std::thread::Builder::new().name(name.into()));
+        self.threads.push(thread.spawn(move || work(&stop))?);
+        Ok(())
     }
 
     /// Returns a counter of how often the link was set up again. Its routes must be re-added each time.
@@ -78,7 +92,7 @@ impl Heartbeat {
 impl Drop for Heartbeat {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
+        for thread in self.threads.drain(..) {
             thread.thread().unpark();
             let _ = thread.join();
         }

@@ -83,6 +83,8 @@ impl Worker {
             return now;
         };
         self.now = now;
+        // The thread runs again. The time for clearing must not turn the stall into a hang.
+        self.shard.progress.beat(now);
         self.probing.schedule.resume(now);
         let (datagrams, tun_packets) = self.clear_backlog(receive, BacklogFilter::for_stall(stalled));
         self.shard.counters.count_stall();
@@ -287,6 +289,18 @@ pub(super) mod tests {
             ),
             (0, 0, 0, COUNT)
         );
+    }
+
+    #[test]
+    fn thread_reports_progress_as_soon_as_a_stall_ends() {
+        let (mut worker, _remote, _core) = worker();
+        let (registry, now) = (ThreadProgressRegistry::default(), clock::since_boot());
+        let stalled_at = now.saturating_sub(STALL_THRESHOLD * 2);
+        worker.shard.progress = registry.sign_on("shard-0", STALL_THRESHOLD, stalled_at);
+        worker.stall = StallDetector::new(stalled_at);
+        assert!(registry.fatal(now).is_some());
+        worker.check_for_stall(&mut ReceiveBatch::new());
+        assert_eq!(registry.fatal(now), None);
     }
 
     #[test]
