@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use holdfast_cluster::liveness::{Health, Monitor};
-use holdfast_io::anycast::AnycastService;
+use holdfast_io::anycast::{AnnouncementLevel, AnycastService};
 use holdfast_io::{HealthAssessment, ThreadProgressRegistry, clock};
 use holdfast_lns::ride_through::decision::RideThroughDecider;
 use holdfast_telemetry::metrics::Counter;
@@ -55,10 +55,12 @@ impl HealthMonitor {
         let (stop, stopped) = mpsc::channel();
         let thread = std::thread::Builder::new().name("health".into()).spawn(move || {
             let mut checks = HealthCheckState::default();
+            let mut level = AnnouncementLevel::Withdrawn;
             loop {
                 checks.run(&sources);
                 if let Some(presence) = &presence {
-                    presence.set_standing(sources.facts().standing());
+                    level = sources.facts().level_after(level);
+                    presence.set_standing(level);
                 }
                 if stopped.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Timeout) {
                     return;

@@ -214,6 +214,21 @@ impl ReadinessInputs {
         }
     }
 
+    /// Like [`Self::standing`], for a node whose level has been `current`.
+    ///
+    /// A node announces its routes while it is loading if no other member is healthy. When one recovers, the
+    /// routes become a last resort but stay, because that member may be loading too.
+    pub(super) fn level_after(mut self, current: AnnouncementLevel) -> AnnouncementLevel {
+        if current == AnnouncementLevel::Withdrawn || !self.awaits_fast_path() {
+            return self.standing();
+        }
+        self.is_loading = false;
+        match self.standing() {
+            AnnouncementLevel::Ready => AnnouncementLevel::LastResort,
+            lower => lower,
+        }
+    }
+
     fn awaits_fast_path(&self) -> bool {
         self.is_loading && self.healthy_others.is_some()
     }
@@ -428,6 +443,23 @@ mod tests {
         for facts in cases {
             assert_eq!(facts.standing(), AnnouncementLevel::Withdrawn, "{facts:?}");
         }
+    }
+
+    #[test]
+    fn loading_delays_the_first_announcement_but_never_withdraws_routes() {
+        use AnnouncementLevel::{LastResort, Ready, Withdrawn};
+        let after = |is_loading, is_isolated| {
+            let inputs = ReadinessInputs {
+                is_loading,
+                is_isolated,
+                healthy_others: Some(Extent::Whole),
+                ..healthy()
+            };
+            [Withdrawn, LastResort, Ready].map(|current| inputs.clone().level_after(current))
+        };
+        assert_eq!(after(true, false), [Withdrawn, LastResort, LastResort]);
+        assert_eq!(after(true, true), [Withdrawn; 3]);
+        assert_eq!(after(false, false), [Ready; 3]);
     }
 
     #[test]
