@@ -24,7 +24,7 @@ pub use bpf_link::XdpAttachment;
 pub use configured_addresses::ConfiguredAddresses;
 use link_resets::LinkResetPolicy;
 pub use link_resets::LinksBeforeReset;
-pub use map_cleanup::dispose_of;
+pub use map_cleanup::{dispose_of, maps_to_empty};
 use neighbours::NeighbourCache;
 use nic_attachment::NicAttachments;
 use nic_monitor::NicMonitor;

@@ -48,7 +48,7 @@ impl XdpAttachment {
     }
 }
 
-fn fd_number(descriptor: &impl AsFd) -> u32 {
+pub(super) fn fd_number(descriptor: &impl AsFd) -> u32 {
     descriptor.as_fd().as_raw_fd().cast_unsigned()
 }
 

@@ -163,7 +163,7 @@ pub struct SharedBpfMaps {
     pub lease: Arc<File>,
     /// The flow entries with their counters, in the format that [`holdfast_dataplane::ledger::read`] expects.
     pub slots: Arc<File>,
-    /// The maps that find sessions by ID, address and prefix, for [`super::dispose_of`].
+    /// The hash maps and tries that grow with the sessions, for [`super::dispose_of`].
     pub lookups: Vec<Arc<File>>,
 }
 
@@ -223,7 +223,7 @@ impl XdpProgram {
         let maps = SharedBpfMaps {
             lease: descriptor(&lease)?,
             slots: descriptor(&flows)?,
-            lookups: [&by_id, &by_address, &by_prefix4, &by_prefix6]
+            lookups: [&by_id, &by_address, &by_prefix4, &by_prefix6, &ends6, &extras]
                 .into_iter()
                 .map(descriptor)
                 .collect::<Result<_, _>>()?,

@@ -8,7 +8,7 @@ use std::io;
 use holdfast_cluster::log::LOCK_FILE;
 use holdfast_config::Config;
 use holdfast_io::tun::{self, InheritedTun};
-use holdfast_io::xdp::{XdpAttachment, XdpRestartState};
+use holdfast_io::xdp::{XdpRestartState, dispose_of};
 
 use super::connection::{ATTENDED, KeeperConnection, NAME, SHOW};
 use super::descriptors::{
@@ -98,7 +98,7 @@ fn claim(
     let before = match (kept.one(NETWORK_SETUP), connection.check_user()) {
         (Some(before), Ok(())) => before,
         (Some(_), Err(why)) if word != ATTENDED => {
-            return stop_previous_forwarding(connection, Vec::new(), &why.to_string());
+            return stop_previous_forwarding(connection, &DescriptorSet::default(), &why.to_string());
         }
         _ => return Ok(InheritedResources::default()),
     };
@@ -126,20 +126,21 @@ fn claim(
             None => return adopt(connection, kept, before),
         },
     };
-    stop_previous_forwarding(connection, kept.bpf_links(), why)
+    stop_previous_forwarding(connection, &kept, why)
 }
 
-/// Ends the previous process's forwarding. This process reuses its XDP `hooks`, so that no NIC resets its
-/// link.
+/// Ends the previous process's forwarding. This process reuses the XDP hooks in `kept`, so that no NIC
+/// resets its link.
 fn stop_previous_forwarding(
     connection: KeeperConnection,
-    hooks: Vec<XdpAttachment>,
+    kept: &DescriptorSet,
     why: &str,
 ) -> io::Result<InheritedResources> {
     tracing::info!(target: LOG_TARGET, "stopping the fast path of the previous process: {why}");
     connection.end()?;
+    dispose_of(kept.lookup_maps());
     let mut claim = InheritedResources::default();
-    claim.succession.hooks = hooks;
+    claim.succession.hooks = kept.bpf_links();
     Ok(claim)
 }
 
@@ -182,5 +183,5 @@ pub(super) fn close(earlier: &DescriptorSet) {
             "session counters are missing the traffic since the last checkpoint of the previous process"
         );
     }
-    holdfast_io::xdp::dispose_of(earlier.all(LOOKUP).map(|(_, map)| map.clone()).collect());
+    dispose_of(earlier.lookup_maps());
 }

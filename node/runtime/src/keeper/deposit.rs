@@ -242,7 +242,7 @@ impl KeeperDescriptorSync {
         let Some(mut state) = self.state().take() else {
             return;
         };
-        let mut links = state.with_hooks(&self.dataplane).links();
+        let mut links = state.with_fast_path(&self.dataplane).links();
         // If the request is lost, the keeper still sees that the lease has ended.
         let _ = state
             .connection
@@ -291,14 +291,22 @@ impl DescriptorSyncState {
         self.earlier.one(LEDGER).is_some()
     }
 
-    /// This process's permanent descriptors, those of earlier processes, and the hooks.
-    fn with_hooks(&self, dataplane: &Dataplane) -> DescriptorSet {
+    /// This process's permanent descriptors, those of earlier processes, the hooks and the maps.
+    fn with_fast_path(&self, dataplane: &Dataplane) -> DescriptorSet {
         let mut kept = DescriptorSet([&self.own.always.0[..], &self.earlier.0].concat());
         if let Some(fast) = dataplane.fast() {
             fast.hooks().into_iter().for_each(|hook| kept.add_bpf_link(hook));
             if fast.needs_hooks_held() {
                 kept.0.extend_from_slice(&self.own.hold.0);
             }
+            if let Some(maps) = fast.maps() {
+                kept.add(LEASE, maps.lease);
+                kept.add(format!("{SLOTS} {}", self.own.id), maps.slots);
+                maps.lookups.into_iter().for_each(|map| kept.add(LOOKUP, map));
+            }
+        }
+        for map in holdfast_io::xdp::maps_to_empty() {
+            kept.add(LOOKUP, map);
         }
         kept
     }
@@ -309,12 +317,7 @@ impl DescriptorSyncState {
         let Some(fast) = dataplane.fast() else {
             return DescriptorSet::default();
         };
-        let mut kept = self.with_hooks(dataplane);
-        if let Some(maps) = fast.maps() {
-            kept.add(LEASE, maps.lease);
-            kept.add(format!("{SLOTS} {}", self.own.id), maps.slots);
-            maps.lookups.into_iter().for_each(|map| kept.add(LOOKUP, map));
-        }
+        let mut kept = self.with_fast_path(dataplane);
         if fast.is_broken() || !kept.bpf_links().iter().any(|hook| hook.is_open) {
             if kept.links().is_empty() {
                 return DescriptorSet::default();

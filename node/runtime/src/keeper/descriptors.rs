@@ -75,10 +75,13 @@ impl DescriptorSet {
 
     /// Returns the descriptors that must stay open after forwarding has ended, so that no NIC's link is
     /// reset. Empty if no link would be reset.
+    ///
+    /// The attached program keeps its maps alive. Without their descriptors, the next process could not empty
+    /// them, and the kernel would free them just when that process announces its routes.
     pub fn links(&self) -> Self {
         let mut links = self.clone();
         links.retain(if self.one(HOLD).is_some() {
-            &[LOCK, NETWORK_SETUP, HOOK, HOLD]
+            &[LOCK, NETWORK_SETUP, HOOK, HOLD, LOOKUP]
         } else {
             &[]
         });
@@ -125,6 +128,10 @@ impl DescriptorSet {
             })
         };
         self.all(HOOK).filter_map(hook).collect()
+    }
+
+    pub fn lookup_maps(&self) -> Vec<Arc<File>> {
+        self.all(LOOKUP).map(|(_, map)| map.clone()).collect()
     }
 
     /// Returns whether the set belongs to the data directory with this lock file.

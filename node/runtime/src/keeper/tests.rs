@@ -15,7 +15,9 @@ use nix::poll::{PollFd, PollFlags, poll};
 use tempfile::TempDir;
 
 use super::connection::{ATTENDED, DONE, END, KEEP, KeeperConnection, SHOW, TAKEN};
-use super::descriptors::{BASE_COUNTERS, DescriptorSet, HOLD, HOOK, LEASE, LEDGER, LOCK, TOTALS_FILE};
+use super::descriptors::{
+    BASE_COUNTERS, DescriptorSet, HOLD, HOOK, LEASE, LEDGER, LOCK, LOOKUP, TOTALS_FILE,
+};
 use super::process::DescriptorKeeper;
 
 /// How long to wait for an expected event, and how long to check that an event does not happen.
@@ -162,6 +164,20 @@ fn held_bpf_hooks_outlive_the_lease_until_the_keeper_must_stop() {
         end(&mut bed);
         assert!(bed.releases_within(EVENT_TIMEOUT_MS), "{number}");
     }
+}
+
+#[test]
+fn maps_of_a_program_that_stays_attached_are_kept_for_the_next_process() {
+    let (bed, mut connection) = KeeperFixture::new();
+    let mut given = connection.request(SHOW, &DescriptorSet::default()).unwrap().1;
+    given.add_text(LOOKUP, &[]).unwrap();
+    given.add_text(HOLD, &[]).unwrap();
+    assert_eq!(connection.request(KEEP, &given).unwrap().0, DONE);
+    drop((connection, given));
+    bed.expire_lease();
+    assert!(bed.releases_within(EVENT_TIMEOUT_MS));
+    let (_, shown) = bed.request(SHOW, &DescriptorSet::default());
+    assert_eq!(shown.lookup_maps().len(), 1);
 }
 
 /// Without [`HOLD`], this keeper behaves like that of an older release: it closes everything when the last

@@ -29,15 +29,15 @@ fn subscribers() -> [SessionEntry; 3] {
 fn the_lookup_maps_of_an_earlier_process_are_emptied() {
     let mut sessions = subscribers();
     sessions[0].routes = vec!["2001:db8:7::/56".parse().expect("a network")];
-    let bed = XdpFixture::new(&[tunnel(4)], &sessions);
+    let bed = XdpFixture::new(&[super::v3::tunnel_over(true)], &sessions);
     let deleted = || {
         let maps = bed.kernel.maps.lookups.iter();
         maps.map(|map| crate::xdp::map_cleanup::empty(map).expect("a map"))
             .collect::<Vec<_>>()
     };
     // The IPv4 prefixes are the three addresses and a route. The address index needs no cleanup.
-    assert_eq!(deleted(), [3, 0, 4, 1]);
-    assert_eq!(deleted(), [0; 4]);
+    assert_eq!(deleted(), [3, 0, 4, 1, 3, 0]);
+    assert_eq!(deleted(), [0; 6]);
 }
 
 /// Sends packets from the core to the first session while `change` runs repeatedly. Every packet that leaves must be in
