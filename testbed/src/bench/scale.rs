@@ -34,6 +34,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(1_200);
 /// Longer than a LAC waits for an acknowledgement.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(40);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const DEMOTION: &str = "standing=\"last resort\"";
 
 /// Result of one run.
 #[derive(Debug, Default, Serialize)]
@@ -85,6 +86,8 @@ struct ScaleFixture {
     _radius: Vec<MockRadiusServer>,
     fixture: ChaosFixture,
     token: String,
+    /// How far each node's log has been checked for withdrawals.
+    log_ends: Vec<usize>,
     result: ScaleResult,
 }
 
@@ -148,6 +151,7 @@ impl ScaleFixture {
         Ok(Self {
             bulk: Simulator::spawn_by(bulk, &plan)?,
             _radius: servers,
+            log_ends: bed.log_ends(),
             fixture: ChaosFixture::open(bed, watched, None)?,
             token,
             result: ScaleResult {
@@ -183,7 +187,19 @@ impl ScaleFixture {
         Ok(seen)
     }
 
-    fn expect_no_withdrawal(&mut self, log_ends: Vec<usize>, event: &str) {
+    /// Checks the nodes' logs since the previous call. A demotion to last resort is only reported, because it
+    /// is the right response of a node that gets too little CPU time.
+    fn expect_no_withdrawal(&mut self, event: &str) {
+        let log_ends = std::mem::replace(&mut self.log_ends, self.fixture.bed.log_ends());
+        let logs = self.fixture.bed.nodes.values().zip(&log_ends);
+        let demotions: usize = logs
+            .map(|(node, end)| node.log_since(*end).0.matches(DEMOTION).count())
+            .sum();
+        self.record(
+            format!("{event}: routes demoted to last resort"),
+            demotions as f64,
+            "times",
+        );
         for withdrawal in self.fixture.bed.withdrawals(log_ends) {
             self.result.violations.push(format!("{event}: {withdrawal}"));
         }
@@ -262,7 +278,7 @@ fn sections(token: &str, has_blocks: bool) -> String {
         false => String::new(),
     };
     format!(
-        "{blocks}[ppp]\necho_interval = '10m'\n[quality]\nprobe_interval = '0s'\n\
+        "{blocks}[ppp]\necho_interval = '10m'\n\
          [[radius]]\naddress = '127.0.0.1'\nsecret = '{secret}'\n\
          [web]\nlisten = ['127.0.0.1:{WEB_PORT}']\n[[account]]\nname = 'bench'\nrole = 'support'\ntoken_hash = '{hash}'\n"
     )

@@ -379,16 +379,30 @@ impl ChaosLab {
         self.nodes.values().map(|node| node.log_since(0).1).collect()
     }
 
-    /// Returns a message for each node that has withdrawn its routes since [`Self::log_ends`]. A killed
-    /// process logs no withdrawal.
+    /// Returns a message for each node that has withdrawn its routes since [`Self::log_ends`], with the log
+    /// lines around the first withdrawal. A killed process logs no withdrawal.
     pub fn withdrawals(&self, log_ends: Vec<usize>) -> Vec<String> {
-        let withdrew = self.nodes.values().zip(log_ends).filter(|(node, end)| {
-            let (printed, _) = node.log_since(*end);
-            printed.contains("has been silent") || printed.contains("withdrawn")
-        });
-        withdrew
-            .map(|(node, _)| format!("node {} withdrew its routes", node.id))
-            .collect()
+        /// The parent's message, the daemon's after either watchdog has acted, and the daemon's own decision.
+        const MESSAGES: [&str; 3] = ["has been silent", "link was set down", "withdrawn"];
+        const CONTEXT_LINES: usize = 4;
+        let withdrawal = |(node, end): (&Node, usize)| {
+            let (printed, _) = node.log_since(end);
+            let lines: Vec<_> = printed.lines().collect();
+            let mut is_starting = false;
+            let at = lines.iter().position(|line| {
+                // A starting process has no routes to withdraw before its first announcement.
+                is_starting |= line.contains("session table recovered");
+                is_starting &= !line.contains("route announcement state changed");
+                !is_starting && MESSAGES.iter().any(|text| line.contains(text))
+            })?;
+            let around = &lines[at.saturating_sub(CONTEXT_LINES)..lines.len().min(at + 1 + CONTEXT_LINES)];
+            Some(format!(
+                "node {} withdrew its routes:\n    {}",
+                node.id,
+                around.join("\n    ")
+            ))
+        };
+        self.nodes.values().zip(log_ends).filter_map(withdrawal).collect()
     }
 
     /// Sums the counters with matching names over all nodes.

@@ -1,13 +1,16 @@
 //! `bench --scale`: memory and CPU cost of many sessions, and the duration of queries, a failover and a
 //! restart at that scale.
 
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
+use aya::maps::{MapError, MapInfo};
 use holdfast_lab::cluster::{CORE, Node};
 use holdfast_lab::daemon::MemoryUsage;
 use holdfast_lab::load_generator::Command;
 
-use super::{Result, STEP_TIMEOUT, ScaleFixture, ScaleResult, WEB_PORT, longest};
+use super::{POLL_INTERVAL, Result, STEP_TIMEOUT, ScaleFixture, ScaleResult, WEB_PORT, longest};
 use crate::bench::BenchParams;
 use crate::bench::forwarding::cpu;
 
@@ -18,6 +21,8 @@ const SETTLE_TIME: Duration = Duration::from_secs(22);
 const IDLE_SAMPLES: u32 = 9;
 /// How long the subscribers are watched after a kill, and before it for comparison.
 const OBSERVATION_TIME: Duration = Duration::from_secs(4);
+/// How long a restarted node may take to empty the maps of its previous process.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(300);
 const PINGS_PER_MS: u64 = 10;
 const QUERY_ROUNDS: usize = 3;
 const USER: &str = "fixed777@isp.example";
@@ -35,6 +40,7 @@ pub fn hold(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<Sc
     let mut run = ScaleFixture::start(setting, (sessions, tunnels), sessions, has_blocks)?;
     run.fill(setting.concurrency)?;
     run.time_queries()?;
+    run.expect_no_withdrawal("before the kills");
     run.kill(run.fixture.leader()?, "leader killed")?;
     // The former leader owns no tunnels now, so the busiest node has half of all sessions.
     run.kill(run.fixture.owner()?, "busiest node killed")?;
@@ -126,7 +132,7 @@ impl ScaleFixture {
         let mut usage = ResourceUsage::default();
         for pid in self.fixture.bed.nodes.values().filter_map(Node::pid) {
             usage.memory_bytes += MemoryUsage::of(pid)?.pss;
-            usage.map_bytes += map_bytes(pid)?;
+            usage.map_bytes += bpf_maps(pid)?.values().sum::<u64>();
             usage.cpu += cpu::process_cpu_time(pid)?;
         }
         Ok(usage)
@@ -171,7 +177,8 @@ impl ScaleFixture {
     }
 
     fn kill(&mut self, victim: u8, event: &str) -> Result<()> {
-        let logs = self.fixture.bed.log_ends();
+        let pid = self.fixture.bed.node(victim)?.pid();
+        let old_maps = bpf_maps(pid.ok_or("the node to be killed is not running")?)?;
         self.fixture.begin()?;
         self.fixture.simulator.request(&Command::Mark)?;
         let before = self.observe(OBSERVATION_TIME)?;
@@ -195,16 +202,46 @@ impl ScaleFixture {
         );
         self.stop_pings()?;
         self.restart_node(victim, event)?;
-        // The kernel frees the killed process's maps a moment later.
+        self.wait_until_freed(old_maps.into_keys(), event)?;
+        // The kernel removes a map's ID before it frees the memory.
         std::thread::sleep(OBSERVATION_TIME);
-        self.expect_no_withdrawal(logs, event);
+        self.expect_no_withdrawal(event);
+        Ok(())
+    }
+
+    fn wait_until_freed(&mut self, map_ids: impl Iterator<Item = u64>, event: &str) -> Result<()> {
+        let start = Instant::now();
+        for id in map_ids {
+            while map_exists(id.try_into()?)? {
+                if start.elapsed() > CLEANUP_TIMEOUT {
+                    self.result
+                        .violations
+                        .push(format!("{event}: its BPF map {id} was not freed"));
+                    return Ok(());
+                }
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        }
+        self.record(
+            format!("{event}: from then until its old maps are gone"),
+            start.elapsed().as_secs_f64(),
+            "s",
+        );
         Ok(())
     }
 }
 
-/// The kernel memory of a process's BPF maps.
-fn map_bytes(pid: u32) -> Result<u64> {
-    let mut maps = std::collections::BTreeMap::new();
+fn map_exists(id: u32) -> Result<bool> {
+    match MapInfo::from_id(id) {
+        Ok(_) => Ok(true),
+        Err(MapError::SyscallError(error)) if error.io_error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The kernel memory of each of a process's BPF maps in bytes, by map ID.
+fn bpf_maps(pid: u32) -> Result<BTreeMap<u64, u64>> {
+    let mut maps = BTreeMap::new();
     for entry in std::fs::read_dir(format!("/proc/{pid}/fdinfo"))?.flatten() {
         let text = std::fs::read_to_string(entry.path()).unwrap_or_default();
         let field = |name| {
@@ -213,5 +250,5 @@ fn map_bytes(pid: u32) -> Result<u64> {
         };
         maps.extend(field("map_id:").zip(field("memlock:")));
     }
-    Ok(maps.values().sum())
+    Ok(maps)
 }

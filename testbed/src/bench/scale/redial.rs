@@ -49,7 +49,7 @@ impl ScaleFixture {
             self.bulk.report()?,
             Instant::now(),
         );
-        let (logs, mut waits) = (self.fixture.bed.log_ends(), ResponseTimes::default());
+        let mut waits = ResponseTimes::default();
         self.dial_until(all / 5, &mut waits)?;
         let victim = kills.then(|| self.fixture.leader()).transpose()?;
         if let Some(victim) = victim {
@@ -85,7 +85,7 @@ impl ScaleFixture {
         if let Some(victim) = victim {
             self.restart_node(victim, &format!("{name}, former leader"))?;
         }
-        self.expect_no_withdrawal(logs, name);
+        self.expect_no_withdrawal(name);
         Ok(())
     }
 
