@@ -14,6 +14,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use crate::token_bucket::TokenBucket;
 use sccrq_queue::{PendingSccrq, SccrqQueue};
 
 /// Number of tracked source addresses at which idle sources are evicted.
@@ -67,60 +68,29 @@ pub enum ExceededLimit {
 #[derive(Debug)]
 pub struct TunnelAdmission {
     limits: AdmissionLimits,
-    total: Bucket,
+    total: TokenBucket,
     sources: HashMap<IpAddr, SourceAddressUsage>,
     half_open: u32,
     waiting: SccrqQueue,
-    unknown_sources: Bucket,
+    unknown_sources: TokenBucket,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug, Default)]
 struct SourceAddressUsage {
-    bucket: Bucket,
+    bucket: TokenBucket,
     half_open: u32,
-}
-
-/// A token bucket whose capacity is one second of its rate.
-#[derive(Clone, Copy, Debug)]
-struct Bucket {
-    tokens: f64,
-    filled_at: Duration,
-}
-
-impl Bucket {
-    fn full(now: Duration, rate: u32) -> Self {
-        Self {
-            tokens: f64::from(rate),
-            filled_at: now,
-        }
-    }
-
-    fn refill(&mut self, now: Duration, rate: u32) {
-        let rate = f64::from(rate);
-        let gained = now.saturating_sub(self.filled_at).as_secs_f64() * rate;
-        self.tokens = (self.tokens + gained).min(rate);
-        self.filled_at = now;
-    }
-
-    fn take(&mut self) -> bool {
-        let enough = self.tokens >= 1.0;
-        if enough {
-            self.tokens -= 1.0;
-        }
-        enough
-    }
 }
 
 impl TunnelAdmission {
     /// Creates the initial state, with full buckets and no tracked sources.
-    pub fn new(now: Duration, limits: AdmissionLimits) -> Self {
+    pub fn new(_now: Duration, limits: AdmissionLimits) -> Self {
         Self {
             limits,
-            total: Bucket::full(now, limits.total_rate),
+            total: TokenBucket::default(),
             sources: HashMap::new(),
             half_open: 0,
             waiting: SccrqQueue::default(),
-            unknown_sources: Bucket::full(now, UNKNOWN_SOURCE_REPLIES_PER_SECOND),
+            unknown_sources: TokenBucket::default(),
         }
     }
 
@@ -174,8 +144,7 @@ impl TunnelAdmission {
     /// rate-limited, because the address may be forged.
     pub fn may_be_answered(&mut self, now: Duration) -> bool {
         self.unknown_sources
-            .refill(now, UNKNOWN_SOURCE_REPLIES_PER_SECOND);
-        self.unknown_sources.take()
+            .allows_rate(now, UNKNOWN_SOURCE_REPLIES_PER_SECOND)
     }
 
     /// Returns whether the half-open tunnels of `source` count towards an exhausted half-open limit that
@@ -198,22 +167,17 @@ impl TunnelAdmission {
     fn admit(&mut self, now: Duration, source: IpAddr) -> Result<(), ExceededLimit> {
         self.forget_idle_sources(now);
         let limits = self.limits;
-        let entry = self.sources.entry(source).or_insert_with(|| SourceAddressUsage {
-            bucket: Bucket::full(now, limits.per_source_rate),
-            half_open: 0,
-        });
-        entry.bucket.refill(now, limits.per_source_rate);
+        let entry = self.sources.entry(source).or_default();
         if entry.half_open >= limits.half_open_per_source {
             return Err(ExceededLimit::SourceHalfOpen);
         }
-        if !entry.bucket.take() {
+        if !entry.bucket.allows_rate(now, limits.per_source_rate) {
             return Err(ExceededLimit::SourceRate);
         }
         if self.half_open >= limits.half_open_total {
             return Err(ExceededLimit::TotalHalfOpen);
         }
-        self.total.refill(now, limits.total_rate);
-        if !self.total.take() {
+        if !self.total.allows_rate(now, limits.total_rate) {
             return Err(ExceededLimit::TotalRate);
         }
         self.half_open_began(now, source);
@@ -221,16 +185,9 @@ impl TunnelAdmission {
     }
 
     /// Records that a tunnel of `source` became half-open.
-    pub fn half_open_began(&mut self, now: Duration, source: IpAddr) {
-        let rate = self.limits.per_source_rate;
+    pub fn half_open_began(&mut self, _now: Duration, source: IpAddr) {
         self.half_open += 1;
-        self.sources
-            .entry(source)
-            .or_insert_with(|| SourceAddressUsage {
-                bucket: Bucket::full(now, rate),
-                half_open: 0,
-            })
-            .half_open += 1;
+        self.sources.entry(source).or_default().half_open += 1;
     }
 
     /// Records that a half-open tunnel of `source` was established or removed.
@@ -250,9 +207,8 @@ impl TunnelAdmission {
         if self.sources.len() < MAX_TRACKED_SOURCES {
             return;
         }
-        let idle = Duration::from_secs(1);
         self.sources
-            .retain(|_, source| source.half_open > 0 || now.saturating_sub(source.bucket.filled_at) < idle);
+            .retain(|_, source| source.half_open > 0 || !source.bucket.is_full(now));
         if self.sources.len() >= MAX_TRACKED_SOURCES {
             // All sources were active within the last second. Only the total rate limit applies until the
             // flood ends.

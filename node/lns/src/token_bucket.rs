@@ -22,6 +22,17 @@ impl TokenBucket {
         Ok(())
     }
 
+    /// Takes a token if one is available, from a bucket that holds one second of its rate.
+    pub fn allows_rate(&mut self, now: Duration, per_second: u32) -> bool {
+        let interval = Duration::from_secs(1) / per_second.max(1);
+        self.take(now, per_second, interval).is_ok()
+    }
+
+    /// Whether the bucket is full, so that a new one could replace it.
+    pub fn is_full(&self, now: Duration) -> bool {
+        Duration::from_nanos(self.full_at_ns) <= now
+    }
+
     /// Returns a token to the bucket.
     pub fn refund(&mut self, interval: Duration) {
         self.full_at_ns = self.full_at_ns.saturating_sub(interval.as_nanos() as u64);
