@@ -54,7 +54,7 @@ use shaping::Shapers;
 use trace_capture::PacketTracer;
 
 mod anchored_sessions;
-mod backlog;
+pub(crate) mod backlog;
 mod control_moderation;
 mod cross_shard;
 mod echoes;

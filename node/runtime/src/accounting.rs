@@ -15,6 +15,7 @@
 mod client;
 pub mod counter_checkpoint;
 mod interims;
+pub mod outbox;
 mod relay;
 mod routing;
 mod servers;
@@ -31,22 +32,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::accounting::sender::{Command, IgnoredRecordWarning};
-use holdfast_aaa::accounting::{FinalCounterTracker, RequestKey, Sender, server_group};
-use holdfast_cluster::Epoch;
+use holdfast_aaa::accounting::{RequestKey, server_group};
 use holdfast_cluster::commands::{Acknowledge, ExtendedCommand};
 use holdfast_cluster::limits::outbox_max;
 use holdfast_cluster::records::AccountingKind;
 use holdfast_cluster::table::Owed;
 use holdfast_config::values::duration;
 use holdfast_io::clock;
-use holdfast_protocol::Group;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinError, JoinSet};
 
-use self::table_queries::{DueInterimUpdate, OutboxPage};
+use self::outbox::{OutboxDelivery, OutboxPage, PROPOSAL_TIMEOUT, StoredStops};
+use self::table_queries::DueInterimUpdate;
 use crate::members::topics::Topic;
 use crate::table::{ProposalReplyTarget, RuntimeHandles};
 use crate::traffic::TrafficTotals;
@@ -60,30 +60,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The minimum interval between reads of the outbox, so that new records are batched.
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long to wait for the session table to accept or refuse a command.
-const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Maximum `Finalize` commands in flight, which store the final counters of Stop records. They have priority
-/// over the commands of calls, and must not starve those.
-const FINALIZING_MAX: usize = 2;
-
 /// The result of a background job of the delivery task.
 enum DeliveryJobResult {
     Sent(RequestKey, AccountingOutcome),
     Acknowledged(Vec<u64>, bool),
     /// The members were asked for the counters of these Stops; `false` if too few answered.
-    Gathered(Vec<u64>, bool),
-    Finalized(Vec<(u64, StopRecordStatus)>),
+    Gathered(Vec<Arc<Owed>>, bool),
+    /// See [`OutboxDelivery::handle_finalized`].
+    Finalized(Vec<u64>, Option<StoredStops>),
     /// See [`CounterCheckpoint::interim_totals`].
     Counted(Vec<DueInterimUpdate>, Option<Vec<TrafficTotals>>),
-}
-
-/// The state of a Stop record in the table after its final counters were proposed.
-enum StopRecordStatus {
-    Final(Arc<Owed>),
-    /// The counters were not stored.
-    NoCounters,
-    Removed,
 }
 
 /// The state of the task that delivers accounting records.
@@ -91,22 +77,15 @@ struct AccountingDeliveryTask {
     common: RuntimeHandles,
     checkpoint: Arc<CounterCheckpoint>,
     client: Arc<dyn AccountingClient>,
-    sender: Sender,
-    closing: FinalCounterTracker,
-    /// The number of `Finalize` commands in flight, at most [`FINALIZING_MAX`].
-    finalizing: usize,
+    outbox: OutboxDelivery,
     /// Whether a batch of Interim-Updates is waiting for its counters. Only one batch runs at a time, to keep
     /// them in order.
     is_counting: bool,
-    /// The sequence number of the first unread outbox record.
-    cursor: u64,
     /// When the outbox was last read, as time since boot.
     polled_at: Duration,
     /// Whether the outbox has new records since the last read.
     has_unread: bool,
-    /// The epoch (count of ownership changes) of each tunnel group at the last check, or `None` if this node
-    /// did not own the group.
-    epochs: Vec<Option<Epoch>>,
+    /// When this node last gained or lost a tunnel group.
     epochs_changed_at: Duration,
     /// Whether an Accounting-On may still have to be sent.
     may_send_on: bool,
@@ -134,14 +113,10 @@ pub async fn deliver_records(
         common: common.clone(),
         checkpoint,
         client,
-        sender: Sender::default(),
-        closing: FinalCounterTracker::default(),
-        finalizing: 0,
+        outbox: OutboxDelivery::default(),
         is_counting: false,
-        cursor: 0,
         polled_at: Duration::ZERO,
         has_unread: true,
-        epochs: vec![None; 256],
         epochs_changed_at: Duration::ZERO,
         may_send_on: true,
         first_session: watch::Sender::new(false),
@@ -184,22 +159,18 @@ impl AccountingDeliveryTask {
             } else {
                 POLL_INTERVAL
             };
-        let deadlines = [
-            Some(next_poll),
-            self.sender.poll_timeout(),
-            self.closing
-                .poll_timeout()
-                .filter(|_| self.finalizing < FINALIZING_MAX),
-        ];
-        let next = deadlines.into_iter().flatten().min();
-        next.map_or(POLL_INTERVAL, |at| {
-            at.saturating_sub(now)
-                .clamp(Duration::from_millis(1), POLL_INTERVAL)
-        })
+        let next = self
+            .outbox
+            .poll_timeout()
+            .map_or(next_poll, |at| at.min(next_poll));
+        next.saturating_sub(now)
+            .clamp(Duration::from_millis(1), POLL_INTERVAL)
     }
 
     async fn run_once(&mut self) {
-        self.sync_owned_groups();
+        if self.outbox.sync_owned_groups(self.common.table.published()) {
+            (self.epochs_changed_at, self.has_unread) = (clock::since_boot(), true);
+        }
         self.sync_interim_interval();
         let now = clock::since_boot();
         if now
@@ -217,7 +188,7 @@ impl AccountingDeliveryTask {
         self.report_final_counters();
         self.finalize_stops();
         let now = clock::since_boot();
-        while let Some(command) = self.sender.poll_output(now) {
+        while let Some(command) = self.outbox.sender.poll_output(now) {
             self.execute_command(command);
         }
         self.report_metrics();
@@ -225,30 +196,15 @@ impl AccountingDeliveryTask {
 
     async fn read_outbox(&mut self) {
         for sequence in self.common.table.published().accounting.take_lost() {
-            self.sender.forget(sequence);
+            self.outbox.sender.forget(sequence);
         }
-        while let Some(page) = table_queries::read_page(&self.common.table, self.cursor).await {
+        while let Some(page) = table_queries::read_page(&self.common.table, self.outbox.cursor()).await {
             let is_last = page.is_last;
             self.on_page(page);
             if is_last {
                 break;
             }
         }
-    }
-
-    /// Handles changes of group ownership: rereads the outbox for gained groups, and drops the records of
-    /// lost groups.
-    fn sync_owned_groups(&mut self) {
-        let published = self.common.table.published();
-        let epochs: Vec<_> = Group::all().map(|group| published.own_epoch(group)).collect();
-        if epochs == self.epochs {
-            return;
-        }
-        (self.epochs, self.epochs_changed_at) = (epochs, clock::since_boot());
-        self.sender.retain(|tunnel| published.owns(tunnel));
-        self.closing
-            .forget(|sequence| !self.sender.wants_traffic(sequence));
-        (self.cursor, self.has_unread) = (0, true);
     }
 
     fn sync_interim_interval(&self) {
@@ -263,28 +219,16 @@ impl AccountingDeliveryTask {
     }
 
     fn on_page(&mut self, page: OutboxPage) {
-        let now = clock::since_boot();
-        self.sender.forget_before(page.first);
         self.maybe_send_accounting_on(&page);
-        for record in &page.records {
-            self.closing.note_record(now, record);
-            if self.common.table.published().owns(record.tunnel) {
-                self.enqueue_record(now, record);
-            }
-        }
-        self.cursor = page.next;
-        self.closing.seen(page.next);
+        let (now, published) = (clock::since_boot(), self.common.table.published());
+        self.outbox.handle_page(now, published, &page, |record| {
+            server_group(&record.session)
+                .filter(|group| self.client.accounts(group) || self.client.is_backlog(record))
+        });
         self.common
             .metrics
             .set_current(Limit::AccountingOutbox, page.length as u64);
         self.note_dropped(page.dropped);
-    }
-
-    fn enqueue_record(&mut self, now: Duration, record: &Arc<Owed>) {
-        let group = server_group(&record.session)
-            .filter(|group| self.client.accounts(group) || self.client.is_backlog(record));
-        self.sender.owe(now, record, group);
-        self.closing.request_counters(now, &self.sender, record.sequence);
     }
 
     /// Sends Accounting-On once, if this node is the leader and the cluster has never had an accounting
@@ -297,7 +241,7 @@ impl AccountingDeliveryTask {
         if self.may_send_on && self.common.table.published().leads() {
             self.may_send_on = false;
             for group in self.client.groups() {
-                self.sender.announce(&group, clock::unix().as_secs());
+                self.outbox.sender.announce(&group, clock::unix().as_secs());
             }
         }
     }
@@ -358,12 +302,12 @@ impl AccountingDeliveryTask {
     }
 
     fn on_done(&mut self, done: DeliveryJobResult) {
-        let now = clock::since_boot();
+        let (now, sender) = (clock::since_boot(), &mut self.outbox.sender);
         match done {
-            DeliveryJobResult::Sent(key, AccountingOutcome::Confirmed) => self.sender.answered(now, key),
-            DeliveryJobResult::Sent(key, AccountingOutcome::Unanswered) => self.sender.unanswered(now, key),
-            DeliveryJobResult::Sent(key, AccountingOutcome::Cancelled) => self.sender.cancelled(key),
-            DeliveryJobResult::Sent(key, AccountingOutcome::Discarded) => self.sender.discarded(now, key),
+            DeliveryJobResult::Sent(key, AccountingOutcome::Confirmed) => sender.answered(now, key),
+            DeliveryJobResult::Sent(key, AccountingOutcome::Unanswered) => sender.unanswered(now, key),
+            DeliveryJobResult::Sent(key, AccountingOutcome::Cancelled) => sender.cancelled(key),
+            DeliveryJobResult::Sent(key, AccountingOutcome::Discarded) => sender.discarded(now, key),
             DeliveryJobResult::Sent(key, AccountingOutcome::Impossible(why)) => {
                 self.common.metrics.count(Counter::AccountingImpossible);
                 throttled!(
@@ -377,30 +321,21 @@ impl AccountingDeliveryTask {
                     %why,
                     "cannot encode an accounting record; the record is skipped"
                 );
-                self.sender.answered(now, key);
+                sender.answered(now, key);
             }
             DeliveryJobResult::Acknowledged(sequences, accepted) => {
-                self.sender.acknowledged(now, &sequences, accepted)
+                sender.acknowledged(now, &sequences, accepted)
             }
-            DeliveryJobResult::Gathered(sequences, is_complete) => {
-                self.on_gathered(now, sequences, is_complete)
-            }
+            DeliveryJobResult::Gathered(stops, is_complete) => self.on_gathered(&stops, is_complete),
             DeliveryJobResult::Counted(due, totals) => self.send_interims(due, totals),
-            DeliveryJobResult::Finalized(status) => {
-                self.finalizing -= 1;
-                status.into_iter().for_each(|(sequence, status)| match status {
-                    StopRecordStatus::Final(last) => self.sender.finalize_from(&last),
-                    StopRecordStatus::NoCounters => {
-                        self.closing.request_counters(now, &self.sender, sequence)
-                    }
-                    StopRecordStatus::Removed => self.sender.forget(sequence),
-                });
+            DeliveryJobResult::Finalized(sequences, stored) => {
+                self.outbox.handle_finalized(now, &sequences, stored)
             }
         }
     }
 
     fn report_metrics(&mut self) {
-        let tally = self.sender.take_tally();
+        let tally = self.outbox.sender.take_tally();
         for (counter, by) in [
             (Counter::AccountingDelivered, tally.delivered),
             (Counter::AccountingInterims, tally.interims),
@@ -410,7 +345,11 @@ impl AccountingDeliveryTask {
         ] {
             self.common.metrics.add(counter, by);
         }
-        self.sender.take_notices().iter().for_each(log_unanswered_record);
+        self.outbox
+            .sender
+            .take_notices()
+            .iter()
+            .for_each(log_unanswered_record);
         if tally.on_given_up > 0 {
             tracing::warn!(
                 target: LOG_TARGET,
@@ -418,12 +357,12 @@ impl AccountingDeliveryTask {
                  still list sessions of an earlier cluster as active"
             );
         }
-        let silent: Vec<String> = self.sender.silent().map(str::to_owned).collect();
+        let silent: Vec<String> = self.outbox.sender.silent().map(str::to_owned).collect();
         for group in silent.iter().filter(|group| !self.unresponsive.contains(group)) {
             tracing::warn!(
                 target: LOG_TARGET,
                 group,
-                records = self.sender.waiting(),
+                records = self.outbox.sender.waiting(),
                 "no accounting server of the group answers; the pending records are kept and retried"
             );
         }

@@ -27,7 +27,7 @@ pub mod reclaim;
 pub mod relay_codec;
 pub mod remote_session_commands;
 mod restart_lock;
-mod ride_through_inputs;
+pub mod ride_through_inputs;
 pub mod topics;
 pub mod traces;
 pub mod trunks;
@@ -39,12 +39,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use holdfast_cluster::liveness::{Health, Service, most_able, without_sick};
+use holdfast_cluster::liveness::{Health, Service};
 use holdfast_cluster::ways::{Extent, Ways};
 use holdfast_cluster::{NodeId, Timers, replica};
 use tokio::sync::mpsc;
 
-pub use self::cluster_view::ClusterView;
+pub use self::cluster_view::{ClusterView, has_applied};
 use self::config_consistency::{ConfigConsistencyChecker, ConfigDigests};
 pub use self::failover_candidates::FailoverCandidates;
 use self::handover::HandoverRequest;
@@ -79,7 +79,7 @@ pub struct Members {
     /// The end of this node's lease, the leader's permission to act as the owner of its tunnels, in
     /// milliseconds of CLOCK_BOOTTIME.
     pub(crate) lease_until_ms: AtomicU64,
-    pub(crate) isolated: AtomicBool,
+    pub(crate) lacks_quorum: AtomicBool,
     /// How long this node may keep forwarding while it is out of sync with the leader.
     pub(crate) isolation_limit: Duration,
     /// Milliseconds since boot until which this node may forward. It is a deadline and not a flag, so that it
@@ -130,7 +130,7 @@ impl Members {
             alive: ArcSwap::default(),
             applied: ArcSwap::default(),
             lease_until_ms: AtomicU64::new(0),
-            isolated: AtomicBool::new(false),
+            lacks_quorum: AtomicBool::new(false),
             isolation_limit,
             forward_until_ms: AtomicU64::new(0),
             horizon: AtomicU64::new(0),
@@ -326,7 +326,7 @@ impl Members {
 
     /// Whether there has been no quorum or no leader for a while, so that nothing can be acknowledged here.
     pub fn is_lonely(&self) -> bool {
-        self.isolated.load(Relaxed)
+        self.lacks_quorum.load(Relaxed)
     }
 
     /// Returns whether this node must not forward, because it has been out of sync with the leader for too
@@ -386,22 +386,28 @@ impl Members {
         self.is_alive(node) && self.may_own(node)
     }
 
-    /// Returns the nodes among `nodes` with the highest confirmed level of service, preferring those that are
-    /// not sick.
+    /// See [`placement::fittest`].
     pub fn fit(&self, nodes: Vec<NodeId>) -> Vec<NodeId> {
-        without_sick(most_able(nodes, &self.services.load()), &self.health.load())
+        placement::fittest(nodes, &self.services.load(), &self.health.load())
+    }
+
+    /// The members that can take groups from `from` now.
+    pub fn eligible_owners(&self, from: Option<NodeId>) -> Vec<NodeId> {
+        let others = self.alive().into_iter().filter(|node| from != Some(*node));
+        self.fit(others.filter(|node| self.may_own(*node)).collect())
+    }
+
+    /// See [`placement::serving_voters`].
+    pub fn serving_voters(&self) -> Vec<NodeId> {
+        placement::serving_voters(&self.group(), &self.witnesses.load())
     }
 
     /// The members that lead only if no other can: a witness, and a node that has a full disk, is sick or is
     /// being stopped.
     pub fn unwilling_leaders(&self) -> BTreeSet<NodeId> {
-        let full = self.disk_full.load();
-        let stopping = self.peer_state.stopping.load();
-        let witnesses = self.witnesses.load();
-        let avoided = witnesses.iter().chain(full.iter()).chain(stopping.iter());
-        let health = self.health.load();
-        let unhealthy = health.iter().filter(|(_, health)| health.is_sick());
-        avoided.chain(unhealthy.map(|(node, _)| node)).copied().collect()
+        let mut unwilling = placement::unwilling_leaders(&self.witnesses.load(), &self.health.load());
+        unwilling.extend(self.disk_full.load().union(&self.peer_state.stopping.load()));
+        unwilling
     }
 
     /// Returns whether another connected member could be given groups, now or as soon as it answers
@@ -411,8 +417,7 @@ impl Members {
     }
 
     fn may_own(&self, node: NodeId) -> bool {
-        let is_stopping = self.peer_state.stopping.load().contains(&node);
-        !self.is_witness(node) && !is_stopping && self.group().voters.contains(&node)
+        !self.peer_state.stopping.load().contains(&node) && self.serving_voters().contains(&node)
     }
 
     /// Notifies the other members that this node is stopping.

@@ -10,6 +10,7 @@ pub mod counter_store;
 pub mod exchange;
 mod file_format;
 pub mod freshness;
+pub mod round;
 mod sums;
 pub mod tally;
 #[cfg(test)]

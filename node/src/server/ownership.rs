@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::{NodeId, Refusal, Verdict};
+use holdfast_cluster::NodeId;
 use holdfast_config::Config;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::table::handle::take_command;
+use holdfast_runtime::table::handle::{TAKE_TIMEOUT, is_taken, take_command};
 use holdfast_runtime::table::{ProposalReplyTarget, TableHandle};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -21,9 +21,6 @@ const STANDALONE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often to check whether the session table has caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// A proposal that has no result after this time is repeated.
-const PROPOSAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How often a node that waits for a quorum logs a warning.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -93,12 +90,7 @@ async fn take_once(table: &TableHandle, node: NodeId, in_cluster: bool) -> Resul
     table.published().set_generation(generation);
     let (incarnation, (waiter, verdict)) = (take.incarnation, oneshot::channel());
     table.propose(ProposalReplyTarget::Waiter(waiter), take);
-    match timeout(PROPOSAL_TIMEOUT, verdict).await {
-        Ok(Ok(Verdict::Accepted { .. })) => Ok(Some(incarnation)),
-        // The local copy of the table was out of date.
-        Ok(Ok(Verdict::Refused(Refusal::StaleIncarnation { .. }))) => Ok(None),
-        Ok(Ok(Verdict::Refused(refusal))) => Err(refusal.to_string()),
-        // The proposal was lost in transit or in a leader change.
-        Ok(Err(_)) | Err(_) => Ok(None),
-    }
+    let verdict = timeout(TAKE_TIMEOUT, verdict).await.ok().and_then(Result::ok);
+    let is_taken = is_taken(verdict).map_err(|refusal| refusal.to_string())?;
+    Ok(is_taken.then_some(incarnation))
 }

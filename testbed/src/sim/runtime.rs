@@ -15,11 +15,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::Poll;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_aaa::Filters;
 use holdfast_aaa::radius::client::RadiusRequest;
+use holdfast_cluster::commands::ExtendedCommand;
 use holdfast_cluster::records::SessionRow;
 use holdfast_cluster::{NodeId, Refusal, Replica, Verdict};
 use holdfast_config::Config;
@@ -39,17 +41,15 @@ use holdfast_runtime::radius_sockets::OutcomeCallback;
 use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_runtime::table::engine::TableEngine;
 use holdfast_runtime::table::forwarding::route_sync::RouteSync;
-use holdfast_runtime::table::handle::{self, TableReceiver, TableRequest, take_command};
+use holdfast_runtime::table::handle::{
+    self, TAKE_TIMEOUT, TableReceiver, TableRequest, is_taken, take_command,
+};
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::oneshot;
 
 use self::actors::Shard;
 use self::packets::SimulatedPacketPath;
-
-/// How long a process waits for the result of its `Take`, the command that claims its node's tunnel groups at
-/// startup, before it proposes another.
-const TAKE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A packet that the node sends, or an internal event that tests check.
 pub enum Event {
@@ -127,12 +127,21 @@ impl Clock for VirtualClock {
     }
 }
 
-/// A proposed `Take` whose result is pending.
+/// A proposal whose result is pending.
 #[derive(Debug)]
-struct PendingOwnershipProposal {
+pub struct PendingProposal {
     until: Duration,
-    incarnation: u64,
     verdict: oneshot::Receiver<Verdict>,
+}
+
+impl PendingProposal {
+    /// The result is `None` if the proposal was lost or has timed out.
+    pub fn poll(&mut self, now: Duration) -> Poll<Option<Verdict>> {
+        match self.verdict.try_recv() {
+            Err(oneshot::error::TryRecvError::Empty) if now < self.until => Poll::Pending,
+            verdict => Poll::Ready(verdict.ok()),
+        }
+    }
 }
 
 /// The engines of one daemon process, driven on a single thread in virtual time.
@@ -145,7 +154,8 @@ pub struct Runtime {
     clock: Arc<VirtualClock>,
     packets: SimulatedPacketPath,
     shards: Vec<Shard>,
-    taking: Option<PendingOwnershipProposal>,
+    /// The proposed `Take`, and its incarnation number.
+    taking: Option<(u64, PendingProposal)>,
     events: Vec<Event>,
 }
 
@@ -212,16 +222,17 @@ impl Runtime {
         let (now, published) = (self.clock.since_boot(), self.shared.table.published());
         match &mut self.taking {
             _ if published.incarnation() != 0 => {}
-            Some(taking) => match taking.verdict.try_recv() {
-                Ok(verdict) if verdict.is_accepted() => {
-                    published.set_incarnation(taking.incarnation);
+            Some((incarnation, proposal)) => match proposal.poll(now).map(is_taken) {
+                Poll::Ready(Ok(true)) => {
+                    published.set_incarnation(*incarnation);
                     published.bear();
                     self.shards
                         .iter_mut()
                         .for_each(|shard| shard.restore(RestoreReason::AtStart));
                 }
-                Err(oneshot::error::TryRecvError::Empty) if now < taking.until => {}
-                Ok(_) | Err(_) => self.taking = None,
+                Poll::Ready(Ok(false)) => self.taking = None,
+                Poll::Ready(Err(refusal)) => panic!("the daemon would not start: {refusal}"),
+                Poll::Pending => {}
             },
             None if published.caught_up() => {
                 let take = take_command(
@@ -229,17 +240,17 @@ impl Runtime {
                     published.me(),
                     self.shared.cluster.is_some(),
                 );
-                let (waiter, verdict) = oneshot::channel();
-                self.taking = Some(PendingOwnershipProposal {
-                    until: now + TAKE_TIMEOUT,
-                    incarnation: take.incarnation,
-                    verdict,
-                });
-                self.table
-                    .propose(ProposalReplyTarget::Waiter(waiter), take.into());
+                self.taking = Some((take.incarnation, self.propose(take.into(), TAKE_TIMEOUT)));
             }
             None => {}
         }
+    }
+
+    /// Proposes a command whose result the caller needs.
+    pub fn propose(&mut self, command: ExtendedCommand, timeout: Duration) -> PendingProposal {
+        let ((waiter, verdict), until) = (oneshot::channel(), self.clock.since_boot() + timeout);
+        self.table.propose(ProposalReplyTarget::Waiter(waiter), command);
+        PendingProposal { until, verdict }
     }
 
     /// Whether [`Self::poll_request`] has something.

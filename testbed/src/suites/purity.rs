@@ -49,6 +49,7 @@ const PURE: &[(&str, &[&str])] = &[
     ("node/dataplane/src", &[]),
     ("node/lns/src", &[]),
     ("node/aaa/src", &[]),
+    ("node/runtime/src/accounting/outbox", &[]),
     ("node/runtime/src/traffic", &[]),
     ("node/runtime/src/table/engine", &[]),
     ("node/control/src/engine", &[]),

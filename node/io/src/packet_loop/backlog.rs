@@ -40,7 +40,7 @@ const MAX_CONTROL_MESSAGE_AGE: Duration = Duration::from_secs(10);
 
 /// The control traffic that is still handled while the backlog is cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum BacklogFilter {
+pub enum BacklogFilter {
     Nothing,
     /// Control messages of existing tunnels, and LCP echoes. Duplicates of these do no harm.
     Established,
@@ -48,7 +48,8 @@ pub(super) enum BacklogFilter {
 }
 
 impl BacklogFilter {
-    fn for_stall(stall: Duration) -> Self {
+    /// The filter after a stall of this length.
+    pub fn for_stall(stall: Duration) -> Self {
         match () {
             () if stall < SETUP_MESSAGE_MAX_AGE => Self::AllControl,
             () if stall < MAX_CONTROL_MESSAGE_AGE => Self::Established,

@@ -74,8 +74,7 @@ pub async fn run(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>, d
     let members = common.members.as_ref();
     let mut watch = ReachabilityTracker::new(&config, device, common.metrics.clone(), members.is_some());
     let mut kernel = RouteQuerier::new(&config, watch.tun, common.ipsec.clone());
-    let mut sample = Sample::default();
-    let mut needs_none = false;
+    let mut sampler = LacSampler::default();
     let mut ticks = tokio::time::interval(Duration::from_millis(WAY_LOOK_INTERVAL_MS));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for number in 0u32.. {
@@ -92,25 +91,18 @@ pub async fn run(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>, d
             }));
             continue;
         }
-        // Refresh an empty sample at every poll, because a new member receives its table and its first LACs
-        // all at once.
-        if is_sample_due(&sample, number) {
+        if sampler.is_due(number) {
             let peers = members.map_or_else(Vec::new, |members| members.peers().addresses());
             // Skip LACs that dial another member's own address, because only that member can answer them.
             let is_common = |(_, dialled): &(IpAddr, IpAddr)| peers.iter().all(|(_, own)| own != dialled);
             let lacs = common.directory.established_lacs().filter(is_common);
-            sample.renew(lacs, !watch.lacs.way().is_sure());
-            // If the up-to-date session table has no LACs, no route to them is needed. Report that instead of
-            // "unknown", which would rank this node below a member that still checks a former LAC.
-            needs_none = sample.is_empty() && common.table.published().caught_up();
+            sampler.renew(lacs, watch.lacs.way(), common.table.published().caught_up());
         }
-        let (querier, snapshot, silent) = query_routes(kernel, sample.clone()).await;
+        let (querier, snapshot, silent) = query_routes(kernel, sampler.sample.clone()).await;
         kernel = querier.unwrap_or_else(|| RouteQuerier::new(&config, watch.tun, common.ipsec.clone()));
         let others_have_core = members.is_some_and(|members| members.others_reach_core(me));
         let mut reach = watch.handle_poll(&snapshot, others_have_core);
-        if needs_none && reach.lacs == Way::Unknown {
-            reach.lacs = Way::Unsaid;
-        }
+        reach.lacs = sampler.reported(reach.lacs);
         if let Some(members) = members {
             members.set_ways(reach);
         }
@@ -121,9 +113,35 @@ pub async fn run(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>, d
     }
 }
 
-/// Whether the poll with this number must choose its LACs from the session table again.
-pub fn is_sample_due(sample: &Sample, poll: u32) -> bool {
-    poll.is_multiple_of(POLLS_PER_SAMPLE) || sample.is_empty()
+/// Chooses the LACs whose routes are checked.
+#[derive(Debug, Default)]
+pub struct LacSampler {
+    /// The chosen LACs.
+    pub sample: Sample,
+    needs_no_route: bool,
+}
+
+impl LacSampler {
+    /// Whether the poll with this number must renew the sample. An empty one is renewed at every poll,
+    /// because a new member receives its table and its first LACs all at once.
+    pub fn is_due(&self, poll: u32) -> bool {
+        poll.is_multiple_of(POLLS_PER_SAMPLE) || self.sample.is_empty()
+    }
+
+    /// Chooses among the `lacs` of the session table, each with the address that it has dialled.
+    pub fn renew(&mut self, lacs: impl Iterator<Item = (IpAddr, IpAddr)>, found: Way, is_caught_up: bool) {
+        self.sample.renew(lacs, !found.is_sure());
+        self.needs_no_route = self.sample.is_empty() && is_caught_up;
+    }
+
+    /// The reachability to report. If the up-to-date session table has no LACs, no route to them is needed,
+    /// and "unknown" would rank this node below a member that still checks a former LAC.
+    pub fn reported(&self, found: Way) -> Way {
+        match found {
+            Way::Unknown if self.needs_no_route => Way::Unsaid,
+            found => found,
+        }
+    }
 }
 
 /// Records the routes to the core that one poll has found. If the reachability has changed, returns whether it is lost.

@@ -119,10 +119,8 @@ pub(crate) async fn move_groups(
 /// which are running and would take each other's groups.
 pub(crate) async fn move_first_share(shared: &NodeHandles, members: &Members) -> Result<u32, ApiError> {
     let node = shared.table.published().me();
-    let mut serving = members.group().voters.clone();
-    let is_voter = serving.contains(&node);
-    serving.retain(|voter| !members.is_witness(*voter));
-    let moves = plan_moves(&shares(shared), &serving, None, Some(node));
+    let is_voter = members.group().voters.contains(&node);
+    let moves = plan_moves(&shares(shared), &members.serving_voters(), None, Some(node));
     match (is_voter, moves.is_empty()) {
         (false, _) => Err(ApiError::new(
             ErrorCode::Unavailable,
@@ -166,18 +164,14 @@ fn eligible_owners(
     from: Option<NodeId>,
     to: Option<NodeId>,
 ) -> Result<Vec<NodeId>, ApiError> {
-    let can_own = |node: NodeId| members.can_own(node);
-    let alive = members.alive();
-    let mut owners: Vec<NodeId> = alive.iter().copied().filter(|node| can_own(*node)).collect();
-    if let Some(to) = to.filter(|to| !can_own(*to)) {
+    if let Some(to) = to.filter(|to| !members.can_own(*to)) {
         let text = format!(
             "node {to} cannot own tunnel groups: it is a witness, is not a voter, is stopping or is \
              unresponsive"
         );
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
-    owners.retain(|node| from != Some(*node));
-    let owners = members.fit(owners);
+    let owners = members.eligible_owners(from);
     if let Some(to) = to.filter(|to| members.is_full(*to) && !owners.contains(to)) {
         let text = format!("the disk of node {to} is full; free some space on that node first");
         return Err(ApiError::new(ErrorCode::Unavailable, text));

@@ -313,13 +313,7 @@ fn propose_moves(
 
 /// The other nodes that can take over groups now.
 fn successors(shared: &NodeHandles, members: &Members) -> Vec<NodeId> {
-    let me = shared.table.published().me();
-    let alive = members.alive().into_iter();
-    members.fit(
-        alive
-            .filter(|node| *node != me && members.can_own(*node))
-            .collect(),
-    )
+    members.eligible_owners(Some(shared.table.published().me()))
 }
 
 fn count_interrupted_groups(shared: &NodeHandles, groups: usize) {

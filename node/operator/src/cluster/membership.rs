@@ -3,7 +3,6 @@
 //! A new node receives the whole table before it becomes a voter, so that no commit waits for it. A node hands over all
 //! its tunnel groups before it is removed. An interrupted command can be repeated, and resumes where it stopped.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use holdfast_cluster::replica::{self, MemberChange, MembersError};
@@ -13,7 +12,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::leader_commands::LeaderCommandOutcome;
-use holdfast_runtime::members::placement::check_removal;
+use holdfast_runtime::members::placement::{check_removal, pass_leadership};
 use holdfast_runtime::table::TableHandle;
 use tokio::time::{Instant, sleep};
 
@@ -131,10 +130,7 @@ pub async fn transfer_leadership(shared: &NodeHandles) -> Option<NodeId> {
         }
         // Retry if no voter took over: a transfer attempt expires after 200 ms.
         let avoid = avoid.clone();
-        let result = table.steer(move |replica| {
-            let preferred = replica.pass_leadership_on(&avoid);
-            preferred.or_else(|| replica.pass_leadership_on(&BTreeSet::new()))
-        });
+        let result = table.steer(move |replica| pass_leadership(replica, &avoid));
         if result.await.flatten().is_none() {
             tracing::info!(target: LOG_TARGET, "cannot transfer the leadership: no other voter is available");
             return None;

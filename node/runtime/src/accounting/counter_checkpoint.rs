@@ -14,7 +14,6 @@ use std::{fs, io};
 
 use compact_str::CompactString;
 use holdfast_cluster::Table;
-use holdfast_cluster::records::AccountingKind;
 use holdfast_cluster::table::Owed;
 use holdfast_dataplane::SessionTotals;
 use holdfast_io::clock;
@@ -27,6 +26,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::table::RuntimeHandles;
 use crate::traffic::counter_files::{CounterFileContents, FILE, KEEPER_FILE};
+use crate::traffic::round::{CheckpointRoundState, REPORT_INTERVAL, open_stops};
 use crate::traffic::tally::ProcessIncarnation;
 use crate::traffic::{CounterStore, TotalsBySession, TrafficTotals};
 
@@ -34,9 +34,6 @@ const LOG_TARGET: &str = "holdfast::accounting::checkpoint";
 
 /// How often a standalone node writes the totals.
 const INTERVAL: Duration = Duration::from_secs(10);
-
-/// How often a cluster member writes the totals and reports them to the other members.
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The interval is at least this time multiplied by the number of sessions, which bounds the CPU load.
 const INTERVAL_PER_SESSION: Duration = Duration::from_micros(40);
@@ -50,9 +47,6 @@ const REPORTS_MISSED: u32 = 4;
 
 /// How long a report waits for the table's thread, which hangs while the disk stalls.
 const TABLE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How often ended sessions are forgotten. It leaves time for the call history, and for a table that lags.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(20);
 
 /// How long Stop records wait for a majority of the members to send their counters. After that, a node that
 /// is in sync with the leader sends the Stops anyway.
@@ -91,13 +85,6 @@ impl TotalsSnapshot {
     fn of(&self, id: &str) -> TrafficTotals {
         self.sums.get(id).unwrap_or_default().shown
     }
-}
-
-/// The state that is carried from one round of collecting, reporting and writing to the next.
-#[derive(Debug, Default)]
-struct CheckpointRoundState {
-    reported: Arc<TotalsBySession>,
-    swept_at: Duration,
 }
 
 /// The Stop records without final counters, and the index of the last applied log entry.
@@ -236,7 +223,8 @@ impl CounterCheckpoint {
         let mut counted = spawn_blocking(move || checkpoint.count_live()).await.ok()?;
         // Read the Stops after the live sessions, so that a session that ends in between is in one of the two
         // lists.
-        let stops = timeout(TABLE_TIMEOUT, self.common.table.peek(open_stops))
+        let read = |table: &Table| (open_stops(table).cloned().collect(), table.applied());
+        let stops = timeout(TABLE_TIMEOUT, self.common.table.peek(read))
             .await
             .ok()
             .flatten();
@@ -338,23 +326,11 @@ impl CounterCheckpoint {
     }
 
     fn sweep(&self, round: &mut CheckpointRoundState, applied: u64) {
-        let (now, is_listed) = (clock::since_boot(), |id: &str| round.reported.get(id).is_some());
+        let is_listed = |id: &str| round.reported.get(id).is_some();
         self.common.directory.forget_departed(applied, is_listed);
-        if now < round.swept_at + SWEEP_INTERVAL {
-            return;
-        }
-        self.common
-            .metrics
-            .add(Counter::ReportsUnknown, self.reports.retain(is_listed));
-        if self
-            .common
-            .members
-            .as_ref()
-            .is_none_or(|members| members.exchange().take_settled())
-        {
-            self.reports.compact();
-        }
-        round.swept_at = now;
+        let exchange = self.common.members.as_ref().map(|members| members.exchange());
+        let unknown = round.sweep(clock::since_boot(), &self.reports, exchange);
+        self.common.metrics.add(Counter::ReportsUnknown, unknown);
     }
 
     async fn store(&self, files: Vec<(&'static str, String)>) -> io::Result<()> {
@@ -528,13 +504,6 @@ fn totals(counted: &SessionTotals) -> TrafficTotals {
         tx_octets: counted.sent_octets,
         drops: counted.drops.iter().sum(),
     }
-}
-
-fn open_stops(table: &Table) -> UnfinalizedStopRecords {
-    let open = table
-        .outbox()
-        .filter(|record| record.kind == AccountingKind::Stop && record.traffic.is_none());
-    (open.cloned().collect(), table.applied())
 }
 
 fn replace_file(path: &Path, text: &str) -> io::Result<()> {

@@ -94,7 +94,7 @@ impl AccountingDeliveryTask {
                     .map_or(Duration::ZERO, |ppp| ppp.lasted(due.elapsed_ms)),
                 unix_s: clock::unix().as_secs(),
             };
-            self.sender.interim(group, interim);
+            self.outbox.sender.interim(group, interim);
         }
     }
 }

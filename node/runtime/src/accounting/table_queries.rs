@@ -5,65 +5,20 @@ use std::sync::Arc;
 
 use holdfast_cluster::limits::TABLE_TIME_STEP_MS;
 use holdfast_cluster::records::{SessionRow, TunnelRow};
-use holdfast_cluster::table::Owed;
 use holdfast_lns::ride_through::liveness_audit::{gets_echoes, has_outlived};
 use holdfast_protocol::SessionIds;
 
+use super::outbox::OutboxPage;
 use crate::table::{RuntimeHandles, TableHandle, stop_times};
 
 /// After a loss of quorum, an audit checks which sessions still exist. An Interim-Update that must wait for
 /// that check is due again after this many milliseconds.
 const RETRY_MS: u64 = 5_000;
 
-/// Maximum records per query, so that the table's thread is not blocked for long.
-const PAGE_SIZE: usize = 4_096;
-
-/// A batch of pending accounting records from the outbox.
-#[derive(Debug)]
-pub(super) struct OutboxPage {
-    /// Oldest first.
-    pub records: Vec<Arc<Owed>>,
-    /// The sequence number at which the next page starts.
-    pub next: u64,
-    /// Whether no further records are available yet.
-    pub is_last: bool,
-    /// The sequence number of the oldest pending record, or of the next record if the outbox is empty.
-    pub first: u64,
-    /// The sequence number that the next new record will get.
-    pub next_sequence: u64,
-    /// The number of records in the whole outbox.
-    pub length: usize,
-    /// The total number of records that were dropped because the outbox was full.
-    pub dropped: u64,
-}
-
 /// Reads a page of records, starting at the sequence number `from`.
 pub(super) async fn read_page(table: &TableHandle, from: u64) -> Option<OutboxPage> {
     let handle = table.clone();
-    let read = move |table: &holdfast_cluster::Table| {
-        // A Stop must not be finalized before this node has recorded its session's last activity.
-        let end = handle.published().accounting.processed_before();
-        let records = table.outbox_from(from).take_while(|record| record.sequence < end);
-        let records: Vec<_> = records.take(PAGE_SIZE).cloned().collect();
-        let next_sequence = table.next_owed();
-        let is_last = records.len() < PAGE_SIZE;
-        let next = match records.last().filter(|_| !is_last) {
-            Some(last) => last.sequence + 1,
-            None => end,
-        };
-        OutboxPage {
-            first: table
-                .outbox()
-                .next()
-                .map_or(next_sequence, |record| record.sequence),
-            length: table.outbox_len(),
-            dropped: table.accounting_dropped(),
-            records,
-            next,
-            is_last,
-            next_sequence,
-        }
-    };
+    let read = move |table: &_| OutboxPage::read(table, handle.published(), from);
     table.peek(read).await
 }
 

@@ -1,11 +1,12 @@
 //! The interface through which tunnels and sessions read cluster state and send to other members. The
 //! simulation has its own implementation.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use holdfast_cluster::{NodeId, Timers};
+use holdfast_cluster::{NodeId, Timers, replica};
 
 use super::Members;
 use crate::peers::Frame;
@@ -50,18 +51,27 @@ pub trait ClusterView: Debug + Send + Sync {
     fn order_all(&self, order: &[u8]);
 }
 
+/// Answers [`ClusterView::has_applied`] from the log index that each member has reported.
+pub fn has_applied(
+    group: &replica::Members,
+    applied: &BTreeMap<NodeId, u64>,
+    node: NodeId,
+    index: u64,
+) -> bool {
+    let has_applied = |node: &NodeId| applied.get(node).is_some_and(|applied| *applied >= index);
+    match node {
+        NodeId::NONE => group.all().iter().all(has_applied),
+        node => has_applied(&node),
+    }
+}
+
 impl ClusterView for Members {
     fn is_alive(&self, node: NodeId) -> bool {
         self.is_alive(node)
     }
 
     fn has_applied(&self, node: NodeId, index: u64) -> bool {
-        let applied = self.applied();
-        let has_applied = |node: &NodeId| applied.get(node).is_some_and(|applied| *applied >= index);
-        match node {
-            NodeId::NONE => self.group().all().iter().all(has_applied),
-            node => has_applied(&node),
-        }
+        has_applied(&self.group(), &self.applied(), node, index)
     }
 
     fn fresh_until(&self) -> Duration {

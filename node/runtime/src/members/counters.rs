@@ -13,8 +13,9 @@ use super::Members;
 use super::topics::{Topic, TopicListener};
 use crate::peers::{Frame, PeerStatus, PeersHandle};
 use crate::traffic::exchange::{
-    CounterExchange, CounterExchangePeer, ReportRecipients, ReportScope, SUPPORTED_FROM,
+    CounterExchange, CounterExchangePeer, QUERY_TIMEOUT, ReportRecipients, ReportScope, SUPPORTED_FROM,
 };
+use crate::traffic::freshness::report_timeout;
 use crate::traffic::{TotalsBySession, counter_store};
 
 const LOG_TARGET: &str = "holdfast::table::incoming";
@@ -25,9 +26,6 @@ const FRAME_PAUSE: Duration = Duration::from_micros(500);
 /// While a recipient's queue has more than this many bytes, the pause is repeated, up to [`PAUSES_MAX`] times.
 const BACKLOG_BYTES: usize = 256 * 1024;
 const PAUSES_MAX: usize = 16;
-
-/// How long a query waits for members that are connected.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Receives counter messages. It listens from the first connection on, because a full report is sent only
 /// once.
@@ -88,7 +86,7 @@ impl Members {
         let (now, peers) = (clock::since_boot(), self.counter_peers());
         self.exchange()
             .freshness
-            .set_members(now, &peers, self.isolation_limit + 2 * interval);
+            .set_members(now, &peers, report_timeout(self.isolation_limit, interval));
         self.exchange().plan(now, &peers)
     }
 

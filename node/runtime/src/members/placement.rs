@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_cluster::NodeId;
+use holdfast_cluster::liveness::{Health, Service, most_able, without_sick};
 use holdfast_cluster::table::Shares;
 use holdfast_cluster::ways::{Extent, Ways};
+use holdfast_cluster::{NodeId, Replica, replica};
 
 /// Tunnel groups by their new owner.
 pub type GroupsByNewOwner = BTreeMap<NodeId, Vec<u32>>;
@@ -29,6 +30,36 @@ pub fn plan_moves(
         }
     }
     moves
+}
+
+/// The members that may own groups, whether they run or not: the voters, except witnesses.
+pub fn serving_voters(group: &replica::Members, witnesses: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    let voters = group.voters.iter().copied();
+    voters.filter(|node| !witnesses.contains(node)).collect()
+}
+
+/// The `nodes` with the highest confirmed level of service, preferring those that are not sick.
+pub fn fittest(
+    nodes: Vec<NodeId>,
+    services: &BTreeMap<NodeId, Service>,
+    health: &BTreeMap<NodeId, Health>,
+) -> Vec<NodeId> {
+    without_sick(most_able(nodes, services), health)
+}
+
+/// The members that lead only if no other can, because they are witnesses or sick.
+pub fn unwilling_leaders(
+    witnesses: &BTreeSet<NodeId>,
+    health: &BTreeMap<NodeId, Health>,
+) -> BTreeSet<NodeId> {
+    let sick = health.keys().filter(|node| health[node].is_sick());
+    witnesses.iter().chain(sick).copied().collect()
+}
+
+/// Starts a leadership transfer, if possible to a voter that is not `unwilling`. Returns that voter.
+pub fn pass_leadership(replica: &mut Replica, unwilling: &BTreeSet<NodeId>) -> Option<NodeId> {
+    let preferred = replica.pass_leadership_on(unwilling);
+    preferred.or_else(|| replica.pass_leadership_on(&BTreeSet::new()))
 }
 
 /// The best confirmed reachability of the LACs and the core among the other members, except witnesses.

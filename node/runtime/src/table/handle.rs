@@ -8,7 +8,7 @@ use crossbeam_channel::{Receiver, Sender, TryRecvError, unbounded};
 use holdfast_aaa::Filters;
 use holdfast_cluster::commands::{Command, ExtendedCommand, Take};
 use holdfast_cluster::replica::Replica;
-use holdfast_cluster::{Life, NodeId, Table, Verdict};
+use holdfast_cluster::{Life, NodeId, Refusal, Table, Verdict};
 use holdfast_lns::admission::sccrq_duplicates::PeerAddressAndTunnelId;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
@@ -331,6 +331,23 @@ pub fn take_command(table: &Table, node: NodeId, in_cluster: bool) -> Take {
             true => table.incarnation(node).unwrap_or(1),
             false => table.next_incarnation(node),
         },
+    }
+}
+
+/// A [`take_command`] that has no result after this time is repeated.
+pub const TAKE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Returns whether a [`take_command`] has succeeded, or else must be repeated. `verdict` is `None` if the
+/// proposal was lost in transit or in a leader change.
+///
+/// # Errors
+/// The process cannot start.
+pub fn is_taken(verdict: Option<Verdict>) -> Result<bool, Refusal> {
+    match verdict {
+        Some(Verdict::Accepted { .. }) => Ok(true),
+        // A stale incarnation comes from a local copy of the table that was out of date.
+        Some(Verdict::Refused(Refusal::StaleIncarnation { .. })) | None => Ok(false),
+        Some(Verdict::Refused(refusal)) => Err(refusal),
     }
 }
 

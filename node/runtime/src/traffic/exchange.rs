@@ -22,6 +22,9 @@ use crate::peers::proto::{Counters, RelayedReport, ReportEnd, SessionTally, Tall
 /// Releases that support this table version implement the protocol, even before the upgrade is finalized.
 pub const SUPPORTED_FROM: u32 = 12;
 
+/// How long a query waits for members that are connected.
+pub const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// A message ends once its sessions take this many bytes.
 const MESSAGE_BYTES: usize = 24_000;
 

@@ -14,6 +14,11 @@ use super::exchange::CounterExchangePeer;
 /// The last report of a process may arrive this long after its exit was detected.
 const LAST_REPORT_DELAY: Duration = Duration::from_secs(1);
 
+/// How long a member that reports once per `interval` may still be forwarding after its last report.
+pub fn report_timeout(isolation_limit: Duration, interval: Duration) -> Duration {
+    isolation_limit + 2 * interval
+}
+
 /// The time of each member's last traffic report.
 #[derive(Debug, Default)]
 pub struct ReportFreshness {

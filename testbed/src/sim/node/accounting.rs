@@ -1,27 +1,23 @@
-//! Simulates the daemon's delivery of accounting records. Each node sends the pending records of the tunnels
-//! that it owns, and removes them from the session table when the server confirms them. A Stop includes the
-//! traffic that all nodes report for the session.
+//! Drives the daemon's delivery of accounting records, and simulates a lossy path to the server.
 
+use std::task::Poll;
 use std::time::Duration;
 
 use holdfast_aaa::accounting::sender::Command;
-use holdfast_aaa::accounting::{FinalCounterTracker, Request, RequestKey, Sender};
-use holdfast_cluster::NodeId;
-use holdfast_cluster::commands::{Acknowledge, FinalTraffic, Finalize};
-use holdfast_cluster::limits::TRAFFIC_FINAL_FROM;
-use holdfast_cluster::table::Ownership;
-use holdfast_runtime::traffic::counter_store;
+use holdfast_aaa::accounting::{Request, RequestKey};
+use holdfast_cluster::commands::Acknowledge;
+use holdfast_runtime::accounting::outbox::{OutboxDelivery, OutboxPage, PROPOSAL_TIMEOUT, read_stops};
+use holdfast_runtime::members::ClusterView;
 
 use super::process::Process;
 use crate::sim::facts::ObservedEvent;
 use crate::sim::rng::SimRng;
+use crate::sim::runtime::PendingProposal;
 
 /// Ticks between two accounting rounds.
 const POLL_TICKS: u64 = 10;
 /// Maximum ticks for which a request is in flight, including retransmissions.
 const FLIGHT_TICKS: u64 = 100;
-/// Ticks after which an accounting proposal is considered lost.
-const PROPOSAL_TIMEOUT_TICKS: u64 = 300;
 /// Probability, per mille, that a request is lost despite retransmissions. Responses are lost with the same
 /// probability.
 const LOSS_PER_MILLE: u64 = 250;
@@ -36,18 +32,19 @@ struct InFlightRequest {
     request: Request,
 }
 
+#[derive(Debug)]
+enum ProposalKind {
+    Acknowledge,
+    Finalize,
+}
+
 /// Accounting state of one process.
 #[derive(Debug)]
 pub(super) struct AccountingState {
-    sender: Sender,
-    closing: FinalCounterTracker,
-    cursor: u64,
-    groups: Vec<Ownership>,
+    outbox: OutboxDelivery,
     in_flight: Vec<InFlightRequest>,
-    /// Pending `Acknowledge` proposals, which remove delivered records, each with the tick at which it times
-    /// out. `pending_finals` holds the `Finalize` proposals, which set a Stop's counters.
-    pending_acks: Vec<(u64, Vec<u64>)>,
-    pending_finals: Vec<(u64, u64)>,
+    /// Each proposal has the sequence numbers of its records.
+    proposals: Vec<(ProposalKind, Vec<u64>, PendingProposal)>,
     /// No request is lost after this time, so a record that is undelivered at the end of the run is a real
     /// failure.
     faults_end: Duration,
@@ -57,13 +54,9 @@ pub(super) struct AccountingState {
 impl AccountingState {
     pub(super) fn new(rng: SimRng, faults_end: Duration) -> Self {
         Self {
-            sender: Sender::default(),
-            closing: FinalCounterTracker::default(),
-            cursor: 0,
-            groups: Vec::new(),
+            outbox: OutboxDelivery::default(),
             in_flight: Vec::new(),
-            pending_acks: Vec::new(),
-            pending_finals: Vec::new(),
+            proposals: Vec::new(),
             faults_end,
             rng,
         }
@@ -75,11 +68,10 @@ impl Process {
         if self.counters.is_billing {
             self.begin_counting();
         }
-        if !self.ticks.is_multiple_of(POLL_TICKS) {
+        if !self.ticks.is_multiple_of(POLL_TICKS) || !self.runtime.has_groups() {
             return;
         }
         self.read_outbox();
-        self.close_stops();
         self.finalize_stops();
         self.check_proposals();
         self.complete_requests();
@@ -87,138 +79,58 @@ impl Process {
     }
 
     fn read_outbox(&mut self) {
-        if self.accounting.groups != self.groups {
-            self.accounting.groups.clone_from(&self.groups);
-            let (groups, id, registered) = (self.groups.clone(), self.id, self.runtime.has_groups());
-            let accounting = &mut self.accounting;
-            accounting
-                .sender
-                .retain(|tunnel| registered && groups[tunnel.group().index()].owner == NodeId::new(id));
-            let sender = &accounting.sender;
-            accounting
-                .closing
-                .forget(|sequence| !sender.wants_traffic(sequence));
-            accounting.cursor = 0;
-        }
-        if !self.runtime.has_groups() {
-            return;
-        }
-        let table = self.runtime.table.replica().table();
-        let records: Vec<_> = table.outbox_from(self.accounting.cursor).cloned().collect();
-        let next = table.next_owed();
-        for record in records {
-            self.accounting.closing.note_record(self.now, &record);
-            if self.owns(record.tunnel.group()) {
-                let AccountingState { sender, closing, .. } = &mut self.accounting;
-                sender.owe(self.now, &record, Some(GROUP));
-                closing.request_counters(self.now, sender, record.sequence);
+        let (outbox, published) = (&mut self.accounting.outbox, self.runtime.shared.table.published());
+        outbox.sync_owned_groups(published);
+        let page = OutboxPage::read(self.runtime.table.replica().table(), published, outbox.cursor());
+        outbox.handle_page(self.now, published, &page, |_| Some(GROUP));
+        for frame in outbox.close_stops(self.now, self.unix, published, |_, id| self.counters.own(id)) {
+            for to in self.others() {
+                self.cluster.send(to, frame.clone());
             }
         }
-        self.accounting.cursor = next;
-        self.accounting.closing.seen(next);
-    }
-
-    fn close_stops(&mut self) {
-        let before = self.accounting.closing.closed_before();
-        let closed = self.accounting.closing.close_records(self.now);
-        let closed_before = self.accounting.closing.closed_before();
-        if closed_before == before && !self.ticks.is_multiple_of(100) {
-            return;
-        }
-        let names = closed
-            .iter()
-            .map(|record| record.session.acct_session_id.as_str());
-        let totals = names.map(|name| (name, self.counters.own(name)));
-        let frames = counter_store::encode_closing(Duration::ZERO, totals, closed_before);
-        self.send_reports(&frames);
     }
 
     fn finalize_stops(&mut self) {
-        let members: Vec<u64> = self
-            .others()
-            .iter()
-            .map(|node| self.counters.closed_before(node.get()))
-            .collect();
-        let mut known = self.accounting.closing.take_final(self.now, &members);
-        if self.counters.is_billing {
-            known = self.gather(known);
+        let others = self.others().into_iter();
+        let closed = Vec::from_iter(others.map(|node| self.counters.closed_before(node.get())));
+        let is_outage = self.lacks_quorum && self.cluster.fresh_until() <= self.now;
+        let mut gathered = self.finish_queries();
+        match self.accounting.outbox.poll_gather(self.now, is_outage, &closed) {
+            Some(stops) if self.counters.is_billing => self.query_stops(stops),
+            stops => gathered.extend(stops.map(|stops| (stops, true))),
         }
-        let records: Vec<_> = known
-            .into_iter()
-            .filter_map(|sequence| {
-                let name = &self.accounting.sender.owed(sequence)?.session.acct_session_id;
-                let traffic = Some(self.counters.all(name).into());
-                Some(FinalTraffic { sequence, traffic })
-            })
-            .collect();
-        if records.is_empty() {
-            return;
-        }
-        let by_log = self.runtime.table.replica().table().version() >= TRAFFIC_FINAL_FROM;
-        for FinalTraffic { sequence, traffic } in &records {
-            match by_log {
-                true => self
-                    .accounting
-                    .pending_finals
-                    .push((self.ticks + PROPOSAL_TIMEOUT_TICKS, *sequence)),
-                false => self
-                    .accounting
-                    .sender
-                    .finalize(*sequence, traffic.unwrap_or_default()),
-            }
-        }
-        if by_log {
-            self.propose(Finalize { records });
-        }
-    }
-
-    /// Asks the other members for the counters of these Stops, and returns the Stops whose earlier query a
-    /// majority has answered.
-    fn gather(&mut self, closed: Vec<u64>) -> Vec<u64> {
-        let mut gathered = Vec::new();
-        for (sequence, has_majority) in self.finish_queries() {
-            match has_majority {
-                _ if !self.accounting.sender.wants_traffic(sequence) => {}
-                true => gathered.push(sequence),
-                false => self.accounting.closing.want(self.now, sequence),
-            }
-        }
-        for sequence in closed {
-            if let Some(record) = self.accounting.sender.owed(sequence) {
-                self.query_stop(sequence, record.session.acct_session_id.clone());
-            }
-        }
-        gathered
-    }
-
-    /// Checks the table for the results of pending proposals.
-    fn check_proposals(&mut self) {
-        let table = self.runtime.table.replica().table();
-        let (ticks, now) = (self.ticks, self.now);
         let AccountingState {
-            sender,
-            closing,
-            pending_acks,
-            pending_finals,
-            ..
+            outbox, proposals, ..
         } = &mut self.accounting;
-        pending_finals.retain(|(deadline, sequence)| {
-            match table.owed(*sequence).map(|record| record.traffic) {
-                None => sender.forget(*sequence),
-                Some(Some(traffic)) => sender.finalize(*sequence, traffic),
-                Some(None) if ticks < *deadline => return true,
-                Some(None) => closing.request_counters(now, sender, *sequence),
+        for (stops, is_complete) in gathered {
+            let published = self.runtime.shared.table.published();
+            let totals = |_, id: &str| self.counters.all(id);
+            let finalize = outbox.handle_gathered(self.now, published, &stops, is_complete, totals);
+            if let Some((command, sequences)) = finalize {
+                let proposal = self.runtime.propose(command, PROPOSAL_TIMEOUT);
+                proposals.push((ProposalKind::Finalize, sequences, proposal));
             }
-            false
-        });
-        pending_acks.retain(|(deadline, sequences)| {
-            let removed = sequences.iter().all(|sequence| table.owed(*sequence).is_none());
-            if removed || ticks >= *deadline {
-                sender.acknowledged(now, sequences, removed);
-                return false;
-            }
-            true
-        });
+        }
+    }
+
+    fn check_proposals(&mut self) {
+        let (outbox, table) = (&mut self.accounting.outbox, self.runtime.table.replica().table());
+        self.accounting
+            .proposals
+            .retain_mut(|(kind, sequences, proposal)| {
+                let Poll::Ready(verdict) = proposal.poll(self.now) else {
+                    return true;
+                };
+                let is_accepted = verdict.is_some_and(|verdict| verdict.is_accepted());
+                match kind {
+                    ProposalKind::Acknowledge => outbox.sender.acknowledged(self.now, sequences, is_accepted),
+                    ProposalKind::Finalize => {
+                        let stored = is_accepted.then(|| read_stops(table, sequences));
+                        outbox.handle_finalized(self.now, sequences, stored);
+                    }
+                }
+                false
+            });
     }
 
     fn complete_requests(&mut self) {
@@ -249,14 +161,14 @@ impl Process {
                 });
             }
             match is_received && is_answered {
-                true => self.accounting.sender.answered(self.now, flight.key),
-                false => self.accounting.sender.unanswered(self.now, flight.key),
+                true => self.accounting.outbox.sender.answered(self.now, flight.key),
+                false => self.accounting.outbox.sender.unanswered(self.now, flight.key),
             }
         }
     }
 
     fn send_requests(&mut self) {
-        while let Some(command) = self.accounting.sender.poll_output(self.now) {
+        while let Some(command) = self.accounting.outbox.sender.poll_output(self.now) {
             match command {
                 Command::Send { key, request, .. } => {
                     let arrives_at = self.ticks + 1 + self.accounting.rng.below(FLIGHT_TICKS);
@@ -267,10 +179,12 @@ impl Process {
                     });
                 }
                 Command::Acknowledge(sequences) => {
-                    self.accounting
-                        .pending_acks
-                        .push((self.ticks + PROPOSAL_TIMEOUT_TICKS, sequences.clone()));
-                    self.propose(Acknowledge { sequences });
+                    let command = Acknowledge {
+                        sequences: sequences.clone(),
+                    };
+                    let proposal = self.runtime.propose(command.into(), PROPOSAL_TIMEOUT);
+                    let pending = (ProposalKind::Acknowledge, sequences, proposal);
+                    self.accounting.proposals.push(pending);
                 }
             }
         }

@@ -6,13 +6,13 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use holdfast_cluster::{NodeId, Timers, liveness};
+use holdfast_cluster::{NodeId, Timers, liveness, replica};
 use holdfast_control::engine::session_commands;
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::v3::Transport;
 use holdfast_runtime::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
-use holdfast_runtime::members::{ClusterView, relay_codec};
+use holdfast_runtime::members::{ClusterView, has_applied, relay_codec};
 use holdfast_runtime::peers::{Frame, RelayedControlMessage, StreamPauseTracker};
 use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_runtime::table::thread::failure_detector::{LocalStatus, rules};
@@ -36,6 +36,7 @@ pub(super) struct SimulatedClusterView {
 /// What the failure detector has published at its last tick, and the frames that wait to be sent.
 #[derive(Debug, Default)]
 struct ClusterState {
+    group: replica::Members,
     others: BTreeSet<NodeId>,
     fresh_until: Duration,
     timers: Timers,
@@ -54,6 +55,10 @@ impl SimulatedClusterView {
         }
     }
 
+    pub(super) fn set_group(&self, group: replica::Members) {
+        self.known().group = group;
+    }
+
     fn known(&self) -> MutexGuard<'_, ClusterState> {
         self.known.lock().expect("not poisoned")
     }
@@ -65,11 +70,8 @@ impl ClusterView for SimulatedClusterView {
     }
 
     fn has_applied(&self, node: NodeId, index: u64) -> bool {
-        // Without the list of all members, the simulation always waits for an unknown former owner.
-        self.known()
-            .applied
-            .get(&node)
-            .is_some_and(|applied| *applied >= index)
+        let known = self.known();
+        has_applied(&known.group, &known.applied, node, index)
     }
 
     fn fresh_until(&self) -> Duration {
@@ -164,9 +166,9 @@ impl Process {
                 .inbox
                 .push_back(super::table::TableThreadInput::Message(octets)),
             NodeMessage::Probe(probe) | NodeMessage::StreamProbe(probe) => {
-                // Track which nodes could take over. Only a node whose lease from the leader has expired
-                // needs this, and decoding every heartbeat twice would slow the simulation down.
-                if self.cluster.fresh_until() <= self.now {
+                // Track which nodes could take over. Only a node that is unwell or has no lease needs this, and
+                // decoding every heartbeat twice would slow the simulation down.
+                if self.cluster.fresh_until() <= self.now || self.health.health != liveness::Health::Well {
                     self.health.candidates.note(self.now, NodeId::new(from), &probe);
                 }
                 // A malformed heartbeat is dropped.
@@ -175,6 +177,7 @@ impl Process {
             }
             NodeMessage::Relay(relay) => self.on_relay(relay),
             NodeMessage::Passed(passed) => self.runtime.handle_passed(passed),
+            NodeMessage::Order(order) if self.topics.take(NodeId::new(from), &order) => {}
             NodeMessage::Order(order) => {
                 match (
                     RemoteSessionCommand::decode(&order),
@@ -214,6 +217,7 @@ impl Process {
         for (to, frame) in frames {
             let wire = match frame {
                 Frame::Order(order) => NodeMessage::Order(order),
+                Frame::Counters(report) => NodeMessage::Counters(report),
                 Frame::Passed(passed) => NodeMessage::Passed(passed),
                 Frame::Relay(relay) => {
                     let before = u32::from(!self.relay_budget.take(&relay.octets));
@@ -278,7 +282,7 @@ impl Process {
                     self.send(to, NodeMessage::Probe(octets.clone()));
                     self.send(to, NodeMessage::StreamProbe(octets));
                 }
-                liveness::Output::Lonely(isolated) => self.isolated = isolated,
+                liveness::Output::Lonely(lacks_quorum) => self.lacks_quorum = lacks_quorum,
                 liveness::Output::Down(_) | liveness::Output::Back(_) => {}
             }
         }

@@ -5,14 +5,18 @@
 //! send counter reports in the previous release's format.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
+use holdfast_cluster::table::Owed;
 use holdfast_runtime::peers::limits::READ_TIMEOUT;
+use holdfast_runtime::traffic::TrafficTotals;
 use holdfast_runtime::traffic::counter_files::CounterFileContents;
-use holdfast_runtime::traffic::exchange::{CounterExchangePeer, PendingCounterQuery};
+use holdfast_runtime::traffic::exchange::{CounterExchangePeer, PendingCounterQuery, QUERY_TIMEOUT};
+use holdfast_runtime::traffic::freshness::report_timeout;
+use holdfast_runtime::traffic::round::{CheckpointRoundState, REPORT_INTERVAL};
 use holdfast_runtime::traffic::tally::{ProcessIncarnation, total};
-use holdfast_runtime::traffic::{TotalsBySession, TrafficTotals};
 
 use super::process::Process;
 use super::wire::NodeMessage;
@@ -22,9 +26,6 @@ use crate::sim::facts::{BillingEvent, ObservedEvent};
 /// them.
 pub const UNRELIABLE_DISK: u64 = 1;
 
-const INTERVAL: Duration = Duration::from_secs(5);
-const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
-const SWEEP_INTERVAL: Duration = Duration::from_secs(20);
 /// Ticks between Interim-Updates. Far shorter than a RADIUS server could ask for, so that most failovers fall
 /// between two closely spaced records.
 const INTERIM_TICKS: u64 = 100;
@@ -34,15 +35,14 @@ pub(super) struct CounterExchangeState {
     pub(super) has_started: bool,
     is_disk_full: bool,
     last_seen: BTreeMap<u64, Duration>,
-    reported: TotalsBySession,
-    swept_at: Duration,
+    round: CheckpointRoundState,
     pending: Vec<(Duration, PendingCounterQuery, CounterQueryPurpose)>,
 }
 
 #[derive(Debug)]
 enum CounterQueryPurpose {
-    /// The Stop's sequence number and Acct-Session-Id, and the nodes that have seen the session end.
-    Stop(u64, String, Vec<u64>),
+    /// The Stops, and for each the nodes that have seen its session end.
+    Stops(Vec<Arc<Owed>>, Vec<Vec<u64>>),
     Interims(Vec<(String, TrafficTotals)>),
 }
 
@@ -91,12 +91,11 @@ impl Process {
     /// periodically.
     pub(super) fn report_and_write(&mut self, ids: &[String]) {
         let (exchange, peers) = (self.counters.exchange.clone(), self.peers());
-        exchange
-            .freshness
-            .set_members(self.now, &peers, self.cluster.isolation_limit + 2 * INTERVAL);
+        let timeout = report_timeout(self.cluster.isolation_limit, REPORT_INTERVAL);
+        exchange.freshness.set_members(self.now, &peers, timeout);
         let plan = exchange.plan(self.now, &peers);
         let CounterFileContents { text, others, sums } = self.counters.figures(ids);
-        let before = std::mem::take(&mut self.counters.state.reported);
+        let before = self.counters.state.round.reported.clone();
         for (peer, scope) in &plan.recipients {
             for message in exchange.report(&plan, *scope, &sums, &before) {
                 self.send(peer.node, NodeMessage::Tallies(message));
@@ -119,23 +118,19 @@ impl Process {
                 });
             }
         }
-        if self.now >= self.counters.state.swept_at + SWEEP_INTERVAL {
-            self.counters.state.swept_at = self.now;
-            exchange.reports.retain(|id| sums.get(id).is_some());
-            if exchange.take_settled() {
-                exchange.reports.compact();
-            }
-        }
-        self.counters.state.reported = sums;
+        let round = &mut self.counters.state.round;
+        round.reported = Arc::new(sums);
+        round.sweep(self.now, &exchange.reports, Some(&exchange));
     }
 
-    pub(super) fn query_stop(&mut self, sequence: u64, id: String) {
-        let peers = self.peers().into_iter().map(|peer| peer.node.get());
-        let closed = peers
-            .filter(|node| self.counters.closed_before(*node) > sequence)
-            .chain([self.id])
-            .collect();
-        self.query(vec![id.clone()], CounterQueryPurpose::Stop(sequence, id, closed));
+    pub(super) fn query_stops(&mut self, stops: Vec<Arc<Owed>>) {
+        let closed = Vec::from_iter(stops.iter().map(|stop| {
+            let peers = self.peers().into_iter().map(|peer| peer.node.get());
+            let closed = peers.filter(|node| self.counters.closed_before(*node) > stop.sequence);
+            closed.chain([self.id]).collect()
+        }));
+        let ids = Vec::from_iter(stops.iter().map(|stop| stop.session.acct_session_id.clone()));
+        self.query(ids, CounterQueryPurpose::Stops(stops, closed));
     }
 
     pub(super) fn query_interims(&mut self) {
@@ -158,8 +153,9 @@ impl Process {
             .flat_map(|(_, tunnel)| tunnel.sessions())
             .filter(|(_, row)| row.is_open());
         let ids: Vec<_> = open.map(|(_, row)| row.acct_session_id.clone()).collect();
+        let reported = &self.counters.state.round.reported;
         let propose = |id: &String| {
-            let shown = self.counters.state.reported.get(id).unwrap_or_default().shown;
+            let shown = reported.get(id).unwrap_or_default().shown;
             (id.clone(), self.counters.exchange.reports.bill(id, shown))
         };
         let proposed = ids.iter().map(propose).collect();
@@ -167,7 +163,7 @@ impl Process {
     }
 
     /// Ends the queries that are answered or late. Returns the Stops among them, and whether a majority has answered.
-    pub(super) fn finish_queries(&mut self) -> Vec<(u64, bool)> {
+    pub(super) fn finish_queries(&mut self) -> Vec<(Vec<Arc<Owed>>, bool)> {
         let (exchange, now, mut stops) = (self.counters.exchange.clone(), self.now, Vec::new());
         let pending = &mut self.counters.state.pending;
         let over: Vec<_> = pending
@@ -179,17 +175,17 @@ impl Process {
             let answered = query.recipients().filter(|_| exchange.is_answered(&query));
             let responders: Vec<_> = answered.map(NodeId::get).chain([self.id]).collect();
             match (purpose, exchange.finish(query)) {
-                (CounterQueryPurpose::Stop(sequence, id, closed), true) => {
-                    let octets = self.counters.all(&id).rx_octets;
-                    self.billing(BillingEvent::Stop {
-                        id,
-                        octets,
-                        responders,
-                        closed,
-                    });
-                    stops.push((sequence, true));
+                (CounterQueryPurpose::Stops(batch, closed), has_majority) => {
+                    for (stop, closed) in batch.iter().zip(closed).filter(|_| has_majority) {
+                        self.billing(BillingEvent::Stop {
+                            id: stop.session.acct_session_id.clone(),
+                            octets: self.counters.all(&stop.session.acct_session_id).rx_octets,
+                            responders: responders.clone(),
+                            closed,
+                        });
+                    }
+                    stops.push((batch, has_majority));
                 }
-                (CounterQueryPurpose::Stop(sequence, ..), false) => stops.push((sequence, false)),
                 (CounterQueryPurpose::Interims(mut proposed), has_majority) => {
                     proposed
                         .retain(|(id, totals)| has_majority && exchange.reports.tally(id).billed == *totals);
@@ -225,7 +221,7 @@ impl Process {
         }
         self.billing(BillingEvent::Queried {
             ids,
-            is_for_stop: matches!(purpose, CounterQueryPurpose::Stop(..)),
+            is_for_stop: matches!(purpose, CounterQueryPurpose::Stops(..)),
         });
         self.counters
             .state

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::records::AccountingKind;
 use holdfast_runtime::traffic::counter_files::CounterFileContents;
 use holdfast_runtime::traffic::exchange::CounterExchange;
+use holdfast_runtime::traffic::round::{REPORT_INTERVAL, open_stops};
 use holdfast_runtime::traffic::tally::ProcessIncarnation;
 use holdfast_runtime::traffic::{TotalsBySession, TrafficTotals, counter_store};
 
@@ -19,7 +19,7 @@ use crate::sim::facts::{BillingEvent, ObservedEvent};
 /// Ticks between two simulated packets.
 const PACKET_TICKS: u64 = 5;
 /// Ticks between two checkpoints. Each checkpoint is also reported to the other nodes.
-const WRITE_TICKS: u64 = 500;
+const WRITE_TICKS: u64 = REPORT_INTERVAL.as_millis() as u64 / 10;
 
 /// The two counter files in a node's data directory. They survive restarts.
 #[derive(Clone, Debug, Default)]
@@ -134,6 +134,9 @@ impl Process {
         if self.ticks.is_multiple_of(WRITE_TICKS) {
             self.count_switched_frames();
             self.write_counters();
+            let closed_before = self.runtime.shared.table.published().accounting.closed_before();
+            let last = counter_store::encode_closing(self.unix, std::iter::empty(), closed_before);
+            self.send_reports(&last);
         }
     }
 
@@ -166,12 +169,7 @@ impl Process {
 
     /// Returns the IDs of sessions in the table, and of ended sessions whose Stop has no traffic totals yet.
     fn accountable_ids(&self) -> Vec<String> {
-        let open_stops = self
-            .replica()
-            .table()
-            .outbox()
-            .filter(|record| record.kind == AccountingKind::Stop && record.traffic.is_none());
-        let ended = open_stops.map(|record| record.session.acct_session_id.clone());
+        let ended = open_stops(self.replica().table()).map(|record| record.session.acct_session_id.clone());
         let ids: BTreeSet<_> = self.session_ids().into_iter().chain(ended).collect();
         ids.into_iter().collect()
     }
@@ -206,7 +204,7 @@ impl Process {
         }
     }
 
-    pub(super) fn send_reports(&mut self, frames: &[Vec<u8>]) {
+    fn send_reports(&mut self, frames: &[Vec<u8>]) {
         for to in self.others() {
             frames
                 .iter()

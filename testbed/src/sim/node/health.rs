@@ -8,8 +8,7 @@ use holdfast_cluster::ways::Extent;
 use holdfast_lns::ride_through::decision::{
     ForwardedPacketCounts, RideThroughDecider, RideThroughInputs, RideThroughMode,
 };
-use holdfast_runtime::members::placement::best_reachability;
-use holdfast_runtime::members::{ClusterView, FailoverCandidates};
+use holdfast_runtime::members::{ClusterView, FailoverCandidates, ride_through_inputs};
 use holdfast_runtime::table::thread::HANG_TIMEOUT;
 use holdfast_runtime::table::thread::failure_detector::rules::adapt_timers;
 
@@ -52,7 +51,7 @@ impl Process {
             return;
         }
         let published = self.runtime.shared.table.published();
-        let serves = |node| !self.witnesses.contains(&node);
+        let (group, is_alive) = (self.replica().members(), |node| self.liveness.is_alive(node));
         let seen = RideThroughInputs {
             is_configured: true,
             table_version: published.version(),
@@ -61,9 +60,8 @@ impl Process {
             forward_until: self.liveness.forward_until().unwrap_or(Duration::MAX),
             routes: self.watch.reach.unwrap_or_default(),
             health: self.health.health,
-            best_other: self.health.candidates.best(self.now, serves),
-            is_member_missing: self.others().len() + 1 < self.replica().members().all().len(),
-            is_majority_possible: true,
+            best_other: self.best_of_healthy(),
+            ..ride_through_inputs::of_members(self.node(), &group, &self.witnesses, &self.others(), is_alive)
         };
         published.ride_through.decide(self.health.decider.decide(
             self.now,
@@ -95,8 +93,7 @@ impl Process {
     /// Returns the best confirmed reachability of the LACs and the core among the other serving nodes whose
     /// threads neither stall nor hang.
     pub(super) fn best_of_healthy(&self) -> Option<Extent> {
-        let (health, mut reach) = (self.liveness.health(), self.liveness.ways());
-        reach.retain(|node, _| *node != self.node() && !health[node].is_sick());
-        best_reachability(&reach, self.node(), &self.witnesses)
+        let serves = |node| !self.witnesses.contains(&node);
+        self.health.candidates.best(self.now, serves)
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use holdfast_cluster::log::SimulatedDisk;
 use holdfast_config::Config;
 use holdfast_dataplane::ethernet::Vlan;
+use holdfast_io::BacklogFilter;
 use holdfast_telemetry::metrics::Metrics;
 
 use super::counters::SimulatedCounterFiles;
@@ -17,10 +18,6 @@ use super::wire::NodeMessage;
 use crate::sim::rng::SimRng;
 use crate::sim::setup::SimulationParams;
 
-/// After a pause of this length, a node drops queued PPP frames and SCCRQs. After `CONTROL_MAX_AGE`, it drops
-/// all queued control messages.
-const SETUP_MAX_AGE: Duration = Duration::from_secs(1);
-const CONTROL_MAX_AGE: Duration = Duration::from_secs(10);
 /// After a longer pause, queued datagrams from other nodes are dropped.
 const PEER_DATAGRAM_MAX_AGE: Duration = Duration::from_millis(200);
 
@@ -237,9 +234,9 @@ impl Machine {
                 ProcessInput::Datagram { octets, .. } => match octets[..] {
                     // A control message with a tunnel ID.
                     [0x80..=0xff, _, _, _, high, low, ..] if [high, low] != [0, 0] => {
-                        stopped >= CONTROL_MAX_AGE
+                        BacklogFilter::for_stall(stopped) < BacklogFilter::Established
                     }
-                    _ => stopped >= SETUP_MAX_AGE,
+                    _ => BacklogFilter::for_stall(stopped) < BacklogFilter::AllControl,
                 },
                 ProcessInput::Wire { wire, .. } => stopped > PEER_DATAGRAM_MAX_AGE && !wire.is_stream(),
                 ProcessInput::Resume { .. } | ProcessInput::Tick { .. } => false,

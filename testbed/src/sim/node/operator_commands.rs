@@ -3,9 +3,10 @@
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
-use holdfast_cluster::liveness::most_able;
 use holdfast_cluster::replica::MemberChange;
-use holdfast_runtime::members::placement::{GroupsByNewOwner, check_removal, plan_moves};
+use holdfast_runtime::members::placement::{
+    GroupsByNewOwner, check_removal, fittest, plan_moves, serving_voters,
+};
 
 use super::process::Process;
 use super::table::TableThreadInput;
@@ -65,11 +66,9 @@ impl Process {
 
     /// The members that can take groups from `from`.
     pub(super) fn eligible_owners(&self, from: Option<NodeId>) -> Vec<NodeId> {
-        let group = self.replica().members();
-        let can_own = |node: &NodeId| group.voters.contains(node) && !self.witnesses.contains(node);
-        let mut owners: Vec<NodeId> = self.liveness.alive().into_keys().filter(can_own).collect();
-        owners.retain(|node| from != Some(*node));
-        most_able(owners, &self.liveness.services())
+        let mut owners = serving_voters(&self.replica().members(), &self.witnesses);
+        owners.retain(|node| from != Some(*node) && self.liveness.is_alive(*node));
+        fittest(owners, &self.liveness.services(), &self.liveness.health())
     }
 
     pub(super) fn propose_moves(&mut self, moves: GroupsByNewOwner) {

@@ -15,6 +15,7 @@ use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use holdfast_config::Config;
 use holdfast_protocol::{Group, SessionIds};
 use holdfast_runtime::members::remote_session_commands::RemoteSessionCommand;
+use holdfast_runtime::members::topics::{Topic, TopicListeners};
 use holdfast_runtime::peers::StreamPauseTracker;
 use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_runtime::table::thread::failure_detector::rules::{WitnessAsLeaderTicks, to_liveness_members};
@@ -75,12 +76,13 @@ pub struct Process {
     pub(super) boot: u64,
     pub(super) runtime: Runtime,
     pub(super) cluster: Arc<SimulatedClusterView>,
+    pub(super) topics: TopicListeners,
     pub(super) liveness: Liveness,
     /// Members that vote but own no tunnels.
     pub(super) witnesses: BTreeSet<NodeId>,
     pub(super) witness_leadership: WitnessAsLeaderTicks,
     /// There has been no leader or no quorum for a while.
-    pub(super) isolated: bool,
+    pub(super) lacks_quorum: bool,
     /// Tasks that ask for this node's tunnel groups back. `None` unless [`SimulationParams::reclaims`] is
     /// set.
     pub(super) reclaims: Option<Vec<GroupReclaimTask>>,
@@ -139,6 +141,7 @@ impl Process {
         liveness.set_isolation_limit(setup.isolation_limit);
         let counters = Counters::read(installed.files.clone(), node, setup.billing);
         let cluster = Arc::new(SimulatedClusterView::new(setup, counters.exchange.clone()));
+        cluster.set_group(replica.members());
         let runtime = Runtime::new(RuntimeParams {
             node,
             now,
@@ -154,10 +157,11 @@ impl Process {
             boot,
             runtime,
             cluster,
+            topics: TopicListeners::default(),
             liveness,
             witnesses: NodeId::each(setup.witness),
             witness_leadership: WitnessAsLeaderTicks::default(),
-            isolated: false,
+            lacks_quorum: false,
             reclaims: setup.reclaims.then(Vec::new),
             watch: ReachabilityWatcher::default(),
             trunk_faults: TrunkFailureSchedule::of(setup),
@@ -181,6 +185,8 @@ impl Process {
             ticks: 0,
             out: Vec::new(),
         };
+        let stop_times = &process.runtime.shared.table.published().accounting.stop_times;
+        process.topics.listen(Topic::LastHeard, stop_times.clone());
         process.read_table();
         process
     }

@@ -6,18 +6,15 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use holdfast_cluster::limits::WAY_LOOK_INTERVAL_MS;
-use holdfast_cluster::records::TunnelState;
-use holdfast_cluster::ways::{Extent, Found, Lookout, Sample, Ways};
+use holdfast_cluster::ways::{Extent, Found, Lookout, Ways};
 use holdfast_io::anycast::AnnouncementLevel;
-use holdfast_monitoring::watchers::reachability::{check_core, is_sample_due};
+use holdfast_monitoring::watchers::reachability::{LacSampler, check_core};
 use holdfast_monitoring::watchers::readiness::ReadinessInputs;
 use holdfast_runtime::members::placement::{best_reachability, others_reach_core};
 
 use super::process::Process;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(WAY_LOOK_INTERVAL_MS);
-/// The address that LACs dial.
-const ANYCAST_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 /// An internet address, used to look up the route to the core.
 const CORE: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 41, 0, 4));
 
@@ -45,7 +42,7 @@ impl Default for SimulatedRoutingState {
 pub(super) struct ReachabilityWatcher {
     lacs: Lookout,
     core: Lookout,
-    sample: Sample,
+    sampler: LacSampler,
     started: Option<Duration>,
     /// See [`Process::time_to_first_lac`].
     time_to_first_lac: Option<Duration>,
@@ -68,28 +65,24 @@ impl Process {
             self.liveness.set_ways(Ways::UNSAID);
             return;
         }
-        // Choose the sample of LAC addresses whose routes are checked. While it is empty, do so at every
-        // poll, because a starting process may get its session table at any moment.
-        if is_sample_due(&self.watch.sample, self.watch.polls) {
-            let keep = !self.watch.lacs.way().is_sure();
-            let rows = self
-                .runtime
-                .table
-                .replica()
-                .table()
-                .tunnels()
-                .map(|(_, tunnel)| tunnel.row());
-            let established = rows.filter(|row| row.state() == TunnelState::Established);
-            let lacs =
-                established.filter_map(|row| Some((row.peer.as_ref()?.to_std()?.ip(), ANYCAST_ADDRESS)));
-            self.watch.sample.renew(lacs, keep);
+        if self.watch.sampler.is_due(self.watch.polls) {
+            let lacs = self.runtime.shared.directory.established_lacs();
+            let is_caught_up = self.runtime.shared.table.published().caught_up();
+            self.watch
+                .sampler
+                .renew(lacs, self.watch.lacs.way(), is_caught_up);
         }
         self.watch.polls += 1;
         let started = *self.watch.started.get_or_insert(self.now);
-        if self.watch.time_to_first_lac.is_none() && !self.watch.sample.is_empty() {
+        if self.watch.time_to_first_lac.is_none() && !self.watch.sampler.sample.is_empty() {
             self.watch.time_to_first_lac = Some(self.now - started);
         }
-        let lacs = self.watch.sample.iter().map(|(lac, _)| (lac, routes.lacs));
+        let lacs = self
+            .watch
+            .sampler
+            .sample
+            .iter()
+            .map(|(lac, _)| (lac, routes.lacs));
         let lacs: BTreeMap<IpAddr, Found> = lacs.collect();
         self.watch.lacs.handle_look(&lacs, routes.all_routers);
         let others_have_core = others_reach_core(&self.liveness.ways(), self.node());
@@ -99,7 +92,7 @@ impl Process {
             others_have_core,
         );
         let reach = Ways {
-            lacs: self.watch.lacs.way(),
+            lacs: self.watch.sampler.reported(self.watch.lacs.way()),
             core: self.watch.core.way(),
         };
         self.watch.reach = Some(reach);
@@ -121,19 +114,14 @@ impl Process {
         // With full reachability, no other node can be better.
         let is_whole = self.watch.reach.is_some_and(|reach| reach.now() == Extent::Whole);
         let facts = ReadinessInputs {
-            is_lonely: self.isolated,
+            is_lonely: self.lacks_quorum,
             ways: self.watch.reach,
             others: match is_whole {
                 true => None,
                 false => best_reachability(&self.liveness.ways(), self.node(), &self.witnesses),
             },
             health: self.health.health,
-            healthy_others: self
-                .health
-                .health
-                .is_sick()
-                .then(|| self.best_of_healthy())
-                .flatten(),
+            healthy_others: self.best_of_healthy(),
             ..ReadinessInputs::default()
         };
         Some(facts.standing()).filter(|level| *level != AnnouncementLevel::Withdrawn)

@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::liveness::without_sick;
-use holdfast_runtime::members::placement::{GroupsByNewOwner, plan_moves};
+use holdfast_runtime::members::placement::{GroupsByNewOwner, plan_moves, serving_voters};
 use holdfast_runtime::members::reclaim::{NodeState, RebalanceScope, TunnelGroupReclaimer};
 
 use super::process::{Process, ProcessOutput};
@@ -83,11 +82,10 @@ impl Process {
     /// Plans the moves that give this node its fair share of the groups. Returns `None` if it cannot own
     /// groups now.
     fn plan_share(&self, among: RebalanceScope) -> Option<GroupsByNewOwner> {
-        let mut owners = without_sick(self.eligible_owners(None), &self.liveness.health());
+        let mut owners = self.eligible_owners(None);
         let is_fit = owners.contains(&self.node());
         if among == RebalanceScope::AllMembers {
-            owners = self.replica().members().voters;
-            owners.retain(|node| !self.witnesses.contains(node));
+            owners = serving_voters(&self.replica().members(), &self.witnesses);
         }
         is_fit.then(|| plan_moves(&self.replica().table().shares(), &owners, None, Some(self.node())))
     }

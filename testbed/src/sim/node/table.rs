@@ -1,7 +1,6 @@
 //! Simulates the session table's thread in virtual time. Each round writes the Raft log, waits for the disk,
 //! and then applies what is committed.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use holdfast_cluster::log::SimulatedDisk;
 use holdfast_cluster::replica::{MemberChange, Output, ReplicaError, Transport};
 use holdfast_cluster::{Effect, NodeId};
 use holdfast_protocol::Group;
+use holdfast_runtime::members::placement::{pass_leadership, unwilling_leaders};
 use holdfast_runtime::table::engine::EngineStepResult;
 use holdfast_runtime::table::thread::failure_detector::rules::to_liveness_members;
 
@@ -140,17 +140,16 @@ impl Process {
             self.runtime.table.handle_input(request);
         }
         let replica = self.runtime.table.replica_mut();
+        let unwilling = || unwilling_leaders(&self.witnesses, &self.liveness.health());
         while let Some(input) = self.inbox.pop_front() {
             match input {
                 TableThreadInput::Message(message) => replica.receive(&message)?,
                 // Errors are ignored, because the operator repeats the command until it succeeds.
                 TableThreadInput::Members(change) => drop(replica.propose_members(&[change])),
                 TableThreadInput::PassLead { at_once: true } => {
-                    replica.pass_leadership_at_once(&self.witnesses);
+                    replica.pass_leadership_at_once(&unwilling());
                 }
-                TableThreadInput::PassLead { at_once: false } => {
-                    replica.pass_leadership_on(&BTreeSet::new());
-                }
+                TableThreadInput::PassLead { at_once: false } => _ = pass_leadership(replica, &unwilling()),
                 TableThreadInput::Tick => replica.tick(self.now, self.unix)?,
             }
         }
@@ -194,6 +193,7 @@ impl Process {
             }
             Output::Members(members) => {
                 self.liveness.set_members(self.now, to_liveness_members(&members));
+                self.cluster.set_group(members.clone());
                 let applied = self.replica().table().applied();
                 self.fact(ObservedEvent::Members { applied, members });
             }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
-use holdfast_cluster::liveness::{most_able, without_sick};
 use holdfast_dataplane::ethernet::Vlan;
 use holdfast_runtime::members::ClusterView;
 use holdfast_runtime::table::indexes::pseudowires::{ClusterTrunkFaults, TrunkFaults};
@@ -69,18 +68,15 @@ impl Process {
         if self.trunk_faults.pseudowires == 0 || !self.ticks.is_multiple_of(POLL_TICKS) {
             return;
         }
-        let voters = self.replica().members().voters;
-        let mut fit = self.others();
-        fit.retain(|node| voters.contains(node) && !self.witnesses.contains(node));
+        let fit = self.eligible_owners(None);
         let view = ClusterTrunkFaults {
             own: self.trunk_faults.faults(self.node(), self.sim_time),
-            others: fit
+            others: self
+                .others()
                 .iter()
                 .map(|node| (*node, self.trunk_faults.faults(*node, self.sim_time)))
                 .collect(),
         };
-        fit.push(self.node());
-        let fit = without_sick(most_able(fit, &self.liveness.services()), &self.liveness.health());
         let shared = self.runtime.shared.clone();
         for (to, groups) in
             trunk_moves::groups_to_move(&shared.directory, shared.table.published(), &view, &fit)

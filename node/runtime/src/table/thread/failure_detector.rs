@@ -263,7 +263,7 @@ impl FailureDetector {
                     tracing::info!(target: LOG_TARGET, node = node.get(), "a member is responding")
                 }
                 liveness::Output::Lonely(no_quorum) => {
-                    self.members.isolated.store(no_quorum, Relaxed);
+                    self.members.lacks_quorum.store(no_quorum, Relaxed);
                     log_quorum_change(no_quorum);
                 }
             }
