@@ -10,6 +10,7 @@
 //! disagree about ownership.
 
 pub(crate) mod bundle;
+mod key;
 pub(crate) mod receiver;
 pub(crate) mod sender;
 pub(crate) mod sockets;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use holdfast_dataplane::uplink::ShardSettings;
 
+use super::key::CipherCache;
 use super::wire::{DATAGRAM, Header, Reassembly};
 use super::{InterNodeTransport, SenderThreadId};
 
@@ -25,6 +26,7 @@ pub(crate) struct Receiver {
 #[derive(Default)]
 struct PerSenderState {
     key: u64,
+    cipher: CipherCache,
     reassembly: Reassembly,
     confirmed: Option<Duration>,
 }
@@ -61,7 +63,11 @@ impl Receiver {
         let is_ours = |header: &Header| usize::from(header.lane) % policy.shards == policy.shard;
         let header = Header::parse(datagram).filter(is_ours).ok_or(RejectedDatagram)?;
         let (node, key) = self.transport.source(header.key).ok_or(RejectedDatagram)?;
-        let body = header.open(&key, datagram).ok_or(RejectedDatagram)?;
+        let body = match self.senders.get_mut(&(node, header.lane)) {
+            Some(known) => header.open(&key, &mut known.cipher, datagram),
+            None => header.open(&key, &mut CipherCache::default(), datagram),
+        };
+        let body = body.ok_or(RejectedDatagram)?;
         let lane = self.senders.entry((node, header.lane)).or_default();
         if lane.key != header.key {
             *lane = PerSenderState {

@@ -2,7 +2,7 @@
 //! connection.
 
 use std::io;
-use std::net::UdpSocket;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -11,10 +11,9 @@ use holdfast_cluster::NodeId;
 use holdfast_protocol::TunnelId;
 use holdfast_telemetry::throttled;
 
-use super::wire::{Batch, DATAGRAM};
-use super::{
-    Destination, InterNodeError, InterNodeTransport, STREAM_PACKETS_PER_SECOND, SenderThreadId, sockets,
-};
+use super::sockets::{LocalEndpoint, SendingSocket};
+use super::wire::Batch;
+use super::{Destination, InterNodeError, InterNodeTransport, STREAM_PACKETS_PER_SECOND, SenderThreadId};
 use crate::event_limiter::PerSecondLimiter;
 
 const LOG_TARGET: &str = "holdfast::io::passage::sender";
@@ -36,18 +35,16 @@ pub(crate) enum Transport {
 /// The sending side of inter-node forwarding in one packet thread.
 pub(crate) struct Sender {
     transport: Arc<dyn InterNodeTransport>,
-    socket: SendingSocket,
+    lane: Lane,
     /// One for each member that this thread has had packets for.
     outboxes: Vec<Outbox>,
     stream_limit: PerSecondLimiter,
 }
 
-struct SendingSocket {
-    socket: UdpSocket,
-    lane: SenderThreadId,
-    /// Sequence number of the next datagram. It is part of the nonce, so it is never reset.
-    number: u64,
-    is_segmented: bool,
+/// What the outboxes of a thread share.
+struct Lane {
+    id: SenderThreadId,
+    local: LocalEndpoint,
     /// Packets that the kernel has refused since the last flush.
     refused: u64,
 }
@@ -55,6 +52,11 @@ struct SendingSocket {
 struct Outbox {
     node: NodeId,
     destination: Option<Arc<Destination>>,
+    /// Connected to `destination`. A probe opens it.
+    socket: Option<SendingSocket>,
+    /// Sequence number of the next datagram. It is part of the nonce, so it is never reset. Each member has
+    /// its own count, because a gap means loss to the receiver.
+    number: u64,
     batch: Batch,
     probing: UdpReachability,
     /// When `transport` was chosen.
@@ -74,19 +76,16 @@ struct UdpReachability {
 impl Sender {
     pub(crate) fn new(
         transport: Arc<dyn InterNodeTransport>,
-        socket: UdpSocket,
-        lane: SenderThreadId,
+        local: LocalEndpoint,
+        id: SenderThreadId,
     ) -> Self {
-        let wire = SendingSocket {
-            is_segmented: sockets::set_segmented(&socket, true),
-            socket,
-            lane,
-            number: 0,
-            refused: 0,
-        };
         Self {
             transport,
-            socket: wire,
+            lane: Lane {
+                id,
+                local,
+                refused: 0,
+            },
             outboxes: Vec::new(),
             stream_limit: PerSecondLimiter::default(),
         }
@@ -123,7 +122,7 @@ impl Sender {
         });
         let outbox = &mut self.outboxes[at];
         if outbox.batch.packets() == 0 && outbox.chosen.replace(now) != Some(now) {
-            outbox.choose_transport(now, self.transport.destination(node), &mut self.socket);
+            outbox.choose_transport(now, self.transport.destination(node), &self.lane);
         }
         if outbox.transport == Transport::Stream {
             let is_sent = self.stream_limit.take(now, STREAM_PACKETS_PER_SECOND)
@@ -131,7 +130,7 @@ impl Sender {
             return is_sent.then_some(Transport::Stream).ok_or(InterNodeError::Full);
         }
         if !outbox.batch.has_room(packet) {
-            outbox.send(&mut self.socket);
+            outbox.send(&mut self.lane);
         }
         outbox.batch.push(tunnel.get(), packet);
         Ok(Transport::Datagram)
@@ -141,10 +140,10 @@ impl Sender {
     pub(crate) fn flush(&mut self) -> u64 {
         for outbox in &mut self.outboxes {
             if outbox.batch.packets() > 0 {
-                outbox.send(&mut self.socket);
+                outbox.send(&mut self.lane);
             }
         }
-        std::mem::take(&mut self.socket.refused)
+        std::mem::take(&mut self.lane.refused)
     }
 }
 
@@ -153,6 +152,8 @@ impl Outbox {
         Self {
             node,
             destination: None,
+            socket: None,
+            number: 0,
             batch: Batch::new(),
             probing: UdpReachability::default(),
             chosen: None,
@@ -161,20 +162,19 @@ impl Outbox {
     }
 
     /// Chooses the transport, and sends a probe if one is due. The batch must be empty.
-    fn choose_transport(
-        &mut self,
-        now: Duration,
-        destination: Option<Arc<Destination>>,
-        wire: &mut SendingSocket,
-    ) {
+    fn choose_transport(&mut self, now: Duration, destination: Option<Arc<Destination>>, lane: &Lane) {
         if destination.as_ref().map(Arc::as_ptr) != self.destination.as_ref().map(Arc::as_ptr) {
             (self.destination, self.probing) = (destination, UdpReachability::default());
+            self.socket = None;
         }
         let Some(destination) = &self.destination else {
             return self.transport = Transport::Stream;
         };
-        let confirmations = destination.confirmations[usize::from(wire.lane)].load(Relaxed);
+        let confirmations = destination.confirmations[usize::from(lane.id)].load(Relaxed);
         self.transport = self.probing.transport(now, confirmations);
+        if self.socket.is_none() {
+            self.transport = Transport::Stream;
+        }
         if !self.probing.take_probe(now) {
             return;
         }
@@ -189,34 +189,41 @@ impl Outbox {
                  and check that the path has an MTU of at least 1400 bytes"
             );
         }
+        if let Err(error) = self.probe(destination.address, lane)
+            && error.kind() != io::ErrorKind::WouldBlock
+        {
+            // The next probe connects again, because the socket's source address may be gone.
+            (self.socket, self.transport) = (None, Transport::Stream);
+            throttled!(
+                warn,
+                target: LOG_TARGET,
+                node = self.node.get(),
+                "cannot send UDP datagrams to this member, so subscriber packets use the TLS connection: {error}"
+            );
+        }
+    }
+
+    fn probe(&mut self, address: SocketAddr, lane: &Lane) -> io::Result<()> {
+        if self.socket.is_none() {
+            self.socket = Some(lane.local.connect(address)?);
+        }
         self.batch.push_probe();
-        self.send(wire);
+        self.try_send(lane.id)
     }
 
-    fn send(&mut self, wire: &mut SendingSocket) {
-        let destination = self.destination.as_ref();
-        let destination = destination.expect("only an outbox with a destination collects datagrams");
-        let datagrams = self.batch.seal(&destination.key, wire.lane, &mut wire.number);
-        if wire.send(datagrams, destination).is_err() {
-            wire.refused += self.batch.packets();
+    fn send(&mut self, lane: &mut Lane) {
+        let packets = self.batch.packets();
+        if self.try_send(lane.id).is_err() {
+            lane.refused += packets;
         }
+    }
+
+    fn try_send(&mut self, lane: SenderThreadId) -> io::Result<()> {
+        let connected = self.destination.as_ref().zip(self.socket.as_mut());
+        let (destination, socket) = connected.expect("only a connected outbox collects datagrams");
+        let sent = socket.send(self.batch.seal(&destination.key, lane, &mut self.number));
         self.batch.clear();
-    }
-}
-
-impl SendingSocket {
-    fn send(&mut self, datagrams: &[u8], to: &Destination) -> io::Result<()> {
-        if self.is_segmented {
-            match self.socket.send_to(datagrams, to.address) {
-                // The route uses IPsec, or an interface without checksum offload.
-                Err(error) if error.raw_os_error() == Some(libc::EIO) => {
-                    self.is_segmented = sockets::set_segmented(&self.socket, false);
-                }
-                result => return result.map(drop),
-            }
-        }
-        let send = |datagram| self.socket.send_to(datagram, to.address).map(drop);
-        datagrams.chunks(DATAGRAM).try_for_each(send)
+        sent
     }
 }
 

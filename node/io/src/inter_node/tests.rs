@@ -22,6 +22,8 @@ const OWNER: NodeId = NodeId::new(2);
 pub(crate) struct LoopbackCluster {
     socket: UdpSocket,
     destination: Arc<Destination>,
+    /// The cluster port of every member except the owner.
+    other: (UdpSocket, Arc<Destination>),
     pub(crate) is_old_release: AtomicBool,
     pub(crate) by_stream: Mutex<Vec<Vec<u8>>>,
 }
@@ -34,8 +36,12 @@ impl LoopbackCluster {
         socket.bind(&any.into()).expect("a free port");
         socket.set_reuse_port(true).expect("SO_REUSEPORT is supported");
         let socket = UdpSocket::from(socket);
-        let key = Arc::new(wire::Key::new(9, &[4; wire::KEY_BYTES]));
+        let key = Arc::new(wire::Key::rotating(9, &[4; wire::KEY_BYTES]));
+        let other = UdpSocket::bind(any).expect("a free port");
+        let other_key = Arc::new(wire::Key::new(10, &[5; wire::KEY_BYTES]));
+        let to_other = Destination::new(other.local_addr().expect("a bound socket"), other_key);
         Arc::new(Self {
+            other: (other, Arc::new(to_other)),
             destination: Arc::new(Destination::new(
                 socket.local_addr().expect("a bound socket"),
                 key,
@@ -56,8 +62,13 @@ impl InterNodeTransport for LoopbackCluster {
         Some(OWNER)
     }
 
-    fn destination(&self, _: NodeId) -> Option<Arc<Destination>> {
-        (!self.is_old_release.load(Relaxed)).then(|| self.destination.clone())
+    fn destination(&self, node: NodeId) -> Option<Arc<Destination>> {
+        let destination = if node == OWNER {
+            &self.destination
+        } else {
+            &self.other.1
+        };
+        (!self.is_old_release.load(Relaxed)).then(|| destination.clone())
     }
 
     fn send_by_stream(&self, _: NodeId, _: TunnelId, packet: &[u8]) -> bool {
@@ -219,7 +230,7 @@ fn other_datagrams_still_reach_the_cluster_socket() {
     let socket = &bed.cluster.socket;
     socket
         .set_read_timeout(Some(Duration::from_secs(20)))
-        .expect("SO_REUSEPORT is supported");
+        .expect("a valid timeout");
     for length in 1..40 {
         let member = UdpSocket::bind("127.0.0.1:0").expect("a socket");
         let to = socket.local_addr().expect("a bound socket");
@@ -229,6 +240,53 @@ fn other_datagrams_still_reach_the_cluster_socket() {
         assert_eq!(
             socket.recv(&mut [0; 64]).expect("a datagram arrives"),
             usize::from(length)
+        );
+    }
+}
+
+#[test]
+fn datagrams_for_another_member_do_not_look_like_loss() {
+    let mut bed = InterNodeFixture::new();
+    let tunnel = TunnelId::new(7).expect("not zero");
+    for ms in [0, 200, 400] {
+        bed.sender
+            .send_to(Duration::from_millis(ms), NodeId::new(3), tunnel, b"other")
+            .expect("it is sent");
+        bed.send(ms, b"data").expect("it is sent");
+        assert_eq!(bed.receive(ms).len(), usize::from(ms > 0));
+        assert!(!bed.receiver.take_gap());
+    }
+}
+
+#[test]
+fn an_icmp_error_does_not_fail_the_next_datagram() {
+    let cluster = LoopbackCluster::new();
+    let (member, destination) = &cluster.other;
+    // Connected to itself, the port is unreachable for other sockets.
+    member.connect(destination.address).expect("loopback");
+    let local = sockets::open(cluster.socket(), 1).expect("the sockets open")[0].sending;
+    let mut socket = local.connect(destination.address).expect("loopback");
+    assert!((0..3).all(|_| socket.send(b"data").is_ok()));
+}
+
+#[test]
+fn packets_use_tls_if_the_socket_cannot_connect() {
+    let mut cluster = LoopbackCluster::new();
+    let other_family = Destination::new(
+        "[::1]:0".parse().expect("an address"),
+        cluster.destination.key.clone(),
+    );
+    other_family.note_confirmed(0);
+    Arc::get_mut(&mut cluster).expect("not shared yet").destination = Arc::new(other_family);
+    let local = sockets::open(cluster.socket(), 1).expect("the sockets open")[0].sending;
+    let (mut sender, tunnel) = (
+        Sender::new(cluster, local, 0),
+        TunnelId::new(7).expect("not zero"),
+    );
+    for ms in [0, 1, 200] {
+        assert_eq!(
+            sender.send(Duration::from_millis(ms), tunnel, b"data"),
+            Ok(Transport::Stream)
         );
     }
 }

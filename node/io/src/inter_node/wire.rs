@@ -13,16 +13,15 @@
 //! A lane is the datagram stream of one sending thread. Each TLS connection has its own key, and each lane
 //! counts its datagrams, so lane and number form a unique nonce.
 
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::aead::{Aad, NONCE_LEN, Nonce};
 
 use super::SenderThreadId;
 use super::bundle::{self, RECORD_HEADER};
+use super::key::CipherCache;
+pub use super::key::{KEY_BYTES, Key};
 
 /// Distinguishes these datagrams from the members' other datagrams, which begin with a random key ID.
 pub const MAGIC: [u8; 4] = *b"HFp1";
-
-/// Length of an AES-256 key.
-pub const KEY_BYTES: usize = 32;
 
 /// Size of a full datagram in bytes. With IPv6 it needs an MTU of 1,400 bytes, which even overlay networks
 /// provide.
@@ -43,34 +42,12 @@ const BATCH_DATAGRAMS: usize = 48;
 /// The value of `first` if no record begins in the datagram.
 const NO_RECORD: [u8; 2] = [0xff; 2];
 
-/// The key of one direction between two members.
-pub struct Key {
-    id: u64,
-    key: LessSafeKey,
-}
-
-impl Key {
-    /// Creates a key. `id` is sent in clear text, so it must reveal nothing about the key.
-    pub fn new(id: u64, key: &[u8; KEY_BYTES]) -> Self {
-        let key = UnboundKey::new(&AES_256_GCM, key).expect("the key has the cipher's length");
-        Self {
-            id,
-            key: LessSafeKey::new(key),
-        }
-    }
-}
-
-impl std::fmt::Debug for Key {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Key({:016x})", self.id)
-    }
-}
-
 /// Packets queued for one member, already laid out as datagrams.
 #[derive(Debug)]
 pub(crate) struct Batch {
     bytes: Vec<u8>,
     packets: u64,
+    cipher: CipherCache,
 }
 
 impl Batch {
@@ -78,6 +55,7 @@ impl Batch {
         Self {
             bytes: Vec::with_capacity(BATCH_DATAGRAMS * DATAGRAM),
             packets: 0,
+            cipher: CipherCache::default(),
         }
     }
 
@@ -118,7 +96,8 @@ impl Batch {
             header[KEY_AT..NUMBER_AT].copy_from_slice(&key.id.to_be_bytes());
             header[NUMBER_AT..].copy_from_slice(&number.to_be_bytes());
             let (nonce, header) = (nonce(lane, *number), Aad::from(&*header));
-            let sealed = key.key.seal_in_place_separate_tag(nonce, header, body);
+            let cipher = self.cipher.get(key, lane, *number);
+            let sealed = cipher.seal_in_place_separate_tag(nonce, header, body);
             tag.copy_from_slice(
                 sealed
                     .expect("a datagram is short enough for the cipher")
@@ -179,10 +158,16 @@ impl Header {
     }
 
     /// Decrypts the datagram with this header in place, and returns its body if the datagram is authentic.
-    pub(crate) fn open<'a>(&self, key: &Key, datagram: &'a mut [u8]) -> Option<&'a [u8]> {
+    pub(crate) fn open<'a>(
+        &self,
+        key: &Key,
+        cache: &mut CipherCache,
+        datagram: &'a mut [u8],
+    ) -> Option<&'a [u8]> {
         let (header, sealed) = datagram.split_at_mut(HEADER);
         let nonce = nonce(self.lane, self.number);
-        let body = key.key.open_in_place(nonce, Aad::from(&*header), sealed).ok()?;
+        let cipher = cache.get(key, self.lane, self.number);
+        let body = cipher.open_in_place(nonce, Aad::from(&*header), sealed).ok()?;
         Some(body)
     }
 }
@@ -237,14 +222,16 @@ mod tests {
 
     use super::*;
     use crate::MAX_DATAGRAM;
+    use crate::inter_node::key::DATAGRAMS_PER_KEY;
 
     fn key() -> Key {
-        Key::new(7, &[1; KEY_BYTES])
+        Key::rotating(7, &[1; KEY_BYTES])
     }
 
-    /// Encodes and encrypts `packets` into datagrams. Each packet's index is used as its tunnel ID.
+    /// Encodes and encrypts `packets` into datagrams. Each packet's index is used as its tunnel ID. The key
+    /// rotates after three datagrams.
     fn sealed(packets: &[Vec<u8>]) -> Vec<Vec<u8>> {
-        let (mut batch, mut number, mut datagrams) = (Batch::new(), 0, Vec::new());
+        let (mut batch, mut number, mut datagrams) = (Batch::new(), DATAGRAMS_PER_KEY - 3, Vec::new());
         let mut flush = |batch: &mut Batch| {
             let bytes = batch.seal(&key(), 3, &mut number);
             assert!(bytes.len() <= BATCH_DATAGRAMS * DATAGRAM);
@@ -265,7 +252,7 @@ mod tests {
         let (mut reassembly, mut packets) = (Reassembly::default(), Vec::new());
         for mut datagram in datagrams {
             if let Some(header) = Header::parse(&datagram)
-                && let Some(body) = header.open(&key(), &mut datagram)
+                && let Some(body) = header.open(&key(), &mut CipherCache::default(), &mut datagram)
             {
                 reassembly.add(&header, body, |tunnel, packet| {
                     packets.push((tunnel.into(), packet.to_vec()))

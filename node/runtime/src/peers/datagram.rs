@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwap;
 use holdfast_cluster::NodeId;
 use holdfast_io::inter_node::wire;
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::aead::{Aad, NONCE_LEN, Nonce};
 use zeroize::Zeroizing;
 
 use super::limits::DATAGRAM_OCTETS_MAX;
@@ -28,6 +28,10 @@ const TAG_OCTETS: usize = 16;
 /// Maximum length of an encrypted datagram.
 pub(super) const SEALED_OCTETS_MAX: usize = HEADER_OCTETS + DATAGRAM_OCTETS_MAX + TAG_OCTETS;
 
+/// The ALPN name (RFC 7301) with which a member announces [`wire::Key::rotating`]. Older releases neither
+/// offer nor select a name. Later ones must keep offering this one, or the handshake fails.
+pub(super) const KEY_ROTATION: &[u8] = b"holdfast/2";
+
 /// The exporter's label; it changes with the format above.
 const LABEL: &[u8] = b"EXPERIMENTAL holdfast datagrams 1";
 /// The label of the key for the packet threads' datagrams, which have the same key ID.
@@ -38,7 +42,7 @@ const KEY_ID_OCTETS: usize = 8;
 /// The keys exported from a TLS connection, with an ID that reveals nothing about them.
 pub(super) struct DatagramKeys {
     id: u64,
-    key: LessSafeKey,
+    key: wire::Key,
     packets: Arc<wire::Key>,
 }
 
@@ -89,13 +93,19 @@ impl DatagramKeys {
         let octets = [0_u8; KEY_OCTETS + KEY_ID_OCTETS];
         let octets = Zeroizing::new(stream.export_keying_material(octets, LABEL, None)?);
         let (key, id) = octets.split_at(KEY_OCTETS);
-        let key = UnboundKey::new(&AES_256_GCM, key).expect("the key has the cipher's key length");
+        let key = key
+            .try_into()
+            .expect("it has the length that the cipher asks for");
+        let new_key = match stream.alpn_protocol() {
+            Some(KEY_ROTATION) => wire::Key::rotating,
+            _ => wire::Key::new,
+        };
         let id = u64::from_be_bytes(id.try_into().expect("8 octets are left"));
         let packets = stream.export_keying_material([0; wire::KEY_BYTES], PACKETS_LABEL, None)?;
         Ok(Self {
             id,
-            key: LessSafeKey::new(key),
-            packets: Arc::new(wire::Key::new(id, &Zeroizing::new(packets))),
+            key: new_key(id, key),
+            packets: Arc::new(new_key(id, &Zeroizing::new(packets))),
         })
     }
 }
@@ -134,6 +144,7 @@ impl Encryptor {
         let tag = self
             .key
             .key
+            .cipher(0, number)
             .seal_in_place_separate_tag(nonce(number), Aad::from(&*header), body)
             .ok()?;
         sealed.extend_from_slice(tag.as_ref());
@@ -188,6 +199,7 @@ impl InboundKeys {
         let length = opener
             .key
             .key
+            .cipher(0, number)
             .open_in_place(nonce(number), Aad::from(header), &mut body)
             .map_err(|_| DecryptError::Unknown)?
             .len();
@@ -236,10 +248,9 @@ mod tests {
     use super::*;
 
     fn key(id: u64) -> DatagramKeys {
-        let key = UnboundKey::new(&AES_256_GCM, &[7; KEY_OCTETS]).expect("32 octets");
         DatagramKeys {
             id,
-            key: LessSafeKey::new(key),
+            key: wire::Key::rotating(id, &[7; KEY_OCTETS]),
             packets: Arc::new(wire::Key::new(id, &[8; wire::KEY_BYTES])),
         }
     }

@@ -19,6 +19,7 @@ use rustls::{
 };
 use webpki::{EndEntityCert, KeyUsage};
 
+use super::datagram::KEY_ROTATION;
 use super::refusal::ConnectionRefusal;
 use super::revocation::RevocationList;
 
@@ -340,6 +341,7 @@ impl Credentials {
             .with_client_auth_cert(self.chain.clone(), self.key.clone_key())?;
         config.resumption = Resumption::disabled();
         config.enable_sni = false;
+        config.alpn_protocols = vec![KEY_ROTATION.to_vec()];
         Ok(Arc::new(config))
     }
 
@@ -350,6 +352,7 @@ impl Credentials {
             .with_client_cert_verifier(self.verifier(expected))
             .with_single_cert(self.chain.clone(), self.key.clone_key())?;
         config.send_tls13_tickets = 0;
+        config.alpn_protocols = vec![KEY_ROTATION.to_vec()];
         Ok(Arc::new(config))
     }
 

@@ -235,7 +235,7 @@ impl TestCluster {
         }
     }
 
-    fn none_revoked(&self) -> Arc<RevocationList> {
+    pub fn none_revoked(&self) -> Arc<RevocationList> {
         Arc::new(RevocationList::open(self.dir.path().join("none")).expect("a missing file is valid"))
     }
 
