@@ -207,7 +207,7 @@ pub const ALL: &[Suite] = &[
     },
     Suite {
         name: "package",
-        about: "the contents of the Debian package; with --long, from install to purge on Debian 12",
+        about: "the contents of the Debian package; with --long, from install to purge on a fresh Debian",
         load: MachineUsage::Waits,
         after: None,
         run: package::run,

@@ -3,12 +3,25 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::Once;
+use std::sync::{LazyLock, Once};
 
 use crate::command::{on_path, run};
 use crate::{Error, Result};
 
+/// The code name of the oldest supported release.
+pub const DEBIAN_12: &str = "bookworm";
+
 static UPDATE: Once = Once::new();
+
+/// Returns the code name of the host's release, such as `trixie`.
+pub fn host_release() -> &'static str {
+    static OS_RELEASE: LazyLock<String> =
+        LazyLock::new(|| fs::read_to_string("/etc/os-release").unwrap_or_default());
+    let name = OS_RELEASE
+        .lines()
+        .find_map(|line| line.strip_prefix("VERSION_CODENAME="));
+    name.unwrap_or("unknown")
+}
 
 /// Runs `apt-get update`, once per process.
 pub fn update() {
@@ -55,7 +68,8 @@ pub fn apt_get() -> Command {
     command
 }
 
-/// Returns `HOLDFAST_LAB_CACHE`, or else `holdfast-lab` in the user's cache directory.
+/// Returns the directory of the host's release in `HOLDFAST_LAB_CACHE`, or else in `holdfast-lab` in the
+/// user's cache directory. Programs that were unpacked before an upgrade of the host would lack libraries.
 pub fn cache_dir() -> PathBuf {
     let variable = |name| {
         std::env::var_os(name)
@@ -64,9 +78,10 @@ pub fn cache_dir() -> PathBuf {
     };
     let user_cache =
         || variable("XDG_CACHE_HOME").or_else(|| variable("HOME").map(|home| home.join(".cache")));
-    variable("HOLDFAST_LAB_CACHE").unwrap_or_else(|| {
+    let cache = variable("HOLDFAST_LAB_CACHE").unwrap_or_else(|| {
         user_cache()
             .unwrap_or_else(std::env::temp_dir)
             .join("holdfast-lab")
-    })
+    });
+    cache.join(host_release())
 }

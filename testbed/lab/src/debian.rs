@@ -1,4 +1,4 @@
-//! A fresh Debian 12 guest with systemd, for testing the package and its services.
+//! A fresh guest of the host's Debian release with systemd, for testing the package and its services.
 //!
 //! The disk image is built once and cached. Each guest writes to its own copy-on-write file, which survives a
 //! reboot.
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use holdfast_host::apt::{cache_dir, install_missing};
+use holdfast_host::apt::{cache_dir, host_release, install_missing};
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 
@@ -50,12 +50,12 @@ impl DebianDiskImage {
     pub fn prepare(image: &Image) -> Result<Self> {
         let cache = cache_dir();
         let hash = hash_of([include_str!("debian.rs"), COMMAND_SERVER_SCRIPT, UNIT].into_iter());
-        let disk = cache.join(format!("debian-12-{hash}.ext4"));
+        let disk = cache.join(format!("debian-{hash}.ext4"));
         let lock_path = cache.join("lock");
         let lock = File::create(&lock_path).map_err(|source| Error::io(&lock_path, source))?;
         lock.lock().map_err(|source| Error::io(&lock_path, source))?;
         if !disk.is_file() {
-            println!("making the disk of a fresh Debian 12 in {}", cache.display());
+            println!("making the disk of a fresh Debian in {}", cache.display());
             let work = tempfile::tempdir_in(&cache).map_err(|source| Error::io(&cache, source))?;
             let unfinished = work.path().join("disk");
             make(&work.path().join("root"), &unfinished, image)?;
@@ -84,7 +84,11 @@ impl DebianDiskImage {
 fn make(root: &Path, disk: &Path, image: &Image) -> Result<()> {
     install_missing(&[("mmdebstrap", "mmdebstrap"), ("mkfs.ext4", "e2fsprogs")])?;
     run(Command::new("mmdebstrap")
-        .args(["--variant=minbase", &format!("--include={PACKAGES}"), "bookworm"])
+        .args([
+            "--variant=minbase",
+            &format!("--include={PACKAGES}"),
+            host_release(),
+        ])
         .arg(root))?;
     run(Command::new("cp")
         .arg("-a")

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use holdfast_host::{Error, Result};
 use nix::sys::signal::Signal;
 
-use super::apt;
+use super::apt::{Release, library_path};
 use super::namespace::Namespace;
 use super::process::ProcessGroup;
 use crate::cleanup;
@@ -28,17 +28,13 @@ pub use certificates::{SERVER_NAME, TlsFiles};
 /// The RADIUS shared secret.
 pub const SECRET: &str = "lab-s3cret";
 
-/// The server, its configuration, its test tools, and the libraries that the host may lack.
+/// The server, its configuration and its test tools.
 const PACKAGES: &[&str] = &[
     "freeradius",
     "freeradius-config",
     "freeradius-common",
     "freeradius-utils",
     "libfreeradius3",
-    "libtalloc2",
-    "libwbclient0",
-    "libpcre3",
-    "libpcap0.8",
 ];
 /// Path of the default configuration within the packages.
 const DEFAULT_CONFIG_DIR: &str = "etc/freeradius/3.0";
@@ -261,14 +257,7 @@ pub fn radclient(namespace: Option<&Namespace>) -> Result<Command> {
 }
 
 fn program(tree: &Path, path: &str, namespace: Option<&Namespace>) -> Command {
-    let libraries = [
-        "usr/lib/freeradius",
-        "usr/lib/x86_64-linux-gnu",
-        "lib/x86_64-linux-gnu",
-    ];
-    let libraries = libraries
-        .map(|dir| tree.join(dir).display().to_string())
-        .join(":");
+    let libraries = library_path(tree, &["usr/lib/freeradius"]);
     let program = tree.join(path);
     let mut command = match namespace {
         Some(namespace) => namespace.command(program),
@@ -283,5 +272,5 @@ fn program(tree: &Path, path: &str, namespace: Option<&Namespace>) -> Command {
 
 /// Returns the directory of the unpacked packages, downloading them if needed.
 fn unpacked() -> Result<PathBuf> {
-    apt::unpacked("freeradius-server", PACKAGES)
+    Release::host().unpacked(PACKAGES)
 }

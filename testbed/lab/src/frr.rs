@@ -9,23 +9,14 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::{Error, Result};
 
-use super::apt;
+use super::apt::{Release, library_path};
 use super::namespace::Namespace;
 use super::process::{POLL, ProcessGroup};
 
-/// The daemons, and the libraries that the host may lack.
-const PACKAGES: &[&str] = &[
-    "frr",
-    "libc-ares2",
-    "libcap2",
-    "libjson-c5",
-    "libpcre2-8-0",
-    "libyang2",
-];
 const GROUPS: &str = "root:x:0:\nfrrvty:x:1:root\n";
 /// FRR 8.4 loses routes when links flap, unless kernel nexthop objects are disabled.
 const ZEBRA: &str = "no zebra nexthop kernel enable\n";
-const START_TIMEOUT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The configuration of bfdd and bgpd.
 #[derive(Clone, Debug, Default)]
@@ -46,15 +37,12 @@ pub struct Frr {
 impl Frr {
     /// Starts the daemons with their files in `dir`, which is created.
     pub fn start(namespace: &Namespace, dir: &Path, configuration: &Configuration) -> Result<Self> {
-        let tree = apt::unpacked("frr", PACKAGES)?;
+        let tree = Release::host().unpacked(&["frr"])?;
         let io = |source| Error::io(dir, source);
         fs::create_dir_all(dir).map_err(io)?;
         fs::write(dir.join("group"), GROUPS).map_err(io)?;
-        // A killed zebra leaves its socket behind.
-        let _ = fs::remove_file(socket(dir));
         let start = |daemon, text| spawn(namespace, &tree, dir, daemon, text);
-        let mut zebra = start("zebra", ZEBRA)?;
-        wait_socket(dir, &mut zebra)?;
+        let zebra = start("zebra", ZEBRA)?;
         Ok(Self {
             _bfdd: start("bfdd", &configuration.bfd)?,
             bgpd: start("bgpd", &configuration.bgp)?,
@@ -83,13 +71,7 @@ fn spawn(namespace: &Namespace, tree: &Path, dir: &Path, daemon: &str, text: &st
     let configuration = dir.join(format!("{daemon}.conf"));
     fs::write(&configuration, text).map_err(io)?;
     let log = File::create(dir.join(format!("{daemon}.log"))).map_err(io)?;
-    let libraries = [
-        "usr/lib/x86_64-linux-gnu/frr",
-        "usr/lib/x86_64-linux-gnu",
-        "lib/x86_64-linux-gnu",
-    ]
-    .map(|libraries| tree.join(libraries).display().to_string())
-    .join(":");
+    let libraries = library_path(tree, &["usr/lib/x86_64-linux-gnu/frr"]);
     // `ip netns exec` creates a private mount namespace, so the bind mount stays local.
     let mut command = namespace.command("sh");
     command
@@ -106,21 +88,30 @@ fn spawn(namespace: &Namespace, tree: &Path, dir: &Path, daemon: &str, text: &st
         .arg(socket(dir))
         .arg("--vty_socket")
         .arg(dir);
-    if daemon == "bfdd" {
+    // FRR 10 has no such socket.
+    if daemon == "bfdd" && Release::host() == Release::DEBIAN_12 {
         command.arg("--bfdctl").arg(dir.join("bfdd.socket"));
     }
     command
         .stdin(Stdio::null())
         .stdout(log.try_clone().map_err(io)?)
         .stderr(log);
-    ProcessGroup::spawn(&mut command)
+    let ready = match daemon {
+        "zebra" => socket(dir),
+        _ => dir.join(format!("{daemon}.vty")),
+    };
+    // A killed daemon leaves its socket behind.
+    let _ = fs::remove_file(&ready);
+    let mut process = ProcessGroup::spawn(&mut command)?;
+    wait_socket(&ready, &mut process).map(|()| process)
 }
 
-fn wait_socket(dir: &Path, zebra: &mut ProcessGroup) -> Result<()> {
+/// Waits for a daemon's socket. BGP also comes up without bfdd, so its failure would go unnoticed.
+fn wait_socket(socket: &Path, daemon: &mut ProcessGroup) -> Result<()> {
     let deadline = Instant::now() + START_TIMEOUT;
-    while !socket(dir).exists() {
-        if zebra.status().is_some() || Instant::now() > deadline {
-            let log = fs::read_to_string(dir.join("zebra.log")).unwrap_or_default();
+    while !socket.exists() {
+        if daemon.status().is_some() || Instant::now() > deadline {
+            let log = fs::read_to_string(socket.with_extension("log")).unwrap_or_default();
             return Err(Error::unmet(format!("FRR does not start:\n{log}")));
         }
         std::thread::sleep(POLL);

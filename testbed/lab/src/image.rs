@@ -7,7 +7,7 @@ use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use holdfast_host::apt::cache_dir;
@@ -15,10 +15,10 @@ use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use md5::{Digest, Md5};
 
-use super::apt;
+use super::apt::Release;
 
-/// Packages of the root file system: first the programs, then their libraries. [`check_libraries`] detects a
-/// missing library.
+/// Packages of the root file system. They come from the host's release, because Holdfast runs in some guests
+/// and needs the C library with which it was built.
 const ROOT_PACKAGES: &[&str] = &[
     "busybox-static",
     "dash",
@@ -26,79 +26,19 @@ const ROOT_PACKAGES: &[&str] = &[
     "ppp",
     "wide-dhcpv6-client",
     "xl2tpd",
-    "libaudit1",
-    "libc6",
-    "libcap-ng0",
-    "libcap2",
-    "libcrypt1",
-    "libdbus-1-3",
-    "libfl2",
-    "libgcrypt20",
-    "libgpg-error0",
-    "libidn2-0",
-    "liblz4-1",
-    "liblzma5",
-    "libpam0g",
-    "libpcap0.8",
-    "libssl3",
-    "libsystemd0",
-    "libunistring2",
-    "libzstd1",
 ];
-/// Additional packages of the IPsec image: strongSwan, iproute2, and the libraries that they and Holdfast
-/// load.
+/// Additional packages of the IPsec image. Libreswan's package conflicts with strongSwan's, but the unpacked
+/// files do not.
 const IPSEC_PACKAGES: &[&str] = &[
     "iproute2",
+    "netbase",
     "libstrongswan",
     "libstrongswan-standard-plugins",
     "strongswan-charon",
     "strongswan-libcharon",
     "strongswan-swanctl",
-    "libbpf1",
-    "libbsd0",
-    "libelf1",
-    "libgcc-s1",
-    "libgmp10",
-    "libmd0",
-    "libmnl0",
-    "libxtables12",
-    "netbase",
-    "zlib1g",
-];
-/// Libreswan and its libraries. Its package conflicts with strongSwan's, but the unpacked files do not.
-const LIBRESWAN_PACKAGES: &[&str] = &[
     "libreswan",
     "libnss3-tools",
-    "libbrotli1",
-    "libcom-err2",
-    "libcurl3-nss",
-    "libevent-2.1-7",
-    "libevent-core-2.1-7",
-    "libevent-pthreads-2.1-7",
-    "libffi8",
-    "libgnutls30",
-    "libgssapi-krb5-2",
-    "libhogweed6",
-    "libk5crypto3",
-    "libkeyutils1",
-    "libkrb5-3",
-    "libkrb5support0",
-    "libldap-2.5-0",
-    "libldns3",
-    "libnettle8",
-    "libnghttp2-14",
-    "libnspr4",
-    "libnss3",
-    "libp11-kit0",
-    "libpcre2-8-0",
-    "libpsl5",
-    "librtmp1",
-    "libsasl2-2",
-    "libselinux1",
-    "libsqlite3-0",
-    "libssh2-1",
-    "libtasn1-6",
-    "libunbound8",
 ];
 const KERNEL_PACKAGE: &str = "user-mode-linux";
 /// Programs that the tests run. The root file system must contain all their libraries.
@@ -108,13 +48,6 @@ const PROGRAMS: &[&str] = &[
     "/usr/sbin/dhcp6c",
     "/usr/bin/ping",
     "/usr/bin/dash",
-];
-/// Paths that are not unpacked, to save disk space.
-const EXCLUDED_PATHS: &[&str] = &[
-    "./usr/share/doc",
-    "./usr/share/man",
-    "./usr/share/locale",
-    "./usr/lib/systemd",
 ];
 
 /// Testbed scripts to install in the root file system, as (path, contents).
@@ -155,7 +88,7 @@ impl Image {
 
     /// Returns an image that also has strongSwan, Libreswan, and iproute2's `ip` instead of busybox's.
     pub fn prepare_for_ipsec() -> Result<Self> {
-        Self::prepare_with("ipsec", &[IPSEC_PACKAGES, LIBRESWAN_PACKAGES].concat())
+        Self::prepare_with("ipsec", IPSEC_PACKAGES)
     }
 
     fn prepare_with(name: &str, more_packages: &[&str]) -> Result<Self> {
@@ -168,7 +101,7 @@ impl Image {
         if !dir.is_dir() {
             let unfinished = cache.join("unfinished");
             let _ = fs::remove_dir_all(&unfinished);
-            build(&cache.join("packages"), more_packages, &unfinished)?;
+            build(more_packages, &unfinished)?;
             fs::rename(&unfinished, &dir).map_err(|source| Error::io(&dir, source))?;
         }
         Ok(Self { dir })
@@ -227,20 +160,14 @@ pub fn hash_of<'a>(recipe: impl Iterator<Item = &'a str>) -> String {
 }
 
 /// Builds an image in `dir`.
-fn build(packages: &Path, more_packages: &[&str], dir: &Path) -> Result<()> {
+fn build(more_packages: &[&str], dir: &Path) -> Result<()> {
     println!(
         "making the image of the real clients in {}",
         dir.parent().unwrap_or(dir).display()
     );
     let root = dir.join("root");
     let attempt = |result: io::Result<()>| result.map_err(|source| Error::io(&root, source));
-    for name in ["bin", "sbin", "lib", "lib64"] {
-        attempt(fs::create_dir_all(root.join("usr").join(name)))?;
-        attempt(symlink(format!("usr/{name}"), root.join(name)))?;
-    }
-    for package in apt::download(packages, &[ROOT_PACKAGES, more_packages].concat())? {
-        unpack(&package, &root)?;
-    }
+    Release::host().unpack_root(&[ROOT_PACKAGES, more_packages].concat(), &root)?;
     for name in [
         "proc", "sys", "dev", "tmp", "run", "var", "share", "root", "etc/ppp",
     ] {
@@ -261,31 +188,8 @@ fn build(packages: &Path, more_packages: &[&str], dir: &Path) -> Result<()> {
         attempt(fs::set_permissions(&path, Permissions::from_mode(0o755)))?;
     }
     check_libraries(&root)?;
-    add_kernel(packages, dir, &root)?;
+    add_kernel(dir, &root)?;
     compile_xstate(dir)
-}
-
-/// Unpacks a package into a tree whose /bin and /lib are links into /usr.
-fn unpack(package: &Path, root: &Path) -> Result<()> {
-    let mut archive = Command::new("dpkg-deb");
-    archive.arg("--fsys-tarfile").arg(package).stdout(Stdio::piped());
-    let mut archive = archive.spawn().map_err(|source| Error::io("dpkg-deb", source))?;
-    let octets = archive.stdout.take().expect("standard output is piped");
-    let mut tar = Command::new("tar");
-    tar.args(["-x", "--keep-directory-symlink", "-C"]).arg(root);
-    tar.args(EXCLUDED_PATHS.iter().map(|dir| format!("--exclude={dir}")));
-    let unpacked = tar
-        .stdin(octets)
-        .status()
-        .map_err(|source| Error::io("tar", source))?;
-    let fetched = archive.wait().map_err(|source| Error::io("dpkg-deb", source))?;
-    match unpacked.success() && fetched.success() {
-        true => Ok(()),
-        false => Err(Error::unmet(format!(
-            "{} could not be unpacked",
-            package.display()
-        ))),
-    }
 }
 
 /// Creates a symlink to busybox for each applet that no unpacked program provides.
@@ -315,20 +219,14 @@ fn check_libraries(root: &Path) -> Result<()> {
 }
 
 /// Places the kernel next to the root file system, and its modules inside it.
-fn add_kernel(packages: &Path, dir: &Path, root: &Path) -> Result<()> {
-    let unpacked = dir.join("kernel");
-    fs::create_dir_all(&unpacked).map_err(|source| Error::io(&unpacked, source))?;
-    for package in apt::download(packages, &[KERNEL_PACKAGE])? {
-        unpack(&package, &unpacked)?;
-    }
-    let moves = [
+fn add_kernel(dir: &Path, root: &Path) -> Result<()> {
+    let unpacked = Release::host().unpacked(&[KERNEL_PACKAGE])?;
+    for (from, to) in [
         ("usr/bin/linux.uml", dir.join("linux")),
         ("usr/lib/uml/modules", root.join("usr/lib/modules")),
-    ];
-    for (from, to) in &moves {
-        fs::rename(unpacked.join(from), to).map_err(|source| Error::io(to, source))?;
+    ] {
+        run(Command::new("cp").arg("-aT").arg(unpacked.join(from)).arg(to))?;
     }
-    fs::remove_dir_all(&unpacked).map_err(|source| Error::io(&unpacked, source))?;
     let modules = root.join("usr/lib/modules");
     for version in fs::read_dir(&modules)
         .map_err(|source| Error::io(&modules, source))?

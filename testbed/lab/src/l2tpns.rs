@@ -9,15 +9,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 
-use super::apt;
+use super::apt::{Release, library_path};
 use super::namespace::Namespace;
 use super::process::{POLL, ProcessGroup};
 use crate::cleanup;
 
-const PACKAGES: [&str; 2] = ["l2tpns", "libcli1.10"];
+const PACKAGE: &str = "l2tpns";
 /// Startup takes 1.5 s with the shortest timers.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 const MASTER_LOG_LINE: &str = "I am declaring myself the master!";
@@ -38,7 +37,7 @@ impl L2tpns {
         ip_pool: &str,
         launcher: &[&str],
     ) -> Result<Self> {
-        let tree = apt::unpacked("l2tpns", &PACKAGES)?;
+        let tree = Release::host().unpacked(&[PACKAGE])?;
         let dir = cleanup::temporary_dir("holdfast-l2tpns-")
             .map_err(|source| Error::io("a temporary directory", source))?;
         configure(dir.path(), startup_config, ip_pool).map_err(|source| Error::io(dir.path(), source))?;
@@ -86,12 +85,7 @@ impl L2tpns {
 
 /// Returns the version of the l2tpns package.
 pub fn version() -> Result<String> {
-    let packages = apt::download(&holdfast_host::apt::cache_dir().join("packages"), &PACKAGES[..1])?;
-    run(Command::new("dpkg-deb")
-        .arg("--field")
-        .args(packages)
-        .arg("Version"))
-    .map(|text| text.trim().to_owned())
+    Release::host().field(PACKAGE, "Version")
 }
 
 /// Writes the directory that is mounted as /etc for l2tpns.
@@ -111,7 +105,7 @@ fn command(namespace: &Namespace, tree: &Path, dir: &Path, launcher: &[&str]) ->
     command
         .args(["-c", script, "sh"])
         .arg(dir.join("etc"))
-        .arg(tree.join("usr/lib/x86_64-linux-gnu"))
+        .arg(library_path(tree, &[]))
         .args(launcher)
         .arg(tree.join("usr/sbin/l2tpns"));
     command

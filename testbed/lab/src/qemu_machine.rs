@@ -5,23 +5,22 @@
 //! other. Only QEMU is installed on the host.
 
 use std::fs::{self, Permissions};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use holdfast_host::apt::{cache_dir, install_missing};
+use holdfast_host::apt::install_missing;
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 
-use super::apt;
+use super::apt::Release;
 use super::error::expect_that;
 
 /// Metapackages that depend on the newest kernel. The cloud kernel has fewer drivers and lacks igb.
 const CLOUD_KERNEL: &str = "linux-image-cloud-amd64";
 const FULL_KERNEL: &str = "linux-image-amd64";
-/// QEMU 10, because Debian 12's QEMU 7.2 has no igb. It uses the libraries that the older version installs.
-const BACKPORTS: &[&str] = &[
+/// The QEMU for igb NICs. It uses the libraries of the installed QEMU.
+const QEMU_PACKAGES: &[&str] = &[
     "qemu-system-x86",
     "qemu-system-common",
     "qemu-system-data",
@@ -38,23 +37,8 @@ const IGB_MODULES: &[&str] = &[
     "drivers/net/ethernet/intel/igb/igb",
 ];
 const VERSION: &str = "6.1.";
-/// The tools that the program may call, and their libraries.
-const PACKAGES: &[&str] = &[
-    "busybox-static",
-    "dash",
-    "iproute2",
-    "ethtool",
-    "libbpf1",
-    "libbsd0",
-    "libc6",
-    "libcap2",
-    "libelf1",
-    "libgcc-s1",
-    "libmd0",
-    "libmnl0",
-    "libxtables12",
-    "zlib1g",
-];
+/// The tools that the program may call. They come from the host's release, like the program's C library.
+const PACKAGES: &[&str] = &["busybox-static", "dash", "iproute2", "ethtool"];
 /// Kernel modules, each after those that it needs: veth, bonds, VLANs, bridges, a shaping qdisc and the firewall.
 const MODULES: &[&str] = &[
     "drivers/net/veth",
@@ -99,14 +83,6 @@ busybox poweroff -f
 /// kernel would consider the timer broken when QEMU is short of CPU time.
 const KERNEL_ARGUMENTS: &str = "console=ttyS0 quiet panic=-1 mitigations=off no_timer_check";
 
-/// Returns the cache directory name of the root file system. It changes with [`PACKAGES`], so that a cached
-/// tree never lacks a package.
-fn root_name() -> String {
-    let mut hasher = DefaultHasher::new();
-    PACKAGES.hash(&mut hasher);
-    format!("emulated-root-{:x}", hasher.finish())
-}
-
 /// An unpacked kernel and root file system for QEMU.
 #[derive(Debug)]
 pub struct Machine {
@@ -123,7 +99,7 @@ pub struct Machine {
 /// Emulated igb NICs.
 #[derive(Debug)]
 struct EmulatedIgbNics {
-    /// The unpacked [`BACKPORTS`].
+    /// The unpacked [`QEMU_PACKAGES`].
     qemu: PathBuf,
     cables: u8,
 }
@@ -167,7 +143,12 @@ impl Machine {
     /// the cache lacks (100 MB).
     pub fn with_igb(cables: u8) -> Result<Self> {
         let machine = Self::with_kernel(FULL_KERNEL)?;
-        let qemu = apt::unpacked_backports("qemu-backports", BACKPORTS)?;
+        let release = match Release::host() {
+            // Its QEMU 7.2 has no igb.
+            Release::DEBIAN_12 => Release::DEBIAN_12_BACKPORTS,
+            host => host,
+        };
+        let qemu = release.unpacked(QEMU_PACKAGES)?;
         let igb = Some(EmulatedIgbNics { qemu, cables });
         Ok(Self { igb, ..machine })
     }
@@ -193,22 +174,18 @@ impl Machine {
 
     fn with_kernel(kernel: &str) -> Result<Self> {
         install_missing(&[("qemu-system-x86_64", "qemu-system-x86")])?;
-        let newest = apt::download(&cache_dir().join("packages"), &[kernel])?;
-        let depends = run(Command::new("dpkg-deb")
-            .arg("--field")
-            .args(newest)
-            .arg("Depends"))?;
+        let depends = Release::DEBIAN_12.field(kernel, "Depends")?;
         // Such as `linux-image-6.1.0-59-cloud-amd64 (= 6.1.195-1)`.
         let package = depends.split_whitespace().next().unwrap_or_default();
         let version = package.strip_prefix("linux-image-").unwrap_or_default();
         expect_that(version.starts_with(VERSION), || {
             format!("{kernel} is not Debian 12's: it depends on {depends}")
         })?;
-        let tree = apt::unpacked(package, &[package])?;
+        let tree = Release::DEBIAN_12.unpacked(&[package])?;
         Ok(Self {
             kernel: tree.join("boot").join(format!("vmlinuz-{version}")),
             modules: tree.join("lib/modules").join(version).join("kernel"),
-            root: apt::unpacked(&root_name(), PACKAGES)?,
+            root: Release::host().root(PACKAGES)?,
             igb: None,
             programs: Vec::new(),
             more_modules: &[],
@@ -249,7 +226,7 @@ impl Machine {
         };
         let of_igb = IGB_MODULES.iter().filter(|_| self.igb.is_some());
         let written = fs::create_dir_all(&modules)
-            .and_then(|()| fs::create_dir(own.join("bin")))
+            .and_then(|()| fs::create_dir_all(own.join("usr/bin")))
             .and_then(|()| {
                 of_igb
                     .chain(MODULES)
@@ -263,7 +240,7 @@ impl Machine {
         let others = self
             .programs
             .iter()
-            .map(|(name, from)| (own.join("bin").join(name), &**from));
+            .map(|(name, from)| (own.join("usr/bin").join(name), &**from));
         for (to, from) in others.chain([(own.join("program"), program)]) {
             run(Command::new("strip")
                 .args(["--strip-debug", "-o"])

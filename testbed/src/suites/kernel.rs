@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use holdfast_host::apt::install_missing;
+use holdfast_lab::apt::Release;
 use holdfast_lab::qemu_machine::Machine;
 
 use super::cargo::run_captured;
@@ -15,10 +15,13 @@ use super::unit::{self, TestRun};
 use super::{SuiteOutcome, TestRunContext};
 
 const OBJECT: &str = "fast.bpf.o";
-const COMPILER: &[(&str, &str)] = &[
-    ("clang", "clang"),
-    ("llvm-strip", "llvm"),
-    ("/usr/include/bpf/bpf_helpers.h", "libbpf-dev"),
+/// The compiler and the headers. Those of another release produce another object.
+const TOOLCHAIN: &[&str] = &[
+    "clang-14",
+    "llvm-14",
+    "libclang-common-14-dev",
+    "libbpf-dev",
+    "linux-libc-dev",
 ];
 
 /// The crate whose unit tests run here.
@@ -50,13 +53,21 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
 
 /// Checks that Debian 12's compiler reproduces the committed BPF object byte for byte.
 fn check_committed_object(dir: &Path) -> Result<(), Box<dyn Error>> {
-    install_missing(COMPILER)?;
+    let toolchain = Release::DEBIAN_12.unpacked(TOOLCHAIN)?;
     let scratch = tempfile::tempdir()?;
     let object = scratch.path().join(OBJECT);
-    holdfast_host::command::run(Command::new(dir.join("build.sh")).arg(&object))?;
+    holdfast_host::command::run(
+        Command::new(dir.join("build.sh"))
+            .arg(&object)
+            .env("TOOLCHAIN", &toolchain),
+    )?;
     match fs::read(object)? == fs::read(dir.join(OBJECT))? {
         true => Ok(()),
-        false => Err("the source compiles to a different object: run node/bpf/build.sh on Debian 12".into()),
+        false => Err(format!(
+            "the source compiles to a different object: run TOOLCHAIN={} node/bpf/build.sh",
+            toolchain.display()
+        )
+        .into()),
     }
 }
 

@@ -1,5 +1,5 @@
 //! Tests the Debian package: its contents, and with `--long` its installation, upgrade and removal on a fresh
-//! Debian 12 with systemd.
+//! Debian with systemd.
 
 mod contents;
 mod lifecycle;

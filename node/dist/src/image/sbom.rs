@@ -52,11 +52,13 @@ pub fn generate(libraries: &[Package], files: &[PathBuf]) -> Result<String> {
 fn owning_package(file: &Path) -> Result<String> {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let output = run(Command::new("dpkg-query").args(["--search", &format!("*/{name}")]))?;
-    let package = output
-        .lines()
-        .next()
-        .and_then(|line| line.split([':', ',']).next());
-    Ok(package.unwrap_or_default().to_owned())
+    Ok(first_owner(&output).unwrap_or_default().to_owned())
+}
+
+/// Parses the output of `dpkg-query --search`. Debian 13 diverts some libraries, which adds lines of prose.
+fn first_owner(output: &str) -> Option<&str> {
+    let mut names = output.lines().filter_map(|line| line.split([':', ',']).next());
+    names.find(|name| !name.contains(' '))
 }
 
 fn debian_component(package: &str) -> Result<Value> {
@@ -68,4 +70,14 @@ fn debian_component(package: &str) -> Result<Value> {
         "version": version,
         "purl": format!("pkg:deb/debian/{package}@{version}"),
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_diversion_is_not_an_owner() {
+        let output = "diversion by libreadline8t64 from: /lib/libreadline.so.8\n\
+                      libreadline8t64:amd64: /usr/lib/libreadline.so.8\n";
+        assert_eq!(super::first_owner(output), Some("libreadline8t64"));
+    }
 }

@@ -135,7 +135,10 @@ fn run_scenario(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
         })
     })?;
     fixture::load(carrier, &demanding("aes128gcm16"))?;
-    carrier.check(&format!("swanctl --terminate --ike {CONNECTION}"))?;
+    // strongSwan 6 may already have closed the IKE SA, which has no child.
+    carrier.check(&format!(
+        "swanctl --terminate --ike {CONNECTION} 2>&1 | grep -e successfully -e 'no matching SAs'"
+    ))?;
     retry(traffic)?;
     rekey::twice(node, &node.guest, traffic)?;
     fixture::crash_charon(&node.guest)?;

@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
-use holdfast_lab::apt;
+use holdfast_lab::apt::{Release, library_path};
 use holdfast_lab::capture::{Capture, retry};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::node_config::Settings;
@@ -74,7 +74,8 @@ fn expect_remarks(capture: &Capture, secret: &str, remark: &str) -> Result<()> {
 
 /// SoftEther offers only Ethernet, so Holdfast must not request a PPP session.
 pub fn softether(program: &Path) -> Result<()> {
-    let root = apt::unpacked("softether", &["softether-vpnserver", "softether-common"])?;
+    // Debian 13 has no SoftEther.
+    let root = Release::DEBIAN_12.unpacked(&["softether-vpnserver", "softether-common"])?;
     let (bed, file) = (
         NamespacePair::build(program, false)?,
         tempfile::NamedTempFile::new().map_err(Error::unmet)?,
@@ -82,6 +83,7 @@ pub fn softether(program: &Path) -> Result<()> {
     fs::write(&file, SOFTETHER.replace('|', "\n")).map_err(Error::unmet)?;
     let mut server = bed.far.command("unshare");
     server
+        .env("LD_LIBRARY_PATH", library_path(&root, &[]))
         .args(["--mount", "sh", "-c", START])
         .arg(root.join("usr/libexec/softether/vpnserver/vpnserver"))
         .arg(file.path());

@@ -8,8 +8,9 @@ use std::process::Command;
 use holdfast_dist::package;
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
+use holdfast_lab::apt::{Release, library_path};
+use holdfast_lab::cleanup;
 use holdfast_lab::error::expect_that;
-use holdfast_lab::{apt, cleanup};
 
 use super::FIRST;
 
@@ -17,15 +18,6 @@ const UNITS: [&str; 3] = [
     "holdfast.service",
     "holdfast-keeper.service",
     "holdfast-watch.service",
-];
-
-/// systemd and those of its libraries that a minimal Debian lacks.
-const SYSTEMD: &[&str] = &[
-    "systemd",
-    "libsystemd-shared",
-    "libapparmor1",
-    "libip4tc2",
-    "libkmod2",
 ];
 
 pub fn check(node: &Path) -> Result<()> {
@@ -54,9 +46,9 @@ pub fn check(node: &Path) -> Result<()> {
 
 /// systemd only warns of a key that it does not know, so any output is a failure.
 fn verify_units(root: &Path) -> Result<()> {
-    let systemd = apt::unpacked("systemd", SYSTEMD)?;
+    let systemd = Release::host().unpacked(&["systemd", "libsystemd-shared"])?;
     let host = format!("{}-linux-gnu", std::env::consts::ARCH);
-    let libraries = format!("{0}/usr/lib/{host}/systemd:{0}/usr/lib/{host}", systemd.display());
+    let libraries = library_path(&systemd, &[&format!("usr/lib/{host}/systemd")]);
     let units = root.join("usr/lib/systemd/system");
     for target in ["sysinit.target", "network-online.target"] {
         fs::write(units.join(target), "[Unit]\n").map_err(|source| Error::io(&units, source))?;

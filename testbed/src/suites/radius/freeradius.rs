@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 
 use holdfast_host::{Error, Result};
+use holdfast_lab::apt::Release;
 use holdfast_lab::freeradius::{FreeRadius, SECRET, SERVER_NAME};
 use holdfast_lab::load_generator::{AllowedAuthMethods, SessionState};
 
@@ -210,8 +211,13 @@ fn as_shipped(program: &Path) -> Result<()> {
         server(radius.auth_port, radius.acct_port, SECRET, "") + GOLD + "[aaa]\npatience = \"2s\"\n"
     };
     let fixture = RadiusFixture::open(program, &sections(&radius))?;
-    fixture.expect_refused("ada", "unavailable")?;
-    fixture.expect_logged(&["Message-Authenticator", ADD_MESSAGE_AUTHENTICATOR, "post-auth"])?;
+    if Release::host() == Release::DEBIAN_12 {
+        fixture.expect_refused("ada", "unavailable")?;
+        fixture.expect_logged(&["Message-Authenticator", ADD_MESSAGE_AUTHENTICATOR, "post-auth"])?;
+    } else {
+        // FreeRADIUS 3.2.5 and later always send the attribute.
+        fixture.expect_up("ada")?;
+    }
     drop((fixture, radius));
     let lines = ADD_MESSAGE_AUTHENTICATOR
         .replace("{ ", "{\n")
