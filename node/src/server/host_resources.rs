@@ -71,7 +71,8 @@ fn shard_count(configured: usize, cpus: usize) -> usize {
 fn descriptors_needed(config: &Config, shards: usize) -> u64 {
     // Each L2TP socket has a duplicate for the keeper.
     let l2tp = 2 * config.node.listen.len() * (1 + usize::from(config.uses_ip_transport()));
-    let cluster = 2 * usize::from(config.cluster.is_some());
+    // One socket receives, and one sends to each other member.
+    let cluster = config.members.len();
     let trunks = config.pseudowires.len().min(shards);
     (DESCRIPTORS_BASE + trunks + shards * (DESCRIPTORS_PER_SHARD + l2tp + cluster)) as u64
 }
