@@ -31,6 +31,7 @@ fn cpu_without_a_transmit_queue_uses_the_slow_path() {
         ip neigh replace 203.0.113.2 lladdr 02:00:00:00:00:02 dev {SIMULATED_NIC} nud permanent"
     ));
     let fast = start();
+    fast.wait_until_loaded();
     add_session(&fast);
     wait_for(&fast, "on", |status| status.cards.len() == 2);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
