@@ -38,16 +38,16 @@ pub mod table;
 pub mod ways;
 
 mod extended_commands;
+mod failure_timeout_and_lease;
 mod ids;
 #[cfg(test)]
 mod testing;
-mod timers;
 
+pub use failure_timeout_and_lease::Timers;
 pub use ids::{Epoch, Initiator, Life, NodeId};
 pub use legacy::{first_life, way};
 pub use replica::{Output, Replica, ReplicaConfig, ReplicaError};
 pub use table::{AddressRefusal, Effect, Refusal, Table, Verdict};
-pub use timers::Timers;
 
 /// The rows of the table (proto/records.proto).
 #[allow(clippy::all)]

@@ -62,11 +62,11 @@ mod adaptive_timeout;
 mod degraded;
 mod failover;
 mod follower_lease;
-mod health;
+mod heartbeats;
 pub mod isolation;
-mod members;
 mod peer;
-mod probing;
+mod quorum;
+mod stall_detection;
 
 #[cfg(test)]
 mod simulation;
@@ -85,8 +85,8 @@ use crate::ids::NodeId;
 pub use crate::legacy::WayToLacs;
 pub use degraded::{Service, most_able};
 pub use failover::{Judgement, Reassign};
-pub use health::{Health, Monitor, Report, without_sick};
-pub use members::Members;
+pub use quorum::Members;
+pub use stall_detection::{Health, Monitor, Report, without_sick};
 
 use self::adaptive_timeout::TimerTuning;
 use self::degraded::LeaderStepDown;
@@ -96,11 +96,11 @@ use self::isolation::IsolationDetector;
 use self::peer::{Peer, State};
 use crate::datagrams::Datagram;
 use crate::datagrams::datagram::Body;
+use crate::failure_timeout_and_lease::Timers;
 use crate::limits::{
     LEASE_DOUBT_MS, LEASE_MARGIN_MS, LEASE_MS, LONELY_MS, PROBE_OCTETS_MAX, SILENCE_MS, START_GRACE_MS,
 };
 use crate::table::Ownership;
-use crate::timers::Timers;
 use crate::ways::{self, Ways};
 
 // The safety argument in the module documentation depends on these relations.

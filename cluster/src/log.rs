@@ -7,17 +7,18 @@
 //! Every storage error is fatal. After a failed write or fdatasync, the contents of the disk are unknown, so
 //! the process must restart and recover from the files.
 
+mod data_dir_lock;
 mod disk;
 mod disk_log;
 mod entry_index;
 mod error;
 mod frame;
 mod memory;
-mod recovery;
 mod segment;
 mod simulated;
 mod snapshot_file;
 mod spare_segments;
+mod startup_replay;
 
 #[cfg(test)]
 mod full_disk_tests;
@@ -29,11 +30,11 @@ use std::path::PathBuf;
 
 use raft::eraftpb::{ConfState, Entry, HardState};
 
+pub use data_dir_lock::LOCK_FILE;
 pub use disk::{Disk, DiskFile, SystemDisk};
 pub use disk_log::{DiskLog, DiskLogOptions};
 pub use error::LogError;
 pub use memory::MemoryLog;
-pub use recovery::LOCK_FILE;
 pub use simulated::{SimulatedDisk, SimulatedLog};
 
 use crate::table::TableImage;

@@ -21,8 +21,8 @@
 
 mod batcher;
 mod cluster_generation;
-mod compaction;
 mod consensus;
+mod erasure;
 mod leadership_transfer;
 mod members;
 #[cfg(holdfast_next)]
@@ -33,7 +33,7 @@ mod raft_storage;
 mod recover;
 mod repair;
 mod snapshot_transfer;
-mod version;
+mod table_version;
 
 #[cfg(test)]
 mod cluster_tests;
@@ -57,21 +57,21 @@ pub use consensus::{Committed, Consensus, Leadership, NoTransport, Transport};
 pub use members::{MemberChange, Members, MembersError, Progress, TransferError};
 pub use recover::{Others, RecoverError, Survivor};
 pub use repair::{Repair, RepairError};
-pub use version::VersionCeiling;
+pub use table_version::VersionCeiling;
 
 use self::batcher::CommandQueue;
-use self::compaction::Compaction;
+use self::erasure::Compaction;
 use self::proposing::InFlightBatch;
 use self::raft_group::RaftGroup;
 use crate::commands::extended_command::Kind;
 use crate::commands::{Command, ExtendedBatch, ExtendedCommand, Tick};
+use crate::failure_timeout_and_lease::Timers;
 use crate::limits::{
     BATCH_COMMANDS_MAX, CLOCKS_DIFFER_S, COMMAND_VERSION, MAINTENANCE_TICKS, TABLE_TIME_STEP_MS,
     UNAPPLIED_MAX,
 };
 use crate::log::{LogError, LogSizes, LogStore, Recovery};
 use crate::table::{Effect, Restore, RestoreError, Table, Verdict};
-use crate::timers::Timers;
 
 /// The identity and initial membership of a replica.
 #[derive(Clone, Debug)]

@@ -44,9 +44,9 @@ pub use snapshot_image::{ImageParts, TableImage};
 pub use snapshot_restore::{Restore, RestoreError};
 
 use crate::extensions::Extensions;
+use crate::failure_timeout_and_lease::Timers;
 use crate::ids::{Epoch, Life, NodeId};
 use crate::records::{Prefix, SessionRow, TunnelRow};
-use crate::timers::Timers;
 
 /// The owner of a tunnel group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -39,7 +39,7 @@ pub mod api {
     pub use holdfast_management::api::{
         ApiBackend as Backend, ClusterOperation as ClusterOrder, InjectedFault as Fault,
         QualityQueryTarget as Subject, ReportedSessionKind as ReportedKind, TunnelOrSessionId as Target,
-        VersionedRequest as Envelope,
+        VersionedRequest as Envelope, why_report as why,
     };
     pub mod cluster {
         pub use holdfast_management::api::cluster::ClusterOperation as ClusterOrder;
@@ -226,8 +226,8 @@ pub mod quality {
         QueryResult as Found, SeriesKey as Key, SeriesKeyRange as Range, TimeSeries as Series,
     };
     pub mod episodes {
-        pub use holdfast_monitoring::quality::episodes::PoorQualityPeriod as Episode;
-        pub use holdfast_monitoring::quality::episodes::*;
+        pub use holdfast_monitoring::quality::loss_and_latency_episodes::PoorQualityPeriod as Episode;
+        pub use holdfast_monitoring::quality::loss_and_latency_episodes::*;
     }
 }
 

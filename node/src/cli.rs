@@ -5,23 +5,28 @@
 mod address_history;
 mod call;
 mod cluster;
-mod connect;
 mod disconnect;
+mod export_and_forget;
 mod keeper;
 mod kubernetes;
 mod lacs;
-mod netmasks;
 mod output;
-mod password;
+mod password_input;
 mod pools;
 mod pseudowires;
-mod query;
 mod radius;
+mod reload;
+mod request;
 mod run;
 mod sessions;
 mod setup;
+mod shared_networks;
+mod shutdown;
+mod sites;
+mod socket_selection;
 mod status;
 mod trace;
+mod tunnels;
 mod why;
 
 use std::os::unix::ffi::OsStrExt;
@@ -102,7 +107,7 @@ enum Command {
     Anycast(AnycastCommand),
     /// Generate strongSwan's configuration for L2TP/IPsec
     #[command(subcommand)]
-    Ipsec(setup::ipsec::IpsecCommand),
+    Ipsec(setup::swanctl_config::IpsecCommand),
     /// Create an account for the console or a token for the HTTP API
     #[command(subcommand)]
     Account(setup::account::AccountCommand),
@@ -295,7 +300,7 @@ enum Command {
         #[arg(long, conflicts_with = "disconnect")]
         in_turn: bool,
         #[command(flatten)]
-        patience: cluster::restart_lock::LockTimeoutArgs,
+        patience: cluster::wait_for_turn::LockTimeoutArgs,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON
@@ -435,16 +440,16 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::Anycast(AnycastCommand::BirdConfig { config, log, output })) => {
             setup::anycast::bird_config(&config, log, output.as_deref())
         }
-        Some(Command::Ipsec(command)) => setup::ipsec::run(&command),
+        Some(Command::Ipsec(command)) => setup::swanctl_config::run(&command),
         Some(Command::Account(command)) => setup::account::run(command),
         Some(Command::Keeper(args)) => keeper::run(&args),
         Some(Command::Radius(args)) => radius::run(&args),
         Some(Command::Call(args)) => call::run(args),
         Some(Command::Anycast(AnycastCommand::Watch { config })) => setup::anycast::watch(&config),
         Some(Command::Status { counters, node, json }) => status::status(&node, counters, json),
-        Some(Command::Tunnels { node, format }) => query::tunnels(&node, format),
+        Some(Command::Tunnels { node, format }) => tunnels::tunnels(&node, format),
         Some(Command::Pseudowires { node, format }) => pseudowires::list(&node, format),
-        Some(Command::Sites { node, format }) => query::sites(&node, format),
+        Some(Command::Sites { node, format }) => sites::sites(&node, format),
         Some(Command::Pools { node, format }) => pools::pools(&node, format),
         Some(Command::Sessions { which, node, format }) => sessions::sessions(&node, which, format),
         Some(Command::Session {
@@ -465,16 +470,16 @@ pub fn main(commit: &str) -> ExitCode {
             None => why::why(&node, who, json),
         },
         Some(Command::Trace(args)) => trace::trace(args),
-        Some(Command::Export { user, node }) => why::export(&node, user),
+        Some(Command::Export { user, node }) => export_and_forget::export(&node, user),
         Some(Command::ClearSharedNetwork { network, node, json }) => {
-            netmasks::clear(&node, network.trunc(), json)
+            shared_networks::clear(&node, network.trunc(), json)
         }
         Some(Command::Forget {
             user,
             yes,
             node,
             json,
-        }) => why::forget(&node, user, yes, json),
+        }) => export_and_forget::forget(&node, user, yes, json),
         Some(Command::Disconnect {
             lac: Some(name),
             rate,
@@ -489,10 +494,10 @@ pub fn main(commit: &str) -> ExitCode {
             ..
         }) => disconnect::user(&node, user, json),
         Some(Command::Disconnect { id, node, json, .. }) => {
-            query::disconnect(&node, id.expect("clap requires an ID or a LAC"), json)
+            disconnect::disconnect(&node, id.expect("clap requires an ID or a LAC"), json)
         }
         Some(Command::Cluster(command)) => cluster::run(command),
-        Some(Command::Reload { node, json }) => query::reload(&node, json),
+        Some(Command::Reload { node, json }) => reload::reload(&node, json),
         Some(Command::Shutdown {
             disconnect,
             in_turn,
@@ -501,10 +506,10 @@ pub fn main(commit: &str) -> ExitCode {
             json,
         }) => {
             let lock = match in_turn {
-                true => cluster::restart_lock::wait(&node, patience),
+                true => cluster::wait_for_turn::wait(&node, patience),
                 false => Ok(()),
             };
-            lock.and_then(|()| query::shutdown(&node, disconnect, json))
+            lock.and_then(|()| shutdown::shutdown(&node, disconnect, json))
         }
     };
     match result {

@@ -12,13 +12,13 @@
 //! therefore flows again before the first actor starts.
 
 mod bootstrap;
-mod data_dir_check;
+mod cluster_identity_check;
+mod control_threads;
 mod host_resources;
+mod initial_group_claim;
 mod kernel_setup;
 mod management_endpoints;
-mod ownership;
 mod peer_setup;
-mod shards;
 mod start;
 mod startup_status;
 mod stop;
@@ -37,12 +37,12 @@ use holdfast_io::anycast::ParentConnection;
 use holdfast_io::process::host;
 use holdfast_management::api;
 use holdfast_monitoring::history;
-use holdfast_monitoring::watchers::config_files::FileWatcher;
-use holdfast_monitoring::watchers::health::HealthMonitor;
 use holdfast_monitoring::watchers::reachability::TunState;
+use holdfast_monitoring::watchers::reload_on_change::FileWatcher;
+use holdfast_monitoring::watchers::thread_health::HealthMonitor;
 use holdfast_monitoring::watchers::{
-    certificate, disk_space, fitness, frozen, ipsec, path_mtu, reachability, readiness, removed_members,
-    version_check,
+    certificate_log, disk_space, fitness, frozen, ipsec_channels, path_mtu, reachability, readiness,
+    removed_members, unsupported_sections,
 };
 use holdfast_operator::cluster::member_rpc::MemberRpc;
 use holdfast_operator::cluster::{auto_membership, handover, leader_commands, rolling_restart, witness_role};
@@ -50,7 +50,7 @@ use holdfast_operator::commands::coa;
 use holdfast_operator::queries::{local_diagnosis, trace};
 use holdfast_operator::recovery::last_activity::SavedLastPacketTimes;
 use holdfast_operator::recovery::promotion;
-use holdfast_operator::{NodeBackend, NodeHealth, StopReason, service_manager};
+use holdfast_operator::{NodeBackend, NodeHealth, StopReason, systemd_status};
 use holdfast_runtime::accounting::{self, DirectAccountingClient, DirectOrRelayedClient};
 use holdfast_telemetry::logging::LogLevelHandle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -125,7 +125,7 @@ pub fn run(
         watchers.extend(coa::start(&shared, std::mem::take(&mut node.coa)));
         let all_members = MemberRpc::start(backend.for_frequent_requests());
         watchers.push(tokio::spawn(all_members.clone().keep_reporting()));
-        watchers.push(tokio::spawn(holdfast_operator::commands::netmasks::sync_shared_networks(all_members.clone())));
+        watchers.push(tokio::spawn(holdfast_operator::commands::shared_networks::sync_shared_networks(all_members.clone())));
         watchers.push(tokio::spawn(holdfast_operator::cluster::finalization::run_countdown(
             all_members.clone(),
         )));
@@ -134,7 +134,7 @@ pub fn run(
         }
         let watched = Arc::new(NodeHealth::new(shared.clone(), process.clone()));
         front.hand_over(watched.clone());
-        let reporter = tokio::spawn(service_manager::report_periodically(watched));
+        let reporter = tokio::spawn(systemd_status::report_periodically(watched));
         holdfast_io::process::service_manager::notify_ready();
         let why = wait_for_stop(&backend, &mut signals, stops, &shared, (file, seen)).await;
         watchers.iter().for_each(JoinHandle::abort);
@@ -172,7 +172,7 @@ fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
         tokio::spawn(history::prune_periodically(common())),
         tokio::spawn(auto_membership::reconcile_membership(shared.clone())),
         tokio::spawn(removed_members::run(common())),
-        tokio::spawn(certificate::run(shared.config.clone())),
+        tokio::spawn(certificate_log::run(shared.config.clone())),
         tokio::spawn(process.checkpoint.clone().keep()),
         tokio::spawn(fitness::run(shared.clone())),
         tokio::spawn(fitness::send_config_digests(common())),
@@ -183,15 +183,19 @@ fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
         tokio::spawn(path_mtu::run(common())),
         tokio::spawn(crate::aggregates::regroup_after_reloads(common())),
         tokio::spawn(holdfast_monitoring::watchers::trunks::run(common())),
-        tokio::spawn(holdfast_operator::cluster::trunks::report(shared.clone())),
-        tokio::spawn(holdfast_operator::cluster::trunks::hand_over(shared.clone())),
-        tokio::spawn(ipsec::run(shared.clone())),
+        tokio::spawn(holdfast_operator::cluster::pseudowire_failover::report(
+            shared.clone(),
+        )),
+        tokio::spawn(holdfast_operator::cluster::pseudowire_failover::hand_over(
+            shared.clone(),
+        )),
+        tokio::spawn(ipsec_channels::run(shared.clone())),
         tokio::spawn(disk_space::run(
             process.space.clone(),
             dir,
             shared.metrics.clone(),
         )),
-        tokio::spawn(version_check::check_after_startup(common())),
+        tokio::spawn(unsupported_sections::check_after_startup(common())),
     ]
 }
 

@@ -50,14 +50,14 @@ impl Lns {
     fn dev() -> Self {
         let port = unused_port().expect("a free port");
         let args = ["run", "--dev", "--data", "data", "--socket", "socket", "--port"];
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         Self::start(dir, port, &[&args[..], &[&port.to_string()]].concat())
     }
 
     /// Starts a daemon that requires a tunnel secret.
     fn with_secret() -> Self {
         let (dir, port) = (
-            tempfile::tempdir().expect("a folder"),
+            tempfile::tempdir().expect("a temporary directory"),
             unused_port().expect("a free port"),
         );
         let path = dir.path().display();
@@ -208,7 +208,7 @@ fn sigterm_hangs_up_the_call() {
 
 #[test]
 fn call_to_a_closed_port_reports_that_nothing_is_listening() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let lns = format!("127.0.0.1:{}", unused_port().expect("a free port"));
     let mut call = command(&dir, &["call", &lns, "--user", "demo"]);
     call.env("HOLDFAST_CALL_PASSWORD", PASSWORD);
@@ -218,7 +218,7 @@ fn call_to_a_closed_port_reports_that_nothing_is_listening() {
 
 #[test]
 fn usage_errors_exit_with_code_2() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let many = ["--ping", "198.51.100.1"].repeat(17);
     for (more, expected) in [
         (&[][..], "no password given"),

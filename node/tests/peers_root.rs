@@ -108,7 +108,7 @@ fn connection_times_out_and_recovers_after_a_network_outage() {
     let test = thread::spawn(|| {
         unshare(CloneFlags::CLONE_NEWNET).expect("root");
         ip("link set lo up");
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let validity = Validity::starting_at(time::OffsetDateTime::now_utc());
         let authority = CertificateAuthority::new(CLUSTER, validity).expect("a CA");
         let member = |id: u8| MemberConfig {

@@ -11,7 +11,6 @@
 //! +-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+-+
 //! ```
 
-mod attributes;
 mod call_status;
 mod disconnect_cause;
 mod fault;
@@ -19,10 +18,10 @@ mod hiding;
 mod raw;
 mod result_code;
 mod spec;
+mod validation;
 mod vendor;
 mod writer;
 
-pub(crate) use attributes::{Attributes, message_type};
 pub use call_status::{Accm, CallErrors};
 pub use disconnect_cause::{DisconnectCause, Q931Cause};
 pub use fault::{Fault, FaultKind, Reaction};
@@ -30,6 +29,7 @@ pub use hiding::{Hiding, HidingError, hide, unhide};
 pub(crate) use raw::AVP_HEADER_LEN;
 pub use raw::{Avp, Avps, MAX_VALUE_LEN, Truncated};
 pub use result_code::ResultCode;
+pub(crate) use validation::{Attributes, message_type};
 pub(crate) use vendor::MAX_VENDOR_AVPS;
 pub use vendor::VendorAvp;
 pub(crate) use writer::Writer;

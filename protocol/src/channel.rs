@@ -7,39 +7,22 @@
 
 mod congestion;
 mod receiver;
+mod retransmission;
 mod sender;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
-use receiver::{OutOfOrderMessage, Receiver};
 use thiserror::Error;
 
 use crate::header::{ControlHeader, HeaderError};
 use crate::ids::{SessionId, TunnelId};
-pub(crate) use sender::RetransmitsExhausted;
+use receiver::{OutOfOrderMessage, Receiver};
+pub(crate) use retransmission::RetransmitTiming;
 use sender::Sender;
 
-/// The retransmission settings.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RetransmitTiming {
-    /// The delay before the first retransmission. It doubles for each further one.
-    pub(crate) first: Duration,
-    /// The maximum delay.
-    pub(crate) cap: Duration,
-    /// Retransmissions of one message before the peer is considered dead.
-    pub(crate) max_retransmits: u32,
-}
-
-impl RetransmitTiming {
-    /// Returns the delay that follows the given number of retransmissions.
-    fn interval(&self, retransmissions: u32) -> Duration {
-        self.first
-            .saturating_mul(2u32.saturating_pow(retransmissions))
-            .min(self.cap.max(self.first))
-    }
-}
+pub(crate) use retransmission::RetransmitsExhausted;
 
 /// The send queue has reached its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

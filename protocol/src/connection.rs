@@ -13,10 +13,12 @@
 //! [`Connection::accept`]. The connection has no socket and does not store the peer's address: the
 //! application sends and receives the datagrams.
 
+mod authentication;
 mod calls;
+mod dispatch;
 mod ecn;
 mod event;
-mod messages;
+mod hello_and_timeouts;
 mod outgoing;
 mod refusal;
 mod resync;
@@ -25,7 +27,6 @@ mod snapshot;
 mod speed_update;
 mod state;
 mod tie_breaker;
-mod timers;
 mod v3;
 
 use std::collections::VecDeque;
@@ -33,13 +34,13 @@ use std::fmt;
 use std::time::Duration;
 
 pub use event::{CallEnd, CallError, CloseReason, Event, ExtendedEvent};
+pub use hello_and_timeouts::NOT_IN_TIME;
 pub use refusal::Refusal;
 pub use settings::{Peer, Settings};
 pub use snapshot::Snapshot;
 pub use speed_update::Speeds;
 pub use state::State;
 pub use tie_breaker::{Tie, resolve as resolve_tie};
-pub use timers::NOT_IN_TIME;
 
 use crate::avp::{Hiding, ResultCode};
 use crate::call::{CallInput, CallSnapshot, CallState, CallTable};

@@ -21,23 +21,23 @@ mod cdn;
 mod iccn;
 mod icrp;
 mod icrq;
-mod link;
 mod outgoing;
 mod scccn;
 mod sccrp;
 mod sccrq;
 mod stopccn;
+mod wen_sli;
 
 pub use cdn::Cdn;
 pub use iccn::{Iccn, Proxy};
 pub use icrp::Icrp;
 pub use icrq::Icrq;
-pub use link::{Sli, Wen};
 pub use outgoing::{Occn, Ocrp, Ocrq};
 pub use scccn::Scccn;
 pub use sccrp::Sccrp;
 pub use sccrq::{DEFAULT_RECEIVE_WINDOW, Sccrq};
 pub use stopccn::StopCcn;
+pub use wen_sli::{Sli, Wen};
 
 use crate::avp::{Attributes, Context, Fault, FaultKind, Hiding, Writer, message_type};
 use crate::header::ControlHeader;

@@ -35,7 +35,7 @@ pub use error::Error;
 type Scenario = (
     &'static str,
     &'static str,
-    fn(&FaultParams) -> Result<ScenarioOutcome, Error>,
+    fn(&ScenarioRunOptions) -> Result<ScenarioOutcome, Error>,
 );
 
 const SCENARIOS: &[Scenario] = &[
@@ -173,9 +173,9 @@ pub struct Options {
     program: Option<PathBuf>,
 }
 
-/// Parameters of all scenarios.
+/// The binaries, seed and options with which every fault scenario runs.
 #[derive(Clone, Debug)]
-struct FaultParams {
+struct ScenarioRunOptions {
     /// The `holdfast` program.
     program: PathBuf,
     /// The `holdfast-testbed` binary, which is spawned as the simulator.
@@ -197,7 +197,7 @@ impl Options {
         if let Some(name) = self.scenario.iter().find(|name| !known(name)) {
             return Err(format!("unknown scenario {name}; see --list").into());
         }
-        let setting = FaultParams {
+        let setting = ScenarioRunOptions {
             program: node_program::find_or_build(self.program.as_deref())?,
             testbed: std::env::current_exe()?,
             seed: self.seed.unwrap_or_else(rand::random),
@@ -218,7 +218,7 @@ impl Options {
 }
 
 /// Runs one scenario and prints its result. Returns `false` if it failed.
-fn run_scenario((name, _, scenario): &Scenario, setting: &FaultParams) -> bool {
+fn run_scenario((name, _, scenario): &Scenario, setting: &ScenarioRunOptions) -> bool {
     let start = Instant::now();
     match scenario(setting) {
         Ok(ScenarioOutcome::Held(what)) => {

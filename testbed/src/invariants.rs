@@ -51,10 +51,10 @@ trait Invariant {
 /// The state of all invariant checks.
 #[derive(Debug, Default)]
 pub struct Invariants {
-    alive: no_unexpected_exit::NoUnexpectedExit,
+    no_unexpected_exit: no_unexpected_exit::NoUnexpectedExit,
     raft: raft::RaftSafetyInvariant,
     durable: durable::DurabilityInvariant,
-    opened: open_rows::OpenSessionStoredInvariant,
+    open_rows: open_rows::OpenSessionStoredInvariant,
     negotiated: ppp_negotiation::PppNegotiationInvariant,
     acknowledged: acknowledged::StoredBeforeSentInvariant,
     payload: payload::IdenticalRetransmitInvariant,
@@ -83,10 +83,10 @@ impl Invariants {
     /// The first violation.
     pub fn check(&mut self, world: &World, facts: &[ObservedEvent]) -> Result<(), Violation> {
         for event in facts {
-            check_one(&mut self.alive, world, event)?;
+            check_one(&mut self.no_unexpected_exit, world, event)?;
             check_one(&mut self.raft, world, event)?;
             check_one(&mut self.durable, world, event)?;
-            check_one(&mut self.opened, world, event)?;
+            check_one(&mut self.open_rows, world, event)?;
             check_one(&mut self.negotiated, world, event)?;
             check_one(&mut self.acknowledged, world, event)?;
             check_one(&mut self.payload, world, event)?;

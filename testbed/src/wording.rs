@@ -249,7 +249,7 @@ fn installed_files_have_no_banned_words() {
     let places = [
         "helm",
         "node/package",
-        "node/config/src/starter.toml",
+        "node/config/src/init_template.toml",
         "node/config/src/dev.toml",
     ];
     let paths = places.iter().flat_map(|place| files(&workspace().join(place)));

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::peer::Peer;
 use super::{Health, Liveness};
+use crate::failure_timeout_and_lease::Timers;
 use crate::ids::NodeId;
 use crate::limits::{REASSIGN_PATIENCE_MS, TIMERS_HOLD_MS};
-use crate::timers::Timers;
 
 /// Minimum duration of a round-trip measurement period. A period also needs `PERIOD_SAMPLES` samples.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -15,11 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::degraded::{Service, most_able};
-use super::health::{Health, without_sick};
+use super::stall_detection::{Health, without_sick};
+use crate::failure_timeout_and_lease::Timers;
 use crate::ids::NodeId;
 use crate::limits::{REASSIGN_PATIENCE_MS, REASSIGN_RETRY_MS, REBORN_GRACE_MS, START_GRACE_MS};
 use crate::table::Ownership;
-use crate::timers::Timers;
 use crate::ways::Extent;
 
 /// The member states on which the leader may base a failover; see [`super::Liveness::judgement`].

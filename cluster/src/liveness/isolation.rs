@@ -36,9 +36,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Liveness;
+use crate::failure_timeout_and_lease::Timers;
 use crate::ids::NodeId;
 use crate::limits::ISOLATION_LIMIT_S;
-use crate::timers::Timers;
 
 /// Returns how long after this node applies a release every other node has either applied it or stopped
 /// forwarding. The extra 10 % cover differences in clock rate. The longest lease is assumed, because the

@@ -13,10 +13,10 @@
 use std::time::Duration;
 
 use super::adaptive_timeout::MinRoundTripTime;
-use super::health::Health;
+use super::stall_detection::Health;
 use crate::datagrams::Standing;
+use crate::failure_timeout_and_lease::Timers;
 use crate::limits::START_GRACE_MS;
-use crate::timers::Timers;
 use crate::ways::Ways;
 
 /// A member's state, as seen by this node.

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Liveness, Members, Output, View};
+use crate::failure_timeout_and_lease::Timers;
 use crate::ids::{Epoch, NodeId};
 use crate::table::Ownership;
-use crate::timers::Timers;
 use crate::ways::{Way, Ways};
 
 /// A SplitMix64 generator. The seed determines the whole run.
@@ -456,7 +456,7 @@ fn no_failover_during_a_lease_while_timers_change() {
 }
 
 #[test]
-#[should_panic(expected = "which is fresh until")]
+#[should_panic(expected = "whose lease lasts until")]
 fn shortening_timeout_and_lease_at_once_causes_split_brain() {
     for seed in 0..50 {
         change_timers(seed, true);

@@ -1,5 +1,5 @@
-//! The Raft log on disk: segments, spare segments and snapshots in one directory. The `recovery` module reads
-//! them at start-up.
+//! The Raft log on disk: segments, spare segments and snapshots in one directory. The `startup_replay` module
+//! reads them at start-up.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -16,11 +16,11 @@ use super::disk::{Disk, DiskFile, SystemDisk};
 use super::entry_index::{EntryCollector, EntryIndex, EntryLocation};
 use super::error::LogError;
 use super::frame::{self, FRAME_HEADER_OCTETS, RecordKind};
-use super::recovery::{self, RecoveredLog};
 use super::segment::{HEADER_OCTETS, Segment};
 use super::snapshot_file::{self, SnapshotFile};
 use super::spare_segments::SpareSegments;
-use super::{LogSizes, LogStore, Recovery, SnapshotMeta};
+use super::startup_replay::{self, RecoveredLog};
+use super::{LogSizes, LogStore, Recovery, SnapshotMeta, data_dir_lock};
 use crate::limits::{RECORD_OCTETS_MAX, SEGMENT_OCTETS, SNAPSHOT_LOG_OCTETS_MIN, SPARE_SEGMENTS};
 use crate::log_records::SegmentStart;
 use crate::table::{RestoreError, TableImage};
@@ -109,8 +109,8 @@ impl DiskLog {
 
     /// Opens the log with custom sizes or a custom file system.
     pub fn open_with(dir: &Path, options: DiskLogOptions) -> Result<Self, LogError> {
-        let lock = recovery::lock(dir)?;
-        let found = recovery::recover(dir, &options)?;
+        let lock = data_dir_lock::lock(dir)?;
+        let found = startup_replay::recover(dir, &options)?;
         let RecoveredLog {
             node_id,
             first_members,
@@ -203,7 +203,7 @@ impl DiskLog {
 
     fn begin_segment(&mut self, number: u64, previous_end: u64) -> Result<(), LogError> {
         let spare = self.spares.take()?;
-        let path = recovery::segment_path(&self.dir, number);
+        let path = startup_replay::segment_path(&self.dir, number);
         let disk = &*self.options.disk;
         self.active = Some(Segment::begin(disk, &spare, path, number, previous_end)?);
         disk.sync_folder(&self.dir)
@@ -249,7 +249,7 @@ impl DiskLog {
             (Some(sealed), _) => (&sealed.file, &sealed.path),
             (None, Some(active)) => (&active.file, &active.path),
             (None, None) => {
-                let path = recovery::segment_path(&self.dir, location.segment);
+                let path = startup_replay::segment_path(&self.dir, location.segment);
                 return Err(LogError::damaged(
                     &path,
                     location.offset,

@@ -113,7 +113,7 @@ impl DiskFile for SmallFile {
 
 #[test]
 fn full_disk_uses_spare_segments_and_reports_it() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
     let disk = Arc::new(SmallDisk {
         free: Arc::clone(&free),
@@ -149,7 +149,7 @@ fn full_disk_uses_spare_segments_and_reports_it() {
 
 #[test]
 fn snapshot_failure_on_a_full_disk_leaves_the_log_intact() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
     let disk = Arc::new(SmallDisk {
         free: Arc::clone(&free),
@@ -171,7 +171,7 @@ fn snapshot_failure_on_a_full_disk_leaves_the_log_intact() {
 
 #[test]
 fn restart_on_a_full_disk_keeps_the_spare_segments() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
     for _ in 0..3 {
         let disk = Arc::new(SmallDisk {

@@ -155,7 +155,7 @@ pub(super) fn scan(
     let mut octets = vec![0; size as usize];
     file.read_at(&mut octets, 0).map_err(LogError::io("read", path))?;
     let header = read_header(&octets, path, number)?;
-    let Header {
+    let SegmentHeader {
         marker_end,
         marker_count,
         ..
@@ -260,13 +260,13 @@ pub(super) fn previous_end(file: &dyn DiskFile, path: &Path, number: u64) -> Res
     Ok(read_header(&octets, path, number)?.previous_end)
 }
 
-struct Header {
+struct SegmentHeader {
     previous_end: u64,
     marker_end: u64,
     marker_count: u64,
 }
 
-fn read_header(octets: &[u8], path: &Path, number: u64) -> Result<Header, LogError> {
+fn read_header(octets: &[u8], path: &Path, number: u64) -> Result<SegmentHeader, LogError> {
     if (octets.len() as u64) < HEADER_OCTETS {
         return Err(LogError::damaged(
             path,
@@ -295,7 +295,7 @@ fn read_header(octets: &[u8], path: &Path, number: u64) -> Result<Header, LogErr
     let newest = whole.map(|marker| (u64_at(marker, 8), u64_at(marker, 0))).max();
     let (marker_count, marker_end) =
         newest.ok_or_else(|| LogError::damaged(path, MARKERS[0], "both sync markers are corrupt"))?;
-    Ok(Header {
+    Ok(SegmentHeader {
         previous_end: u64_at(octets, 24),
         marker_end,
         marker_count,

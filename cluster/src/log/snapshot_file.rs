@@ -36,12 +36,12 @@ pub(super) fn write_image(
     meta: &SnapshotMeta,
     image: &TableImage,
 ) -> Result<u64, LogError> {
-    let mut writer = Writer::create(disk, dir, meta)?;
+    let mut writer = SnapshotWriter::create(disk, dir, meta)?;
     image.encode(|part| writer.record(RecordKind::Part, part))?;
     writer.finish()
 }
 
-struct Writer<'a> {
+struct SnapshotWriter<'a> {
     disk: &'a dyn Disk,
     dir: &'a Path,
     path: PathBuf,
@@ -53,7 +53,7 @@ struct Writer<'a> {
     end: records::SnapshotEnd,
 }
 
-impl<'a> Writer<'a> {
+impl<'a> SnapshotWriter<'a> {
     fn create(disk: &'a dyn Disk, dir: &'a Path, meta: &SnapshotMeta) -> Result<Self, LogError> {
         let path = path(dir, meta.index);
         let temporary = path.with_extension("tmp");

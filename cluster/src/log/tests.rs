@@ -61,11 +61,11 @@ pub(super) fn indexes(log: &DiskLog) -> Vec<u64> {
 }
 
 pub(super) fn segment(dir: &Path, number: u64) -> PathBuf {
-    super::recovery::segment_path(dir, number)
+    super::startup_replay::segment_path(dir, number)
 }
 
 fn copy(from: &Path) -> TempDir {
-    let to = TempDir::new().expect("a folder");
+    let to = TempDir::new().expect("a temporary directory");
     for file in fs::read_dir(from).expect("lists") {
         let file = file.expect("a file");
         fs::copy(file.path(), to.path().join(file.file_name())).expect("copies");
@@ -95,7 +95,7 @@ fn flip_bit(path: &Path, offset: u64) {
 
 #[test]
 fn synced_data_survives_reopening() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=5);
     log.set_hard_state(&HardState {
@@ -124,7 +124,7 @@ fn synced_data_survives_reopening() {
 
 #[test]
 fn overlapping_append_durably_replaces_the_tail() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=5);
     log.append(&[entry(3, 2)]).expect("appends");
@@ -138,7 +138,7 @@ fn overlapping_append_durably_replaces_the_tail() {
 
 #[test]
 fn log_spans_multiple_segments() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=1_000);
     drop(log);
@@ -151,7 +151,7 @@ fn log_spans_multiple_segments() {
 /// and reported.
 #[test]
 fn torn_write_at_any_offset_loses_no_synced_data() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=3);
     drop(log);
@@ -188,7 +188,7 @@ fn torn_write_at_any_offset_loses_no_synced_data() {
 
 #[test]
 fn torn_write_is_discarded_even_if_a_later_frame_is_intact() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=3);
     drop(log);
@@ -219,7 +219,7 @@ fn torn_write_is_discarded_even_if_a_later_frame_is_intact() {
 /// Corrupts each byte of the active segment's synced frames in turn.
 #[test]
 fn flipped_bit_in_synced_data_is_reported_as_corruption() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=3);
     drop(log);
@@ -240,7 +240,7 @@ fn flipped_bit_in_synced_data_is_reported_as_corruption() {
 
 #[test]
 fn corrupt_or_missing_sealed_segment_is_refused() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=600);
     drop(log);
@@ -268,7 +268,7 @@ fn corrupt_or_missing_sealed_segment_is_refused() {
 
 #[test]
 fn newer_file_version_is_reported() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     drop(bootstrapped_log(dir.path()));
     let file = fs::OpenOptions::new()
         .write(true)
@@ -284,7 +284,7 @@ fn newer_file_version_is_reported() {
 
 #[test]
 fn directory_rejects_a_second_process_or_another_node() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let log = bootstrapped_log(dir.path());
     match open(dir.path()) {
         Err(LogError::Locked { pid, .. }) => assert_eq!(pid, std::process::id().to_string()),
@@ -305,7 +305,7 @@ fn directory_rejects_a_second_process_or_another_node() {
 
 #[test]
 fn uncreatable_directory_is_reported_as_not_writable() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let file = dir.path().join("file");
     fs::write(&file, b"").expect("writes");
     let error = open(&file.join("data")).expect_err("not a directory");
@@ -329,7 +329,7 @@ pub(super) fn table_at(index: u64) -> Table {
 
 #[test]
 fn snapshot_replaces_the_entries_it_covers() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=600);
     assert!(log.wants_snapshot());
@@ -361,7 +361,7 @@ fn snapshot_replaces_the_entries_it_covers() {
 
 #[test]
 fn partial_snapshot_is_ignored_and_corrupt_one_refused() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=10);
     fs::write(dir.path().join("snapshot-00000000000000000009.tmp"), b"half").expect("writes");
@@ -389,7 +389,7 @@ fn partial_snapshot_is_ignored_and_corrupt_one_refused() {
 
 #[test]
 fn a_snapshot_from_the_leader_replaces_everything() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=10);
     let meta = SnapshotMeta {
@@ -436,7 +436,7 @@ fn entries_after_an_interrupted_snapshot_installation_survive_a_restart() {
 /// anything.
 #[test]
 fn synced_entries_survive_a_process_kill() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     for index in 1..=400 {
         log.append(&[entry(index, 1)]).expect("appends");

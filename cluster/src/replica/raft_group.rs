@@ -3,6 +3,7 @@
 //! No log entry lists the cluster's initial members. A node that joins later starts without any members. It
 //! gets them from a snapshot, or from the first membership change, which carries the previous membership.
 
+mod election_settings;
 mod logging;
 mod membership_change;
 mod sending;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use holdfast_planted_bugs::{Bug, is_planted};
 use prost::Message as _;
 use raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType, Message, MessageType, Snapshot};
-use raft::{Config, INVALID_ID, ProgressState, RawNode, ReadState, StateRole};
+use raft::{INVALID_ID, ProgressState, RawNode, ReadState, StateRole};
 
 use super::cluster_generation::{Lineage, is_fresh};
 use super::consensus::{Committed, Consensus, Leadership, Transport};
@@ -28,29 +29,12 @@ use crate::log::{LogError, LogStore, SnapshotMeta};
 use crate::peer::Envelope;
 use crate::peer::envelope::Kind;
 use crate::table::{RestoreError, Table, TableImage};
+use election_settings::{ELECTION_STAGGER_TICKS, ELECTION_TICKS, RANKS, raft_config};
 
-/// The election timeout of the voter with the lowest ID, in ticks of 10 ms. Each further voter waits
-/// `ELECTION_STAGGER_TICKS` longer, which avoids split votes.
-const ELECTION_TICKS: usize = 25;
-const ELECTION_STAGGER_TICKS: usize = 5;
-/// The number of distinct election timeouts: one for each old and each new voter of a joint configuration.
-const RANKS: usize = 2 * crate::limits::MEMBERS_MAX;
-/// Raft's leader lease. A voter ignores candidates for this long after a message from its leader, and a
-/// leader steps down after this long without a quorum. It is about one heartbeat shorter than
-/// `ELECTION_TICKS`. Otherwise, voters that received the dead leader's last message slightly later would
-/// ignore the first candidate.
-const LEASE_TICKS: usize = 20;
-const HEARTBEAT_TICKS: usize = 4;
 /// Retry interval for requesting the cluster's commit index.
 const READ_INDEX_RETRY_TICKS: u32 = 5;
 /// An unused snapshot image is dropped after this time, which frees the rows that only it still references.
 const UNUSED_IMAGE_TIMEOUT_TICKS: u32 = 100;
-/// Maximum size of the committed entries that one round handles, in bytes.
-const ROUND_BYTES_MAX: u64 = 4 * 1024 * 1024;
-const APPEND_BYTES_MAX: u64 = 256 * 1024;
-/// Maximum number of unacknowledged append messages per member. For a member that is far behind, the leader
-/// reads and encodes them all at once, and answers no probe meanwhile.
-const MESSAGES_IN_FLIGHT: usize = 32;
 
 /// One member of a Raft group.
 pub(super) struct RaftGroup {
@@ -509,24 +493,6 @@ impl fmt::Debug for RaftGroup {
             .field("term", &term)
             .field("members", members)
             .finish()
-    }
-}
-
-fn raft_config(config: &ReplicaConfig, applied: u64) -> Config {
-    Config {
-        id: config.node_id.get(),
-        election_tick: LEASE_TICKS,
-        heartbeat_tick: HEARTBEAT_TICKS,
-        // The random timeout from this range is never used: `RaftGroup::tick` overrides it.
-        min_election_tick: ELECTION_TICKS,
-        max_election_tick: ELECTION_TICKS + RANKS * ELECTION_STAGGER_TICKS,
-        applied,
-        max_size_per_msg: APPEND_BYTES_MAX,
-        max_inflight_msgs: MESSAGES_IN_FLIGHT,
-        max_committed_size_per_ready: ROUND_BYTES_MAX,
-        check_quorum: true,
-        pre_vote: true,
-        ..Config::default()
     }
 }
 

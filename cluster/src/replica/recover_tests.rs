@@ -66,7 +66,7 @@ fn survivor(dir: &std::path::Path) -> Result<Survivor<DiskLog>, RecoverError> {
 
 #[test]
 fn recovered_node_commits_its_whole_log_and_becomes_leader() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     write_survivor_log(dir.path(), &[1, 2, 3]);
     let found = survivor(dir.path()).expect("a survivor");
     assert_eq!(
@@ -104,7 +104,7 @@ fn recovered_node_commits_its_whole_log_and_becomes_leader() {
 
 #[test]
 fn recovery_refuses_an_empty_log_a_removed_node_and_a_wrong_id() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     assert!(matches!(survivor(dir.path()), Err(RecoverError::Nothing)));
     write_survivor_log(dir.path(), &[2, 3]);
     assert!(matches!(survivor(dir.path()), Err(RecoverError::Removed(node)) if node == NodeId::new(1)));
@@ -127,7 +127,7 @@ fn recovery_detects_whether_responding_members_form_a_quorum() {
         (&[1, 2, 3, 4, 5], &[2, 5], Others::Quorum),
     ];
     for (members, answering, expected) in cases {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         write_survivor_log(dir.path(), members);
         let found = survivor(dir.path()).expect("a survivor");
         let report = found.others(&NodeId::each(answering.iter().copied()));

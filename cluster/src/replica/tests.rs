@@ -107,7 +107,7 @@ fn replicated_clock_follows_the_leaders_clock() {
 
 #[test]
 fn replaying_the_log_after_a_restart_emits_no_output() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut replica = single(1, DiskLog::open(dir.path()).expect("opens"));
     replica.propose(1, take(0..256, 1, 1).into()).expect("room");
     replica.advance().expect("advances");
@@ -132,7 +132,7 @@ fn count_snapshots(outputs: &[Output]) -> usize {
 #[test]
 fn restarts_keep_the_table() {
     const RESTARTS: u64 = 30;
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let options = DiskLogOptions {
         segment_octets: 16 * 1024,
         spares: 1,
@@ -178,7 +178,7 @@ fn restarts_keep_the_table() {
 
 #[test]
 fn sessions_survive_in_snapshot_and_log() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut replica = single(1, DiskLog::open(dir.path()).expect("opens"));
     replica.propose(0, take(0..256, 1, 1).into()).expect("room");
     replica.propose(1, create(0x0301).into()).expect("room");
@@ -254,7 +254,7 @@ fn standalone_node_raises_the_table_version_automatically() {
 
 #[test]
 fn compaction_erases_data_that_is_not_in_the_table() {
-    let dir = TempDir::new().expect("a folder");
+    let dir = TempDir::new().expect("a temporary directory");
     let options = DiskLogOptions {
         segment_octets: 64 * 1024,
         ..DiskLogOptions::default()

@@ -26,8 +26,8 @@ impl Verdict {
     }
 }
 
-/// Why a command was refused. A refusal that one session causes affects only that session. Otherwise, the
-/// tunnel's actor is restored from its row.
+/// Why a command was refused. If one session caused the refusal, only that session is affected. After any
+/// other refusal, the tunnel's actor is restored from its row.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The command is invalid or contradicts the row, which indicates a bug in the proposer.

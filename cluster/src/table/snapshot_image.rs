@@ -14,10 +14,10 @@ use prost::Message;
 use super::accounting_outbox::Owed;
 use super::address_index::ReleasedRange;
 use super::{Ownership, Session, Table, Tunnel};
+use crate::failure_timeout_and_lease::Timers;
 use crate::limits::SNAPSHOT_VERSION;
 use crate::records::{SessionRow, TunnelRow};
 use crate::snapshot;
-use crate::timers::Timers;
 
 /// A chunk is complete once it holds this many bytes of rows.
 const PART_BYTES: usize = 256 * 1024;

@@ -10,11 +10,11 @@ use super::address_index::{AddressIndexBuilder, AddressRange, OwningSession, Rel
 use super::apply::peer_key;
 use super::{Ownership, Session, Table, Tunnel};
 use crate::extensions::Extensions;
+use crate::failure_timeout_and_lease::Timers;
 use crate::ids::{Epoch, Initiator, NodeId, session_id, tunnel_id};
 use crate::limits::{COMMAND_VERSION, SNAPSHOT_VERSION};
 use crate::records::{ExtensionEntry, TunnelState};
 use crate::snapshot;
-use crate::timers::Timers;
 
 /// Why a table cannot be restored from a snapshot.
 #[derive(Debug, thiserror::Error)]

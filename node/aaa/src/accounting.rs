@@ -3,8 +3,8 @@
 //!
 //! The session table queues a Start record when a session opens and a Stop record when it ends. The owner of
 //! the session's tunnel group delivers them. `sender` decides what is sent when, `record` builds the
-//! requests, `interim` schedules Interim-Updates, and `final_counters` decides when the counters of an ended
-//! session are final.
+//! requests, `interim_schedule` schedules Interim-Updates, and `final_counters` decides when the counters of
+//! an ended session are final.
 //!
 //! The leader sends **Accounting-On** if the table has never queued a record: the cluster is new, so any
 //! session that a server still lists for this NAS has ended. A restart, failover or upgrade sends none,
@@ -12,12 +12,12 @@
 //! deliberately and no record is pending (`holdfast_runtime::accounting::shutdown`).
 
 pub mod final_counters;
-pub mod interim;
+pub mod interim_schedule;
 pub mod record;
 pub mod sender;
 
 pub use final_counters::FinalCounterTracker;
-pub use interim::InterimScheduler;
+pub use interim_schedule::InterimScheduler;
 pub use record::NasAccountingSettings;
 pub use sender::{InterimSnapshot, Request, RequestKey, Sender};
 

@@ -98,7 +98,7 @@ impl AttributeCounts {
 
 #[cfg(test)]
 mod tests {
-    use super::super::radius::items::items;
+    use super::super::radius::classification::items;
     use super::super::radius::{Builder, Code, Packet};
     use super::*;
 

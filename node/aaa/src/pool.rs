@@ -115,7 +115,7 @@ struct AddressOwner {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Reservation {
+struct AddressReservation {
     since: Duration,
     /// The hold-down that continues if the reservation is cancelled.
     rest: HoldDown,
@@ -126,7 +126,7 @@ struct Reservation {
 #[derive(Debug, PartialEq, Eq)]
 enum AssignmentState {
     /// Not in use yet. Boxed, because few addresses are in this state.
-    Reserved(Box<Reservation>),
+    Reserved(Box<AddressReservation>),
     /// In use by this session. The IDs ensure that the end of a replaced session does not free its
     /// successor's address.
     InUse(SessionIds),
@@ -255,7 +255,7 @@ impl Pools {
         if !self.held.contains_key(&address) {
             let user = user.into();
             let rest = HoldDown { free_at, index };
-            let hold = AssignmentState::Reserved(Box::new(Reservation {
+            let hold = AssignmentState::Reserved(Box::new(AddressReservation {
                 since: Duration::ZERO,
                 rest,
                 session: None,
@@ -465,7 +465,7 @@ impl Pools {
             address,
             AddressOwner {
                 user: user.into(),
-                hold: AssignmentState::Reserved(Box::new(Reservation {
+                hold: AssignmentState::Reserved(Box::new(AddressReservation {
                     since: now,
                     rest,
                     session,

@@ -278,7 +278,8 @@ impl PrefixAllocator {
         }
         let holder = self.held.get(&prefix);
         let displaced = displaced.or_else(|| claim.displace(holder?.conflicting_session()));
-        // A prefix in use stays in use: if the new login fails, the old session still has it.
+        // Reserve the prefix only if it is free or merely reserved. An open session stays its holder for now,
+        // so that it keeps the prefix if the new login fails.
         if holder.is_none_or(|holder| holder.reserved.is_some()) {
             if let Some(displaced) = displaced.filter(|displaced| displaced.is_pending) {
                 self.abandon(displaced.session);

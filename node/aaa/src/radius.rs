@@ -2,24 +2,24 @@
 //! module does no I/O; the caller provides sockets, clocks and random numbers.
 //!
 //! `packet` and `attributes` parse and build packets, `authenticator` signs and verifies them, `client`
-//! handles retransmission and server failover, and `request` builds an Access-Request. `items` splits a
-//! reply, `reply` and `service` apply the attribute table to it, and `attribute_results` records the outcome
-//! of each attribute.
+//! handles retransmission and server failover, and `request` builds an Access-Request. `classification`
+//! splits a reply, `reply` and `rates_and_filters` apply the attribute table to it, and `attribute_results`
+//! records the outcome of each attribute.
 
 pub mod access_line;
 pub mod attribute_results;
 pub mod attributes;
 pub mod authenticator;
 mod cisco_acl;
+pub mod classification;
 pub mod client;
 pub mod dry_run;
 pub mod error;
-pub mod items;
 pub mod packet;
 mod rate_formats;
+pub mod rates_and_filters;
 pub mod reply;
 pub mod request;
-pub mod service;
 mod tunnel_attributes;
 pub(crate) mod unsupported;
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! section! {
-//!     /// `[ppp]`
+//!     /// `[ppp]`: the options and timers of PPP with subscribers.
 //!     pub struct PppConfig {
 //!         /// The first paragraph is the description in the manual and in the chart's schema.
 //!         ///

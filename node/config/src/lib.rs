@@ -13,6 +13,7 @@ mod cluster_wide;
 pub mod dev;
 pub mod error;
 pub mod generated_docs;
+mod init_template;
 mod keys;
 mod load;
 pub mod model;
@@ -20,7 +21,6 @@ pub mod pool_slices;
 pub mod radius_attributes;
 mod reload_diff;
 pub mod sections;
-mod starter;
 pub mod test_config;
 #[cfg(test)]
 mod tests;
@@ -32,13 +32,16 @@ pub use crate::radius_attributes::AttributeName;
 pub use check::{CertificateCheck, CertificateFileError, ends_in_0_or_255, is_host};
 pub use dev::{DevOptions, DevSetup, DialInInstructions};
 pub use error::{LoadError, Location, ValidationError};
+pub use init_template::starter;
 pub use load::environment;
 pub use model::Config;
 pub use reload_diff::ReloadDiff;
+pub use sections::aaa_radius_realm::{
+    AaaConfig, LocalUse, RadiusConfig, RealmConfig, Requirement, TlsSettings, Transport,
+};
 pub use sections::accounting::AccountingConfig;
 pub use sections::aggregate::{AggregateConfig, AggregateTerms};
 pub use sections::anycast::AnycastConfig;
-pub use sections::attribute_settings::{AttributeSettings, RateAttribute};
 pub use sections::cluster::{ClusterConfig, MemberConfig, PORT as STANDARD_PEER_PORT, is_cluster_id};
 pub use sections::coa::CoaConfig;
 pub use sections::filter::FilterConfig;
@@ -49,10 +52,11 @@ pub use sections::ipsec::{IpsecConfig, LacIpsec, PeerIpsec};
 pub use sections::ipv6_prefixes::{
     LINK_LENGTH, PrefixPoolConfig, UserPrefixes, user_prefix_error as unfit_prefix,
 };
-pub use sections::l2tp::{L2tpConfig, LacConfig};
+pub use sections::l2tp::L2tpConfig;
+pub use sections::lac::LacConfig;
 pub use sections::login::{DefaultPools, Duplicate, LoginConfig, NetmaskRoutes};
 pub use sections::mppe::Mppe;
-pub use sections::node::{
+pub use sections::node_tun_log_api::{
     ApiConfig, FILE as STANDARD_FILE, LogConfig, NodeConfig, SOCKET as STANDARD_SOCKET, TunConfig, TunMode,
 };
 pub use sections::policy::{PolicyConfig, is_valid_rate};
@@ -61,14 +65,11 @@ pub use sections::ppp::{AddressConflict, AuthMethod, PppConfig};
 pub use sections::protect::ProtectConfig;
 pub use sections::pseudowire::{PSEUDOWIRES_MAX, PseudowireConfig, PseudowireMode, Signalling};
 pub use sections::quality::QualityConfig;
-pub use sections::radius::{
-    AaaConfig, LocalUse, RadiusConfig, RealmConfig, Requirement, TlsSettings, Transport,
-};
+pub use sections::rate_and_ignored_attributes::{AttributeSettings, RateAttribute};
 pub use sections::site::SiteConfig;
 pub use sections::user::UserConfig;
 pub use sections::v3::{Digest, SiteTransport, Version};
 pub use sections::web::{AccountConfig, Role, WebConfig};
-pub use starter::starter;
 pub use upgrade::AutoFinalize;
 pub use values::member_address::MemberAddress;
 pub use values::pattern::Pattern;

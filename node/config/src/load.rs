@@ -1,5 +1,6 @@
 //! Loads a [`Config`] from a file and the environment, or returns all errors at once.
 
+mod environment;
 pub(super) mod file_encoding;
 pub(super) mod line_numbers;
 pub(super) mod read;
@@ -10,18 +11,18 @@ use std::io;
 use std::path::Path;
 
 use config::{ConfigError, Environment, File, FileFormat, Map, Source, Value};
+use environment::{PREFIX, is_name, overrides};
 
 use super::check::{self, CertificateCheck};
 use super::error::{LoadError, Location, ValidationError};
 use super::model::Config;
-use super::sections::{self, is_list, single_names};
+use super::sections::{self, is_list};
 use super::{upgrade, warnings};
+pub use environment::environment;
 use line_numbers::LineNumbers;
 use read::{Reader, Section};
 use secret_file::SecretFileAccess;
 
-/// The prefix of environment variables that set a key. It is followed by `SECTION__KEY`.
-const PREFIX: &str = "HOLDFAST_";
 /// The maximum size of the configuration file in MiB, enough for about 500,000 users.
 const FILE_MIB_MAX: u64 = 64;
 
@@ -173,16 +174,6 @@ fn read_text(file: &Path) -> Result<String, LoadError> {
     file_encoding::decode(octets).map_err(|error| file_error(file, error.line, error.text))
 }
 
-/// Returns this process's environment. Invalid UTF-8 is replaced, so that validation reports it.
-pub fn environment() -> impl Iterator<Item = (String, String)> {
-    std::env::vars_os().map(|(variable, value)| {
-        (
-            variable.to_string_lossy().into_owned(),
-            value.to_string_lossy().into_owned(),
-        )
-    })
-}
-
 fn merge(
     text: &str,
     variables: BTreeMap<String, String>,
@@ -227,53 +218,6 @@ impl Source for TopLevelEntries {
     fn collect(&self) -> Result<Map<String, Value>, ConfigError> {
         Ok(self.0.clone())
     }
-}
-
-fn is_name(key: &str) -> bool {
-    !key.is_empty()
-        && key
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-')
-}
-
-/// Returns the environment variables that set a key, and an error for each malformed one.
-///
-/// A `HOLDFAST_` variable without `__` names no key, and is ignored here.
-fn overrides(
-    environment: impl IntoIterator<Item = (String, String)>,
-) -> (BTreeMap<String, String>, Vec<ValidationError>) {
-    let (mut variables, mut errors) = (BTreeMap::new(), Vec::new());
-    for (variable, value) in environment {
-        let Some((section, key)) = variable
-            .strip_prefix(PREFIX)
-            .and_then(|rest| rest.split_once("__"))
-        else {
-            continue;
-        };
-        let section = section.to_lowercase();
-        let text = if is_list(&section) {
-            format!("[[{section}]] is a list of tables and can only be set in the file")
-        } else if !single_names().contains(&section.as_str()) {
-            format!(
-                "there is no section [{section}]; valid sections: {}",
-                single_names().join(", ")
-            )
-        } else if key.is_empty()
-            || !key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-            || key.contains("__")
-        {
-            "must have the form HOLDFAST_SECTION__KEY".to_owned()
-        } else {
-            variables.insert(variable, value);
-            continue;
-        };
-        errors.push(ValidationError {
-            key: key_of(&variable),
-            place: Location::Environment(variable),
-            text,
-        });
-    }
-    (variables, errors)
 }
 
 fn by_key(variables: &BTreeMap<String, String>) -> BTreeMap<String, String> {

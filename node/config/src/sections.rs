@@ -1,9 +1,9 @@
 //! Lists the sections of the file, and reads all of them into a [`Config`].
 
+pub(super) mod aaa_radius_realm;
 pub mod accounting;
 pub(super) mod aggregate;
 pub(super) mod anycast;
-pub(super) mod attribute_settings;
 pub(super) mod cluster;
 pub mod coa;
 pub(super) mod filter;
@@ -13,16 +13,17 @@ pub mod http;
 pub(super) mod ipsec;
 pub(super) mod ipv6_prefixes;
 pub(super) mod l2tp;
+pub(super) mod lac;
 pub(super) mod login;
 pub(super) mod mppe;
-pub(super) mod node;
+pub(super) mod node_tun_log_api;
 pub(super) mod policy;
 pub(super) mod pool;
 pub(super) mod ppp;
 pub(super) mod protect;
 pub(super) mod pseudowire;
 pub(super) mod quality;
-pub(super) mod radius;
+pub(super) mod rate_and_ignored_attributes;
 pub(super) mod site;
 pub(super) mod user;
 pub(super) mod v3;
@@ -110,7 +111,7 @@ pub(crate) fn single_names() -> Vec<&'static str> {
 pub(crate) fn read(mut root: Section<'_>) -> Config {
     let servers = root.sections("radius").into_iter().enumerate();
     let servers: Vec<_> = servers
-        .map(|(position, s)| s.read_with(|server, s| radius::server_rules(server, s, position)))
+        .map(|(position, s)| s.read_with(|server, s| aaa_radius_realm::server_rules(server, s, position)))
         .collect();
     let clients = root.each("coa_client", coa::client_rules);
     let mut config = Config {
@@ -118,13 +119,13 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
             .section("coa")
             .read_with(|coa: &mut CoaConfig, _| coa.policy.clients = clients),
         aaa: root.section("aaa").read_with(|aaa: &mut AaaConfig, s| {
-            radius::aaa_rules(aaa, s, &servers);
-            attribute_settings::complete(&mut aaa.attributes, s, root.sections("rate_attribute"));
+            aaa_radius_realm::aaa_rules(aaa, s, &servers);
+            rate_and_ignored_attributes::complete(&mut aaa.attributes, s, root.sections("rate_attribute"));
         }),
         radius: servers,
-        realms: root.each("realm", radius::realm_rules),
-        node: node::node(root.section("node")),
-        tun: root.section("tun").read_with(node::tun_rules),
+        realms: root.each("realm", aaa_radius_realm::realm_rules),
+        node: node_tun_log_api::node(root.section("node")),
+        tun: root.section("tun").read_with(node_tun_log_api::tun_rules),
         log: root.section("log").read(),
         api: root.section("api").read(),
         cluster: root.optional_section("cluster"),
@@ -134,7 +135,7 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
         ppp: root.section("ppp").read_with(ppp::ppp_rules),
         login: root.section("login").read_with(login::login_rules),
         pools: root.each("pool", pool::pool_rules),
-        lacs: root.each("lac", l2tp::lac_rules),
+        lacs: root.each("lac", lac::lac_rules),
         forwards: root.each("forward", forward::forward_rules),
         sites: root.each("site", site::site_rules),
         pseudowires: root.each("pseudowire", pseudowire::pseudowire_rules),

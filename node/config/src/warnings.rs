@@ -10,7 +10,7 @@ use holdfast_cluster::limits::SESSIONS_MAX;
 
 use super::load::read::Reader;
 use super::model::Config;
-use super::sections::radius::LocalUse;
+use super::sections::aaa_radius_realm::LocalUse;
 use super::values::duration;
 use super::values::secret::Secret;
 use crate::radius_attributes::AttributeName;

@@ -9,14 +9,15 @@
 //! [`crate::actors`] and the simulation therefore run the same code.
 
 pub mod accept;
-mod called_numbers;
+mod called_number_match;
 mod context;
 mod dialler;
-mod ipsec;
+mod ipsec_admission;
 pub mod lcp_terminate;
 pub mod login;
 mod output;
 mod owner_relay;
+pub mod panic_recovery;
 pub mod pseudowires;
 mod restore_pacing;
 mod ride_through;
@@ -27,7 +28,6 @@ mod shard;
 pub mod sites;
 mod stale_packets;
 mod state;
-pub mod supervision;
 pub mod trace_events;
 mod tunnel;
 mod v3;

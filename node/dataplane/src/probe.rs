@@ -13,14 +13,14 @@
 //! does not echo the data can be measured too. The data only identifies the sender, so that another node can
 //! forward a reply to it.
 
-mod line;
+mod in_flight;
 mod loss_classifier;
 mod meter;
 mod schedule;
 #[cfg(test)]
 mod tests;
 
-pub use line::{LineProber, ReplyAction};
+pub use in_flight::{LineProber, ReplyAction};
 pub use loss_classifier::EchoBehaviour;
 pub use meter::{LineQualityMeter, LineQualitySample};
 pub use schedule::Schedule;

@@ -7,13 +7,14 @@
 
 mod aggregate;
 mod arena;
-mod buckets;
 mod codel;
-mod flow;
-mod limit;
+mod dscp_priority;
+mod flow_hash;
+mod flow_queues;
 mod line_overhead;
 mod pacer;
-mod queue;
+mod rate_and_burst;
+mod session_buckets;
 mod shaper;
 #[cfg(test)]
 mod tests;
@@ -22,10 +23,10 @@ pub use aggregate::{
     AGGREGATES_MAX, AggregateBytes, AggregateMembership, Aggregates, Direction, XdpAggregates,
 };
 pub use arena::SLOT_BYTES;
-pub use buckets::Buckets;
-pub use flow::QueueBypassReason;
-pub use limit::{Bucket, Limit, Limits, RATE_MAX, XdpRateLimit};
+pub use dscp_priority::QueueBypassReason;
+pub use flow_queues::DequeueResult;
 pub use line_overhead::{AccessLine, Medium, OVERHEAD_MAX};
 pub use pacer::ReleasePacer;
-pub use queue::DequeueResult;
+pub use rate_and_burst::{Bucket, Limit, Limits, RATE_MAX, XdpRateLimit};
+pub use session_buckets::Buckets;
 pub use shaper::{EnqueueResult, LimitAndBucket, SessionIds, Shaper};

@@ -14,7 +14,6 @@ use ipnet::IpNet;
 
 use super::counters::{SharedSessionState, SharedTunnelState};
 use super::encapsulation::{Encapsulation, Pseudowire};
-use super::endpoints::LocalEndpoints;
 use super::ethernet::{EthernetPseudowire, EthernetPseudowireTable};
 use super::filter::FilterSet;
 use super::ipsec::{Ipsec, IpsecRequirements, Mode, Protection};
@@ -22,6 +21,7 @@ use super::lcp_echo::MagicNumbers;
 use super::mppe::{Cipher, Ciphers, KeySearchBudget};
 use super::protect::ProtectedAddresses;
 use super::rate::{Direction, Limit, LimitAndBucket};
+use super::recursion_check::LocalEndpoints;
 use super::routes::{Routes, TrustedKeyMap};
 use super::sequence::ReceiveSequence;
 use super::slab::{NONE, Slab};

@@ -12,13 +12,11 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 use super::drop_reason::DropReason;
 use super::header::{self, Header};
-use super::icmp;
 use super::ip::{IpHeaderView, UDP};
 use super::lcp_echo::{self, PPP_LCP};
-use super::link_scope::{self, DestinationScope};
-use super::mppe;
-use super::mss;
+use super::ra_guard::{self, DestinationScope};
 use super::table::ForwardingTable;
+use super::{icmp, mppe, mss};
 
 /// PPP protocol numbers of user data. All other protocols, except LCP echoes, go to the control plane.
 pub const PPP_IPV4: u16 = 0x0021;
@@ -422,7 +420,7 @@ fn classify_frame(
         if !session.ipv6 {
             return Err(DropReason::NotOpen);
         }
-        let scope = link_scope::classify(&view, source, destination, octets, || session.gateway());
+        let scope = ra_guard::classify(&view, source, destination, octets, || session.gateway());
         let scope = match scope {
             // On a site-to-site tunnel, the remote LNS is the router and the DHCPv6 server.
             Err(DropReason::Guard) if session.shared.is_line() && source.is_unicast_link_local() => {

@@ -33,7 +33,7 @@ struct Variable {
 
 /// The file's commands, grouped by kind.
 #[derive(Debug, Default)]
-struct Commands {
+struct ParsedCommands {
     variables: BTreeMap<String, Variable>,
     lists: BTreeMap<String, AccessList>,
     /// The name of the list that rules are added to.
@@ -41,12 +41,12 @@ struct Commands {
     forwards: Vec<SetForwardCommand>,
     /// Whether the plugin `autothrottle` is loaded.
     throttles: bool,
-    bgp: Bgp,
+    bgp: BgpSettings,
 }
 
 /// The settings of l2tpns's built-in BGP speaker.
 #[derive(Debug, Default)]
-struct Bgp {
+struct BgpSettings {
     local_as: Option<String>,
     /// The neighbours, each with its AS number if one is set.
     neighbours: BTreeMap<String, Option<String>>,
@@ -58,7 +58,7 @@ struct Bgp {
 /// The file is not an l2tpns configuration.
 pub fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<(), SourceError> {
     let lines = files.take_first();
-    let mut commands = Commands::default();
+    let mut commands = ParsedCommands::default();
     let mut understood = false;
     for line in &lines {
         let words = tokenizer::words(&line.text);
@@ -72,7 +72,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<(), So
             hint: "specify the startup-config file, which has lines such as: set l2tp_secret \"...\"",
         });
     }
-    let Commands {
+    let ParsedCommands {
         variables,
         lists,
         forwards,
@@ -103,7 +103,7 @@ fn split_list(addresses: &str) -> impl Iterator<Item = &str> {
 fn parse_command(
     line: &SourceLine,
     words: &[&str],
-    commands: &mut Commands,
+    commands: &mut ParsedCommands,
     draft: &mut DraftConfig,
 ) -> bool {
     let origin = |what: &str| line.origin(what);
@@ -173,7 +173,7 @@ fn parse_command(
     true
 }
 
-impl Commands {
+impl ParsedCommands {
     fn plugin(&mut self, name: &str, origin: SourceLocation, draft: &mut DraftConfig) {
         let name = name.trim_end_matches(".so");
         self.throttles |= name == "autothrottle";
@@ -218,7 +218,7 @@ fn accounts(lines: &[SourceLine], draft: &mut DraftConfig) {
     }
 }
 
-impl Bgp {
+impl BgpSettings {
     /// Returns an `[anycast]` section with these BGP settings. It is written as a comment, because it needs
     /// BIRD on the same host.
     fn suggestion(self) -> Option<String> {

@@ -30,7 +30,7 @@ fn sample(format: SourceFormat, file: &str) -> ImportResult {
         Ok(SourceFile { name, octets })
     };
     let first = samples().join(file);
-    let dir = first.parent().expect("a folder").to_owned();
+    let dir = first.parent().expect("a parent directory").to_owned();
     let mut find = |named: &str| found(dir.join(Path::new(named).file_name().expect("a file")));
     let first = found(first.clone()).expect("file exists");
     import(format, first, &mut find, Path::new("new.toml")).expect("format matches")

@@ -2,11 +2,11 @@
 //!
 //! The kernel is the only source, so Holdfast needs no connection to the IKE daemon. The monitor also
 //! maintains the guard policies, which keep datagrams that are marked for IPsec from leaving unencrypted. It
-//! deletes the leftover SAs of a crashed IKE daemon ([`orphans`]), and stops the fast path when a policy
+//! deletes the leftover SAs of a crashed IKE daemon ([`orphaned_sas`]), and stops the fast path when a policy
 //! appears that the XDP program would bypass.
 
 mod associations;
-mod orphans;
+mod orphaned_sas;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -206,7 +206,7 @@ impl Monitor {
         let mut states = xfrm.ipsec_states()?;
         if delete(
             &mut xfrm,
-            &orphans::find(&policies, &states, rules, dataplane.addresses()),
+            &orphaned_sas::find(&policies, &states, rules, dataplane.addresses()),
         ) {
             (policies, states) = (xfrm.ipsec_policies()?, xfrm.ipsec_states()?);
         }
@@ -280,7 +280,7 @@ fn run_monitor(seen: &Weak<Monitor>, mut notices: Option<Netlink>) {
 
 /// Deletes orphaned SAs and policies, and returns whether any was deleted. An SA that remains is reported as
 /// unusable, and retried after the next change.
-fn delete(xfrm: &mut Netlink, orphans: &orphans::OrphanedSasAndPolicies<'_>) -> bool {
+fn delete(xfrm: &mut Netlink, orphans: &orphaned_sas::OrphanedSasAndPolicies<'_>) -> bool {
     let sas = orphans
         .states
         .iter()

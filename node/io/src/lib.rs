@@ -52,7 +52,7 @@ pub use handle::{Dataplane, PppFrameAddressing, SendError};
 pub use inbound::InboundMessage;
 pub use inter_node::{InterNodeError, InterNodeTransport, TlsPacketSink};
 pub use kernel_routes::KernelRoutes;
-pub use packet_loop::backlog::BacklogFilter;
+pub use packet_loop::stall_recovery::BacklogFilter;
 pub use process::thread_progress::{HealthAssessment, ProgressReporter, ThreadProgressRegistry};
 pub use socket::{SocketError, SocketGroup};
 pub use tun::{InheritedTun, Tun, TunConfig, TunError, TunInterfaceHandle};

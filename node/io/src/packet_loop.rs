@@ -13,7 +13,7 @@
 //! from its cluster for too long drops all user data and answers no echo requests, because the addresses may
 //! have been reassigned.
 //!
-//! After a stall, the thread first clears the packets that have queued up ([`backlog`]).
+//! After a stall, the thread first clears the packets that have queued up ([`stall_recovery`]).
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -45,19 +45,18 @@ use super::tun::{TunQueue, UringWriter};
 use super::xdp::RingBufferReader;
 use super::{MAX_DATAGRAM, clock};
 use anchored_sessions::InterNodeIo;
-use backlog::BacklogFilter;
 use control_moderation::ControlModeration;
 use ethernet::TrunkIoState;
 use icmp_errors::IcmpErrorGenerator;
 use line_probes::LineProbingState;
 use shaping::Shapers;
+use stall_recovery::BacklogFilter;
 use trace_capture::PacketTracer;
 
 mod anchored_sessions;
-pub(crate) mod backlog;
 mod control_moderation;
 mod cross_shard;
-mod echoes;
+mod echo_replies;
 mod egress;
 mod ethernet;
 mod filtering;
@@ -71,6 +70,7 @@ mod mppe_encryption;
 mod offload_tests;
 mod path_mtu_retry;
 mod shaping;
+pub(crate) mod stall_recovery;
 mod trace_capture;
 mod tunnel_switching;
 

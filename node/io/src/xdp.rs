@@ -19,7 +19,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use active_addresses::ActiveAddresses;
-use backlog::Backlog;
 pub use bpf_link::XdpAttachment;
 pub use configured_addresses::ConfiguredAddresses;
 use link_resets::LinkResetPolicy;
@@ -33,6 +32,7 @@ pub use status::FastPathStatus;
 use transmit_queues::QueueWarnings;
 use trunks::TrunkBpfMaps;
 pub use trunks::UsableTrunk;
+use update_queue::Backlog;
 
 use holdfast_dataplane::xdp::{MapUpdate, XdpSessionCapacity, XdpUpdateTranslator};
 use holdfast_dataplane::{SharedSessionState, TableUpdate};
@@ -45,7 +45,6 @@ pub use program::{FastPathError, OUTCOMES, SharedBpfMaps, XdpPacketCounters, wai
 
 mod active_addresses;
 mod arp_probe;
-mod backlog;
 mod bpf_link;
 mod bypass_checks;
 mod configured_addresses;
@@ -67,6 +66,7 @@ mod status;
 mod tests;
 mod transmit_queues;
 mod trunks;
+mod update_queue;
 
 const LOG_TARGET: &str = "holdfast::io::fast";
 

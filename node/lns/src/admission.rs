@@ -6,7 +6,7 @@
 //! dropped. They get no reply, because replies could be used for a reflection attack.
 
 pub mod acceptor;
-pub mod login_throttle;
+pub mod redial_throttle;
 pub mod sccrq_duplicates;
 pub mod sccrq_queue;
 

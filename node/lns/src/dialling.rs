@@ -3,4 +3,4 @@
 pub mod dns_cache;
 pub mod endpoint;
 pub mod endpoint_health;
-pub mod redial_backoff;
+pub mod site_redial_backoff;

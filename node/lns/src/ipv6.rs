@@ -10,10 +10,10 @@
 //! another node continues seamlessly after a failover. The only local state is the advertisement schedule.
 
 mod counter;
-mod delegation;
 pub mod dhcp6;
 mod packet;
 pub mod ra;
+mod site_prefix_request;
 
 use std::net::Ipv6Addr;
 use std::time::Duration;
@@ -30,7 +30,7 @@ use super::entropy::SeededRng;
 use super::rows;
 
 pub use counter::Ipv6Counter;
-pub use delegation::PrefixDelegationClient;
+pub use site_prefix_request::PrefixDelegationClient;
 
 /// The minimum MTU of an IPv6 link, in bytes (RFC 8200 §5).
 pub const MIN_MTU: u16 = 1280;

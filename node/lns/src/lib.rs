@@ -17,7 +17,7 @@ pub mod entropy;
 pub mod handover;
 pub mod hold_down_transfer;
 pub mod ipv6;
-pub mod line_rate;
+pub mod line_percent_limits;
 pub mod proposals;
 pub mod reason;
 pub mod ride_through;
@@ -28,7 +28,7 @@ pub mod session_timeouts;
 pub mod subscriber_profile;
 pub mod switching;
 pub mod terminate_cause;
-pub mod timers;
+pub mod timer_table;
 pub mod token_bucket;
 pub mod tunnel;
 

@@ -3,10 +3,10 @@
 //!
 //! 1. [`decision`] decides whether this node rides through, and whether any member may be doing so.
 //! 2. [`responder`] makes the acknowledgements.
-//! 3. [`gap`] lets the tunnel's owner skip the discarded messages afterwards.
+//! 3. [`sequence_gap`] lets the tunnel's owner skip the discarded messages afterwards.
 //! 4. [`liveness_audit`] finds the sessions whose CDN was among them.
 
 pub mod decision;
-pub mod gap;
 pub mod liveness_audit;
 pub mod responder;
+pub mod sequence_gap;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::{PppRow, Reason, SessionRow};
 use holdfast_ppp::frame::Frame;
-use holdfast_ppp::iana::{code, protocol};
+use holdfast_ppp::iana::protocol;
 use holdfast_ppp::{
     AuthRequest, Cause, Direction, Handed, InterfaceId, Link, LinkConfig, Ncp, Output, Seed, Transition,
 };
@@ -23,7 +23,7 @@ use super::entropy::SeededRng;
 use super::hold_down_transfer::ReusedPrefix;
 use super::ipv6::dhcp6::Duid;
 use super::ipv6::{self, Ipv6Services, PrefixDelegationClient};
-use super::line_rate::LineRatePolicy;
+use super::line_percent_limits::LineRatePolicy;
 use super::rows::expiry::ExpiryChange;
 use super::rows::mppe::{self, KeyDesyncDetector};
 use super::rows::terminating;
@@ -32,29 +32,24 @@ use super::session_timeouts::Timeouts;
 use super::token_bucket::TokenBucket;
 use super::tunnel::SessionRequest;
 use super::{Now, rows};
+pub use liveness_check::LIVENESS_TIMEOUT;
+use renegotiation_limit::{RENEGOTIATION_BURST, RENEGOTIATION_INTERVAL};
 
 mod authorization;
-mod encryption;
+mod liveness_check;
+mod mppe_negotiation;
 mod progress;
+mod renegotiation_limit;
 mod site;
 mod termination;
 
 pub use authorization::{AuthorizedLogin, LoginDenial};
-pub use encryption::preferring_ms_chap;
+pub use mppe_negotiation::preferring_ms_chap;
 pub use progress::{CallSetupPhase, CallSetupProgress};
 
 /// Data sequence numbers are reserved in the session table in blocks of this many. After a restart or
 /// failover, sending continues beyond the reserved block.
 pub const SEQUENCE_BLOCK: u64 = 4096;
-
-/// The burst size and interval that limit a subscriber's PPP renegotiations. Each renegotiation costs two
-/// table changes on all nodes and a RADIUS request. CPEs renegotiate after a power cut or a configuration
-/// change.
-const RENEGOTIATION_BURST: u32 = 5;
-const RENEGOTIATION_INTERVAL: Duration = Duration::from_secs(5);
-
-/// How long a subscriber has to answer a liveness check.
-pub const LIVENESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long IPCP and IPV6CP wait for each other. Opening both at once saves a change on every node and an
 /// Interim-Update.
@@ -284,17 +279,6 @@ impl Session {
         self.drain_link_output(now);
     }
 
-    /// Returns whether the frame is a Configure-Request for a protocol that is already open.
-    fn starts_renegotiation(&self, frame: Frame<'_>) -> bool {
-        let is_open = match frame.protocol {
-            protocol::LCP => self.link.is_established(),
-            protocol::IPCP => rows::is_ncp_open(&self.row, Ncp::Ipcp),
-            protocol::IPV6CP => rows::is_ncp_open(&self.row, Ncp::Ipv6cp),
-            _ => false,
-        };
-        is_open && frame.information.first() == Some(&code::CONFIGURE_REQUEST)
-    }
-
     fn with_ipv6(&mut self, act: impl FnOnce(&mut Ipv6Services, &PppRow, Duid) -> ipv6::Ipv6Output) {
         let (Some(services), Some(ppp)) = (&mut self.ipv6, &self.row.ppp) else {
             return;
@@ -309,22 +293,6 @@ impl Session {
     /// line is alive.
     pub fn note_heard(&mut self, at: Duration) {
         self.link.note_received(at);
-    }
-
-    /// Starts a liveness check, because the subscriber seems to have reconnected. The session ends unless the
-    /// subscriber responds within [`LIVENESS_TIMEOUT`].
-    pub fn probe(&mut self, now: Now) {
-        if self.row.is_open() {
-            self.probed = true;
-            self.link.probe(now.monotonic, LIVENESS_TIMEOUT);
-            self.drain_link_output(now);
-        }
-    }
-
-    fn confirm_liveness(&mut self) {
-        if std::mem::take(&mut self.probed) {
-            self.commands.push_back(Command::StillThere);
-        }
     }
 
     /// Records that the subscriber has sent data since the last call, so the line is alive and in use.

@@ -28,39 +28,41 @@ use holdfast_protocol::{
 use super::entropy::SeededRng;
 use super::proposals::PendingProposals;
 use super::reason::{self, SessionEndCause};
-use super::ride_through::gap::SequenceGapDetector;
+use super::ride_through::sequence_gap::SequenceGapDetector;
 use super::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use super::{Now, terminate_cause};
 
-mod calls;
 mod commands;
 mod commit;
 mod ethernet_pseudowires;
 mod extensions;
+mod incoming_calls;
 mod l2tpv3;
 mod outbound;
-mod outgoing;
+mod outgoing_calls;
 mod pending_setups;
+mod refusal_result_codes;
 mod refused_change;
 mod restore;
 mod resync;
 mod setup_failures;
-mod speeds;
+mod speed_updates;
 #[cfg(test)]
 mod tests;
 
-pub use commands::{CallRefusal, Command, RefusedSessionChange, SessionRequest, TunnelCounter};
+pub use commands::{Command, RefusedSessionChange, SessionRequest, TunnelCounter};
 pub use ethernet_pseudowires::PseudowireLookup;
 pub use extensions::ExtensionLists;
 use l2tpv3::V3SessionStates;
 pub use l2tpv3::V3Settings;
 use outbound::OutboundTunnelState;
 pub use outbound::{OutboundCall, dialled_endpoint, first_row, store_dialled_endpoint, tie_breaker};
-pub use outgoing::CalledNumberFilter;
+pub use outgoing_calls::CalledNumberFilter;
 use pending_setups::PendingCallSetups;
+pub use refusal_result_codes::CallRefusal;
 use refused_change::RefusedChange;
 pub use restore::RestoreParams;
-pub use speeds::SessionRowReader;
+pub use speed_updates::SessionRowReader;
 
 /// How long a freed session ID is not reused. It is slightly longer than the session table requires, because
 /// the table's replicated clock advances in steps.

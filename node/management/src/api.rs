@@ -8,32 +8,32 @@ mod aggregate;
 mod audit;
 pub mod client;
 pub mod cluster;
-mod condition;
 mod finalization;
 mod line_quality;
 pub mod listener;
+mod problem_codes;
 mod pseudowire;
 mod radius_attributes;
 pub mod server;
-mod sessions;
+mod session_reports;
 mod site;
-mod status;
+mod status_report;
 mod table_failure;
 #[cfg(test)]
 mod tests;
 pub mod types;
-pub mod why;
+pub mod why_report;
 
 pub use address_history::{HolderReport, Tenure};
 pub use aggregate::{AggregateStatus, AggregateUse, SessionAggregate};
 pub use client::{Client, ClientError};
 pub use cluster::{ClusterOperation, ClusterStatus, NodeStatus, RevokedCertificate};
-pub use condition::{Condition, ConditionCode};
 pub use finalization::{Finalized, PendingFinalization};
 pub use line_quality::{
     EchoQuirk, LacInfo, LineQuality, Measurement, QualityQueryTarget, SeriesReport, Trouble, WorstLine,
 };
 pub use listener::{BindError, Listener};
+pub use problem_codes::{Condition, ConditionCode};
 pub use pseudowire::EthernetInfo;
 pub use radius_attributes::AttributeCount;
 pub use server::{ApiBackend, serve};
@@ -45,4 +45,4 @@ pub use types::{
     ShardStatus, StateCount, StatusReport, TableStatus, TunStatus, TunnelInfo, TunnelIpsec,
     TunnelOrSessionId, VERSION, VersionedRequest,
 };
-pub use why::{Diagnosis, DropCount, PastCall, Problem, Subscriber, TraceLine, Unserved, WhyReport};
+pub use why_report::{Diagnosis, DropCount, PastCall, Problem, Subscriber, TraceLine, Unserved, WhyReport};

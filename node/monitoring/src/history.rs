@@ -11,13 +11,13 @@
 //! the other members separately.
 
 mod backups;
-mod compaction;
 mod disk;
 mod index;
 mod offline_log;
 mod record;
-mod refusals;
+mod refusal_deduplication;
 mod search;
+mod table_erasure;
 mod writer;
 
 pub use disk::HistoryFiles;

@@ -119,7 +119,7 @@ impl Sockets {
         pages: &Arc<P>,
         slots: &Arc<ConnectionSlots>,
     ) -> Vec<impl Future<Output = ()> + Send + use<P>> {
-        let server = Arc::new(Server {
+        let server = Arc::new(MonitoringServer {
             pages: pages.clone(),
             next_scrape: Mutex::new(Instant::now()),
         });
@@ -141,13 +141,13 @@ impl Sockets {
 }
 
 /// What the listeners and their connections share.
-struct Server<P> {
+struct MonitoringServer<P> {
     pages: Arc<P>,
     /// When `/metrics` may be rendered again; locked while it is rendered.
     next_scrape: Mutex<Instant>,
 }
 
-impl<P: MonitoringSource> Server<P> {
+impl<P: MonitoringSource> MonitoringServer<P> {
     async fn serve_connection(&self, stream: Box<dyn Stream>, slot: &ConnectionSlot) {
         let service = service_fn(move |request: Request<Incoming>| async move {
             let mut response = self.handle_request(request.method(), request.uri(), slot).await;

@@ -10,12 +10,12 @@
 //! Each node records only what it has measured or forwarded itself. A query adds up the parts of all nodes.
 
 mod bin;
-mod catalog;
 mod cpu_budget;
-pub mod episodes;
 mod fault_monitor;
 mod file;
+mod file_retention;
 mod key;
+pub mod loss_and_latency_episodes;
 mod loss_attribution;
 mod memory;
 mod messages;
@@ -124,8 +124,8 @@ impl LineQualityHandle {
         outcome.recv().map_err(|_| stopped())?
     }
 
-    fn retention(&self) -> catalog::Retention {
-        catalog::Retention::of(&self.common.config.load().quality)
+    fn retention(&self) -> file_retention::Retention {
+        file_retention::Retention::of(&self.common.config.load().quality)
     }
 
     /// What this node has measured and forwarded, by LAC profile.

@@ -1,18 +1,18 @@
 //! Periodic checks of threads, routes, files, disk space and certificates. They report changes to the log, the other
 //! members or the packet threads.
 
-pub mod certificate;
-pub mod config_files;
+pub mod certificate_log;
 pub mod disk_space;
 pub mod fitness;
 pub mod frozen;
-pub mod health;
-pub mod ipsec;
+pub mod ipsec_channels;
 pub mod path_mtu;
 pub mod protected_addresses;
 pub mod reachability;
 pub mod readiness;
+pub mod reload_on_change;
 pub mod removed_members;
-pub mod ride_through;
+pub mod ride_through_status;
+pub mod thread_health;
 pub mod trunks;
-pub mod version_check;
+pub mod unsupported_sections;

@@ -37,7 +37,7 @@ use holdfast_telemetry::logging::LogLevelHandle;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 
-use super::cluster::{commands, frozen};
+use super::cluster::{drain_and_rebalance, frozen_queries};
 use super::commands::{disconnect, reload};
 use super::queries::search::FoundSession;
 use super::queries::{conditions, counters, fast_path, ipsec, quality, session_info, sites, trace, why};
@@ -74,7 +74,7 @@ pub struct ProcessState {
     pub finalization: super::cluster::finalization::UpgradeFinalizer,
     /// Tells the other members which Framed-IP-Netmask networks hold the addresses of several users. Needed
     /// only until the upgrade is finalized.
-    pub netmasks: super::commands::netmasks::SharedNetworkSync,
+    pub netmasks: super::commands::shared_networks::SharedNetworkSync,
     /// The loss, latency and throughput of lines.
     pub quality: Arc<LineQualityHandle>,
     /// Shows whether the critical threads are making progress.
@@ -173,7 +173,7 @@ impl NodeBackend {
     /// # Errors
     /// The file is invalid. Nothing has changed in that case.
     pub async fn reload_now(&self) -> Result<ReloadReport, ApiError> {
-        frozen::refuse_if_frozen(&self.shared)?;
+        frozen_queries::refuse_if_frozen(&self.shared)?;
         let read = self.source.read.clone();
         let read = tokio::task::spawn_blocking(move || read()).await;
         let read = read.unwrap_or_else(|_| Err("cannot read the configuration file".into()));
@@ -204,10 +204,10 @@ impl NodeBackend {
         &self,
         read: impl FnOnce(&Table) -> R + Send + 'static,
     ) -> Result<R, ApiError> {
-        let answer = frozen::unless_hung(&self.process, self.shared.table.ask_soon(read))
+        let answer = frozen_queries::unless_hung(&self.process, self.shared.table.ask_soon(read))
             .await
             .flatten();
-        frozen::refuse_if_frozen(&self.shared)?;
+        frozen_queries::refuse_if_frozen(&self.shared)?;
         answer.ok_or_else(|| {
             ApiError::new(
                 ErrorCode::Unavailable,
@@ -234,7 +234,7 @@ impl NodeBackend {
                 CounterFreshness::Recent => self.process.checkpoint.refresh().await,
             }
         };
-        frozen::unless_hung(&self.process, update).await;
+        frozen_queries::unless_hung(&self.process, update).await;
     }
 
     /// Builds one page of the session list. `now` is the result of [`Self::table_time`].
@@ -277,12 +277,14 @@ impl ApiBackend for NodeBackend {
             shards: self.shards(&census.tunnel_ids, &census.session_tunnels),
             table: shared.table.published().status(),
             finalization: self.process.finalization.pending(shared),
-            shared_networks: super::commands::netmasks::withheld(shared)
+            shared_networks: super::commands::shared_networks::withheld(shared)
                 .iter()
                 .map(ToString::to_string)
                 .collect(),
-            ride_through_remaining_seconds: holdfast_monitoring::watchers::ride_through::remaining(shared)
-                .map(|time| time.as_secs()),
+            ride_through_remaining_seconds: holdfast_monitoring::watchers::ride_through_status::remaining(
+                shared,
+            )
+            .map(|time| time.as_secs()),
             ipsec: ipsec::status(shared),
             fast_path: fast_path::build_status(&shared.dataplane, self.process.deposit.as_deref()),
             tun: TunStatus {
@@ -335,7 +337,7 @@ impl ApiBackend for NodeBackend {
         });
         let items = of_table
             .await
-            .unwrap_or_else(|_| frozen::tunnel_infos(&self.shared, after, limit));
+            .unwrap_or_else(|_| frozen_queries::tunnel_infos(&self.shared, after, limit));
         let last = items.last().filter(|_| items.len() == limit);
         let after = last
             .and_then(|info| TunnelId::new(info.tunnel_id))
@@ -428,7 +430,7 @@ impl ApiBackend for NodeBackend {
 
     async fn disconnect(&self, id: TunnelOrSessionId) -> Result<u64, ApiError> {
         let shared = &self.shared;
-        frozen::refuse_if_frozen(shared)?;
+        frozen_queries::refuse_if_frozen(shared)?;
         let missing = || {
             ApiError::new(
                 ErrorCode::NotFound,
@@ -453,7 +455,7 @@ impl ApiBackend for NodeBackend {
 
     async fn shutdown(&self, disconnect: bool) -> Result<u64, ApiError> {
         if disconnect {
-            frozen::refuse_if_frozen(&self.shared)?;
+            frozen_queries::refuse_if_frozen(&self.shared)?;
         }
         // Refuse new calls at once, except on a cluster member that keeps its sessions: it accepts calls
         // until it has handed over its tunnels.
@@ -475,11 +477,11 @@ impl ApiBackend for NodeBackend {
     }
 
     async fn cluster(&self, order: ClusterOperation) -> Result<ClusterStatus, ApiError> {
-        commands::execute(&self.shared, &self.process, order).await
+        drain_and_rebalance::execute(&self.shared, &self.process, order).await
     }
 
     async fn clear_shared_network(&self, network: ipnet::Ipv4Net) -> Result<(), ApiError> {
-        super::commands::netmasks::clear(self, network.trunc()).await
+        super::commands::shared_networks::clear(self, network.trunc()).await
     }
 
     async fn finalize(&self) -> Result<holdfast_management::api::Finalized, ApiError> {
@@ -487,7 +489,7 @@ impl ApiBackend for NodeBackend {
     }
 
     async fn revoke(&self, certificate: &str, node: NodeId) -> Result<ClusterStatus, ApiError> {
-        commands::revoke(&self.shared, &self.process, certificate, node).await
+        drain_and_rebalance::revoke(&self.shared, &self.process, certificate, node).await
     }
 
     async fn inject(&self, fault: InjectedFault) -> Result<(), ApiError> {

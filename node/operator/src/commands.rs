@@ -2,5 +2,5 @@
 
 pub mod coa;
 pub(super) mod disconnect;
-pub mod netmasks;
 pub(super) mod reload;
+pub mod shared_networks;

@@ -4,7 +4,7 @@
 //!   change sessions and settings, and `cluster` for membership, handovers, rolling restarts and upgrades.
 //! * Any node accepts a command, and passes it to the session's owner or to the leader if necessary.
 //! * `recovery` promotes a node after the loss of a quorum.
-//! * `health` and `prometheus` supply the HTTP endpoints, and `service_manager` reports the health to
+//! * `live_and_ready` and `prometheus` supply the HTTP endpoints, and `systemd_status` reports the health to
 //!   systemd.
 //! * `link_resets` attaches the XDP program under the restart lock, and `l2tpv3_over_ip` opens the sockets
 //!   for L2TPv3 over IP.
@@ -14,13 +14,13 @@
 mod backend;
 pub mod cluster;
 pub mod commands;
-mod health;
 mod l2tpv3_over_ip;
 pub mod link_resets;
+mod live_and_ready;
 mod prometheus;
 pub mod queries;
 pub mod recovery;
-pub mod service_manager;
+pub mod systemd_status;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ use std::sync::Arc;
 use holdfast_config::Config;
 
 pub use backend::{NodeBackend, ProcessState};
-pub use health::NodeHealth;
 pub use l2tpv3_over_ip::IpTransportState;
+pub use live_and_ready::NodeHealth;
 
 /// Where the configuration came from, so that it can be read again.
 #[derive(Clone)]

@@ -19,8 +19,8 @@ use holdfast_runtime::members::Members;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::cluster::commands::move_groups;
-use super::cluster::{membership, rolling_restart};
+use super::cluster::drain_and_rebalance::move_groups;
+use super::cluster::{add_and_remove, rolling_restart};
 
 const LOG_TARGET: &str = "holdfast::operator::link_resets";
 
@@ -159,7 +159,7 @@ async fn try_attach_under_lock(
     }
     if leads() {
         // The next leader has no record of this lock, so this node must request it again.
-        membership::transfer_leadership(shared).await;
+        add_and_remove::transfer_leadership(shared).await;
         return;
     }
     fast.explain_pending("this node is handing over its work first".to_owned());

@@ -22,7 +22,7 @@ use holdfast_runtime::peers::credentials;
 use holdfast_telemetry::metrics::LimitRow;
 
 use super::backend::{ProcessState, update_limit_usage};
-use super::cluster::frozen;
+use super::cluster::frozen_queries;
 use super::queries::counters;
 use crate::recovery::{hold_down, promotion};
 
@@ -47,7 +47,7 @@ pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool
         let names = lacs.lacs.iter().map(|lac| lac.name.clone());
         LacLoad::from_table(table, names, |tunnel| common.table.published().owns(tunnel))
     });
-    let load = frozen::unless_hung(process, load).await.flatten();
+    let load = frozen_queries::unless_hung(process, load).await.flatten();
     for (lac, load) in load.unwrap_or_else(|| LacLoad::from_directory(shared)) {
         let labels = [("lac", lac.as_str())];
         out.gauge("tunnels", "Tunnels that this node owns.", &labels, load.tunnels);
@@ -141,7 +141,7 @@ fn process_metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles, process: 
             "ride_through_remaining_seconds",
             "For how much longer the node keeps its tunnels alive without a quorum; 0 if it is not riding through.",
             &[],
-            holdfast_monitoring::watchers::ride_through::remaining(shared).map_or(0, |time| time.as_secs()),
+            holdfast_monitoring::watchers::ride_through_status::remaining(shared).map_or(0, |time| time.as_secs()),
         );
     }
     out.gauge(
@@ -201,7 +201,7 @@ fn lacking_metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
 fn table(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     let published = shared.table.published();
     let status = published.status();
-    frozen::metrics(out, status.failure.as_ref());
+    frozen_queries::metrics(out, status.failure.as_ref());
     let has_leader = u8::from(status.leader_id != holdfast_cluster::NodeId::NONE);
     out.gauge(
         "table_has_leader",
@@ -338,7 +338,7 @@ impl LacLoad {
     /// cluster whose table has failed would seem to have lost all its sessions.
     fn from_directory(shared: &NodeHandles) -> BTreeMap<String, Self> {
         let mut all: BTreeMap<String, Self> = BTreeMap::new();
-        for (id, facts, sessions) in frozen::tunnels(shared) {
+        for (id, facts, sessions) in frozen_queries::tunnels(shared) {
             if facts.state != TunnelState::Closed && shared.table.published().owns(id) {
                 let load = all.entry(facts.profile.to_string()).or_default();
                 load.tunnels += 1;

@@ -12,7 +12,7 @@ pub(super) mod quality;
 pub(super) mod search;
 pub(super) mod session_info;
 pub(super) mod sites;
-pub(super) mod subscribers;
+pub(super) mod subscriber_grouping;
 pub mod trace;
 pub mod web_queries;
 pub(super) mod why;

@@ -14,19 +14,19 @@
 
 mod client;
 pub mod counter_checkpoint;
+mod direct_delivery;
 mod interims;
 pub mod outbox;
 mod relay;
 mod routing;
-mod servers;
 pub mod shutdown;
 mod stops;
 mod table_queries;
 
 pub use client::{AccountingClient, AccountingFuture, AccountingOutcome};
 pub use counter_checkpoint::CounterCheckpoint;
+pub use direct_delivery::{DirectAccountingClient, interim_interval_s};
 pub use routing::DirectOrRelayedClient;
-pub use servers::{DirectAccountingClient, interim_interval_s};
 
 use std::sync::Arc;
 use std::time::Duration;

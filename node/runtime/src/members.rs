@@ -2,15 +2,15 @@
 //!
 //! Any thread may read [`Members`]. The table thread writes it, and its failure detector
 //! ([`crate::table::thread::failure_detector`]) decides which members are alive. Most submodules define
-//! messages between members, such as `config_consistency`, `leader_commands`, `handover`,
+//! messages between members, such as `config_consistency`, `leader_messages`, `handover`,
 //! `remote_session_commands` and `relay_codec`. [`SharedPeerState`] stores the received state that several
 //! threads need.
 
-pub mod call_history;
+pub mod call_history_messages;
 mod cluster_view;
 pub mod config_consistency;
 pub mod config_diff;
-mod counters;
+mod counter_transport;
 pub mod diagnostic_queries;
 mod failover_candidates;
 pub mod fitness;
@@ -19,7 +19,7 @@ pub mod handover;
 mod heartbeat_transports;
 pub mod host_addresses;
 pub mod joining;
-pub mod leader_commands;
+pub mod leader_messages;
 mod peer_state;
 pub mod placement;
 mod raft_transport;
@@ -29,8 +29,8 @@ pub mod remote_session_commands;
 mod restart_lock;
 pub mod ride_through_inputs;
 pub mod topics;
-pub mod traces;
-pub mod trunks;
+pub mod trace_messages;
+pub mod trunk_reports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,7 +50,7 @@ pub use self::failover_candidates::FailoverCandidates;
 use self::handover::HandoverRequest;
 use self::host_addresses::MemberHostNetworks;
 use self::joining::JoinRequest;
-use self::leader_commands::LeaderCommandQueues;
+use self::leader_messages::LeaderCommandQueues;
 pub use self::peer_state::{PeerNotification, SharedPeerState};
 pub use self::raft_transport::PeerRaftTransport;
 use self::remote_session_commands::RemoteCommandQueue;
@@ -367,7 +367,7 @@ impl Members {
     }
 
     /// What the other members have reported about Ethernet pseudowires and their trunk interfaces.
-    pub fn trunks(&self) -> &trunks::TrunkReports {
+    pub fn trunks(&self) -> &trunk_reports::TrunkReports {
         &self.peer_state.trunks
     }
 

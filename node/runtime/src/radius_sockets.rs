@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
-use holdfast_aaa::radius::client::reachability::{ServerGroupService, ServiceReachability};
+use holdfast_aaa::radius::client::reachability_checks::{ServerGroupService, ServiceReachability};
 use holdfast_aaa::radius::client::{
     Client, DiscardedReply, EXCHANGES_MAX, EndpointId, Health, Output, RadiusRequest, SOCKETS_MAX,
     ServerState, Settings, SubmitError,

@@ -19,8 +19,8 @@ pub mod accounting {
         };
     }
     pub mod interim {
-        pub use holdfast_aaa::accounting::interim::*;
-        pub use holdfast_aaa::accounting::interim::{
+        pub use holdfast_aaa::accounting::interim_schedule::*;
+        pub use holdfast_aaa::accounting::interim_schedule::{
             InterimScheduler as Interims, ScheduleParams as Session,
         };
     }
@@ -149,8 +149,8 @@ pub mod radius {
         pub use holdfast_aaa::radius::attribute_results::*;
     }
     pub mod items {
-        pub use holdfast_aaa::radius::items::ClassifiedAttribute as Item;
-        pub use holdfast_aaa::radius::items::*;
+        pub use holdfast_aaa::radius::classification::ClassifiedAttribute as Item;
+        pub use holdfast_aaa::radius::classification::*;
     }
     pub mod packet {
         pub use holdfast_aaa::radius::packet::MAX_PACKET_LEN as LONGEST;
@@ -170,8 +170,8 @@ pub mod radius {
         };
     }
     pub mod service {
-        pub use holdfast_aaa::radius::service::*;
-        pub use holdfast_aaa::radius::service::{
+        pub use holdfast_aaa::radius::rates_and_filters::*;
+        pub use holdfast_aaa::radius::rates_and_filters::{
             AttributeContext as Context, RateAndFilterCollector as Draft, RequestedRatesAndFilters as Wanted,
         };
     }

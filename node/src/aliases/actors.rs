@@ -21,14 +21,14 @@ pub mod goodbye {
     };
 }
 pub mod prefixes {
-    pub use holdfast_control::engine::login::prefixes::*;
-    pub use holdfast_control::engine::login::prefixes::{
+    pub use holdfast_control::engine::login::ipv6_prefixes::*;
+    pub use holdfast_control::engine::login::ipv6_prefixes::{
         AssignedPrefixes as Assigned, reused_prefixes as inherited,
     };
 }
 pub mod redial {
-    pub use holdfast_control::engine::login::subscriber_redial::*;
-    pub use holdfast_control::engine::login::subscriber_redial::{
+    pub use holdfast_control::engine::login::stale_session_check::*;
+    pub use holdfast_control::engine::login::stale_session_check::{
         broadcast_liveness as tell_all, throttle_login as turn,
     };
 }
@@ -46,8 +46,8 @@ pub mod subscriber {
     };
 }
 pub mod supervision {
-    pub use holdfast_control::engine::supervision::*;
-    pub use holdfast_control::engine::supervision::{
+    pub use holdfast_control::engine::panic_recovery::*;
+    pub use holdfast_control::engine::panic_recovery::{
         FAILED_RESTORES_MAX as BIRTHS_MAX, catch_panic as contain,
     };
 }

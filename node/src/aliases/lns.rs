@@ -1,7 +1,7 @@
 //! The paths under `holdfast::lns` in earlier releases.
 
-pub use holdfast_lns::session_timeouts as timeouts;
 pub use holdfast_lns::*;
+pub use holdfast_lns::{session_timeouts as timeouts, timer_table as timers};
 pub mod acceptor {
     pub use holdfast_lns::admission::acceptor::*;
     pub use holdfast_lns::admission::acceptor::{
@@ -96,8 +96,8 @@ pub mod kind {
     pub use holdfast_lns::rows::session_kind::*;
 }
 pub mod line_rate {
-    pub use holdfast_lns::line_rate::LineRatePolicy as LineRate;
-    pub use holdfast_lns::line_rate::*;
+    pub use holdfast_lns::line_percent_limits::LineRatePolicy as LineRate;
+    pub use holdfast_lns::line_percent_limits::*;
 }
 pub mod mppe {
     pub use holdfast_lns::rows::mppe::*;
@@ -138,8 +138,8 @@ pub mod passing {
     };
 }
 pub mod patience {
-    pub use holdfast_lns::dialling::redial_backoff::RedialBackoff as Patience;
-    pub use holdfast_lns::dialling::redial_backoff::*;
+    pub use holdfast_lns::dialling::site_redial_backoff::RedialBackoff as Patience;
+    pub use holdfast_lns::dialling::site_redial_backoff::*;
 }
 pub mod profile {
     pub use holdfast_lns::subscriber_profile::*;
@@ -160,8 +160,8 @@ pub mod reason {
     };
 }
 pub mod redials {
-    pub use holdfast_lns::admission::login_throttle::*;
-    pub use holdfast_lns::admission::login_throttle::{
+    pub use holdfast_lns::admission::redial_throttle::*;
+    pub use holdfast_lns::admission::redial_throttle::{
         ActiveCallGuard as Call, LOGIN_BURST as CALLS_AT_ONCE, LOGIN_INTERVAL as CALL_INTERVAL,
         LoginThrottle as Redials,
     };

@@ -3,7 +3,7 @@
 pub use holdfast_runtime::members::*;
 pub use holdfast_runtime::members::{
     ClusterTiming as Timing, PeerNotification as FromPeer, PeerRaftTransport as PeersTransport,
-    SharedPeerState as Heard, call_history as history,
+    SharedPeerState as Heard, call_history_messages as history, trunk_reports as trunks,
 };
 pub mod agreement {
     pub use holdfast_runtime::members::config_consistency::*;
@@ -38,8 +38,8 @@ pub mod joining {
     };
 }
 pub mod leader_orders {
-    pub use holdfast_runtime::members::leader_commands::*;
-    pub use holdfast_runtime::members::leader_commands::{
+    pub use holdfast_runtime::members::leader_messages::*;
+    pub use holdfast_runtime::members::leader_messages::{
         LeaderCommandOutcome as Outcome, LeaderCommandQueues as LeaderOrders, LeaderMessage as Message,
         LeaderReply as Answered, LeaderRequest as Asked, LeaderResult as Answer, QueuedRequest as Waiting,
     };
@@ -62,6 +62,8 @@ pub mod topics {
     pub use holdfast_runtime::members::topics::{TopicListener as Listener, TopicListeners as Listeners};
 }
 pub mod traces {
-    pub use holdfast_runtime::members::traces::*;
-    pub use holdfast_runtime::members::traces::{encode_event as encode_line, handle_message as take};
+    pub use holdfast_runtime::members::trace_messages::*;
+    pub use holdfast_runtime::members::trace_messages::{
+        encode_event as encode_line, handle_message as take,
+    };
 }

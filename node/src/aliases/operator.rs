@@ -1,6 +1,6 @@
 //! The paths under `holdfast::operator` in earlier releases.
 
-pub use holdfast_operator::cluster::trunks;
+pub use holdfast_operator::cluster::pseudowire_failover as trunks;
 pub use holdfast_operator::commands::coa;
 pub use holdfast_operator::queries::{local_diagnosis as observer, trace};
 pub use holdfast_operator::*;
@@ -37,8 +37,8 @@ pub mod members {
     pub use holdfast_operator::cluster::member_rpc::{MemberRequest as Question, MemberRpc as AllMembers};
 }
 pub mod membership {
-    pub use holdfast_operator::cluster::membership::transfer_leadership as hand_over;
-    pub use holdfast_operator::cluster::membership::*;
+    pub use holdfast_operator::cluster::add_and_remove::transfer_leadership as hand_over;
+    pub use holdfast_operator::cluster::add_and_remove::*;
 }
 pub mod overview {
     pub use holdfast_operator::queries::web_queries::*;
@@ -51,8 +51,8 @@ pub mod role {
     pub use holdfast_operator::cluster::witness_role::*;
 }
 pub mod service_manager {
-    pub use holdfast_operator::service_manager::report_periodically as keep;
-    pub use holdfast_operator::service_manager::*;
+    pub use holdfast_operator::systemd_status::report_periodically as keep;
+    pub use holdfast_operator::systemd_status::*;
 }
 pub mod turns {
     pub use holdfast_operator::cluster::rolling_restart::*;

@@ -2,24 +2,24 @@
 
 pub use holdfast_monitoring::watchers::*;
 pub mod certificate {
-    pub use holdfast_monitoring::watchers::certificate::run as keep;
-    pub use holdfast_monitoring::watchers::certificate::*;
+    pub use holdfast_monitoring::watchers::certificate_log::run as keep;
+    pub use holdfast_monitoring::watchers::certificate_log::*;
 }
 pub mod disk_space {
     pub use holdfast_monitoring::watchers::disk_space::run as keep;
     pub use holdfast_monitoring::watchers::disk_space::*;
 }
 pub mod health {
-    pub use holdfast_monitoring::watchers::health::missing_watch_warning as unwatched;
-    pub use holdfast_monitoring::watchers::health::*;
+    pub use holdfast_monitoring::watchers::thread_health::missing_watch_warning as unwatched;
+    pub use holdfast_monitoring::watchers::thread_health::*;
 }
 pub mod ipsec {
-    pub use holdfast_monitoring::watchers::ipsec::run as keep;
-    pub use holdfast_monitoring::watchers::ipsec::*;
+    pub use holdfast_monitoring::watchers::ipsec_channels::run as keep;
+    pub use holdfast_monitoring::watchers::ipsec_channels::*;
 }
 pub mod own_files {
-    pub use holdfast_monitoring::watchers::config_files::FileWatcher as Seen;
-    pub use holdfast_monitoring::watchers::config_files::*;
+    pub use holdfast_monitoring::watchers::reload_on_change::FileWatcher as Seen;
+    pub use holdfast_monitoring::watchers::reload_on_change::*;
 }
 pub mod path_mtu {
     pub use holdfast_monitoring::watchers::path_mtu::*;
@@ -41,8 +41,8 @@ pub mod serving {
     };
 }
 pub mod too_early {
-    pub use holdfast_monitoring::watchers::version_check::check_after_startup as look;
-    pub use holdfast_monitoring::watchers::version_check::*;
+    pub use holdfast_monitoring::watchers::unsupported_sections::check_after_startup as look;
+    pub use holdfast_monitoring::watchers::unsupported_sections::*;
 }
 pub mod trunks {
     pub use holdfast_monitoring::watchers::trunks::run as keep;

@@ -8,7 +8,7 @@ use holdfast_telemetry::names;
 use time::{Duration, OffsetDateTime, PrimitiveDateTime, UtcOffset};
 
 use super::output::{self, BufferedStdout};
-use super::{CliError, NodeArgs, query};
+use super::{CliError, NodeArgs, request};
 
 /// Asks the node and prints the answer.
 pub fn show(node: &NodeArgs, address: &str, at_unix_s: u64, json: bool) -> Result<(), CliError> {
@@ -18,8 +18,8 @@ pub fn show(node: &NodeArgs, address: &str, at_unix_s: u64, json: bool) -> Resul
             names::printable(address)
         ))
     })?;
-    let Reply::Holder(report) = query::request_reply(node, Request::Holder { address, at_unix_s })? else {
-        return Err(query::unexpected_reply());
+    let Reply::Holder(report) = request::request_reply(node, Request::Holder { address, at_unix_s })? else {
+        return Err(request::unexpected_reply());
     };
     if json {
         return output::print_json(&report);

@@ -18,7 +18,7 @@ use holdfast_telemetry::names;
 use serde_json::{Value, json};
 use tokio::runtime::Builder;
 
-use super::{CliError, output, password};
+use super::{CliError, output, password_input};
 use crate::call::{
     self, CallOptions, CompletedStep, ECHOES_PER_TARGET, FailureReason, MAX_TARGETS, StepOutcome,
     TestCallFailure, TestCallStep,
@@ -161,18 +161,19 @@ fn build_call_options(args: CallArgs) -> Result<CallOptions, CliError> {
             "--ping can be given at most {MAX_TARGETS} times"
         )));
     }
-    let secret = password::from_file_or_env(args.secret_file.as_deref(), "HOLDFAST_CALL_SECRET")?;
+    let secret = password_input::from_file_or_env(args.secret_file.as_deref(), "HOLDFAST_CALL_SECRET")?;
     let has_secret = secret.as_ref().is_some_and(|secret| !secret.is_empty());
     let v3 = args
         .v3
         .into_dial_settings(&args.user, has_secret, args.outgoing.is_some())?;
-    let password = match password::from_file_or_env(args.password_file.as_deref(), "HOLDFAST_CALL_PASSWORD")?
-    {
-        Some(password) => Some(password),
-        None => {
-            password::read_from_terminal(&format!("Password for {}: ", EscapedText(args.user.as_bytes())))?
-        }
-    };
+    let password =
+        match password_input::from_file_or_env(args.password_file.as_deref(), "HOLDFAST_CALL_PASSWORD")? {
+            Some(password) => Some(password),
+            None => password_input::read_from_terminal(&format!(
+                "Password for {}: ",
+                EscapedText(args.user.as_bytes())
+            ))?,
+        };
     let password = password.ok_or_else(|| {
         let text = "no password given; use --password-file, or set HOLDFAST_CALL_PASSWORD";
         CliError::Usage(text.to_owned())

@@ -1,17 +1,18 @@
-//! `holdfast disconnect --lac` and `--user`.
+//! `holdfast disconnect`: ends a session, a tunnel, or all sessions of a user or a LAC.
 
-use holdfast_management::api::{ApiError, ClientError, ErrorCode};
+use holdfast_management::api::{ApiError, ClientError, ErrorCode, Reply, Request, TunnelOrSessionId};
 use holdfast_service::disconnect::{self, DisconnectRate, LacTunnelsAndSessions, Progress};
 use holdfast_service::human;
 use holdfast_telemetry::names;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{CliError, NodeArgs, connect, output};
+use super::request::{request_reply, unexpected_reply};
+use super::{CliError, NodeArgs, output, socket_selection};
 
 /// Ends all sessions of a user.
 pub fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
-    let mut client = connect::connect(node)?;
+    let mut client = socket_selection::connect(node)?;
     let ended = runtime()?
         .block_on(disconnect::user(&mut client, &user))
         .map_err(failure)?;
@@ -28,7 +29,7 @@ pub fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
 
 /// Disconnects the sessions of the LAC that matches `name`, at the given rate.
 pub fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool) -> Result<(), CliError> {
-    let (mut client, runtime) = (connect::connect(node)?, runtime()?);
+    let (mut client, runtime) = (socket_selection::connect(node)?, runtime()?);
     let selection = runtime
         .block_on(LacTunnelsAndSessions::of_lac(&mut client, name))
         .map_err(failure)?;
@@ -115,5 +116,20 @@ fn failure(error: ApiError) -> CliError {
     match error.code {
         ErrorCode::NotFound => CliError::Usage(error.message),
         _ => ClientError::Refused(error).into(),
+    }
+}
+
+/// `holdfast disconnect`
+pub fn disconnect(node: &NodeArgs, id: TunnelOrSessionId, json: bool) -> Result<(), CliError> {
+    let Reply::Disconnected { sessions } = request_reply(node, Request::Disconnect { id })? else {
+        return Err(unexpected_reply());
+    };
+    match (json, id) {
+        (true, _) => output::print_json(&serde_json::json!({ "sessions": sessions })),
+        (false, TunnelOrSessionId::Session(..)) => output::print(format_args!("disconnecting session {id}")),
+        (false, TunnelOrSessionId::Tunnel(_)) => output::print(format_args!(
+            "closing tunnel {id} and disconnecting {}",
+            human::count(sessions, "session")
+        )),
     }
 }

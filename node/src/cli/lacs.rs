@@ -8,7 +8,7 @@ use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
 use super::output::{self, BufferedStdout};
-use super::{CliError, NodeArgs, query};
+use super::{CliError, NodeArgs, request};
 
 /// Lists the connected LACs.
 pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
@@ -27,7 +27,7 @@ pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
         Reply::Lac(info) => Some(*info),
         _ => None,
     };
-    query::list(
+    request::list(
         node,
         Request::Lacs,
         ListPrinter::new(format, "LAC", table, row),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
-use super::{CliError, NodeArgs, query};
+use super::{CliError, NodeArgs, request};
 
 /// The utilisation of one pool for one kind of address or prefix.
 #[derive(Debug, Serialize, Deserialize)]
@@ -24,8 +24,8 @@ struct PoolUsageRow {
 
 /// Prints the list of pools.
 pub fn pools(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
-    let Reply::Status(status) = query::request_reply(node, Request::Status { counters: false })? else {
-        return Err(query::unexpected_reply());
+    let Reply::Status(status) = request::request_reply(node, Request::Status { counters: false })? else {
+        return Err(request::unexpected_reply());
     };
     let ipv6 = status.prefix_pools.into_iter().map(prefix_pool_row);
     let rows: Vec<PoolUsageRow> = status

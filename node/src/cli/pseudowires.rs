@@ -6,7 +6,7 @@ use holdfast_service::human;
 use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
-use super::{CliError, NodeArgs, query};
+use super::{CliError, NodeArgs, request};
 
 /// Lists the Ethernet pseudowires.
 pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
@@ -26,7 +26,7 @@ pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
         Reply::Pseudowire(info) => Some(*info),
         _ => None,
     };
-    query::list(
+    request::list(
         node,
         Request::Pseudowires,
         ListPrinter::new(format, "pseudowire", table, row),

@@ -11,9 +11,9 @@ use clap::{Args, Subcommand, ValueEnum};
 use holdfast_aaa::radius::Packet;
 use holdfast_aaa::radius::client::{AuthOrAccounting, RadiusRequest, Settings};
 use holdfast_aaa::radius::dry_run::{self, GrantedSettings, Report, Verdict};
+use holdfast_aaa::radius::rates_and_filters::AttributeContext;
 use holdfast_aaa::radius::reply::AccessRequestInfo;
 use holdfast_aaa::radius::request::{NasIdentity, ReportedSessionInfo, RequestContent};
-use holdfast_aaa::radius::service::AttributeContext;
 use holdfast_aaa::{LocalUsers, Policies};
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::{Config, LocalUse, STANDARD_FILE};
@@ -31,7 +31,7 @@ use md5::{Digest, Md5};
 use super::output::text_table::Align::Left;
 use super::output::text_table::TextTable;
 use super::output::{self, BufferedStdout};
-use super::{CliError, password};
+use super::{CliError, password_input};
 
 const PASSWORD_VARIABLE: &str = "HOLDFAST_RADIUS_PASSWORD";
 /// The identifier of the simulated CHAP exchange.
@@ -186,9 +186,12 @@ fn overriding_section(config: &Config, test: &RadiusTestArgs, name: &[u8]) -> Op
 }
 
 fn credential(test: &RadiusTestArgs, name: &[u8]) -> Result<Credential, CliError> {
-    let password = match password::from_file_or_env(test.password_file.as_deref(), PASSWORD_VARIABLE)? {
+    let password = match password_input::from_file_or_env(test.password_file.as_deref(), PASSWORD_VARIABLE)? {
         Some(password) => Some(password),
-        None => password::read_from_terminal(&format!("Password for {}: ", names::escape_for_display(name)))?,
+        None => password_input::read_from_terminal(&format!(
+            "Password for {}: ",
+            names::escape_for_display(name)
+        ))?,
     };
     // An empty password is still useful: a server that accepts a whole realm does not check it.
     let password = password.unwrap_or_else(|| {

@@ -9,7 +9,7 @@ use holdfast_service::top_sessions::{Order, TopSessionsCollector};
 use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
-use super::{CliError, NodeArgs, connect, name_argument, query};
+use super::{CliError, NodeArgs, name_argument, request, socket_selection};
 
 mod details;
 
@@ -42,7 +42,7 @@ pub fn sessions(node: &NodeArgs, which: SessionListArgs, format: ListFormat) -> 
         None => Request::Sessions { user: which.user },
     };
     match which.sort {
-        None => query::list(
+        None => request::list(
             node,
             request,
             ListPrinter::new(format, "session", columns(), row),
@@ -60,8 +60,8 @@ fn print_sorted(
     format: ListFormat,
 ) -> Result<(), CliError> {
     let mut ranking = TopSessionsCollector::new(order, top);
-    connect::connect(node)?.request::<CliError>(request, |reply| {
-        ranking.add(session(reply).ok_or_else(query::unexpected_reply)?);
+    socket_selection::connect(node)?.request::<CliError>(request, |reply| {
+        ranking.add(session(reply).ok_or_else(request::unexpected_reply)?);
         Ok(())
     })?;
     ListPrinter::new(format, "session", columns(), row)

@@ -6,5 +6,5 @@ pub(super) mod check;
 pub(super) mod file_ownership;
 pub(super) mod import;
 pub(super) mod init;
-pub(super) mod ipsec;
 pub(super) mod mtu_check;
+pub(super) mod swanctl_config;

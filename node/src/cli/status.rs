@@ -7,7 +7,7 @@ use holdfast_telemetry::metrics::{CounterRow, Limit};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
 use super::output::{self, BufferedStdout};
-use super::query::{request_reply, unexpected_reply};
+use super::request::{request_reply, unexpected_reply};
 use super::{CliError, NodeArgs};
 
 /// Requests the node's status and prints it.
@@ -72,11 +72,14 @@ fn print_header(report: &StatusReport, output: &mut BufferedStdout) -> Result<()
         }
     }
     if let Some(ipsec) = &report.ipsec {
-        output.line(format_args!("ipsec      {}", super::setup::ipsec::summary(ipsec)))?;
+        output.line(format_args!(
+            "ipsec      {}",
+            super::setup::swanctl_config::summary(ipsec)
+        ))?;
     }
     output.line(format_args!("tunnels    {}", states(&report.tunnels)))?;
     output.line(format_args!("sessions   {}", states(&report.sessions)))?;
-    super::netmasks::print_shared(&report.shared_networks, output)?;
+    super::shared_networks::print_shared(&report.shared_networks, output)?;
     report
         .warnings
         .iter()

@@ -1,9 +1,8 @@
 //! `holdfast trace`: shows a subscriber's negotiation live, and can write it to a pcap file for Wireshark.
 
-use std::fs::File;
-use std::io::{self, BufWriter, Write};
-use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt;
+mod pcap;
+
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,7 +13,8 @@ use holdfast_telemetry::names;
 use time::{OffsetDateTime, UtcOffset};
 
 use super::output::{self, BufferedStdout};
-use super::{CliError, NodeArgs, connect, name_argument, query};
+use super::{CliError, NodeArgs, name_argument, request, socket_selection};
+use pcap::PcapWriter;
 
 /// The arguments of `holdfast trace`.
 #[derive(Debug, Args)]
@@ -70,7 +70,7 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
         .map(|file| PcapWriter::create(&file))
         .transpose()
         .map_err(failed)?;
-    let mut client = connect::connect(&node)?;
+    let mut client = socket_selection::connect(&node)?;
     if !json {
         output::print_stderr(format_args!(
             "tracing {} for {}; ask the subscriber to connect now. Press Ctrl-C to stop.",
@@ -87,7 +87,7 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
     };
     client.request::<CliError>(request, |reply| {
         let Reply::Traced(line) = reply else {
-            return Err(query::unexpected_reply());
+            return Err(request::unexpected_reply());
         };
         if line.text.is_empty() {
             return Ok(());
@@ -135,105 +135,8 @@ fn format_line(line: &TraceLine, offset: UtcOffset) -> String {
     )
 }
 
-/// Writes the datagrams between LAC and LNS as IP packets to a classic pcap file.
-struct PcapWriter(BufWriter<File>);
-
-impl PcapWriter {
-    fn create(file: &PathBuf) -> io::Result<Self> {
-        const MAGIC: u32 = 0xa1b2_c3d4;
-        const VERSION: [u16; 2] = [2, 4];
-        const SNAP_LENGTH: u32 = 65_535;
-        /// Packets begin with their IP header.
-        const LINK_RAW: u32 = 101;
-        // Only the owner may read the capture, because it contains subscribers' data.
-        let file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(file)?;
-        let mut file = BufWriter::new(file);
-        file.write_all(&MAGIC.to_le_bytes())?;
-        VERSION
-            .iter()
-            .try_for_each(|part| file.write_all(&part.to_le_bytes()))?;
-        for word in [0, 0, SNAP_LENGTH, LINK_RAW] {
-            file.write_all(&word.to_le_bytes())?;
-        }
-        Ok(Self(file))
-    }
-
-    fn add(&mut self, line: &TraceLine) -> io::Result<()> {
-        let ends = [&line.lac, &line.local].map(|end| end.parse::<SocketAddr>().ok());
-        let ([Some(lac), Some(local)], Some(datagram)) = (ends, decode_hex(&line.datagram)) else {
-            return Ok(());
-        };
-        let packet = match line.came {
-            true => build_ip_packet(lac, local, &datagram),
-            false => build_ip_packet(local, lac, &datagram),
-        };
-        let Some(packet) = packet.filter(|_| !datagram.is_empty()) else {
-            return Ok(());
-        };
-        let length = packet.len() as u32;
-        for word in [
-            (line.at_unix_us / 1_000_000) as u32,
-            (line.at_unix_us % 1_000_000) as u32,
-            length,
-            length,
-        ] {
-            self.0.write_all(&word.to_le_bytes())?;
-        }
-        self.0.write_all(&packet)?;
-        // Flush each packet, so that the file is complete after Ctrl-C.
-        self.0.flush()
-    }
-}
-
-fn decode_hex(digits: &str) -> Option<Vec<u8>> {
-    let pairs = digits.as_bytes().chunks(2);
-    pairs
-        .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
-        .collect()
-}
-
-/// Wraps a datagram in IP and UDP headers. The checksums stay zero, which pcap readers tolerate, as they do
-/// for captured outgoing packets.
-fn build_ip_packet(from: SocketAddr, to: SocketAddr, datagram: &[u8]) -> Option<Vec<u8>> {
-    const UDP: u8 = 17;
-    const HOPS: u8 = 64;
-    let length = u16::try_from(datagram.len() + 8).ok()?;
-    let mut packet = match (from, to) {
-        (SocketAddr::V4(from), SocketAddr::V4(to)) => {
-            let total = length.checked_add(20)?.to_be_bytes();
-            let head = [0x45, 0, total[0], total[1], 0, 0, 0x40, 0, HOPS, UDP, 0, 0];
-            [&head[..], &from.ip().octets(), &to.ip().octets()].concat()
-        }
-        (SocketAddr::V6(from), SocketAddr::V6(to)) => {
-            let [high, low] = length.to_be_bytes();
-            let head = [0x60, 0, 0, 0, high, low, UDP, HOPS];
-            [&head[..], &from.ip().octets(), &to.ip().octets()].concat()
-        }
-        _ => return None,
-    };
-    // L2TPv3 over IP has no ports, and is shown as if it used UDP.
-    let port = |end: SocketAddr| {
-        if end.port() == 0 {
-            holdfast_protocol::iana::UDP_PORT
-        } else {
-            end.port()
-        }
-    };
-    for word in [port(from), port(to), length, 0] {
-        packet.extend(word.to_be_bytes());
-    }
-    packet.extend_from_slice(datagram);
-    Some(packet)
-}
-
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::MetadataExt;
 
     use super::*;
 
@@ -252,35 +155,5 @@ mod tests {
             format_line(&line, UtcOffset::UTC),
             "08:00:00.123 node 2 ada <- LCP Echo-Request 1"
         );
-    }
-
-    #[test]
-    fn pcap_file_contains_complete_ipv4_and_ipv6_packets() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let file = dir.path().join("trace.pcap");
-        let mut capture = PcapWriter::create(&file).expect("a file");
-        for (lac, local) in [
-            ("10.0.0.7:1701", "192.0.2.1:1701"),
-            ("[2001:db8::7]:1701", "[2001:db8::1]:1701"),
-        ] {
-            let line = TraceLine {
-                datagram: "000200010002c021".to_owned(),
-                lac: lac.to_owned(),
-                local: local.to_owned(),
-                came: true,
-                ..TraceLine::default()
-            };
-            capture.add(&line).expect("room");
-        }
-        let octets = std::fs::read(file).expect("there");
-        assert_eq!(octets.len(), 24 + (16 + 20 + 8 + 8) + (16 + 40 + 8 + 8));
-    }
-
-    #[test]
-    fn pcap_file_is_private() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let file = directory.path().join("trace.pcap");
-        PcapWriter::create(&file).expect("a file");
-        assert_eq!(file.metadata().expect("the file exists").mode() & 0o077, 0);
     }
 }

@@ -1,18 +1,15 @@
 //! `holdfast why`: tells support staff what is wrong with a subscriber's connection.
 
-use std::io::{self, IsTerminal};
-
 use holdfast_management::api::{PastCall, Reply, Request, SessionInfo, WhyReport};
 use holdfast_service::human;
 use holdfast_service::human::{dash, or_dash};
 use holdfast_service::why_summary::{Explanation, LocalTimeFormatter, is_online};
 use holdfast_telemetry::names;
-use serde_json::json;
 
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
 use super::output::{self, BufferedStdout};
-use super::{CliError, NodeArgs, query};
+use super::{CliError, NodeArgs, request};
 
 /// The maximum length of a name and of a cause in the table, in characters.
 const NAME_MAX: usize = 32;
@@ -20,7 +17,7 @@ const CAUSE_MAX: usize = 80;
 
 /// Requests the subscriber's report, and prints a summary that support staff can read out to the customer.
 pub fn why(node: &NodeArgs, query: String, json: bool) -> Result<(), CliError> {
-    let Reply::Why(report) = query::request_reply(
+    let Reply::Why(report) = request::request_reply(
         node,
         Request::Why {
             who: query.clone(),
@@ -28,7 +25,7 @@ pub fn why(node: &NodeArgs, query: String, json: bool) -> Result<(), CliError> {
         },
     )?
     else {
-        return Err(query::unexpected_reply());
+        return Err(request::unexpected_reply());
     };
     let clock = LocalTimeFormatter::local(report.now_unix_s);
     let explanation = Explanation::new(&query, *report, clock);
@@ -52,83 +49,6 @@ pub fn why(node: &NodeArgs, query: String, json: bool) -> Result<(), CliError> {
         ))?;
     }
     output.finish()
-}
-
-/// Prints all stored data about one user as JSON, without the limit that `why` has on the number of calls.
-pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
-    let request = Request::Why {
-        who: user.clone(),
-        all: true,
-    };
-    let Reply::Why(report) = query::request_reply(node, request)? else {
-        return Err(query::unexpected_reply());
-    };
-    if report.series_more {
-        output::print_stderr(
-            "holdfast: this login is shared by more than 100 lines; the series of the other lines are not exported",
-        );
-    }
-    output::print_json(
-        &json!({ "user": user, "sessions": report.sessions, "past": report.past, "series": report.series }),
-    )
-}
-
-/// Deletes a user's call history and graphs on all nodes. Asks for confirmation first if run at a terminal.
-pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<(), CliError> {
-    if !yes && io::stdin().is_terminal() {
-        output::print_stderr(format_args!(
-            "Delete the call history and the graphs of {} on all nodes? This cannot be undone. [y/N]",
-            names::printable(&user)
-        ));
-        let mut answer = String::new();
-        let read = io::stdin().read_line(&mut answer);
-        read.map_err(|error| CliError::Failure(format!("cannot read the answer: {error}")))?;
-        if !matches!(answer.trim(), "y" | "Y" | "yes") {
-            return Err(CliError::Failure("nothing was deleted".to_owned()));
-        }
-    }
-    let Reply::Forgotten {
-        calls,
-        sessions,
-        missing,
-    } = query::request_reply(node, Request::Forget { user })?
-    else {
-        return Err(query::unexpected_reply());
-    };
-    if json {
-        output::print_json(&json!({ "calls": calls, "sessions": sessions, "missing": missing }))?;
-        return check_erased(&missing);
-    }
-    output::print(format_args!(
-        "{} deleted from the history",
-        human::count(calls, "call")
-    ))?;
-    output::print("The user name is removed from the session table's files on every node within a minute.")?;
-    if calls == 0 && sessions == 0 {
-        output::print("No record matched. Specify the full user name, as \"holdfast why\" shows it.")?;
-    }
-    if sessions > 0 {
-        output::print(
-            "The user is online, and the current session will be recorded when it ends. Run the command \
-             again after that.",
-        )?;
-    }
-    check_erased(&missing)
-}
-
-/// Fails if any node has not confirmed the erasure.
-fn check_erased(missing: &[impl ToString]) -> Result<(), CliError> {
-    match missing {
-        [] => Ok(()),
-        missing => {
-            let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
-            Err(CliError::Failure(format!(
-                "the records on node {} were not deleted because there was no answer; run the command again \
-                 when all nodes are reachable",
-                missing.join(", node ")
-            )))
-        }
-    }
 }
 
 fn table(report: &WhyReport, clock: LocalTimeFormatter, output: &mut BufferedStdout) -> Result<(), CliError> {

@@ -8,7 +8,7 @@ use holdfast_management::api::Listener;
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::http::{self, MonitoringSource};
 use holdfast_operator::NodeHealth;
-use holdfast_operator::cluster::frozen;
+use holdfast_operator::cluster::frozen_queries;
 use holdfast_telemetry::metrics::{Limit, Metrics};
 
 use super::start::StartError;
@@ -137,7 +137,7 @@ impl MonitoringSource for HealthPages {
         }
         let mut out = MetricsPageBuilder::default();
         out.gauge("ready", "1 if this node is ready to accept calls.", &[], 0);
-        frozen::metrics(&mut out, self.waits.failure());
+        frozen_queries::metrics(&mut out, self.waits.failure());
         out.text()
     }
 }

@@ -53,14 +53,14 @@ use holdfast_runtime::table::thread::failure_detector::stored_membership;
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::mpsc;
 
-use super::data_dir_check::LocalRaftLogState;
+use super::cluster_identity_check::LocalRaftLogState;
+use super::initial_group_claim::{self, GroupOwnershipError};
 use super::kernel_setup::{
     self, describe_tun, exempt_from_conntrack, is_loopback_only, open_tun, spread_downloads, start_anycast,
     start_routes,
 };
 use super::management_endpoints::ManagementEndpoints;
-use super::ownership::{self, GroupOwnershipError};
-use super::{bootstrap, data_dir_check, host_resources, peer_setup, shards};
+use super::{bootstrap, cluster_identity_check, control_threads, host_resources, peer_setup};
 
 const LOG_TARGET: &str = "holdfast::server::start";
 
@@ -121,7 +121,7 @@ pub struct RunningNode {
     pub(super) shared: Arc<NodeHandles>,
     pub(super) process: Arc<ProcessState>,
     pub(super) table_thread: Option<JoinHandle<()>>,
-    pub(super) shards: shards::ShardSupervisor,
+    pub(super) shards: control_threads::ShardSupervisor,
     pub(super) presence: Option<Arc<AnycastService>>,
     /// The sockets for CoA and Disconnect requests, held here until their tasks start.
     pub(super) coa: Vec<CoaSocket>,
@@ -300,7 +300,7 @@ impl RunningNode {
         hold_down::start(&shared).await;
         shared.engine.publish_limits();
         shared.table.published().bear();
-        let shards = shards::ShardSupervisor::start(&shared, inboxes, &registry, &stop)?;
+        let shards = control_threads::ShardSupervisor::start(&shared, inboxes, &registry, &stop)?;
         host_resources::check_spare_threads()?;
         tracing::info!(
             target: LOG_TARGET,
@@ -387,7 +387,7 @@ async fn take_groups(
     front: &ManagementEndpoints,
 ) -> Result<(), StartError> {
     let taken = tokio::select! {
-        taken = ownership::take(table, config, members.map(Arc::as_ref)) => taken,
+        taken = initial_group_claim::take(table, config, members.map(Arc::as_ref)) => taken,
         never = bootstrap::send_join_requests(config, members) => match never {},
     };
     if let Some(failure) = table.published().table_failure().filter(|failure| failure.panic) {
@@ -450,7 +450,7 @@ async fn enter_cluster(
     let transport = PeerRaftTransport::default();
     let replica = report_panic(front, || open_table(config, boot, joins, log, transport.clone())).await??;
     let remembered = stored_membership(&replica);
-    data_dir_check::check_against_config(config, &remembered).map_err(StartError::WrongFolder)?;
+    cluster_identity_check::check_against_config(config, &remembered).map_err(StartError::WrongFolder)?;
     let members =
         peer_setup::connect_to_members(config, boot, remembered.clone(), table, shards, lineage, metrics)?;
     if let Some(members) = &members {
@@ -460,7 +460,7 @@ async fn enter_cluster(
         // Skip the check after a promotion: the other members were just found to be down, and traffic pauses
         // until this node is ready.
         if !is_promoted {
-            data_dir_check::check_against_members(config, memory, members)
+            cluster_identity_check::check_against_members(config, memory, members)
                 .await
                 .map_err(StartError::WrongFolder)?;
         }

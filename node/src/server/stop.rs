@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_lns::terminate_cause;
 use holdfast_operator::StopReason;
-use holdfast_operator::cluster::{handover, membership};
+use holdfast_operator::cluster::{add_and_remove, handover};
 use holdfast_operator::recovery::obsolete;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
@@ -82,7 +82,7 @@ impl RunningNode {
         self.shards.stop().await;
         if self.shared.members.is_some() {
             // Transfer the leadership, so that no election is needed.
-            if let Some(leader) = membership::transfer_leadership(&self.shared).await {
+            if let Some(leader) = add_and_remove::transfer_leadership(&self.shared).await {
                 tracing::info!(target: LOG_TARGET, leader = leader.get(), "transferred the leadership");
             }
         }

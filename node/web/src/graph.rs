@@ -52,7 +52,7 @@ pub struct SessionEventMarker {
 /// One value per column; `None` where nothing was measured.
 type ColumnValues = Vec<Option<f64>>;
 
-struct Panel {
+struct GraphPanel {
     /// The legend's entries. The first entry is the panel's title.
     legend: Vec<(&'static str, Colour)>,
     /// The value at the top of the plot.
@@ -118,7 +118,7 @@ pub fn sessions(counts: &[(u64, u64)], clock: LocalTimeFormatter, seconds: u64) 
         .map(|count| count.map(|count| count as f64))
         .collect();
     let top = round_up((1.05 * highest(&values)).max(10.0));
-    let panel = Panel {
+    let panel = GraphPanel {
         legend: vec![("Sessions", BLUE)],
         top,
         label: |count| human::number(count as u64),
@@ -140,12 +140,12 @@ pub fn sessions(counts: &[(u64, u64)], clock: LocalTimeFormatter, seconds: u64) 
 
 type SeriesSelector<'a> = &'a dyn Fn(fn(&Measurement) -> Option<f64>) -> ColumnValues;
 
-fn loss(values: SeriesSelector<'_>) -> Panel {
+fn loss(values: SeriesSelector<'_>) -> GraphPanel {
     let loss = values(Measurement::loss_percent);
     let top = round_up(highest(&loss).max(2.0)).min(100.0);
     // The line along the bottom distinguishes "no loss" from "not measured".
     let measured: ColumnValues = loss.iter().map(|loss| loss.map(|_| 0.0)).collect();
-    Panel {
+    GraphPanel {
         legend: vec![("Loss", RED)],
         top,
         label: human::percent,
@@ -153,12 +153,12 @@ fn loss(values: SeriesSelector<'_>) -> Panel {
     }
 }
 
-fn latency(values: SeriesSelector<'_>) -> Panel {
+fn latency(values: SeriesSelector<'_>) -> GraphPanel {
     let lowest = values(|it| Some(it.latency_min_us? as f64));
     let mean = values(|it| Some(it.latency_mean_us? as f64));
     let worst = values(|it| Some(it.latency_max_us? as f64));
     let top = round_up(highest(&worst).min(LATENCY_HEADROOM * highest(&mean)).max(2e3));
-    Panel {
+    GraphPanel {
         legend: vec![("Latency", BLUE), ("mean and range", TEXT)],
         top,
         label: |microseconds| human::latency(microseconds as u64),
@@ -166,7 +166,7 @@ fn latency(values: SeriesSelector<'_>) -> Panel {
     }
 }
 
-fn throughput(values: SeriesSelector<'_>) -> Panel {
+fn throughput(values: SeriesSelector<'_>) -> GraphPanel {
     let (down, up) = (
         values(|it| Some(it.rates()[0] as f64)),
         values(|it| Some(it.rates()[1] as f64)),
@@ -181,7 +181,7 @@ fn throughput(values: SeriesSelector<'_>) -> Panel {
             .next()
             .map(|_| ("At the rate limit", AMBER)),
     );
-    Panel {
+    GraphPanel {
         legend,
         top,
         label: |rate| human::throughput(rate as u64),
@@ -215,7 +215,7 @@ const fn height(panels: usize, marks: u32) -> u32 {
 
 fn draw(
     timeline: &TimeAxis,
-    panels: &[Panel],
+    panels: &[GraphPanel],
     tips: Vec<Option<String>>,
     marks: &[SessionEventMarker],
     label: &str,
@@ -247,7 +247,7 @@ fn draw(
     }
 }
 
-fn draw_panel(panel: &Panel, columns: usize, ticks: &[(String, String)]) -> Markup {
+fn draw_panel(panel: &GraphPanel, columns: usize, ticks: &[(String, String)]) -> Markup {
     html! {
         text y=(TITLE - 8) font-size="13" {
             @for (index, (name, Colour(class, colour))) in panel.legend.iter().enumerate() {

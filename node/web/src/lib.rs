@@ -16,7 +16,7 @@ mod graph;
 mod keyring;
 mod monitor;
 mod server;
-mod throttle;
+mod token_buckets;
 
 use std::sync::Arc;
 

@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use super::network::NcpLayer;
+use super::ncp_phase::NcpLayer;
 use super::phases::{Phase, PhaseStateMachine};
 use super::{BaseLinkState, OpenLink, Output, Transition};
 use crate::automaton::State;

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::commit_gate::{FirstCommitDelay, PendingCommit};
-use super::encryption::CcpNegotiation;
-use super::network::NcpLayer;
+use super::mppe_negotiation::CcpNegotiation;
+use super::ncp_phase::NcpLayer;
 use super::{BaseLinkState, Counter, Output};
 use crate::auth::{Authenticator, Supplicant};
 use crate::automaton::{Event, State};

@@ -1,4 +1,5 @@
-//! The sending half of the control channel (RFC 2661 §5.8): queue, window and retransmission.
+//! The sending half of the control channel (RFC 2661 §5.8): queue, window and retransmission. The delays are
+//! in [`super::retransmission`].
 //!
 //! ```text
 //!      oldest          next           highest        released         queued
@@ -16,6 +17,7 @@ use std::time::Duration;
 
 use super::RetransmitTiming;
 use super::congestion::CongestionWindow;
+use super::retransmission::RetransmitsExhausted;
 use crate::avp::message_type;
 use crate::header::{CONTROL_HEADER_LEN, ControlHeader};
 use crate::iana::MessageType;
@@ -23,10 +25,6 @@ use crate::sequence::distance;
 
 /// Maximum number of unsent and unacknowledged messages, regardless of the peer's window.
 pub(super) const SEND_QUEUE_MESSAGES: usize = 4096;
-
-/// The peer did not acknowledge a message after all retransmissions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RetransmitsExhausted;
 
 pub(super) struct Sender {
     oldest: u16,

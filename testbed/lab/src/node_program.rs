@@ -25,7 +25,7 @@ pub fn find_or_build_in(profile: &str, given: Option<&Path>) -> io::Result<PathB
 }
 
 /// Builds a mock future release in a separate target directory. It has a higher storage format version
-/// (`COMMAND_VERSION` in `cluster/src/limits.rs`) and an extra field in its stored records.
+/// (`COMMAND_VERSION` in `cluster/src/limits/table_versions.rs`) and an extra field in its stored records.
 pub fn build_next() -> io::Result<PathBuf> {
     let mut flags = std::env::var("RUSTFLAGS").unwrap_or_default();
     flags += " --cfg holdfast_next";

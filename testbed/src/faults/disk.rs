@@ -10,7 +10,7 @@ use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_config::Settings;
 use holdfast_management::api::StatusReport;
 
-use super::FaultParams;
+use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 use super::private_mount::{SmallDisk, in_mount_namespace};
@@ -25,7 +25,7 @@ const DISK_MIB: u32 = 90;
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Fills the disk under load, restarts the node on the full disk, and then frees space.
-pub fn full(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn full(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     in_mount_namespace(|| {
         let dir = cleanup::temporary_dir("holdfast-testbed-disk-")?;
         let _disk = SmallDisk::mount(dir.path(), DISK_MIB)?;
@@ -140,7 +140,7 @@ fn new_tunnel_refused(fixture: &mut NodeFixture) -> Result<(), Error> {
 
 /// The node must refuse to start on a read-only data directory, and restore its sessions once that is
 /// writable again.
-pub fn read_only(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn read_only(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     in_mount_namespace(|| {
         let dir = cleanup::temporary_dir("holdfast-testbed-disk-")?;
         let disk = SmallDisk::mount(dir.path(), DISK_MIB)?;

@@ -8,7 +8,7 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use holdfast_management::api::StatusReport;
 
-use super::FaultParams;
+use super::ScenarioRunOptions;
 use super::error::{Error, ensure};
 
 /// How long the first sessions may take to come up.
@@ -24,12 +24,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct NodeFixture {
     /// `None` only during `drop`.
     node: Option<NodeUnderTest>,
-    setting: FaultParams,
+    setting: ScenarioRunOptions,
 }
 
 impl NodeFixture {
     /// Writes the configuration; starts nothing yet.
-    pub fn new(setting: &FaultParams, settings: &Settings) -> Result<Self, Error> {
+    pub fn new(setting: &ScenarioRunOptions, settings: &Settings) -> Result<Self, Error> {
         let node = NodeUnderTest::with(&setting.program, settings)?;
         Ok(Self {
             node: Some(node),
@@ -38,7 +38,7 @@ impl NodeFixture {
     }
 
     /// As [`Self::new`], and starts the node.
-    pub fn start(setting: &FaultParams, settings: &Settings) -> Result<Self, Error> {
+    pub fn start(setting: &ScenarioRunOptions, settings: &Settings) -> Result<Self, Error> {
         let mut fixture = Self::new(setting, settings)?;
         fixture.node().daemon.start()?;
         Ok(fixture)

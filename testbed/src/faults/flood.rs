@@ -15,7 +15,7 @@ use holdfast_protocol::TunnelId;
 
 use super::error::{Error, ScenarioOutcome, ensure};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
-use super::{FaultParams, datagrams};
+use super::{ScenarioRunOptions, datagrams};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
@@ -88,7 +88,7 @@ impl Drop for SccrqFlood {
 }
 
 /// One source floods; another one opens new tunnels.
-pub fn one_source(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn one_source(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::with_default_admission())?;
     let plan = fixture.plan(TUNNELS, SESSIONS + CALLS);
     let mut established = fixture.dial(&plan, SESSIONS)?;
@@ -114,7 +114,7 @@ pub fn one_source(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 
 /// 100 sources flood, which reaches the global half-open limit. Calls must succeed on existing tunnels, and
 /// new tunnels once the half-open ones have expired.
-pub fn many_sources(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn many_sources(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut settings = Settings::with_default_admission();
     // A busy machine opens tunnels so slowly that they would time out before the default cap is reached.
     settings.half_open.0 = 200;
@@ -157,7 +157,7 @@ pub fn many_sources(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// The flood spoofs the address of a LAC, which must still be able to open a tunnel.
-pub fn forged_lac(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn forged_lac(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::with_default_admission())?;
     let lac = LoadGeneratorConfig {
         source: Ipv4Addr::new(127, 0, 0, 2).into(),

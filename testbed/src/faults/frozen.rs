@@ -12,7 +12,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::FaultParams;
+use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT};
 
@@ -24,7 +24,7 @@ const ROUNDS: usize = 2;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Freezes and resumes both processes twice, then restarts the daemon, then stops the watch process.
-pub fn with_its_parent(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn with_its_parent(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     if !nix::unistd::geteuid().is_root() {
         return Ok(ScenarioOutcome::Skipped(
             "creating a network namespace needs root",
@@ -41,7 +41,7 @@ pub fn with_its_parent(setting: &FaultParams) -> Result<ScenarioOutcome, Error> 
     })
 }
 
-fn run_in_namespace(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+fn run_in_namespace(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let settings = Settings {
         tun: "always",
         listen: Some((ANYCAST, 1701).into()),

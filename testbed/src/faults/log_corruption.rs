@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use holdfast_lab::load_generator::Simulator;
 use holdfast_lab::node_config::Settings;
 
-use super::FaultParams;
+use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, ensure_undisturbed};
 
@@ -19,7 +19,7 @@ const FRAMES_OFFSET: u64 = 4096;
 const VERSION_OFFSET: u64 = 8;
 
 /// Sets up sessions and kills the node. Also returns its last log segment and the bytes used in it.
-fn killed_node(setting: &FaultParams) -> Result<(NodeFixture, Simulator, PathBuf, u64), Error> {
+fn killed_node(setting: &ScenarioRunOptions) -> Result<(NodeFixture, Simulator, PathBuf, u64), Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let plan = fixture.plan(TUNNELS, SESSIONS);
     let simulator = fixture.dial(&plan, SESSIONS)?;
@@ -67,7 +67,7 @@ fn replace_byte(path: &Path, offset: u64, change: impl Fn(u8) -> u8) -> Result<u
 /// Corrupts one byte of the log. The node must refuse to start twice, and restore all sessions once the byte
 /// is repaired.
 fn refuses_until_repaired(
-    setting: &FaultParams,
+    setting: &ScenarioRunOptions,
     offset_of: impl Fn(u64) -> u64,
     change: impl Fn(u8) -> u8,
     wanted: &[&str],
@@ -90,7 +90,7 @@ fn refuses_until_repaired(
 }
 
 /// Flips a bit in the middle of the synced part of the log.
-pub fn damaged(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn damaged(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     refuses_until_repaired(
         setting,
         |used| FRAMES_OFFSET + (used - FRAMES_OFFSET) / 3,
@@ -100,7 +100,7 @@ pub fn damaged(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// Gives the log the format version of a future release.
-pub fn newer(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn newer(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     refuses_until_repaired(
         setting,
         |_| VERSION_OFFSET,
@@ -110,7 +110,7 @@ pub fn newer(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// Appends a partial write to the log, as a power failure would.
-pub fn torn(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn torn(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let (mut fixture, mut simulator, segment, used) = killed_node(setting)?;
     let garbage: Vec<u8> = (1..=200).collect();
     let file = OpenOptions::new().write(true).open(&segment)?;

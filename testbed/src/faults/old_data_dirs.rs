@@ -12,7 +12,7 @@ use holdfast_management::api::StatusReport;
 
 use super::error::{ScenarioOutcome, ensure};
 use super::fixture::NodeFixture;
-use super::{Error, FaultParams};
+use super::{Error, ScenarioRunOptions};
 
 /// An archived data directory and its expected contents.
 struct ArchivedDataDir {
@@ -84,7 +84,7 @@ acct_port = 9
 secret = "of nobody"
 "#;
 
-pub fn earlier_releases(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn earlier_releases(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     for stored in STORED {
         expect_loads(setting, stored)?;
     }
@@ -94,7 +94,7 @@ pub fn earlier_releases(setting: &FaultParams) -> Result<ScenarioOutcome, Error>
     )))
 }
 
-fn expect_loads(setting: &FaultParams, stored: &ArchivedDataDir) -> Result<(), Error> {
+fn expect_loads(setting: &ScenarioRunOptions, stored: &ArchivedDataDir) -> Result<(), Error> {
     let settings = Settings {
         sections: RADIUS.to_owned(),
         ..Settings::default()

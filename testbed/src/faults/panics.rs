@@ -7,7 +7,7 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
 use holdfast_management::api::InjectedFault;
 
-use super::FaultParams;
+use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 
@@ -19,7 +19,7 @@ const PANIC_LOOP_COUNT: u64 = 40;
 /// The data path does not depend on actors. One ping per session may be lost, and one may be in flight.
 const UNANSWERED_PINGS_MAX: u32 = 2;
 
-fn start(setting: &FaultParams) -> Result<NodeFixture, Error> {
+fn start(setting: &ScenarioRunOptions) -> Result<NodeFixture, Error> {
     let mut fixture = NodeFixture::new(setting, &Settings::default())?;
     let daemon = &mut fixture.node().daemon;
     daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1");
@@ -46,7 +46,7 @@ fn inject(fixture: &NodeFixture, target: InjectedFault, counter: &str, count: u6
 }
 
 /// 20 panics each in one session, one tunnel and one shard of a node with 1,000 sessions.
-pub fn twenty_each(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn twenty_each(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = start(setting)?;
     let plan = fixture.plan(TUNNELS, SESSIONS + 20);
     let mut simulator = fixture.dial(&plan, SESSIONS)?;
@@ -103,7 +103,7 @@ pub fn twenty_each(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// Makes a session and a tunnel panic repeatedly. The node must close only those.
-pub fn panic_loop(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn panic_loop(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = start(setting)?;
     let plan = fixture.plan(10, 100);
     let mut simulator = fixture.dial(&plan, 100)?;

@@ -8,7 +8,7 @@ use holdfast_management::api::InjectedFault;
 
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
-use super::{FaultParams, datagrams};
+use super::{ScenarioRunOptions, datagrams};
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
@@ -18,7 +18,7 @@ const GARBAGE: u32 = 5_000;
 const WITH_SECRET: &str = "host_name = \"*\"\nsecret = \"right\"\nrequire_challenge = true";
 
 /// The LAC's secret differs from its profile's.
-pub fn wrong_secret(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn wrong_secret(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let settings = Settings {
         lac: WITH_SECRET,
         ..Settings::default()
@@ -54,7 +54,7 @@ pub fn wrong_secret(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// No profile matches the LAC's host name.
-pub fn unknown_lac(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn unknown_lac(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let settings = Settings {
         lac: r#"host_name = "lac0""#,
         ..Settings::default()
@@ -86,7 +86,7 @@ pub fn unknown_lac(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// Sends malformed packets from the address and port of established tunnels, some with valid IDs.
-pub fn garbage(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn garbage(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let plan = fixture.plan(TUNNELS, SESSIONS + 20);
     let mut simulator = fixture.dial(&plan, SESSIONS)?;
@@ -132,7 +132,7 @@ pub fn garbage(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// More subscribers than addresses.
-pub fn full_pool(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn full_pool(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let settings = Settings {
         pool: "100.64.0.0/28",
         ..Settings::default()
@@ -167,7 +167,7 @@ pub fn full_pool(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 
 /// Makes the pools treat used addresses as free. The session table must reject those, and the new subscribers
 /// must get other addresses.
-pub fn address_in_use(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn address_in_use(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     const BEFORE: u32 = 8;
     const FORGOTTEN: usize = 3;
     let settings = Settings {

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use holdfast_lab::load_generator::{Command, LoadGeneratorConfig};
 use holdfast_lab::node_config::Settings;
-use holdfast_lns::admission::login_throttle::{LOGIN_BURST, LOGIN_INTERVAL};
+use holdfast_lns::admission::redial_throttle::{LOGIN_BURST, LOGIN_INTERVAL};
 
 use super::error::{ScenarioOutcome, ensure};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
-use super::{Error, FaultParams};
+use super::{Error, ScenarioRunOptions};
 
 /// Tunnels per wave. Three waves leave less than 10 % of the IDs free.
 const TUNNELS: u32 = 20_000;
@@ -33,7 +33,7 @@ const OTHER_SUBSCRIBERS: u32 = 50;
 
 /// A CPE with a wrong user name redials as soon as it is rejected. Its logins must be throttled, and other
 /// subscribers must still get in.
-pub fn endless(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn endless(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let others = fixture.plan(5, OTHER_SUBSCRIBERS);
     let plan = LoadGeneratorConfig {
@@ -74,7 +74,7 @@ pub fn endless(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// Checks that no new tunnel is assigned an ID in hold-down, which would make its LAC retry.
-pub fn waves(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn waves(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let mut plan = fixture.plan(TUNNELS, TUNNELS);
     (plan.lacs, plan.source, plan.many_sources) = (LACS, FIRST_LAC.into(), true);

@@ -7,7 +7,7 @@ use holdfast_lab::load_generator::Command;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
 
-use super::FaultParams;
+use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure};
 use super::fixture::{NodeFixture, ensure_undisturbed};
 
@@ -17,7 +17,7 @@ const SESSIONS: u32 = 400;
 const TRAFFIC_DURATION: Duration = Duration::from_secs(4);
 
 /// Checks that 100 tunnels with traffic in both directions spread evenly over 4 shards.
-pub fn spread(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn spread(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let settings = Settings {
         shards: SHARDS,
         ..Settings::default()

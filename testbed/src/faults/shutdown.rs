@@ -10,7 +10,7 @@ use holdfast_lab::node_config::Settings;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::FaultParams;
+use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 
@@ -24,7 +24,7 @@ const CALL_RATE: f64 = 40.0;
 const SETTLE: Duration = Duration::from_secs(70);
 
 /// SIGTERM at random moments while calls arrive.
-pub fn sigterm_storm(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn sigterm_storm(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut random = StdRng::seed_from_u64(setting.seed);
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let plan = fixture.plan(TUNNELS, SESSIONS + ROUNDS * CALLS);
@@ -57,12 +57,17 @@ pub fn sigterm_storm(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
     )))
 }
 
-/// The loss reason of a subscriber whose CPE was notified. Such a CPE redials at once, instead of waiting for
-/// its keepalive to fail.
+/// The reason that the simulator reports for a session which the node ended with an LCP Terminate-Request.
+/// Without that request, a real CPE would redial only after its keepalive had failed.
 const LCP_TERMINATED: &str = "LCP Terminate-Request";
 
 /// Runs a `holdfast` command, which must succeed and print `expected`.
-fn expect_command(setting: &FaultParams, socket: &Path, order: &[&str], expected: &str) -> Result<(), Error> {
+fn expect_command(
+    setting: &ScenarioRunOptions,
+    socket: &Path,
+    order: &[&str],
+    expected: &str,
+) -> Result<(), Error> {
     let output = Process::new(&setting.program)
         .args(order)
         .arg("--socket")
@@ -76,7 +81,7 @@ fn expect_command(setting: &FaultParams, socket: &Path, order: &[&str], expected
 
 /// Checks that `holdfast disconnect TUNNEL` and `holdfast shutdown --disconnect` notify every subscriber and
 /// leave no session behind.
-pub fn disconnect(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn disconnect(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let plan = fixture.plan(TUNNELS, SESSIONS);
     let mut simulator = fixture.dial(&plan, SESSIONS)?;

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use holdfast_lab::node_config::Settings;
 
-use super::FaultParams;
+use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 
 /// Another process has bound the L2TP port.
-pub fn port_in_use(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn port_in_use(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let taken = UdpSocket::bind("127.0.0.1:0")?;
     let address = taken.local_addr()?;
     let settings = Settings {
@@ -24,7 +24,7 @@ pub fn port_in_use(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// Checks that core dumps are disabled, because the daemon's memory holds secrets.
-pub fn without_core_dumps(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn without_core_dumps(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let pid = fixture.node().daemon.pid().unwrap_or_default();
     let limits = std::fs::read_to_string(format!("/proc/{pid}/limits"))?;
@@ -40,7 +40,7 @@ pub fn without_core_dumps(setting: &FaultParams) -> Result<ScenarioOutcome, Erro
 
 /// Starts a second node on the same data directory, then on the same port. Both must fail without disturbing
 /// the first.
-pub fn second_daemon(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn second_daemon(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut first = NodeFixture::start(setting, &Settings::default())?;
     let plan = first.plan(2, 20);
     let mut simulator = first.dial(&plan, 20)?;
@@ -67,7 +67,7 @@ pub fn second_daemon(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// The process lacks the capability to create a TUN device.
-pub fn tun_denied(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn tun_denied(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let launcher: &[&str] = if nix::unistd::geteuid().is_root() {
         &[
             "setpriv",
@@ -83,7 +83,7 @@ pub fn tun_denied(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 }
 
 /// `/dev/net/tun` does not exist.
-pub fn tun_missing(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
+pub fn tun_missing(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let hide = [
         "unshare",
         "--mount",
@@ -103,7 +103,7 @@ pub fn tun_missing(setting: &FaultParams) -> Result<ScenarioOutcome, Error> {
 
 /// Checks each TUN mode: with "always" the node refuses to start, with "auto" it logs one line and refuses
 /// calls, and with "optional" it accepts calls.
-fn without_tun(setting: &FaultParams, launcher: &[&str], why: &str) -> Result<ScenarioOutcome, Error> {
+fn without_tun(setting: &ScenarioRunOptions, launcher: &[&str], why: &str) -> Result<ScenarioOutcome, Error> {
     let settings = |tun| Settings {
         tun,
         launcher: launcher.iter().map(ToString::to_string).collect(),

@@ -7,7 +7,7 @@ use crate::sim::{ObservedEvent, World};
 pub(super) struct NoUnexpectedExit;
 
 impl Invariant for NoUnexpectedExit {
-    const NAME: &'static str = "alive";
+    const NAME: &'static str = "no-unexpected-exit";
 
     fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
         match event {

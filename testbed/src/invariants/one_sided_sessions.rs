@@ -28,7 +28,7 @@ pub(super) struct NoOneSidedSessionInvariant {
 }
 
 impl Invariant for NoOneSidedSessionInvariant {
-    const NAME: &'static str = "half-dead";
+    const NAME: &'static str = "one-sided-sessions";
 
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         let passed = world.now().saturating_sub(self.checked_at);

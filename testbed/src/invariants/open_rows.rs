@@ -20,7 +20,7 @@ pub(super) struct OpenSessionStoredInvariant {
 }
 
 impl Invariant for OpenSessionStoredInvariant {
-    const NAME: &'static str = "opened";
+    const NAME: &'static str = "open-rows";
 
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         match event {

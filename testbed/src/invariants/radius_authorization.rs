@@ -21,7 +21,7 @@ pub(super) struct RadiusAuthorizationInvariant {
 }
 
 impl Invariant for RadiusAuthorizationInvariant {
-    const NAME: &'static str = "judged";
+    const NAME: &'static str = "radius-authorization";
 
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         match event {

@@ -44,7 +44,7 @@ pub(super) struct DegradedNodeHandoverInvariant {
 }
 
 impl Invariant for DegradedNodeHandoverInvariant {
-    const NAME: &'static str = "ways";
+    const NAME: &'static str = "reachability";
 
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         match event {

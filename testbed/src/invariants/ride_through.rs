@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::{SessionRow, TunnelRow};
-use holdfast_lns::ride_through::gap::DOUBT_TIMEOUT;
+use holdfast_lns::ride_through::sequence_gap::DOUBT_TIMEOUT;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{SessionIds, TunnelId};

@@ -84,7 +84,7 @@ pub fn rows_match_subscribers(world: &World) -> Result<(), Violation> {
             .collect();
         if open != online {
             return Err(Violation {
-                invariant: "half-dead",
+                invariant: "one-sided-sessions",
                 what: format!(
                     "two minutes after the faults ended, rows {:?} have no subscriber, and {:?} have no row",
                     open.difference(&online).collect::<Vec<_>>(),

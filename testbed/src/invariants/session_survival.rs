@@ -56,7 +56,7 @@ impl SessionSurvivalInvariant {
 }
 
 impl Invariant for SessionSurvivalInvariant {
-    const NAME: &'static str = "kept";
+    const NAME: &'static str = "session-survival";
 
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         let is_excused = |lac: &usize| {

@@ -78,7 +78,7 @@ fn run_tests(context: &TestRunContext) -> Result<TestRun, String> {
     }
     let program = programs
         .iter()
-        .find(|program| program.folder.ends_with(CRATE) && program.is_library);
+        .find(|program| program.crate_dir.ends_with(CRATE) && program.is_library);
     let tests = &program
         .ok_or(format!("cargo built no unit tests of {CRATE}"))?
         .file;

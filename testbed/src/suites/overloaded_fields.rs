@@ -31,12 +31,12 @@ const COMMON: [(&str, &str, &[&str]); 2] = [
 
 /// Known false positives, as (file, expression): the field has a forbidden name, but belongs to another type.
 const OTHER_TYPES: [(&str, &str); 6] = [
-    ("node/aaa/src/accounting/interim.rs", "session.opened_ms"),
+    ("node/aaa/src/accounting/interim_schedule.rs", "session.opened_ms"),
     ("node/dataplane/src/table/updates.rs", "route.opened_ms"),
     ("node/lns/src/admission/sccrq_duplicates.rs", "self.sccrq_hash"),
     ("node/lns/src/admission/sccrq_duplicates.rs", "earlier.sccrq_hash"),
     ("node/lns/src/rows.rs", "link.ncps"),
-    ("node/src/cli/query.rs", "info.peer_window"),
+    ("node/src/cli/tunnels.rs", "info.peer_window"),
 ];
 
 /// Reports each direct use of an overloaded field outside tests.

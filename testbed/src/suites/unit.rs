@@ -128,14 +128,16 @@ fn build(workspace: &Path) -> (TestRun, Vec<TestBinary>) {
 pub struct TestBinary {
     pub file: PathBuf,
     /// The crate's directory, in which cargo would run the binary.
-    pub folder: PathBuf,
+    pub crate_dir: PathBuf,
     /// Whether it has the unit tests of the crate's library.
     pub is_library: bool,
 }
 
 impl TestBinary {
     fn uses_real_time(&self) -> bool {
-        REAL_TIME.iter().any(|directory| self.folder.ends_with(directory))
+        REAL_TIME
+            .iter()
+            .any(|directory| self.crate_dir.ends_with(directory))
     }
 
     fn run(&self, long: bool) -> (bool, String) {
@@ -146,8 +148,8 @@ impl TestBinary {
             .arg(&self.file)
             // The suite `kernel` runs the tests that need modules of Debian's kernel.
             .args(["--include-ignored", "--skip", "::debian_kernel::"])
-            .current_dir(&self.folder)
-            .env("CARGO_MANIFEST_DIR", &self.folder);
+            .current_dir(&self.crate_dir)
+            .env("CARGO_MANIFEST_DIR", &self.crate_dir);
         if !long {
             command.args(["--skip", "::long::"]);
         }
@@ -174,7 +176,7 @@ fn program_of(message: &str) -> Option<TestBinary> {
     let file = message["executable"].as_str().filter(|_| holds_tests)?;
     Some(TestBinary {
         file: file.into(),
-        folder: manifest.parent()?.to_path_buf(),
+        crate_dir: manifest.parent()?.to_path_buf(),
         is_library: message["target"]["kind"][0] == "lib",
     })
 }
@@ -275,7 +277,7 @@ mod tests {
         };
         let program = program_of(&message("true")).expect("a test binary");
         assert_eq!(
-            (program.file.as_path(), program.folder.as_path()),
+            (program.file.as_path(), program.crate_dir.as_path()),
             ("/x/target/quick/deps/cli-1".as_ref(), "/x/node".as_ref())
         );
         assert!(program_of(&message("false")).is_none() && program_of("   Compiling nix v0.31.3").is_none());

@@ -27,7 +27,7 @@ use holdfast_lab::caller::{ScriptedLac as Lac, data_message};
 use holdfast_lns::Now;
 use holdfast_lns::entropy::SeededRng;
 use holdfast_lns::session::{AuthorizedLogin, Session};
-use holdfast_lns::timers::TimerTable;
+use holdfast_lns::timer_table::TimerTable;
 use holdfast_lns::tunnel::Tunnel;
 use holdfast_protocol::header::{self, ControlHeader, Packet};
 use holdfast_protocol::message::Message;

@@ -38,10 +38,10 @@ mod long {
     #[ignore = "slow: run by test --long"]
     fn simulation_detects_every_injected_quorum_loss_bug() {
         for (bug, invariant) in [
-            (Bug::NsOnlyFromRow, "kept"),
+            (Bug::NsOnlyFromRow, "session-survival"),
             (Bug::TunnelsNotPaused, "ride-through"),
             (Bug::SkipOnFirstCopy, "ride-through"),
-            (Bug::NoAudit, "half-dead"),
+            (Bug::NoAudit, "one-sided-sessions"),
         ] {
             let failure = (1..=30).find_map(|seed| run_outages(seed, Some(bug)).failure);
             assert_eq!(

@@ -320,7 +320,7 @@ fn simulation_detects_accounting_stops_with_inconsistent_counters() {
 
 #[test]
 fn simulation_detects_a_reused_access_accept() {
-    assert_eq!(found_by(Bug::AcceptRemembered, 5), "judged");
+    assert_eq!(found_by(Bug::AcceptRemembered, 5), "radius-authorization");
 }
 
 #[test]
@@ -330,12 +330,12 @@ fn simulation_detects_traffic_counters_lost_at_restart() {
 
 #[test]
 fn simulation_detects_an_unreported_route_loss() {
-    assert_eq!(found_by(Bug::LostWayUnsaid, 5), "ways");
+    assert_eq!(found_by(Bug::LostWayUnsaid, 5), "reachability");
 }
 
 #[test]
 fn simulation_detects_a_node_not_reporting_uncertain_reachability() {
-    assert_eq!(found_by(Bug::DoubtUnsaid, 5), "ways");
+    assert_eq!(found_by(Bug::DoubtUnsaid, 5), "reachability");
 }
 
 mod long {
@@ -370,7 +370,7 @@ mod long {
     #[test]
     #[ignore = "slow: run by test --long"]
     fn simulation_detects_routes_announced_by_a_node_cut_off_from_the_core() {
-        assert_eq!(found_by(Bug::AnnouncedRegardless, 5), "ways");
+        assert_eq!(found_by(Bug::AnnouncedRegardless, 5), "reachability");
     }
 
     #[test]
@@ -401,7 +401,7 @@ mod long {
     #[test]
     #[ignore = "slow: run by test --long"]
     fn simulation_detects_an_ignored_access_reject() {
-        assert_eq!(found_by(Bug::RejectIgnored, 5), "judged");
+        assert_eq!(found_by(Bug::RejectIgnored, 5), "radius-authorization");
     }
 
     /// This bug shows only if a process restarts before the other nodes detect its failure.
@@ -426,7 +426,7 @@ mod long {
     #[test]
     #[ignore = "slow: run by test --long"]
     fn simulation_detects_missing_hello_keepalives() {
-        assert_eq!(found_by(Bug::NeverAsks, 50), "half-dead");
+        assert_eq!(found_by(Bug::NeverAsks, 50), "one-sided-sessions");
     }
 
     #[test]

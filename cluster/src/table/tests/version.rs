@@ -1,15 +1,14 @@
 //! Tests of the table version and of the features that depend on it.
 
 use super::*;
-use crate::ids::NodeId;
-
 use crate::commands::{ExtendedCommand, Raise, Reclaim, RemoveTunnel};
+use crate::failure_timeout_and_lease::Timers;
+use crate::ids::NodeId;
 use crate::limits::{
     COMMAND_VERSION, PROPOSER_CHECKED_FROM, SHARED_NETWORKS_FROM, SHARED_NETWORKS_MAX, TIMERS_FROM,
 };
 use crate::table::Restore;
 use crate::testing::create;
-use crate::timers::Timers;
 
 #[test]
 fn table_version_never_decreases() {

@@ -16,8 +16,8 @@
 //! Interim-Updates are not retried. They are dropped while the group is unresponsive, unless no other request
 //! could test the group. An update that is still unsent when the next is due is also dropped.
 //!
-//! A group is marked unresponsive only if it has answered nothing since the request was sent. [`record_backoff`]
-//! handles a single record that gets no reply while others do.
+//! A group is marked unresponsive only if it has answered nothing since the request was sent.
+//! [`ignored_records`] handles a single record that gets no reply while others do.
 //!
 //! A crash loses no Start or Stop: every unacknowledged record is in the session table, where the next owner
 //! finds it.
@@ -31,12 +31,12 @@ use holdfast_cluster::table::Owed;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::TunnelId;
 
-use self::record_backoff::RecordBackoff;
-pub use self::record_backoff::{IGNORED_RECORD_TIMEOUT, IgnoredRecordWarning};
+use self::ignored_records::RecordBackoff;
+pub use self::ignored_records::{IGNORED_RECORD_TIMEOUT, IgnoredRecordWarning};
 
 mod acknowledgement;
-mod outcomes;
-mod record_backoff;
+mod ignored_records;
+mod reply_and_timeout;
 
 /// Maximum requests in flight to one server group.
 pub const WINDOW: usize = 64;

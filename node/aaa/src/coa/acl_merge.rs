@@ -97,7 +97,7 @@ mod tests {
 
     use super::super::change::parse_coa;
     use super::*;
-    use crate::radius::service::AttributeContext;
+    use crate::radius::rates_and_filters::AttributeContext;
     use crate::radius::{Builder, Code, Packet};
 
     /// The session's filters and rules after a CoA-Request with these Cisco pairs.

@@ -14,9 +14,9 @@ use super::acl_merge::ReplacedFilterScopes;
 use super::immutable_attributes::{is_constant, is_repeatable};
 use super::session_match::is_identification_attribute;
 use crate::radius::attribute_results::{AttributeResult, Outcome};
-use crate::radius::items::{ClassifiedAttribute, items};
+use crate::radius::classification::{ClassifiedAttribute, items};
+use crate::radius::rates_and_filters::{self, AttributeContext, RequestedRatesAndFilters};
 use crate::radius::reply::{interim_interval, merge_expiry, merge_timeout};
-use crate::radius::service::{self, AttributeContext, RequestedRatesAndFilters};
 use crate::radius::{Attribute, AttributeValueError, Packet};
 
 /// Maximum Class attributes per session. A request with more is rejected.
@@ -43,7 +43,7 @@ pub struct ParsedRequest<'a> {
 pub fn parse_coa<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) -> ParsedRequest<'a> {
     let (mut change, mut service) = (
         SessionSettingsChange::default(),
-        service::RateAndFilterCollector::new(context),
+        rates_and_filters::RateAndFilterCollector::new(context),
     );
     let mut repeated = Vec::new();
     let mut findings = collect_results(packet, context, |index, item| {

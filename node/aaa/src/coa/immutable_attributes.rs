@@ -18,7 +18,7 @@ use holdfast_lns::{ipv6, rows};
 use ipnet::{Ipv4Net, Ipv6Net};
 
 use crate::radius::attribute_results::{AttributeResult, Outcome};
-use crate::radius::items::ClassifiedAttribute;
+use crate::radius::classification::ClassifiedAttribute;
 use crate::radius::reply::addresses::AddressCollector;
 use crate::radius::reply::mppe::{ALLOWED, REQUIRED, TYPE_128};
 use crate::radius::{Packet, unsupported};
@@ -275,7 +275,7 @@ mod tests {
 
     use super::*;
     use crate::coa::change::parse_coa;
-    use crate::radius::service::AttributeContext;
+    use crate::radius::rates_and_filters::AttributeContext;
     use crate::radius::{Builder, Code};
 
     const CONFIG: &str = "[[lac]]\nname = 'all'\nhost_name = '*'\n[[user]]\nname = 'u'\npassword = 'p'\n\

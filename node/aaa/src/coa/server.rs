@@ -14,19 +14,21 @@
 //! Each node has its own cache. Other nodes recognise a CoA-Request by the mark that it leaves in the session's row. A
 //! request does not apply to a session that began after the request was made, unless it names the Acct-Session-Id.
 
+mod authentication;
+
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_config::Secret;
-use holdfast_config::radius_attributes::dictionary::{Code, attribute};
+use holdfast_config::radius_attributes::dictionary::Code;
 use holdfast_config::sections::coa::Policy;
 use holdfast_lns::coa_replay::CoaRequestId;
 
 use super::ack_nak::{self, ErrorCause};
-use crate::radius::authenticator::has_message_authenticator;
-use crate::radius::{Packet, verify_request};
+use crate::radius::Packet;
+use authentication::authenticate;
 
 /// Maximum requests in the duplicate cache, at about 300 bytes each. Further requests are rejected until
 /// earlier ones expire. The limit allows one change for each of 200,000 subscribers within a five-minute
@@ -229,66 +231,6 @@ impl Server {
         while let Some(entry) = self.forget.first_entry().filter(|entry| entry.key().0 <= now) {
             self.remembered.remove(&entry.remove());
         }
-    }
-}
-
-/// Authenticates a request. Also returns how long it must stay in the duplicate cache: as long as a replay
-/// would pass the timestamp check.
-fn authenticate(
-    policy: &Policy,
-    unix_s: u64,
-    from: SocketAddr,
-    datagram: &[u8],
-) -> Result<(Request, Duration), CoaDropReason> {
-    let client = policy.client(from.ip()).ok_or(CoaDropReason::UnknownClient)?;
-    let code = Packet::parse(datagram)
-        .map_err(|_| CoaDropReason::Malformed)?
-        .code();
-    if !matches!(code, Code::COA_REQUEST | Code::DISCONNECT_REQUEST) {
-        return Err(CoaDropReason::Malformed);
-    }
-    let packet = verify_request(datagram, client.secret.expose()).map_err(|_| CoaDropReason::Unverified)?;
-    if policy.require_message_authenticator && !has_message_authenticator(&packet) {
-        return Err(CoaDropReason::MessageAuthenticatorMissing);
-    }
-    let timestamp = event_timestamp(&packet)?;
-    if timestamp.is_none() && policy.require_event_timestamp {
-        return Err(CoaDropReason::TimestampMissing);
-    }
-    let keep = match timestamp {
-        None => policy.window,
-        Some(timestamp) if timestamp.abs_diff(unix_s) > policy.window.as_secs() => {
-            return Err(CoaDropReason::OutOfWindow);
-        }
-        // A timestamp from a client whose clock is ahead stays within the window longer.
-        Some(timestamp) => policy.window + Duration::from_secs(timestamp.saturating_sub(unix_s) + 1),
-    };
-    let key = CacheKey {
-        address: from.ip().to_canonical(),
-        port: if timestamp.is_some() { 0 } else { from.port() },
-        id: packet.id(),
-        authenticator: packet.authenticator(),
-    };
-    let request = Request {
-        key,
-        timestamp,
-        bytes: packet.octets().to_vec(),
-        secret: client.secret.clone(),
-        was_relayed: false,
-    };
-    Ok((request, keep))
-}
-
-/// Parses the Event-Timestamp, in seconds since 1970.
-fn event_timestamp(packet: &Packet<'_>) -> Result<Option<u64>, CoaDropReason> {
-    let mut all = packet.all(attribute::EVENT_TIMESTAMP);
-    match (all.next(), all.next()) {
-        (None, _) => Ok(None),
-        (Some(a), None) => a
-            .u32()
-            .map(|timestamp| Some(u64::from(timestamp)))
-            .map_err(|_| CoaDropReason::TimestampMissing),
-        (Some(_), Some(_)) => Err(CoaDropReason::TimestampMissing),
     }
 }
 

@@ -20,7 +20,7 @@ use crate::radius::{AttributeValueError, Packet};
 
 /// One identification attribute that a session must match.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Criterion {
+enum SessionCriterion {
     UserName(Vec<u8>),
     NasPort(u32),
     NasPortId(Vec<u8>),
@@ -38,7 +38,7 @@ enum Criterion {
 
 /// The criteria by which a request identifies its sessions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SessionSelector(Vec<Criterion>);
+pub struct SessionSelector(Vec<SessionCriterion>);
 
 /// A digest of one identifier of a session. Other values can have the same digest, so a session that is found
 /// by it must still be compared with the request.
@@ -141,12 +141,17 @@ pub fn parse_selector(
                 return Err(NakReason::new(ErrorCause::NasIdentificationMismatch, why));
             }
         } else if identifies_session(a.kind) {
-            criteria.push(Criterion::read(&a).map_err(malformed)?);
+            criteria.push(SessionCriterion::read(&a).map_err(malformed)?);
         }
     }
     // A request that repeats the Access-Accept may contain a special Framed-IP-Address value, such as the one
     // for pool assignment. These identify no session.
-    criteria.retain(|criterion| !matches!(criterion, Criterion::Address(NO_IPV4 | NAS_PICKS | USER_PICKS)));
+    criteria.retain(|criterion| {
+        !matches!(
+            criterion,
+            SessionCriterion::Address(NO_IPV4 | NAS_PICKS | USER_PICKS)
+        )
+    });
     if criteria.is_empty() {
         let why = "the request has no attribute that identifies a session";
         return Err(NakReason::new(ErrorCause::MissingAttribute, why));
@@ -168,7 +173,7 @@ fn matches_nas(a: &Attribute<'_>, nas: &NasIdentity, addressed: IpAddr) -> Resul
     })
 }
 
-impl Criterion {
+impl SessionCriterion {
     fn read(a: &Attribute<'_>) -> Result<Self, AttributeValueError> {
         let value = || a.value.to_vec();
         Ok(match a.kind {
@@ -255,7 +260,7 @@ impl SessionSelector {
     pub fn realm_variants(self, users: &UserNameMatcher) -> Vec<Self> {
         let mut other = self.clone();
         for criterion in &mut other.0 {
-            if let Criterion::UserName(name) = criterion {
+            if let SessionCriterion::UserName(name) = criterion {
                 *name = users.spellings(name).pop().expect("the name matches itself");
             }
         }
@@ -272,8 +277,8 @@ impl SessionSelector {
     /// Returns the tunnel and session IDs, if the request contains them in NAS-Port or NAS-Port-Id.
     pub fn ids(&self) -> Option<SessionIds> {
         let (tunnel, session) = self.0.iter().find_map(|criterion| match criterion {
-            Criterion::NasPort(port) => Some(((port >> 16) as u16, *port as u16)),
-            Criterion::NasPortId(id) => {
+            SessionCriterion::NasPort(port) => Some(((port >> 16) as u16, *port as u16)),
+            SessionCriterion::NasPortId(id) => {
                 let (tunnel, session) = str::from_utf8(id).ok()?.split_once('/')?;
                 Some((tunnel.parse().ok()?, session.parse().ok()?))
             }
@@ -284,19 +289,22 @@ impl SessionSelector {
 
     /// Returns the identifier hashes that a matching session must have.
     pub fn names(&self) -> Vec<IdentifierHash> {
-        self.0.iter().filter_map(Criterion::identifier_hash).collect()
+        self.0
+            .iter()
+            .filter_map(SessionCriterion::identifier_hash)
+            .collect()
     }
 
     /// Returns whether the request contains an Acct-Session-Id, which is never reused for another session.
     pub fn is_exact(&self) -> bool {
         let mut criteria = self.0.iter();
-        criteria.any(|criterion| matches!(criterion, Criterion::AcctSessionId(_)))
+        criteria.any(|criterion| matches!(criterion, SessionCriterion::AcctSessionId(_)))
     }
 
     /// Returns the request's Framed-IP-Address, if it has one.
     pub fn address(&self) -> Option<Ipv4Addr> {
         self.0.iter().find_map(|criterion| match criterion {
-            Criterion::Address(address) => Some(*address),
+            SessionCriterion::Address(address) => Some(*address),
             _ => None,
         })
     }

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use super::classification::ClassifiedAttribute;
 use super::error::AttributeValueError;
-use super::items::ClassifiedAttribute;
 use crate::policy::UnknownPolicy;
 
 /// An attribute and the outcome of processing it.

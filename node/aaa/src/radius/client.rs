@@ -22,27 +22,29 @@ use super::request::{NasIdentity, RequestContent};
 use super::{AttributeTooLong, VerifyError, authenticator};
 
 mod congestion_window;
+mod dead_server_detection;
 mod discarded_reply;
 mod endpoint;
-mod exchange;
 mod fair_queue;
-mod health;
 mod identifiers;
 mod queueing;
-pub mod reachability;
+pub mod reachability_checks;
+mod reply_verification;
+mod retransmission;
+mod server_selection;
 mod settings;
 mod status_server;
 mod tls_watchdog;
 
+pub use dead_server_detection::Health;
 pub use discarded_reply::DiscardedReply;
 pub use endpoint::{EndpointId, ServerCounters};
-pub use health::Health;
 pub use identifiers::SOCKETS_MAX;
 pub use settings::{AuthOrAccounting, EndpointSettings, Settings};
 
+use dead_server_detection::Event;
 use endpoint::{Endpoint, OutstandingPacketKind};
-use exchange::PendingRadiusRequest;
-use health::Event;
+use retransmission::PendingRadiusRequest;
 
 /// Maximum pending requests. Further requests fail immediately.
 pub const EXCHANGES_MAX: usize = 65_536;
@@ -189,14 +191,15 @@ pub struct Client {
     nas: NasIdentity,
     endpoints: BTreeMap<EndpointId, Endpoint>,
     next_endpoint: u32,
-    measurements: BTreeMap<reachability::ServerGroupService, reachability::ReachabilityTimestamps>,
+    measurements:
+        BTreeMap<reachability_checks::ServerGroupService, reachability_checks::ReachabilityTimestamps>,
     exchanges: BTreeMap<u64, Box<PendingRadiusRequest>>,
-    timers: BTreeSet<(Duration, Timer)>,
+    timers: BTreeSet<(Duration, ClientTimer)>,
     outputs: VecDeque<Output>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Timer {
+enum ClientTimer {
     /// The server has capacity again, so send its queued requests.
     Capacity(EndpointId),
     /// The server's health has changed, so redistribute its queued requests.
@@ -231,8 +234,13 @@ impl Client {
 
     fn remove(&mut self, now: Duration, removed: EndpointId) {
         let endpoint = self.endpoints.remove(&removed);
-        let its_timers =
-            [Timer::Probe, Timer::Watchdog, Timer::Capacity, Timer::Health].map(|timer| timer(removed));
+        let its_timers = [
+            ClientTimer::Probe,
+            ClientTimer::Watchdog,
+            ClientTimer::Capacity,
+            ClientTimer::Health,
+        ]
+        .map(|timer| timer(removed));
         self.timers.retain(|(_, timer)| !its_timers.contains(timer));
         for token in endpoint
             .into_iter()
@@ -277,7 +285,7 @@ impl Client {
         if self.exchanges.len() >= EXCHANGES_MAX {
             return Err(SubmitError::TooMany);
         }
-        let serves = |endpoint: &Endpoint| exchange::serves(&request, endpoint);
+        let serves = |endpoint: &Endpoint| server_selection::serves(&request, endpoint);
         if !self.endpoints.values().any(serves) {
             return Err(SubmitError::NoServer);
         }
@@ -295,11 +303,12 @@ impl Client {
         let Some(exchange) = self.exchanges.remove(&token) else {
             return;
         };
-        self.timers.remove(&(exchange.timer, Timer::Exchange(token)));
+        self.timers
+            .remove(&(exchange.timer, ClientTimer::Exchange(token)));
         for attempt in exchange.attempts.into_iter().filter(|attempt| !attempt.is_lost) {
             if let Some(endpoint) = self.endpoints.get_mut(&attempt.endpoint) {
                 endpoint.release(attempt.slot);
-                self.schedule_dequeue(attempt.endpoint, Timer::Capacity);
+                self.schedule_dequeue(attempt.endpoint, ClientTimer::Capacity);
             }
         }
     }
@@ -381,7 +390,9 @@ impl Client {
         else {
             return;
         };
-        let lost = |attempt: &&mut exchange::Attempt| attempt.endpoint == id && attempt.slot.socket == socket;
+        let lost = |attempt: &&mut retransmission::ServerAttempt| {
+            attempt.endpoint == id && attempt.slot.socket == socket
+        };
         for attempt in exchange
             .attempts
             .iter_mut()
@@ -402,11 +413,11 @@ impl Client {
         while let Some((at, timer)) = self.timers.first().copied().filter(|(at, _)| *at <= now) {
             self.timers.remove(&(at, timer));
             match timer {
-                Timer::Capacity(endpoint) => self.dequeue_requests(now, random, endpoint, false),
-                Timer::Health(endpoint) => self.dequeue_requests(now, random, endpoint, true),
-                Timer::Exchange(token) => self.on_exchange_timer(now, random, token),
-                Timer::Probe(endpoint) => self.on_probe_timer(now, random, endpoint),
-                Timer::Watchdog(endpoint) => self.on_watchdog_timer(now, random, endpoint),
+                ClientTimer::Capacity(endpoint) => self.dequeue_requests(now, random, endpoint, false),
+                ClientTimer::Health(endpoint) => self.dequeue_requests(now, random, endpoint, true),
+                ClientTimer::Exchange(token) => self.on_exchange_timer(now, random, token),
+                ClientTimer::Probe(endpoint) => self.on_probe_timer(now, random, endpoint),
+                ClientTimer::Watchdog(endpoint) => self.on_watchdog_timer(now, random, endpoint),
             }
         }
     }
@@ -465,7 +476,7 @@ impl Client {
             discarded: endpoint.discarded,
         });
         self.schedule_probe(now, id);
-        self.schedule_dequeue(id, Timer::Health);
+        self.schedule_dequeue(id, ClientTimer::Health);
     }
 }
 

@@ -13,7 +13,7 @@ use holdfast_telemetry::names;
 use serde::Serialize;
 
 use super::attribute_results::{AttributeResult, Outcome};
-use super::items::{ClassifiedAttribute, items};
+use super::classification::{ClassifiedAttribute, items};
 use super::packet::Packet;
 use super::reply::{self, AccessRequestInfo, LoginDecision};
 use crate::login_defaults;

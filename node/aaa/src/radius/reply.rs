@@ -10,24 +10,23 @@ pub(crate) mod mppe;
 mod ms_chap;
 mod routes;
 mod switching;
+mod timeouts;
 
 use holdfast_config::radius_attributes::dictionary::{Code, FRAMED_PROTOCOL_PPP, attribute, service_type};
 use holdfast_config::radius_attributes::{Action, SessionAttribute};
 use holdfast_lns::subscriber_profile::SubscriberProfile;
-use holdfast_telemetry::dates::{self, TimeZoneFn};
 
 use self::addresses::AddressCollector;
 use super::attribute_results::{AttributeResult, Outcome};
 use super::attributes::Attribute;
-use super::error::AttributeValueError;
-use super::items::{ClassifiedAttribute, items};
+use super::classification::{ClassifiedAttribute, items};
 use super::packet::Packet;
-use super::service::{self, AttributeContext};
+use super::rates_and_filters::{self, AttributeContext};
 use super::unsupported::{self, PART_OF_VOLUME};
 use crate::policy::UnknownPolicy;
 
-/// The shortest interim interval, seconds (RFC 2869 §5.16); a shorter one is raised to it.
-const SHORTEST_INTERIM_S: u32 = 60;
+pub use timeouts::{interim_interval, merge_expiry, merge_timeout};
+
 /// Maximum combined length of the Reply-Messages in bytes, which is what fits into a PAP Ack or Nak
 /// (RFC 1334 §2.2.2).
 const LONGEST_MESSAGE: usize = 255;
@@ -103,17 +102,6 @@ pub fn read<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> ParsedR
     }
 }
 
-/// Parses Acct-Interim-Interval in seconds, and raises it to the minimum. 0 selects the configured default.
-pub fn interim_interval(a: &Attribute<'_>) -> Result<u32, AttributeValueError> {
-    a.u32().map(|seconds| {
-        if seconds == 0 {
-            0
-        } else {
-            seconds.max(SHORTEST_INTERIM_S)
-        }
-    })
-}
-
 fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> ParsedReply<'a> {
     let finding = |item: ClassifiedAttribute<'a>| AttributeResult {
         outcome: match request.context.settings.ignores(&item.name) {
@@ -131,7 +119,7 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
     profile.identity.server_group = request.group.to_owned();
     let is_switched = !profile.next.is_empty();
     let (mut service, mut network) = (
-        service::RateAndFilterCollector::new(request.context),
+        rates_and_filters::RateAndFilterCollector::new(request.context),
         AddressCollector::default(),
     );
     let mut mppe = mppe::MppeCollector::default();
@@ -268,27 +256,6 @@ fn apply_session_attribute(
         Ok(())
     };
     take().err().unwrap_or(Outcome::Applied)
-}
-
-/// Merges a timeout attribute into `seconds`. The shortest timeout applies, and 0 means no limit (S-156).
-pub fn merge_timeout(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), AttributeValueError> {
-    let both = [*seconds, a.u32()?].into_iter();
-    *seconds = both.filter(|seconds| *seconds != 0).min().unwrap_or(0);
-    Ok(())
-}
-
-/// Parses an expiry date and returns it, in seconds since 1970. Updates `earliest`, because the earliest date
-/// applies.
-pub fn merge_expiry(
-    earliest: &mut Option<u64>,
-    a: &Attribute<'_>,
-    zone: TimeZoneFn,
-) -> Result<u64, AttributeValueError> {
-    let date = dates::parse_unix_s(a.text()?, zone)
-        .ok_or(a.wrong("must be a date such as 2030-01-31T23:59:59+01:00"))?;
-    let date = u64::try_from(date).unwrap_or(0);
-    *earliest = Some(earliest.map_or(date, |other| other.min(date)));
-    Ok(date)
 }
 
 fn refusal(packet: &Packet<'_>, why: Option<&'static str>) -> AccessRejectReason {

@@ -14,7 +14,7 @@ use holdfast_lns::subscriber_profile::{LnsPriority, NextLns};
 use holdfast_protocol::Secret;
 
 use super::attributes::Attribute;
-use super::items::split_pair;
+use super::classification::split_pair;
 
 /// The keys of Cisco's `vpdn:` pairs that [`read`] understands.
 pub const VPDN_KEYS: &[&str] = &[

@@ -4,7 +4,7 @@ use holdfast_config::radius_attributes::dictionary::vendor::ERX;
 use holdfast_config::radius_attributes::{Action, UnsupportedRestriction};
 
 use super::attribute_results::{AttributeResult, Outcome};
-use super::items::ClassifiedAttribute;
+use super::classification::ClassifiedAttribute;
 
 /// The rejection reason for a volume of 0 that accompanies a non-zero volume, such as the low word of 4 GiB.
 pub const PART_OF_VOLUME: &str = "belongs to a data volume that another attribute sets";

@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_secret_comes_from_its_file() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).expect("written");
         write("carrier", "s3cret\r\n");
         write("empty", "\n");

@@ -8,7 +8,7 @@ use crate::values::pem;
 
 #[test]
 fn oversized_and_endless_files_are_rejected() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let sparse = dir.path().join("large");
     let file = File::create(&sparse).expect("a file");
     file.set_len((FILE_MIB_MAX << 20) + 1).expect("a hole");

@@ -7,7 +7,7 @@ use crate::load::read::Section;
 use crate::values::duration::{self, HOUR, MINUTE};
 
 section! {
-    /// `[accounting]`
+    /// `[accounting]`: the accounting settings of all RADIUS server groups.
     pub struct AccountingConfig {
         /// Interval between Interim-Updates, 1m to 24h, for sessions without an Acct-Interim-Interval from
         /// RADIUS. `"0s"` disables Interim-Updates for these sessions.

@@ -59,18 +59,18 @@ impl AggregateTerms<'_> {
 /// How an aggregate selects its sessions: all of them, by LAC, or by the subscriber's realm, policy or Class.
 /// A session is in one aggregate of each kind at most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum AggregateKind {
     All,
     ByLac,
     BySubscriber,
 }
 
 impl AggregateConfig {
-    fn kind(&self) -> Kind {
+    fn kind(&self) -> AggregateKind {
         match self.realms.is_empty() && self.policies.is_empty() && self.classes.is_empty() {
-            true if self.lacs.is_empty() => Kind::All,
-            true => Kind::ByLac,
-            false => Kind::BySubscriber,
+            true if self.lacs.is_empty() => AggregateKind::All,
+            true => AggregateKind::ByLac,
+            false => AggregateKind::BySubscriber,
         }
     }
 

@@ -1,11 +1,14 @@
 //! `[anycast]`: the address that all nodes announce with BGP.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::collections::HashSet;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::keys::{duration, list, number, section, value};
+use crate::load::read::Reader;
 use crate::values::duration::SECOND;
+use crate::{Config, TunMode};
 
 /// BIRD's control socket on Debian.
 const BIRD_SOCKET: &str = "/run/bird/bird.ctl";
@@ -57,5 +60,61 @@ impl AnycastConfig {
     pub fn speaker(&self) -> Option<&Path> {
         let standard = || (!self.neighbours.is_empty()).then_some(Path::new(BIRD_SOCKET));
         self.bird_socket.as_deref().or_else(standard)
+    }
+}
+
+pub(crate) fn check(config: &Config, reader: &Reader) {
+    let Some(anycast) = &config.anycast else {
+        return;
+    };
+    if anycast.addresses.is_empty() {
+        reader.mistake(
+            "anycast.addresses",
+            "needs at least one address for LACs to connect to",
+        );
+    }
+    if config.tun.enabled == TunMode::Never {
+        reader.mistake(
+            "tun.enabled",
+            "is \"never\", but [anycast] needs the TUN interface to hold the anycast address",
+        );
+    }
+    let listened: HashSet<IpAddr> = config.node.listen.iter().map(SocketAddr::ip).collect();
+    let gateways: HashSet<IpAddr> = config.pools.iter().map(|pool| pool.gateway.into()).collect();
+    let mut seen = HashSet::new();
+    for (index, address) in anycast.addresses.iter().enumerate() {
+        let key = format!("anycast.addresses[{index}]");
+        let any: IpAddr = match address {
+            IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+            IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+        };
+        if !seen.insert(address) {
+            reader.mistake(&key, format!("{address} is listed twice"));
+        } else if !listened.contains(address) && !listened.contains(&any) {
+            reader.mistake(
+                &key,
+                format!("the node does not listen on {address}; add the address to node.listen"),
+            );
+        }
+        if gateways.contains(address) {
+            reader.mistake(&key, format!("{address} is the gateway of a pool"));
+        }
+    }
+    let sides = [
+        ("anycast.lac_neighbours", &anycast.lac_neighbours),
+        ("anycast.core_neighbours", &anycast.core_neighbours),
+    ];
+    let neighbours: HashSet<&IpAddr> = anycast.neighbours.iter().collect();
+    for (key, side) in sides {
+        for router in side.iter().filter(|router| !neighbours.contains(router)) {
+            reader.mistake(key, format!("{router} is not listed in anycast.neighbours"));
+        }
+    }
+    if anycast.local_as == anycast.neighbour_as {
+        reader.mistake(
+            "anycast.neighbour_as",
+            "must differ from local_as (use eBGP): routers do not re-advertise iBGP routes to their other \
+             iBGP peers",
+        );
     }
 }

@@ -22,7 +22,7 @@ const MEMBERS_MAX: usize = 9;
 const PLACEHOLDER_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 section! {
-    /// `[cluster]`
+    /// `[cluster]`: the cluster's ID and timers, and this member's address and certificate.
     pub struct ClusterConfig {
         /// The cluster ID. It must be the same on all members and in their certificates.
         id: String = text(|id: ClusterId| id.0).example("isp-2").required().restart(),

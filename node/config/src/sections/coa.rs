@@ -58,7 +58,7 @@ impl Policy {
 }
 
 section! {
-    /// `[[coa_client]]`
+    /// `[[coa_client]]`: a host or network that may send CoA and Disconnect requests.
     pub struct Client {
         /// The prefix as text, which identifies the client.
         label: String = no_key(),

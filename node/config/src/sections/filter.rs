@@ -18,7 +18,7 @@ const RULES_MAX: usize = 256;
 pub(crate) const FILTERS_MAX: usize = 16;
 
 section! {
-    /// `[[filter]]`
+    /// `[[filter]]`: a named list of rules for subscriber traffic.
     pub struct FilterConfig {
         /// Name of the filter. It must be unique among filters and policies.
         name: String = name::<253>().example("garden").required(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::keys::{default_from_keys, number, section, value};
 
 section! {
-    /// `[history]`
+    /// `[history]`: how long ended calls are kept, and whether traces may show data packets.
     pub struct HistoryConfig {
         /// How many days a call stays in the call history. 0 disables the history.
         days: u32 = number(0..=3650).default(7),

@@ -10,7 +10,7 @@ use crate::values::AddressWithPort;
 const PORT: u16 = 9701;
 
 section! {
-    /// `[http]`
+    /// `[http]`: where the node serves health checks and metrics.
     pub struct HttpConfig {
         /// TCP addresses of the HTTP endpoints. There is no authentication, so use an address in the
         /// management network.

@@ -11,7 +11,7 @@ use crate::load::read::Reader;
 use crate::{Config, LacConfig, Pattern};
 
 section! {
-    /// `[ipsec]`
+    /// `[ipsec]`: the addresses and interfaces on which L2TP uses IPsec.
     pub struct IpsecConfig {
         /// Addresses of this LNS on which every LAC must use [IPsec in transport mode](ipsec.md#transport-mode).
         /// A cluster needs them for `ipsec = "required"`, and `[anycast] addresses` must list them too.

@@ -12,7 +12,7 @@ use crate::{Config, PoolConfig};
 const SHARED_USERS_MAX: usize = 256;
 
 section! {
-    /// `[login]`
+    /// `[login]`: default pools and rules for every login that is not switched to another LNS.
     pub struct LoginConfig {
         /// The default pools. A `[[lac]]` may name others.
         pools: DefaultPools = keys_of!(DefaultPools {

@@ -9,7 +9,7 @@ use crate::keys::{list, name, section, value};
 use crate::load::read::Section;
 
 section! {
-    /// `[[pool]]`
+    /// `[[pool]]`: a named set of addresses and prefixes for subscribers.
     pub struct PoolConfig {
         /// Unique name of the pool. A `[[user]]` or RADIUS (Framed-Pool) selects the pool by this name.
         name: String = name::<64>().example("homes").required(),

@@ -11,7 +11,7 @@ use crate::values::duration::{HOUR, MINUTE, SECOND};
 const DNS6_MAX: usize = 8;
 
 section! {
-    /// `[ppp]`
+    /// `[ppp]`: the options and timers of PPP with subscribers.
     pub struct PppConfig {
         /// The MRU that Holdfast requests in LCP: the largest packet that a subscriber may send, in bytes. A
         /// lower [path MTU to the LAC](requirements.md#packet-sizes) does not change the MRU, but reduces the

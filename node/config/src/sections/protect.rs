@@ -13,7 +13,7 @@ const NETWORKS_MAX: usize = 1_024;
 const OPEN_MAX: usize = 256;
 
 section! {
-    /// `[protect]`
+    /// `[protect]`: further networks that subscribers must not reach, and the exceptions.
     pub struct ProtectConfig {
         /// Further addresses and prefixes that subscribers must not reach, at most 1,024.
         networks: Vec<IpNet> = list().example("10.99.0.0/16").default(""),

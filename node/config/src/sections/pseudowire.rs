@@ -38,7 +38,7 @@ choices! {
 }
 
 section! {
-    /// `[[pseudowire]]`
+    /// `[[pseudowire]]`: one Ethernet pseudowire, with its peer and its VLAN.
     pub struct PseudowireConfig {
         /// Name of the [Ethernet pseudowire](pseudowires.md). It must be unique.
         name: String = name::<64>().example("acme").required(),

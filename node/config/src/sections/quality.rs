@@ -13,7 +13,7 @@ use crate::values::duration::{MINUTE, SECOND};
 pub(crate) const PROBE_INTERVAL_MAX: Duration = MINUTE;
 
 section! {
-    /// `[quality]`
+    /// `[quality]`: how often lines are measured, and how long the results are kept.
     pub struct QualityConfig {
         /// The time between the LCP echoes that [measure each line](line-quality.md), in whole seconds. `"0s"`
         /// disables them; throughput is still recorded.

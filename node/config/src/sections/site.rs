@@ -22,7 +22,7 @@ const SITES_MAX: usize = 1_024;
 const PASSWORD_MAX: usize = 255;
 
 section! {
-    /// `[[site]]`
+    /// `[[site]]`: a remote site that Holdfast dials as LAC and PPP client.
     pub struct SiteConfig {
         /// Name of the site. It must be unique among `[[site]]` and `[[forward]]` sections.
         name: String = name::<64>().example("berlin").required(),

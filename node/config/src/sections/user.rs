@@ -10,7 +10,7 @@ use crate::load::read::Section;
 use crate::{Mppe, Secret, UserPrefixes};
 
 section! {
-    /// `[[user]]`
+    /// `[[user]]`: a subscriber who is authenticated without RADIUS.
     pub struct UserConfig {
         /// The unique PPP user name. Letter case is ignored, unless two users differ only in case.
         name: String = name::<253>().example("ada@isp.example").required(),

@@ -29,7 +29,7 @@ pub const PASSWORD_SCHEME: &str = "pbkdf2-sha256";
 const ITERATIONS: std::ops::RangeInclusive<u32> = 1_000..=10_000_000;
 
 section! {
-    /// `[web]`
+    /// `[web]`: the addresses, certificate and limits of the console and the HTTP API.
     pub struct WebConfig {
         /// TCP addresses of the [HTTP API](api.md) and the [console](console.md). Any address but a loopback address
         /// requires `certificate` and `key`.
@@ -45,7 +45,7 @@ section! {
 }
 
 section! {
-    /// `[[account]]`
+    /// `[[account]]`: a person or program that may use the console and the HTTP API.
     pub struct AccountConfig {
         /// The unique name of the person or program. The audit log shows it.
         name: String = name::<64>().example("helpdesk-1").required(),

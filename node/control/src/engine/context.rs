@@ -9,7 +9,7 @@ use holdfast_dataplane::routes::{BuildTrustedKeyHasher, TrustedKeyMap};
 use holdfast_lns::Now;
 use holdfast_lns::early_frames::EarlyFrames;
 use holdfast_lns::entropy::SeededRng;
-use holdfast_lns::timers::TimerTable;
+use holdfast_lns::timer_table::TimerTable;
 use holdfast_ppp::Seed;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 

@@ -25,7 +25,7 @@ use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
-use super::{ControlPlaneState, ShardContext, accept, ipsec, v3};
+use super::{ControlPlaneState, ShardContext, accept, ipsec_admission, v3};
 pub use dns::{cached, handle_lookup, resolve};
 pub use target::TargetLns;
 use target::TunnelSharing;
@@ -122,7 +122,7 @@ fn open(
     let (shared, now) = (&shard.shared, shard.now());
     let config = shared.config.load();
     let mode = config.ipsec_mode_of_peer(&target.name);
-    if mode.is_some() && !ipsec::is_supported(shared) {
+    if mode.is_some() && !ipsec_admission::is_supported(shared) {
         return shared.metrics.count(Counter::IpsecRefused);
     }
     // The reservation is released on return. The table thread counts the tunnel once its row exists, and rejects an ID

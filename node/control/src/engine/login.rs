@@ -2,9 +2,9 @@
 
 pub(super) mod authentication;
 pub mod authorization;
+pub(super) mod duplicate_logins;
 pub mod ignored_attributes;
-pub(super) mod login_rules;
+pub mod ipv6_prefixes;
 pub(super) mod mppe;
-pub mod prefixes;
 pub mod profile_checks;
-pub mod subscriber_redial;
+pub mod stale_session_check;

@@ -17,7 +17,7 @@ use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{TunnelState, Why};
 use holdfast_config::{Config, PseudowireConfig, Signalling};
 use holdfast_dataplane::header;
-use holdfast_lns::dialling::redial_backoff::RedialBackoff;
+use holdfast_lns::dialling::site_redial_backoff::RedialBackoff;
 use holdfast_lns::rows::ethernet::{self, STATIC_PREFIX};
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::messages::TunnelCommand;

@@ -17,7 +17,7 @@ use std::time::Duration;
 use holdfast_aaa::radius::client::DiscardedReply;
 use holdfast_cluster::records::SessionRow;
 use holdfast_dataplane::{SharedSessionState, SharedTunnelState, path_mtu};
-use holdfast_lns::admission::login_throttle::ActiveCallGuard;
+use holdfast_lns::admission::redial_throttle::ActiveCallGuard;
 use holdfast_lns::rows::mppe;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{Command, Session};
@@ -36,9 +36,9 @@ use holdfast_telemetry::throttled;
 use self::login::PendingLogin;
 use self::switching::SwitchedSession;
 use super::context::SetupCheck;
-use super::login::{authorization, prefixes, subscriber_redial};
+use super::login::{authorization, ipv6_prefixes, stale_session_check};
+use super::panic_recovery::{PanicHistory, catch_panic};
 use super::setup_pacing::SessionStartParams;
-use super::supervision::{PanicHistory, catch_panic};
 use super::trace_events::{SessionEvent, TraceBuffer};
 use super::{Output, ShardContext, TimerKey, TunnelInput, sites};
 
@@ -380,7 +380,7 @@ impl SessionEngine {
                 send(&self.shard, self.ids(), frame);
             }
             Command::Authenticate { serial, request } => self.authenticate(serial, request),
-            Command::StillThere => subscriber_redial::broadcast_liveness(&self.shard.shared, self.ids()),
+            Command::StillThere => stale_session_check::broadcast_liveness(&self.shard.shared, self.ids()),
             Command::Request(request) => self.request(request),
             Command::Online => self.on_online(),
             Command::Renegotiated => self.shard.shared.metrics.count(Counter::Renegotiations),
@@ -395,7 +395,7 @@ impl SessionEngine {
             }
             Command::Count(counter) => self.shard.shared.metrics.count(ppp_counter(counter)),
             Command::RenewalHeld => self.shard.shared.metrics.count(Counter::RenewalsHeld),
-            Command::CountIpv6(counter) => self.shard.shared.metrics.count(prefixes::counter(counter)),
+            Command::CountIpv6(counter) => self.shard.shared.metrics.count(ipv6_prefixes::counter(counter)),
             Command::TooNarrowForIpv6(mtu) => {
                 let _span = self.span();
                 self.shard.shared.metrics.count(Counter::Ipv6TooNarrow);

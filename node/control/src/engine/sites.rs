@@ -7,38 +7,35 @@
 //! owner does not dial again. The owner of a tunnel closes it when it is no longer needed.
 
 mod behind_lac;
+mod both_ends_dial;
+mod ppp_settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdfast_cluster::limits::{OUTGOING_CALLS_FROM, SITES_FROM};
-use holdfast_cluster::records::{Site, Why};
-use holdfast_config::{Config, SiteConfig};
+use holdfast_cluster::records::Site;
+use holdfast_config::SiteConfig;
 use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
-use holdfast_lns::dialling::redial_backoff::RedialBackoff;
-use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
-use holdfast_lns::subscriber_profile::{
-    AddressAssignment, PrefixAssignment, ServiceSettings, SubscriberProfile,
-};
+use holdfast_lns::dialling::site_redial_backoff::RedialBackoff;
 use holdfast_lns::tunnel::Tunnel;
 use holdfast_lns::{Now, fnv1a};
-use holdfast_ppp::{Calling, LinkConfig, Login, Secret};
 use holdfast_protocol::{Group, TunnelId};
 use holdfast_runtime::messages::TunnelCommand;
 use holdfast_telemetry::metrics::Counter;
 
 use super::dialler::{self, TargetLns};
-use super::{ControlPlaneState, ShardContext, accept};
+use super::{ControlPlaneState, ShardContext};
 pub use behind_lac::OutgoingCallTunnels;
+pub use both_ends_dial::is_called_by_peer;
+use both_ends_dial::{is_surplus, open_session, yields_to_peer};
+pub use ppp_settings::{grant, link_config};
 
 const LOG_TARGET: &str = "holdfast::actors::sites";
 
 /// How often the sites are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The far end is considered down after this many unanswered LCP echoes.
-const ECHO_FAILURES: u32 = 3;
 
 /// The dial attempts for the sites that a shard is responsible for. This state is not replicated, so a new owner starts
 /// without it.
@@ -222,48 +219,6 @@ pub fn why_not_dialled(
         .or_else(|| unresolved(shared, site))
 }
 
-/// Whether the far end has dialled in and has a session here.
-pub fn is_called_by_peer(shared: &ControlPlaneState, site: &SiteConfig) -> bool {
-    let Some(user) = &site.peer_user else { return false };
-    let mut sessions = shared.directory.of_user(user.as_bytes());
-    sessions.any(|(_, facts)| SessionKind::of(&facts.row).has_subscriber())
-}
-
-/// The tunnel of the site's open session.
-fn open_session(shared: &ControlPlaneState, name: &str) -> Option<TunnelId> {
-    let (tunnel, session) = shared.directory.lines().get(name).session?;
-    let facts = shared.directory.session(tunnel, session)?;
-    facts.row.is_open().then_some(tunnel)
-}
-
-/// Whether a tunnel of the site must be closed: its endpoint is no longer configured, or another tunnel serves the
-/// site, which either end may have opened. All nodes reach the same decision from the table.
-fn is_surplus(
-    shared: &ControlPlaneState,
-    site: &SiteConfig,
-    tunnel: TunnelId,
-    all: &[(TunnelId, SocketAddr)],
-) -> bool {
-    let open = open_session(shared, &site.name);
-    let chosen = open.or_else(|| all.iter().map(|(tunnel, _)| *tunnel).min());
-    // Endpoints are compared as configured, so that a tunnel stays up when the addresses of its DNS name change.
-    let endpoint = shared.directory.tunnel(tunnel).and_then(|facts| facts.endpoint);
-    if endpoint.is_some_and(|endpoint| !site.endpoints.contains(&endpoint)) || chosen != Some(tunnel) {
-        return true;
-    }
-    yields_to_peer(shared, site, open.is_some())
-}
-
-/// Whether this side must give up its connection because the far end has dialled in. If both ends have
-/// dialled successfully, the session with the lower user name stays. Case is ignored, because the two ends
-/// may spell the names differently.
-fn yields_to_peer(shared: &ControlPlaneState, site: &SiteConfig, is_open: bool) -> bool {
-    let lower = |name: &str| name.to_ascii_lowercase();
-    let is_lower = |peer: &String| lower(peer) < lower(&site.user);
-    let yields = !is_open || site.peer_user.as_ref().is_some_and(is_lower);
-    yields && is_called_by_peer(shared, site)
-}
-
 /// Closes the tunnel if it belongs to this shard and is not being closed already.
 fn close(shard: &ShardContext, tunnel: TunnelId) {
     if runs_on_shard(shard, tunnel) {
@@ -288,62 +243,6 @@ pub(super) fn place_call(core: &mut Tunnel, now: Now, site: &SiteConfig) {
         Some(number) => core.call_site(now, stored, number.as_bytes()),
         None => core.dial_out(now, stored, site.v3().as_ref()),
     }
-}
-
-/// The site's name in session lists, where it appears among user names.
-fn display_name(name: &str) -> String {
-    format!("site:{name}")
-}
-
-/// The PPP settings for a site. If the site was removed from the configuration, its tunnel is about to be closed.
-pub fn link_config(config: &Config, name: &str) -> LinkConfig {
-    let common = accept::link_config(config, name);
-    let site = config.site(name);
-    let login = site.map(|site| Login::new(site.user.as_bytes(), Secret::new(site.password.expose())));
-    let empty_login = || Login::new(Vec::new(), Secret::new(Vec::new())).expect("an empty login is valid");
-    LinkConfig {
-        auth: Vec::new(),
-        echo_interval: site.map_or(common.echo_interval, |site| site.keepalive),
-        echo_failures: ECHO_FAILURES,
-        accept_proxy: false,
-        calling: Some(Calling {
-            login: login.and_then(Result::ok).unwrap_or_else(empty_login),
-            address: site.and_then(|site| site.address),
-            peer: display_name(name).into_bytes(),
-        }),
-        ..LinkConfig::clone(&common)
-    }
-}
-
-/// The addresses, routes and policy of a site's session.
-pub fn grant(shared: &ControlPlaneState, name: &str) -> Result<AuthorizedLogin, LoginDenial> {
-    let config = shared.config.load();
-    let removed = || {
-        LoginDenial::new(
-            "",
-            Why::Misconfigured,
-            "the [[site]] was removed from the configuration",
-        )
-    };
-    let site = config.site(name).ok_or_else(removed)?;
-    let mut profile = SubscriberProfile {
-        user: display_name(name),
-        ipv4: site.ipv4.then_some(AddressAssignment::Pool(None)),
-        link_prefix: site.ipv6.then_some(PrefixAssignment::Pool(None)),
-        routes: site.routes.clone(),
-        mppe: Some(super::login::mppe::supported(shared, site.mppe.mode())?),
-        service: ServiceSettings {
-            policy: site.policy.clone().unwrap_or_default(),
-            ..ServiceSettings::default()
-        },
-        ..SubscriberProfile::default()
-    };
-    let completed = shared.subscribers.policies.load().complete(&mut profile);
-    let unknown = |error: holdfast_aaa::policy::UnknownPolicy| {
-        LoginDenial::new("", Why::Misconfigured, error.to_string())
-    };
-    completed.map_err(unknown)?;
-    Ok(AuthorizedLogin::elsewhere(profile))
 }
 
 /// Logs that a site-to-site tunnel is up. The call history records why it ends.

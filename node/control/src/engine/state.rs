@@ -1,5 +1,7 @@
 //! The state that the engines of all shards share.
 
+mod call_admission;
+
 use std::fmt::Debug;
 use std::net::IpAddr;
 use std::sync::atomic::Ordering::Relaxed;
@@ -19,12 +21,11 @@ use holdfast_cluster::{Life, Table};
 use holdfast_config::Config;
 use holdfast_config::values::reserved_networks::NON_POOL_NETWORKS_MAX;
 use holdfast_lns::Now;
-use holdfast_lns::admission::login_throttle::LoginThrottle;
+use holdfast_lns::admission::redial_throttle::LoginThrottle;
 use holdfast_lns::admission::sccrq_queue::WAITING_MAX;
 use holdfast_lns::admission::{AdmissionLimits, TunnelAdmission};
 use holdfast_lns::dialling::endpoint_health::EndpointHealth;
 use holdfast_lns::ipv6::dhcp6::Duid;
-use holdfast_lns::tunnel::CallRefusal;
 use holdfast_ppp::LinkConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::members::ClusterView;
@@ -330,46 +331,6 @@ impl ControlPlaneState {
     pub fn new_life(&self, tunnel: TunnelId) -> Option<Life> {
         let epoch = self.table.published().own_epoch(tunnel.group())?;
         Some(Life::within(epoch, self.next_generation.fetch_add(1, Relaxed)))
-    }
-
-    /// Why a tunnel of `profile` must refuse new calls now, if it must.
-    pub fn calls_refused(&self, tunnel: TunnelId, profile: &str) -> Option<CallRefusal> {
-        let config = self.config.load();
-        // A tunnel keeps the profile that it was opened with. A reload may since have added an earlier `[[lac]]`
-        // section that disallows this LAC.
-        let current = self
-            .directory
-            .read_tunnel(tunnel, |entry| config.lac(&entry.host_name, entry.peer.ip()));
-        if current.flatten().is_some_and(|lac| !lac.allowed) {
-            return Some(CallRefusal::NotAllowed);
-        }
-        let lac = config.lac_named(profile);
-        let profile_limit = lac.and_then(|lac| lac.max_sessions);
-        // A switched session needs no TUN device. A call that turns out to be local is cleared after authentication.
-        let applies = |why: &CallRefusal| *why != CallRefusal::NoTun || !config.may_switch(profile);
-        self.all_calls_refused().find(applies).or_else(|| {
-            profile_limit
-                .is_some_and(|limit| self.directory.sessions_of_profile(profile) >= limit)
-                .then_some(CallRefusal::ProfileSessions)
-        })
-    }
-
-    /// All reasons why this node refuses new calls from every LAC.
-    pub fn all_calls_refused(&self) -> impl Iterator<Item = CallRefusal> {
-        let max_sessions = self.config.load().max_sessions();
-        let reasons = [
-            (self.is_closing(), CallRefusal::ShuttingDown),
-            (!self.gate.carries, CallRefusal::NoTun),
-            (self.table.published().reserve_in_use(), CallRefusal::DiskFull),
-            (
-                self.directory.sessions() >= max_sessions,
-                CallRefusal::NodeSessions,
-            ),
-        ];
-        reasons
-            .into_iter()
-            .filter(|(applies, _)| *applies)
-            .map(|(_, why)| why)
     }
 }
 

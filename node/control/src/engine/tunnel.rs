@@ -5,7 +5,7 @@
 //! token with which the table rejects changes from earlier cores.
 
 mod liveness_audit;
-mod report;
+mod logs_and_counters;
 mod restore;
 
 use std::collections::BTreeSet;
@@ -35,8 +35,8 @@ use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;
 
 use super::lcp_terminate::{self, TunnelTeardown};
+use super::panic_recovery::{PanicHistory, catch_panic};
 use super::shard::reclaim_tunnel;
-use super::supervision::{PanicHistory, catch_panic};
 use super::{
     ActorMessage, ControlPlaneState, Output, SessionInput, ShardContext, TimerKey, accept, dialler, session,
     sites,

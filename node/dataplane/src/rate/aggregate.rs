@@ -5,9 +5,10 @@
 //! times the session's weight. A thread of the daemon adjusts the level until the total fits the limit.
 //! `docs/design/shaping.md` explains why.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
-use super::limit::STEPS_PER_SECOND;
+use super::rate_and_burst::STEPS_PER_SECOND;
 use crate::ledger::CacheLine;
 
 /// The highest aggregate number. Numbers start at 1.

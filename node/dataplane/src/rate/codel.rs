@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::limit::Limit;
+use super::rate_and_burst::Limit;
 
 /// The target queue delay on a fast line.
 const TARGET: Duration = Duration::from_millis(5);

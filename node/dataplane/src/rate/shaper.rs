@@ -6,9 +6,10 @@ use std::collections::BinaryHeap;
 use std::time::Duration;
 
 use super::arena::Arena;
-use super::flow::{FlowId, QueueBypassReason};
-use super::limit::{Bucket, Limit};
-use super::queue::{DequeueResult, Queue};
+use super::dscp_priority::QueueBypassReason;
+use super::flow_hash::FlowId;
+use super::flow_queues::{DequeueResult, Queue};
+use super::rate_and_burst::{Bucket, Limit};
 use crate::ip::IpHeaderView;
 use crate::routes::TrustedKeyMap;
 use crate::slab::Slab;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use etherparse::PacketBuilder;
 use proptest::prelude::*;
 
-use super::flow::FlowId;
+use super::flow_hash::FlowId;
 use super::shaper::PACKETS_MAX;
 use super::{Bucket, EnqueueResult, Limit, SLOT_BYTES, Shaper};
 use crate::ip::{self, IpHeaderView};

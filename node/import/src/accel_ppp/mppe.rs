@@ -25,7 +25,7 @@ const STRICTER_DENY: &str = "accel-ppp still gave MPPE to a client that asked fo
     Encryption-Allowed, which FreeRADIUS sends by default. Holdfast uses MPPE only with Encryption-Required";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mode {
+enum MppeMode {
     Deny,
     /// MPPE is used only if the client requests it. Holdfast has no such mode.
     Allow,
@@ -47,34 +47,40 @@ impl OptionConverter<'_> {
         if self.modules.has("radius") && !follows_radius {
             self.ignore_attribute(POLICY_ATTRIBUTE);
         }
-        let default = || (Mode::Allow, SourceLocation::default_of("[ppp] mppe"));
+        let default = || (MppeMode::Allow, SourceLocation::default_of("[ppp] mppe"));
         let (mode, origin) = of_l2tp.or(of_ppp).unwrap_or_else(default);
         match (mode, has_ccp, self.modules.has(MS_CHAP_V2)) {
             (_, true, true) => self.set_mppe(lac, mode, &origin, follows_radius),
-            (Mode::Prefer | Mode::Require, false, _) => self.draft.warn(origin, NO_CCP),
-            (Mode::Require, true, false) => return Some(origin),
-            (Mode::Prefer, true, false) => self.draft.warn(origin, NO_MS_CHAP),
-            (Mode::Allow, true, false) if self.modules.has("auth_mschap_v1") => {
+            (MppeMode::Prefer | MppeMode::Require, false, _) => self.draft.warn(origin, NO_CCP),
+            (MppeMode::Require, true, false) => return Some(origin),
+            (MppeMode::Prefer, true, false) => self.draft.warn(origin, NO_MS_CHAP),
+            (MppeMode::Allow, true, false) if self.modules.has("auth_mschap_v1") => {
                 self.draft.warn(origin, NO_MS_CHAP)
             }
-            (Mode::Allow | Mode::Deny, ..) => {}
+            (MppeMode::Allow | MppeMode::Deny, ..) => {}
         }
         None
     }
 
-    fn set_mppe(&mut self, lac: &mut DraftTable, mode: Mode, origin: &SourceLocation, follows_radius: bool) {
+    fn set_mppe(
+        &mut self,
+        lac: &mut DraftTable,
+        mode: MppeMode,
+        origin: &SourceLocation,
+        follows_radius: bool,
+    ) {
         let others = ["auth_pap", "auth_chap_md5"];
         let reorders = others
             .iter()
             .any(|other| self.modules.is_before(other, MS_CHAP_V2));
         let (value, note) = match mode {
-            Mode::Deny => (None, follows_radius.then_some(STRICTER_DENY)),
+            MppeMode::Deny => (None, follows_radius.then_some(STRICTER_DENY)),
             // Enabling MPPE would put MS-CHAPv2 first for every subscriber. Do not do that for a default that
             // the operator never chose.
-            Mode::Allow if reorders && origin.is_default() => (None, Some(NOT_OFFERED)),
-            Mode::Allow => (Some("optional"), Some(OFFERED)),
-            Mode::Prefer => (Some("optional"), None),
-            Mode::Require => (Some("required"), follows_radius.then_some(STRICTER_REQUIRE)),
+            MppeMode::Allow if reorders && origin.is_default() => (None, Some(NOT_OFFERED)),
+            MppeMode::Allow => (Some("optional"), Some(OFFERED)),
+            MppeMode::Prefer => (Some("optional"), None),
+            MppeMode::Require => (Some("required"), follows_radius.then_some(STRICTER_REQUIRE)),
         };
         let mut notes = Vec::from_iter(note);
         if let Some(value) = value {
@@ -94,13 +100,13 @@ impl OptionConverter<'_> {
         }
     }
 
-    fn mode(&mut self, section: &str) -> Option<(Mode, SourceLocation)> {
+    fn mode(&mut self, section: &str) -> Option<(MppeMode, SourceLocation)> {
         let setting = self.take(section, "mppe")?;
         let mode = match (setting.text(), section) {
-            ("deny", _) => Mode::Deny,
-            ("allow", _) => Mode::Allow,
-            ("prefer", _) | ("prefere", "ppp") => Mode::Prefer,
-            ("require", _) => Mode::Require,
+            ("deny", _) => MppeMode::Deny,
+            ("allow", _) => MppeMode::Allow,
+            ("prefer", _) | ("prefere", "ppp") => MppeMode::Prefer,
+            ("require", _) => MppeMode::Require,
             _ => {
                 let why = "is left out, as in accel-ppp: it is not deny, allow, prefer or require";
                 self.draft.warn(setting.origin, why);

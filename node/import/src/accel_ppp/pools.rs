@@ -32,7 +32,7 @@ struct AddressKind {
     key: &'static str,
     /// The accel-ppp module that assigns this kind.
     module: &'static str,
-    has: fn(&Pool) -> bool,
+    has: fn(&ImportedPool) -> bool,
 }
 
 const IPV4: AddressKind = AddressKind {
@@ -62,7 +62,7 @@ pub(super) struct SourcesWithGateway {
 }
 
 #[derive(Debug, Default)]
-struct Pool {
+struct ImportedPool {
     /// Empty for the pool without a name.
     name: String,
     /// Whether it serves subscribers for whom no pool is named.
@@ -76,12 +76,12 @@ struct Pool {
 }
 
 /// Returns the pool with this name, and creates it if necessary.
-fn get_or_insert_pool<'p>(pools: &'p mut Vec<Pool>, name: &str) -> &'p mut Pool {
+fn get_or_insert_pool<'p>(pools: &'p mut Vec<ImportedPool>, name: &str) -> &'p mut ImportedPool {
     let index = pools.iter().position(|pool| pool.name == name);
     let index = index.unwrap_or_else(|| {
-        pools.push(Pool {
+        pools.push(ImportedPool {
             name: name.to_owned(),
-            ..Pool::default()
+            ..ImportedPool::default()
         });
         pools.len() - 1
     });
@@ -182,7 +182,7 @@ impl OptionConverter<'_> {
         (found, gateways)
     }
 
-    fn range(&mut self, setting: Setting, pools: &mut Vec<Pool>) {
+    fn range(&mut self, setting: Setting, pools: &mut Vec<ImportedPool>) {
         let line = setting
             .raw
             .strip_prefix("tunnel")
@@ -215,7 +215,7 @@ impl OptionConverter<'_> {
     }
 
     /// Converts a line `PREFIX,LENGTH`, from which each session gets a prefix of that length.
-    fn prefix(&mut self, setting: Setting, pools: &mut Vec<Pool>) {
+    fn prefix(&mut self, setting: Setting, pools: &mut Vec<ImportedPool>) {
         let is_delegated = setting.name == "delegate";
         let line = if is_delegated {
             setting.value.clone().unwrap_or_default()
@@ -261,7 +261,7 @@ impl OptionConverter<'_> {
     }
 
     /// Makes the pool that `[l2tp]` names the default, or else the pool without a name. Returns whether there is one.
-    fn default_pool(&mut self, kind: &AddressKind, pools: &mut [Pool], unnamed: &str) -> bool {
+    fn default_pool(&mut self, kind: &AddressKind, pools: &mut [ImportedPool], unnamed: &str) -> bool {
         let setting = self.take("l2tp", kind.option);
         let wanted = setting.as_ref().map_or("", Setting::text);
         let pool = pools
@@ -290,7 +290,7 @@ impl OptionConverter<'_> {
     }
 
     /// Removes the IPv6 prefixes that accel-ppp never assigned.
-    fn drop_unused_ipv6(&mut self, pools: &mut Vec<Pool>, families: NegotiatedAddressFamilies) {
+    fn drop_unused_ipv6(&mut self, pools: &mut Vec<ImportedPool>, families: NegotiatedAddressFamilies) {
         let mut unused: Vec<(Option<SourceLocation>, &str)> = Vec::new();
         if !families.ipv6 {
             let why = "was not in use, because [ppp] ipv6 does not allow IPv6";
@@ -327,7 +327,7 @@ impl OptionConverter<'_> {
 }
 
 /// Returns a unique name for accel-ppp's unnamed pool.
-fn unused_name(pools: &[Pool]) -> String {
+fn unused_name(pools: &[ImportedPool]) -> String {
     let mut name = "default".to_owned();
     while pools.iter().any(|pool| pool.name == name) {
         name.push('_');
@@ -335,7 +335,7 @@ fn unused_name(pools: &[Pool]) -> String {
     name
 }
 
-fn table(pool: Pool, gateway: Option<(Ipv4Addr, SourceLocation)>) -> DraftTable {
+fn table(pool: ImportedPool, gateway: Option<(Ipv4Addr, SourceLocation)>) -> DraftTable {
     let mut table = DraftTable::new("pool", None);
     table.set("name", ValueWithOrigin::own(pool.name));
     if !pool.is_default {

@@ -38,14 +38,14 @@ const REQUESTS: &str = "Acct-Session-Id, NAS-Port and NAS-Port-Id have different
 type GlobalTimerOption = (&'static str, Option<(u32, Setting)>);
 
 /// A parsed `server` option: `ADDRESS,SECRET[,PARAMETER=VALUE]`.
-struct Server {
+struct RadiusServer {
     address: IpAddr,
     secret: String,
     parts: Vec<(String, String)>,
     setting: Setting,
 }
 
-impl Server {
+impl RadiusServer {
     /// Parses a server option. In the older syntax, the two ports follow the secret without names.
     fn read(setting: &Setting) -> Option<Self> {
         match setting.name.as_str() {
@@ -145,12 +145,12 @@ impl OptionConverter<'_> {
         self.dynamic_authorization(servers.iter().map(|server| server.address).collect());
     }
 
-    fn servers(&mut self) -> Vec<Server> {
+    fn servers(&mut self) -> Vec<RadiusServer> {
         let is_server =
             |setting: &Setting| ["server", "auth-server", "acct-server"].contains(&setting.name.as_str());
         let (mut servers, mut endpoints) = (Vec::new(), BTreeSet::new());
         for setting in self.settings.take_all("radius", is_server) {
-            match Server::read(&setting) {
+            match RadiusServer::read(&setting) {
                 Some(server) if endpoints.insert(server.identity()) => servers.push(server),
                 Some(_) => self
                     .draft
@@ -164,7 +164,12 @@ impl OptionConverter<'_> {
         servers
     }
 
-    fn server(&mut self, server: &Server, has_others: bool, timers: &[GlobalTimerOption]) -> DraftTable {
+    fn server(
+        &mut self,
+        server: &RadiusServer,
+        has_others: bool,
+        timers: &[GlobalTimerOption],
+    ) -> DraftTable {
         let origin = &server.setting.origin;
         let mut table = DraftTable::new("radius", Some(origin.clone()));
         table.set(
@@ -288,7 +293,7 @@ impl OptionConverter<'_> {
 }
 
 /// Sets a server's timers from the global options, and then from its own parameters, which take precedence.
-fn set_timers(table: &mut DraftTable, server: &Server, timers: &[GlobalTimerOption]) {
+fn set_timers(table: &mut DraftTable, server: &RadiusServer, timers: &[GlobalTimerOption]) {
     table
         .set("timeout", ValueWithOrigin::own(TIMEOUT))
         .remark("The default of accel-ppp.");

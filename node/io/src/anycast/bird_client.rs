@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn client_reuses_its_connection_and_reconnects_after_a_restart() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("bird.ctl");
         let mut speaker = BirdClient::new(path.clone());
         assert!(speaker.ask().is_err(), "BIRD is not running");

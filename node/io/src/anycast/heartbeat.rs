@@ -1,7 +1,8 @@
 //! Sends heartbeats to the parent process and to the watch process, as long as the node can forward.
 //!
-//! The heartbeats stop while a packet thread hangs. A hung thread of the control plane only makes the node the route of
-//! last resort (`watchers/health.rs`), until it is time for a restart ([`ThreadProgressRegistry::fatal`]).
+//! The heartbeats stop while a packet thread hangs. A hung thread of the control plane only makes the node
+//! the route of last resort (`watchers/thread_health.rs`), until it is time for a restart
+//! ([`ThreadProgressRegistry::fatal`]).
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -341,8 +341,8 @@ pub(super) mod tests {
     use crate::inter_node::{InterNodeTransport, sockets};
     use crate::mailbox::MailboxSender;
     use crate::packet_loop::anchored_sessions::InterNodeIo;
-    use crate::packet_loop::backlog::tests::worker;
     use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
+    use crate::packet_loop::stall_recovery::tests::worker;
     use crate::samples::entries::{peer, session, tunnel};
 
     /// Makes the worker a member of this cluster.

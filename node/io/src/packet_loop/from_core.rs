@@ -252,7 +252,7 @@ pub(super) mod tests {
     use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 
     use super::*;
-    use crate::packet_loop::backlog::tests::worker;
+    use crate::packet_loop::stall_recovery::tests::worker;
     use crate::samples::entries::{session, tunnel};
     use crate::tun::{EnabledOffloads, TunQueue};
 

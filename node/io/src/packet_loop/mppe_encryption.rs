@@ -178,7 +178,7 @@ mod tests {
     use holdfast_dataplane::mppe::{KeyChain, KeyCheckpoint};
 
     use super::*;
-    use crate::packet_loop::backlog::tests::worker;
+    use crate::packet_loop::stall_recovery::tests::worker;
     use crate::samples::entries::{session, tunnel};
 
     #[test]

@@ -14,9 +14,9 @@ use nix::sys::socket::{MsgFlags, recv};
 use proptest::prelude::*;
 
 use super::Worker;
-use super::backlog::tests::worker;
 use super::cross_shard::ReceiveMetadata;
 use super::from_core::tests::worker_with_offload;
+use super::stall_recovery::tests::worker;
 use crate::batch::Segments;
 use crate::samples::entries::{session, tunnel};
 use crate::samples::gso::segments;

@@ -160,9 +160,9 @@ mod tests {
 
     use super::*;
     use crate::inter_node::tests::LoopbackCluster;
-    use crate::packet_loop::backlog::tests::worker;
     use crate::packet_loop::egress::tests::join_cluster;
     use crate::packet_loop::from_core::tests::worker_with_offload;
+    use crate::packet_loop::stall_recovery::tests::worker;
     use crate::samples::entries::{peer, session, tunnel};
 
     const FRAME: [u8; 6] = [0xff, 3, 0, 0x21, 0x45, 0];

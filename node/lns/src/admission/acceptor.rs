@@ -5,6 +5,8 @@
 //! contains the SCCRP. When the session table has accepted the row, a tunnel actor starts from it and sends
 //! the SCCRP.
 
+mod refusal_result_codes;
+
 use std::net::SocketAddr;
 
 use holdfast_cluster::records::TunnelRow;
@@ -16,6 +18,9 @@ use holdfast_protocol::v3::{self, DigestError, Opening, Secrets};
 use holdfast_protocol::{Connection, Refusal, Secret, Settings, TunnelId};
 
 use crate::{Now, rows};
+use refusal_result_codes::{unknown_lac, unsupported_version};
+
+pub use refusal_result_codes::{CapacityRefusal, refuse};
 
 /// The configured settings that decide whether a LAC's SCCRQ is accepted.
 #[derive(Clone, Debug)]
@@ -240,18 +245,6 @@ fn parse_initial_message_v3(
     }
 }
 
-fn unknown_lac() -> ResultCode {
-    ResultCode::with_error(stop_result::NOT_AUTHORIZED, error_code::NONE, "unknown LAC")
-}
-
-fn unsupported_version(allowed: u16) -> ResultCode {
-    ResultCode::with_error(
-        stop_result::VERSION_UNSUPPORTED,
-        allowed,
-        format!("only L2TPv{allowed} is allowed for this LAC"),
-    )
-}
-
 /// Builds the first row of the tunnel `local`, including the SCCRP. `fresh` is used only in L2TPv3.
 ///
 /// # Errors
@@ -283,25 +276,6 @@ pub fn first_row(
     Ok(row)
 }
 
-/// Why a valid SCCRQ is refused (S-83).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CapacityRefusal {
-    /// A limit is reached. The text names the limit.
-    Limit(&'static str),
-    /// The node accepts no new tunnels, so the LAC should try another LNS.
-    Draining,
-}
-
-/// Builds the StopCCN that refuses a valid SCCRQ for lack of capacity.
-pub fn refuse(local: TunnelId, candidate: &ValidatedSccrq, why: CapacityRefusal) -> Refusal {
-    let (code, text) = match why {
-        CapacityRefusal::Limit(text) => (error_code::NO_RESOURCES, text),
-        CapacityRefusal::Draining => (error_code::TRY_ANOTHER, "shutting down"),
-    };
-    let result = ResultCode::with_error(stop_result::GENERAL_ERROR, code, text);
-    candidate.refusal(local, result)
-}
-
 /// Computes the 64-bit FNV-1a hash. The function must not change, because other releases and nodes read the
 /// hash from the row. An attacker gains nothing from a collision, because a duplicate SCCRQ is only
 /// acknowledged.
@@ -326,12 +300,12 @@ mod tests {
         nonce: [3; 16],
     };
 
-    fn id(id: u16) -> TunnelId {
+    pub(super) fn id(id: u16) -> TunnelId {
         TunnelId::new(id).expect("not zero")
     }
 
     /// Builds an SCCRQ with the Assigned Tunnel ID `assigned`.
-    fn sccrq(assigned: u16, settings: Settings) -> Vec<u8> {
+    pub(super) fn sccrq(assigned: u16, settings: Settings) -> Vec<u8> {
         let mut lac = Connection::initiate(settings, Duration::ZERO, id(assigned));
         lac.accept(Duration::ZERO, lac.progress());
         lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
@@ -352,7 +326,7 @@ mod tests {
         }
     }
 
-    fn request(datagram: &[u8]) -> ValidatedSccrq {
+    pub(super) fn request(datagram: &[u8]) -> ValidatedSccrq {
         match parse_initial_message(datagram, id(9), allow_any_lac(None)) {
             Ok(InitialMessage::Request(candidate)) => *candidate,
             other => panic!("{other:?}"),
@@ -578,17 +552,6 @@ mod tests {
             panic!("{refused:?}");
         };
         assert_eq!(refusal.result.result, stop_result::NOT_AUTHORIZED);
-    }
-
-    #[test]
-    fn s_83_draining_node_refuses_tunnels_with_try_another() {
-        let candidate = request(&sccrq(0x1001, Settings::default()));
-        let error = |why| refuse(id(1), &candidate, why).result.error;
-        assert_eq!(error(CapacityRefusal::Draining), Some(error_code::TRY_ANOTHER));
-        assert_eq!(
-            error(CapacityRefusal::Limit("full")),
-            Some(error_code::NO_RESOURCES)
-        );
     }
 
     #[test]

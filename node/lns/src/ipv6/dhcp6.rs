@@ -99,7 +99,7 @@ struct IdentityAssociation<'a> {
 
 /// A parsed client message.
 #[derive(Debug)]
-struct Request<'a> {
+struct ClientMessage<'a> {
     kind: u8,
     transaction: [u8; 3],
     client: Option<&'a [u8]>,
@@ -112,7 +112,7 @@ struct Request<'a> {
 /// # Errors
 /// The message must be discarded without a reply.
 pub fn build_reply(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, DiscardReason> {
-    let request = Request::parse(octets).ok_or(DiscardReason::Malformed)?;
+    let request = ClientMessage::parse(octets).ok_or(DiscardReason::Malformed)?;
     request.check_identifiers(server)?;
     let rapid = request.kind == message::SOLICIT && request.options.find(code::RAPID_COMMIT).is_some();
     let kind = match request.kind {
@@ -152,7 +152,7 @@ pub fn build_reply(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, Discar
     Ok(reply.finish())
 }
 
-impl<'a> Request<'a> {
+impl<'a> ClientMessage<'a> {
     fn parse(octets: &'a [u8]) -> Option<Self> {
         let ([kind, transaction @ ..], rest) = octets.split_first_chunk::<4>()?;
         let options = Options::parse(rest)?;
@@ -255,7 +255,7 @@ impl<'a> IdentityAssociation<'a> {
 }
 
 /// Adds the DNS servers to the reply, unless the client's Option Request option omits them.
-fn write_dns_servers(server: &Server<'_>, request: &Request<'_>, reply: &mut MessageBuilder) {
+fn write_dns_servers(server: &Server<'_>, request: &ClientMessage<'_>, reply: &mut MessageBuilder) {
     let wants_dns = request.options.find(code::OPTION_REQUEST).is_none_or(|codes| {
         codes
             .chunks_exact(2)
@@ -268,7 +268,7 @@ fn write_dns_servers(server: &Server<'_>, request: &Request<'_>, reply: &mut Mes
 }
 
 /// Adds an IA to the reply for each IA in the request.
-fn write_associations(server: &Server<'_>, request: &Request<'_>, reply: &mut MessageBuilder) {
+fn write_associations(server: &Server<'_>, request: &ClientMessage<'_>, reply: &mut MessageBuilder) {
     let mut chosen = server
         .delegated
         .and_then(|delegated| request.select_ia_pd(delegated));

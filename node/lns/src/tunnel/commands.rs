@@ -6,15 +6,16 @@ use holdfast_cluster::Refusal;
 use holdfast_cluster::commands::{ChangeTunnel, ExtensionChange, SessionKey};
 use holdfast_cluster::records::{Caller, Reason, SessionRow};
 use holdfast_protocol::avp::ResultCode;
-use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::{Cdn, Proxy};
 use holdfast_protocol::{CloseReason, SessionId};
 
-#[cfg(doc)]
-use super::Tunnel;
+use super::refusal_result_codes::CallRefusal;
 use crate::hold_down_transfer::ReusedPrefix;
 use crate::reason::SessionEndCause;
 use crate::rows::expiry::ExpiryChange;
+
+#[cfg(doc)]
+use super::Tunnel;
 
 /// An output of the tunnel. The caller must execute the commands in order.
 #[derive(Debug)]
@@ -131,77 +132,6 @@ pub enum TunnelCounter {
     SpeedUpdate,
     /// A message was invalid, and was handled as the RFC requires.
     Fault,
-}
-
-/// Why a call is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CallRefusal {
-    /// The node is shutting down.
-    ShuttingDown,
-    /// The session table cannot grow.
-    DiskFull,
-    /// The node has no TUN device, so it cannot forward subscriber traffic.
-    NoTun,
-    /// The configuration does not allow the LAC, or not any more.
-    NotAllowed,
-    /// The cluster's session limit is reached.
-    NodeSessions,
-    /// The LAC profile's session limit is reached.
-    ProfileSessions,
-    /// The tunnel's session limit is reached.
-    TunnelSessions,
-    /// No session id is free (S-82).
-    NoSessionId,
-    /// The LAC's profile allows no outgoing calls.
-    OutgoingCallsOff,
-    /// The LAC's profile allows no outgoing calls to this number.
-    NumberNotAllowed,
-}
-
-impl CallRefusal {
-    /// Returns the error message for the CDN.
-    pub const fn text(self) -> &'static str {
-        self.error_code_and_text().1
-    }
-
-    /// The result code that refuses an ICRQ.
-    pub fn incoming_result(self) -> ResultCode {
-        let (error, text) = self.error_code_and_text();
-        ResultCode::with_error(call_result::GENERAL_ERROR, error, text)
-    }
-
-    /// The result code that refuses an OCRQ (RFC 2661 §4.4.2). A limit on sessions is reported as a busy line.
-    pub(super) fn outgoing_result(self) -> ResultCode {
-        let result = match self {
-            Self::NodeSessions | Self::ProfileSessions | Self::TunnelSessions | Self::NoSessionId => {
-                call_result::BUSY
-            }
-            Self::ShuttingDown | Self::NoTun | Self::DiskFull => call_result::NO_FACILITIES_TEMPORARY,
-            Self::NotAllowed => call_result::ADMINISTRATIVE,
-            Self::OutgoingCallsOff => call_result::NO_FACILITIES_PERMANENT,
-            Self::NumberNotAllowed => call_result::INVALID_DESTINATION,
-        };
-        ResultCode::with_error(result, error_code::NONE, self.text())
-    }
-
-    /// Error code (with result 2) and text for the LAC.
-    const fn error_code_and_text(self) -> (u16, &'static str) {
-        match self {
-            Self::ShuttingDown => (error_code::TRY_ANOTHER, "shutting down"),
-            Self::NoTun => (error_code::TRY_ANOTHER, "no route to the core"),
-            Self::NotAllowed => (
-                error_code::TRY_ANOTHER,
-                "this LNS does not accept calls from this LAC",
-            ),
-            Self::DiskFull => (error_code::NO_RESOURCES, "disk full"),
-            Self::NodeSessions => (error_code::NO_RESOURCES, "session limit of the cluster reached"),
-            Self::ProfileSessions => (error_code::NO_RESOURCES, "session limit of the LAC reached"),
-            Self::TunnelSessions => (error_code::NO_RESOURCES, "session limit of the tunnel reached"),
-            Self::NoSessionId => (error_code::NO_RESOURCES, "no free session ID"),
-            Self::OutgoingCallsOff => (error_code::NONE, "outgoing calls from this LAC are switched off"),
-            Self::NumberNotAllowed => (error_code::NONE, "this LAC may not call this number"),
-        }
-    }
 }
 
 /// A request from a session to its tunnel.

@@ -6,6 +6,8 @@
 //! may contain a password. A call that is still unanswered when the tunnel is restored is therefore cleared,
 //! and its requester retries.
 
+mod idle_and_stall_timeouts;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,23 +24,13 @@ use holdfast_protocol::message::{Cdn, Iccn, Icrq, Message, Ocrq, Sccrq};
 use holdfast_protocol::v3::{Local, Offer, Pseudowire};
 use holdfast_protocol::{CallEnd, CloseReason, Connection, Dial, SessionId, SessionIds, Settings, TunnelId};
 
-use super::{Command, Tunnel, TunnelCounter, TunnelPurpose, outgoing, put};
+use super::{Command, Tunnel, TunnelCounter, TunnelPurpose, outgoing_calls, put};
 use crate::dialling::endpoint::LnsAddressOrHostname;
 use crate::reason::{self, SessionEndCause};
 use crate::rows::session_kind::{L2tpCall, SessionKind, SwitchedCallLeg};
 use crate::rows::v3;
 use crate::switching::relayed_avps;
 use crate::{Now, rows, terminate_cause};
-
-/// An outbound tunnel without calls is closed after this time, because its `[[forward]]` may have been
-/// removed.
-const IDLE_TUNNEL_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// An established tunnel gets no new calls once a message has been unacknowledged for this long: its peer may
-/// have restarted. Its sessions stay, and it gets calls again with the next acknowledgement.
-const STALL_TIMEOUT: Duration = Duration::from_secs(4);
-/// The stall timeout of a half-open tunnel, whose SCCRQ is retransmitted with growing backoff.
-const HALF_OPEN_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The connect speed in bit/s that a site-to-site call reports. The real speed is that of the network path.
 pub(super) const NOMINAL_SPEED: u32 = 1_000_000_000;
@@ -163,21 +155,6 @@ impl Tunnel {
         self.dialling.as_ref()?.stalls.map(|(_, at)| at)
     }
 
-    pub(super) fn update_stall_deadline(&mut self, now: Now) {
-        let Some(dialling) = &mut self.dialling else {
-            return;
-        };
-        let acknowledged = self.connection.progress().acknowledged;
-        let (since, limit) = match self.state {
-            // Acknowledging the SCCRQ is not enough: the SCCRP has to come.
-            TunnelState::HalfOpen => (0, HALF_OPEN_STALL_TIMEOUT),
-            TunnelState::Established if acknowledged != self.next_to_send => (acknowledged, STALL_TIMEOUT),
-            _ => return dialling.stalls = None,
-        };
-        let unchanged = dialling.stalls.filter(|(known, _)| *known == since);
-        dialling.stalls = unchanged.or(Some((since, now.monotonic + limit)));
-    }
-
     /// Places an outbound call as soon as the tunnel is established. The result appears in the call's row, or
     /// in a [`Command::NotBrought`] if the call never got a row.
     pub fn bring(&mut self, now: Now, outbound: OutboundCall) {
@@ -257,7 +234,7 @@ impl Tunnel {
                 self.connection.place_pseudowire(now.monotonic, id, *dial, *wire),
             ),
             LocalCallRequest::Outgoing(ocrq) => (
-                outgoing::as_icrq(&ocrq),
+                outgoing_calls::as_icrq(&ocrq),
                 self.connection.place_outgoing_call(now.monotonic, id, ocrq),
             ),
         };
@@ -388,21 +365,6 @@ impl Tunnel {
             why => why,
         };
         self.end.reason.why = why.into();
-    }
-
-    /// Starts or stops the idle timer. Only the side that has opened a tunnel closes it for being idle.
-    pub(super) fn update_idle_timer(&mut self, now: Now) {
-        let is_idle =
-            self.dialling.is_some() && self.state == TunnelState::Established && self.sessions.is_empty();
-        let until = self.idle_until.unwrap_or(now.monotonic + IDLE_TUNNEL_TIMEOUT);
-        self.idle_until = is_idle.then_some(until);
-    }
-
-    pub(super) fn close_idle(&mut self, now: Now) {
-        if self.idle_until.is_some_and(|until| until <= now.monotonic) {
-            let result = ResultCode::with_error(stop_result::GENERAL_REQUEST, error_code::NONE, "no calls");
-            self.close(now, result, terminate_cause::IDLE_TIMEOUT);
-        }
     }
 
     /// Clears our unanswered calls after a restore, because their prepared ICCNs are not stored.

@@ -15,7 +15,7 @@ use super::{ExtensionLists, Tunnel, TunnelPurpose, V3Settings, l2tpv3};
 use crate::entropy::SeededRng;
 use crate::proposals::PendingProposals;
 use crate::reason::SessionEndCause;
-use crate::ride_through::gap::SequenceGapDetector;
+use crate::ride_through::sequence_gap::SequenceGapDetector;
 use crate::rows::session_kind::SessionKind;
 use crate::rows::{ethernet, terminating};
 use crate::{Now, rows, terminate_cause};

@@ -18,13 +18,13 @@ use holdfast_protocol::message::Cdn;
 
 use super::{Command, Tunnel, TunnelCounter, TunnelPurpose, control_ns};
 use crate::reason::{self, SessionEndCause};
-use crate::ride_through::gap::DOUBT_TIMEOUT;
 use crate::ride_through::liveness_audit;
+use crate::ride_through::sequence_gap::DOUBT_TIMEOUT;
 use crate::{Now, terminate_cause};
 
 impl Tunnel {
     /// Sets the latest period in which a member may have discarded messages. See
-    /// [`crate::ride_through::gap::SequenceGapDetector::set_doubt`].
+    /// [`crate::ride_through::sequence_gap::SequenceGapDetector::set_doubt`].
     pub fn set_doubt(&mut self, gap_window: Option<Range<Duration>>) {
         self.gap.set_doubt(gap_window);
     }

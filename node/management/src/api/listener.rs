@@ -206,7 +206,7 @@ mod tests {
         };
         let group = Group::from_gid(gid).expect("read").expect("the group exists");
         listener.give_to(&group.name).expect("given");
-        for path in [path.as_path(), path.parent().expect("a folder")] {
+        for path in [path.as_path(), path.parent().expect("a parent directory")] {
             assert_eq!(
                 fs::metadata(path).expect("there").gid(),
                 gid.as_raw(),

@@ -25,7 +25,7 @@ use super::types::{
     ApiError, ErrorCode, InjectedFault, Page, ReloadReport, Reply, Request, SessionInfo, StatusReport,
     TunnelInfo, TunnelOrSessionId, VERSION, VersionedRequest,
 };
-use super::why::{TraceLine, WhyReport};
+use super::why_report::{TraceLine, WhyReport};
 use super::{HolderReport, LacInfo, Listener, QualityQueryTarget, SeriesReport, audit};
 
 const LOG_TARGET: &str = "holdfast::api::server";

@@ -16,15 +16,15 @@ use super::address_history::HolderReport;
 use super::cluster::{ClusterOperation, ClusterStatus};
 use super::line_quality::{LacInfo, QualityQueryTarget, SeriesReport};
 use super::pseudowire::EthernetInfo;
-pub use super::sessions::{
+pub use super::session_reports::{
     LineLimit, PseudowireInfo, ReportedSessionKind, SessionInfo, TunnelInfo, TunnelIpsec,
 };
 use super::site::SiteInfo;
-pub use super::status::{
+pub use super::status_report::{
     FastPathStatus, IpsecStatus, PoolStatus, PrefixPoolStatus, RadiusStatus, ShardStatus, StateCount,
     StatusReport, TableStatus, TunStatus,
 };
-use super::why::{TraceLine, WhyReport};
+use super::why_report::{TraceLine, WhyReport};
 
 /// The version of the control socket protocol.
 pub const VERSION: u32 = 1;

@@ -13,7 +13,7 @@ use holdfast_config::Config;
 use holdfast_io::clock;
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::accounting::CounterCheckpoint;
-use holdfast_runtime::members::call_history;
+use holdfast_runtime::members::call_history_messages;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::ended_calls::{EndedCall, HistoryEvent, RefusedTunnelOrCall};
 use holdfast_telemetry::metrics::{Counter, Limit};
@@ -23,11 +23,11 @@ use tokio::runtime::Handle;
 use tokio::sync::broadcast;
 use tokio::sync::mpsc::Receiver;
 
-use super::compaction::CompactionScheduler;
 use super::disk::{HistoryFiles, Retention};
 use super::index::{HistoryBlockIndex, TERMS_BYTES_MAX};
 use super::search::{HistoryReader, of_user};
-use super::{CallRecord, backups, disk, offline_log, refusals};
+use super::table_erasure::CompactionScheduler;
+use super::{CallRecord, backups, disk, offline_log, refusal_deduplication};
 use crate::quality::LineQualityHandle;
 
 const LOG_TARGET: &str = "holdfast::history::keeper";
@@ -86,7 +86,7 @@ impl CallHistory {
             compaction,
             dir: dir.clone(),
             disk: None,
-            refusals: refusals::RecentRefusals::default(),
+            refusals: refusal_deduplication::RecentRefusals::default(),
             runtime: Handle::current(),
         };
         let events = common.table.published().calls_over.take();
@@ -158,7 +158,7 @@ struct HistoryWriter {
     dir: PathBuf,
     /// `None` if opening or writing failed. The next write opens the files again.
     disk: Option<HistoryFiles>,
-    refusals: refusals::RecentRefusals,
+    refusals: refusal_deduplication::RecentRefusals,
     runtime: Handle,
 }
 
@@ -249,14 +249,14 @@ impl HistoryWriter {
         if let Some(members) = &self.common.members {
             members
                 .peers()
-                .order_all(&call_history::encode(&record.encode_to_vec()));
+                .order_all(&call_history_messages::encode(&record.encode_to_vec()));
         }
         Some(record)
     }
 
     /// Returns whether the refusal is to be recorded.
     fn note_refusal(&mut self, record: &CallRecord) -> bool {
-        refusals::explain_pseudowires(
+        refusal_deduplication::explain_pseudowires(
             &self.common.config.load(),
             self.common.directory.circuits(),
             record,

@@ -157,7 +157,7 @@ async fn answers_plain_http(address: SocketAddr) -> bool {
 
 #[tokio::test]
 async fn https_serves_the_certificate_and_reports_missing_files() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let files = TlsFiles {
         certificate: dir.path().join("own.pem"),
         key: dir.path().join("own.key"),

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
-use super::catalog::{CatalogEntry, FileName};
+use super::file_retention::{CatalogEntry, FileName};
 use super::messages::{CHUNK_BYTES, FileChunk, FileChunkAck};
 use super::store::MeasurementStore;
 use super::{SeriesKey, file};

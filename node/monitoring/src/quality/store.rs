@@ -16,8 +16,8 @@ use holdfast_cluster::NodeId;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use holdfast_telemetry::throttled;
 
-use super::catalog::{CatalogEntry, FileName, MeasurementFileCatalog, NodeAndHour, Retention};
 use super::file::{self, SeriesFileReader, SeriesFileWriter};
+use super::file_retention::{CatalogEntry, FileName, MeasurementFileCatalog, NodeAndHour, Retention};
 use super::memory::{BinBuffer, BinsOfPeriod};
 use super::query::SeriesKeyRange;
 use super::{BinWidth, MeasurementBin, SeriesKey, TimeSeries, lock};

@@ -3,6 +3,8 @@
 //! The measurements of each 100-second period (a *block*) are written to their own file (a *part*). An hour's
 //! parts are merged later.
 
+mod disk_reserve;
+
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -10,21 +12,18 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_io::clock;
-use holdfast_telemetry::metrics::{Counter, Limit};
+use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
 use super::messages::{FileChunk, FileChunkAck, Message};
 use super::replication::{FileReceiver, FileSender};
 use super::{BinWidth, LineQualityHandle, SeriesKey, lock};
-use crate::watchers::disk_space;
+use disk_reserve::free_space_for;
 
 const LOG_TARGET: &str = "holdfast::quality::writer";
 
 /// How often the retention, the quota and the free space are checked.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
-/// The free space that the series leave for the Raft log, in addition to space for two snapshots. It is twice
-/// the level at which a node warns.
-const RESERVE_BYTES: u64 = (2 * disk_space::FREE_SPACE_MIN_MIB) << 20;
 /// An hour is merged this long after its end, when the last copies have arrived. Members merge at different times.
 const MERGE_DELAY_S: u64 = 200;
 const MERGE_STAGGER_S: u64 = 30;
@@ -195,27 +194,4 @@ impl MeasurementWriter<'_> {
         }
         Ok(())
     }
-}
-
-/// Deletes old files until `bytes` more fit within the quota and the Raft log's reserve stays free. Returns
-/// `false` if they would not fit even with all files deleted. In that case, it deletes only what already
-/// exceeds the limits.
-fn free_space_for(quality: &LineQualityHandle, bytes: u64) -> io::Result<bool> {
-    let (common, store) = (&quality.common, &quality.store);
-    let (quota_mib, used) = (common.config.load().quality.megabytes, store.catalog().bytes());
-    common.metrics.set_limit(Limit::QualityDisk, quota_mib);
-    common.metrics.set_current(Limit::QualityDisk, used >> 20);
-    let reserve = RESERVE_BYTES + 2 * common.table.published().status().snapshot_octets;
-    let free = disk_space::free_bytes(store.directory())?;
-    let allowed = (quota_mib << 20).min(free.saturating_add(used).saturating_sub(reserve));
-    let fits = bytes <= allowed;
-    let excess = (used + if fits { bytes } else { 0 }).saturating_sub(allowed);
-    if excess > 0 {
-        common.metrics.hit(Limit::QualityDisk);
-        let victims = store
-            .catalog()
-            .victims(excess, quality.retention(), clock::unix().as_secs());
-        store.delete(&victims)?;
-    }
-    Ok(fits)
 }

@@ -125,6 +125,6 @@ mod tests {
     #[test]
     fn free_space_is_known_only_for_an_existing_directory() {
         assert!(free_mib(Path::new("/")).is_some());
-        assert_eq!(free_mib(Path::new("/no/such/folder")), None);
+        assert_eq!(free_mib(Path::new("/no/such/directory")), None);
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::leader_commands::LeaderMessage;
+use holdfast_runtime::members::leader_messages::LeaderMessage;
 use holdfast_runtime::peers::Frame;
 use holdfast_runtime::table::RuntimeHandles;
 use tokio::time::{MissedTickBehavior, interval};

@@ -71,7 +71,7 @@ pub(crate) fn update_limit_usage(shared: &NodeHandles) {
         (Limit::OutsideNetworks, directory.outside()),
         (
             Limit::SharedNetworks,
-            crate::commands::netmasks::withheld(shared).len(),
+            crate::commands::shared_networks::withheld(shared).len(),
         ),
         (Limit::HalfOpen, half_open as usize),
         (Limit::SccrqWaiting, waiting),

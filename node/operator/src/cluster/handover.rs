@@ -26,8 +26,8 @@ use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;
 use tokio::time::{Instant, sleep};
 
-use super::commands::{propose, shares};
-use super::membership;
+use super::add_and_remove;
+use super::drain_and_rebalance::{propose, shares};
 
 const LOG_TARGET: &str = "holdfast::operator::handover";
 
@@ -197,7 +197,7 @@ async fn transfer_leadership_from(shared: &NodeHandles, members: &Members, drain
 }
 
 async fn transfer_own_leadership(shared: &NodeHandles) {
-    if let Some(leader) = membership::transfer_leadership(shared).await {
+    if let Some(leader) = add_and_remove::transfer_leadership(shared).await {
         tracing::info!(target: LOG_TARGET, leader = leader.get(), "transferred the leadership");
     }
 }

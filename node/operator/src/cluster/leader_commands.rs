@@ -8,7 +8,7 @@ use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::leader_commands::{
+use holdfast_runtime::members::leader_messages::{
     LeaderCommandOutcome, LeaderMessage, LeaderReply, LeaderRequest, QueuedRequest,
 };
 use holdfast_runtime::peers::Frame;
@@ -16,7 +16,7 @@ use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{membership, rolling_restart};
+use super::{add_and_remove, rolling_restart};
 
 const LOG_TARGET: &str = "holdfast::operator::leader_orders";
 
@@ -141,10 +141,10 @@ async fn execute(
 ) -> Result<LeaderCommandOutcome, ApiError> {
     match order {
         ClusterOperation::Add { node } => {
-            membership::add(shared, members, node, until).await?;
+            add_and_remove::add(shared, members, node, until).await?;
             Ok(LeaderCommandOutcome::Done { groups_moved: 0 })
         }
-        ClusterOperation::Remove { node } => membership::remove(shared, members, node, until).await,
+        ClusterOperation::Remove { node } => add_and_remove::remove(shared, members, node, until).await,
         ClusterOperation::TakeTurn { node } => {
             rolling_restart::grant_lock(shared, members, node)?;
             Ok(LeaderCommandOutcome::Done { groups_moved: 0 })

@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::NodeBackend;
-use crate::commands::netmasks;
+use crate::commands::shared_networks;
 use crate::queries::{conditions, quality, why};
 
 const LOG_TARGET: &str = "holdfast::operator::members";
@@ -263,9 +263,9 @@ async fn handle_request(backend: Arc<NodeBackend>, question: MemberRequest) -> R
             why::blocking(move || quality::worst_local_lines(&backend.shared, &lac)).await?
         )),
         MemberRequest::Finalization => Ok(json!(backend.process.finalization.report(&backend.shared).await)),
-        MemberRequest::SharedNetworks => Ok(json!(netmasks::withheld(&backend.shared))),
+        MemberRequest::SharedNetworks => Ok(json!(shared_networks::withheld(&backend.shared))),
         MemberRequest::ClearSharedNetwork(network) => {
-            netmasks::clear_here(&backend, network);
+            shared_networks::clear_here(&backend, network);
             Ok(Value::Null)
         }
         MemberRequest::Reload { .. } => Ok(json!(backend.reload().await?)),

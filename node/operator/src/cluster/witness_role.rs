@@ -10,7 +10,7 @@ use holdfast_management::api::ClusterOperation;
 use holdfast_runtime::members::Members;
 use tokio::time::{Instant, sleep};
 
-use super::commands::move_groups;
+use super::drain_and_rebalance::move_groups;
 use super::rolling_restart;
 
 const LOG_TARGET: &str = "holdfast::operator::role";

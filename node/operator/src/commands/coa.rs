@@ -17,9 +17,9 @@ use holdfast_aaa::coa::{
     immutable_attributes, server, session_match,
 };
 use holdfast_aaa::radius::attribute_results::AttributeResult;
-use holdfast_aaa::radius::items::ClassifiedAttribute;
+use holdfast_aaa::radius::classification::ClassifiedAttribute;
+use holdfast_aaa::radius::rates_and_filters::AttributeContext;
 use holdfast_aaa::radius::request::NasIdentity;
-use holdfast_aaa::radius::service::AttributeContext;
 use holdfast_cluster::limits::{EXPIRY_FROM, ORDERS_FROM};
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::radius_attributes::dictionary::attribute;

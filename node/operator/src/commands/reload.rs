@@ -16,7 +16,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::admission_limits;
 use holdfast_io::xdp;
 use holdfast_management::api::ReloadReport;
-use holdfast_monitoring::watchers::version_check;
+use holdfast_monitoring::watchers::unsupported_sections;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::forwarding::route_sync::PoolNetworks;
 use holdfast_telemetry::logging::{EscapedText, LogLevelHandle};
@@ -102,7 +102,7 @@ pub fn apply(
             None => {}
         }
     }
-    version_check::warn(shared, &config);
+    unsupported_sections::warn(shared, &config);
     shared.ipsec.configure(&config);
     shared.config.store(Arc::new(config));
     shared.engine.subscribers.link_configs.clear();

@@ -8,7 +8,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{Condition, ConditionCode as Code, EthernetInfo, LacInfo, SiteInfo};
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
-use holdfast_monitoring::watchers::{fitness, health, removed_members, ride_through};
+use holdfast_monitoring::watchers::{fitness, removed_members, ride_through_status, thread_health};
 use holdfast_service::human;
 
 use super::{fast_path, ipsec, pseudowires, sites};
@@ -81,7 +81,8 @@ pub fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (Vec<Str
 
 /// Returns warnings if no supervisor or watch process would detect that this process has exited or frozen.
 pub fn supervision_conditions(process: &ProcessState) -> impl Iterator<Item = Condition> + use<> {
-    let unwatched = health::missing_watch_warning(&process.pulses).map(|text| Code::Unwatched.with(text));
+    let unwatched =
+        thread_health::missing_watch_warning(&process.pulses).map(|text| Code::Unwatched.with(text));
     let unsupervised = process.unsupervised().map(|text| Code::Unsupervised.with(text));
     unsupervised.into_iter().chain(unwatched)
 }
@@ -153,7 +154,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
         .chain(is_removed.then(|| Code::Removed.with(removed_members::removed_text(node))))
         .chain(is_full.then(|| Code::DiskFull.with(full)))
         .chain(when(Code::DiskLow, process.space.warning()))
-        .chain(ride_through::condition(shared))
+        .chain(ride_through_status::condition(shared))
         .chain(problems.map(|one| one.condition()))
         .chain(fitness::conditions(shared, node))
         .chain(
@@ -174,7 +175,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
         .chain(each(Code::LineMeasurement, process.quality.warnings()))
         .chain(supervision_conditions(process))
         .chain(undecodable_rows_condition(shared))
-        .chain(crate::commands::netmasks::condition(shared))
+        .chain(crate::commands::shared_networks::condition(shared))
         .chain(when(
             Code::UnknownNames,
             shared.engine.subscribers.unknown_names().warning(),

@@ -6,7 +6,7 @@ use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_cluster::records::{Onward, SessionRow, SocketAddress};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::rate::{AggregateMembership, Limit, Medium};
-use holdfast_lns::line_rate::LineRatePolicy;
+use holdfast_lns::line_percent_limits::LineRatePolicy;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{grant_row, mppe};
 use holdfast_lns::{access_line, rows};

@@ -10,7 +10,7 @@ use holdfast_control::engine::trace_events::{report_missed_packets, trace_packet
 use holdfast_management::api::{ApiError, ErrorCode, TraceLine};
 use holdfast_management::support::{ACTIVE_TRACES_MAX, SubscriberQuery, TraceEvent};
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::members::traces;
+use holdfast_runtime::members::trace_messages;
 use holdfast_runtime::peers::Frame;
 use holdfast_telemetry::metrics::Counter;
 use tokio::sync::mpsc;
@@ -120,9 +120,11 @@ async fn request_from_members(
 ) -> Infallible {
     loop {
         if let Some(members) = &shared.members {
-            members.peers().order_all(&traces::encode_trace(number, query));
+            members
+                .peers()
+                .order_all(&trace_messages::encode_trace(number, query));
             if with_packets {
-                members.peers().order_all(&traces::encode_packets(number));
+                members.peers().order_all(&trace_messages::encode_packets(number));
             }
         }
         sleep(RESEND_INTERVAL).await;
@@ -136,7 +138,7 @@ pub async fn serve(shared: Arc<NodeHandles>) {
         return;
     };
     while let Some(output) = outbox.recv().await {
-        let order = traces::encode_event(output.number, &output.line);
+        let order = trace_messages::encode_event(output.number, &output.line);
         members
             .peers()
             .send_at_leisure(output.member, Frame::Order(order));

@@ -1,40 +1,40 @@
 //! `holdfast why`: which subscribers are online, connecting or offline, and why.
 
+mod export_and_forget;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::records::{SessionRow, TunnelState};
+use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::rows::ethernet::display_name;
 use holdfast_lns::rows::session_kind::is_connecting;
 use holdfast_management::api::{
-    ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, Reply, SessionInfo, SiteInfo,
-    TunnelOrSessionId, WhyReport,
+    ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, SessionInfo, SiteInfo, TunnelOrSessionId,
+    WhyReport,
 };
 use holdfast_management::support::{
-    AccessLineIds, MatchQuality, SearchTermHash, SearchableCallFields, SubscriberQuery, disconnect_reasons,
-    is_same_user,
+    AccessLineIds, MatchQuality, SearchableCallFields, SubscriberQuery, disconnect_reasons,
 };
 use holdfast_monitoring::history::{CallRecord, HistoryReader, MatchingCalls};
 use holdfast_monitoring::watchers::fitness;
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
-use holdfast_runtime::members::call_history;
 use holdfast_runtime::members::diagnostic_queries::DiagnosticQuery;
 use holdfast_runtime::members::fitness::MissingCapability;
-use holdfast_runtime::table::ended_calls::HistoryEvent;
 use holdfast_runtime::table::indexes::directory::{SessionIndexEntry, TunnelIndexEntry};
 use holdfast_telemetry::names;
-use tokio::sync::oneshot;
 
 use super::local_diagnosis::SESSIONS_MAX as SHOWN;
 use super::search::{self, ConnectingUserNames, FOUND_MAX as COUNTED, FoundSession};
-use super::subscribers::{self, MatchedCall};
+use super::subscriber_grouping::{self, MatchedCall};
 use super::{diagnosis, session_info, sites};
 use crate::backend::ProcessState;
+use export_and_forget::of_user;
+pub use export_and_forget::{export, forget};
 
 /// Parses an operator's search text.
 pub(crate) fn parse_search_text(query: &str) -> Result<SubscriberQuery, ApiError> {
@@ -82,35 +82,6 @@ pub(crate) async fn find_connecting_calls(
     };
     let calls = diagnosis::query_all_nodes(shared, &question).await.observations;
     Ok(calls.into_iter().map(|call| (call.session, call.user)).collect())
-}
-
-/// Returns all stored data about a user.
-pub async fn export(
-    shared: &Arc<NodeHandles>,
-    process: &Arc<ProcessState>,
-    user: &str,
-) -> Result<WhyReport, ApiError> {
-    let user = names::bytes(user);
-    let (series, series_more) = super::quality::export(&process.quality, &user).await;
-    let (shared, history, process) = (shared.clone(), process.history.reader().await, process.clone());
-    blocking(move || {
-        let name = user.as_slice();
-        let found = of_user(&shared, name, COUNTED);
-        let past = history.of_user(name).map_err(unreadable)?;
-        Ok(WhyReport {
-            now_unix_s: clock::unix().as_secs(),
-            sessions: found
-                .iter()
-                .map(session_info_builder(&shared, &process))
-                .collect(),
-            sessions_total: found.len() as u64,
-            past: past.iter().map(past_call).collect(),
-            series,
-            series_more,
-            ..WhyReport::default()
-        })
-    })
-    .await
 }
 
 /// Which subscriber had an address at a time.
@@ -179,7 +150,7 @@ fn search_locally(
         false => MatchedCall::Online(search::identity(*ids, row, names)),
     });
     let calls = current.chain(past.subscribers.values().map(MatchedCall::Past));
-    let (subscribers, subscribers_total) = subscribers::group_calls(calls.collect(), SHOWN);
+    let (subscribers, subscribers_total) = subscriber_grouping::group_calls(calls.collect(), SHOWN);
     let newest = past.records.first();
     let together = newest.map(|newest| history.together(newest)).transpose()?;
     let sessions: Vec<SessionInfo> = found
@@ -286,7 +257,7 @@ fn node_problems(shared: &NodeHandles, process: &ProcessState, sessions: &[Sessi
     let ours = ours.filter(|one| !matches!(one, ServiceProblem::Unfit(_)));
     // Without a quorum, this node serves all sessions, whichever node owns them.
     let riding =
-        holdfast_monitoring::watchers::ride_through::condition(shared).map(|condition| condition.text);
+        holdfast_monitoring::watchers::ride_through_status::condition(shared).map(|condition| condition.text);
     riding
         .into_iter()
         .chain(ours.map(|one| one.text()))
@@ -340,34 +311,6 @@ fn reachability_warnings(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<
     others.filter_map(report).collect()
 }
 
-/// Deletes a user's stored data on all members.
-pub async fn forget(shared: &Arc<NodeHandles>, user: &str) -> Result<Reply, ApiError> {
-    let name = &names::bytes(user)[..];
-    if name.is_empty() {
-        return Err(ApiError::new(ErrorCode::BadRequest, "the user name is empty"));
-    }
-    let (report, forgotten) = oneshot::channel();
-    let order = HistoryEvent::Forget(name.to_vec(), Some(report));
-    shared.table.published().calls_over.note(&shared.metrics, order);
-    let missing = shared.members.as_ref().map_or_else(Vec::new, |members| {
-        members.peers().order_all(&call_history::encode_forget(name));
-        let (me, connected) = (shared.config.load().node.id, members.peers().connected());
-        let all = members.group().all().into_iter();
-        all.filter(|node| *node != me && !connected.contains(node))
-            .collect()
-    });
-    let calls = forgotten.await.map_err(|_| {
-        let text = "the call history is busy recording calls; run the command again";
-        ApiError::new(ErrorCode::Unavailable, text)
-    })?;
-    let calls = calls.map_err(|text| ApiError::new(ErrorCode::Internal, text))?;
-    Ok(Reply::Forgotten {
-        calls,
-        sessions: of_user(shared, name, COUNTED).len() as u64,
-        missing,
-    })
-}
-
 /// One session by its IDs, or the sessions that match best. A single session comes with its diagnosis.
 pub async fn find(
     shared: &Arc<NodeHandles>,
@@ -406,15 +349,6 @@ pub(crate) fn session_info_builder(
     let published = shared.table.published();
     let now = (published.table_ms(), published.elapsed_ms());
     move |(ids, row)| session_info::build(shared, &process.checkpoint, *ids, row, now)
-}
-
-/// Returns up to `most` sessions of one user.
-fn of_user(shared: &NodeHandles, name: &[u8], most: usize) -> Vec<FoundSession> {
-    let is_match = |row: &SessionRow| row.user().is_some_and(|user| is_same_user(name, user));
-    let term = [SearchTermHash::name(name)];
-    shared.directory.select(most, |_, facts| {
-        facts.terms.may_contain(&term) && is_match(&facts.row)
-    })
 }
 
 pub(crate) fn past_call(record: &CallRecord) -> PastCall {

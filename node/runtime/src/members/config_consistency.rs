@@ -9,6 +9,7 @@
 //! covers all keys.
 
 mod digests;
+mod mismatch_warnings;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -20,6 +21,7 @@ use holdfast_cluster::NodeId;
 pub use self::digests::ConfigDigests;
 use super::config_diff::SettingDigests;
 use crate::peers::{Hello, StoredMembership};
+pub use mismatch_warnings::MemberMismatch;
 
 const LOG_TARGET: &str = "holdfast::members::agreement";
 
@@ -29,30 +31,6 @@ const CLOCK_SKEW_MIN_S: u64 = 60;
 /// Releases that support this table version send fitness reports, which list a member's missing filters and
 /// RADIUS servers.
 const FITNESS_FROM: u32 = 12;
-
-/// A difference between a member and this node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MemberMismatch {
-    /// The two nodes support no common session table version.
-    Versions {
-        /// The member's software version.
-        program: String,
-        /// The oldest and newest table versions that the member supports.
-        theirs: (u32, u32),
-        /// The oldest and newest table versions that this node supports.
-        ours: (u32, u32),
-    },
-    /// Names, prefixes and gateways of `[[pool]]`.
-    Pools,
-    /// `[[member]]`, or `[cluster] isolation_limit`
-    Members,
-    /// `[[lac]]`, `[[user]]`, policies or filters, including secrets and passwords.
-    Subscribers,
-    /// The offset of the member's wall clock in seconds, positive if it is ahead.
-    Clock(i64),
-    /// The configuration sections that differ, each with its keys if only a few differ.
-    Sections(Vec<String>),
-}
 
 /// Compares this node's configuration digests with those that the other members last sent.
 #[derive(Debug)]
@@ -81,59 +59,6 @@ struct MemberConfigReport {
     ahead: Option<i64>,
     /// The differences that were last logged.
     logged: Vec<MemberMismatch>,
-}
-
-impl MemberMismatch {
-    /// Returns whether this difference prevents a node from joining the cluster.
-    pub fn is_grave(&self) -> bool {
-        matches!(self, Self::Versions { .. } | Self::Pools)
-    }
-
-    /// Describes the difference and its remedy.
-    pub fn text(&self, node: NodeId) -> String {
-        match self {
-            Self::Versions {
-                program,
-                theirs,
-                ours,
-            } => format!(
-                "node {node} (version {program}) supports session table versions {} to {}, but this node \
-                 (version {}) supports {} to {}: the two nodes are incompatible; upgrade the older one",
-                theirs.0,
-                theirs.1,
-                env!("CARGO_PKG_VERSION"),
-                ours.0,
-                ours.1
-            ),
-            Self::Pools => format!(
-                "node {node} has different pools: use the same [[pool]] name, prefixes and gateway in the \
-                 configuration of all members, then run \"holdfast reload\" on the running members and start \
-                 the others"
-            ),
-            Self::Members => format!(
-                "node {node} has a different member list or isolation limit: use the same [[member]] \
-                 sections and [cluster] isolation_limit on all members, then run \"holdfast reload\" on \
-                 each; a change to the isolation limit or to a node's own [[member]] needs a restart of that \
-                 node"
-            ),
-            Self::Subscribers => format!(
-                "node {node} has different LACs, policies, filters, users or secrets: use the same [[lac]], \
-                 [[policy]], [[filter]] and [[user]] sections on all members, then run \"holdfast reload\" \
-                 on each"
-            ),
-            Self::Sections(sections) => format!(
-                "node {node} has different settings in {}: use the same settings on all members, then run \
-                 \"holdfast reload\" on each, and restart a member if the reload asks for it",
-                sections.join(", ")
-            ),
-            Self::Clock(ahead) => format!(
-                "the clock of node {node} is {} {} this node's clock; synchronize both with NTP. Sessions \
-                 are not affected, but certificate validation and event timestamps depend on the clocks",
-                format_rough_duration(ahead.unsigned_abs()),
-                if *ahead > 0 { "ahead of" } else { "behind" }
-            ),
-        }
-    }
 }
 
 /// Formats a duration roughly, in seconds, minutes, hours or days.

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
     use crate::members::config_consistency::ConfigDigests;
     use crate::members::handover::HandoverMessage;
-    use crate::members::leader_commands::LeaderMessage;
+    use crate::members::leader_messages::LeaderMessage;
     use crate::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
 
     #[test]

@@ -10,7 +10,7 @@ use holdfast_io::TlsPacketSink;
 use tokio::sync::mpsc;
 
 use super::config_consistency::ConfigConsistencyChecker;
-use super::counters::CounterMessageListener;
+use super::counter_transport::CounterMessageListener;
 use super::diagnostic_queries::DiagnosticQueries;
 use super::failover_candidates::FailoverCandidates;
 use super::fitness::SharedFitnessAssessor;
@@ -19,7 +19,7 @@ use super::handover::HandoverRequest;
 use super::heartbeat_transports::HeartbeatArrivalTimes;
 use super::host_addresses::MemberHostNetworks;
 use super::joining::JoinRequests;
-use super::leader_commands::LeaderCommandQueues;
+use super::leader_messages::LeaderCommandQueues;
 use super::remote_session_commands::RemoteCommandQueue;
 use super::restart_lock::RestartLock;
 use super::topics::{Topic, TopicListeners};
@@ -54,7 +54,7 @@ pub struct SharedPeerState {
     pub(crate) failover: FailoverCandidates,
     pub(crate) hosts: MemberHostNetworks,
     pub(crate) join_requests: JoinRequests,
-    pub(crate) trunks: super::trunks::TrunkReports,
+    pub(crate) trunks: super::trunk_reports::TrunkReports,
     pub(crate) topics: TopicListeners,
     pub(crate) frozen: Arc<FreezeReports>,
     /// Set when a member connects, because it may have missed earlier reports.

@@ -219,7 +219,7 @@ mod tests {
             let octets = act.encode();
             assert!(octets.len() > 4);
             assert_eq!(
-                crate::members::leader_commands::LeaderMessage::decode(&octets),
+                crate::members::leader_messages::LeaderMessage::decode(&octets),
                 None
             );
             assert_eq!(crate::members::handover::HandoverMessage::decode(&octets), None);
@@ -229,7 +229,7 @@ mod tests {
         assert_eq!(EchoReplyNotice::decode(&notice), Some(EchoReplyNotice(ids())));
         assert_eq!(RemoteSessionCommand::decode(&notice), None);
         assert_eq!(
-            crate::members::leader_commands::LeaderMessage::decode(&notice),
+            crate::members::leader_messages::LeaderMessage::decode(&notice),
             None
         );
         assert_eq!(crate::members::handover::HandoverMessage::decode(&notice), None);

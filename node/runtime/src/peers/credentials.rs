@@ -1,5 +1,7 @@
 //! Loads the files that `[cluster] ca`, `certificate` and `key` name, and validates them as the other members will.
 
+mod expiry_warning;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -10,15 +12,12 @@ use holdfast_config::{CertificateFileError, ClusterConfig, is_cluster_id};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, TrustAnchor, UnixTime};
 use rustls::sign::CertifiedKey;
-use time::OffsetDateTime;
 
 use super::certificate_authority::CA_NAME_PREFIX;
 use super::refusal::ConnectionRefusal;
 use super::revocation::Fingerprint;
 use super::tls::{CLOCK_HINT, CertificateIdentity, Credentials, TlsRole, TrustStore, provider};
-
-/// A certificate that expires within this many days causes a warning.
-const EXPIRY_WARNING_DAYS: u32 = 30;
+pub use expiry_warning::{expiry_warning, how_to_replace};
 
 /// Validates the files for this node, and returns all problems.
 pub fn validate(cluster: &ClusterConfig, node: NodeId) -> Vec<CertificateFileError> {
@@ -28,40 +27,6 @@ pub fn validate(cluster: &ClusterConfig, node: NodeId) -> Vec<CertificateFileErr
 /// Returns whether a finding of [`validate`] is about an expired or not yet valid certificate.
 pub fn depends_on_clock(finding: &str) -> bool {
     finding.ends_with(CLOCK_HINT)
-}
-
-/// Returns a warning with the file, the date and the remedy if the certificate expires within a month.
-pub fn expiry_warning(cluster: &ClusterConfig, node: NodeId) -> Option<String> {
-    let credentials = load(cluster, node).ok()?;
-    let (own, between) = credentials.chain.split_first()?;
-    let day = std::time::Duration::from_secs(86_400);
-    let after =
-        |days: u32| UnixTime::since_unix_epoch(std::time::Duration::from_secs(now().as_secs()) + day * days);
-    let ended = |days: &u32| {
-        let verified = credentials
-            .trust
-            .verify(own, between, after(*days), TlsRole::Dialler);
-        verified.is_err()
-    };
-    // The certificate is valid now. If it is still valid in a month, the days in between need no check.
-    let days = Some(EXPIRY_WARNING_DAYS)
-        .filter(ended)
-        .and_then(|last| (1..=last).find(ended))?;
-    let date = (OffsetDateTime::now_utc() + day * (days - 1)).date();
-    Some(format!(
-        "the certificate {} expires within a day of {date}, after which this node cannot connect to the \
-         other members: {}",
-        cluster.certificate.display(),
-        how_to_replace(node)
-    ))
-}
-
-/// Returns the instructions for replacing this node's certificate.
-pub fn how_to_replace(node: NodeId) -> String {
-    format!(
-        "run \"holdfast cluster certificate DIR --node {node} --replace\" on the host that has the CA, copy \
-         the new files to this node, then run \"holdfast reload\""
-    )
 }
 
 /// Reads the cluster ID from a CA certificate that `holdfast cluster init` created.

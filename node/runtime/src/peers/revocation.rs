@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn list_round_trips_through_the_file_and_the_wire_format() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let file = dir.path().join("revoked");
         let revoked = RevocationList::open(file.clone()).expect("a missing file is valid");
         let some = [revocation(7), revocation(1)];

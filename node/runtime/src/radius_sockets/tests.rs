@@ -190,7 +190,7 @@ fn tls_server(dir: &std::path::Path) -> (std::net::SocketAddr, TlsSettings) {
 
 #[test]
 fn tls_client_reconnects_after_the_server_closes() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let (address, files) = tls_server(dir.path());
     let radius =
         RadiusHandle::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
@@ -205,7 +205,7 @@ fn tls_client_reconnects_after_the_server_closes() {
 
 #[test]
 fn tls_request_fails_if_the_certificate_name_does_not_match() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let (address, files) = tls_server(dir.path());
     let files = TlsSettings {
         server_name: Some("other.example".to_owned()),

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use holdfast_aaa::accounting::interim::{InterimScheduler, ScheduleParams};
+use holdfast_aaa::accounting::interim_schedule::{InterimScheduler, ScheduleParams};
 use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_cluster::{Effect, Table, panics};
 use holdfast_protocol::SessionIds;

@@ -7,7 +7,7 @@ mod ethernet;
 pub mod filter_sets;
 pub mod inter_node;
 pub mod ipsec_holder;
-pub(super) mod isolation;
+pub(super) mod isolation_limit;
 mod netmasks;
 pub mod packet_path;
 pub mod path_mtu;
@@ -38,7 +38,7 @@ use holdfast_lns::admission::TunnelAdmission;
 use holdfast_lns::admission::sccrq_duplicates::PeerAddressAndTunnelId;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{mppe, v3};
-use holdfast_lns::{ipv6, line_rate, reason, rows};
+use holdfast_lns::{ipv6, line_percent_limits, reason, rows};
 use holdfast_management::support::CallBloomFilters;
 use holdfast_planted_bugs::{Bug, is_planted, table_panic};
 use holdfast_ppp::Ncp;
@@ -61,7 +61,7 @@ pub fn limits(row: &SessionRow) -> Limits {
             (service.rate_up, service.burst_up),
             (service.rate_down, service.burst_down),
         ),
-        _ => line_rate::limits(row),
+        _ => line_percent_limits::limits(row),
     }
 }
 

@@ -5,8 +5,8 @@
 //! failure detector or of Raft.
 
 pub(super) mod entry_capacity;
-mod failure;
 pub mod failure_detector;
+mod freeze_or_exit;
 pub mod incoming;
 pub mod trunk_moves;
 

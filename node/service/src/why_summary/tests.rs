@@ -1,7 +1,8 @@
 //! Tests of the summary that `holdfast why` prints.
 
-use holdfast_management::api::{Diagnosis, DropCount, Problem};
+use holdfast_management::api::{Diagnosis, DropCount, Problem, SiteInfo};
 
+use super::offline::ordinal;
 use super::*;
 
 const NOW: u64 = 1_800_000_000;

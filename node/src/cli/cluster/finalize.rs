@@ -7,7 +7,7 @@ use holdfast_service::finalization;
 use holdfast_service::why_summary::LocalTimeFormatter;
 
 use crate::cli::output::{self, BufferedStdout};
-use crate::cli::query::{request_reply, unexpected_reply};
+use crate::cli::request::{request_reply, unexpected_reply};
 use crate::cli::{CliError, NodeArgs};
 
 /// Finalizes the upgrade and prints the result.

@@ -8,7 +8,7 @@ use holdfast_management::api::{ClientError, ClusterOperation, ClusterStatus, Nod
 use holdfast_protocol::Group;
 use holdfast_service::human;
 
-use crate::cli::{CliError, NodeArgs, output, query};
+use crate::cli::{CliError, NodeArgs, output, request};
 
 /// Long enough for a restart with the largest session table.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(180);
@@ -56,9 +56,9 @@ pub fn promote(args: &PromoteArgs) -> Result<(), CliError> {
 }
 
 fn send_command(node: &NodeArgs, order: ClusterOperation) -> Result<ClusterStatus, CliError> {
-    match query::request_reply(node, Request::Cluster { order })? {
+    match request::request_reply(node, Request::Cluster { order })? {
         Reply::Cluster(status) => Ok(*status),
-        _ => Err(query::unexpected_reply()),
+        _ => Err(request::unexpected_reply()),
     }
 }
 

@@ -5,7 +5,7 @@ use holdfast_management::api::{Measurement, QualityQueryTarget, Reply, Request, 
 use holdfast_service::human;
 use holdfast_service::why_summary::LocalTimeFormatter;
 
-use crate::cli::{CliError, NodeArgs, query};
+use crate::cli::{CliError, NodeArgs, request};
 
 /// The width of the graph. With the label and the scale, a row fits into 80 columns.
 const COLUMNS: u64 = 46;
@@ -24,9 +24,9 @@ pub struct GraphPeriod {
 /// Requests a time series from the node.
 pub fn fetch(node: &NodeArgs, of: QualityQueryTarget, period: GraphPeriod) -> Result<SeriesReport, CliError> {
     let seconds = period.seconds;
-    match query::request_reply(node, Request::Series { of, seconds })? {
+    match request::request_reply(node, Request::Series { of, seconds })? {
         Reply::Series(report) => Ok(*report),
-        _ => Err(query::unexpected_reply()),
+        _ => Err(request::unexpected_reply()),
     }
 }
 

@@ -8,7 +8,7 @@ use holdfast_telemetry::names;
 
 use crate::cli::output::graph::{self, GraphPeriod};
 use crate::cli::output::{self, BufferedStdout};
-use crate::cli::{CliError, NodeArgs, connect, query};
+use crate::cli::{CliError, NodeArgs, request, socket_selection};
 
 /// The maximum number of sessions that the error message lists when several match.
 const LISTED_MAX: usize = 10;
@@ -49,9 +49,9 @@ fn find(node: &NodeArgs, query: &str) -> Result<SessionInfo, CliError> {
     let request = Request::Find {
         who: query.to_owned(),
     };
-    connect::connect(node)?.request::<CliError>(request, |reply| {
+    socket_selection::connect(node)?.request::<CliError>(request, |reply| {
         let Reply::Session(info) = reply else {
-            return Err(query::unexpected_reply());
+            return Err(request::unexpected_reply());
         };
         count += 1;
         if info.user == query {

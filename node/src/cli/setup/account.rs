@@ -9,7 +9,7 @@ use holdfast_telemetry::names;
 use holdfast_web::credentials;
 
 use super::init;
-use crate::cli::{CliError, output, password};
+use crate::cli::{CliError, output, password_input};
 
 const PASSWORD_VARIABLE: &str = "HOLDFAST_ACCOUNT_PASSWORD";
 const PASSWORD_CHARACTERS_MIN: usize = 12;
@@ -74,7 +74,7 @@ pub fn run(command: AccountCommand) -> Result<(), CliError> {
 }
 
 fn choose_password(file: Option<PathBuf>) -> Result<Vec<u8>, CliError> {
-    let chosen = match password::from_file_or_env(file.as_deref(), PASSWORD_VARIABLE)? {
+    let chosen = match password_input::from_file_or_env(file.as_deref(), PASSWORD_VARIABLE)? {
         Some(given) => Some(given),
         None => prompt_password_twice()?,
     };
@@ -95,9 +95,9 @@ fn choose_password(file: Option<PathBuf>) -> Result<Vec<u8>, CliError> {
 }
 
 fn prompt_password_twice() -> Result<Option<Vec<u8>>, CliError> {
-    let typed = password::read_from_terminal("Password (nothing for a random one): ")?
+    let typed = password_input::read_from_terminal("Password (nothing for a random one): ")?
         .filter(|typed| !typed.is_empty());
-    if typed.is_some() && password::read_from_terminal("Repeat the password: ")? != typed {
+    if typed.is_some() && password_input::read_from_terminal("Repeat the password: ")? != typed {
         return Err(CliError::Usage("the two passwords differ".to_owned()));
     }
     Ok(typed)

@@ -201,10 +201,10 @@ mod tests {
     /// Creates `files` in a temporary directory, each containing its own name, and returns the file found for
     /// each path in `named`.
     fn resolve_includes(files: &[&str], named: &[&str]) -> Vec<Option<String>> {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         for file in files.iter().chain(&["accel-ppp.conf"]) {
             let path = dir.path().join(file);
-            fs::create_dir_all(path.parent().expect("a folder")).expect("writable");
+            fs::create_dir_all(path.parent().expect("a parent directory")).expect("writable");
             fs::write(path, file).expect("writable");
         }
         let mut search = IncludeResolver::new(&dir.path().join("accel-ppp.conf"));

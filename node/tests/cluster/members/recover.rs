@@ -170,7 +170,7 @@ fn impossible_recovery_is_refused_without_changing_data() {
     let output: serde_json::Value = serde_json::from_slice(&done.stdout).expect("JSON");
     assert_eq!(output["recovered"], true);
     assert_eq!(output["lost"], serde_json::json!([2, 3]));
-    let backup = output["backup"].as_str().expect("a folder").to_owned();
+    let backup = output["backup"].as_str().expect("a path").to_owned();
     assert!(fs::read_dir(backup).expect("kept").count() > 0);
     let again = recover(&cluster, 1, &["--force"]);
     assert!(

@@ -1,34 +1,31 @@
 //! API routes for the graphs of lines and LACs as JSON, SVG and CSV, and for signed links to them.
 
+mod signed_links;
+
+use axum::Json;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
-use holdfast_management::api::{ApiBackend, ErrorCode, Measurement, QualityQueryTarget, SeriesReport};
+use holdfast_management::api::{ApiBackend, Measurement, QualityQueryTarget, SeriesReport};
 use holdfast_service::csv::CsvColumns;
 use holdfast_service::human;
 use holdfast_service::why_summary::LocalTimeFormatter;
-use holdfast_telemetry::metrics::Counter;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
 use super::subscribers::utc_offset;
-use super::{ApiRouter, PREFIX, WebStateExtractor};
-use crate::access_control::AuthenticatedAccount;
-use crate::error::{Body, Path, Query, RequestFailure, Result};
+use super::{ApiRouter, WebStateExtractor};
+use crate::error::{Path, Query, RequestFailure, Result};
 use crate::keyring::SignableClaim;
-use crate::server::Connection;
-use crate::{WebState, audit, graph, now_unix_s};
+use crate::{WebState, graph};
 
 const LAST_DEFAULT: &str = "25h";
-const LINK_DEFAULT: &str = "1h";
-const LINK_MAX_S: u64 = 30 * 86_400;
 
 pub fn routes() -> ApiRouter {
     ApiRouter::new()
         .routes(routes!(graph))
-        .routes(routes!(create_link))
-        .routes(routes!(follow_link))
+        .routes(routes!(signed_links::create_link))
+        .routes(routes!(signed_links::follow_link))
 }
 
 /// The format of a graph.
@@ -119,80 +116,6 @@ async fn graph(
     Path(format): Path<Format>,
     Query(choice): Query<GraphChoice>,
 ) -> Result<Response> {
-    choice.render(&web, format).await
-}
-
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct LinkRequest {
-    graph: GraphChoice,
-    /// How long the link is valid, such as `10m` or `7d`; at most `30d`. The default is `1h`.
-    valid_for: Option<String>,
-}
-
-/// The paths of a graph that need no token. Every node of the cluster serves them.
-#[derive(Serialize, ToSchema)]
-struct Link {
-    svg: String,
-    csv: String,
-    json: String,
-    /// When they expire, in seconds since 1970.
-    expires_unix_s: u64,
-}
-
-/// Create an expiring link to one graph, for a customer portal
-#[utoipa::path(post, path = "/links", tag = "subscribers", security(("token" = ["read"])), request_body = LinkRequest,
-    responses((status = 200, description = "The link in each format.", body = Link)))]
-async fn create_link(
-    web: WebStateExtractor,
-    Extension(caller): Extension<AuthenticatedAccount>,
-    Body(request): Body<LinkRequest>,
-) -> Result<Json<Link>> {
-    let valid_s = period("valid_for", request.valid_for.as_deref().unwrap_or(LINK_DEFAULT))?;
-    if valid_s > LINK_MAX_S {
-        return Err(RequestFailure::bad_request("valid_for can be at most 30d"));
-    }
-    // Fetch the graph once, so that the portal sees any error before its customer does.
-    request.graph.fetch(&web).await?;
-    let expires_unix_s = now_unix_s() + valid_s;
-    let signed = web.keyring.sign(&caller.account, expires_unix_s, &request.graph);
-    let [svg, csv, json] = ["svg", "csv", "json"].map(|format| format!("{PREFIX}/links/{signed}/{format}"));
-    Ok(Json(Link {
-        svg,
-        csv,
-        json,
-        expires_unix_s,
-    }))
-}
-
-/// Get a graph through a signed link
-#[utoipa::path(get, path = "/links/{link}/{format}", tag = "subscribers", security(()),
-    params(("link" = String, Path), ("format" = Format, Path)),
-    responses((status = 200, description = "The graph, up to the time of this request.",
-        content((SeriesReport = "application/json"), (String = "image/svg+xml"), (String = "text/csv")))))]
-async fn follow_link(
-    web: WebStateExtractor,
-    Extension(connection): Extension<Connection>,
-    Path((link, format)): Path<(String, Format)>,
-) -> Result<Response> {
-    let config = web.config();
-    let Some((account, choice)) = web.keyring.verify::<GraphChoice>(&config, &link) else {
-        web.metrics().count(Counter::WebLoginsFailed);
-        web.limit_unauthenticated(connection.client)?;
-        return Err(RequestFailure::new(
-            ErrorCode::NotAllowed,
-            "this link has expired or is invalid; get a new one",
-        ));
-    };
-    web.limit_link_rate(account)?;
-    // Do not log the path, because the link is a secret.
-    let entry = audit::AuditRecord {
-        operator: &account.name,
-        client: connection.client,
-        request: "GET signed link".to_owned(),
-        parameters: serde_json::json!(choice).to_string(),
-    };
-    entry.accepted();
     choice.render(&web, format).await
 }
 

@@ -120,7 +120,8 @@ async fn series(
     if user.is_empty() && id.is_empty() {
         return Ok(Default::default());
     }
-    // Merging fails if many lines share the user name.
+    // Try one graph for all of the user's lines. If that query fails, as it does when many lines share the
+    // user name, show only the line `id`.
     if !wants_one_id && let Ok(joined) = of(None).await {
         return Ok((joined, false));
     }

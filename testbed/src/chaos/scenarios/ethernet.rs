@@ -26,7 +26,8 @@ const PEER: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 201);
 
 type ScenarioStepFn = fn(&mut ChaosLab, &Namespace, u8) -> Result<()>;
 
-/// Each fault with its repair. [`ChaosFixture::restore`] does the rest.
+/// The name of each fault, the step that causes it, and the step that undoes it. The last step is empty where
+/// [`ChaosFixture::restore`] undoes the fault, for example by restarting a killed node.
 const FAULTS: [(&str, ScenarioStepFn, ScenarioStepFn); 5] = [
     ("kill -9", |bed, _, node| bed.node(node)?.kill(), |_, _, _| Ok(())),
     (

@@ -89,7 +89,8 @@ fn now(table: &Table) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    /// A script whose commands are all refused would find nothing.
+    /// Checks that fuzz input can produce commands which the table accepts. If it refused them all, fuzzing
+    /// would never reach the code that applies them.
     #[test]
     fn sample_fuzz_input_creates_sessions_in_the_table() {
         let table = super::apply_script(&[0, 0, 0, 0, 1, 0, 1, 0, 2, 0, 0x20, 1, 2, 1, 0x21, 2]);

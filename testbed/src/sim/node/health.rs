@@ -1,4 +1,4 @@
-//! The health monitor and the timers, as the daemon's `watchers/health.rs` and
+//! The health monitor and the timers, as the daemon's `watchers/thread_health.rs` and
 //! `runtime/table/thread/failure_detector.rs` run them.
 
 use std::time::Duration;

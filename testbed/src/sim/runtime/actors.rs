@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_cluster::Life;
-use holdfast_control::engine::supervision::catch_panic;
+use holdfast_control::engine::panic_recovery::catch_panic;
 use holdfast_control::engine::{
     ActorMessage, ControlPlaneState, Output, RestoreReason, SessionEngine, SessionInput, ShardContext,
     ShardEngine, TunnelEngine, TunnelInput, handle_lookup, restore_tunnels,

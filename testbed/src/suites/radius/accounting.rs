@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast_aaa::accounting::interim;
+use holdfast_aaa::accounting::interim_schedule;
 use holdfast_aaa::radius::{Code, Packet};
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_host::{Error, Result};
@@ -127,13 +127,13 @@ fn expect_traffic(fixture: &RadiusFixture, record: &AccountingRecord, pings: u64
 
 /// Returns the time from the start of a session to its first Interim-Update.
 fn first_interim(name: &str) -> Duration {
-    let session = interim::ScheduleParams {
+    let session = interim_schedule::ScheduleParams {
         name,
         opened_ms: 0,
-        interval_s: interim::INTERVAL_MIN_S,
+        interval_s: interim_schedule::INTERVAL_MIN_S,
         families: 1,
     };
-    let mut schedule = interim::InterimScheduler::default();
+    let mut schedule = interim_schedule::InterimScheduler::default();
     schedule.put(
         0,
         (

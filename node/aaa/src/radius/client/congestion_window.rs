@@ -18,13 +18,13 @@ const MAX_WINDOW: usize = SOCKETS_MAX as usize * 256;
 
 /// The congestion window of one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Window {
+pub struct CongestionWindow {
     size: usize,
     /// Requests in flight at the server, excluding those that have since failed over.
     used: usize,
 }
 
-impl Default for Window {
+impl Default for CongestionWindow {
     fn default() -> Self {
         Self {
             size: INITIAL_WINDOW,
@@ -33,7 +33,7 @@ impl Default for Window {
     }
 }
 
-impl Window {
+impl CongestionWindow {
     /// Returns whether another request may be sent.
     pub fn has_capacity(&self) -> bool {
         self.used < self.size
@@ -74,7 +74,7 @@ mod tests {
             Duration::from_secs(1),
             Duration::from_secs(2),
         );
-        let mut window = Window::default();
+        let mut window = CongestionWindow::default();
         window.on_reply(quick, timeout);
         assert_eq!(window.size, INITIAL_WINDOW, "it is not full");
         (0..INITIAL_WINDOW).for_each(|_| window.acquire());

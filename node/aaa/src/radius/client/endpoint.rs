@@ -4,14 +4,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use holdfast_config::Requirement;
-
-use super::congestion_window::Window;
+use super::congestion_window::CongestionWindow;
+use super::dead_server_detection::{Event, Health};
 use super::fair_queue::FairQueue;
-use super::health::{Event, Health};
 use super::identifiers::{IdentifierPool, SocketAndIdentifier};
-use super::settings::{AuthOrAccounting, EndpointSettings};
-use crate::radius::{Code, Packet, VerifyError, authenticator, verify_reply};
+use super::settings::EndpointSettings;
 
 /// Identifies an endpoint to the socket layer. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,7 +20,7 @@ pub(super) enum OutstandingPacketKind {
     /// A request, identified by its token.
     Exchange(u64),
     Probe,
-    /// A Status-Server that tests whether this node reaches the server at all ([`super::reachability`]).
+    /// A Status-Server that tests whether this node reaches the server at all ([`super::reachability_checks`]).
     /// `LoginCheck` is an Access-Request with the same purpose.
     StatusCheck,
     LoginCheck,
@@ -69,12 +66,12 @@ pub(super) struct Endpoint {
     pub(super) counts: ServerCounters,
     pub(super) open: BTreeMap<SocketAndIdentifier, OutstandingPacket>,
     slots: IdentifierPool,
-    last_reply: Option<Duration>,
+    pub(super) last_reply: Option<Duration>,
     /// When the last new request was sent to the server.
     pub(super) last_request: Duration,
-    timeouts: u32,
+    pub(super) timeouts: u32,
     /// Whether the server has ever signed a reply with Message-Authenticator.
-    signs: bool,
+    pub(super) signs: bool,
     /// The server's last reply, if it failed verification.
     pub(super) discarded: Option<super::DiscardedReply>,
     /// The outstanding Status-Server probe for dead server detection.
@@ -83,9 +80,9 @@ pub(super) struct Endpoint {
     /// The outstanding Status-Server probe of the TLS connection watchdog.
     pub(super) ping: Option<SocketAndIdentifier>,
     pub(super) watchdog_at: Option<Duration>,
-    /// The unanswered reachability checks ([`super::reachability`]), oldest first.
+    /// The unanswered reachability checks ([`super::reachability_checks`]), oldest first.
     pub(super) checks: VecDeque<SocketAndIdentifier>,
-    pub(super) window: Window,
+    pub(super) window: CongestionWindow,
     /// Tokens of the requests that are queued until the server has capacity.
     pub(super) waiting: FairQueue,
     /// Number of requests sent, used for round-robin among servers of equal priority.
@@ -110,7 +107,7 @@ impl Endpoint {
             ping: None,
             watchdog_at: None,
             checks: VecDeque::new(),
-            window: Window::default(),
+            window: CongestionWindow::default(),
             waiting: FairQueue::default(),
             sent: 0,
         }
@@ -186,77 +183,5 @@ impl Endpoint {
     /// Returns whether the server has sent a valid reply since `then`.
     pub(super) fn has_replied_since(&self, then: Duration) -> bool {
         self.last_reply.is_some_and(|at| at >= then)
-    }
-
-    /// Verifies a reply on `socket`. An invalid reply is only counted, and changes no other state (S-150).
-    pub(super) fn verify<'a>(
-        &mut self,
-        now: Duration,
-        socket: u16,
-        octets: &'a [u8],
-    ) -> Result<Option<(SocketAndIdentifier, OutstandingPacket, Packet<'a>)>, VerifyError> {
-        let slot = SocketAndIdentifier {
-            socket,
-            id: octets.get(1).copied().unwrap_or_default(),
-        };
-        let Some(open) = self.open.get(&slot).copied() else {
-            self.counts.unknown += 1;
-            return Ok(None);
-        };
-        let probe = open.by == OutstandingPacketKind::Probe;
-        let is_check = matches!(
-            open.by,
-            OutstandingPacketKind::StatusCheck | OutstandingPacketKind::LoginCheck
-        );
-        let required = match self.settings.message_authenticator {
-            // Accounting packets are signed by their authenticator, and the reply to a probe grants no
-            // access.
-            _ if probe || is_check || self.settings.purpose == AuthOrAccounting::Accounting => false,
-            Requirement::Yes => true,
-            Requirement::Auto => self.signs,
-            Requirement::No => false,
-        };
-        let verified = verify_reply(
-            octets,
-            self.settings.secret.expose(),
-            &open.authenticator,
-            required,
-        );
-        let verified = verified.and_then(|packet| {
-            match is_check || is_valid_reply_code(packet.code(), self.settings.purpose, probe) {
-                true => Ok(packet),
-                false => Err(VerifyError::Code(packet.code().0)),
-            }
-        });
-        let packet = verified.inspect_err(|_| self.counts.unverified += 1)?;
-        if is_check {
-            return Ok(Some((slot, open, packet)));
-        }
-        self.signs |= authenticator::has_message_authenticator(&packet);
-        self.last_reply = Some(now);
-        self.discarded = None;
-        self.timeouts = 0;
-        if !probe {
-            self.counts.last_wait = now.saturating_sub(open.sent_at);
-            self.window.on_reply(self.counts.last_wait, self.settings.timeout);
-            match packet.code() {
-                Code::ACCESS_ACCEPT | Code::ACCOUNTING_RESPONSE => self.counts.accepted += 1,
-                _ => self.counts.rejected += 1,
-            }
-        }
-        Ok(Some((slot, open, packet)))
-    }
-}
-
-/// Returns whether `code` is a valid reply for this purpose. A probe may get either an Access-Accept or an
-/// Accounting-Response (RFC 5997 §3).
-fn is_valid_reply_code(code: Code, purpose: AuthOrAccounting, probe: bool) -> bool {
-    match purpose {
-        _ if probe => matches!(code, Code::ACCESS_ACCEPT | Code::ACCOUNTING_RESPONSE),
-        AuthOrAccounting::Access => matches!(
-            code,
-            Code::ACCESS_ACCEPT | Code::ACCESS_REJECT | Code::ACCESS_CHALLENGE
-        ),
-        AuthOrAccounting::Accounting => code == Code::ACCOUNTING_RESPONSE,
     }
 }

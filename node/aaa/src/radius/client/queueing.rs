@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::endpoint::EndpointId;
 use super::fair_queue::FairQueue;
-use super::{Client, Random, Timer};
+use super::{Client, ClientTimer, Random};
 
 impl Client {
     /// Queues a request at a busy server, for as long as a reply could still arrive in time. The wait is
@@ -38,12 +38,13 @@ impl Client {
             if let Some(endpoint) = self.endpoints.get_mut(&id) {
                 endpoint.window.release();
             }
-            self.schedule_dequeue(id, Timer::Capacity);
+            self.schedule_dequeue(id, ClientTimer::Capacity);
         }
     }
 
-    /// Schedules an immediate [`Timer::Room`] or [`Timer::Health`] if requests are queued at the server.
-    pub(super) fn schedule_dequeue(&mut self, id: EndpointId, timer: fn(EndpointId) -> Timer) {
+    /// Schedules an immediate [`ClientTimer::Room`] or [`ClientTimer::Health`] if requests are queued at the
+    /// server.
+    pub(super) fn schedule_dequeue(&mut self, id: EndpointId, timer: fn(EndpointId) -> ClientTimer) {
         if self
             .endpoints
             .get(&id)

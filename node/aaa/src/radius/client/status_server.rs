@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use super::dead_server_detection::Health;
 use super::endpoint::{EndpointId, OutstandingPacket, OutstandingPacketKind};
-use super::health::Health;
 use super::identifiers::SocketAndIdentifier;
-use super::{Client, Output, Random, Timer};
+use super::{Client, ClientTimer, Output, Random};
 use crate::radius::request::RequestContent;
 
 impl Client {
@@ -24,14 +24,14 @@ impl Client {
                 if let Some(slot) = endpoint.probe.take() {
                     endpoint.release(slot);
                 }
-                self.timers.remove(&(at, Timer::Probe(id)));
+                self.timers.remove(&(at, ClientTimer::Probe(id)));
             }
             (Health::Alive, None) | (_, Some(_)) => {}
             (Health::Suspect | Health::Dead { .. } | Health::Trial { .. }, None) => {
                 // Delay the first probe, because the request that timed out has just been retransmitted.
                 let at = now + interval.min(FIRST_PROBE_DELAY);
                 endpoint.probe_at = Some(at);
-                self.timers.insert((at, Timer::Probe(id)));
+                self.timers.insert((at, ClientTimer::Probe(id)));
             }
         }
     }
@@ -48,7 +48,7 @@ impl Client {
         }
         let at = now + interval;
         endpoint.probe_at = Some(at);
-        self.timers.insert((at, Timer::Probe(id)));
+        self.timers.insert((at, ClientTimer::Probe(id)));
         let slot = self.send_status(now, random, id);
         if let Some(endpoint) = self.endpoints.get_mut(&id) {
             endpoint.probe = slot;

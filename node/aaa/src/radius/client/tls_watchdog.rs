@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdfast_config::Transport;
 
 use super::endpoint::EndpointId;
-use super::{Client, Output, Random, Timer};
+use super::{Client, ClientTimer, Output, Random};
 
 /// Idle time before a probe is sent, and also the probe's timeout (Tw in RFC 3539 §3.4.1).
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -24,7 +24,7 @@ impl Client {
         if is_stream && endpoint.watchdog_at.is_none() {
             let at = now + INTERVAL;
             endpoint.watchdog_at = Some(at);
-            self.timers.insert((at, Timer::Watchdog(id)));
+            self.timers.insert((at, ClientTimer::Watchdog(id)));
         }
     }
 
@@ -37,7 +37,7 @@ impl Client {
             endpoint.release(slot);
         }
         if let Some(at) = endpoint.watchdog_at.take() {
-            self.timers.remove(&(at, Timer::Watchdog(id)));
+            self.timers.remove(&(at, ClientTimer::Watchdog(id)));
         }
     }
 

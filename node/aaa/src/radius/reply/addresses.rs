@@ -9,7 +9,7 @@ use ipnet::{Ipv4Net, Ipv6Net};
 
 use super::routes::{OTHER_VRF, route4, route6};
 use crate::radius::attribute_results::{AttributeResult, Outcome};
-use crate::radius::items::ClassifiedAttribute;
+use crate::radius::classification::ClassifiedAttribute;
 use crate::radius::{Attribute, AttributeValueError};
 
 /// Maximum routes per subscriber. Further routes are reported as invalid.

@@ -9,6 +9,7 @@ use holdfast_config::Config;
 use holdfast_config::radius_attributes::table;
 use holdfast_dataplane::filter::flow::TransportFields;
 use holdfast_dataplane::filter::{Direction, FilterSet, Flow};
+use holdfast_telemetry::dates;
 
 use super::*;
 use crate::radius::Builder;

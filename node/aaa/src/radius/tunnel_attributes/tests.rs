@@ -6,7 +6,7 @@ use holdfast_config::radius_attributes::dictionary::attribute::{
 };
 
 use super::super::authenticator::{hide_tunnel_password, reveal_salted};
-use super::super::items::items;
+use super::super::classification::items;
 use super::super::{AttributeValueError, Builder, Code, Packet};
 use super::*;
 

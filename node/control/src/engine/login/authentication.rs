@@ -1,34 +1,31 @@
 //! Authenticates a subscriber: at once against the local users, or through RADIUS, whose answer comes later.
 
+mod rejection_messages;
+
 use std::sync::Weak;
 
 use holdfast_aaa::radius::attribute_results::Outcome;
 use holdfast_aaa::radius::client::{AuthOrAccounting, RadiusRequest};
 use holdfast_aaa::radius::packet::Packet;
-use holdfast_aaa::radius::reply::{self, AccessRejectReason, AccessRequestInfo, LoginDecision};
-use holdfast_aaa::radius::request::{AccessRequestError, NasIdentity, ReportedSessionInfo, RequestContent};
-use holdfast_aaa::radius::service::AttributeContext;
-use holdfast_cluster::records::{Reason, SessionRow, Why};
+use holdfast_aaa::radius::rates_and_filters::AttributeContext;
+use holdfast_aaa::radius::reply::{self, AccessRequestInfo, LoginDecision};
+use holdfast_aaa::radius::request::{NasIdentity, ReportedSessionInfo, RequestContent};
+use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_config::LocalUse;
-use holdfast_config::radius_attributes::dictionary::attribute;
-use holdfast_lns::reason;
 use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
 use holdfast_lns::subscriber_profile::{AddressAssignment, SubscriberProfile};
 use holdfast_planted_bugs::{Bug, first_value, is_planted};
 use holdfast_ppp::{AuthRequest, Credential};
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::messages::{AccessRequestResult, SessionCommand, ShardInput};
-use holdfast_runtime::radius_sockets::{RadiusFailure, RadiusOutcome};
+use holdfast_runtime::radius_sockets::RadiusOutcome;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 use tracing::span::EnteredSpan;
 
 use super::{authorization, ignored_attributes};
 use crate::engine::{ControlPlaneState, Output, ShardContext};
-
-/// The message for a rejected subscriber if the server has sent none.
-const FAILED: &[u8] = b"Authentication failed";
-const UNAVAILABLE: &[u8] = b"Service temporarily unavailable";
+use rejection_messages::{FAILED, denial_for_reject, denial_for_request_error, no_answer, unavailable};
 
 /// Starts authentication. Returns the result for a local user, or sends an Access-Request and returns `None`.
 /// The RADIUS reply reaches the session as [`SessionCommand::Judged`], unless `wanted` is dropped first. Log
@@ -179,77 +176,6 @@ fn on_reply(
             Err(LoginDenial::new("Service not available", Why::Misconfigured, why))
         }
     }
-}
-
-fn denial_for_reject(
-    shared: &ControlPlaneState,
-    reply: &Packet<'_>,
-    refusal: AccessRejectReason,
-) -> LoginDenial {
-    shared.metrics.count(Counter::AuthRejected);
-    let texts = [refusal.why.unwrap_or_default().as_bytes(), &refusal.message];
-    let cause = reply
-        .first(attribute::ERROR_CAUSE)
-        .and_then(|cause| cause.u32().ok());
-    let codes = [
-        refusal.ms_chap_error.map(ms_chap_error),
-        cause.map(|cause| format!("Error-Cause {cause}")),
-    ];
-    let reason = reason::of(Why::RadiusRefused, reason::join_non_empty(texts, ": "));
-    let reason = codes
-        .iter()
-        .flatten()
-        .fold(reason, |reason, code| reason::with_text(reason, code.as_bytes()));
-    LoginDenial {
-        message: if refusal.message.is_empty() {
-            FAILED.to_vec()
-        } else {
-            refusal.message
-        },
-        ms_chap_error: refusal.ms_chap_error,
-        is_temporary: false,
-        reason,
-    }
-}
-
-/// Describes an MS-CHAP error code (RFC 2759 §6).
-fn ms_chap_error(code: u16) -> String {
-    let meaning = match code {
-        646 => " (restricted logon hours)",
-        647 => " (account disabled)",
-        648 => " (password expired)",
-        649 => " (no dial-in permission)",
-        691 => " (authentication failure)",
-        _ => "",
-    };
-    format!("MS-CHAP error {code}{meaning}")
-}
-
-fn denial_for_request_error(shared: &ControlPlaneState, why: AccessRequestError) -> LoginDenial {
-    shared.metrics.count(Counter::AuthRejected);
-    LoginDenial::new(
-        FAILED,
-        Why::Misconfigured,
-        format!("cannot build the Access-Request: {why}"),
-    )
-}
-
-fn unavailable(shared: &ControlPlaneState, why: RadiusFailure) -> LoginDenial {
-    shared.metrics.count(Counter::AuthUnavailable);
-    LoginDenial {
-        message: UNAVAILABLE.to_vec(),
-        ms_chap_error: None,
-        is_temporary: true,
-        reason: no_answer(why),
-    }
-}
-
-fn no_answer(why: RadiusFailure) -> Reason {
-    let detail = match why {
-        RadiusFailure::Silence => String::new(),
-        why => why.to_string(),
-    };
-    reason::of(Why::RadiusSilent, detail)
 }
 
 /// The RADIUS client's token for a session's Access-Request. Other requests have higher tokens.

@@ -26,7 +26,7 @@ use holdfast_telemetry::throttled;
 use super::{SessionEngine, SessionInput};
 use crate::engine::context::SetupCheck;
 use crate::engine::login::authentication;
-use crate::engine::login::subscriber_redial::{self, EarlierSessionAction, EarlierSessionCheck};
+use crate::engine::login::stale_session_check::{self, EarlierSessionAction, EarlierSessionCheck};
 use crate::engine::trace_events::SessionEvent;
 use crate::engine::{ActorMessage, Output, sites};
 
@@ -220,7 +220,7 @@ impl SessionEngine {
             return Duration::ZERO;
         };
         let (call, delay) =
-            subscriber_redial::throttle_login(&self.shard.shared, self.tunnel, core.row(), &request.name);
+            stale_session_check::throttle_login(&self.shard.shared, self.tunnel, core.row(), &request.name);
         self.call = Some(call);
         if delay.is_zero() {
             return delay;

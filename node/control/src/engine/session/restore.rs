@@ -15,8 +15,8 @@ use holdfast_runtime::messages::TunnelCommand;
 
 use super::SessionEngine;
 use crate::engine::login::authorization;
+use crate::engine::panic_recovery::catch_panic;
 use crate::engine::sites;
-use crate::engine::supervision::catch_panic;
 
 /// A session without a core repeats its request to the tunnel after this long.
 const RETRY: Duration = Duration::from_secs(1);

@@ -18,10 +18,10 @@ use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_telemetry::metrics::Counter;
 
 use super::{TunnelEngine, stop_sessions};
-use crate::engine::called_numbers::CalledNumberPolicy;
+use crate::engine::called_number_match::CalledNumberPolicy;
+use crate::engine::panic_recovery::catch_panic;
 use crate::engine::pseudowires::ConfiguredPseudowirePolicy;
 use crate::engine::shard::reclaim_tunnel;
-use crate::engine::supervision::catch_panic;
 use crate::engine::{TimerKey, accept, dialler, sites};
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel::restore";

@@ -10,6 +10,7 @@ use holdfast_protocol::message::{Iccn, Icrq, Proxy};
 use holdfast_protocol::{Event, Secret};
 
 use super::super::{CallRefusal, RestoreParams, TunnelCounter};
+use super::idle_and_stall_timeouts::{HALF_OPEN_STALL_TIMEOUT, STALL_TIMEOUT};
 use super::*;
 
 const NOW: Now = Now {

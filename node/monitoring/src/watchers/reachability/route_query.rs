@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn route_query_succeeds_when_bird_does_not_answer() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let no_socket = dir.path().join("bird.ctl");
         let anycast = format!(
             "[anycast]\naddresses = [\"192.0.2.1\"]\nbird_socket = \"{}\"\n",

@@ -13,7 +13,7 @@ use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::reclaim::{NodeState, RebalanceScope, TunnelGroupReclaimer};
 
-use crate::cluster::commands::{move_first_share, move_groups};
+use crate::cluster::drain_and_rebalance::{move_first_share, move_groups};
 
 const LOG_TARGET: &str = "holdfast::operator::handover::comeback";
 

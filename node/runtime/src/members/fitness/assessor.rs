@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::accounting_routes::AccountingRoute;
 use holdfast_aaa::radius::client::AuthOrAccounting;
-use holdfast_aaa::radius::client::reachability::{
+use holdfast_aaa::radius::client::reachability_checks::{
     GAP_MAX, REPLY_TIMEOUT, ServerGroupService, ServiceReachability,
 };
 

@@ -4,8 +4,8 @@
 //! The table thread writes the indexes, and any thread reads them. They are derived from the table, and are rebuilt
 //! when the process starts.
 
-mod duplicates;
 mod outbound_tunnels;
+mod peer_keys;
 mod shard_placement;
 mod updates;
 mod walk;

@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-pub use crate::members::trunks::TrunkFaults;
+pub use crate::members::trunk_reports::TrunkFaults;
 use arc_swap::ArcSwapOption;
 use holdfast_cluster::records::{EthernetRow, Reason, SessionRow};
 use holdfast_dataplane::ethernet::{MacTable, TrunkAttachment};

@@ -20,7 +20,7 @@ use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use self::rules::{WitnessAsLeaderTicks, to_liveness_members};
 use crate::members::{ClusterTiming, Members, PeerNotification};
 use crate::peers::StoredMembership;
-use crate::table::forwarding::isolation::IsolationMonitor;
+use crate::table::forwarding::isolation_limit::IsolationMonitor;
 
 const LOG_TARGET: &str = "holdfast::table::detector";
 

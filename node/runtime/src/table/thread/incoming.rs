@@ -13,10 +13,11 @@ use tokio::sync::mpsc;
 
 use crate::members::config_consistency::ConfigDigests;
 use crate::members::joining::JoinRequest;
-use crate::members::leader_commands::LeaderMessage;
+use crate::members::leader_messages::LeaderMessage;
 use crate::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
 use crate::members::{
-    PeerNotification, SharedPeerState, call_history, handover, host_addresses, relay_codec, traces,
+    PeerNotification, SharedPeerState, call_history_messages, handover, host_addresses, relay_codec,
+    trace_messages,
 };
 use crate::peers::{Frame, Hello, PeerEventHandler, TcpForwardedPacket};
 use crate::table::TableHandle;
@@ -95,15 +96,15 @@ impl PeerDispatcher {
         if let Some(is_taken) = self.peer_state.queries.take(from, order) {
             return self.metrics.add(Counter::OrdersDropped, u64::from(!is_taken));
         }
-        if traces::handle_message(&self.table.published().tracer, from, order)
+        if trace_messages::handle_message(&self.table.published().tracer, from, order)
             || self.peer_state.trunks.take(from, order)
         {
             return;
         }
-        let told = call_history::decode(order).map(|record| HistoryEvent::Told(record.to_vec()));
+        let told = call_history_messages::decode(order).map(|record| HistoryEvent::Told(record.to_vec()));
         let told = told.or_else(|| {
             Some(HistoryEvent::Forget(
-                call_history::decode_forget(order)?.to_vec(),
+                call_history_messages::decode_forget(order)?.to_vec(),
                 None,
             ))
         });
@@ -261,7 +262,7 @@ mod tests {
             assert_eq!(ended.as_ref().and_then(relay_codec::tunnel_of), Some(tunnel));
         }
         for user in ["a", "al", "bob", "anna"] {
-            told(call_history::encode_forget(user.as_bytes()));
+            told(call_history_messages::encode_forget(user.as_bytes()));
             assert!(delivered.try_recv().is_err(), "{user}");
         }
         let mut events = incoming

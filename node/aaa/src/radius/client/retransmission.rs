@@ -1,0 +1,283 @@
+//! One RADIUS request, with its retransmissions and its failover from server to server.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_config::Transport;
+
+use super::dead_server_detection::{Event, Health};
+use super::endpoint::{EndpointId, OutstandingPacket, OutstandingPacketKind};
+use super::identifiers::SocketAndIdentifier;
+use super::server_selection::{ServerSortKey, rank, serves};
+use super::{Client, ClientTimer, DiscardedReply, MAX_RETRANSMIT_TIMEOUT, Output, RadiusRequest, Random};
+
+/// Delay before reconnecting after a refused connection, once all servers have been tried. The server may be
+/// starting up.
+const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+
+/// The transmissions of a request to one server.
+#[derive(Debug)]
+pub(super) struct ServerAttempt {
+    pub(super) endpoint: EndpointId,
+    pub(super) slot: SocketAndIdentifier,
+    bytes: Arc<[u8]>,
+    first_sent: Duration,
+    wait: Duration,
+    tries_left: u32,
+    /// Whether the attempt's TLS connection has closed.
+    pub(super) is_lost: bool,
+    /// Whether the attempt counts against the server's limit of requests in flight (its congestion window).
+    pub(super) in_window: bool,
+}
+
+/// A pending request with all its attempts.
+#[derive(Debug)]
+pub(super) struct PendingRadiusRequest {
+    pub(super) request: RadiusRequest,
+    pub(super) deadline: Duration,
+    /// Deadline for waiting in any server's queue.
+    pub(super) waits_until: Option<Duration>,
+    /// The server in whose queue the request is waiting.
+    pub(super) queued_on: Option<EndpointId>,
+    /// The last attempt is the active one, but replies to earlier attempts are accepted too.
+    pub(super) attempts: Vec<ServerAttempt>,
+    /// The servers already tried in the current round.
+    tried: Vec<EndpointId>,
+    pub(super) timer: Duration,
+    /// When the active attempt times out. `timer` is earlier if the overall deadline comes first.
+    wait_ends: Duration,
+    /// The last reply that failed verification.
+    pub(super) discarded: Option<DiscardedReply>,
+}
+
+impl PendingRadiusRequest {
+    pub(super) fn new(now: Duration, request: RadiusRequest) -> Self {
+        Self {
+            deadline: now + request.patience,
+            request,
+            waits_until: None,
+            queued_on: None,
+            attempts: Vec::new(),
+            tried: Vec::new(),
+            timer: now,
+            wait_ends: now,
+            discarded: None,
+        }
+    }
+
+    pub(super) fn active(&self) -> Option<&ServerAttempt> {
+        self.attempts.last()
+    }
+}
+
+impl Client {
+    pub(super) fn set_exchange_timer(&mut self, token: u64, at: Duration) {
+        if let Some(exchange) = self.exchanges.get_mut(&token) {
+            self.timers
+                .remove(&(exchange.timer, ClientTimer::Exchange(token)));
+            exchange.wait_ends = at;
+            exchange.timer = at.min(exchange.deadline);
+            self.timers.insert((exchange.timer, ClientTimer::Exchange(token)));
+        }
+    }
+
+    pub(super) fn on_exchange_timer(&mut self, now: Duration, random: Random<'_>, token: u64) {
+        let Some(exchange) = self.exchanges.get_mut(&token) else {
+            return;
+        };
+        let deadline = exchange.deadline;
+        if exchange.queued_on.is_some() || (now >= deadline && now < exchange.wait_ends) {
+            return self.give_up(token);
+        }
+        if !exchange.request.is_wanted() {
+            return self.drop_cancelled(token);
+        }
+        let Some(attempt) = exchange.attempts.last() else {
+            return match now >= deadline {
+                true => self.give_up(token),
+                false => self.next_attempt(now, random, token),
+            };
+        };
+        let (id, first_sent, more) = (
+            attempt.endpoint,
+            attempt.first_sent,
+            attempt.tries_left > 0 && !attempt.is_lost,
+        );
+        let (slot, is_lost) = (attempt.slot, attempt.is_lost);
+        let endpoint = self.endpoints.get_mut(&id);
+        if let Some(event) = endpoint.map(|endpoint| endpoint.on_timeout(slot)) {
+            self.update_health(now, id, event);
+        }
+        let replied = self
+            .endpoints
+            .get(&id)
+            .is_some_and(|endpoint| endpoint.has_replied_since(first_sent));
+        if !more && !replied {
+            self.update_health(now, id, Event::Exhausted);
+            if !is_lost && self.is_tls(id) {
+                self.reset_connection(now, id, slot.socket);
+            }
+        }
+        if now >= deadline {
+            self.give_up(token);
+        } else if more {
+            self.retransmit(now, random, token);
+        } else {
+            self.next_attempt(now, random, token);
+        }
+    }
+
+    fn give_up(&mut self, token: u64) {
+        let discarded = self.discarded(token);
+        self.forget(token);
+        self.outputs.push_back(Output::Unanswered { token, discarded });
+    }
+
+    /// Drops a request whose caller no longer waits for the reply.
+    pub(super) fn drop_cancelled(&mut self, token: u64) {
+        self.forget(token);
+        self.outputs.push_back(Output::Unwanted { token });
+    }
+
+    fn retransmit(&mut self, now: Duration, random: Random<'_>, token: u64) {
+        let Some(attempt) = self
+            .exchanges
+            .get_mut(&token)
+            .and_then(|exchange| exchange.attempts.last_mut())
+        else {
+            return;
+        };
+        attempt.tries_left -= 1;
+        attempt.wait = (attempt.wait * 2).min(MAX_RETRANSMIT_TIMEOUT);
+        let (id, slot, octets, wait) = (
+            attempt.endpoint,
+            attempt.slot,
+            attempt.bytes.clone(),
+            attempt.wait,
+        );
+        if let Some(endpoint) = self.endpoints.get_mut(&id) {
+            endpoint.counts.retransmitted += 1;
+            if let Some(open) = endpoint.open.get_mut(&slot) {
+                open.sent_at = now;
+            }
+        }
+        self.outputs.push_back(Output::Send {
+            endpoint: id,
+            socket: slot.socket,
+            octets,
+        });
+        self.set_exchange_timer(token, now + jittered(wait, random));
+    }
+
+    /// Sends a request to the best server not yet tried in this round, and starts a new round after the last
+    /// server. If the best servers are busy, the request is queued, because servers of lower priority are
+    /// only for failover.
+    pub(super) fn next_attempt(&mut self, now: Duration, random: Random<'_>, token: u64) {
+        self.release_window(token);
+        let Some(exchange) = self.exchanges.get_mut(&token) else {
+            return;
+        };
+        let mut candidates: Vec<(ServerSortKey, EndpointId)> = self
+            .endpoints
+            .iter()
+            .filter(|(_, endpoint)| serves(&exchange.request, endpoint))
+            .map(|(id, endpoint)| (rank(now, &exchange.request, endpoint), *id))
+            .collect();
+        candidates.sort_unstable();
+        if candidates.is_empty() {
+            // A reload has removed the request's last server.
+            return self.give_up(token);
+        }
+        if candidates.iter().all(|(_, id)| exchange.tried.contains(id)) {
+            exchange.tried.clear();
+            let lost = exchange.active().filter(|attempt| attempt.is_lost);
+            let again_at = lost.map(|attempt| attempt.first_sent + REFUSED_PAUSE);
+            if let Some(at) = again_at.filter(|at| now < *at) {
+                return self.set_exchange_timer(token, at);
+            }
+        }
+        candidates.retain(|(_, id)| !exchange.tried.contains(id));
+        let (best, first) = *candidates.first().expect("not all were tried");
+        let alike = candidates
+            .iter()
+            .take_while(|(rank, _)| (rank.0, rank.1, rank.2) == (best.0, best.1, best.2));
+        let available = alike
+            .map(|(_, id)| *id)
+            .find(|id| self.endpoints[id].has_capacity());
+        match available {
+            Some(id) => self.start_attempt(now, random, token, id),
+            None => {
+                self.outputs.push_back(Output::NoRoom);
+                self.enqueue(now, random, token, first);
+            }
+        }
+    }
+
+    fn is_tls(&self, id: EndpointId) -> bool {
+        let endpoint = self.endpoints.get(&id);
+        endpoint.is_some_and(|endpoint| matches!(endpoint.settings.transport, Transport::Tls(_)))
+    }
+
+    fn start_attempt(&mut self, now: Duration, random: Random<'_>, token: u64, id: EndpointId) {
+        let (Some(exchange), Some(endpoint)) = (self.exchanges.get_mut(&token), self.endpoints.get_mut(&id))
+        else {
+            return;
+        };
+        let slot = endpoint
+            .take_slot()
+            .expect("a server with capacity has a free identifier");
+        let content = &exchange.request.content;
+        let (octets, authenticator) = content
+            .encode(slot.id, endpoint.settings.secret.expose(), random())
+            .expect("the request was encoded on submission, and its length is the same for every server");
+        let by = OutstandingPacketKind::Exchange(token);
+        let open = OutstandingPacket {
+            by,
+            authenticator,
+            sent_at: now,
+        };
+        endpoint.open.insert(slot, open);
+        endpoint.counts.sent += 1;
+        endpoint.sent += 1;
+        endpoint.last_request = now;
+        let octets: Arc<[u8]> = octets.into();
+        let is_alive = matches!(endpoint.health, Health::Alive | Health::Suspect);
+        // A request is never retransmitted on a TLS connection (RFC 6613 §2.6.1), so its timeouts are
+        // combined into one. A dead server gets a single transmission.
+        let (tries, wait) = match (&endpoint.settings.transport, is_alive) {
+            (Transport::Udp, true) => (endpoint.settings.tries, endpoint.settings.timeout),
+            (Transport::Udp | Transport::Tls(_), false) => (1, endpoint.settings.timeout),
+            (Transport::Tls(_), true) => (1, endpoint.settings.timeout * endpoint.settings.tries),
+        };
+        exchange.tried.push(id);
+        exchange.attempts.push(ServerAttempt {
+            endpoint: id,
+            slot,
+            bytes: octets.clone(),
+            first_sent: now,
+            wait,
+            tries_left: tries - 1,
+            is_lost: false,
+            in_window: true,
+        });
+        endpoint.window.acquire();
+        self.outputs.push_back(Output::Send {
+            endpoint: id,
+            socket: slot.socket,
+            octets,
+        });
+        if let Some(measurement) = self.measurement(id) {
+            measurement.on_request(now);
+        }
+        self.update_health(now, id, Event::Asked);
+        self.start_watchdog(now, id);
+        self.set_exchange_timer(token, now + jittered(wait, random));
+    }
+}
+
+/// Adds up to 10 % of jitter in either direction (RFC 5080 §2.2.1), so that retransmissions do not
+/// synchronize.
+fn jittered(wait: Duration, random: Random<'_>) -> Duration {
+    let [octet, ..] = random();
+    wait.mul_f64(0.9 + 0.2 * f64::from(octet) / 255.0)
+}

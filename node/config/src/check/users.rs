@@ -1,0 +1,74 @@
+//! Checks the `[[user]]` sections and their fixed addresses.
+
+use std::collections::{BTreeMap, HashSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::IpNet;
+
+use super::pools::is_host;
+use crate::Config;
+use crate::load::read::Reader;
+use crate::values::addresses;
+use crate::values::reserved_networks::{InfrastructureAddresses, NetIndex};
+
+pub(super) fn users(config: &Config, reader: &Reader) {
+    let mut fixed: BTreeMap<Ipv4Addr, &str> = BTreeMap::new();
+    let own = InfrastructureAddresses::of(config);
+    let pool_names: HashSet<&String> = config.pools.iter().map(|pool| &pool.name).collect();
+    let of_pools = config.pools.iter();
+    let prefixes: NetIndex<&String> = of_pools
+        .flat_map(|pool| pool.prefixes.iter().map(|prefix| (*prefix, &pool.name)))
+        .collect();
+    for (index, user) in config.users.iter().enumerate() {
+        addresses::check_user(&own, index, user, reader);
+        if let Some(name) = &user.pool
+            && !pool_names.contains(name)
+        {
+            reader.mistake(
+                &format!("user[{index}].pool"),
+                format!("there is no [[pool]] named \"{name}\""),
+            );
+        }
+        let Some(address) = user.address else { continue };
+        let key = format!("user[{index}].address");
+        let pool = user.pool.as_ref().filter(|name| pool_names.contains(name));
+        if let Err(text) = fixed_address(&prefixes, pool, address) {
+            reader.mistake(&key, text);
+        }
+        if let Some(other) = fixed.insert(address, &user.name) {
+            reader.mistake(
+                &key,
+                format!("{address} is already assigned to the user \"{other}\""),
+            );
+        }
+        if user.max_sessions.is_some_and(|sessions| sessions > 1) {
+            let text =
+                "a user with a fixed address can have only one session; remove max_sessions or address";
+            reader.mistake(&format!("user[{index}].max_sessions"), text);
+        }
+    }
+}
+
+/// Checks a user's fixed address. `prefixes` maps each prefix to its pool's name, and `wanted` is the user's
+/// pool.
+fn fixed_address(
+    prefixes: &NetIndex<&String>,
+    wanted: Option<&String>,
+    address: Ipv4Addr,
+) -> Result<(), String> {
+    let Some((IpNet::V4(prefix), pool)) = prefixes.containing(IpAddr::V4(address)).next() else {
+        // An address outside the pools gets its own host route while its session is open.
+        return Ok(());
+    };
+    if wanted.is_some_and(|wanted| wanted != *pool) {
+        return Err(format!(
+            "{address} belongs to the pool \"{pool}\", but this user's pool key names a different pool"
+        ));
+    }
+    if !is_host(prefix, address) {
+        return Err(format!(
+            "{address} is the network or the broadcast address of its prefix"
+        ));
+    }
+    Ok(())
+}

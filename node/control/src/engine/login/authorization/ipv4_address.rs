@@ -1,0 +1,140 @@
+//! Reserves and releases the IPv4 address of a subscriber.
+
+use std::net::Ipv4Addr;
+use std::sync::PoisonError;
+
+use holdfast_aaa::address_conflict::DisplacedSession;
+use holdfast_aaa::prefixes::SessionPrefixes;
+use holdfast_aaa::{AllocationError, AllocationRequest, FixedAddressClaim};
+use holdfast_cluster::records::Prefix;
+use holdfast_lns::hold_down_transfer::ReusedPrefix;
+use holdfast_lns::subscriber_profile::AddressAssignment;
+use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
+use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::names;
+
+use crate::engine::ControlPlaneState;
+use crate::engine::login::ipv6_prefixes;
+
+/// Returns the session's address, and the session that loses this address, if any. The session keeps its current
+/// address if that is still valid for the user.
+pub(super) fn assign(
+    shared: &ControlPlaneState,
+    claim: FixedAddressClaim<'_>,
+    assignment: &AddressAssignment,
+) -> Result<(Ipv4Addr, Option<DisplacedSession>), AllocationError> {
+    let (key, user) = (claim.session, claim.user);
+    let now = shared.now().monotonic;
+    let mut pools = shared
+        .subscribers
+        .pools
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner);
+    let own = shared
+        .directory
+        .address_of(key)
+        .filter(|address| pools.is_held_by(*address, user));
+    let (address, displaced) = match (assignment, own) {
+        (AddressAssignment::Fixed(address), _) => (*address, pools.reserve_fixed(now, *address, claim)?),
+        (AddressAssignment::Pool(_), Some(address)) => (address, None),
+        (AddressAssignment::Pool(pool), None) => {
+            let published = shared.table.published();
+            let is_own = |group| published.owner(group) == published.me();
+            let request = allocation_request(shared, key, &is_own);
+            (pools.reserve(now, pool.as_deref(), user, request)?, None)
+        }
+    };
+    if let Some(displaced) = displaced.filter(|displaced| displaced.is_pending) {
+        // Otherwise the end of the displaced session would cancel the reservation that now belongs to this
+        // one.
+        shared.directory.unreserve(displaced.session);
+    }
+    if let Some(earlier) = shared
+        .directory
+        .reserve(key, address)
+        .filter(|earlier| *earlier != address)
+    {
+        pools.cancel(earlier);
+    }
+    Ok((address, displaced))
+}
+
+/// Describes the session to the pools, which pick an address or prefix for it.
+pub fn allocation_request<'a>(
+    shared: &ControlPlaneState,
+    key: SessionIds,
+    is_own: &'a dyn Fn(Group) -> bool,
+) -> AllocationRequest<'a> {
+    let (group, is_own): (_, &dyn Fn(Group) -> bool) = match is_planted(Bug::SliceShared) {
+        true => (Group::new(0), &|_| true),
+        false => (key.0.group(), is_own),
+    };
+    AllocationRequest {
+        group,
+        is_own,
+        horizon: horizon(shared),
+    }
+}
+
+/// The index of the last Raft log entry that every forwarding node has applied. See
+/// [`AllocationRequest::horizon`].
+pub(super) fn horizon(shared: &ControlPlaneState) -> u64 {
+    let members = shared.cluster.as_ref();
+    members.map_or(u64::MAX, |members| members.horizon())
+}
+
+/// The subscriber's networks that the session table still reserves for their previous user (hold-down), if
+/// that user's name differs, even only in spelling.
+pub(super) fn reused_networks(
+    shared: &ControlPlaneState,
+    user: &str,
+    address: Option<Ipv4Addr>,
+    pair: SessionPrefixes,
+) -> Vec<ReusedPrefix> {
+    let now = shared.now().monotonic;
+    let from = |address| {
+        let pools = shared
+            .subscribers
+            .pools
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let from = pools.inherited_from(now, address, user)?;
+        Some(ReusedPrefix {
+            network: Prefix::host(address.into()),
+            from: names::bytes(from),
+        })
+    };
+    let address = address.and_then(from);
+    let prefixes = ipv6_prefixes::reused_prefixes(shared, user, pair);
+    address.into_iter().chain(prefixes).collect()
+}
+
+/// Records that the table has rejected the address reserved for this session. The next attempt gets a different one.
+pub fn address_refused(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
+    shared.metrics.count(Counter::AddressRefused);
+    ipv6_prefixes::refused(shared, tunnel, session);
+    let now = shared.now().monotonic;
+    let index = shared.table.published().applied();
+    if let Some(address) = shared.directory.unreserve((tunnel, session)) {
+        shared
+            .subscribers
+            .pools
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .refused(now, index, address);
+    }
+}
+
+/// Frees the address and prefixes that were reserved but never confirmed, when the session's actor stops.
+pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
+    ipv6_prefixes::release(shared, tunnel, session);
+    if let Some(address) = shared.directory.unreserve((tunnel, session)) {
+        shared
+            .subscribers
+            .pools
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .cancel(address);
+    }
+}

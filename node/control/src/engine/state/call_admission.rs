@@ -1,0 +1,48 @@
+//! Decides whether new calls are refused, because of a session limit, the LAC's profile or the node's state.
+
+use holdfast_lns::tunnel::CallRefusal;
+use holdfast_protocol::TunnelId;
+
+use super::ControlPlaneState;
+
+impl ControlPlaneState {
+    /// Why a tunnel of `profile` must refuse new calls now, if it must.
+    pub fn calls_refused(&self, tunnel: TunnelId, profile: &str) -> Option<CallRefusal> {
+        let config = self.config.load();
+        // A tunnel keeps the profile that it was opened with. A reload may since have added an earlier `[[lac]]`
+        // section that disallows this LAC.
+        let current = self
+            .directory
+            .read_tunnel(tunnel, |entry| config.lac(&entry.host_name, entry.peer.ip()));
+        if current.flatten().is_some_and(|lac| !lac.allowed) {
+            return Some(CallRefusal::NotAllowed);
+        }
+        let lac = config.lac_named(profile);
+        let profile_limit = lac.and_then(|lac| lac.max_sessions);
+        // A switched session needs no TUN device. A call that turns out to be local is cleared after authentication.
+        let applies = |why: &CallRefusal| *why != CallRefusal::NoTun || !config.may_switch(profile);
+        self.all_calls_refused().find(applies).or_else(|| {
+            profile_limit
+                .is_some_and(|limit| self.directory.sessions_of_profile(profile) >= limit)
+                .then_some(CallRefusal::ProfileSessions)
+        })
+    }
+
+    /// All reasons why this node refuses new calls from every LAC.
+    pub fn all_calls_refused(&self) -> impl Iterator<Item = CallRefusal> {
+        let max_sessions = self.config.load().max_sessions();
+        let reasons = [
+            (self.is_closing(), CallRefusal::ShuttingDown),
+            (!self.gate.carries, CallRefusal::NoTun),
+            (self.table.published().reserve_in_use(), CallRefusal::DiskFull),
+            (
+                self.directory.sessions() >= max_sessions,
+                CallRefusal::NodeSessions,
+            ),
+        ];
+        reasons
+            .into_iter()
+            .filter(|(applies, _)| *applies)
+            .map(|(_, why)| why)
+    }
+}

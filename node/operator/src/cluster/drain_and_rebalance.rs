@@ -1,0 +1,239 @@
+//! Executes cluster commands. For `holdfast cluster drain`, `undrain` and `rebalance`, it plans which tunnel
+//! groups go to which node, and moves them. A group is one of the 256 sets of tunnels that change owner as a
+//! unit.
+
+use std::collections::BTreeMap;
+
+use holdfast_cluster::commands::Move;
+use holdfast_cluster::table::Shares;
+use holdfast_cluster::{NodeId, Verdict};
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_dataplane::ipsec::Mode;
+use holdfast_io::clock;
+use holdfast_management::api::{
+    ApiError, ClusterOperation, ClusterStatus, Condition, ConditionCode, ErrorCode,
+};
+use holdfast_runtime::members::Members;
+use holdfast_runtime::members::placement::plan_moves;
+use holdfast_runtime::peers::revocation::Revocation;
+use holdfast_runtime::table::ProposalReplyTarget;
+use tokio::sync::oneshot;
+use tokio::time::{Duration, timeout};
+
+use super::{frozen_queries, handover, leader_commands, rolling_restart, status};
+use crate::backend::ProcessState;
+use crate::recovery::promotion::PromotionCandidate;
+
+/// How long to wait for the table to accept or reject a move.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Executes a cluster command, and returns the resulting cluster status.
+pub async fn execute(
+    shared: &NodeHandles,
+    process: &ProcessState,
+    order: ClusterOperation,
+) -> Result<ClusterStatus, ApiError> {
+    let Some(members) = &shared.members else {
+        return Err(ApiError::new(
+            ErrorCode::NotFound,
+            "this is a standalone node: its configuration has no [cluster] section",
+        ));
+    };
+    if !matches!(order, ClusterOperation::Show | ClusterOperation::TakeTurn { .. }) {
+        frozen_queries::refuse_if_frozen(shared)?;
+    }
+    let groups_moved = match order {
+        ClusterOperation::Show => 0,
+        ClusterOperation::Promote { force } => {
+            let (config, table) = (&shared.config.load_full(), &shared.table);
+            return PromotionCandidate {
+                config,
+                members,
+                table,
+            }
+            .promote(force)
+            .await;
+        }
+        ClusterOperation::TakeTurn { .. } => {
+            rolling_restart::acquire_lock(shared, members).await.map(|()| 0)?
+        }
+        ClusterOperation::Drain { .. } | ClusterOperation::Undrain { .. } | ClusterOperation::Rebalance => {
+            move_groups(shared, members, order).await?
+        }
+        ClusterOperation::Add { .. } | ClusterOperation::Remove { .. } => {
+            leader_commands::execute_on_leader(shared, members, order).await?
+        }
+    };
+    let mut status = status::show(shared, members, process).await?;
+    status.groups_moved = groups_moved;
+    if let Some(text) = handover::drain_undone_warning(&status, order) {
+        status.conditions.push(Condition {
+            since_unix_s: clock::unix().as_secs(),
+            ..ConditionCode::DrainUndone.with(&text)
+        });
+        status.warnings.push(text);
+    }
+    Ok(status)
+}
+
+/// Revokes a certificate on all members.
+pub async fn revoke(
+    shared: &NodeHandles,
+    process: &ProcessState,
+    certificate: &str,
+    node: NodeId,
+) -> Result<ClusterStatus, ApiError> {
+    let bad = |text: &str| ApiError::new(ErrorCode::BadRequest, text);
+    let revocation = Revocation {
+        certificate: certificate.parse().map_err(bad)?,
+        node,
+        since: clock::unix().as_secs(),
+    };
+    if let Some(members) = &shared.members {
+        let revoked = members.peers().revoke(revocation);
+        revoked.map_err(|error| ApiError::new(ErrorCode::Unavailable, error.to_string()))?;
+    }
+    execute(shared, process, ClusterOperation::Show).await
+}
+
+/// Moves tunnel groups as the command requires. Returns the number of groups moved.
+pub(crate) async fn move_groups(
+    shared: &NodeHandles,
+    members: &Members,
+    order: ClusterOperation,
+) -> Result<u32, ApiError> {
+    let moves = plan(shared, members, order)?;
+    let drained = match order {
+        ClusterOperation::Drain { node } => Some(node),
+        _ => None,
+    };
+    let must_have = match order {
+        ClusterOperation::Undrain { node } => Some(node),
+        _ => None,
+    };
+    handover::transfer_groups(shared, members, moves, drained, must_have).await
+}
+
+/// Gives a node that runs for the first time its full share of the groups, and returns how many have moved.
+/// The plan includes all serving members, running or not, because nodes that start together disagree about
+/// which are running and would take each other's groups.
+pub(crate) async fn move_first_share(shared: &NodeHandles, members: &Members) -> Result<u32, ApiError> {
+    let node = shared.table.published().me();
+    let is_voter = members.group().voters.contains(&node);
+    let moves = plan_moves(&shares(shared), &members.serving_voters(), None, Some(node));
+    match (is_voter, moves.is_empty()) {
+        (false, _) => Err(ApiError::new(
+            ErrorCode::Unavailable,
+            "this node is not a voter yet",
+        )),
+        (true, true) => Ok(0),
+        (true, false) => {
+            eligible_owners(members, None, Some(node))?;
+            handover::transfer_groups(shared, members, moves, None, Some(node)).await
+        }
+    }
+}
+
+/// Returns the groups to move, keyed by their new owner.
+fn plan(
+    shared: &NodeHandles,
+    members: &Members,
+    order: ClusterOperation,
+) -> Result<BTreeMap<NodeId, Vec<u32>>, ApiError> {
+    let (from, to): (Option<NodeId>, Option<NodeId>) = match order {
+        ClusterOperation::Drain { node } | ClusterOperation::Remove { node } => {
+            (Some(require_member(shared, members, node)?), None)
+        }
+        ClusterOperation::Undrain { node } => (None, Some(require_member(shared, members, node)?)),
+        ClusterOperation::Rebalance => (None, None),
+        ClusterOperation::Show
+        | ClusterOperation::Add { .. }
+        | ClusterOperation::Promote { .. }
+        | ClusterOperation::TakeTurn { .. } => {
+            return Ok(BTreeMap::new());
+        }
+    };
+    let owners = eligible_owners(members, from, to)?;
+    Ok(plan_moves(&shares(shared), &owners, from, to))
+}
+
+/// Returns the nodes that can take groups from `from`. The error explains why there is none, or why `to` is
+/// not among them.
+fn eligible_owners(
+    members: &Members,
+    from: Option<NodeId>,
+    to: Option<NodeId>,
+) -> Result<Vec<NodeId>, ApiError> {
+    if let Some(to) = to.filter(|to| !members.can_own(*to)) {
+        let text = format!(
+            "node {to} cannot own tunnel groups: it is a witness, is not a voter, is stopping or is \
+             unresponsive"
+        );
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
+    let owners = members.eligible_owners(from);
+    if let Some(to) = to.filter(|to| members.is_full(*to) && !owners.contains(to)) {
+        let text = format!("the disk of node {to} is full; free some space on that node first");
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
+    if let Some(to) = to.filter(|to| members.health(*to).is_sick() && !owners.contains(to)) {
+        let text = format!("node {to} is stalling; see \"holdfast cluster status\"");
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
+    if let Some(to) = to.filter(|to| members.is_unfit(*to) && !owners.contains(to))
+        && let Some(missing) = members.lacks(to).first()
+    {
+        return Err(ApiError::new(
+            ErrorCode::Unavailable,
+            missing.text(format_args!("node {to}")),
+        ));
+    }
+    if let Some(to) = to.filter(|to| !owners.contains(to)) {
+        let text = match (members.ways(to).lacs.is_sure(), members.ways(to).core.is_sure()) {
+            (false, _) => "the LACs",
+            (true, _) => "the core",
+        };
+        let text = format!(
+            "node {to} has no route to {text}, or the route returned only seconds ago, while other nodes \
+             have routes to both the LACs and the core; see \"holdfast cluster status\""
+        );
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
+    if owners.is_empty() {
+        let text = "no other node is available to take over the tunnel groups";
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
+    Ok(owners)
+}
+
+/// Returns this node's view of the groups and their owners.
+pub(crate) fn shares(shared: &NodeHandles) -> Shares {
+    let tied = shared.directory.ipsec_tunnels(Mode::Transport).into_iter();
+    Shares::new(
+        |group| shared.table.published().owner(group),
+        tied.map(|(tunnel, _)| tunnel.group()),
+    )
+}
+
+fn require_member(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<NodeId, ApiError> {
+    let config = shared.config.load();
+    let is_member = config.has_member(node) || members.group().contains(node);
+    is_member
+        .then_some(node)
+        .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("no [[member]] has the ID {node}")))
+}
+
+/// Proposes a move to the table, and waits for the result.
+pub(crate) async fn propose(shared: &NodeHandles, command: Move) -> Result<(), ApiError> {
+    let (waiter, verdict) = oneshot::channel();
+    shared.table.propose(ProposalReplyTarget::Waiter(waiter), command);
+    match timeout(MOVE_TIMEOUT, verdict).await {
+        Ok(Ok(Verdict::Accepted { .. })) => Ok(()),
+        Ok(Ok(Verdict::Refused(refusal))) => Err(ApiError::new(ErrorCode::Unavailable, refusal.to_string())),
+        Ok(Err(_)) | Err(_) => Err(ApiError::new(
+            ErrorCode::Unavailable,
+            "the change was not committed in time, but may still take effect: the cluster has no quorum, or the \
+             leader has just changed; try again",
+        )),
+    }
+}

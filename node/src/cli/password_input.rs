@@ -1,0 +1,102 @@
+//! Reads a password from a file, the environment or a terminal prompt. Passwords are never taken from the command line,
+//! which every user of the host can read.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Read, Write};
+use std::os::unix::ffi::OsStringExt;
+use std::path::Path;
+
+use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, tcgetattr, tcsetattr};
+
+use super::CliError;
+
+/// The maximum number of bytes to read. A password must be shorter than this.
+const READ_BYTES_MAX: usize = 1024;
+const CTRL_C: u8 = 3;
+
+/// Reads the password from `file` if one is given, and otherwise from the environment variable. An empty
+/// variable is treated as unset.
+pub fn from_file_or_env(file: Option<&Path>, variable: &str) -> Result<Option<Vec<u8>>, CliError> {
+    let Some(file) = file else {
+        let value = std::env::var_os(variable).map(OsStringExt::into_vec);
+        return Ok(value.filter(|value| !value.is_empty()));
+    };
+    let invalid = |text: String| CliError::Usage(format!("{}: {text}", file.display()));
+    let mut octets = Vec::new();
+    File::open(file)
+        .and_then(|file| file.take(READ_BYTES_MAX as u64).read_to_end(&mut octets))
+        .map_err(|error| invalid(error.to_string()))?;
+    if octets.len() == READ_BYTES_MAX {
+        return Err(invalid(
+            "the file is too long to be a password or secret".to_owned(),
+        ));
+    }
+    Ok(Some(without_line_end(octets)))
+}
+
+/// Prompts for the password without echoing it. Returns `None` if standard input is not a terminal.
+pub fn read_from_terminal(prompt: &str) -> Result<Option<Vec<u8>>, CliError> {
+    if !io::stdin().is_terminal() {
+        return Ok(None);
+    }
+    let failure =
+        |error: io::Error| CliError::Failure(format!("cannot read the password from the terminal: {error}"));
+    let _ = write!(io::stderr(), "{prompt}");
+    let typed = read_hidden().map_err(failure)?;
+    if typed.last() == Some(&CTRL_C) {
+        let _ = writeln!(io::stderr());
+        return Err(CliError::Failure("interrupted".to_owned()));
+    }
+    Ok(Some(without_line_end(typed)))
+}
+
+/// Reads one line with echo turned off. Ctrl-C ends the line instead of killing the process, so that the
+/// terminal settings are always restored.
+fn read_hidden() -> io::Result<Vec<u8>> {
+    let stdin = io::stdin();
+    let before = tcgetattr(&stdin)?;
+    let mut hidden = before.clone();
+    hidden.local_flags.remove(LocalFlags::ECHO | LocalFlags::ISIG);
+    hidden.local_flags.insert(LocalFlags::ECHONL);
+    hidden.control_chars[SpecialCharacterIndices::VEOL as usize] = CTRL_C;
+    tcsetattr(&stdin, SetArg::TCSAFLUSH, &hidden)?;
+    let mut line = vec![0; READ_BYTES_MAX];
+    let read = stdin.lock().read(&mut line);
+    tcsetattr(&stdin, SetArg::TCSAFLUSH, &before)?;
+    line.truncate(read?);
+    Ok(line)
+}
+
+/// Removes the trailing newline that editors add to a file.
+fn without_line_end(mut octets: Vec<u8>) -> Vec<u8> {
+    for end in [b'\n', b'\r'] {
+        octets.pop_if(|last| *last == end);
+    }
+    octets
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn password_file_is_read_without_the_trailing_newline() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let file = dir.path().join("password");
+        let read = |text: &[u8]| {
+            std::fs::write(&file, text).expect("written");
+            from_file_or_env(Some(&file), "HOLDFAST_CALL_UNUSED")
+        };
+        assert_eq!(
+            read(b"pass word\r\n").expect("read").as_deref(),
+            Some(&b"pass word"[..])
+        );
+        assert_eq!(read(b"two\n\n").expect("read").as_deref(), Some(&b"two\n"[..]));
+        assert_eq!(read(b"").expect("read").as_deref(), Some(&b""[..]));
+        assert!(matches!(read(&[b'x'; READ_BYTES_MAX]), Err(CliError::Usage(_))));
+        assert!(matches!(
+            from_file_or_env(Some(&dir.path().join("none")), "HOLDFAST_CALL_UNUSED"),
+            Err(CliError::Usage(_))
+        ));
+    }
+}

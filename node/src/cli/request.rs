@@ -1,0 +1,39 @@
+//! Sends a subcommand's request to a running node, and receives the replies.
+
+use holdfast_management::api::{Reply, Request};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::output::list::ListPrinter;
+use super::{CliError, NodeArgs, socket_selection};
+
+/// Sends a request, and prints each reply as a row when it arrives.
+pub fn list<T: Serialize + DeserializeOwned, const N: usize>(
+    node: &NodeArgs,
+    request: Request,
+    mut list: ListPrinter<T, N>,
+    pick: impl Fn(Reply) -> Option<T>,
+) -> Result<(), CliError> {
+    socket_selection::connect(node)?.request(request, |reply| {
+        list.row(&pick(reply).ok_or_else(unexpected_reply)?)
+    })?;
+    list.finish()
+}
+
+/// Sends a request to the node, and returns its single reply.
+pub fn request_reply(node: &NodeArgs, request: Request) -> Result<Reply, CliError> {
+    let mut answer = None;
+    socket_selection::connect(node)?.request::<CliError>(request, |reply| {
+        answer = Some(reply);
+        Ok(())
+    })?;
+    answer.ok_or_else(unexpected_reply)
+}
+
+/// Returns the error for a reply of the wrong type. The most likely cause is a daemon of another release.
+pub fn unexpected_reply() -> CliError {
+    CliError::Failure(
+        "unexpected reply from the node; check that this binary and the running daemon are the same version"
+            .to_owned(),
+    )
+}
