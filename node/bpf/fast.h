@@ -33,7 +33,7 @@ struct flow_entry {
 	__u8 traits;
 	__u8 shift:6;		/* see `price` */
 	__u8 words:2;		/* in L2TPv3: how many words of `extras` follow the Session ID */
-	__u8 overhead, weight;	/* what a packet costs on the subscriber's line (node/dataplane/src/rate/line_overhead.rs) */
+	__u8 overhead, weight;	/* what a packet costs on the subscriber's line (node/dataplane/src/rate/packet_cost.rs) */
 	__u64 packets, octets;	/* only XDP writes these; later releases read them at this offset */
 	__u64 until;		/* the token bucket as a virtual clock, in steps since boot; the slow path charges it too */
 	__u32 price;		/* cost of 1 << shift bytes, in steps; 0: no rate limit */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT OR GPL-2.0-only
  *
- * Enforces a session's rate limits (node/dataplane/src/rate/limit.rs) and filters (node/dataplane/src/filter). */
+ * Enforces a session's rate limits (node/dataplane/src/rate/rate_and_burst.rs) and filters (node/dataplane/src/filter). */
 #pragma once
 #include "packet.h"
 

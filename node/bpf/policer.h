@@ -33,7 +33,7 @@ struct {
 
 enum treatment { FORWARD, QUEUE, DISCARD };
 
-/* As `QueueBypassReason::of` in node/dataplane/src/rate/flow.rs. */
+/* As `QueueBypassReason::of` in node/dataplane/src/rate/dscp_priority.rs. */
 static __always_inline int has_priority(const struct packet_info *info)
 {
 	__u8 dscp = info->tos & DSCP;

@@ -14,7 +14,7 @@ use holdfast_protocol::SessionIds;
 pub use self::control_thread::{ControlThread, start};
 use holdfast_config::Config;
 use holdfast_runtime::table::RuntimeHandles;
-use holdfast_runtime::table::indexes::aggregates::is_policed;
+use holdfast_runtime::table::indexes::aggregate_membership::is_policed;
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 
 // Names of earlier releases.

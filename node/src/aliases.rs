@@ -25,8 +25,8 @@ pub mod accounting {
         CounterCheckpoint as Checkpoint, DirectAccountingClient as Servers, deliver_records as keep,
     };
     pub mod checkpoint {
-        pub use holdfast_runtime::accounting::counter_checkpoint::CounterCheckpoint as Checkpoint;
-        pub use holdfast_runtime::accounting::counter_checkpoint::*;
+        pub use holdfast_runtime::accounting::counter_reporting::CounterCheckpoint as Checkpoint;
+        pub use holdfast_runtime::accounting::counter_reporting::*;
     }
     pub mod last_records {
         pub use holdfast_runtime::accounting::shutdown::flush_at_shutdown as tell_servers;
@@ -107,7 +107,9 @@ pub mod config {
 
 pub mod engine {
     pub use crate::actors::{accept, goodbye, prefixes, redial, sites, subscriber, supervision, traced};
-    pub use holdfast_control::engine::login::{ignored_attributes as attributes, profile_checks as claims};
+    pub use holdfast_control::engine::login::{
+        ignored_attribute_log as attributes, user_limit_and_reserved_networks as claims,
+    };
     pub use holdfast_control::engine::*;
     pub use holdfast_control::engine::{
         ActorMessage as Mail, AdmissionState as Gate, ControlPlaneState as SharedState,

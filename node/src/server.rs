@@ -41,8 +41,8 @@ use holdfast_monitoring::watchers::reachability::TunState;
 use holdfast_monitoring::watchers::reload_on_change::FileWatcher;
 use holdfast_monitoring::watchers::thread_health::HealthMonitor;
 use holdfast_monitoring::watchers::{
-    certificate_log, disk_space, fitness, frozen, ipsec_channels, path_mtu, reachability, readiness,
-    removed_members, unsupported_sections,
+    certificate_log, disk_space, fitness_poll, frozen_member_poll, ipsec_channels, path_mtu_poll_and_warning,
+    reachability, readiness, removed_members, unsupported_sections,
 };
 use holdfast_operator::cluster::member_rpc::MemberRpc;
 use holdfast_operator::cluster::{auto_membership, handover, leader_commands, rolling_restart, witness_role};
@@ -174,13 +174,16 @@ fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
         tokio::spawn(removed_members::run(common())),
         tokio::spawn(certificate_log::run(shared.config.clone())),
         tokio::spawn(process.checkpoint.clone().keep()),
-        tokio::spawn(fitness::run(shared.clone())),
-        tokio::spawn(fitness::send_config_digests(common())),
+        tokio::spawn(fitness_poll::run(shared.clone())),
+        tokio::spawn(fitness_poll::send_config_digests(common())),
         tokio::spawn(handover::hand_over_while_unfit(shared.clone())),
         tokio::spawn(reachability::run(common(), process.outlook.clone(), device)),
         tokio::spawn(readiness::log_problems(process.sources(shared))),
-        tokio::spawn(handover::failback::run(shared.clone(), process.pulses.clone())),
-        tokio::spawn(path_mtu::run(common())),
+        tokio::spawn(handover::failback_driver::run(
+            shared.clone(),
+            process.pulses.clone(),
+        )),
+        tokio::spawn(path_mtu_poll_and_warning::run(common())),
         tokio::spawn(crate::aggregates::regroup_after_reloads(common())),
         tokio::spawn(holdfast_monitoring::watchers::trunks::run(common())),
         tokio::spawn(holdfast_operator::cluster::pseudowire_failover::report(
@@ -200,7 +203,7 @@ fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
 }
 
 async fn stop_when_freeze_ends(sources: readiness::ReadinessSources, stop: mpsc::Sender<StopReason>) {
-    if let Some(why) = frozen::run_until_exit(sources).await {
+    if let Some(why) = frozen_member_poll::run_until_exit(sources).await {
         // A node that is already stopping needs no second reason.
         let _ = stop.send(StopReason::Broken(why)).await;
     }

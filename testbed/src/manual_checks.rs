@@ -202,7 +202,7 @@ fn configuration_examples_parse() {
 /// The checks are shallow: `holdfast` command lines in systemd units, and balanced braces in FreeRADIUS
 /// files.
 #[test]
-fn other_code_blocks_pass_basic_checks() {
+fn code_blocks_have_a_known_language_and_plausible_syntax() {
     for page in pages() {
         for CodeBlock { language, text } in page.code_blocks() {
             let location = page.path.display();

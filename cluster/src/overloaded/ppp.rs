@@ -12,8 +12,8 @@ const IPCP: u32 = 0x8021;
 const IPV6CP: u32 = 0x8057;
 /// Marker for a switched session, in which another LNS terminates PPP. The entry is open.
 const SWITCHED: u32 = 0;
-/// Marker for an Ethernet pseudowire that is up. The entry is open, and uses the number of PPP's bridging
-/// protocol.
+/// An entry in `ncps` with this protocol number and `open` set marks an Ethernet pseudowire that is up. The
+/// number is that of PPP's Bridging Control Protocol, but a pseudowire runs no PPP.
 const ETHERNET: u32 = 0x8031;
 /// Marker for MPPE: a CCP entry that is never open, and whose `local` and `peer` hold the [`MppeKeys`].
 const MPPE: u32 = 0x80fd;
@@ -48,7 +48,8 @@ impl PppRow {
         self.ncps.iter().any(|ncp| ncp.open)
     }
 
-    /// The number of open protocols. An open switched session or Ethernet pseudowire has one.
+    /// Counts the open network protocols (IPCP and IPV6CP). A switched session or an Ethernet pseudowire has
+    /// neither, and counts as 1 while it is up.
     pub fn open_protocols(&self) -> usize {
         self.ncps.iter().filter(|ncp| ncp.open).count()
     }

@@ -11,15 +11,15 @@
 //! because sessions survive them. **Accounting-Off** is sent when the whole cluster ends its sessions
 //! deliberately and no record is pending (`holdfast_runtime::accounting::shutdown`).
 
-pub mod final_counters;
 pub mod interim_schedule;
 pub mod record;
 pub mod sender;
+pub mod stop_delay;
 
-pub use final_counters::FinalCounterTracker;
 pub use interim_schedule::InterimScheduler;
 pub use record::NasAccountingSettings;
 pub use sender::{InterimSnapshot, Request, RequestKey, Sender};
+pub use stop_delay::FinalCounterTracker;
 
 use holdfast_cluster::records::SessionRow;
 

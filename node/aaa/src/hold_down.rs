@@ -7,10 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_cluster::limits::TABLE_TIME_STEP_MS;
+use holdfast_cluster::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
 
 use super::free_list::HoldDown;
 
+/// Time before a released address may be assigned to another user. It is slightly longer than the 30 s that
+/// the session table enforces, because the table's replicated clock advances in steps.
+pub const HOLD_DOWN_TIME: Duration = Duration::from_millis(ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS);
 /// Maximum expired entries to remove per release. Removing all entries of a mass disconnect at once would
 /// stall the table's thread.
 const EXPIRED_PER_RELEASE: usize = 16;

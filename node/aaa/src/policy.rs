@@ -8,7 +8,7 @@ use holdfast_config::{Config, FilterConfig, PolicyConfig};
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::subscriber_profile::{ServiceSettings, SubscriberProfile};
 
-use super::filters::FilterScope;
+use super::filter_names::FilterScope;
 
 /// The configured policies and filter names.
 #[derive(Debug, Default)]

@@ -27,7 +27,6 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use compact_str::CompactString;
-use holdfast_cluster::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
 use holdfast_config::{PoolConfig, UserConfig, ends_in_0_or_255, is_host};
 use holdfast_management::api::PoolStatus;
 use holdfast_protocol::{Group, SessionIds};
@@ -36,14 +35,12 @@ use ipnet::Ipv4Net;
 use self::free_addresses::FreeAddresses;
 use super::address_conflict::{ConflictingSession, DisplacedSession, FixedAddressClaim, UserNameMatcher};
 use super::free_list::HoldDown;
+pub use super::hold_down::HOLD_DOWN_TIME;
 use super::hold_down::{HoldDownEntry, HoldDownTracker};
 
 mod free_addresses;
-mod restore;
+mod hold_down_restore;
 
-/// Time before a released address may be assigned to another user. It is slightly longer than the 30 s that
-/// the session table enforces, because the table's replicated clock advances in steps.
-pub const HOLD_DOWN_TIME: Duration = Duration::from_millis(ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS);
 /// A reservation that is neither confirmed nor cancelled expires after this time, which exceeds the longest
 /// session setup.
 pub const RESERVATION_TIMEOUT: Duration = Duration::from_secs(11 * 60);

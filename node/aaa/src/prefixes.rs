@@ -24,10 +24,10 @@ use super::hold_down::HoldDownTracker;
 use super::pool::{AllocationRequest, HOLD_DOWN_TIME, RESERVATION_TIMEOUT};
 
 mod free_prefixes;
+mod hold_down_restore;
 mod overlap;
-mod restore;
 
-pub use restore::prefixes_of_row;
+pub use hold_down_restore::prefixes_of_row;
 
 /// The purpose of an IPv6 prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

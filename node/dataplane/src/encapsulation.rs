@@ -6,7 +6,7 @@ use holdfast_protocol::v3::{self, Format, Transport};
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::header::{self, DATA_HEADER, SEQUENCED_DATA_HEADER};
-use super::path_mtu::{self, PPP_HEADER};
+use super::inner_mtu::{self, PPP_HEADER};
 use super::uplink::ADDRESS_CONTROL;
 
 /// Maximum header length in bytes.
@@ -53,7 +53,7 @@ impl Encapsulation {
 
     /// Returns the length of all headers before the inner packet, including the outer IP header.
     pub fn overhead(&self, peer: &SocketAddr, sequenced: bool) -> u16 {
-        (path_mtu::outer_headers(peer) + self.lead(sequenced)) as u16
+        (inner_mtu::outer_headers(peer) + self.lead(sequenced)) as u16
     }
 
     /// Writes the header in front of the PPP frame in `buffer[frame_at..]`, and returns its start offset.

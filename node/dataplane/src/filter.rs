@@ -17,10 +17,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use super::icmp::{self, MAX_ERROR};
 use super::ip::IpHeaderView;
 
-pub use flow::Flow;
+pub use packet_fields::Flow;
 pub use rule::{Action, Direction, Rule};
 
-pub mod flow;
+pub mod packet_fields;
 mod parser;
 pub mod portal;
 pub mod rule;

@@ -9,16 +9,16 @@
 //! **Receiving.** The owner stores its position in the key sequence once per [`BLOCK`]. The next owner
 //! searches from there ([`Receiver`]).
 
-mod chain;
 mod ciphers;
+mod key_chain;
 mod receiver;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
-pub use chain::{HEADER, KeyChain};
 pub use ciphers::Ciphers;
+pub use key_chain::{HEADER, KeyChain};
 pub use receiver::{KeySearchBudget, Receiver};
 
 /// Bytes that MPPE adds to a packet: its header, and the encrypted protocol field.

@@ -20,7 +20,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::filter::flow::{TransportFields, TransportLocation};
+use super::filter::packet_fields::{TransportFields, TransportLocation};
 use super::filter::rule::{ACK, RST};
 use super::filter::{Direction, Flow, Rule};
 use super::icmp::ICMP_HEADER;

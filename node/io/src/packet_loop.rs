@@ -45,16 +45,15 @@ use super::tun::{TunQueue, UringWriter};
 use super::xdp::RingBufferReader;
 use super::{MAX_DATAGRAM, clock};
 use anchored_sessions::InterNodeIo;
-use control_moderation::ControlModeration;
 use ethernet::TrunkIoState;
 use icmp_errors::IcmpErrorGenerator;
 use line_probes::LineProbingState;
 use shaping::Shapers;
+use socket_pause::L2tpSocketPause;
 use stall_recovery::BacklogFilter;
 use trace_capture::PacketTracer;
 
 mod anchored_sessions;
-mod control_moderation;
 mod cross_shard;
 mod echo_replies;
 mod egress;
@@ -70,6 +69,7 @@ mod mppe_encryption;
 mod offload_tests;
 mod path_mtu_retry;
 mod shaping;
+mod socket_pause;
 pub(crate) mod stall_recovery;
 mod trace_capture;
 mod tunnel_switching;
@@ -193,7 +193,7 @@ struct Worker {
     /// Rate limit for log lines about datagrams that should have been encrypted.
     clear_text: PerSecondLimiter,
     tracer: PacketTracer,
-    moderation: ControlModeration,
+    socket_pause: L2tpSocketPause,
     stall: StallDetector,
     /// Set while the backlog of a stall is cleared.
     backlog: Option<BacklogFilter>,
@@ -254,7 +254,7 @@ impl Worker {
             early_frames: PerSecondLimiter::default(),
             clear_text: PerSecondLimiter::default(),
             tracer: PacketTracer::new(Arc::clone(&shard.capture)),
-            moderation: ControlModeration::default(),
+            socket_pause: L2tpSocketPause::default(),
             stall: StallDetector::new(now),
             backlog: None,
             shapers: Shapers::default(),
@@ -347,7 +347,7 @@ impl Worker {
         } else {
             Duration::ZERO
         };
-        let timeout = timeout.min(self.moderation.prepare_wait(&mut ready.poller, &ready.sockets));
+        let timeout = timeout.min(self.socket_pause.prepare_wait(&mut ready.poller, &ready.sockets));
         self.stall.begin_wait(now, timeout);
         ready
             .poller

@@ -7,7 +7,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 
-use holdfast_dataplane::path_mtu::UNLIMITED;
+use holdfast_dataplane::inner_mtu::UNLIMITED;
 use libc::{c_int, socklen_t};
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 

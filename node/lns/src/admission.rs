@@ -5,10 +5,10 @@
 //! half-open tunnel reports when it begins and ends. Requests over a limit are queued ([`sccrq_queue`]) or
 //! dropped. They get no reply, because replies could be used for a reflection attack.
 
-pub mod acceptor;
 pub mod redial_throttle;
 pub mod sccrq_duplicates;
 pub mod sccrq_queue;
+pub mod sccrq_validation;
 
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -23,7 +23,7 @@ use super::entropy::SeededRng;
 use super::hold_down_transfer::ReusedPrefix;
 use super::ipv6::dhcp6::Duid;
 use super::ipv6::{self, Ipv6Services, PrefixDelegationClient};
-use super::line_percent_limits::LineRatePolicy;
+use super::line_percent_and_overhead::LineRatePolicy;
 use super::rows::expiry::ExpiryChange;
 use super::rows::mppe::{self, KeyDesyncDetector};
 use super::rows::terminating;
@@ -32,15 +32,15 @@ use super::session_timeouts::Timeouts;
 use super::token_bucket::TokenBucket;
 use super::tunnel::SessionRequest;
 use super::{Now, rows};
-pub use liveness_check::LIVENESS_TIMEOUT;
 use renegotiation_limit::{RENEGOTIATION_BURST, RENEGOTIATION_INTERVAL};
+pub use stale_session_echo_timeout::LIVENESS_TIMEOUT;
 
 mod authorization;
-mod liveness_check;
 mod mppe_negotiation;
 mod progress;
 mod renegotiation_limit;
 mod site;
+mod stale_session_echo_timeout;
 mod termination;
 
 pub use authorization::{AuthorizedLogin, LoginDenial};

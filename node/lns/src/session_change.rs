@@ -5,7 +5,7 @@ use holdfast_cluster::records::{PppRow, SessionRow};
 use serde::{Deserialize, Serialize};
 
 use super::coa_replay::{self, CoaRequestId, ReplayCheck};
-use super::line_percent_limits::LineRatePolicy;
+use super::line_percent_and_overhead::LineRatePolicy;
 use super::rows::grant_row;
 
 /// New values for an open session. Fields that are `None` are left unchanged. The change is written as one

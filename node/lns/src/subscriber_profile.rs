@@ -136,9 +136,9 @@ pub struct ServiceSettings {
     /// Downstream burst size in bytes, or 0 to derive it from the rate.
     pub burst_down: u32,
     /// Additional upstream limit, derived from the line speed.
-    pub line_up: crate::line_percent_limits::LineRatePolicy,
+    pub line_up: crate::line_percent_and_overhead::LineRatePolicy,
     /// Additional downstream limit, derived from the line speed.
-    pub line_down: crate::line_percent_limits::LineRatePolicy,
+    pub line_down: crate::line_percent_and_overhead::LineRatePolicy,
     /// Names of configured filters, in the order in which they apply.
     pub filters: Vec<String>,
     /// Per-subscriber rules in the syntax of [`holdfast_dataplane::filter`]. They apply after the named

@@ -32,6 +32,7 @@ use super::ride_through::sequence_gap::SequenceGapDetector;
 use super::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use super::{Now, terminate_cause};
 
+mod cdn_result_codes;
 mod commands;
 mod commit;
 mod ethernet_pseudowires;
@@ -40,16 +41,16 @@ mod incoming_calls;
 mod l2tpv3;
 mod outbound;
 mod outgoing_calls;
-mod pending_setups;
-mod refusal_result_codes;
-mod refused_change;
 mod restore;
-mod resync;
+mod ride_through_resync;
 mod setup_failures;
+mod setups_during_handover;
 mod speed_updates;
+mod table_refusal_recovery;
 #[cfg(test)]
 mod tests;
 
+pub use cdn_result_codes::CallRefusal;
 pub use commands::{Command, RefusedSessionChange, SessionRequest, TunnelCounter};
 pub use ethernet_pseudowires::PseudowireLookup;
 pub use extensions::ExtensionLists;
@@ -58,11 +59,10 @@ pub use l2tpv3::V3Settings;
 use outbound::OutboundTunnelState;
 pub use outbound::{OutboundCall, dialled_endpoint, first_row, store_dialled_endpoint, tie_breaker};
 pub use outgoing_calls::CalledNumberFilter;
-use pending_setups::PendingCallSetups;
-pub use refusal_result_codes::CallRefusal;
-use refused_change::RefusedChange;
 pub use restore::RestoreParams;
+use setups_during_handover::PendingCallSetups;
 pub use speed_updates::SessionRowReader;
+use table_refusal_recovery::RefusedChange;
 
 /// How long a freed session ID is not reused. It is slightly longer than the session table requires, because
 /// the table's replicated clock advances in steps.

@@ -10,13 +10,13 @@
 //! last lost its disk. Attempts that never became a session, such as those of a LAC that no profile allows, are sent to
 //! the other members separately.
 
-mod backups;
 mod disk;
 mod index;
 mod offline_log;
 mod record;
 mod refusal_deduplication;
 mod search;
+mod table_backup_search;
 mod table_erasure;
 mod writer;
 

@@ -3,10 +3,10 @@
 
 pub mod certificate_log;
 pub mod disk_space;
-pub mod fitness;
-pub mod frozen;
+pub mod fitness_poll;
+pub mod frozen_member_poll;
 pub mod ipsec_channels;
-pub mod path_mtu;
+pub mod path_mtu_poll_and_warning;
 pub mod protected_addresses;
 pub mod reachability;
 pub mod readiness;

@@ -40,7 +40,7 @@ use holdfast_telemetry::names;
 use super::cluster::{drain_and_rebalance, frozen_queries};
 use super::commands::{disconnect, reload};
 use super::queries::search::FoundSession;
-use super::queries::{conditions, counters, fast_path, ipsec, quality, session_info, sites, trace, why};
+use super::queries::{counters, fast_path, ipsec, quality, session_info, sites, status_warnings, trace, why};
 use super::{ConfigSource, StopReason};
 
 const LOG_TARGET: &str = "holdfast::operator::backend";
@@ -86,7 +86,7 @@ pub struct ProcessState {
     /// Whether a supervisor restarts this process when it exits.
     pub is_supervised: bool,
     /// Since when each problem has existed.
-    pub onsets: conditions::ProblemStartTimes,
+    pub onsets: status_warnings::ProblemStartTimes,
     /// Whether faults may be injected.
     pub fault_injection: bool,
 }
@@ -258,7 +258,7 @@ impl ApiBackend for NodeBackend {
         let census = why::blocking(move || Ok(StateCounts::from_directory(&node.directory))).await?;
         update_limit_usage(shared);
         let (pools, outside_pools, prefix_pools) = pools(shared);
-        let (warnings, conditions) = conditions::node_conditions(shared, &self.process);
+        let (warnings, conditions) = status_warnings::node_conditions(shared, &self.process);
         let config = shared.config.load();
         let radius_attributes = shared.engine.subscribers.attribute_counts().report();
         Ok(StatusReport {

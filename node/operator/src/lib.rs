@@ -15,12 +15,12 @@ mod backend;
 pub mod cluster;
 pub mod commands;
 mod l2tpv3_over_ip;
-pub mod link_resets;
 mod live_and_ready;
 mod prometheus;
 pub mod queries;
 pub mod recovery;
 pub mod systemd_status;
+pub mod xdp_attach_timing;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::tunnel::CallRefusal;
 use holdfast_monitoring::http::MonitoringSource;
-use holdfast_monitoring::watchers::frozen;
+use holdfast_monitoring::watchers::frozen_member_poll;
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use tokio::time::{Instant, timeout};
 
@@ -104,7 +104,7 @@ impl MonitoringSource for NodeHealth {
 
     async fn unready(&self) -> Vec<String> {
         if let Some(failure) = self.shared.table.published().frozen() {
-            return vec![frozen::text(failure)];
+            return vec![frozen_member_poll::text(failure)];
         }
         match self.table_hangs().await {
             Some(hangs) => vec![hung_table_message(hangs)],

@@ -13,7 +13,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{PoolStatus, PrefixPoolStatus};
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
-use holdfast_monitoring::watchers::fitness;
+use holdfast_monitoring::watchers::fitness_poll;
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::members::config_consistency::MemberMismatch;
@@ -190,7 +190,7 @@ fn hindered_metrics(out: &mut MetricsPageBuilder, present: &[ServiceProblem]) {
 }
 
 fn lacking_metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
-    let deficits = fitness::lacks(shared, shared.config.load().node.id);
+    let deficits = fitness_poll::lacks(shared, shared.config.load().node.id);
     for code in MissingCapability::CODES {
         let value = u8::from(deficits.iter().any(|missing| missing.code() == code));
         let help = "1 while this node lacks a filter, RADIUS servers or their replies.";

@@ -1,7 +1,6 @@
 //! Read-only queries about sessions, subscribers, sites and the node.
 
 pub(super) mod address_history;
-pub mod conditions;
 pub(super) mod counters;
 pub(super) mod diagnosis;
 pub(super) mod fast_path;
@@ -12,6 +11,7 @@ pub(super) mod quality;
 pub(super) mod search;
 pub(super) mod session_info;
 pub(super) mod sites;
+pub mod status_warnings;
 pub(super) mod subscriber_grouping;
 pub mod trace;
 pub mod web_queries;

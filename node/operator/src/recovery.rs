@@ -2,13 +2,13 @@
 //! stopped node, and [`promotion`] for a running one.
 //!
 //! [`member_check`] checks that the other members are gone. Because that check cannot see through a
-//! partition, [`hold_down`] protects the addresses that they may still forward, and [`obsolete`] keeps them
+//! partition, [`hold_down`] protects the addresses that they may still forward, and [`obsolete_data_dir`] keeps them
 //! out of service when they return.
 
 pub mod hold_down;
 pub mod last_activity;
 pub mod member_check;
-pub mod obsolete;
+pub mod obsolete_data_dir;
 pub mod promotion;
 
 use std::fs::{self, File};
@@ -34,7 +34,7 @@ pub fn become_only_member(config: &Config, survivor: Survivor<DiskLog>) -> Resul
     if survivor.members().all().len() > 1 {
         hold_down::begin(config, survivor.table()).map_err(|error| error.to_string())?;
     }
-    obsolete::unmark(&config.node.data_dir).map_err(|error| error.to_string())?;
+    obsolete_data_dir::unmark(&config.node.data_dir).map_err(|error| error.to_string())?;
     let mark = precedence(config.node.id, survivor.members(), rand::random());
     survivor.begin_alone(mark).map_err(|error| error.to_string())
 }

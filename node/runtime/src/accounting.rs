@@ -13,18 +13,18 @@
 //! nodes.
 
 mod client;
-pub mod counter_checkpoint;
+pub mod counter_reporting;
 mod direct_delivery;
 mod interims;
 pub mod outbox;
 mod relay;
 mod routing;
 pub mod shutdown;
-mod stops;
+mod stop_counter_collection;
 mod table_queries;
 
 pub use client::{AccountingClient, AccountingFuture, AccountingOutcome};
-pub use counter_checkpoint::CounterCheckpoint;
+pub use counter_reporting::CounterCheckpoint;
 pub use direct_delivery::{DirectAccountingClient, interim_interval_s};
 pub use routing::DirectOrRelayedClient;
 

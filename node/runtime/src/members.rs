@@ -12,18 +12,18 @@ pub mod config_consistency;
 pub mod config_diff;
 mod counter_transport;
 pub mod diagnostic_queries;
+pub mod failback_timing;
 mod failover_candidates;
 pub mod fitness;
 pub mod frozen;
-pub mod handover;
 mod heartbeat_transports;
 pub mod host_addresses;
 pub mod joining;
 pub mod leader_messages;
 mod peer_state;
+pub mod pending_handovers;
 pub mod placement;
 mod raft_transport;
-pub mod reclaim;
 pub mod relay_codec;
 pub mod remote_session_commands;
 mod restart_lock;
@@ -47,11 +47,11 @@ use tokio::sync::mpsc;
 pub use self::cluster_view::{ClusterView, has_applied};
 use self::config_consistency::{ConfigConsistencyChecker, ConfigDigests};
 pub use self::failover_candidates::FailoverCandidates;
-use self::handover::HandoverRequest;
 use self::host_addresses::MemberHostNetworks;
 use self::joining::JoinRequest;
 use self::leader_messages::LeaderCommandQueues;
 pub use self::peer_state::{PeerNotification, SharedPeerState};
+use self::pending_handovers::HandoverRequest;
 pub use self::raft_transport::PeerRaftTransport;
 use self::remote_session_commands::RemoteCommandQueue;
 use self::restart_lock::Voter;
@@ -215,8 +215,10 @@ impl Members {
         if node == me {
             self.peer_state.drained.store(true, Relaxed);
         } else {
-            self.peers
-                .send(node, Frame::Order(handover::HandoverMessage::Drained.encode()));
+            self.peers.send(
+                node,
+                Frame::Order(pending_handovers::HandoverMessage::Drained.encode()),
+            );
         }
     }
 
@@ -424,7 +426,7 @@ impl Members {
     pub fn announce_stop(&self) {
         // A member that misses this message detects the stop when the node is gone.
         self.peers
-            .order_all(&handover::HandoverMessage::Stopping.encode());
+            .order_all(&pending_handovers::HandoverMessage::Stopping.encode());
     }
 
     /// Takes the receiver for other members' handover requests. Later calls return `None`.

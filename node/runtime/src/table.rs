@@ -11,7 +11,6 @@
 //! [`RuntimeHandles`] bundles the handles to all of this.
 
 pub mod accounting_schedule;
-pub mod echo_checks;
 pub mod ended_calls;
 pub mod engine;
 pub mod forwarding;
@@ -23,7 +22,8 @@ pub mod published;
 pub mod ride_through;
 mod runtime_handles;
 pub mod site_status;
-pub mod stop_times;
+pub mod stale_session_echo_results;
+pub mod stop_backdating;
 pub mod switching_loops;
 pub mod thread;
 

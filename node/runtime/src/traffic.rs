@@ -9,7 +9,7 @@ pub mod counter_files;
 pub mod counter_store;
 pub mod exchange;
 mod file_format;
-pub mod freshness;
+pub mod member_report_times;
 pub mod round;
 mod sums;
 pub mod tally;

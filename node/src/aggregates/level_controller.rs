@@ -44,7 +44,8 @@ pub struct MeasuredLoad {
     pub free: f64,
     /// The sum of the weights of the throttled sessions.
     pub weight: f64,
-    /// The excess in bits, summed over `nodes`.
+    /// The bits that the aggregate has forwarded above its rate limit and not yet made up for. Each node has
+    /// its own estimate; this is their sum, so `debt / nodes` is the average.
     pub debt: f64,
     /// The number of nodes included in this sum.
     pub nodes: f64,
@@ -311,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_rate_applies_within_a_second_and_spare_capacity_limits_no_session() {
+    fn changed_limit_applies_within_a_second_and_throttles_nobody_if_above_demand() {
         let mut cluster = SimulatedCluster::new(1);
         let groups = groups([0, 1, 2]);
         cluster.run(5, &groups);

@@ -12,8 +12,8 @@ pub mod accounting {
         NasAccountingSettings as Nas, RequestKey as Key,
     };
     pub mod closing {
-        pub use holdfast_aaa::accounting::final_counters::*;
-        pub use holdfast_aaa::accounting::final_counters::{
+        pub use holdfast_aaa::accounting::stop_delay::*;
+        pub use holdfast_aaa::accounting::stop_delay::{
             FinalCounterTracker as Closing, MEMBER_REPORT_TIMEOUT as PATIENCE,
             PACKET_DRAIN_TIME as LAST_PACKETS,
         };
@@ -78,16 +78,18 @@ pub mod conflict {
     };
 }
 pub mod filters {
-    pub use holdfast_aaa::filters::FilterScope as Scope;
-    pub use holdfast_aaa::filters::*;
+    pub use holdfast_aaa::filter_names::FilterScope as Scope;
+    pub use holdfast_aaa::filter_names::*;
 }
 pub mod local {
     pub use holdfast_aaa::local_users::check_session_limit as within_limit;
     pub use holdfast_aaa::local_users::*;
 }
 pub mod login {
-    pub use holdfast_aaa::login_defaults::*;
-    pub use holdfast_aaa::login_defaults::{NoAddressReason as NoAddress, apply_defaults as complete};
+    pub use holdfast_aaa::default_pools_and_families::*;
+    pub use holdfast_aaa::default_pools_and_families::{
+        NoAddressReason as NoAddress, apply_defaults as complete,
+    };
 }
 pub mod pool {
     pub use holdfast_aaa::pool::*;
@@ -134,8 +136,10 @@ pub mod radius {
         };
     }
     pub mod dry_run {
-        pub use holdfast_aaa::radius::dry_run::*;
-        pub use holdfast_aaa::radius::dry_run::{AttributeReport as Line, GrantedSettings as Granted};
+        pub use holdfast_aaa::radius::radius_test_report::*;
+        pub use holdfast_aaa::radius::radius_test_report::{
+            AttributeReport as Line, GrantedSettings as Granted,
+        };
     }
     pub mod error {
         pub use holdfast_aaa::radius::error::*;
@@ -177,6 +181,6 @@ pub mod radius {
     }
 }
 pub mod unknown_names {
-    pub use holdfast_aaa::unknown_policies::UnknownPolicyCounts as UnknownNames;
-    pub use holdfast_aaa::unknown_policies::*;
+    pub use holdfast_aaa::unknown_policy_counts::UnknownPolicyCounts as UnknownNames;
+    pub use holdfast_aaa::unknown_policy_counts::*;
 }

@@ -1,7 +1,9 @@
 //! The paths under `holdfast::actors` in earlier releases.
 
 pub use holdfast_control::actors::*;
-pub use holdfast_control::engine::login::{ignored_attributes as attributes, profile_checks as claims};
+pub use holdfast_control::engine::login::{
+    ignored_attribute_log as attributes, user_limit_and_reserved_networks as claims,
+};
 pub mod accept {
     pub use holdfast_control::engine::accept::*;
     pub use holdfast_control::engine::accept::{evict_half_open as make_room, record_refusal as turned_away};
@@ -27,8 +29,8 @@ pub mod prefixes {
     };
 }
 pub mod redial {
-    pub use holdfast_control::engine::login::stale_session_check::*;
-    pub use holdfast_control::engine::login::stale_session_check::{
+    pub use holdfast_control::engine::login::stale_session_lookup_and_stop_wait::*;
+    pub use holdfast_control::engine::login::stale_session_lookup_and_stop_wait::{
         broadcast_liveness as tell_all, throttle_login as turn,
     };
 }

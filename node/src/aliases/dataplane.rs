@@ -51,8 +51,8 @@ pub mod filter {
         DenyReply as Answer, DenyingFilter as Denied, FilterCounters as Counts,
     };
     pub mod flow {
-        pub use holdfast_dataplane::filter::flow::*;
-        pub use holdfast_dataplane::filter::flow::{
+        pub use holdfast_dataplane::filter::packet_fields::*;
+        pub use holdfast_dataplane::filter::packet_fields::{
             TransportFields as Transport, TransportLocation as Place,
         };
     }
@@ -117,8 +117,8 @@ pub mod offload {
     }
 }
 pub mod path {
-    pub use holdfast_dataplane::path_mtu::inner_mtu as room;
-    pub use holdfast_dataplane::path_mtu::*;
+    pub use holdfast_dataplane::inner_mtu::inner_mtu as room;
+    pub use holdfast_dataplane::inner_mtu::*;
 }
 pub mod probe {
     pub use holdfast_dataplane::probe::*;

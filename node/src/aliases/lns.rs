@@ -3,8 +3,8 @@
 pub use holdfast_lns::*;
 pub use holdfast_lns::{session_timeouts as timeouts, timer_table as timers};
 pub mod acceptor {
-    pub use holdfast_lns::admission::acceptor::*;
-    pub use holdfast_lns::admission::acceptor::{
+    pub use holdfast_lns::admission::sccrq_validation::*;
+    pub use holdfast_lns::admission::sccrq_validation::{
         CapacityRefusal as NoRoom, InitialMessage as First, SccrqRejection as Rejection,
         ValidatedSccrq as Candidate, parse_initial_message as read,
     };
@@ -58,8 +58,8 @@ pub mod granted {
     pub use holdfast_lns::rows::grant_row::*;
 }
 pub mod handover {
-    pub use holdfast_lns::handover::*;
-    pub use holdfast_lns::handover::{
+    pub use holdfast_lns::handover_timing::*;
+    pub use holdfast_lns::handover_timing::{
         CALL_HOLD_TIME as HOLD, FINISH_TIMEOUT as FINISH, HandoverPhase as Phase,
         HandoverProgress as Handover, TRANSFER_TIMEOUT as LEAVE,
     };
@@ -96,8 +96,8 @@ pub mod kind {
     pub use holdfast_lns::rows::session_kind::*;
 }
 pub mod line_rate {
-    pub use holdfast_lns::line_percent_limits::LineRatePolicy as LineRate;
-    pub use holdfast_lns::line_percent_limits::*;
+    pub use holdfast_lns::line_percent_and_overhead::LineRatePolicy as LineRate;
+    pub use holdfast_lns::line_percent_and_overhead::*;
 }
 pub mod mppe {
     pub use holdfast_lns::rows::mppe::*;
@@ -113,8 +113,8 @@ pub mod names {
     };
 }
 pub mod onward {
-    pub use holdfast_lns::switching::lns_attempts::*;
-    pub use holdfast_lns::switching::lns_attempts::{
+    pub use holdfast_lns::switching::next_lns_attempts::*;
+    pub use holdfast_lns::switching::next_lns_attempts::{
         LnsSelection as PassedOn, SwitchingAttempt as Attempt, superseded_call as outdated,
     };
 }

@@ -13,8 +13,8 @@ pub mod agreement {
     };
 }
 pub mod handover {
-    pub use holdfast_runtime::members::handover::*;
-    pub use holdfast_runtime::members::handover::{
+    pub use holdfast_runtime::members::pending_handovers::*;
+    pub use holdfast_runtime::members::pending_handovers::{
         BusyTunnelGuard as UnderWayFlag, BusyTunnelGuard as Word, GroupHandovers as Departures,
         HandoverMessage as Notice, HandoverRequest as HandOver,
     };

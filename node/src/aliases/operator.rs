@@ -3,6 +3,7 @@
 pub use holdfast_operator::cluster::pseudowire_failover as trunks;
 pub use holdfast_operator::commands::coa;
 pub use holdfast_operator::queries::{local_diagnosis as observer, trace};
+pub use holdfast_operator::xdp_attach_timing as link_resets;
 pub use holdfast_operator::*;
 pub use holdfast_operator::{
     IpTransportState as OverIp, NodeHealth as Watched, ProcessState as Process, StopReason as Stop,
@@ -12,8 +13,8 @@ pub mod automatic {
     pub use holdfast_operator::cluster::auto_membership::*;
 }
 pub mod conditions {
-    pub use holdfast_operator::queries::conditions::*;
-    pub use holdfast_operator::queries::conditions::{
+    pub use holdfast_operator::queries::status_warnings::*;
+    pub use holdfast_operator::queries::status_warnings::{
         ProblemScope as Scope, ProblemStartTimes as Onsets, link_conditions as of_links,
         node_conditions as of_node, supervision_conditions as of_supervision,
     };
@@ -24,8 +25,8 @@ pub mod handover {
         drain_undone_warning as given_again, hand_over_all_groups as leave, transfer_groups as give,
     };
     pub mod comeback {
-        pub use holdfast_operator::cluster::handover::failback::run as keep;
-        pub use holdfast_operator::cluster::handover::failback::*;
+        pub use holdfast_operator::cluster::handover::failback_driver::run as keep;
+        pub use holdfast_operator::cluster::handover::failback_driver::*;
     }
 }
 pub mod leader_orders {

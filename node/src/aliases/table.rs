@@ -1,7 +1,7 @@
 //! The paths under `holdfast::table` in earlier releases.
 
-pub use holdfast_runtime::table::forwarding::ipsec_holder;
-pub use holdfast_runtime::table::indexes::{aggregates, search_fields as identity};
+pub use holdfast_runtime::table::forwarding::ipsec_transport_node as ipsec_holder;
+pub use holdfast_runtime::table::indexes::{aggregate_membership as aggregates, search_fields as identity};
 pub use holdfast_runtime::table::*;
 pub use holdfast_runtime::table::{
     ProposalReplyTarget as ReplyTo, RuntimeHandles as Common, online_log as online,
@@ -93,8 +93,8 @@ pub mod passes {
     pub use holdfast_runtime::table::switching_loops::*;
 }
 pub mod path_mtu {
-    pub use holdfast_runtime::table::forwarding::path_mtu::*;
-    pub use holdfast_runtime::table::forwarding::path_mtu::{PathKey as Way, PathMtuLookup as Paths};
+    pub use holdfast_runtime::table::forwarding::path_mtu_lookup::*;
+    pub use holdfast_runtime::table::forwarding::path_mtu_lookup::{PathKey as Way, PathMtuLookup as Paths};
 }
 pub mod published {
     pub use holdfast_runtime::table::published::PublishedTableState as Published;
@@ -105,8 +105,8 @@ pub mod reach {
     pub use holdfast_runtime::table::forwarding::route_sync::{RouteSync as Reach, framed_routes as framed};
 }
 pub mod signs {
-    pub use holdfast_runtime::table::echo_checks::PendingEchoChecks as SignsOfLife;
-    pub use holdfast_runtime::table::echo_checks::*;
+    pub use holdfast_runtime::table::stale_session_echo_results::PendingEchoChecks as SignsOfLife;
+    pub use holdfast_runtime::table::stale_session_echo_results::*;
 }
 pub mod trunk_moves {
     pub use holdfast_runtime::table::thread::trunk_moves::groups_to_move as due;

@@ -22,8 +22,10 @@ pub mod own_files {
     pub use holdfast_monitoring::watchers::reload_on_change::*;
 }
 pub mod path_mtu {
-    pub use holdfast_monitoring::watchers::path_mtu::*;
-    pub use holdfast_monitoring::watchers::path_mtu::{max_packet_size as carried, run as keep};
+    pub use holdfast_monitoring::watchers::path_mtu_poll_and_warning::*;
+    pub use holdfast_monitoring::watchers::path_mtu_poll_and_warning::{
+        max_packet_size as carried, run as keep,
+    };
 }
 pub mod protect {
     pub use holdfast_monitoring::watchers::protected_addresses::install_initial as before_sessions;

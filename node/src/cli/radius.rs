@@ -10,7 +10,7 @@ use std::sync::{Arc, mpsc};
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_aaa::radius::Packet;
 use holdfast_aaa::radius::client::{AuthOrAccounting, RadiusRequest, Settings};
-use holdfast_aaa::radius::dry_run::{self, GrantedSettings, Report, Verdict};
+use holdfast_aaa::radius::radius_test_report::{self, GrantedSettings, Report, Verdict};
 use holdfast_aaa::radius::rates_and_filters::AttributeContext;
 use holdfast_aaa::radius::reply::AccessRequestInfo;
 use holdfast_aaa::radius::request::{NasIdentity, ReportedSessionInfo, RequestContent};
@@ -135,7 +135,7 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
         },
     };
     let packet = Packet::parse(&bytes).expect("the client has parsed it");
-    let report = dry_run::report(&packet, &info, &config, test.lac.as_deref().unwrap_or_default());
+    let report = radius_test_report::report(&packet, &info, &config, test.lac.as_deref().unwrap_or_default());
     match test.json {
         true => output::print_json(&RadiusTestOutput {
             server: &server,

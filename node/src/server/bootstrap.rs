@@ -24,7 +24,8 @@ use tokio::time::{Instant, sleep};
 
 use super::startup_status::StartupStatus;
 
-/// How often the connections are reopened.
+/// How often this node reconnects to the other nodes while it waits to bootstrap or join. They report their
+/// stored membership only on a new connection.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const JOIN_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
@@ -66,7 +67,7 @@ pub async fn should_join(
         let Some(peers) = PeersConfig::of(config, boot, ours, fresh, metrics.clone()) else {
             return Ok(false);
         };
-        let reports = PeerMembershipHistories::default();
+        let reports = ReportedMemberships::default();
         let peers = PeerTransport::start(peers, reports.clone())?;
         let finding = wait_for_decision(me, boot, &others, &peers, &reports, waits).await;
         // `stop` blocks until the transport's thread has exited.
@@ -86,7 +87,7 @@ async fn wait_for_decision(
     boot: u64,
     others: &BTreeSet<NodeId>,
     peers: &PeersHandle,
-    reports: &PeerMembershipHistories,
+    reports: &ReportedMemberships,
     waits: &StartupStatus,
 ) -> BootstrapDecision {
     let until = Instant::now() + RECONNECT_INTERVAL;
@@ -174,18 +175,18 @@ pub async fn send_join_requests(config: &Config, members: Option<&Arc<Members>>)
     }
 }
 
-/// The membership history that each node reported when it connected.
+/// The stored cluster membership that each other node reported when it connected.
 #[derive(Clone, Debug, Default)]
-struct PeerMembershipHistories(Arc<Mutex<BTreeMap<NodeId, StoredMembership>>>);
+struct ReportedMemberships(Arc<Mutex<BTreeMap<NodeId, StoredMembership>>>);
 
-impl PeerMembershipHistories {
+impl ReportedMemberships {
     fn snapshot(&self) -> BTreeMap<NodeId, StoredMembership> {
         self.0.lock().expect("the lock is not poisoned").clone()
     }
 }
 
 /// Only the Hello of each connection is used.
-impl PeerEventHandler for PeerMembershipHistories {
+impl PeerEventHandler for ReportedMemberships {
     fn on_frame(&self, _from: NodeId, _frame: Frame) {}
 
     fn on_datagram(&self, _from: NodeId, _octets: Vec<u8>) {}

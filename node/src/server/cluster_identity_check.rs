@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_config::Config;
-use holdfast_operator::recovery::obsolete;
+use holdfast_operator::recovery::obsolete_data_dir;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::peers::StoredMembership;
 use tokio::time::{Instant, sleep};
@@ -49,7 +49,7 @@ pub fn check_against_config(config: &Config, past: &StoredMembership) -> Result<
     // Obsolete data is dangerous only on the sole voter, because any other node cannot serve without a
     // quorum.
     let is_only_voter = past.group.len() == past.learners.len() + 1;
-    if let Some(why) = obsolete::refusal(config).filter(|_| is_only_voter) {
+    if let Some(why) = obsolete_data_dir::refusal(config).filter(|_| is_only_voter) {
         return Err(why);
     }
     let file = config.node.data_dir.join(CLUSTER_ID_FILE);

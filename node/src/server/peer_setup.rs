@@ -6,7 +6,7 @@ use holdfast_cluster::limits::{COMMAND_VERSION, OLDEST_COMMAND_VERSION};
 use holdfast_cluster::replica::{Lineage, Replica};
 use holdfast_config::Config;
 use holdfast_io::InboundMessage;
-use holdfast_operator::recovery::obsolete::SupersededMarkerWriter;
+use holdfast_operator::recovery::obsolete_data_dir::SupersededMarkerWriter;
 use holdfast_runtime::members::config_consistency::{ConfigConsistencyChecker, ConfigDigests};
 use holdfast_runtime::members::{Members, SharedPeerState, witnesses};
 use holdfast_runtime::peers::{self, PeerTransport, PeersConfig, StoredMembership};

@@ -30,8 +30,8 @@ use holdfast_monitoring::quality::LineQualityHandle;
 use holdfast_monitoring::watchers::protected_addresses;
 use holdfast_operator::cluster::finalization::UpgradeFinalizer;
 use holdfast_operator::cluster::rolling_restart;
-use holdfast_operator::recovery::{hold_down, obsolete, promotion};
-use holdfast_operator::{ProcessState, StopReason, link_resets};
+use holdfast_operator::recovery::{hold_down, obsolete_data_dir, promotion};
+use holdfast_operator::{ProcessState, StopReason, xdp_attach_timing};
 use holdfast_runtime::accounting::{CounterCheckpoint, interim_interval_s};
 use holdfast_runtime::keeper::{
     DaemonDescriptors, InheritedResources, KeeperDescriptorSync, StartupKeeperConnection,
@@ -44,7 +44,7 @@ use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::engine::TableEngine;
 use holdfast_runtime::table::forwarding::inter_node::TransportToGroupOwner;
 use holdfast_runtime::table::forwarding::packet_path::ThreadedDataplane;
-use holdfast_runtime::table::forwarding::path_mtu::PathMtuLookup;
+use holdfast_runtime::table::forwarding::path_mtu_lookup::PathMtuLookup;
 use holdfast_runtime::table::forwarding::route_sync::{PoolNetworks, RouteSync};
 use holdfast_runtime::table::handle::{self, TableHandle};
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
@@ -155,7 +155,7 @@ impl RunningNode {
             .then(StartupKeeperConnection::place)
             .unwrap_or_default();
         let promoted = promotion::complete(&config).map_err(StartError::Recovery)?;
-        obsolete::move_to_backup(&config).map_err(StartError::Recovery)?;
+        obsolete_data_dir::move_to_backup(&config).map_err(StartError::Recovery)?;
         let log = DiskLog::open(&config.node.data_dir)?;
         history::expire(&config);
         let front = Arc::new(ManagementEndpoints::open(&config, &metrics).await?);
@@ -350,7 +350,7 @@ fn resources_for_keeper(
 async fn attach_at_start(dataplane: &Dataplane, front: &ManagementEndpoints) {
     if dataplane.fast().is_some_and(FastPath::may_reset_at_start) {
         front
-            .serve_during(link_resets::attach(dataplane, |text| {
+            .serve_during(xdp_attach_timing::attach(dataplane, |text| {
                 front.waits.set_wait_reason(Some(text))
             }))
             .await;
@@ -367,7 +367,7 @@ fn attach_later(
             .iter()
             .for_each(|presence| presence.hold_withdrawn(is_held))
     };
-    tokio::spawn(link_resets::schedule(shared, withdraw))
+    tokio::spawn(xdp_attach_timing::schedule(shared, withdraw))
 }
 
 async fn take_over_fast_path(fd_sync: Option<Arc<KeeperDescriptorSync>>) -> Result<(), StartError> {

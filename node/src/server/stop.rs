@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_lns::terminate_cause;
 use holdfast_operator::StopReason;
 use holdfast_operator::cluster::{add_and_remove, handover};
-use holdfast_operator::recovery::obsolete;
+use holdfast_operator::recovery::obsolete_data_dir;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_runtime::accounting::shutdown;
@@ -40,7 +40,7 @@ impl RunningNode {
         }
         let fd_sync = self.process.deposit.clone();
         let has_sessions = !matches!(why, StopReason::Disconnect) && self.shared.directory.sessions() > 0;
-        let is_obsolete = || obsolete::is_marked(&self.shared.config.load().node.data_dir);
+        let is_obsolete = || obsolete_data_dir::is_marked(&self.shared.config.load().node.data_dir);
         let lingers = has_sessions && fd_sync.as_ref().is_some_and(|one| one.stands_in()) && !is_obsolete();
         // Withdraw the routes first, while the node still serves the packets that routers send meanwhile.
         match self.presence.clone() {

@@ -14,7 +14,7 @@ const DHCP6C: &str = "interface ppp0 { send ia-pd 0; request domain-name-servers
 /// dhcp6c's hook script. It reports the DNS servers to the host over the serial line; see `realclient/init`.
 const SCRIPT: &str = "#!/bin/sh\necho \"dhcp6 told $new_domain_name_servers\" >/dev/ttyS0\n";
 
-/// How long the client may take until its script has run.
+/// How long to wait for dhcp6c to get a reply and report the DNS servers through [`SCRIPT`].
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Waits for a global IPv6 address on a guest's interface and returns it.

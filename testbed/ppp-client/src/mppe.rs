@@ -18,7 +18,7 @@ const COHERENCY_COUNT_MODULUS: u64 = 4_096;
 
 /// MPPE keys of both directions and the state of CCP, which the server initiates.
 #[derive(Debug)]
-pub struct Mppe {
+pub struct MppeClientState {
     send: OneWayKeyState,
     receive: OneWayKeyState,
     ours_acknowledged: bool,
@@ -45,7 +45,7 @@ struct OneWayKeyState {
     packets: u64,
 }
 
-impl Mppe {
+impl MppeClientState {
     /// `response` is the value of the subscriber's MS-CHAPv2 Response.
     pub fn new(password: &str, response: &[u8; 49]) -> Self {
         let unicode: Vec<u8> = password.encode_utf16().flat_map(u16::to_le_bytes).collect();

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use crate::mppe::{Mppe, MppeViolation};
+use crate::mppe::{MppeClientState, MppeViolation};
 use crate::{mschap, packet};
 
 const PING_INTERVAL: Duration = Duration::from_secs(4);
@@ -15,7 +15,7 @@ pub const PACKETS_PER_PING: usize = 40;
 /// MS-CHAPv2 and MPPE state of a client.
 #[derive(Debug)]
 pub(super) struct MppeClient {
-    pub(super) mppe: Mppe,
+    pub(super) mppe: MppeClientState,
     /// The CHAP Response's identifier, and the proof that the server's Success must begin with.
     pub(super) id: u8,
     pub(super) proof: String,
@@ -32,7 +32,7 @@ impl MppeClient {
         let own = u128::from(magic).to_be_bytes();
         let answer = mschap::answer(challenge.get(1..)?.first_chunk()?, &own, name, "pw");
         let encrypted = Self {
-            mppe: Mppe::new("pw", &answer.response),
+            mppe: MppeClientState::new("pw", &answer.response),
             id,
             proof: answer.proof,
             next_ping: None,

@@ -200,8 +200,8 @@ fn sequence_numbers_are_reserved_at_iccn_and_once_after_a_restart() {
         row.sequence_reserved
     };
     assert_eq!(reserved(&world), 4096, "the ICCN reserves a sequence block");
-    // After a restart, the process numbers its data messages from the end of the reserved block. Two packet
-    // threads request the next block at once, and only one must be reserved.
+    // After a restart, data sequence numbers continue at 4096, so the session needs another block of 4096
+    // numbers. Two simultaneous requests, as from two packet threads, must reserve only one block.
     world.restart(InFlightProposalFate::Lost);
     let (tunnel, id) = *world.sessions().first().expect("restored from its row");
     world.at_session(tunnel, id, |core, now| core.reserve_sequence(now));

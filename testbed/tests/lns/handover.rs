@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdfast_lns::handover::HandoverPhase;
+use holdfast_lns::handover_timing::HandoverPhase;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use holdfast_telemetry::metrics::Counter;

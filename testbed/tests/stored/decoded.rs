@@ -8,7 +8,7 @@ use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::records::{Expiry, PppRow, Prefix, SessionRow, TunnelRow};
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
 use holdfast_lns::admission::sccrq_duplicates;
-use holdfast_lns::line_percent_limits::{self, LineRatePolicy};
+use holdfast_lns::line_percent_and_overhead::{self, LineRatePolicy};
 use holdfast_lns::rows::session_kind::{L2tpCall, SessionKind};
 use holdfast_lns::rows::{ethernet, ipsec, mppe, terminating, v3};
 use holdfast_lns::{Now, rows, tunnel};
@@ -76,7 +76,7 @@ fn tunnel(text: &mut String, row: &TunnelRow) {
 
 fn session(text: &mut String, row: &SessionRow) {
     let wire = v3::pseudowire(row);
-    let limits = line_percent_limits::limits(row);
+    let limits = line_percent_and_overhead::limits(row);
     show!(text,
         "kind": (SessionKind::of(row), L2tpCall::of(row)),
         "state": (row.state(), if row.is_open() { "open" } else { "not open" }),

@@ -10,7 +10,7 @@ use std::sync::Mutex;
 
 use holdfast_cluster::Table;
 use holdfast_cluster::records::{SessionRow, TunnelRow};
-use holdfast_lns::line_percent_limits::LineRatePolicy;
+use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
 use holdfast_lns::rows::{ipsec, mppe, terminating};
 use holdfast_lns::{rows, tunnel};
 

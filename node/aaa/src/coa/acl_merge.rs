@@ -8,7 +8,7 @@ use holdfast_lns::subscriber_profile::ServiceSettings;
 
 use super::ack_nak::{ErrorCause, NakReason};
 use crate::Policies;
-use crate::filters::FilterScope;
+use crate::filter_names::FilterScope;
 
 /// Maximum total size of a session's rules in bytes. The limit leaves space for the rest of the session's
 /// row.

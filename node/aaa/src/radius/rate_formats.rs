@@ -29,9 +29,9 @@ pub struct Limit {
     pub burst: u32,
 }
 
-/// A rate limit of a Cisco router, which may be for a part of the traffic only.
+/// A rate limit in Cisco's or mpd's format, which may apply to only a part of the traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CiscoLimit {
+pub struct ScopedRateLimit {
     /// Upstream or downstream.
     pub direction: Direction,
     /// The rate and burst.
@@ -40,7 +40,7 @@ pub struct CiscoLimit {
     pub traffic: RateLimitScope,
 }
 
-/// The packets that a [`CiscoLimit`] is for.
+/// The packets that a [`ScopedRateLimit`] is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RateLimitScope {
     /// All of the subscriber's traffic.
@@ -104,7 +104,7 @@ pub fn cisco_direction(word: &str) -> Option<Direction> {
 }
 
 /// Parses the arguments of `rate-limit`: `input|output [access-group N] BIT/S BURST ...`.
-pub fn rate_limit(arguments: &str) -> ParseResult<CiscoLimit> {
+pub fn rate_limit(arguments: &str) -> ParseResult<ScopedRateLimit> {
     const WRONG: &str = "must be \"rate-limit output|input [access-group N] BIT/S BURST\"";
     let words: Vec<&str> = arguments.split_ascii_whitespace().collect();
     let (direction, rest) = words.split_first().ok_or(WRONG)?;
@@ -118,7 +118,7 @@ pub fn rate_limit(arguments: &str) -> ParseResult<CiscoLimit> {
     let [rate, burst, ..] = rest else {
         return Err(WRONG);
     };
-    Ok(CiscoLimit {
+    Ok(ScopedRateLimit {
         direction: cisco_direction(direction).ok_or(WRONG)?,
         limit: Limit {
             burst: burst.parse().map_err(|_| WRONG)?,
@@ -130,13 +130,13 @@ pub fn rate_limit(arguments: &str) -> ParseResult<CiscoLimit> {
 
 /// Parses the arguments of `traffic-shape`: `rate BIT/S ...` or `group N BIT/S ...`. The limit is always
 /// downstream, because a router shapes only its output.
-pub fn traffic_shape(arguments: &str) -> ParseResult<CiscoLimit> {
+pub fn traffic_shape(arguments: &str) -> ParseResult<ScopedRateLimit> {
     let (traffic, rate) = match arguments.split_ascii_whitespace().collect::<Vec<_>>()[..] {
         ["rate", rate, ..] => (RateLimitScope::All, rate),
         ["group", _, rate, ..] => (RateLimitScope::Class, rate),
         _ => return Err("must be \"traffic-shape rate BIT/S\""),
     };
-    Ok(CiscoLimit {
+    Ok(ScopedRateLimit {
         direction: Direction::Down,
         limit: Limit::parse(rate, 1)?,
         traffic,
@@ -145,7 +145,7 @@ pub fn traffic_shape(arguments: &str) -> ParseResult<CiscoLimit> {
 
 /// Parses `add-class(sub,(CLASSES),ACTION,...)`. Returns `None` unless the actions include `shape(RATE)` or
 /// `police(RATE,...)`.
-pub fn qos_class(text: &str, direction: Direction, unit: u64) -> ParseResult<Option<CiscoLimit>> {
+pub fn qos_class(text: &str, direction: Direction, unit: u64) -> ParseResult<Option<ScopedRateLimit>> {
     const WRONG: &str = "must be \"add-class(sub,(class-default),shape(BIT/S))\", or the same with police()";
     let text = text
         .split_ascii_whitespace()
@@ -166,7 +166,7 @@ pub fn qos_class(text: &str, direction: Direction, unit: u64) -> ParseResult<Opt
         }
     }
     let is_default = classes.split(',').all(|class| class == "class-default");
-    Ok(limits.into_iter().reduce(stricter).map(|limit| CiscoLimit {
+    Ok(limits.into_iter().reduce(stricter).map(|limit| ScopedRateLimit {
         direction,
         limit,
         traffic: if is_default {
@@ -201,7 +201,7 @@ pub fn account_info(text: &str) -> ParseResult<Vec<(Direction, Limit)>> {
 
 /// Parses mpd's `in|out#NUMBER[#NAME]=all [shape|rate-limit BIT/S [BURST [BURST]]] [pass]`. The bursts are
 /// ignored.
-pub fn mpd_limit(text: &str) -> ParseResult<CiscoLimit> {
+pub fn mpd_limit(text: &str) -> ParseResult<ScopedRateLimit> {
     const WRONG: &str = "must be \"in|out#N=all shape|rate-limit BIT/S\"; use a [[filter]] to block traffic";
     let (head, rule) = text.split_once('=').ok_or(WRONG)?;
     let (direction, _) = head.split_once('#').ok_or(WRONG)?;
@@ -214,7 +214,7 @@ pub fn mpd_limit(text: &str) -> ParseResult<CiscoLimit> {
         }
         _ => return Err(WRONG),
     };
-    Ok(CiscoLimit {
+    Ok(ScopedRateLimit {
         direction: cisco_direction(direction).ok_or(WRONG)?,
         limit,
         traffic: RateLimitScope::All,

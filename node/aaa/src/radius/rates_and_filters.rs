@@ -16,7 +16,7 @@ use super::attribute_results::{AttributeResult, Outcome};
 use super::classification::ClassifiedAttribute;
 use super::rate_formats::{self, KILO, Limit};
 use crate::Policies;
-use crate::filters::FilterScope;
+use crate::filter_names::FilterScope;
 use crate::policy::UnknownPolicy;
 
 /// The policy that `throttle=yes` selects; the importer for l2tpns writes it.
@@ -189,7 +189,7 @@ impl<'c> RateAndFilterCollector<'c> {
             Kind::Rate(direction, unit) => self.rates.set(direction, Limit::new(integer(item)?, unit)?),
             Kind::PeakRate(direction) => self.rates.add_fallback(direction, Limit::new(integer(item)?, 1)?),
             Kind::ZteRate(direction) => self.rates.set(direction, rate_formats::zte(integer(item)?)?),
-            Kind::MpdLimit => self.rates.add_cisco(rate_formats::mpd_limit(text(item)?)?),
+            Kind::MpdLimit => self.rates.add_scoped(rate_formats::mpd_limit(text(item)?)?),
             Kind::AscendDataRate => self.rates.add_ascend(Limit::new(integer(item)?, 1)?),
             Kind::FilterId => match text(item)? {
                 rate if rate_formats::is_rate_like(rate) && !policies.knows(rate) => {
@@ -202,7 +202,7 @@ impl<'c> RateAndFilterCollector<'c> {
                 // accel-ppp reads Cisco's commands in any attribute.
                 commands if commands.contains("rate-limit ") && !policies.knows(commands) => {
                     for arguments in commands.split("rate-limit ").skip(1) {
-                        self.rates.add_cisco(rate_formats::rate_limit(arguments)?);
+                        self.rates.add_scoped(rate_formats::rate_limit(arguments)?);
                     }
                 }
                 name => return self.filter(name, FilterScope::ALL),
@@ -224,8 +224,8 @@ impl<'c> RateAndFilterCollector<'c> {
                         .zip(rate_formats::parse_pair(rate, KILO)?),
                 ),
             },
-            Kind::RateLimit => self.rates.add_cisco(rate_formats::rate_limit(text(item)?)?),
-            Kind::TrafficShape => self.rates.add_cisco(rate_formats::traffic_shape(text(item)?)?),
+            Kind::RateLimit => self.rates.add_scoped(rate_formats::rate_limit(text(item)?)?),
+            Kind::TrafficShape => self.rates.add_scoped(rate_formats::traffic_shape(text(item)?)?),
             Kind::QosClass(direction) => return self.qos_class(item, direction),
             Kind::AccountInfo => match text(item)?.split_at_checked(1) {
                 Some(("Q", rates)) => self.rates.set_all(rate_formats::account_info(rates)?),
@@ -322,7 +322,7 @@ impl<'c> RateAndFilterCollector<'c> {
         else {
             return Ok(Outcome::Ignored("only shape() and police() have an effect"));
         };
-        self.rates.add_cisco(limit);
+        self.rates.add_scoped(limit);
         Ok(Outcome::Applied)
     }
 

@@ -49,7 +49,7 @@ pub fn read<'a>(attributes: impl Iterator<Item = Attribute<'a>>) -> (Vec<NextLns
         reply.index = position;
         match a.vendor {
             None => reply.add_standard(&a),
-            Some(_) => reply.add_cisco(&a),
+            Some(_) => reply.add_scoped(&a),
         }
     }
     reply.finish()
@@ -119,7 +119,7 @@ impl TunnelCollector {
         }
     }
 
-    fn add_cisco(&mut self, a: &Attribute<'_>) {
+    fn add_scoped(&mut self, a: &Attribute<'_>) {
         let Some((tag, key, value)) = vpdn_pair(a) else {
             return;
         };

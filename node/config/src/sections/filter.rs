@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use holdfast_dataplane::filter::flow::TransportFields;
+use holdfast_dataplane::filter::packet_fields::TransportFields;
 use holdfast_dataplane::filter::portal::{LOCATION_MAX, Redirect};
 use holdfast_dataplane::filter::{Action, DenyReply, Direction, Filter, Flow, Rule};
 use holdfast_dataplane::ip::TCP;

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use holdfast_dataplane::rate::{OVERHEAD_MAX, RATE_MAX};
-use holdfast_lns::line_percent_limits::{LineRatePolicy, LineType};
+use holdfast_lns::line_percent_and_overhead::{LineRatePolicy, LineType};
 
 use super::filter::FILTERS_MAX;
 use crate::keys::{KeyValueType, choices, converted, duration, list, name, number, section, value};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::send_order::{MessageInfo, SendOrder};
+use super::send_order::{SendOrder, SendOrderInput};
 use crate::engine::Output;
 
 /// A busy thread passes the batch on at this many outputs, so that the other threads can work in parallel.
@@ -53,20 +53,20 @@ impl OutputBatch {
     }
 }
 
-fn message_info(output: &Output) -> Option<MessageInfo> {
+fn message_info(output: &Output) -> Option<SendOrderInput> {
     match output {
         Output::Control {
             tunnel,
             peer,
             datagram,
             ..
-        } => Some(MessageInfo {
+        } => Some(SendOrderInput {
             peer: *peer,
             tunnel: *tunnel,
             session: None,
             bytes: datagram.len(),
         }),
-        Output::Frame { route, frame, .. } => Some(MessageInfo {
+        Output::Frame { route, frame, .. } => Some(SendOrderInput {
             peer: route.peer,
             tunnel: Some(route.tunnel),
             session: Some(route.session),

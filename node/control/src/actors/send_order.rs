@@ -11,7 +11,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 
 /// What determines the position of a message.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct MessageInfo {
+pub(super) struct SendOrderInput {
     pub(super) peer: SocketAddr,
     pub(super) tunnel: Option<TunnelId>,
     /// `None` for a control message.
@@ -38,7 +38,7 @@ struct LastGroups {
 
 impl SendOrder {
     /// Returns the group of the next message. The batch must be sorted by group with a stable sort.
-    pub(super) fn group_of(&mut self, message: MessageInfo) -> usize {
+    pub(super) fn group_of(&mut self, message: SendOrderInput) -> usize {
         let tunnel = self.tunnels.entry(message.tunnel).or_default();
         let (earliest, last) = match message.session {
             Some(session) => {
@@ -75,7 +75,7 @@ mod tests {
     fn groups<const N: usize>(messages: [(u16, u16, usize); N]) -> [usize; N] {
         let mut order = SendOrder::default();
         messages.map(|(tunnel, session, bytes)| {
-            order.group_of(MessageInfo {
+            order.group_of(SendOrderInput {
                 peer: ([192, 0, 2, (tunnel / 10) as u8], 1701).into(),
                 tunnel: TunnelId::new(tunnel),
                 session: SessionId::new(session),

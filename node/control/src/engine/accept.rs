@@ -14,9 +14,9 @@ use holdfast_cluster::commands::CreateTunnel;
 use holdfast_config::Config;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_io::InboundMessage;
-use holdfast_lns::admission::acceptor::{self, CapacityRefusal, InitialMessage, ValidatedSccrq};
 use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId, RepeatedSccrq};
 use holdfast_lns::admission::sccrq_queue::PendingSccrq;
+use holdfast_lns::admission::sccrq_validation::{self, CapacityRefusal, InitialMessage, ValidatedSccrq};
 use holdfast_lns::admission::{AdmissionDecision, ExceededLimit, TunnelAdmission};
 use holdfast_lns::rows::ipsec::store_mode;
 use holdfast_protocol::avp::ResultCode;
@@ -26,7 +26,7 @@ use holdfast_runtime::messages::{ShardInput, TunnelCommand};
 use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::{Counter, Limit};
 
-use super::{ControlPlaneState, ShardContext, ipsec_admission, owner_relay, trace_events, v3};
+use super::{ControlPlaneState, ShardContext, ipsec_admission, l2tpv3_settings, owner_relay, trace_events};
 use refusals::{
     capacity_refusal, refuse_for_ipsec, refuse_unknown_source, reject, report_refused, send_refusal,
 };
@@ -157,7 +157,7 @@ fn open_tunnel(shard: &ShardContext, request: &PendingSccrq) -> bool {
             .lac(host_name, from.ip())
             .map(|lac| profile(shared, lac, from))
     };
-    match acceptor::parse_initial_message(datagram, local, find) {
+    match sccrq_validation::parse_initial_message(datagram, local, find) {
         Ok(InitialMessage::Request(candidate)) => {
             let claimed = on_candidate(shard, &config, local, &candidate, from, to, datagram);
             if claimed {
@@ -230,7 +230,7 @@ fn on_candidate(
         if let CapacityRefusal::Limit(why) = why {
             report_refused(shared, from, candidate, why);
         }
-        send_refusal(shard, from, to, &acceptor::refuse(local, candidate, why));
+        send_refusal(shard, from, to, &sccrq_validation::refuse(local, candidate, why));
         return false;
     }
     let mode = match ipsec_admission::admit(shared, config, &candidate.profile.name, (from, to)) {
@@ -241,8 +241,8 @@ fn on_candidate(
         }
     };
     let settings = settings(config, &candidate.profile.name, Some(shard.random_block()));
-    let fresh = v3::new_local_params(shard, config);
-    match acceptor::first_row(shared.now(), settings, (local, fresh), candidate, from, to) {
+    let fresh = l2tpv3_settings::new_local_params(shard, config);
+    match sccrq_validation::first_row(shared.now(), settings, (local, fresh), candidate, from, to) {
         Ok(mut row) => {
             store_mode(&mut row, mode);
             let claim = ExistingPeerTunnel::claimed(local, candidate.hash, row.created_ms);

@@ -36,7 +36,7 @@ pub enum TimerKey {
 
 /// A check whether a call's setup is stuck. Most checks are cancelled before they are due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum SetupCheck {
+pub(super) enum StuckSetupCheck {
     /// The login with this number waits for RADIUS.
     Radius(u64),
     /// The subscriber is authenticated, but not online yet.
@@ -51,7 +51,7 @@ pub struct ShardContext {
     /// The number of this shard.
     pub index: usize,
     pub(super) timers: RefCell<TimerTable<TimerKey>>,
-    pub(super) setup_checks: RefCell<TimerTable<(SessionIds, SetupCheck)>>,
+    pub(super) setup_checks: RefCell<TimerTable<(SessionIds, StuckSetupCheck)>>,
     /// The number of proposals for which the engines' caller has not yet woken the table's thread.
     pub(crate) proposals: Cell<usize>,
     /// The tunnels that have an actor.
@@ -170,7 +170,7 @@ impl ShardContext {
     }
 
     /// Schedules a check, or cancels it.
-    pub(super) fn set_setup_check(&self, ids: SessionIds, check: SetupCheck, delay: Option<Duration>) {
+    pub(super) fn set_setup_check(&self, ids: SessionIds, check: StuckSetupCheck, delay: Option<Duration>) {
         let deadline = delay.map(|delay| self.shared.clock.since_boot() + delay);
         self.setup_checks.borrow_mut().set((ids, check), deadline);
     }

@@ -25,7 +25,7 @@ use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
-use super::{ControlPlaneState, ShardContext, accept, ipsec_admission, v3};
+use super::{ControlPlaneState, ShardContext, accept, ipsec_admission, l2tpv3_settings};
 pub use dns::{cached, handle_lookup, resolve};
 pub use target::TargetLns;
 use target::TunnelSharing;
@@ -141,7 +141,7 @@ fn open(
     let ends = tunnel_addresses(&config, target.source, address, transport);
     let offer = target
         .v3
-        .map(|(offer, _)| (v3::new_local_params(shard, &config), offer));
+        .map(|(offer, _)| (l2tpv3_settings::new_local_params(shard, &config), offer));
     let mut row = first_row(now, settings, local, &target.name, ends, offer);
     store_dialled_endpoint(&mut row, &target.endpoint);
     store_mode(&mut row, mode);

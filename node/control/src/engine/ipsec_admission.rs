@@ -7,7 +7,7 @@ use holdfast_cluster::limits::{EVEN_SHARES_FROM, IPSEC_FROM};
 use holdfast_config::Config;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_protocol::Group;
-use holdfast_runtime::table::forwarding::ipsec_holder::{HOLDER_GROUP, tiers};
+use holdfast_runtime::table::forwarding::ipsec_transport_node::{HOLDER_GROUP, tiers};
 
 use super::ControlPlaneState;
 

@@ -3,8 +3,8 @@
 pub(super) mod authentication;
 pub mod authorization;
 pub(super) mod duplicate_logins;
-pub mod ignored_attributes;
+pub mod ignored_attribute_log;
 pub mod ipv6_prefixes;
 pub(super) mod mppe;
-pub mod profile_checks;
-pub mod stale_session_check;
+pub mod stale_session_lookup_and_stop_wait;
+pub mod user_limit_and_reserved_networks;

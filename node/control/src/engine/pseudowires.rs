@@ -6,7 +6,7 @@
 //! dials. The node that owns the connection requests the sessions. A static pseudowire has a tunnel of its
 //! own, and a hash of its name selects the node that creates it in the same way.
 
-mod policy;
+mod circuit_settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -25,9 +25,9 @@ use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 
 use super::dialler::{self, TargetLns};
 use super::sites::{is_responsible_for, runs_on_shard};
-use super::{ControlPlaneState, ShardContext, v3};
-pub(super) use policy::ConfiguredPseudowirePolicy;
-use policy::{circuit, lac_of, refusal};
+use super::{ControlPlaneState, ShardContext, l2tpv3_settings};
+pub(super) use circuit_settings::ConfiguredPseudowirePolicy;
+use circuit_settings::{circuit, lac_of, refusal};
 
 /// How often pseudowires without a session are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -80,7 +80,7 @@ pub fn blocking_reason(
     config: &Config,
     wire: &PseudowireConfig,
 ) -> Option<&'static str> {
-    if !v3::is_supported(shared) {
+    if !l2tpv3_settings::is_supported(shared) {
         return Some("a cluster member runs an older version that does not support L2TPv3");
     }
     refusal(shared, config, wire).map(|why| why.text())

@@ -15,7 +15,7 @@ use holdfast_protocol::{Acknowledger, TunnelId};
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 use holdfast_telemetry::metrics::{Counter, Limit};
 
-use super::{ControlPlaneState, Output, ShardContext, TimerKey, trace_events, v3};
+use super::{ControlPlaneState, Output, ShardContext, TimerKey, l2tpv3_settings, trace_events};
 
 /// Messages of one tunnel that are acknowledged per second. The peer retransmits the others.
 pub const REPLIES_PER_SECOND_MAX: u16 = 1_000;
@@ -153,7 +153,8 @@ fn replies(
     let mut respond = |tunnel: Acknowledger<'_>| responder.respond(tunnel, facts.progress, datagram);
     match (&facts.control, TunnelId::new(facts.peer_tunnel as u16)) {
         (Some(control), _) => {
-            let settings = v3::settings(shared, tunnel, facts.initiator, &facts.profile).unwrap_or_default();
+            let settings = l2tpv3_settings::settings(shared, tunnel, facts.initiator, &facts.profile)
+                .unwrap_or_default();
             respond(Acknowledger::v3(tunnel, control, &settings.secrets))
         }
         (None, Some(peer)) if !facts.is_v3 => respond(Acknowledger::v2(tunnel, peer)),

@@ -4,7 +4,7 @@
 //! If the core panics or the replicated session table rejects one of its changes, the engine drops the core
 //! and restores a new one from the session's row in that table.
 
-mod expiry;
+mod expiry_date_timer;
 mod login;
 mod next_lns_search;
 mod restore;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use holdfast_aaa::radius::client::DiscardedReply;
 use holdfast_cluster::records::SessionRow;
-use holdfast_dataplane::{SharedSessionState, SharedTunnelState, path_mtu};
+use holdfast_dataplane::{SharedSessionState, SharedTunnelState, inner_mtu};
 use holdfast_lns::admission::redial_throttle::ActiveCallGuard;
 use holdfast_lns::rows::mppe;
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -35,8 +35,8 @@ use holdfast_telemetry::throttled;
 
 use self::login::PendingLogin;
 use self::switching::SwitchedSession;
-use super::context::SetupCheck;
-use super::login::{authorization, ipv6_prefixes, stale_session_check};
+use super::context::StuckSetupCheck;
+use super::login::{authorization, ipv6_prefixes, stale_session_lookup_and_stop_wait};
 use super::panic_recovery::{PanicHistory, catch_panic};
 use super::setup_pacing::SessionStartParams;
 use super::trace_events::{SessionEvent, TraceBuffer};
@@ -320,8 +320,8 @@ impl SessionEngine {
         let max_mtu = self
             .path
             .as_ref()
-            .map_or(path_mtu::UNLIMITED, |(tunnel, overhead)| {
-                path_mtu::inner_mtu(tunnel.path_mtu(), *overhead)
+            .map_or(inner_mtu::UNLIMITED, |(tunnel, overhead)| {
+                inner_mtu::inner_mtu(tunnel.path_mtu(), *overhead)
             });
         max_mtu.min(self.shard.shared.config.load().ppp.mtu)
     }
@@ -380,7 +380,9 @@ impl SessionEngine {
                 send(&self.shard, self.ids(), frame);
             }
             Command::Authenticate { serial, request } => self.authenticate(serial, request),
-            Command::StillThere => stale_session_check::broadcast_liveness(&self.shard.shared, self.ids()),
+            Command::StillThere => {
+                stale_session_lookup_and_stop_wait::broadcast_liveness(&self.shard.shared, self.ids())
+            }
             Command::Request(request) => self.request(request),
             Command::Online => self.on_online(),
             Command::Renegotiated => self.shard.shared.metrics.count(Counter::Renegotiations),
@@ -411,7 +413,7 @@ impl SessionEngine {
 
     fn on_online(&mut self) {
         self.shard.starts.borrow_mut().finish(self.ids());
-        self.shard.set_setup_check(self.ids(), SetupCheck::Ncp, None);
+        self.shard.set_setup_check(self.ids(), StuckSetupCheck::Ncp, None);
         if std::mem::take(&mut self.is_stuck_in_ncp) {
             self.request(SessionRequest::Refused(None));
         }

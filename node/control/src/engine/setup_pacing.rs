@@ -20,7 +20,7 @@ use holdfast_protocol::message::Proxy;
 
 use super::ShardEngine;
 
-/// The range of [`Limits::negotiations`].
+/// The range of [`ConcurrentSetupLimits::negotiations`].
 const NEGOTIATIONS_MIN: usize = 256;
 const NEGOTIATIONS_MAX: usize = 512;
 /// From this many calls in the window, the limits adapt to the speed of the host.
@@ -31,10 +31,10 @@ const WINDOW_TIMEOUT_COMMITS: u32 = 16;
 const WINDOW_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 /// PPP's restart timer (RFC 1661 §4.6).
 const WINDOW_TIMEOUT_MAX: Duration = Duration::from_secs(3);
-/// The range of [`Limits::new_tunnels`].
+/// The range of [`ConcurrentSetupLimits::new_tunnels`].
 const NEW_TUNNELS_MIN: usize = 8;
 const NEW_TUNNELS_MAX: usize = 32;
-/// The longest admission period, in which at most [`Limits::new_tunnels`] tunnels are opened. The period
+/// The longest admission period, in which at most [`ConcurrentSetupLimits::new_tunnels`] tunnels are opened. The period
 /// follows the commit latency, but a commit that a Raft election has delayed does not predict later commits.
 const TUNNEL_PERIOD_MAX: Duration = Duration::from_millis(400);
 /// The shortest admission period after the window was full. A LAC may place its calls long after the table
@@ -58,7 +58,7 @@ pub(super) struct SessionStartParams {
 
 /// One shard's limits on concurrent setups.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
+pub(super) struct ConcurrentSetupLimits {
     /// Calls that negotiate at the same time.
     pub(super) negotiations: usize,
     /// Tunnels that are opened per commit latency. Their calls reach the window only four commits later.
@@ -67,7 +67,7 @@ pub(super) struct Limits {
     pub(super) table_waiting: usize,
 }
 
-impl Limits {
+impl ConcurrentSetupLimits {
     /// Derives the limits from the number of changes per log entry, so that a slower host starts fewer
     /// setups.
     fn of(entry_capacity: usize) -> Self {
@@ -79,7 +79,7 @@ impl Limits {
     }
 }
 
-impl Default for Limits {
+impl Default for ConcurrentSetupLimits {
     fn default() -> Self {
         Self::of(BATCH_COMMANDS_MAX)
     }
@@ -88,7 +88,7 @@ impl Default for Limits {
 /// A shard's queues of sessions that wait to start, its negotiation window, and its tunnel admission period.
 #[derive(Debug, Default)]
 pub(super) struct SetupPacer {
-    pub(super) limits: Limits,
+    pub(super) limits: ConcurrentSetupLimits,
     open: BTreeMap<SessionIds, SessionStartParams>,
     calls: BTreeMap<SessionIds, SessionStartParams>,
     /// The arrival order of `calls`. It may include calls that have been removed.
@@ -136,13 +136,13 @@ impl SetupPacer {
 
     /// Adapts the limits to the host's speed, but only while many calls arrive. Tunnels with few calls are
     /// cheap, so lower limits would only make their LACs give up.
-    pub(super) fn update_limits(&mut self, now: Duration, entry_capacity: usize) -> Limits {
+    pub(super) fn update_limits(&mut self, now: Duration, entry_capacity: usize) -> ConcurrentSetupLimits {
         if self.window.len() >= ADAPTIVE_THRESHOLD {
             self.calls_until = now + BUSY_HOLD_TIME;
         }
         self.limits = match now < self.calls_until {
-            true => Limits::of(entry_capacity),
-            false => Limits::default(),
+            true => ConcurrentSetupLimits::of(entry_capacity),
+            false => ConcurrentSetupLimits::default(),
         };
         self.limits
     }
@@ -157,7 +157,7 @@ impl SetupPacer {
         self.is_full() && now < self.period_ends + TUNNEL_DELAY_MAX
     }
 
-    /// Whether [`Limits::new_tunnels`] allows another tunnel.
+    /// Whether [`ConcurrentSetupLimits::new_tunnels`] allows another tunnel.
     pub(super) fn admits_tunnel(&self, now: Duration) -> bool {
         self.new_tunnels < self.limits.new_tunnels || now >= self.period_ends
     }

@@ -19,8 +19,8 @@ use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand, Tunn
 use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;
 
-use super::context::SetupCheck;
-use super::stale_packets::StalePacketFilter;
+use super::context::StuckSetupCheck;
+use super::setup_packets_after_stall::StalePacketFilter;
 use super::{
     ActorMessage, ControlPlaneState, Output, SessionInput, ShardContext, TimerKey, TunnelInput, accept,
     owner_relay, pseudowires, ride_through, session, sites, tunnel,
@@ -99,8 +99,10 @@ impl ShardEngine {
         pseudowires::poll(context);
         while let Some((ids, check)) = context.setup_checks.borrow_mut().pop_due(now) {
             match check {
-                SetupCheck::Radius(login) => context.send_to_session(ids, SessionInput::LoginTimer(login)),
-                SetupCheck::Ncp => context.send_to_session(ids, SessionInput::NcpOverdue),
+                StuckSetupCheck::Radius(login) => {
+                    context.send_to_session(ids, SessionInput::LoginTimer(login))
+                }
+                StuckSetupCheck::Ncp => context.send_to_session(ids, SessionInput::NcpOverdue),
             }
         }
         while let Some(key) = context.timers.borrow_mut().pop_due(now) {

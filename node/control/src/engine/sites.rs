@@ -191,7 +191,7 @@ fn blocking_reason(shared: &ControlPlaneState, site: &SiteConfig) -> Option<&'st
     if site.call_number.is_some() && shared.table.published().version() < OUTGOING_CALLS_FROM {
         return Some("a cluster member runs an older version that does not support outgoing calls");
     }
-    if site.v3().is_some() && !super::v3::is_supported(shared) {
+    if site.v3().is_some() && !super::l2tpv3_settings::is_supported(shared) {
         return Some("a cluster member runs an older version that does not support L2TPv3");
     }
     let is_closed = shared.all_calls_refused().next().is_some();

@@ -29,7 +29,7 @@ use holdfast_lns::ipv6::dhcp6::Duid;
 use holdfast_ppp::LinkConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::members::ClusterView;
-use holdfast_runtime::members::handover::GroupHandovers;
+use holdfast_runtime::members::pending_handovers::GroupHandovers;
 use holdfast_runtime::messages::{SessionCommand, ShardInput, ShardSender, TunnelCommand};
 use holdfast_runtime::table::TableHandle;
 use holdfast_runtime::table::forwarding::filter_sets::FilterCombinations;
@@ -302,11 +302,11 @@ impl ControlPlaneState {
         for (limit, bound) in bounds {
             self.metrics.set_limit(limit, bound as u64);
         }
-        self.publish_start_limits(setup_pacing::Limits::default());
+        self.publish_start_limits(setup_pacing::ConcurrentSetupLimits::default());
     }
 
     /// Publishes the limits that change with the load.
-    pub(super) fn publish_start_limits(&self, limits: setup_pacing::Limits) {
+    pub(super) fn publish_start_limits(&self, limits: setup_pacing::ConcurrentSetupLimits) {
         for (limit, bound) in [
             (Limit::TableWaiting, limits.table_waiting),
             (Limit::NewTunnels, limits.new_tunnels),

@@ -4,9 +4,9 @@
 //! and restores a new one from the tunnel's row in that table. Each core has a new generation: a fencing
 //! token with which the table rejects changes from earlier cores.
 
-mod liveness_audit;
 mod logs_and_counters;
 mod restore;
+mod ride_through_audit_driver;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
 use holdfast_protocol::{SessionId, TunnelId};
-use holdfast_runtime::members::handover::BusyTunnelGuard;
+use holdfast_runtime::members::pending_handovers::BusyTunnelGuard;
 use holdfast_runtime::messages::{
     OutboundCallResult, SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot, session_row,
 };
@@ -311,7 +311,7 @@ impl TunnelEngine {
     }
 
     fn v3_settings(&self) -> Option<holdfast_lns::tunnel::V3Settings> {
-        super::v3::settings(&self.shard.shared, self.id, self.initiator, &self.profile)
+        super::l2tpv3_settings::settings(&self.shard.shared, self.id, self.initiator, &self.profile)
     }
 
     /// Enters the tunnel's log span. That costs as much as handling a message, so it is done only where something is

@@ -8,7 +8,7 @@
 use std::net::IpAddr;
 
 use super::MAX_ANSWER;
-use super::flow::TransportLocation;
+use super::packet_fields::TransportLocation;
 use super::rule::{ACK, RST, SYN};
 use crate::checksum;
 use crate::ip::{self, IPV4_HEADER, IPV6_HEADER, IpHeaderView, TCP};

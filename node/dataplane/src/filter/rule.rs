@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
 
-use super::flow::{Flow, TransportFields};
+use super::packet_fields::{Flow, TransportFields};
 
 /// TCP flags (RFC 9293 §3.1).
 pub const SYN: u8 = 0x02;

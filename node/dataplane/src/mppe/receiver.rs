@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use rc4::StreamCipher;
 
-use super::chain::{self, COUNTS, KeyChain};
+use super::key_chain::{self, COUNTS, KeyChain};
 use crate::ip::{IPV4_HEADER, IPV6_HEADER};
 use crate::{DropReason, checksum};
 
@@ -97,7 +97,7 @@ impl Receiver {
         &self.position
     }
 
-    /// Decrypts a packet in place; its protocol field then follows the [`chain::HEADER`]. `is_own` checks
+    /// Decrypts a packet in place; its protocol field then follows the [`key_chain::HEADER`]. `is_own` checks
     /// whether the peer may use a source address, and `shard_budget` is the packet thread's search budget.
     ///
     /// # Errors
@@ -109,7 +109,7 @@ impl Receiver {
         packet: &mut [u8],
         is_own: impl Fn(IpAddr) -> bool,
     ) -> Result<(), DropReason> {
-        let (count, body) = chain::split(packet).ok_or(DropReason::Undecryptable)?;
+        let (count, body) = key_chain::split(packet).ok_or(DropReason::Undecryptable)?;
         let gap = self.position.number_of(count) - self.position.next();
         let is_recent = self.valid_ms.is_some_and(|valid| now_ms < valid + LATE_MS);
         if is_recent && gap >= COUNTS - LATE_PACKETS {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use etherparse::PacketBuilder;
 use proptest::prelude::*;
 
-use super::chain::COUNTS;
+use super::key_chain::COUNTS;
 use super::*;
 use crate::DropReason;
 

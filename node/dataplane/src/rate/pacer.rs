@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::limit::Limit;
+use super::rate_and_burst::Limit;
 
 /// Pauses grow when a thread releases more than one packet in this time.
 const PAUSE_PER_PACKET: Duration = Duration::from_micros(40);

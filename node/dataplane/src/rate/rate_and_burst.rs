@@ -9,8 +9,8 @@ use arc_swap::ArcSwapOption;
 
 use super::aggregate::AggregateMembership;
 use super::dscp_priority::QueueBypassReason;
-use super::line_overhead::{AccessLine, Overhead};
 use super::pacer::PAUSE_MAX;
+use super::packet_cost::{AccessLine, Overhead};
 
 /// The highest supported rate in bit/s. A higher rate means unlimited.
 pub const RATE_MAX: u64 = 400_000_000_000;

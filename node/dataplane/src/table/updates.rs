@@ -12,14 +12,14 @@ use crate::ipsec::{IpsecRequirements, Protection};
 use crate::routes::Routes;
 use crate::sequence::ReceiveSequence;
 use crate::slab::NONE;
-use crate::{mppe, path_mtu};
+use crate::{inner_mtu, mppe};
 
 /// Returns the largest packet that reaches the subscriber unfragmented, given the tunnel's path MTU.
 fn effective_mtu(tunnel: &Tunnel, session: &Session, encapsulation: &Encapsulation) -> u16 {
     let takes = session.shared.takes();
     let overhead = encapsulation.overhead(&tunnel.peer, session.sequencing)
         + if session.encrypted { mppe::OVERHEAD } else { 0 };
-    let max_mtu = path_mtu::inner_mtu(tunnel.shared.path_mtu(), overhead);
+    let max_mtu = inner_mtu::inner_mtu(tunnel.shared.path_mtu(), overhead);
     takes.min(max_mtu).max(MIN_MTU)
 }
 

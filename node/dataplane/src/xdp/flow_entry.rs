@@ -11,7 +11,7 @@ use crate::ip::UDP;
 use crate::ipsec::Protection;
 use crate::rate::{AggregateMembership, Limit, XdpRateLimit};
 use crate::table::{ForwardingTable, Session};
-use crate::{Encapsulation, header, path_mtu};
+use crate::{Encapsulation, header, inner_mtu};
 
 /// IPv6 traffic is allowed. This flag and the following ones mirror `enum trait` of `node/bpf/fast.h`.
 const IPV6: u8 = 1;
@@ -168,10 +168,10 @@ impl FlowEntryPair {
             })
         };
         if let Some(to) = switched {
-            let max_mtu = path_mtu::inner_mtu(tunnel.shared.path_mtu(), path_mtu::overhead(&tunnel.peer));
+            let max_mtu = inner_mtu::inner_mtu(tunnel.shared.path_mtu(), inner_mtu::overhead(&tunnel.peer));
             let switched = FlowEntry {
                 inner: key(to).to_be_bytes(),
-                mtu: max_mtu.saturating_add(path_mtu::PPP_HEADER as u16),
+                mtu: max_mtu.saturating_add(inner_mtu::PPP_HEADER as u16),
                 traits: entry.traits | ONWARD,
                 ..entry
             };

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use super::MapUpdate;
 use super::flow_entry::{CARRIES_TAG, ETHERNET, FlowEntryPair};
 use crate::ethernet::{EthernetPseudowire, StaticPseudowireKey, Vlan};
-use crate::path_mtu;
+use crate::inner_mtu;
 use crate::table::{ForwardingTable, Session};
 
 /// A key of a pseudowire in the program's maps, in addition to its IDs.
@@ -61,12 +61,12 @@ impl XdpPseudowireIndex {
             .iter()
             .position(|name| **name == *attachment.trunk)
             .filter(|_| circuit.is_attached())?;
-        let headers = path_mtu::outer_headers(&tunnel.peer) + wire.send.header_len(wire.transport);
+        let headers = inner_mtu::outer_headers(&tunnel.peer) + wire.send.header_len(wire.transport);
         let carries_tag = circuit.entry.carries_tag && attachment.vlan.is_some();
         for flow in &mut flows.both {
             flow.inner = (number as u32).to_ne_bytes();
             flow.filters = attachment.vlan.map_or(0, Vlan::get);
-            flow.mtu = path_mtu::inner_mtu(tunnel.shared.path_mtu(), headers as u16);
+            flow.mtu = inner_mtu::inner_mtu(tunnel.shared.path_mtu(), headers as u16);
             flow.traits |= ETHERNET | if carries_tag { CARRIES_TAG } else { 0 };
         }
         match circuit.entry.fixed {

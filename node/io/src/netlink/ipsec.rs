@@ -105,7 +105,8 @@ pub struct XfrmState {
 /// The result of waiting for an IPsec change notification from the kernel.
 #[derive(Debug)]
 pub enum XfrmNotification {
-    /// These policies were added, and there may be other changes.
+    /// The kernel's IPsec state may have changed, and must be read again. The list has only the policies that
+    /// the notification reports as added or updated, so it can be empty.
     Changed(Vec<Policy>),
     Nothing,
 }

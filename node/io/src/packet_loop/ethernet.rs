@@ -11,11 +11,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use holdfast_dataplane::ethernet::frame::{self, ReceivedFrame, Tag};
 use holdfast_dataplane::rate::Direction;
 use holdfast_dataplane::sequence::ETHERNET_BLOCK;
-use holdfast_dataplane::{DropReason, path_mtu};
+use holdfast_dataplane::{DropReason, inner_mtu};
 use holdfast_protocol::SessionIds;
 
 use super::Worker;
-use super::mac_announcements::Announcements;
+use super::mac_announcements::PendingMacAnnouncements;
 use crate::clock;
 use crate::poller::Poller;
 use crate::trunk::{FRAMES, FrameBatchReader, FrameBatchWriter, Trunk};
@@ -33,7 +33,7 @@ pub(super) struct TrunkIoState {
     detaches: u64,
     /// The L2TP sockets that may fragment while frames from a trunk are being sent, each with its fragment size.
     fragmenting: Vec<(usize, u16)>,
-    pub(super) announcements: Announcements,
+    pub(super) announcements: PendingMacAnnouncements,
 }
 
 /// A packet thread's state for one trunk.
@@ -288,7 +288,7 @@ impl Worker {
             if tunnel.peer.is_ipv6() {
                 path_mtu
             } else {
-                path_mtu::UNLIMITED
+                inner_mtu::UNLIMITED
             },
         );
         let slot = &mut self.free_slot()[..crate::MAX_DATAGRAM];
@@ -297,7 +297,7 @@ impl Worker {
             .ok_or(DropReason::TooBig)?;
         let session = self.table.session(index);
         let tunnel = self.table.tunnel_of(session);
-        destination.exceeds_path = path_mtu::outer_headers(&tunnel.peer) + head + length > path_mtu.into();
+        destination.exceeds_path = inner_mtu::outer_headers(&tunnel.peer) + head + length > path_mtu.into();
         if session
             .rate(Direction::Down)
             .is_some_and(|(limit, bucket)| !bucket.police(&limit, self.now, length))

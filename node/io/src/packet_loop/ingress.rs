@@ -30,7 +30,7 @@ impl Worker {
     pub(super) fn receive(&mut self, socket: usize, receive: &mut ReceiveBatch) -> usize {
         let control = &self.shard.inbound[self.shard.settings.shard];
         let is_control_busy = self
-            .moderation
+            .socket_pause
             .begin_batch(control.max_capacity() - control.capacity());
         if std::mem::take(&mut self.slept) && !is_control_busy {
             receive.limit_next_to_one();
@@ -91,7 +91,7 @@ impl Worker {
         self.write_coalesced(receive.octets());
         self.finish_probe_replies(datagrams);
         if is_control_busy && count < capacity {
-            self.moderation.end_batch(socket, datagrams);
+            self.socket_pause.end_batch(socket, datagrams);
         }
         count
     }
@@ -209,7 +209,7 @@ impl Worker {
                     datagram,
                 }) {
                     self.shard.counters.count_control();
-                    self.moderation.note_control();
+                    self.socket_pause.note_control();
                 }
             }
             UplinkAction::Foreign { shard } => self.buffer_for_shard(shard, origin, octets),
@@ -279,7 +279,7 @@ impl Worker {
                     frame,
                 }) {
                     self.shard.counters.count_ppp();
-                    self.moderation.note_control();
+                    self.socket_pause.note_control();
                 }
             }
             UplinkAction::Early {

@@ -31,7 +31,7 @@ const RETRY: Duration = Duration::from_millis(50);
 
 /// The announcements that are not finished.
 #[derive(Default)]
-pub(super) struct Announcements {
+pub(super) struct PendingMacAnnouncements {
     due: BTreeSet<(Duration, AnnouncementCursor)>,
     next_step: Duration,
 }
@@ -44,7 +44,7 @@ struct AnnouncementCursor {
     position: usize,
 }
 
-impl Announcements {
+impl PendingMacAnnouncements {
     pub(super) fn begin(&mut self, ids: SessionIds) {
         let (round, position) = (0, 0);
         self.due

@@ -7,7 +7,7 @@
 use holdfast_dataplane::downlink::{self, HEADROOM};
 use holdfast_dataplane::header::{self, DATA_HEADER, Header};
 use holdfast_dataplane::rate::{Direction, QueueBypassReason};
-use holdfast_dataplane::{DropReason, Encapsulation, path_mtu};
+use holdfast_dataplane::{DropReason, Encapsulation, inner_mtu};
 use holdfast_protocol::SessionIds;
 
 use super::Worker;
@@ -111,11 +111,11 @@ impl Worker {
         // Do not fragment: several nodes send from one address, so the peer could not reassemble the
         // fragments reliably.
         let encapsulation = self.table.encapsulation(entry);
-        let mtu = path_mtu::inner_mtu(
+        let mtu = inner_mtu::inner_mtu(
             tunnel.shared.path_mtu(),
             encapsulation.overhead(&tunnel.peer, entry.sequencing),
         );
-        if frame.len() > usize::from(mtu) + path_mtu::PPP_HEADER {
+        if frame.len() > usize::from(mtu) + inner_mtu::PPP_HEADER {
             return Err(DropReason::TooBig);
         }
         if !encapsulation.is_active() {
@@ -124,7 +124,7 @@ impl Worker {
         let (is_numbered, mut ns) = (entry.sequencing, None);
         let tos = if is_numbered { SEQUENCED_TOS } else { tos };
         let head = match encapsulation {
-            Encapsulation::V2(..) => encapsulation.lead(is_numbered) - path_mtu::PPP_HEADER,
+            Encapsulation::V2(..) => encapsulation.lead(is_numbered) - inner_mtu::PPP_HEADER,
             Encapsulation::V3(wire) => wire.send.header_len(wire.transport),
         };
         let destination = self.destination_of(tunnel, tos)?;

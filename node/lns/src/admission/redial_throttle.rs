@@ -35,13 +35,13 @@ pub const LINES_MAX: usize = 65_536;
 /// The login rate limits of all access lines. Lines are keyed by a hash that an attacker cannot predict.
 #[derive(Debug, Default)]
 pub struct LoginThrottle {
-    recent: HashMap<u64, AccessLineCalls>,
-    earlier: HashMap<u64, AccessLineCalls>,
+    recent: HashMap<u64, RecentLineCalls>,
+    earlier: HashMap<u64, RecentLineCalls>,
 }
 
 /// The recent calls of one access line.
 #[derive(Debug, Default)]
-struct AccessLineCalls {
+struct RecentLineCalls {
     pace: TokenBucket,
     /// Each active call holds a clone, so the reference count gives the number of calls.
     calls: Arc<()>,

@@ -92,7 +92,7 @@ pub fn service_row(service: &ServiceSettings) -> Option<ServiceRow> {
 }
 
 /// Reads a session's limits from its row, except for those that
-/// [`crate::line_percent_limits::LineRatePolicy::of`] reads.
+/// [`crate::line_percent_and_overhead::LineRatePolicy::of`] reads.
 pub fn service(row: Option<&ServiceRow>) -> ServiceSettings {
     row.map_or_else(ServiceSettings::default, |row| ServiceSettings {
         policy: row.policy.clone(),

@@ -8,9 +8,8 @@ use holdfast_ppp::{Cause, Direction};
 
 use crate::terminate_cause;
 
-/// Marks the link as no longer open, and records the cause if the session is ending. The user and the
-/// addresses stay in the row until the session is removed. If the session is not ending, the same user will
-/// most likely reopen the link within a second.
+/// Marks the session's network protocols as closed. `ending` is the cause if the session is terminating, or
+/// `None` if PPP is only renegotiating. In both cases, the row keeps the user name and the addresses.
 pub fn mark_not_open(row: &mut SessionRow, ending: Option<Cause>) {
     let Some(ppp) = &mut row.ppp else { return };
     ppp.close_protocols();
@@ -25,7 +24,8 @@ pub fn terminate_cause(row: &SessionRow) -> Option<u32> {
     row.ppp.as_ref()?.terminate_cause()
 }
 
-/// Returns why the session is being ended, with the precision of Acct-Terminate-Cause.
+/// Converts the row's Acct-Terminate-Cause back to a PPP disconnect cause. Details, such as which protocol
+/// failed, are not stored. Returns `None` if the session is not terminating.
 pub fn cause(row: &SessionRow) -> Option<Cause> {
     terminate_cause(row).map(|cause| match cause {
         terminate_cause::USER_REQUEST => Cause::Terminated(Direction::Peer),
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_cause_maps_to_the_same_acct_terminate_cause() {
+    fn acct_terminate_cause_is_unchanged_after_a_round_trip_through_the_row() {
         for ending in [
             Cause::Administrative,
             Cause::SessionTimeout,

@@ -9,7 +9,7 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::message::{Cdn, Proxy};
 use holdfast_protocol::{CloseReason, SessionId};
 
-use super::refusal_result_codes::CallRefusal;
+use super::cdn_result_codes::CallRefusal;
 use crate::hold_down_transfer::ReusedPrefix;
 use crate::reason::SessionEndCause;
 use crate::rows::expiry::ExpiryChange;

@@ -10,7 +10,7 @@ use holdfast_protocol::Settings;
 
 use super::l2tpv3::V3SessionStates;
 use super::outbound::OutboundTunnelState;
-use super::pending_setups::PendingCallSetups;
+use super::setups_during_handover::PendingCallSetups;
 use super::{ExtensionLists, Tunnel, TunnelPurpose, V3Settings, l2tpv3};
 use crate::entropy::SeededRng;
 use crate::proposals::PendingProposals;

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use holdfast_dataplane::filter::flow::TransportFields;
+use holdfast_dataplane::filter::packet_fields::TransportFields;
 use holdfast_dataplane::filter::rule::{ACK, SYN};
 use holdfast_dataplane::filter::{Direction, Filter, Flow};
 use holdfast_dataplane::ip::TCP;

@@ -27,7 +27,7 @@ use super::disk::{HistoryFiles, Retention};
 use super::index::{HistoryBlockIndex, TERMS_BYTES_MAX};
 use super::search::{HistoryReader, of_user};
 use super::table_erasure::CompactionScheduler;
-use super::{CallRecord, backups, disk, offline_log, refusal_deduplication};
+use super::{CallRecord, disk, offline_log, refusal_deduplication, table_backup_search};
 use crate::quality::LineQualityHandle;
 
 const LOG_TARGET: &str = "holdfast::history::keeper";
@@ -292,7 +292,12 @@ impl HistoryWriter {
         let outcome = scheduled
             .and(self.quality.forget(user))
             .and(deleted)
-            .and_then(|calls| Ok((calls, backups::find_backup_with_user(&data_dir, user)?)));
+            .and_then(|calls| {
+                Ok((
+                    calls,
+                    table_backup_search::find_backup_with_user(&data_dir, user)?,
+                ))
+            });
         let text = match outcome {
             Ok((calls, None)) => return Ok(calls),
             Ok((_, Some(backup))) => format!(
@@ -395,7 +400,8 @@ fn prune(dir: &Path, disk: &mut Option<HistoryFiles>, limits: Retention) {
 /// Returns whether `record` is an address conflict of another subscriber that names `user` as the holder of
 /// the address or prefix.
 fn names_as_holder(record: &CallRecord, user: &[u8]) -> bool {
-    let is_named = |name: &[u8]| backups::contains(&record.detail, &[b"\"", name, b"\""].concat());
+    let is_named =
+        |name: &[u8]| table_backup_search::contains(&record.detail, &[b"\"", name, b"\""].concat());
     record.why() == Why::AddressInUse
         && (is_named(user)
             || is_named(names::escape_for_display(user).as_bytes())

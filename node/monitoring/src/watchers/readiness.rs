@@ -304,7 +304,7 @@ impl ServiceProblem {
                     .into()
             }
             Self::NotAnnounced(silence) => silence.text(),
-            Self::Frozen(failure) => super::frozen::text(failure),
+            Self::Frozen(failure) => super::frozen_member_poll::text(failure),
             Self::Unfit(missing) => missing.text("this node"),
             Self::Stalling => {
                 "the threads of this node stall repeatedly, which delays packets and calls; in \
@@ -347,7 +347,7 @@ impl NotAnnouncedReason {
 pub async fn log_problems(sources: ReadinessSources) {
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut reporter = WarningSchedule::default();
+    let mut reporter = ProblemLogSchedule::default();
     loop {
         ticks.tick().await;
         let problems = sources.facts().hindrances();
@@ -359,12 +359,12 @@ pub async fn log_problems(sources: ReadinessSources) {
 
 /// Decides when each problem is logged.
 #[derive(Debug, Default)]
-struct WarningSchedule {
+struct ProblemLogSchedule {
     /// The current problems, each with the number of polls for which it has lasted.
     lasting: Vec<(ServiceProblem, u32)>,
 }
 
-impl WarningSchedule {
+impl ProblemLogSchedule {
     /// Records the problems of one poll, and returns those that must be logged now.
     fn handle_poll(&mut self, problems: Vec<ServiceProblem>) -> Vec<ServiceProblem> {
         let before = std::mem::take(&mut self.lasting);
@@ -557,7 +557,7 @@ mod tests {
 
     #[test]
     fn persistent_problems_are_logged_and_repeated() {
-        let mut reporter = WarningSchedule::default();
+        let mut reporter = ProblemLogSchedule::default();
         let silent = ServiceProblem::NotAnnounced(NotAnnouncedReason::Unheard);
         let both = || vec![ServiceProblem::NoWayToCore, silent.clone()];
         let reported: Vec<(u32, usize)> = (1..=2 * REMINDER_POLLS)

@@ -12,7 +12,7 @@ use holdfast_management::api::{
     ApiError, Condition, ConditionCode, ErrorCode, NodeStatus, TableFailure, TunnelInfo, TunnelOrSessionId,
 };
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
-use holdfast_monitoring::watchers::frozen::text;
+use holdfast_monitoring::watchers::frozen_member_poll::text;
 use holdfast_protocol::{Group, TunnelId};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;

@@ -2,10 +2,10 @@
 //! node of a cluster shuts down.
 //!
 //! The current owner performs the handover. It delays new calls, lets PPP negotiations finish, and commits the next
-//! owner to the table ([`holdfast_lns::handover`] decides when). The node that received the command asks the owner and
+//! owner to the table ([`holdfast_lns::handover_timing`] decides when). The node that received the command asks the owner and
 //! watches the table, and moves the groups itself if the owner is dead or too slow.
 
-pub mod failback;
+pub mod failback_driver;
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -16,11 +16,11 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_lns::handover::{FINISH_TIMEOUT, HandoverPhase, HandoverProgress, TRANSFER_TIMEOUT};
+use holdfast_lns::handover_timing::{FINISH_TIMEOUT, HandoverPhase, HandoverProgress, TRANSFER_TIMEOUT};
 use holdfast_management::api::{ApiError, ClusterOperation, ClusterStatus, ErrorCode};
 use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::handover::{HandoverMessage, HandoverRequest};
+use holdfast_runtime::members::pending_handovers::{HandoverMessage, HandoverRequest};
 use holdfast_runtime::peers::Frame;
 use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;

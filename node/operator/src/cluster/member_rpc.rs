@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::NodeBackend;
 use crate::commands::shared_networks;
-use crate::queries::{conditions, quality, why};
+use crate::queries::{quality, status_warnings, why};
 
 const LOG_TARGET: &str = "holdfast::operator::members";
 
@@ -108,7 +108,7 @@ impl MemberRpc {
     pub async fn keep_reporting(self: Arc<Self>) {
         let NodeBackend { shared, process, .. } = &*self.backend;
         loop {
-            let (_, mut own) = conditions::node_conditions(shared, process);
+            let (_, mut own) = status_warnings::node_conditions(shared, process);
             if let Some(members) = &shared.members {
                 own.retain(|cond| cond.node != 0);
                 own.truncate(REPORTED_MAX);

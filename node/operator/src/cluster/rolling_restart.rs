@@ -11,10 +11,10 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::reclaim::{RebalanceScope, TunnelGroupReclaimer};
+use holdfast_runtime::members::failback_timing::{RebalanceScope, TunnelGroupReclaimer};
 use tokio::time::{Instant, sleep};
 
-use super::handover::failback::{move_share, next_request};
+use super::handover::failback_driver::{move_share, next_request};
 use super::leader_commands;
 
 const LOG_TARGET: &str = "holdfast::operator::turns";

@@ -13,7 +13,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_management::api::{
     ApiError, ClusterStatus, ConditionCode as Code, NodeStatus, RevokedCertificate,
 };
-use holdfast_monitoring::watchers::fitness;
+use holdfast_monitoring::watchers::fitness_poll;
 use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::peers::PeerStatus;
@@ -21,7 +21,7 @@ use holdfast_runtime::peers::revocation::Revocation;
 
 use super::frozen_queries;
 use crate::backend::ProcessState;
-use crate::queries::conditions::ProblemScope;
+use crate::queries::status_warnings::ProblemScope;
 pub(crate) use member_warnings::certificate_conditions;
 use member_warnings::{local_conditions, member_conditions};
 
@@ -90,7 +90,11 @@ pub async fn show(
     }
     let mut conditions = frozen_queries::mark_frozen_members(common, &mut nodes);
     conditions.extend(member_conditions(&config, members, &group, table_version, &nodes));
-    conditions.extend(nodes.iter().flat_map(|node| fitness::conditions(common, node.id)));
+    conditions.extend(
+        nodes
+            .iter()
+            .flat_map(|node| fitness_poll::conditions(common, node.id)),
+    );
     conditions.extend(local_conditions(shared, members, process));
     let warnings = conditions.iter().map(|cond| cond.text.clone()).collect();
     conditions.extend(nodes.iter().flat_map(|node| {

@@ -25,7 +25,7 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_config::values::duration;
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_control::engine::login::ignored_attributes;
+use holdfast_control::engine::login::ignored_attribute_log;
 use holdfast_control::engine::session_commands;
 use holdfast_io::clock;
 use holdfast_io::coa_socket::{CoaSocket, Datagram};
@@ -304,7 +304,7 @@ fn parse_requested_change<'r>(
     report_attribute_findings(shared, request, &reading.findings);
     let mut change = reading.change?;
     policies.complete_change(&mut change).map_err(|unknown| {
-        ignored_attributes::count_unknown_name(&shared.engine, &unknown.0);
+        ignored_attribute_log::count_unknown_name(&shared.engine, &unknown.0);
         NakReason::new(ErrorCause::InvalidAttributeValue, unknown.to_string())
     })?;
     Ok((change, reading.replaced, reading.repeated))
@@ -312,7 +312,7 @@ fn parse_requested_change<'r>(
 
 fn report_attribute_findings(shared: &NodeHandles, request: &Request, findings: &[AttributeResult<'_>]) {
     let user = request.packet().first(attribute::USER_NAME).map(|a| a.value);
-    ignored_attributes::report(&shared.engine, findings, user.unwrap_or_default(), "CoA client");
+    ignored_attribute_log::report(&shared.engine, findings, user.unwrap_or_default(), "CoA client");
 }
 
 /// Rejects a request whose unchangeable attributes differ from those of a session.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use holdfast_aaa::address_conflict::UserNameMatcher;
-use holdfast_aaa::filters::FilterScope;
+use holdfast_aaa::filter_names::FilterScope;
 use holdfast_aaa::radius::client::Settings;
 use holdfast_aaa::{Filters, LocalUsers, Policies};
 use holdfast_cluster::NodeId;

@@ -1,4 +1,4 @@
-//! Remembers, reports and clears the *shared networks* that [`holdfast_runtime::table::indexes::netmasks`]
+//! Remembers, reports and clears the *shared networks* that [`holdfast_runtime::table::indexes::shared_network_detection`]
 //! detects. Such a network comes from a Framed-IP-Netmask but holds the addresses of several users, so it is
 //! routed to none of them.
 //!
@@ -18,7 +18,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{ApiError, Condition, ConditionCode, ErrorCode};
 use holdfast_runtime::table::ProposalReplyTarget;
-use holdfast_runtime::table::indexes::netmasks::key;
+use holdfast_runtime::table::indexes::shared_network_detection::key;
 use holdfast_telemetry::metrics::Limit;
 use ipnet::Ipv4Net;
 use tokio::sync::oneshot;

@@ -5,7 +5,7 @@ use holdfast_dataplane::ipsec::{Mode, Protection};
 use holdfast_io::ipsec::{IpsecSnapshot, has_ike_daemon};
 use holdfast_management::api::{IpsecStatus, TunnelIpsec};
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::table::forwarding::ipsec_holder::HOLDER_GROUP;
+use holdfast_runtime::table::forwarding::ipsec_transport_node::HOLDER_GROUP;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 
 /// Returns this node's IPsec status, or `None` if neither the configuration nor a tunnel uses IPsec.

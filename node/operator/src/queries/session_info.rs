@@ -6,13 +6,13 @@ use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_cluster::records::{Onward, SessionRow, SocketAddress};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::rate::{AggregateMembership, Limit, Medium};
-use holdfast_lns::line_percent_limits::LineRatePolicy;
+use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{grant_row, mppe};
 use holdfast_lns::{access_line, rows};
 use holdfast_management::api::{AggregateUse, LineLimit, SessionAggregate, SessionInfo};
 use holdfast_management::support::AccessLineIds;
-use holdfast_monitoring::watchers::path_mtu;
+use holdfast_monitoring::watchers::path_mtu_poll_and_warning;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::accounting::CounterCheckpoint;
@@ -32,7 +32,8 @@ pub fn build(
     let (tunnel, session) = ids;
     let totals = checkpoint.totals(&row.acct_session_id);
     let rate = checkpoint.rate(&row.acct_session_id);
-    let mtu = path_mtu::max_packet_size(shared, tunnel, row).min(shared.config.load().ppp.mtu);
+    let mtu =
+        path_mtu_poll_and_warning::max_packet_size(shared, tunnel, row).min(shared.config.load().ppp.mtu);
     let (lac, facts) = (
         shared.directory.tunnel(tunnel),
         shared.directory.session(tunnel, session),

@@ -16,7 +16,7 @@ use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::search::FoundSession;
-use super::{conditions, diagnosis, search, why};
+use super::{diagnosis, search, status_warnings, why};
 use crate::NodeBackend;
 use crate::backend::{list_sessions, page_of};
 use crate::cluster::member_rpc::MemberRpc;
@@ -54,7 +54,7 @@ impl MemberRpc {
     /// All current problems, the newest first. `lacs` is the answer of [`ApiBackend::lacs`].
     pub async fn problems(&self, lacs: &[LacInfo]) -> Result<Vec<Condition>, ApiError> {
         let backend = &*self.backend;
-        let (_, mut all) = conditions::node_conditions(&backend.shared, &backend.process);
+        let (_, mut all) = status_warnings::node_conditions(&backend.shared, &backend.process);
         if backend.shared.members.is_some() {
             let cluster = backend.cluster(ClusterOperation::Show).await?;
             // Skip this node's own conditions, which are already in the list.
@@ -68,7 +68,7 @@ impl MemberRpc {
             all.extend(self.reported().into_iter().filter(|cond| is_alive(cond.node)));
         }
         let (sites, wires) = (backend.sites().await?, backend.pseudowires().await?);
-        all.extend(conditions::link_conditions(
+        all.extend(status_warnings::link_conditions(
             &backend.process,
             lacs,
             &sites,

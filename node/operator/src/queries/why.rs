@@ -21,7 +21,7 @@ use holdfast_management::support::{
     AccessLineIds, MatchQuality, SearchableCallFields, SubscriberQuery, disconnect_reasons,
 };
 use holdfast_monitoring::history::{CallRecord, HistoryReader, MatchingCalls};
-use holdfast_monitoring::watchers::fitness;
+use holdfast_monitoring::watchers::fitness_poll;
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_runtime::members::diagnostic_queries::DiagnosticQuery;
 use holdfast_runtime::members::fitness::MissingCapability;
@@ -282,7 +282,7 @@ fn missing_resources(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<Stri
         _ => false,
     };
     let of_node = |node| {
-        let deficits = fitness::lacks(shared, node).into_iter().filter(is_relevant);
+        let deficits = fitness_poll::lacks(shared, node).into_iter().filter(is_relevant);
         deficits.map(move |missing| missing.text(format_args!("node {node}")))
     };
     nodes.into_iter().flat_map(of_node).collect()

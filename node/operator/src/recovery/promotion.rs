@@ -29,7 +29,7 @@ use tokio::time::{sleep, timeout};
 
 use super::last_activity::SavedLastPacketTimes;
 use super::member_check::{self, DnsFailurePolicy};
-use super::{hold_down, obsolete};
+use super::{hold_down, obsolete_data_dir};
 
 const LOG_TARGET: &str = "holdfast::recovery::promotion";
 
@@ -140,7 +140,7 @@ impl PromotionCandidate<'_> {
                 "is a witness and serves no subscribers; promote a serving node"
             }
             () if self.table.published().reserve_in_use() => "has a full disk; free some space first",
-            () => return obsolete::refusal(self.config),
+            () => return obsolete_data_dir::refusal(self.config),
         };
         Some(format!("node {node} {why}"))
     }
@@ -226,7 +226,7 @@ pub fn complete(config: &Config) -> Result<Option<SavedLastPacketTimes>, String>
     let last_activity = SavedLastPacketTimes::take(data_dir);
     let marker = serde_json::from_slice::<PromotionMarker>(&text).ok();
     let is_valid = |it: &PromotionMarker| {
-        it.is_current(&boot_id(), clock::since_boot()) && !obsolete::is_marked(data_dir)
+        it.is_current(&boot_id(), clock::since_boot()) && !obsolete_data_dir::is_marked(data_dir)
     };
     let Some(marker) = marker.filter(is_valid) else {
         tracing::warn!(

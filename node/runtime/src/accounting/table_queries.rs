@@ -9,7 +9,7 @@ use holdfast_lns::ride_through::liveness_audit::{gets_echoes, has_outlived};
 use holdfast_protocol::SessionIds;
 
 use super::outbox::OutboxPage;
-use crate::table::{RuntimeHandles, TableHandle, stop_times};
+use crate::table::{RuntimeHandles, TableHandle, stop_backdating};
 
 /// After a loss of quorum, an audit checks which sessions still exist. An Interim-Update that must wait for
 /// that check is due again after this many milliseconds.
@@ -64,7 +64,7 @@ pub(super) async fn read_due_interims(
     if let Some(members) = &common.members {
         let audited = due.iter().filter(|due| due.is_audited);
         for message in
-            stop_times::encode(audited.map(|due| (due.session.acct_session_id.as_str(), due.elapsed_ms)))
+            stop_backdating::encode(audited.map(|due| (due.session.acct_session_id.as_str(), due.elapsed_ms)))
         {
             members.peers().order_all(&message);
         }

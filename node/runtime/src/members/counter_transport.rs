@@ -15,7 +15,7 @@ use crate::peers::{Frame, PeerStatus, PeersHandle};
 use crate::traffic::exchange::{
     CounterExchange, CounterExchangePeer, QUERY_TIMEOUT, ReportRecipients, ReportScope, SUPPORTED_FROM,
 };
-use crate::traffic::freshness::report_timeout;
+use crate::traffic::member_report_times::report_timeout;
 use crate::traffic::{TotalsBySession, counter_store};
 
 const LOG_TARGET: &str = "holdfast::table::incoming";

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use holdfast_cluster::NodeId;
 use ipnet::IpNet;
 
-/// The message's type octet. See [`super::handover`] for other types.
+/// The message's type octet. See [`super::pending_handovers`] for other types.
 const HOST_NETWORKS_TAG: u8 = 0xd4;
 
 /// Maximum networks per member; a typical host has a few dozen. The sender truncates a longer list, and the
@@ -75,8 +75,8 @@ pub fn decode(octets: &[u8]) -> Option<Vec<IpNet>> {
 mod tests {
     use super::*;
     use crate::members::config_consistency::ConfigDigests;
-    use crate::members::handover::HandoverMessage;
     use crate::members::leader_messages::LeaderMessage;
+    use crate::members::pending_handovers::HandoverMessage;
     use crate::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
 
     #[test]

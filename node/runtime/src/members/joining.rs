@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster::NodeId;
 
-/// The message's type octet. See [`super::handover`] for other types.
+/// The message's type octet. See [`super::pending_handovers`] for other types.
 const JOIN_REQUEST_TAG: u8 = 0xd6;
 /// How long a join request is valid. A node that is still waiting repeats its request.
 pub const JOIN_REQUEST_LIFETIME: Duration = Duration::from_secs(5);

@@ -222,7 +222,10 @@ mod tests {
                 crate::members::leader_messages::LeaderMessage::decode(&octets),
                 None
             );
-            assert_eq!(crate::members::handover::HandoverMessage::decode(&octets), None);
+            assert_eq!(
+                crate::members::pending_handovers::HandoverMessage::decode(&octets),
+                None
+            );
             assert_eq!(RemoteSessionCommand::decode(&octets), Some(act));
         }
         let notice = EchoReplyNotice(ids()).encode();
@@ -232,7 +235,10 @@ mod tests {
             crate::members::leader_messages::LeaderMessage::decode(&notice),
             None
         );
-        assert_eq!(crate::members::handover::HandoverMessage::decode(&notice), None);
+        assert_eq!(
+            crate::members::pending_handovers::HandoverMessage::decode(&notice),
+            None
+        );
         assert_eq!(RemoteSessionCommand::decode(&[]), None);
         assert_eq!(
             RemoteSessionCommand::decode(&[1, 2, 0, 0]),

@@ -14,7 +14,7 @@ pub struct TunnelSnapshot {
     pub row: Arc<TunnelRow>,
     /// The rows of its sessions, sorted by ID.
     pub sessions: Vec<Arc<SessionRow>>,
-    /// The extension lists of these rows.
+    /// The optional, tagged values (extensions) that the table stores with the tunnel and with each session.
     pub extensions: ExtensionLists,
     /// The generation (a fencing token) under which the table now accepts changes.
     pub life: Life,

@@ -12,7 +12,7 @@ use holdfast_cluster::{Effect, Table, panics};
 use holdfast_protocol::SessionIds;
 use tokio::sync::Notify;
 
-use super::stop_times::AccountingStopTimes;
+use super::stop_backdating::AccountingStopTimes;
 
 /// The accounting state that the table thread derives from applied changes.
 #[derive(Debug, Default)]

@@ -6,11 +6,11 @@ pub(super) mod dns_servers;
 mod ethernet;
 pub mod filter_sets;
 pub mod inter_node;
-pub mod ipsec_holder;
+pub mod ipsec_transport_node;
 pub(super) mod isolation_limit;
-mod netmasks;
+mod netmask_routes;
 pub mod packet_path;
-pub mod path_mtu;
+pub mod path_mtu_lookup;
 mod rebuild;
 pub mod route_sync;
 pub(super) mod trunk_ownership;
@@ -38,7 +38,7 @@ use holdfast_lns::admission::TunnelAdmission;
 use holdfast_lns::admission::sccrq_duplicates::PeerAddressAndTunnelId;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{mppe, v3};
-use holdfast_lns::{ipv6, line_percent_limits, reason, rows};
+use holdfast_lns::{ipv6, line_percent_and_overhead, reason, rows};
 use holdfast_management::support::CallBloomFilters;
 use holdfast_planted_bugs::{Bug, is_planted, table_panic};
 use holdfast_ppp::Ncp;
@@ -61,7 +61,7 @@ pub fn limits(row: &SessionRow) -> Limits {
             (service.rate_up, service.burst_up),
             (service.rate_down, service.burst_down),
         ),
-        _ => line_percent_limits::limits(row),
+        _ => line_percent_and_overhead::limits(row),
     }
 }
 
@@ -381,7 +381,7 @@ impl ForwardingUpdater {
         if !membership.is_empty() {
             shared.join(&self.directory.aggregates().packets);
         }
-        let is_policed = super::indexes::aggregates::is_policed(&config, row);
+        let is_policed = super::indexes::aggregate_membership::is_policed(&config, row);
         let is_probed = config.probes_any_line();
         let facts = SessionIndexEntry {
             encapsulation,

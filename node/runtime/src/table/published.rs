@@ -15,9 +15,9 @@ use holdfast_management::support::{SessionDropSamples, Tracer};
 use holdfast_protocol::{Group, TunnelId};
 
 use crate::table::accounting_schedule::AccountingSchedule;
-use crate::table::echo_checks::PendingEchoChecks;
 use crate::table::ended_calls::HistoryQueue;
 use crate::table::ride_through::SharedRideThroughState;
+use crate::table::stale_session_echo_results::PendingEchoChecks;
 
 /// The table state that any thread can read without a query.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use holdfast_cluster::NodeId;
 use prost::Message;
 
 use super::counter_store::ReportOutcome;
-use super::freshness::ReportFreshness;
+use super::member_report_times::ReportFreshness;
 use super::{CounterStore, TotalsBySession};
 use crate::peers::proto::{Counters, RelayedReport, ReportEnd, SessionTally, Tallies};
 

@@ -4,7 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use holdfast_config::Config;
-use holdfast_dataplane::path_mtu;
+use holdfast_dataplane::inner_mtu;
 use holdfast_io::path_mtu_query::{PathMtuQuery, interface_mtu};
 
 /// Documentation addresses (RFC 5737, RFC 3849), used to look up the default route in the kernel. No packet
@@ -19,7 +19,7 @@ type EgressPath = (String, SocketAddr, u16);
 
 /// Returns a warning if the smallest path MTU is too small for `[ppp] mtu`.
 pub fn small_mtu_warning(config: &Config) -> Option<String> {
-    let inner_mtu = |(_, peer, mtu): &EgressPath| path_mtu::inner_mtu(*mtu, path_mtu::overhead(peer));
+    let inner_mtu = |(_, peer, mtu): &EgressPath| inner_mtu::inner_mtu(*mtu, inner_mtu::overhead(peer));
     let egress = egress_paths(config).into_iter().min_by_key(inner_mtu)?;
     let (inner_mtu, wanted) = (inner_mtu(&egress), config.ppp.mtu);
     let (name, peer, mtu) = egress;
@@ -28,7 +28,7 @@ pub fn small_mtu_warning(config: &Config) -> Option<String> {
             "{name} has an MTU of {mtu} bytes, which leaves {inner_mtu} bytes for subscriber packets, less than \
              [ppp] mtu = {wanted}; larger packets are fragmented, or their sender gets an ICMP error. To \
              avoid this, raise the path MTU to the LACs to {}",
-            u32::from(wanted) + u32::from(path_mtu::overhead(&peer))
+            u32::from(wanted) + u32::from(inner_mtu::overhead(&peer))
         )
     })
 }

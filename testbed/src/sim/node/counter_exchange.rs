@@ -14,7 +14,7 @@ use holdfast_runtime::peers::limits::READ_TIMEOUT;
 use holdfast_runtime::traffic::TrafficTotals;
 use holdfast_runtime::traffic::counter_files::CounterFileContents;
 use holdfast_runtime::traffic::exchange::{CounterExchangePeer, PendingCounterQuery, QUERY_TIMEOUT};
-use holdfast_runtime::traffic::freshness::report_timeout;
+use holdfast_runtime::traffic::member_report_times::report_timeout;
 use holdfast_runtime::traffic::round::{CheckpointRoundState, REPORT_INTERVAL};
 use holdfast_runtime::traffic::tally::{ProcessIncarnation, total};
 

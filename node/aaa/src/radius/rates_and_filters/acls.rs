@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use holdfast_config::radius_attributes::{Direction, Family};
 use holdfast_dataplane::filter::Rule;
 
-use crate::filters::FilterScope;
+use crate::filter_names::FilterScope;
 use crate::radius::attribute_results::Outcome;
 use crate::radius::cisco_acl::AclEntry;
 

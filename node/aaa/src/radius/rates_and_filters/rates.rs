@@ -3,7 +3,7 @@
 use holdfast_config::radius_attributes::Direction::{self, Down, Up};
 
 use crate::radius::attribute_results::Outcome;
-use crate::radius::rate_formats::{self, CiscoLimit, Limit, RateLimitScope};
+use crate::radius::rate_formats::{self, Limit, RateLimitScope, ScopedRateLimit};
 
 const WIDENED: &str = "Holdfast has no rate limits per access group, so this one applies to all traffic";
 const NOT_BINDING: &str = "limits only part of the traffic and is not below the rate limit of the session, \
@@ -30,10 +30,10 @@ pub struct RateCollector {
     sources: [RateLimitSource; 2],
     /// Indexes of the attributes whose limits were overridden.
     overridden: Vec<usize>,
-    /// The lowest Cisco limit that covers all traffic.
+    /// The lowest Cisco or mpd limit that covers all traffic.
     cisco: [Limit; 2],
     /// Cisco limits that cover only some traffic, each with the index of its attribute.
-    partial: Vec<(usize, CiscoLimit)>,
+    partial: Vec<(usize, ScopedRateLimit)>,
     /// Limits that apply if nothing else limits their direction.
     fallbacks: Vec<(Direction, Limit)>,
     /// The instances of Ascend-Data-Rate.
@@ -67,7 +67,7 @@ impl RateCollector {
         }
     }
 
-    pub fn add_cisco(&mut self, line: CiscoLimit) {
+    pub fn add_scoped(&mut self, line: ScopedRateLimit) {
         if line.traffic != RateLimitScope::All {
             return self.partial.push((self.source.place, line));
         }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use holdfast_config::Config;
 use holdfast_config::radius_attributes::table;
-use holdfast_dataplane::filter::flow::TransportFields;
+use holdfast_dataplane::filter::packet_fields::TransportFields;
 use holdfast_dataplane::filter::{Direction, FilterSet, Flow};
 use holdfast_telemetry::dates;
 

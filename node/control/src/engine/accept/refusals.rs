@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use holdfast_cluster::records::{Reason, Why};
 use holdfast_config::Config;
-use holdfast_lns::admission::acceptor::{self, CapacityRefusal, SccrqRejection, ValidatedSccrq};
+use holdfast_lns::admission::sccrq_validation::{self, CapacityRefusal, SccrqRejection, ValidatedSccrq};
 use holdfast_lns::reason;
 use holdfast_protocol::iana::stop_result;
 use holdfast_protocol::{Refusal, TunnelId};
@@ -14,7 +14,9 @@ use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 
 use super::admission;
-use crate::engine::{ControlPlaneState, Output, ShardContext, ipsec_admission, trace_events, v3};
+use crate::engine::{
+    ControlPlaneState, Output, ShardContext, ipsec_admission, l2tpv3_settings, trace_events,
+};
 
 const LOG_TARGET: &str = "holdfast::actors::accept";
 
@@ -29,7 +31,7 @@ pub(super) fn refuse_unknown_source(shard: &ShardContext, from: SocketAddr, to: 
     }
     // This ID appears only in the refusal. No tunnel is opened with it.
     let named = TunnelId::new(shard.entropy.borrow_mut().next_u16() | 1).expect("an odd number is not zero");
-    if let Err(rejection) = acceptor::parse_initial_message(datagram, named, |_| None) {
+    if let Err(rejection) = sccrq_validation::parse_initial_message(datagram, named, |_| None) {
         reject(shard, from, to, rejection);
     }
 }
@@ -43,7 +45,7 @@ pub(super) fn refuse_for_ipsec(
 ) {
     shard.shared.metrics.count(Counter::IpsecRefused);
     report_refused(&shard.shared, from, candidate, why.text());
-    let refusal = acceptor::refuse(local, candidate, CapacityRefusal::Limit(why.stop_ccn_text()));
+    let refusal = sccrq_validation::refuse(local, candidate, CapacityRefusal::Limit(why.stop_ccn_text()));
     send_refusal(shard, from, to, &refusal);
 }
 
@@ -108,7 +110,7 @@ pub(super) fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rej
             send_refusal(shard, from, to, &refusal);
         }
         SccrqRejection::Unauthentic { host_name, error } => {
-            v3::report_digest(&shard.shared, from, error);
+            l2tpv3_settings::report_digest(&shard.shared, from, error);
             record_refusal(
                 &shard.shared,
                 from,

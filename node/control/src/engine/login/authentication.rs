@@ -1,6 +1,6 @@
 //! Authenticates a subscriber: at once against the local users, or through RADIUS, whose answer comes later.
 
-mod rejection_messages;
+mod radius_reject_messages;
 
 use std::sync::Weak;
 
@@ -23,9 +23,9 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 use tracing::span::EnteredSpan;
 
-use super::{authorization, ignored_attributes};
+use super::{authorization, ignored_attribute_log};
 use crate::engine::{ControlPlaneState, Output, ShardContext};
-use rejection_messages::{FAILED, denial_for_reject, denial_for_request_error, no_answer, unavailable};
+use radius_reject_messages::{FAILED, denial_for_reject, denial_for_request_error, no_answer, unavailable};
 
 /// Starts authentication. Returns the result for a local user, or sends an Access-Request and returns `None`.
 /// The RADIUS reply reaches the session as [`SessionCommand::Judged`], unless `wanted` is dropped first. Log
@@ -151,7 +151,7 @@ fn on_reply(
         .any(|finding| finding.outcome != Outcome::Applied)
     {
         let _span = span();
-        ignored_attributes::report(shared, &reading.findings, &request.name, server);
+        ignored_attribute_log::report(shared, &reading.findings, &request.name, server);
     }
     match reading.decision {
         LoginDecision::Accept(profile) if !profile.next.is_empty() => {
@@ -172,7 +172,7 @@ fn on_reply(
             Err(LoginDenial::new(FAILED, Why::RadiusUnusable, why))
         }
         LoginDecision::UnknownName(unknown, why) => {
-            ignored_attributes::count_unknown_name(shared, &unknown.0);
+            ignored_attribute_log::count_unknown_name(shared, &unknown.0);
             Err(LoginDenial::new("Service not available", Why::Misconfigured, why))
         }
     }

@@ -20,7 +20,7 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::{names, throttled};
 use tracing::span::EnteredSpan;
 
-use super::{ipv6_prefixes, profile_checks};
+use super::{ipv6_prefixes, user_limit_and_reserved_networks};
 use crate::engine::ControlPlaneState;
 pub use ipv4_address::{address_refused, allocation_request, release};
 use ipv4_address::{assign, horizon, reused_networks};
@@ -37,11 +37,12 @@ pub fn authenticate_local(
     request: &AuthRequest,
     span: impl Fn() -> EnteredSpan,
 ) -> Result<AuthorizedLogin, LoginDenial> {
-    let open_sessions = |_: &str| profile_checks::other_sessions(shared, ids, &request.name);
+    let open_sessions =
+        |_: &str| user_limit_and_reserved_networks::other_sessions(shared, ids, &request.name);
     let result = shared.subscribers.users.load().judge(request, open_sessions);
     let granted = result.map_err(|rejection| {
-        profile_checks::count_rejection(shared, &rejection);
-        profile_checks::denial(&rejection)
+        user_limit_and_reserved_networks::count_rejection(shared, &rejection);
+        user_limit_and_reserved_networks::denial(&rejection)
     })?;
     grant(shared, ids, &request.name, granted, span)
 }
@@ -59,7 +60,7 @@ pub fn grant(
     apply_policies(shared, name, &mut granted, &span)?;
     super::mppe::decide(shared, ids.0, &mut granted)?;
     let duplicate = super::duplicate_logins::admit(shared, ids, name, &mut granted)?;
-    profile_checks::check(shared, ids, &mut granted)?;
+    user_limit_and_reserved_networks::check(shared, ids, &mut granted)?;
     let claim = FixedAddressClaim {
         user: &granted.user,
         session: ids,
@@ -139,7 +140,7 @@ fn apply_policies(
     granted: &mut SubscriberProfile,
     span: &impl Fn() -> EnteredSpan,
 ) -> Result<(), LoginDenial> {
-    let count = |unknown: &str| super::ignored_attributes::count_unknown_name(shared, unknown);
+    let count = |unknown: &str| super::ignored_attribute_log::count_unknown_name(shared, unknown);
     let completed = shared.subscribers.policies.load().complete_login(granted);
     let unknown = completed.map_err(|unknown| {
         count(&unknown.0);

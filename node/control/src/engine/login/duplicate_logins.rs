@@ -1,6 +1,6 @@
 //! Applies `[login]` to a subscriber who was accepted: default pools, address families, and one session per user.
 
-use holdfast_aaa::{Rejection, login_defaults};
+use holdfast_aaa::{Rejection, default_pools_and_families};
 use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::Why;
 use holdfast_config::Duplicate;
@@ -9,7 +9,7 @@ use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::Counter;
 
-use super::profile_checks;
+use super::user_limit_and_reserved_networks;
 use crate::engine::ControlPlaneState;
 
 /// Completes the profile, and returns the user's earlier session if this login replaces it.
@@ -25,7 +25,7 @@ pub fn admit(
     let config = shared.config.load();
     let tunnel = shared.directory.tunnel(ids.0);
     let lac = tunnel.as_ref().map_or("", |tunnel| &tunnel.profile);
-    login_defaults::apply_defaults(&config, lac, profile).map_err(|error| {
+    default_pools_and_families::apply_defaults(&config, lac, profile).map_err(|error| {
         shared.metrics.count(Counter::PoolExhausted);
         LoginDenial::new("No address available", Why::Misconfigured, error.to_string())
     })?;
@@ -48,11 +48,11 @@ pub fn admit(
                 ..SessionKey::new(tunnel, session)
             }))
         }
-        Duplicate::Refuse => match profile_checks::other_sessions(shared, ids, name) {
+        Duplicate::Refuse => match user_limit_and_reserved_networks::other_sessions(shared, ids, name) {
             0 => Ok(None),
             open => {
                 let rejection = Rejection::TooManySessions { open, limit: 1 };
-                profile_checks::count_rejection(shared, &rejection);
+                user_limit_and_reserved_networks::count_rejection(shared, &rejection);
                 let detail = "this user is already online, and [login] duplicate is \"refuse\"";
                 Err(LoginDenial::new(
                     rejection.message(),

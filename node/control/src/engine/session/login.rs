@@ -24,9 +24,9 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
 use super::{SessionEngine, SessionInput};
-use crate::engine::context::SetupCheck;
+use crate::engine::context::StuckSetupCheck;
 use crate::engine::login::authentication;
-use crate::engine::login::stale_session_check::{self, EarlierSessionAction, EarlierSessionCheck};
+use crate::engine::login::stale_session_lookup_and_stop_wait::{self, StaleSessionAction, StaleSessionCheck};
 use crate::engine::trace_events::SessionEvent;
 use crate::engine::{ActorMessage, Output, sites};
 
@@ -51,7 +51,7 @@ enum LoginState {
     /// The line redials too often.
     Delayed(Box<AuthRequest>),
     /// The subscriber's earlier session is being checked.
-    Settling(Box<AuthRequest>, EarlierSessionCheck),
+    Settling(Box<AuthRequest>, StaleSessionCheck),
     AtRadius {
         waited: Duration,
         /// The RADIUS client gives up the request once this is dropped.
@@ -150,7 +150,7 @@ impl SessionEngine {
             return;
         };
         self.shard
-            .set_setup_check(self.ids(), SetupCheck::Radius(login.number), None);
+            .set_setup_check(self.ids(), StuckSetupCheck::Radius(login.number), None);
         if self.core().is_some_and(Session::is_radius_overdue) {
             self.run(|core, _| core.set_radius_overdue(None));
         }
@@ -210,7 +210,7 @@ impl SessionEngine {
     fn wait_for_radius(&mut self, (number, serial): (u64, u32), state: LoginState) {
         self.store_login((number, serial), state);
         self.shard
-            .set_setup_check(self.ids(), SetupCheck::Radius(number), Some(CHECK_INTERVAL));
+            .set_setup_check(self.ids(), StuckSetupCheck::Radius(number), Some(CHECK_INTERVAL));
     }
 
     /// The delay before authentication: zero unless the line redials too often. The core itself slows down repeated
@@ -219,8 +219,12 @@ impl SessionEngine {
         let Some(core) = self.core.as_ref().filter(|_| self.call.is_none()) else {
             return Duration::ZERO;
         };
-        let (call, delay) =
-            stale_session_check::throttle_login(&self.shard.shared, self.tunnel, core.row(), &request.name);
+        let (call, delay) = stale_session_lookup_and_stop_wait::throttle_login(
+            &self.shard.shared,
+            self.tunnel,
+            core.row(),
+            &request.name,
+        );
         self.call = Some(call);
         if delay.is_zero() {
             return delay;
@@ -246,7 +250,7 @@ impl SessionEngine {
 
     fn check_earlier_session(&mut self, login: (u64, u32), request: Box<AuthRequest>) {
         let probe = |core: &Session| {
-            EarlierSessionCheck::begin(&self.shard.shared, self.ids(), core.row(), &request.name)
+            StaleSessionCheck::begin(&self.shard.shared, self.ids(), core.row(), &request.name)
         };
         match self.core().and_then(probe) {
             Some(mut settling) => {
@@ -261,17 +265,17 @@ impl SessionEngine {
         &mut self,
         login: (u64, u32),
         request: Box<AuthRequest>,
-        settling: EarlierSessionCheck,
-        next: EarlierSessionAction,
+        settling: StaleSessionCheck,
+        next: StaleSessionAction,
     ) {
         match next {
-            EarlierSessionAction::Wait(delay) => {
+            StaleSessionAction::Wait(delay) => {
                 self.wait(login, LoginState::Settling(request, settling), delay)
             }
-            EarlierSessionAction::CheckStop(sequence) if self.query_stop(login.0, sequence) => {
+            StaleSessionAction::CheckStop(sequence) if self.query_stop(login.0, sequence) => {
                 self.store_login(login, LoginState::Settling(request, settling));
             }
-            EarlierSessionAction::CheckStop(_) | EarlierSessionAction::Settled => {
+            StaleSessionAction::CheckStop(_) | StaleSessionAction::Settled => {
                 self.check_credentials(login, request)
             }
         }
@@ -317,7 +321,7 @@ impl SessionEngine {
         self.trace(|| SessionEvent::decided(&decision));
         if decision.is_ok() {
             self.shard
-                .set_setup_check(self.ids(), SetupCheck::Ncp, Some(OVERDUE_AFTER));
+                .set_setup_check(self.ids(), StuckSetupCheck::Ncp, Some(OVERDUE_AFTER));
         }
         self.run(|core, now| match decision {
             Ok(grant) => core.handle_grant(now, serial, grant),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_cluster::records::{Reason, TunnelState, Why};
 use holdfast_lns::reason;
-use holdfast_lns::switching::lns_attempts::LnsSelection;
+use holdfast_lns::switching::next_lns_attempts::LnsSelection;
 use holdfast_protocol::TunnelId;
 
 use crate::engine::dialler::{self, DialOutcome, TargetLns};

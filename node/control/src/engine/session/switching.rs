@@ -18,7 +18,7 @@ use holdfast_lns::session::SEQUENCE_BLOCK;
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::session_timeouts::Timeouts;
 use holdfast_lns::subscriber_profile::{RadiusIdentity, SubscriberProfile};
-use holdfast_lns::switching::lns_attempts::{self, LnsSelection};
+use holdfast_lns::switching::next_lns_attempts::{self, LnsSelection};
 use holdfast_lns::switching::relayed_avps::{self, SwitchedSessionSettings, SwitchedTraffic};
 use holdfast_lns::tunnel::{CallRefusal, OutboundCall, SessionRequest};
 use holdfast_lns::{rows, terminate_cause};
@@ -292,8 +292,8 @@ impl SessionEngine {
         self.wake_at_or_expiry(deadlines.flatten().min());
     }
 
-    fn execute_switching_command(&mut self, command: lns_attempts::Command<TargetLns>) {
-        use lns_attempts::Command as C;
+    fn execute_switching_command(&mut self, command: next_lns_attempts::Command<TargetLns>) {
+        use next_lns_attempts::Command as C;
         let shared = self.shard.shared.clone();
         match command {
             C::FindTunnel => self.find_tunnel(),

@@ -14,7 +14,7 @@ use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::{names, throttled};
 
 use super::TunnelEngine;
-use crate::engine::{accept, dialler, trace_events, v3};
+use crate::engine::{accept, dialler, l2tpv3_settings, trace_events};
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel::report";
 
@@ -125,7 +125,7 @@ impl TunnelEngine {
         let metrics = &self.shard.shared.metrics;
         metrics.count(match occurrence {
             TunnelCounter::DigestRefused(error) => {
-                return v3::report_digest(&self.shard.shared, self.peer, error);
+                return l2tpv3_settings::report_digest(&self.shard.shared, self.peer, error);
             }
             TunnelCounter::ControlReceived => Counter::ControlReceived,
             TunnelCounter::CaughtUp => Counter::TunnelsCaughtUp,

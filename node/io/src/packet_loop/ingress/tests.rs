@@ -420,7 +420,7 @@ fn socket_is_left_out_of_one_wait_only_without_user_data_and_with_a_busy_control
             lac.send_to(datagram, to).expect("send on loopback");
         }
         for is_ready in [!was_paused, true] {
-            let timeout = worker.moderation.prepare_wait(&mut poller, &[socket]);
+            let timeout = worker.socket_pause.prepare_wait(&mut poller, &[socket]);
             poller
                 .wait(timeout.min(std::time::Duration::from_secs(30)))
                 .expect("an open socket");

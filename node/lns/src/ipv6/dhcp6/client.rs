@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn s_214_prefix_is_solicited_renewed_and_expires_without_replies() {
+    fn s_214_client_renews_its_prefix_and_drops_it_when_the_server_stops_replying() {
         let ours = net("2001:db8:200::/56");
         let mut client = Client::begin(START, "berlin", None, 1);
         assert_eq!(exchange(&mut client, Some(ours)), message::SOLICIT);

@@ -158,7 +158,7 @@ mod tests {
     fn is_on_disk(dir: &Path, name: &str) -> bool {
         let contains = |(number, _): &(u64, u64)| {
             let bytes = fs::read(path(dir, *number)).expect("readable");
-            crate::history::backups::contains(&bytes, name.as_bytes())
+            crate::history::table_backup_search::contains(&bytes, name.as_bytes())
         };
         files(dir).expect("a list").iter().any(contains)
     }

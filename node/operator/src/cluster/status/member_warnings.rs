@@ -11,7 +11,7 @@ use holdfast_runtime::peers::credentials;
 
 use super::{ALIVE, health_warnings, unconfigured};
 use crate::backend::ProcessState;
-use crate::queries::conditions;
+use crate::queries::status_warnings;
 
 /// Returns a warning if this node's own certificate has been revoked.
 fn own_revocation_warning(members: &Members, node: NodeId) -> Option<String> {
@@ -173,7 +173,7 @@ pub(super) fn local_conditions(
         .chain(certificate_conditions(&config, members))
         .chain(process.space.warning().map(|text| Code::DiskLow.with(text)))
         .chain(others.map(|one| one.condition()))
-        .chain(conditions::supervision_conditions(process));
+        .chain(status_warnings::supervision_conditions(process));
     all.map(|cond| Condition {
         node: node.get(),
         ..cond

@@ -11,7 +11,7 @@ use holdfast_io::Dataplane;
 use holdfast_io::ipsec::Monitor;
 
 use self::loader::BulkLoader;
-use super::path_mtu::PathMtuLookup;
+use super::path_mtu_lookup::PathMtuLookup;
 use crate::table::indexes::directory::TunnelIndexEntry;
 
 const LOG_TARGET: &str = "holdfast::table::packet_path";

@@ -26,22 +26,22 @@ use self::outbound_tunnels::OutboundTunnels;
 pub use self::shard_placement::TunnelReservation;
 pub use self::walk::PrefetchedSession;
 use holdfast_aaa::coa::session_match::IdentifierHash;
+use holdfast_dataplane::inner_mtu::UNLIMITED;
 use holdfast_dataplane::ipsec::Mode;
-use holdfast_dataplane::path_mtu::UNLIMITED;
 use holdfast_dataplane::routes::BuildTrustedKeyHasher;
 use holdfast_dataplane::{SessionTotals, SharedSessionState, SharedTunnelState};
 use holdfast_io::PppFrameAddressing;
 use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId};
 use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
-use holdfast_lns::switching::lns_attempts;
+use holdfast_lns::switching::next_lns_attempts;
 use holdfast_management::support::CallBloomFilters;
 use holdfast_telemetry::names;
 
-use crate::table::indexes::aggregates::AggregateState;
+use crate::table::indexes::aggregate_membership::AggregateState;
 use crate::table::indexes::coa_index::CoaIndex;
-use crate::table::indexes::netmasks::NetmaskIndex;
 use crate::table::indexes::pseudowires::PseudowireIndex;
 use crate::table::indexes::session_counts::SessionCounts;
+use crate::table::indexes::shared_network_detection::NetmaskIndex;
 use crate::table::indexes::tunnel_ids::TunnelIdAllocator;
 use crate::table::indexes::undecodable::UndecodableRows;
 use crate::table::indexes::users::UserIndex;
@@ -414,9 +414,9 @@ impl TunnelSessionIndex {
         &self.loops
     }
 
-    /// See [`lns_attempts::superseded_call`].
+    /// See [`next_lns_attempts::superseded_call`].
     pub fn outdated(&self, session: SessionIds, attempt: u32, call: SessionIds) -> Option<SessionIds> {
-        lns_attempts::superseded_call(*self.switched.get(&session)?, (attempt, call))
+        next_lns_attempts::superseded_call(*self.switched.get(&session)?, (attempt, call))
     }
 
     /// Counts a user's open sessions, excluding `but`. Names are compared case-insensitively, because routers

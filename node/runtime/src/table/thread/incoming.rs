@@ -16,7 +16,7 @@ use crate::members::joining::JoinRequest;
 use crate::members::leader_messages::LeaderMessage;
 use crate::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
 use crate::members::{
-    PeerNotification, SharedPeerState, call_history_messages, handover, host_addresses, relay_codec,
+    PeerNotification, SharedPeerState, call_history_messages, host_addresses, pending_handovers, relay_codec,
     trace_messages,
 };
 use crate::peers::{Frame, Hello, PeerEventHandler, TcpForwardedPacket};
@@ -69,7 +69,7 @@ impl PeerDispatcher {
         if let Some(agreement) = ConfigDigests::decode(order) {
             return self.peer_state.consistency.changed(from, agreement);
         }
-        if let Some(order) = handover::HandoverMessage::decode(order) {
+        if let Some(order) = pending_handovers::HandoverMessage::decode(order) {
             return self.on_hand_over(from, order);
         }
         if let Some(message) = LeaderMessage::decode(order) {
@@ -137,11 +137,11 @@ impl PeerDispatcher {
         self.table.from_peer(PeerNotification::Probe(from, octets));
     }
 
-    fn on_hand_over(&self, from: NodeId, order: handover::HandoverMessage) {
+    fn on_hand_over(&self, from: NodeId, order: pending_handovers::HandoverMessage) {
         match order {
-            handover::HandoverMessage::Stopping => self.peer_state.set_stopping(from, true),
-            handover::HandoverMessage::Drained => self.peer_state.drained.store(true, Relaxed),
-            handover::HandoverMessage::HandOver(order) => {
+            pending_handovers::HandoverMessage::Stopping => self.peer_state.set_stopping(from, true),
+            pending_handovers::HandoverMessage::Drained => self.peer_state.drained.store(true, Relaxed),
+            pending_handovers::HandoverMessage::HandOver(order) => {
                 if self.peer_state.handovers.try_send(order).is_err() {
                     tracing::warn!(
                         target: LOG_TARGET,

@@ -3,7 +3,8 @@
 use crate::caller::v3::Transport;
 use crate::load_generator::LoadGeneratorConfig;
 
-/// The settings of the nodes' first `[[lac]]` section, followed by a second section.
+/// TOML to insert into a node's `[[lac]]` section. It requires L2TPv3 with digests from LACs named `v3-*`,
+/// and adds a second `[[lac]]` that accepts all other LACs with either version.
 pub const LAC: &str = "host_name = \"v3-*\"\nversions = [3]\nrequire_digest = true\nsecret = \"for all digests\"\n\n\
                        [[lac]]\nname = \"others\"\nhost_name = \"*\"\nversions = [2, 3]";
 

@@ -12,7 +12,7 @@ mod proxied;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use holdfast_ppp_client::mppe::Mppe;
+use holdfast_ppp_client::mppe::MppeClientState;
 use holdfast_ppp_client::packet::{self, Frame, Packet};
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -137,7 +137,7 @@ pub struct Client {
     /// Identifier and data of the last CHAP Response, kept for retransmission until the server answers.
     chap_response: Option<(u8, Box<[u8]>)>,
     /// Set by MS-CHAPv2 authentication. The client accepts MPPE whenever the server requests it.
-    mppe: Option<Box<Mppe>>,
+    mppe: Option<Box<MppeClientState>>,
     address: Ipv4Addr,
     /// IPv6 interface identifier.
     interface: [u8; 8],
@@ -213,7 +213,7 @@ impl Client {
     }
 
     /// The cipher, if MPPE is negotiated.
-    pub fn mppe(&mut self) -> Option<&mut Mppe> {
+    pub fn mppe(&mut self) -> Option<&mut MppeClientState> {
         self.mppe.as_deref_mut().filter(|mppe| mppe.is_open())
     }
 

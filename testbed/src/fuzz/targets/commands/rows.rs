@@ -8,7 +8,7 @@ use holdfast_cluster::records::{
     Caller, ControlRow, EthernetRow, NcpRow, Onward, PppRow, Prefix, PseudowireRow, Service, SessionRow,
     SessionState, TunnelRow,
 };
-use holdfast_lns::line_percent_limits::LineRatePolicy;
+use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
 use prost::Message;
 
 pub(super) const ADDRESSES: u8 = 16;

@@ -17,7 +17,7 @@ use ipnet::IpNet;
 
 use super::{PendingRouteChanges, PoolNetworks};
 use crate::table::forwarding::address;
-use crate::table::forwarding::ipsec_holder::HOLDER_GROUP;
+use crate::table::forwarding::ipsec_transport_node::HOLDER_GROUP;
 use crate::table::indexes::directory::TunnelSessionIndex;
 
 const LOG_TARGET: &str = "holdfast::table::reach::routes";

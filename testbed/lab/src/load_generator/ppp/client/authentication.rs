@@ -1,6 +1,6 @@
 //! Client-side authentication: PAP (RFC 1334), CHAP (RFC 1994) and MS-CHAPv2 (RFC 2759).
 
-use holdfast_ppp_client::mppe::Mppe;
+use holdfast_ppp_client::mppe::MppeClientState;
 use holdfast_ppp_client::mschap;
 use holdfast_ppp_client::packet::{self, Packet};
 use md5::{Digest, Md5};
@@ -173,7 +173,10 @@ impl Client {
             NegotiatedAuthMethod::MsChapV2 => {
                 let peer: [u8; 16] = ctx.rng.random();
                 let answer = mschap::answer(challenge.try_into().ok()?, &peer, user, &ctx.login.password);
-                self.mppe = Some(Box::new(Mppe::new(&ctx.login.password, &answer.response)));
+                self.mppe = Some(Box::new(MppeClientState::new(
+                    &ctx.login.password,
+                    &answer.response,
+                )));
                 self.expected_proof = Some(answer.proof.into());
                 data.push(49);
                 data.extend_from_slice(&answer.response);

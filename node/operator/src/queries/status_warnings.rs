@@ -8,7 +8,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{Condition, ConditionCode as Code, EthernetInfo, LacInfo, SiteInfo};
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
-use holdfast_monitoring::watchers::{fitness, removed_members, ride_through_status, thread_health};
+use holdfast_monitoring::watchers::{fitness_poll, removed_members, ride_through_status, thread_health};
 use holdfast_service::human;
 
 use super::{fast_path, ipsec, pseudowires, sites};
@@ -156,7 +156,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
         .chain(when(Code::DiskLow, process.space.warning()))
         .chain(ride_through_status::condition(shared))
         .chain(problems.map(|one| one.condition()))
-        .chain(fitness::conditions(shared, node))
+        .chain(fitness_poll::conditions(shared, node))
         .chain(
             shared
                 .members

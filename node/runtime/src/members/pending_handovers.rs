@@ -1,7 +1,7 @@
 //! Tracks the tunnel groups (the 256 sets in which tunnels change owner) that are about to be handed over to
 //! another node, and defines the messages between nodes about them.
 //!
-//! [`holdfast_lns::handover`] decides when a group may move, and the daemon's
+//! [`holdfast_lns::handover_timing`] decides when a group may move, and the daemon's
 //! `holdfast_operator::cluster::handover` moves it.
 
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU8, AtomicU32};
 
 use holdfast_cluster::NodeId;
-use holdfast_lns::handover::HandoverPhase;
+use holdfast_lns::handover_timing::HandoverPhase;
 use holdfast_protocol::Group;
 
 /// For each group, the handover phase and the number of tunnels with work in progress.

@@ -221,7 +221,7 @@ impl<T> LnsSelection<T> {
                 self.released = self
                     .frames
                     .iter()
-                    .map(|frame| crate::admission::acceptor::hash(frame))
+                    .map(|frame| crate::admission::sccrq_validation::hash(frame))
                     .collect();
                 let frames = std::mem::take(&mut self.frames).into_iter();
                 self.commands
@@ -243,7 +243,7 @@ impl<T> LnsSelection<T> {
     pub fn handle_frame(&mut self, frame: Vec<u8>) {
         // Drop one duplicate of each buffered frame. A retransmission that another node has relayed can
         // arrive after the PPP link has opened, and would restart the negotiation.
-        let hash = crate::admission::acceptor::hash(&frame);
+        let hash = crate::admission::sccrq_validation::hash(&frame);
         if let Some(at) = self.released.iter().position(|released| *released == hash) {
             self.released.swap_remove(at);
             return;

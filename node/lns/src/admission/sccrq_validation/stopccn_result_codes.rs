@@ -42,7 +42,7 @@ mod tests {
     use holdfast_protocol::Settings;
 
     use super::*;
-    use crate::admission::acceptor::tests::{id, request, sccrq};
+    use crate::admission::sccrq_validation::tests::{id, request, sccrq};
 
     #[test]
     fn s_83_draining_node_refuses_tunnels_with_try_another() {

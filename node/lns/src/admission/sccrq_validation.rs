@@ -5,7 +5,7 @@
 //! contains the SCCRP. When the session table has accepted the row, a tunnel actor starts from it and sends
 //! the SCCRP.
 
-mod refusal_result_codes;
+mod stopccn_result_codes;
 
 use std::net::SocketAddr;
 
@@ -18,9 +18,9 @@ use holdfast_protocol::v3::{self, DigestError, Opening, Secrets};
 use holdfast_protocol::{Connection, Refusal, Secret, Settings, TunnelId};
 
 use crate::{Now, rows};
-use refusal_result_codes::{unknown_lac, unsupported_version};
+use stopccn_result_codes::{unknown_lac, unsupported_version};
 
-pub use refusal_result_codes::{CapacityRefusal, refuse};
+pub use stopccn_result_codes::{CapacityRefusal, refuse};
 
 /// The configured settings that decide whether a LAC's SCCRQ is accepted.
 #[derive(Clone, Debug)]

@@ -16,7 +16,7 @@ use super::attribute_results::{AttributeResult, Outcome};
 use super::classification::{ClassifiedAttribute, items};
 use super::packet::Packet;
 use super::reply::{self, AccessRequestInfo, LoginDecision};
-use crate::login_defaults;
+use crate::default_pools_and_families;
 
 /// Attributes whose values are passwords or keys: MS-CHAP-MPPE-Keys, MS-MPPE-Send-Key, MS-MPPE-Recv-Key,
 /// ERX-Tunnel-Password and so on.
@@ -178,7 +178,8 @@ fn granted(
             .policies
             .complete_login(&mut profile)
             .map_err(|unknown| unknown.to_string())?;
-        login_defaults::apply_defaults(config, lac, &mut profile).map_err(|error| error.to_string())?;
+        default_pools_and_families::apply_defaults(config, lac, &mut profile)
+            .map_err(|error| error.to_string())?;
         reserved_networks::check(&profile, &InfrastructureAddresses::of(config))
             .map_err(|misfit| misfit.to_string())?;
     }

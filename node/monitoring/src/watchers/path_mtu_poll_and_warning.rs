@@ -4,10 +4,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use holdfast_cluster::records::SessionRow;
-use holdfast_dataplane::{TableUpdate, path_mtu};
+use holdfast_dataplane::{TableUpdate, inner_mtu};
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::table::RuntimeHandles;
-use holdfast_runtime::table::forwarding::path_mtu::{PathKey, PathMtuLookup};
+use holdfast_runtime::table::forwarding::path_mtu_lookup::{PathKey, PathMtuLookup};
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 use tokio::time::MissedTickBehavior;
 
@@ -53,7 +53,7 @@ fn poll_path_mtus(common: &RuntimeHandles, paths: &mut PathMtuLookup, logged: &m
 /// on the last known path MTU.
 pub fn max_packet_size(common: &RuntimeHandles, tunnel: TunnelId, row: &SessionRow) -> u16 {
     let Some(facts) = common.directory.tunnel(tunnel) else {
-        return path_mtu::UNLIMITED;
+        return inner_mtu::UNLIMITED;
     };
     let owner = common.table.published().owner(tunnel.group());
     let members = common
@@ -62,16 +62,16 @@ pub fn max_packet_size(common: &RuntimeHandles, tunnel: TunnelId, row: &SessionR
         .filter(|_| !common.table.published().owns(tunnel));
     let reported = members.and_then(|members| members.reports().way(owner, facts.peer.ip()));
     let encapsulation = holdfast_lns::rows::v3::encapsulation(&facts.peer, facts.peer_tunnel, row);
-    let overhead = encapsulation.map_or(path_mtu::overhead(&facts.peer), |known| {
+    let overhead = encapsulation.map_or(inner_mtu::overhead(&facts.peer), |known| {
         known.overhead(&facts.peer, row.sequencing_required)
     });
-    path_mtu::inner_mtu(reported.unwrap_or_else(|| facts.shared.path_mtu()), overhead)
+    inner_mtu::inner_mtu(reported.unwrap_or_else(|| facts.shared.path_mtu()), overhead)
 }
 
 /// Logs that the path limits packets to less than `[ppp] mtu`, once for each distinct size.
 fn log_small_mtu(tunnel: &TunnelIndexEntry, mtu: u16, wanted: u16, logged: &mut BTreeSet<u16>) {
-    let overhead = path_mtu::overhead(&tunnel.peer);
-    let inner_mtu = path_mtu::inner_mtu(mtu, overhead);
+    let overhead = inner_mtu::overhead(&tunnel.peer);
+    let inner_mtu = inner_mtu::inner_mtu(mtu, overhead);
     if inner_mtu >= wanted || logged.len() >= MAX_LOGGED_MTUS || !logged.insert(inner_mtu) {
         return;
     }

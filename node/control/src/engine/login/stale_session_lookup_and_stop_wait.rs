@@ -50,7 +50,7 @@ pub fn throttle_login(
 /// A login that waits for the subscriber's earlier session to answer, or to end and have its Stop confirmed. That takes
 /// at most 5.5 s.
 #[derive(Debug)]
-pub(crate) struct EarlierSessionCheck {
+pub(crate) struct StaleSessionCheck {
     shared: Arc<ControlPlaneState>,
     earlier: SessionIds,
     row: Arc<SessionRow>,
@@ -63,17 +63,17 @@ pub(crate) struct EarlierSessionCheck {
 
 /// What the login does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum EarlierSessionAction {
-    /// Call [`EarlierSessionCheck::poll`] again after this long.
+pub(crate) enum StaleSessionAction {
+    /// Call [`StaleSessionCheck::poll`] again after this long.
     Wait(Duration),
     /// Ask the session table whether the accounting Stop with this sequence number is still pending, and call
-    /// [`EarlierSessionCheck::handle_stop`].
+    /// [`StaleSessionCheck::handle_stop`].
     CheckStop(u64),
     /// Authenticate the subscriber.
     Settled,
 }
 
-impl EarlierSessionCheck {
+impl StaleSessionCheck {
     /// Probes the user's earlier session on the line of the call `ids`. `None` if there is none.
     pub(crate) fn begin(
         shared: &Arc<ControlPlaneState>,
@@ -97,48 +97,48 @@ impl EarlierSessionCheck {
         })
     }
 
-    pub(crate) fn poll(&mut self) -> EarlierSessionAction {
+    pub(crate) fn poll(&mut self) -> StaleSessionAction {
         let published = self.shared.table.published();
         if self.has_ended {
             let stop = published.accounting.stop_of(self.earlier);
-            return stop.map_or_else(|| self.back_off(), EarlierSessionAction::CheckStop);
+            return stop.map_or_else(|| self.back_off(), StaleSessionAction::CheckStop);
         }
         let facts = self.shared.directory.session(self.earlier.0, self.earlier.1);
         let Some(facts) = facts.filter(|facts| facts.row.acct_session_id == self.row.acct_session_id) else {
             self.shared.metrics.count(Counter::RedialsSettled);
             (self.has_ended, self.pause) = (true, MIN_POLL_INTERVAL);
             self.until = self.shared.now().monotonic + MIN_POLL_INTERVAL + ACCOUNTING_STOP_TIMEOUT;
-            return EarlierSessionAction::Wait(MIN_POLL_INTERVAL);
+            return StaleSessionAction::Wait(MIN_POLL_INTERVAL);
         };
         let received_here = facts
             .shared
             .last_received()
             .is_some_and(|at| at > self.checked_at);
         match received_here || published.signs.has_come(self.earlier) {
-            true => EarlierSessionAction::Settled,
+            true => StaleSessionAction::Settled,
             false => self.back_off(),
         }
     }
 
-    pub(crate) fn handle_stop(&mut self, is_pending: bool) -> EarlierSessionAction {
+    pub(crate) fn handle_stop(&mut self, is_pending: bool) -> StaleSessionAction {
         if is_pending {
             self.back_off()
         } else {
-            EarlierSessionAction::Settled
+            StaleSessionAction::Settled
         }
     }
 
-    fn back_off(&mut self) -> EarlierSessionAction {
+    fn back_off(&mut self) -> StaleSessionAction {
         if self.shared.now().monotonic >= self.until {
-            return EarlierSessionAction::Settled;
+            return StaleSessionAction::Settled;
         }
         let pause = self.pause;
         self.pause = (pause * 2).min(MAX_POLL_INTERVAL);
-        EarlierSessionAction::Wait(pause)
+        StaleSessionAction::Wait(pause)
     }
 }
 
-impl Drop for EarlierSessionCheck {
+impl Drop for StaleSessionCheck {
     fn drop(&mut self) {
         self.shared.table.published().signs.forget(self.earlier);
     }

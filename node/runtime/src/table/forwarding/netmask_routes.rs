@@ -1,4 +1,4 @@
-//! Passes session changes to the Framed-IP-Netmask detection ([`crate::table::indexes::netmasks`]), and updates the
+//! Passes session changes to the Framed-IP-Netmask detection ([`crate::table::indexes::shared_network_detection`]), and updates the
 //! sessions whose routes it changes.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -11,7 +11,7 @@ use holdfast_protocol::SessionIds;
 use holdfast_telemetry::{names, throttled};
 
 use super::{ForwardingUpdater, address};
-use crate::table::indexes::netmasks::SubscriberAddressing;
+use crate::table::indexes::shared_network_detection::SubscriberAddressing;
 
 const LOG_TARGET: &str = "holdfast::table::forwarding::netmasks";
 

@@ -4,7 +4,7 @@
 //! This module does no I/O. The caller moves the groups, and reports the result before it calls
 //! `handle_timeout` again.
 
-mod failback_backoff;
+mod sick_node_backoff;
 #[cfg(test)]
 mod tests;
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use holdfast_cluster::liveness::Health;
 
-use self::failback_backoff::FailbackState;
+use self::sick_node_backoff::FailbackState;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often to check whether all groups have an owner. It is short, so that a new cluster is balanced before

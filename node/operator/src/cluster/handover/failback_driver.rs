@@ -11,7 +11,7 @@ use holdfast_io::{ThreadProgressRegistry, clock};
 use holdfast_management::api::{ApiError, ClusterOperation};
 use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
-use holdfast_runtime::members::reclaim::{NodeState, RebalanceScope, TunnelGroupReclaimer};
+use holdfast_runtime::members::failback_timing::{NodeState, RebalanceScope, TunnelGroupReclaimer};
 
 use crate::cluster::drain_and_rebalance::{move_first_share, move_groups};
 
