@@ -30,6 +30,9 @@ const QUEUE_BYTES_MIN: usize = 64 * 1024;
 
 /// Maximum time before a queue checks its bucket again, in case the rate has been raised.
 const WAIT_MAX: Duration = Duration::from_millis(100);
+/// After waiting this often for one packet, a queue sends it on credit. Otherwise another thread's queue for the same
+/// session could empty the bucket first every time. The bucket is charged, so the rate holds.
+const WAITS_PER_PACKET_MAX: u8 = 2;
 
 /// The local tunnel ID and session ID, as they appear in headers.
 pub type SessionIds = (u16, u16);
@@ -66,6 +69,8 @@ pub struct Shaper {
 struct SessionQueue {
     ids: SessionIds,
     queue: Queue,
+    /// How often the queue has waited for the bucket since its last packet.
+    waits: u8,
 }
 
 impl Shaper {
@@ -172,13 +177,15 @@ impl Shaper {
         out: &mut [u8],
     ) -> DequeueResult {
         let wait = rate.map_or(Duration::ZERO, |(limit, bucket)| bucket.wait(&limit, now));
-        if !wait.is_zero() {
-            self.wait(number, now + wait.min(WAIT_MAX));
-            return DequeueResult::default();
-        }
         let (Some(waiting), Some(arena)) = (self.waiting.get_mut(number), &mut self.arena) else {
             return DequeueResult::default();
         };
+        if wait > WAIT_MAX || (!wait.is_zero() && waiting.waits < WAITS_PER_PACKET_MAX) {
+            waiting.waits = if wait > WAIT_MAX { 0 } else { waiting.waits + 1 };
+            self.wait(number, now + wait.min(WAIT_MAX));
+            return DequeueResult::default();
+        }
+        waiting.waits = 0;
         let popped = waiting
             .queue
             .pop(arena, now, rate.as_ref().map(|(limit, _)| limit), out);
@@ -214,7 +221,7 @@ impl Shaper {
             None if self.index.len() >= PACKETS_MAX as usize => return None,
             None => {
                 let queue = Queue::default();
-                let number = self.waiting.insert(SessionQueue { ids, queue });
+                let number = self.waiting.insert(SessionQueue { ids, queue, waits: 0 });
                 self.index.insert(key(ids), number);
                 self.wait(number, due());
                 number

@@ -174,6 +174,22 @@ fn voice_calls(bytes: usize, tos: u8) -> Vec<ConstantRateFlow> {
 }
 
 #[test]
+fn two_threads_with_one_bucket_both_send_and_keep_the_rate() {
+    for rate in [MBIT, 10 * MBIT] {
+        let (mut line, mut other_thread) = (ShapedLink::new(rate, 0), Shaper::default());
+        // The same thread always runs first.
+        for (step, port) in (1..=10_000).flat_map(|step| [(step, 1), (step, 2)]) {
+            line.offer(&sender(port, 1_400, 0, 0), ms(step));
+            line.drain(ms(step));
+            std::mem::swap(&mut line.shaper, &mut other_thread);
+        }
+        let percent = [1, 2].map(|port| line.flows[&port].passed * 1_400 * 8 * 10 / rate);
+        assert!(percent.iter().all(|share| *share >= 20), "{percent:?}");
+        assert!((98..=102).contains(&(percent[0] + percent[1])), "{percent:?}");
+    }
+}
+
+#[test]
 fn the_rate_holds_within_two_percent_for_any_packet_size() {
     for (rate, bytes) in [(MBIT, 1_000), (MBIT, 64), (50 * MBIT, 1_492), (200 * MBIT, 1_492)] {
         let line = ShapedLink::run(rate, &[sender(1, bytes, 0, 2 * rate)]);
