@@ -17,24 +17,31 @@ pub(super) const PAUSE_MAX: Duration = Duration::from_millis(2);
 const PAUSES_PER_BURST: u32 = 4;
 
 /// The latest release of one packet thread, which determines the time of the next.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct ReleasePacer {
     started: Duration,
     packets: u32,
     pause_max: Duration,
 }
 
-impl ReleasePacer {
-    /// Starts a release.
-    pub fn start(now: Duration) -> Self {
+impl Default for ReleasePacer {
+    fn default() -> Self {
         Self {
-            started: now,
+            started: Duration::ZERO,
             packets: 0,
             pause_max: PAUSE_MAX,
         }
     }
+}
 
-    /// Notes that the release includes a session with this limit.
+impl ReleasePacer {
+    /// Starts a release.
+    pub fn start(&mut self, now: Duration) {
+        (self.started, self.packets) = (now, 0);
+    }
+
+    /// Notes that the release includes a session with this limit. That also bounds all later pauses, because
+    /// the session can become due during any of them.
     pub fn note_limit(&mut self, limit: &Limit) {
         self.pause_max = self.pause_max.min(limit.burst_time() / PAUSES_PER_BURST);
     }
@@ -57,10 +64,11 @@ mod tests {
     #[test]
     fn pause_grows_with_the_load_up_to_a_quarter_of_the_shortest_burst() {
         let pause_us = |packets, bursts: &[u32]| {
-            let mut pacer = ReleasePacer::start(Duration::ZERO);
+            let mut pacer = ReleasePacer::default();
             for burst in bursts {
                 pacer.note_limit(&Limit::new(8_000_000, *burst).expect("a rate"));
             }
+            pacer.start(Duration::ZERO);
             (0..packets).for_each(|_| pacer.count_packet());
             pacer.paused_until().as_micros()
         };

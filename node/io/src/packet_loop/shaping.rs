@@ -145,7 +145,7 @@ impl Worker {
         }
         // Packets that have bypassed the queues must not wait for the release.
         self.flush();
-        self.shapers.pacer = ReleasePacer::start(self.now);
+        self.shapers.pacer.start(self.now);
         while let Some((number, ids)) = self.shapers.down.take_due(self.now) {
             match self.session_of_queue(ids) {
                 Ok(index) => self.drain(number, index),
