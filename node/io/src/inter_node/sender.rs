@@ -179,6 +179,8 @@ impl Outbox {
             return;
         }
         if self.probing.is_overdue(now) {
+            // Connect again, because the route may now need another source address.
+            self.socket = None;
             throttled!(
                 warn,
                 target: LOG_TARGET,
