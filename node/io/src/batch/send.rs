@@ -82,8 +82,11 @@ pub(crate) struct SendBatch {
     vectors: SendmmsgBuffers,
     sockets: Vec<GsoState>,
     lacking: usize,
-    too_big: Vec<Vec<u8>>,
+    too_big: Vec<OversizedDatagram>,
 }
+
+/// The destination and the bytes of a datagram that exceeded the MTU.
+type OversizedDatagram = (SocketAddr, Vec<u8>);
 
 /// The UDP GSO state of one socket.
 #[derive(Clone, Copy, Debug)]
@@ -258,7 +261,7 @@ impl SendBatch {
     }
 
     /// Takes the datagrams that have exceeded their egress interface's MTU since the last call.
-    pub(crate) fn take_too_big(&mut self) -> Vec<Vec<u8>> {
+    pub(crate) fn take_too_big(&mut self) -> Vec<OversizedDatagram> {
         std::mem::take(&mut self.too_big)
     }
 
@@ -325,7 +328,7 @@ impl SendBatch {
         flushed: &mut FlushResult,
     ) {
         let burst = &self.bursts.all()[at];
-        let kind = error.raw_os_error();
+        let (to, kind) = (burst.destination.to, error.raw_os_error());
         // An L2TPv3 datagram does not show where its inner packet starts, so the packet cannot be
         // reprocessed.
         if socket.is_raw() && kind == Some(libc::EMSGSIZE) {
@@ -334,7 +337,9 @@ impl SendBatch {
         let as_burst = matches!(kind, Some(libc::EIO | libc::EINVAL | libc::EMSGSIZE));
         if burst.datagrams == 1 || !as_burst {
             let all = burst.iter_datagrams(self.bursts.sorted());
-            all.for_each(|datagram| record_failure(&self.data, &datagram, error, flushed, &mut self.too_big));
+            all.for_each(|datagram| {
+                record_failure(&self.data, to, &datagram, error, flushed, &mut self.too_big)
+            });
             return;
         }
         flushed.split_bursts += 1;
@@ -343,13 +348,13 @@ impl SendBatch {
         for datagram in burst.iter_datagrams(self.bursts.sorted()) {
             // A datagram of the same size would fail in the same way.
             if let Some((_, error)) = refused.as_ref().filter(|(size, _)| *size == datagram.len()) {
-                record_failure(&self.data, &datagram, error, flushed, &mut self.too_big);
+                record_failure(&self.data, to, &datagram, error, flushed, &mut self.too_big);
                 continue;
             }
             match self.vectors.send_one(&self.data, at, &datagram, socket) {
                 Ok(()) => sent += 1,
                 Err(error) => {
-                    record_failure(&self.data, &datagram, &error, flushed, &mut self.too_big);
+                    record_failure(&self.data, to, &datagram, &error, flushed, &mut self.too_big);
                     refused = Some((datagram.len(), error));
                 }
             }
@@ -392,15 +397,16 @@ impl GsoState {
 /// Counts a datagram that the kernel rejected. An oversized one is kept instead, up to a limit.
 fn record_failure(
     data: &[u8],
+    to: SocketAddr,
     datagram: &DatagramByteRanges,
     error: &io::Error,
     flushed: &mut FlushResult,
-    too_big: &mut Vec<Vec<u8>>,
+    too_big: &mut Vec<OversizedDatagram>,
 ) {
     match error.raw_os_error() {
         Some(libc::EMSGSIZE) if too_big.len() < TOO_BIG_KEPT => {
             let pieces = datagram.pieces().iter().map(|piece| &data[piece.clone()]);
-            too_big.push(pieces.collect::<Vec<_>>().concat());
+            too_big.push((to, pieces.collect::<Vec<_>>().concat()));
         }
         Some(libc::EMSGSIZE) => flushed.too_big += 1,
         _ => flushed.failed += 1,

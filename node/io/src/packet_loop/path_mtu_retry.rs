@@ -2,6 +2,8 @@
 //! decreased. The MTU is looked up again and the packets are checked against it, so that their senders learn of the
 //! change.
 
+use std::net::SocketAddr;
+
 use holdfast_dataplane::downlink::{self, HEADROOM};
 use holdfast_dataplane::header::{self, Header};
 use holdfast_dataplane::{DropReason, Encapsulation, TableUpdate};
@@ -16,8 +18,8 @@ impl Worker {
         if too_big.is_empty() {
             return;
         }
-        for datagram in too_big {
-            if self.retry_oversized(&datagram).is_none() {
+        for (to, datagram) in too_big {
+            if self.retry_oversized(to, &datagram).is_none() {
                 self.shard.counters.count_drop(DropReason::OuterTooBig);
             }
         }
@@ -26,12 +28,14 @@ impl Worker {
 
     /// Processes the inner packet again with the current MTU. Returns `None` if the kernel would only reject
     /// it again.
-    fn retry_oversized(&mut self, datagram: &[u8]) -> Option<()> {
+    fn retry_oversized(&mut self, to: SocketAddr, datagram: &[u8]) -> Option<()> {
         let packet = downlink::inner_packet(datagram)?;
         // Look up the session by destination, as for a packet from the TUN device. A tunnel-switched packet can
         // have the address of a local subscriber, who must not receive it.
         let (session, view) = downlink::route(&self.table, packet).ok()?;
-        if !is_addressed_to(datagram, &self.table.encapsulation(self.table.session(session))) {
+        let entry = self.table.session(session);
+        let peer = self.destination_of(self.table.tunnel_of(entry), 0).ok()?.to;
+        if to != peer || !is_addressed_to(datagram, &self.table.encapsulation(entry)) {
             return None;
         }
         if view.length <= usize::from(self.table.session(session).mtu) {
@@ -101,8 +105,11 @@ mod tests {
         entry.mtu = 600;
         worker.table.apply(TableUpdate::Session(entry));
         let rejected = |session| [&[0, 2, 0x70, 4, 0x70, session, 0xff, 3, 0, 0x21], &packet[..]].concat();
-        assert_eq!(worker.retry_oversized(&rejected(12)), None);
-        assert_eq!(worker.retry_oversized(&rejected(11)), Some(()));
+        let lac = worker.table.tunnel(4).expect("the session's tunnel").peer;
+        let other_peer = SocketAddr::from(([203, 0, 113, 77], 1701));
+        assert_eq!(worker.retry_oversized(other_peer, &rejected(11)), None);
+        assert_eq!(worker.retry_oversized(lac, &rejected(12)), None);
+        assert_eq!(worker.retry_oversized(lac, &rejected(11)), Some(()));
         assert_eq!(worker.send.discard(), 3, "the packet and its two fragments");
         assert_eq!(
             (shared.totals().sent_packets, shared.totals().sent_octets),
