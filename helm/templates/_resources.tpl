@@ -17,6 +17,7 @@
 {{- $_ := set $requests $name $request }}
 {{- if kindIs "invalid" $request }}{{ $_ := unset $requests $name }}{{ end }}
 {{- end }}
+{{- if and (hasKey $resources "requests") (kindIs "invalid" $resources.requests) }}{{ $requests = dict }}{{ end }}
 {{- toYaml (set $resources "requests" $requests) }}
 {{- end }}
 
