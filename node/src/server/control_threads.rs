@@ -59,7 +59,9 @@ impl ShardSupervisor {
                 let stop = stop.clone();
                 tokio::spawn(async move {
                     if let Err(error) = watching.await {
-                        let why = format!("the control thread of shard {index} cannot restart: {error}");
+                        let remedy = super::host_resources::thread_remedy(&error);
+                        let why =
+                            format!("the control thread of shard {index} cannot restart: {error}{remedy}");
                         // A node that is already stopping needs no second reason.
                         let _ = stop.send(StopReason::Broken(why)).await;
                     }
