@@ -88,7 +88,7 @@ pub use failover::{Judgement, Reassign};
 pub use quorum::Members;
 pub use stall_detection::{Health, Monitor, Report, without_sick};
 
-use self::adaptive_timeout::TimerTuning;
+use self::adaptive_timeout::AdaptiveTimeoutState;
 use self::degraded::LeaderStepDown;
 use self::failover::{FailoverContext, FailoverPlanner};
 use self::follower_lease::FollowerLease;
@@ -184,7 +184,7 @@ pub struct Liveness {
     step_down: LeaderStepDown,
     isolation: IsolationDetector,
     timers: Timers,
-    tuning: TimerTuning,
+    tuning: AdaptiveTimeoutState,
     /// Recent probes with their sending times. An acknowledgement that takes longer than the failure timeout
     /// only measures the round trip.
     rounds: VecDeque<(u64, Duration)>,
@@ -216,7 +216,7 @@ impl Liveness {
             ineligible: BTreeSet::new(),
             health: Health::Well,
             timers: Timers::default(),
-            tuning: TimerTuning::default(),
+            tuning: AdaptiveTimeoutState::default(),
             step_down: LeaderStepDown::default(),
             isolation: IsolationDetector::new(now),
             rounds: VecDeque::new(),

@@ -74,7 +74,7 @@ fn table(sessions: u32) -> ForwardingTable {
             sequencing: false,
             mppe: None,
             filters: 0,
-            limits: holdfast_dataplane::rate::Limits::default(),
+            limits: holdfast_dataplane::rate::RateLimits::default(),
             magics: MagicNumbers { local: 7, peer: 9 },
             shared: Arc::new(SharedSessionState::new(1, SendSequence::default())),
         }));

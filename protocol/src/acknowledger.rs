@@ -9,7 +9,7 @@ use crate::header::{self, ControlHeader};
 use crate::iana::MessageType;
 use crate::ids::TunnelId;
 use crate::v3::iana::{ACK, VERSION};
-use crate::v3::{Control, Header, Secrets};
+use crate::v3::{AnyVersionHeader, Control, Secrets};
 
 /// A validated control message that consumes a sequence number, that is, neither a ZLB nor an ACK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,8 +63,8 @@ impl<'a> Acknowledger<'a> {
 
     /// Returns the header if the datagram is a valid control message of this tunnel, including a ZLB or an
     /// ACK.
-    pub(crate) fn validated_header<'d>(&self, datagram: &'d [u8]) -> Option<Header<'d>> {
-        let header = Header::decode(datagram).ok()??;
+    pub(crate) fn validated_header<'d>(&self, datagram: &'d [u8]) -> Option<AnyVersionHeader<'d>> {
+        let header = AnyVersionHeader::decode(datagram).ok()??;
         let is_authentic = match self.v3 {
             None => header.version == header::VERSION && header.id >> u16::BITS == self.local.get().into(),
             Some((control, secrets)) => {

@@ -29,7 +29,7 @@ pub use hiding::{Hiding, HidingError, hide, unhide};
 pub(crate) use raw::AVP_HEADER_LEN;
 pub use raw::{Avp, Avps, MAX_VALUE_LEN, Truncated};
 pub use result_code::ResultCode;
-pub(crate) use validation::{Attributes, message_type};
+pub(crate) use validation::{ValidatedAvps, message_type};
 pub(crate) use vendor::MAX_VENDOR_AVPS;
 pub use vendor::VendorAvp;
 pub(crate) use writer::Writer;

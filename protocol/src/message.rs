@@ -11,7 +11,7 @@
 //! | 10     | ICRQ                       | icrq.rs                                    |
 //! | 11 12  | ICRP ICCN                  | icrp.rs iccn.rs                            |
 //! | 14     | CDN                        | cdn.rs                                     |
-//! | 15 16  | WEN SLI                    | link.rs                                    |
+//! | 15 16  | WEN SLI                    | wen_sli.rs                                 |
 //! +--------+----------------------------+--------------------------------------------+
 //! ```
 //!
@@ -39,7 +39,7 @@ pub use sccrq::{DEFAULT_RECEIVE_WINDOW, Sccrq};
 pub use stopccn::StopCcn;
 pub use wen_sli::{Sli, Wen};
 
-use crate::avp::{Attributes, Context, Fault, FaultKind, Hiding, Writer, message_type};
+use crate::avp::{Context, Fault, FaultKind, Hiding, ValidatedAvps, Writer, message_type};
 use crate::header::ControlHeader;
 use crate::iana::MessageType;
 
@@ -85,12 +85,12 @@ impl Message {
         let Some(message) = MessageType::from_wire(wire) else {
             return unknown(wire, mandatory);
         };
-        Self::from_attributes(message, &mut Attributes::collect(message, body, context))
+        Self::from_attributes(message, &mut ValidatedAvps::collect(message, body, context))
     }
 
     pub(crate) fn from_attributes(
         message: MessageType,
-        attributes: &mut Attributes<'_>,
+        attributes: &mut ValidatedAvps<'_>,
     ) -> Result<Self, Fault> {
         attributes.check()?;
         Ok(match message {

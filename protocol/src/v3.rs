@@ -29,8 +29,8 @@ mod opening;
 mod pseudowire;
 mod pseudowire_table;
 
+pub(crate) use control::{AnyVersionHeader, PEER_HANDLE, read_opening};
 pub use control::{Control, Local, Offer};
-pub(crate) use control::{Header, PEER_HANDLE, read_opening};
 pub use data::{CONTROL_OVER_IP, Cookie, DATA_HEADER_MAX, DataError, Format, SEQUENCE_NUMBERS, Transport};
 pub use digest::{Algorithm, DigestError, Secrets};
 pub(crate) use encode::Encoder;

@@ -17,7 +17,7 @@ use holdfast_lab::cleanup;
 use crate::kubernetes;
 use crate::suites::{self, KUBERNETES, Suite, TestRunContext};
 
-pub use progress::Progress;
+pub use progress::PassedSteps;
 
 /// Programs that the suites run, each with its Debian package.
 const NEEDED: &[(&str, &str)] = &[
@@ -97,7 +97,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
                 .iter()
                 .find(|suite| suite.name == name)
                 .ok_or("unknown suite")?;
-            let progress = Progress {
+            let progress = PassedSteps {
                 directory: arguments.progress.clone(),
             };
             Ok(worker::run_here(suite, &arguments.context(scratch, progress)))
@@ -165,18 +165,18 @@ impl Arguments {
 
     /// Returns the stored progress for `--long`. A filtered run stores none, because it does not run whole
     /// suites.
-    fn progress(&self) -> std::io::Result<Progress> {
+    fn progress(&self) -> std::io::Result<PassedSteps> {
         if !self.long || !self.filter.is_empty() {
-            return Ok(Progress::default());
+            return Ok(PassedSteps::default());
         }
-        let progress = Progress::of_sources()?;
+        let progress = PassedSteps::of_sources()?;
         if self.restart {
             progress.clear()?;
         }
         Ok(progress)
     }
 
-    fn context(&self, scratch: &Path, progress: Progress) -> TestRunContext {
+    fn context(&self, scratch: &Path, progress: PassedSteps) -> TestRunContext {
         TestRunContext {
             workspace: toolchain::workspace().to_path_buf(),
             filter: self.filter.clone(),

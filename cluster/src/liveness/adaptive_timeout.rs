@@ -46,7 +46,7 @@ impl MinRoundTripTime {
 
 /// This node's state for adjusting the timers.
 #[derive(Debug, Default)]
-pub(super) struct TimerTuning {
+pub(super) struct AdaptiveTimeoutState {
     /// The value of `[cluster] failure_timeout`.
     configured: Duration,
     /// When this node applied the current timers.
@@ -108,9 +108,9 @@ impl Liveness {
             () if next.lease() < timers.lease() => {
                 since(self.tuning.needed) >= Duration::from_millis(TIMERS_HOLD_MS)
             }
-            // Before the timeout shrinks, all leases granted under the longer timers must have expired.
-            // `Liveness::judgement` guarantees that for leases from earlier leaders, and waiting for
-            // `lease_wait` does so for this leader's.
+            // A shorter timeout could fail over a node that still holds an old, longer lease, so wait until
+            // those have expired. Earlier leaders' leases have expired once `judgement` returns `Some`, and
+            // this leader's once `lease_wait` has passed.
             () if next.timeout() < timers.timeout() => {
                 self.judgement(now).is_some() && since(self.tuning.applied) >= timers.lease_wait()
             }

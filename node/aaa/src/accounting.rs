@@ -3,7 +3,7 @@
 //!
 //! The session table queues a Start record when a session opens and a Stop record when it ends. The owner of
 //! the session's tunnel group delivers them. `sender` decides what is sent when, `record` builds the
-//! requests, `interim_schedule` schedules Interim-Updates, and `final_counters` decides when the counters of
+//! requests, `interim_schedule` schedules Interim-Updates, and `stop_delay` decides when the counters of
 //! an ended session are final.
 //!
 //! The leader sends **Accounting-On** if the table has never queued a record: the cluster is new, so any

@@ -2,7 +2,7 @@
 //!
 //! * `local_users` authenticates the users in the configuration file, and `radius` is the RADIUS codec and
 //!   client.
-//! * `login_defaults`, `policy` and `filters` complete the profile of an accepted subscriber.
+//! * `default_pools_and_families`, `policy` and `filter_names` complete an accepted subscriber's profile.
 //! * `pool` allocates IPv4 addresses and `prefixes` IPv6 prefixes. `free_list` holds their free entries,
 //!   `hold_down` delays reuse, and `address_conflict` resolves conflicts.
 //! * `accounting` builds and delivers accounting records, and `coa` handles CoA and Disconnect requests.

@@ -4,12 +4,13 @@
 //! `keys` explains how a key is declared, and `sections` has the declarations of each section.
 //! `load` parses the file, `check` finds errors between sections, `warnings` reports unlikely
 //! settings, `reload_diff` compares two configurations for a reload, and `generated_docs` produces the
-//! manual's tables and the chart's schema.
+//! manual's tables and the chart's schema. `decisions` applies the settings to tunnels and logins at run time.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 mod check;
 mod cluster_wide;
+mod decisions;
 pub mod dev;
 pub mod error;
 pub mod generated_docs;

@@ -1,6 +1,6 @@
 //! The whole configuration as the node uses it: parsed, within range and consistent.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use holdfast_cluster::NodeId;
@@ -159,19 +159,6 @@ impl Config {
             .find(holds)
             .or(self.ipv4_pools().next())
             .map(|pool| pool.gateway)
-    }
-
-    /// Whether an allowed LAC profile matches this source address.
-    pub fn may_be_lac(&self, address: IpAddr) -> bool {
-        self.lacs
-            .iter()
-            .any(|lac| lac.allowed && lac.matches_address(address))
-    }
-
-    /// Returns the first profile, in file order, that matches a LAC's host name and source address. A LAC
-    /// without a profile is refused.
-    pub fn lac(&self, host_name: &[u8], address: IpAddr) -> Option<&LacConfig> {
-        self.lacs.iter().find(|lac| lac.matches(host_name, address))
     }
 
     /// The `[[lac]]` with this name.

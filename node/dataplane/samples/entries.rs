@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use holdfast_dataplane::rate::Limits;
+use holdfast_dataplane::rate::RateLimits;
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::table::NO_FILTERS;
 use holdfast_dataplane::{
@@ -59,7 +59,7 @@ pub fn session(tunnel: u16, id: u16, address: [u8; 4]) -> SessionEntry {
         sequencing: false,
         mppe: None,
         filters: NO_FILTERS,
-        limits: Limits::default(),
+        limits: RateLimits::default(),
         magics: MagicNumbers { local: 7, peer: 9 },
         shared: Arc::new(SharedSessionState::new(SHARDS, SendSequence::default())),
     }

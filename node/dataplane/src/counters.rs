@@ -25,7 +25,7 @@ use super::drop_reason::DropReason;
 use super::inner_mtu::UNLIMITED;
 use super::ledger::{self, CacheLine, SessionCounterBlock};
 use super::probe::{LineQualityMeter, ProbeSettings};
-use super::rate::{Aggregates, Buckets, Direction};
+use super::rate::{Aggregates, Direction, SessionBuckets};
 use super::sequence::SendSequence;
 
 /// Number of leading drop reasons that a session counts in each shard's cache line. Each remaining reason has
@@ -135,7 +135,7 @@ pub struct SharedSessionState {
     /// Ns of the data messages that we send, if the session is sequenced.
     pub sequence: SendSequence,
     /// Token buckets of the session's rate limits.
-    pub buckets: Buckets,
+    pub buckets: SessionBuckets,
     /// See [`crate::SessionEntry::interface_id`]. Rarely needed, so it is not copied into each shard's table.
     interface_id: AtomicU64,
     /// See [`crate::SessionEntry::name_servers`]. Rarely needed, so it is not copied into each shard's table.
@@ -170,7 +170,7 @@ impl SharedSessionState {
             has_joined: AtomicBool::new(false),
             ends: AtomicU64::new(0),
             sequence,
-            buckets: Buckets::default(),
+            buckets: SessionBuckets::default(),
             interface_id: AtomicU64::new(0),
             name_servers: ArcSwap::new(NO_DNS_SERVERS.clone()),
             fast: Mutex::default(),

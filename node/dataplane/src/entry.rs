@@ -14,7 +14,7 @@ use super::ipsec::{IpsecRequirements, Mode, SasAndInterfaces};
 use super::lcp_echo::MagicNumbers;
 use super::mppe::KeyCheckpoint;
 use super::protect::ProtectedAddresses;
-use super::rate::Limits;
+use super::rate::RateLimits;
 
 /// A tunnel that may exchange datagrams with its peer.
 #[derive(Clone, Debug)]
@@ -99,7 +99,7 @@ pub struct SessionEntry {
     /// Set if the session has negotiated MPPE.
     pub mppe: Option<Box<KeyCheckpoint>>,
     /// The session's rate limits.
-    pub limits: Limits,
+    pub limits: RateLimits,
     /// The ID of the session's filter set from an earlier [`TableUpdate::Filters`], or
     /// [`crate::table::NO_FILTERS`].
     pub filters: u16,

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use super::icmp::{self, MAX_ERROR};
 use super::ip::IpHeaderView;
 
-pub use packet_fields::Flow;
+pub use packet_fields::PacketFields;
 pub use rule::{Action, Direction, Rule};
 
 pub mod packet_fields;
@@ -95,7 +95,7 @@ impl Filter {
     /// Returns whether the filter permits a packet. The first matching rule decides. If no rule matches, the
     /// opposite of the last rule's action applies (RFC 6733 §4.3.1): a permit list denies everything else,
     /// and vice versa.
-    pub fn passes(&self, direction: Direction, flow: &Flow) -> bool {
+    pub fn passes(&self, direction: Direction, flow: &PacketFields) -> bool {
         let decided = self.rules.iter().find(|rule| rule.fits(direction, flow));
         match (decided, self.rules.last()) {
             (Some(rule), _) => rule.action == Action::Permit,
@@ -133,7 +133,7 @@ impl FilterSet {
         let Self::Filters(filters) = self else {
             return Err(DenyingFilter(None));
         };
-        let flow = Flow::of(view, packet);
+        let flow = PacketFields::of(view, packet);
         let passes = |filter: &Filter| flow.as_ref().is_some_and(|flow| filter.passes(direction, flow));
         let Some(filter) = filters.iter().find(|filter| !passes(filter)) else {
             return Ok(());

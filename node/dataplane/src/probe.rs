@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A tunnel's packet thread keeps a [`LineProber`] for each open session, and visits it once per second
-//! ([`Schedule`]). The tunnel's [`ProbeSettings`] determines whether this node sends probes. Results accumulate in the
+//! ([`ProbeSchedule`]). The tunnel's [`ProbeSettings`] determines whether this node sends probes. Results accumulate in the
 //! session's [`LineQualityMeter`].
 //!
 //! The send time is stored on the node, not in the probe. A CPE therefore cannot falsify it, and a CPE that
@@ -23,7 +23,7 @@ mod tests;
 pub use in_flight::{LineProber, ReplyAction};
 pub use loss_classifier::EchoBehaviour;
 pub use meter::{LineQualityMeter, LineQualitySample};
-pub use schedule::Schedule;
+pub use schedule::ProbeSchedule;
 
 use super::lcp_echo::{ECHO_REPLY, ECHO_REQUEST, PPP_LCP};
 use super::uplink::ADDRESS_CONTROL;
@@ -83,13 +83,13 @@ pub fn request(id: u8, magic: u32, node: u32) -> [u8; FRAME_BYTES] {
 
 /// An LCP Echo-Reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reply {
+pub struct EchoReply {
     pub id: u8,
     /// The node that sent the probe. `None` for the reply to a keepalive, and from a CPE that does not copy the data.
     pub sender: Option<u32>,
 }
 
-impl Reply {
+impl EchoReply {
     /// Parses a PPP frame, and returns `None` unless it is an Echo-Reply. The magic number is ignored,
     /// because some CPEs reply with a wrong one.
     pub fn parse(frame: &[u8]) -> Option<Self> {

@@ -22,7 +22,7 @@ use ipnet::IpNet;
 
 use super::filter::packet_fields::{TransportFields, TransportLocation};
 use super::filter::rule::{ACK, RST};
-use super::filter::{Direction, Flow, Rule};
+use super::filter::{Direction, PacketFields, Rule};
 use super::icmp::ICMP_HEADER;
 use super::ip::{ICMP, ICMPV6, IpHeaderView, TCP, UDP};
 use super::routes::{Routes, TrustedKeyMap};
@@ -47,7 +47,7 @@ pub struct ProtectedAddresses {
     /// protection. That length is 0 for LACs, which may be inside a subscriber's network.
     singles: TrustedKeyMap<u128, u8>,
     /// The IPv4 and the IPv6 prefixes, longest first.
-    networks: [Vec<Network>; 2],
+    networks: [Vec<MaskedPrefix>; 2],
     /// All protected prefixes except the LAC addresses.
     nets: BTreeSet<IpNet>,
     open: Vec<Rule>,
@@ -55,7 +55,7 @@ pub struct ProtectedAddresses {
 
 /// A prefix in the form used for matching.
 #[derive(Clone, Copy, Debug)]
-struct Network {
+struct MaskedPrefix {
     bits: u128,
     mask: u128,
     length: u8,
@@ -92,7 +92,7 @@ impl ProtectedAddresses {
             if net.prefix_len() == net.max_prefix_len() {
                 all.singles.insert(bits(net.addr()), net.prefix_len());
             } else {
-                all.networks[usize::from(net.addr().is_ipv6())].push(Network::of(&net));
+                all.networks[usize::from(net.addr().is_ipv6())].push(MaskedPrefix::of(&net));
             }
         }
         for networks in &mut all.networks {
@@ -122,7 +122,7 @@ impl ProtectedAddresses {
     /// follows, which is non-zero if every routable IPv6 address needs the full check.
     pub fn regions(&self) -> impl Iterator<Item = u64> {
         const FIRST_OF_LINKS: u128 = 0xfe << 120;
-        let is_wide = |net: &&Network| net.length < REGION_BITS_V6 && net.bits < FIRST_OF_LINKS;
+        let is_wide = |net: &&MaskedPrefix| net.length < REGION_BITS_V6 && net.bits < FIRST_OF_LINKS;
         let all_of_ipv6 = self.networks[1].iter().find(is_wide).is_some();
         self.regions.iter().copied().chain([u64::from(all_of_ipv6)])
     }
@@ -165,7 +165,7 @@ impl ProtectedAddresses {
         if routes.has_longer(view.destination, length.saturating_sub(1)) {
             return false;
         }
-        let Some(flow) = Flow::of(view, packet) else {
+        let Some(flow) = PacketFields::of(view, packet) else {
             return true;
         };
         !(is_dns_query(session, &flow)
@@ -174,7 +174,7 @@ impl ProtectedAddresses {
     }
 }
 
-impl Network {
+impl MaskedPrefix {
     fn of(net: &IpNet) -> Self {
         let unused = u32::from(net.max_prefix_len() - net.prefix_len());
         let mask = u128::MAX.checked_shl(unused).unwrap_or(0);
@@ -214,7 +214,7 @@ fn regions_of(net: &IpNet) -> std::ops::Range<usize> {
 
 /// Returns whether the packet is a query, or any later TCP or UDP fragment, for one of the session's DNS
 /// servers.
-fn is_dns_query(session: &Session, flow: &Flow) -> bool {
+fn is_dns_query(session: &Session, flow: &PacketFields) -> bool {
     let is_dns = match flow.transport {
         TransportFields::Elsewhere => matches!(flow.protocol, TCP | UDP),
         _ => flow.ports().is_some_and(|(_, port)| port == DNS_PORT),
@@ -224,7 +224,7 @@ fn is_dns_query(session: &Session, flow: &Flow) -> bool {
 
 /// Returns whether the packet is a reply to traffic from the protected host. Non-initial fragments never
 /// qualify: they could fill the kernel's reassembly memory, which datagrams from LACs need.
-fn is_answer(session: &Session, flow: &Flow, view: &IpHeaderView, packet: &[u8]) -> bool {
+fn is_answer(session: &Session, flow: &PacketFields, view: &IpHeaderView, packet: &[u8]) -> bool {
     match (flow.transport, flow.protocol) {
         (TransportFields::Tcp { flags, .. }, _) => flags & (ACK | RST) != 0,
         (TransportFields::Icmp(0), ICMP) | (TransportFields::Icmp(129), ICMPV6) => true,

@@ -1,6 +1,6 @@
 //! Rate limits of sessions. `docs/design/shaping.md` explains the design.
 //!
-//! A rate counts the bytes of IP packets. Each direction of a session has a [`Bucket`] in
+//! A rate counts the bytes of IP packets. Each direction of a session has a [`TokenBucket`] in
 //! [`super::SharedSessionState`], which all shards and the XDP program charge without a lock. Each shard has one
 //! [`Shaper`] per direction, which queues what the bucket does not let pass. The queue of a session is
 //! FQ-CoDel (RFC 8290), and voice and other small packets may bypass it.
@@ -27,6 +27,6 @@ pub use dscp_priority::QueueBypassReason;
 pub use flow_queues::DequeueResult;
 pub use pacer::ReleasePacer;
 pub use packet_cost::{AccessLine, Medium, OVERHEAD_MAX};
-pub use rate_and_burst::{Bucket, Limit, Limits, RATE_MAX, XdpRateLimit};
-pub use session_buckets::Buckets;
+pub use rate_and_burst::{RATE_MAX, RateLimit, RateLimits, TokenBucket, XdpRateLimit};
+pub use session_buckets::SessionBuckets;
 pub use shaper::{EnqueueResult, LimitAndBucket, SessionIds, Shaper};

@@ -20,7 +20,7 @@ use super::ipsec::{Ipsec, IpsecRequirements, Mode, Protection};
 use super::lcp_echo::MagicNumbers;
 use super::mppe::{Cipher, Ciphers, KeySearchBudget};
 use super::protect::ProtectedAddresses;
-use super::rate::{Direction, Limit, LimitAndBucket};
+use super::rate::{Direction, LimitAndBucket, RateLimit};
 use super::recursion_check::LocalEndpoints;
 use super::routes::{Routes, TrustedKeyMap};
 use super::sequence::ReceiveSequence;
@@ -112,12 +112,12 @@ impl Session {
     }
 
     /// Returns the downstream rate limit.
-    pub fn down_limit(&self) -> Option<Limit> {
+    pub fn down_limit(&self) -> Option<RateLimit> {
         self.limited.then(|| self.shared.buckets.down.limit()).flatten()
     }
 
     /// Returns the upstream rate limit.
-    pub fn up_limit(&self) -> Option<Limit> {
+    pub fn up_limit(&self) -> Option<RateLimit> {
         self.limited.then(|| self.shared.buckets.up.limit()).flatten()
     }
 

@@ -56,13 +56,13 @@ pub struct Monitor {
     dataplane: Weak<Dataplane>,
     view: ArcSwap<IpsecSnapshot>,
     /// Locked from reading the kernel until publishing, so that an older view never replaces a newer one.
-    settings: Mutex<Settings>,
+    settings: Mutex<MonitorSettings>,
     /// The socket for route lookups. It is reopened after an error.
     routes: Mutex<Option<Netlink>>,
 }
 
 #[derive(Debug, Default)]
-struct Settings {
+struct MonitorSettings {
     rules: Arc<IpsecRequirements>,
     /// Name patterns of the IPsec interfaces, or `None` if nothing uses routed mode. An empty list selects
     /// the interfaces by their kind.
@@ -140,7 +140,7 @@ impl Monitor {
 
     /// Rereads and publishes the whole state. An SA or interface that cannot be read is treated as absent, so
     /// no datagram is sent through it.
-    fn refresh(&self, settings: &mut Settings) {
+    fn refresh(&self, settings: &mut MonitorSettings) {
         let (before, mut problems) = (self.view(), Vec::new());
         let interfaces = interfaces(settings.interfaces.as_deref());
         let associations = self.associations(&settings.rules, &before.channels, &mut problems);

@@ -66,7 +66,7 @@ pub struct Netlink {
 }
 
 /// A netlink request under construction: header and payload. The length in the header is filled in last.
-pub(crate) struct Request(Vec<u8>);
+pub(crate) struct NetlinkRequest(Vec<u8>);
 
 impl Netlink {
     /// Opens a `NETLINK_ROUTE` socket.
@@ -94,7 +94,7 @@ impl Netlink {
     /// ENODEV if the interface does not exist; EPERM without CAP_NET_ADMIN.
     pub fn set_link(&mut self, interface: u32, up: bool) -> io::Result<()> {
         let up = if up { libc::IFF_UP as u32 } else { 0 };
-        let mut request = Request::new(libc::RTM_NEWLINK, 0);
+        let mut request = NetlinkRequest::new(libc::RTM_NEWLINK, 0);
         // struct ifinfomsg: family, padding, type, index, flags, change mask.
         request.push_bytes(&[libc::AF_UNSPEC as u8, 0, 0, 0]);
         for word in [interface, up, libc::IFF_UP as u32] {
@@ -110,7 +110,7 @@ impl Netlink {
     /// The kernel rejected the request.
     pub fn add_address(&mut self, interface: u32, address: IpAddr) -> io::Result<()> {
         let flags = libc::NLM_F_CREATE | libc::NLM_F_REPLACE;
-        let mut request = Request::new(libc::RTM_NEWADDR, flags);
+        let mut request = NetlinkRequest::new(libc::RTM_NEWADDR, flags);
         let length = IpNet::from(address).prefix_len();
         // struct ifaddrmsg: family, length of the prefix, flags, scope, index. Without NODAD an IPv6 address is
         // tentative for a second on some interfaces, and cannot be bound to.
@@ -156,7 +156,7 @@ impl Netlink {
         }
     }
 
-    fn execute(&mut self, request: Request) -> io::Result<()> {
+    fn execute(&mut self, request: NetlinkRequest) -> io::Result<()> {
         self.sequence = self.sequence.wrapping_add(1);
         self.socket.write_all(&request.finish(self.sequence))?;
         loop {
@@ -186,8 +186,8 @@ fn parse_ack(answer: &[u8], sequence: u32) -> Option<io::Result<()>> {
     })
 }
 
-fn route_request(kind: u16, flags: libc::c_int, route: &Route) -> Request {
-    let mut request = Request::new(kind, flags);
+fn route_request(kind: u16, flags: libc::c_int, route: &Route) -> NetlinkRequest {
+    let mut request = NetlinkRequest::new(kind, flags);
     // struct rtmsg: family, lengths of destination and source, TOS, table (by attribute), protocol, scope, type, flags.
     request.push_bytes(&[
         family(route.to.addr()),
@@ -214,7 +214,7 @@ fn family(address: IpAddr) -> u8 {
     }
 }
 
-impl Request {
+impl NetlinkRequest {
     pub(crate) fn new(kind: u16, flags: libc::c_int) -> Self {
         let flags = (libc::NLM_F_REQUEST | libc::NLM_F_ACK | flags) as u16;
         let mut request = Self(vec![0; HEADER]);
@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn a_request_carries_its_length_and_padded_attributes() {
-        let mut request = Request::new(libc::RTM_NEWROUTE, libc::NLM_F_CREATE);
+        let mut request = NetlinkRequest::new(libc::RTM_NEWROUTE, libc::NLM_F_CREATE);
         request.attribute(7, &[1, 2, 3]);
         let octets = request.finish(9);
         assert_eq!(octets[..4], 24u32.to_ne_bytes());

@@ -32,7 +32,7 @@ pub use status::FastPathStatus;
 use transmit_queues::QueueWarnings;
 use trunks::TrunkBpfMaps;
 pub use trunks::UsableTrunk;
-use update_queue::Backlog;
+use update_queue::UpdateQueue;
 
 use holdfast_dataplane::xdp::{MapUpdate, XdpSessionCapacity, XdpUpdateTranslator};
 use holdfast_dataplane::{SharedSessionState, TableUpdate};
@@ -158,7 +158,7 @@ struct FastPathInner {
     /// See [`FastPath::note_trunks`].
     usable_trunks: Mutex<Vec<UsableTrunk>>,
     /// Table updates that arrive while the XDP program is being loaded.
-    backlog: Backlog<TableUpdate>,
+    backlog: UpdateQueue<TableUpdate>,
     /// Unset until the XDP program is loaded.
     state: OnceLock<Mutex<BpfMapState>>,
     /// The NIC monitor. Unset until the backlog has been applied to the maps, and `None` if loading failed.
@@ -232,7 +232,7 @@ impl FastPath {
             is_retry_requested: false.into(),
             pending_note: Mutex::default(),
             usable_trunks: Mutex::default(),
-            backlog: Backlog::new(),
+            backlog: UpdateQueue::new(),
             state: OnceLock::new(),
             monitor: OnceLock::new(),
             status: Mutex::default(),

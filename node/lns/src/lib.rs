@@ -10,7 +10,7 @@ use std::time::Duration;
 
 pub mod access_line;
 pub mod admission;
-pub mod coa_replay;
+pub mod applied_coa_requests;
 pub mod dialling;
 pub mod early_frames;
 pub mod entropy;

@@ -1,10 +1,10 @@
 //! Rate limits that follow the speed of the subscriber's line.
 //!
-//! The session's row stores the policy's settings and the line speeds that the LAC reports separately, and
-//! every node derives the limits from both. A new speed and a new policy are therefore independent changes.
+//! A session's row stores the policy's settings and the line speeds from the LAC. Each node computes the
+//! limits from them, so a new speed does not overwrite the policy, nor a new policy the speed.
 
 use holdfast_cluster::records::{LineRateRow, LineRatesRow, SessionRow};
-use holdfast_dataplane::rate::{AccessLine, Limit, Limits, Medium};
+use holdfast_dataplane::rate::{AccessLine, Medium, RateLimit, RateLimits};
 use serde::{Deserialize, Serialize};
 
 use crate::access_line;
@@ -107,15 +107,15 @@ impl LineRatePolicy {
 }
 
 /// The rate limits of a PPP session.
-pub fn limits(row: &SessionRow) -> Limits {
+pub fn limits(row: &SessionRow) -> RateLimits {
     let Some(service) = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) else {
-        return Limits::default();
+        return RateLimits::default();
     };
     let ([up, down], speeds) = (LineRatePolicy::of(row), access_line::speeds(row));
-    Limits {
-        up: Limit::on_line(service.rate_up, service.burst_up, up.line(row, speeds.rx)),
-        down: Limit::on_line(service.rate_down, service.burst_down, down.line(row, speeds.tx)),
-        ..Limits::default()
+    RateLimits {
+        up: RateLimit::on_line(service.rate_up, service.burst_up, up.line(row, speeds.rx)),
+        down: RateLimit::on_line(service.rate_down, service.burst_down, down.line(row, speeds.tx)),
+        ..RateLimits::default()
     }
 }
 
@@ -129,11 +129,11 @@ fn overhead(medium: Medium, [_, tagging, aal5]: [u8; 3]) -> u8 {
         // PPPoA with and without LLC (RFC 2364). All figures include the AAL5 trailer.
         (Medium::Atm, 1) => 14,
         (Medium::Atm, 2) => 10,
-        // Bridged Ethernet (RFC 2684): LLC with FCS, no LLC with and without FCS, and LLC without FCS.
-        (Medium::Atm, 5) => 44 + tag(tagging == TAGGED),
-        (Medium::Atm, 7) => 36 + tag(tagging == TAGGED),
-        (Medium::Atm, 8) => 32 + tag(tagging == TAGGED),
-        (Medium::Atm, _) => 40 + tag(tagging == TAGGED),
+        // Bridged Ethernet (RFC 2684). An LLC header adds 8 bytes, and the Ethernet FCS adds 4.
+        (Medium::Atm, 5) => 44 + tag(tagging == TAGGED), // LLC and FCS
+        (Medium::Atm, 7) => 36 + tag(tagging == TAGGED), // FCS only
+        (Medium::Atm, 8) => 32 + tag(tagging == TAGGED), // Neither
+        (Medium::Atm, _) => 40 + tag(tagging == TAGGED), // LLC only, or not reported
     }
 }
 

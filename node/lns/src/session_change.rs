@@ -4,7 +4,7 @@
 use holdfast_cluster::records::{PppRow, SessionRow};
 use serde::{Deserialize, Serialize};
 
-use super::coa_replay::{self, CoaRequestId, ReplayCheck};
+use super::applied_coa_requests::{self, CoaRequestId, ReplayCheck};
 use super::line_percent_and_overhead::LineRatePolicy;
 use super::rows::grant_row;
 
@@ -74,7 +74,7 @@ impl SessionSettingsChange {
     /// recorded that request. Without one, the row must have all the new values.
     pub fn is_in(&self, row: &SessionRow) -> bool {
         if let Some(order) = self.order {
-            return coa_replay::check_replay(row, order) == ReplayCheck::Followed;
+            return applied_coa_requests::check_replay(row, order) == ReplayCheck::Followed;
         }
         row.ppp.as_ref().is_some_and(|ppp| {
             let mut changed = ppp.clone();
@@ -87,16 +87,16 @@ impl SessionSettingsChange {
     /// superseded.
     pub fn is_outdated(&self, row: &SessionRow) -> bool {
         self.order
-            .is_some_and(|order| coa_replay::check_replay(row, order) == ReplayCheck::Forgotten)
+            .is_some_and(|order| applied_coa_requests::check_replay(row, order) == ReplayCheck::Forgotten)
     }
 
     /// Returns `row` with the change applied, or `None` if the session is not open or the request is not new.
     pub fn applied(&self, mut row: SessionRow) -> Option<SessionRow> {
         if let Some(order) = self.order {
-            if coa_replay::check_replay(&row, order) != ReplayCheck::New {
+            if applied_coa_requests::check_replay(&row, order) != ReplayCheck::New {
                 return None;
             }
-            coa_replay::record_applied(&mut row, order);
+            applied_coa_requests::record_applied(&mut row, order);
         }
         self.apply_to_ppp_row(row.ppp.as_mut().filter(|ppp| ppp.is_open())?);
         let line_rates = self.line_rates(&row);

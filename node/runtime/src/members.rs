@@ -2,7 +2,7 @@
 //!
 //! Any thread may read [`Members`]. The table thread writes it, and its failure detector
 //! ([`crate::table::thread::failure_detector`]) decides which members are alive. Most submodules define
-//! messages between members, such as `config_consistency`, `leader_messages`, `handover`,
+//! messages between members, such as `config_consistency`, `leader_messages`, `pending_handovers`,
 //! `remote_session_commands` and `relay_codec`. [`SharedPeerState`] stores the received state that several
 //! threads need.
 

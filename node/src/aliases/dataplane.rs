@@ -48,12 +48,12 @@ pub mod fast {
 pub mod filter {
     pub use holdfast_dataplane::filter::*;
     pub use holdfast_dataplane::filter::{
-        DenyReply as Answer, DenyingFilter as Denied, FilterCounters as Counts,
+        DenyReply as Answer, DenyingFilter as Denied, FilterCounters as Counts, PacketFields as Flow,
     };
     pub mod flow {
         pub use holdfast_dataplane::filter::packet_fields::*;
         pub use holdfast_dataplane::filter::packet_fields::{
-            TransportFields as Transport, TransportLocation as Place,
+            PacketFields as Flow, TransportFields as Transport, TransportLocation as Place,
         };
     }
     pub mod portal {
@@ -123,8 +123,9 @@ pub mod path {
 pub mod probe {
     pub use holdfast_dataplane::probe::*;
     pub use holdfast_dataplane::probe::{
-        EchoBehaviour as Echoes, LineProber as Line, LineQualityMeter as Meter, LineQualitySample as Reading,
-        ProbeSettings as Plan, ReplyAction as Verdict,
+        EchoBehaviour as Echoes, EchoReply as Reply, LineProber as Line, LineQualityMeter as Meter,
+        LineQualitySample as Reading, ProbeSchedule as Schedule, ProbeSettings as Plan,
+        ReplyAction as Verdict,
     };
 }
 pub mod protect {
@@ -136,7 +137,8 @@ pub mod rate {
     pub use holdfast_dataplane::rate::{
         AccessLine as Line, AggregateBytes as Carried, AggregateMembership as Membership,
         DequeueResult as Popped, EnqueueResult as Offered, LimitAndBucket as Rate,
-        QueueBypassReason as Priority, XdpAggregates as FastAggregates, XdpRateLimit as Tariff,
+        QueueBypassReason as Priority, RateLimit as Limit, RateLimits as Limits, SessionBuckets as Buckets,
+        TokenBucket as Bucket, XdpAggregates as FastAggregates, XdpRateLimit as Tariff,
     };
 }
 pub mod routes {

@@ -119,8 +119,8 @@ pub mod onward {
     };
 }
 pub mod ordered {
-    pub use holdfast_lns::coa_replay::*;
-    pub use holdfast_lns::coa_replay::{
+    pub use holdfast_lns::applied_coa_requests::*;
+    pub use holdfast_lns::applied_coa_requests::{
         CoaRequestId as Mark, REPLAY_HISTORY_MAX as ORDERS_REMEMBERED, ReplayCheck as Standing,
         check_replay as standing, record_applied as note,
     };

@@ -24,7 +24,7 @@ fn connected(cluster: &TestCluster) -> ConnectedLac {
 }
 
 #[test]
-fn refused_logins_calls_tunnels_and_pseudowires_have_their_reasons() {
+fn why_explains_a_refused_login_call_tunnel_or_pseudowire() {
     let cluster = TestCluster::new();
     let radius = MockRadius::start(&cluster.address(0));
     let more = format!(

@@ -117,7 +117,7 @@ impl Lns {
             sequencing: false,
             mppe: None,
             filters: 0,
-            limits: holdfast_dataplane::rate::Limits::default(),
+            limits: holdfast_dataplane::rate::RateLimits::default(),
             magics: MAGICS,
             shared: Arc::new(SharedSessionState::new(
                 self.dataplane.shards(),

@@ -21,7 +21,7 @@ use crate::ids::{SessionId, TunnelId};
 use crate::v3::iana::{VENDOR_CISCO, cisco};
 
 /// The validated AVPs of one message.
-pub(crate) struct Attributes<'a> {
+pub(crate) struct ValidatedAvps<'a> {
     message: MessageType,
     known: Vec<(u16, Cow<'a, [u8]>)>,
     vendor: Vec<VendorAvp>,
@@ -60,7 +60,7 @@ pub(crate) fn message_type(body: &[u8]) -> Result<(u16, bool), Fault> {
     }
 }
 
-impl<'a> Attributes<'a> {
+impl<'a> ValidatedAvps<'a> {
     /// Validates and collects the AVPs of `body`, a message of type `message`.
     pub(crate) fn collect(message: MessageType, body: &'a [u8], context: &Context<'_>) -> Self {
         Self::collect_version(message, body, context, false)

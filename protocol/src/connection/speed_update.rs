@@ -13,7 +13,7 @@ use crate::header::ControlHeader;
 use crate::iana::attribute::{CONNECT_SPEED_UPDATE, MESSAGE_TYPE, RANDOM_VECTOR};
 use crate::iana::{CSUN, VENDOR_IETF};
 use crate::ids::SessionId;
-use crate::v3::Header;
+use crate::v3::AnyVersionHeader;
 
 /// The speeds of a line in bit/s, as the LAC sees them. 0 means unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,9 +66,9 @@ impl Connection {
             };
             avp.encode(&mut message);
         }
-        Header::patch_length(&mut message);
+        AnyVersionHeader::patch_length(&mut message);
         if let Some(control) = self.control() {
-            Header::patch_id(&mut message, control.peer_id);
+            AnyVersionHeader::patch_id(&mut message, control.peer_id);
         }
         Ok(self.channel.queue(|_| message)?)
     }

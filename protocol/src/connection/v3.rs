@@ -9,7 +9,7 @@ use super::state::{Input, State};
 use super::{
     Connection, Refusal, Settings, Snapshot, Tie, calls::general_call_error, no_secret, resolve_tie,
 };
-use crate::avp::{Attributes, Context, ResultCode, message_type};
+use crate::avp::{Context, ResultCode, ValidatedAvps, message_type};
 use crate::call::{CallInput, CallState, Dial};
 use crate::channel::DropReason;
 use crate::header::HeaderError;
@@ -24,8 +24,8 @@ use crate::secret::Secret;
 use crate::v3::iana::attribute::*;
 use crate::v3::iana::{self, ACK, VERSION, pseudowire_type};
 use crate::v3::{
-    self, Control, Encoder, Format, Header, Local, Offer, Pseudowire, PseudowireTable, Request, Secrets,
-    nonzero_id,
+    self, AnyVersionHeader, Control, Encoder, Format, Local, Offer, Pseudowire, PseudowireTable, Request,
+    Secrets, nonzero_id,
 };
 
 /// The additional state of an L2TPv3 connection.
@@ -256,7 +256,7 @@ impl Connection {
         datagram: &'a [u8],
     ) -> Result<Option<ValidatedMessage<'a>>, DropReason> {
         let Some(v3) = &mut self.v3 else { return Ok(None) };
-        let header = Header::decode(datagram)?.ok_or(DropReason::NotControl)?;
+        let header = AnyVersionHeader::decode(datagram)?.ok_or(DropReason::NotControl)?;
         let kind = header.message_type();
         // Exempt SCCRQs: a peer that offers both versions sends its SCCRQ with an L2TPv2 header, and repeats
         // it until it has the answer.
@@ -316,7 +316,7 @@ impl Connection {
             }
             return self.handle_decoded(now, None, message);
         }
-        let mut attributes = Attributes::collect_v3(kind, body, &context);
+        let mut attributes = ValidatedAvps::collect_v3(kind, body, &context);
         if kind == MessageType::StopCcn && v3.control.peer_id == 0 {
             // If the peer refuses the tunnel, only its StopCCN contains the ID that the acknowledgement
             // needs.
@@ -329,7 +329,7 @@ impl Connection {
         }
     }
 
-    fn deliver_to_session(&mut self, now: Duration, kind: MessageType, attributes: &mut Attributes<'_>) {
+    fn deliver_to_session(&mut self, now: Duration, kind: MessageType, attributes: &mut ValidatedAvps<'_>) {
         if matches!(kind, MessageType::Icrq | MessageType::Ocrq) {
             return self.on_v3_request(now, kind, attributes);
         }
@@ -357,7 +357,7 @@ impl Connection {
         self.handle_decoded(now, local, Message::from_attributes(kind, attributes));
     }
 
-    fn on_v3_request(&mut self, now: Duration, kind: MessageType, attributes: &mut Attributes<'_>) {
+    fn on_v3_request(&mut self, now: Duration, kind: MessageType, attributes: &mut ValidatedAvps<'_>) {
         let mut wire = Pseudowire {
             kind: attributes.u16(PSEUDOWIRE_TYPE).unwrap_or(0),
             peer_id: nonzero_id(attributes, LOCAL_SESSION_ID).unwrap_or(0),
@@ -418,7 +418,7 @@ impl Connection {
     fn apply_icrp(
         &mut self,
         local: SessionId,
-        attributes: &Attributes<'_>,
+        attributes: &ValidatedAvps<'_>,
         handle: &mut Option<SessionId>,
     ) -> Result<(), ResultCode> {
         let is_waiting = self
@@ -457,7 +457,7 @@ impl Connection {
     fn apply_iccn(
         &mut self,
         handle: Option<SessionId>,
-        attributes: &mut Attributes<'_>,
+        attributes: &mut ValidatedAvps<'_>,
     ) -> Result<(), ResultCode> {
         let Some(wire) = handle.and_then(|handle| self.wire_mut(handle)) else {
             return Ok(());
@@ -483,7 +483,7 @@ impl Connection {
         &mut self,
         local: Option<SessionId>,
         handle: Option<SessionId>,
-        attributes: &Attributes<'_>,
+        attributes: &ValidatedAvps<'_>,
     ) {
         let Some(wire) = handle.and_then(|handle| self.wire_mut(handle)) else {
             return;
@@ -503,7 +503,7 @@ impl Connection {
 fn validate_session_request(
     kind: MessageType,
     wire: &mut Pseudowire,
-    attributes: &Attributes<'_>,
+    attributes: &ValidatedAvps<'_>,
 ) -> Result<(), ResultCode> {
     let refuse = |result, text: &str| Err(ResultCode::with_error(result, error_code::NONE, text));
     if kind == MessageType::Ocrq {
@@ -529,7 +529,7 @@ fn validate_session_request(
 }
 
 /// Stores the handle as the Assigned Session ID, where the L2TPv2 decoder expects the peer's session ID.
-fn put_handle(attributes: &mut Attributes<'_>, handle: Option<SessionId>) {
+fn put_handle(attributes: &mut ValidatedAvps<'_>, handle: Option<SessionId>) {
     attributes.remove(ASSIGNED_SESSION_ID);
     if let Some(handle) = handle {
         attributes.put(ASSIGNED_SESSION_ID, handle.get().to_be_bytes());

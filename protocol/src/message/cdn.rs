@@ -5,7 +5,7 @@
 //! | [PPP Disconnect Cause, RFC 3145]...
 //! ```
 
-use crate::avp::{Attributes, DisconnectCause, Fault, Q931Cause, ResultCode, Writer};
+use crate::avp::{DisconnectCause, Fault, Q931Cause, ResultCode, ValidatedAvps, Writer};
 use crate::iana::attribute::*;
 use crate::ids::SessionId;
 
@@ -33,7 +33,7 @@ impl Cdn {
         }
     }
 
-    pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
+    pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         let result = attributes.get(RESULT_CODE).and_then(ResultCode::from_value);
         let causes = attributes
             .all(PPP_DISCONNECT_CAUSE)

@@ -11,7 +11,7 @@ use std::fmt;
 
 use zeroize::Zeroize;
 
-use crate::avp::{Attributes, Fault, Writer};
+use crate::avp::{Fault, ValidatedAvps, Writer};
 use crate::iana::attribute::*;
 
 /// The LAC's confirmation that an incoming call is connected.
@@ -84,7 +84,7 @@ impl Drop for Proxy {
 }
 
 impl Iccn {
-    pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
+    pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         Ok(Self {
             tx_speed: attributes.required_u32_unless_permissive(TX_CONNECT_SPEED)?,
             framing_type: attributes.required_u32_unless_permissive(FRAMING_TYPE)?,

@@ -4,7 +4,7 @@
 //! Message Type 11 | Assigned Session ID
 //! ```
 
-use crate::avp::{Attributes, Fault, Writer};
+use crate::avp::{Fault, ValidatedAvps, Writer};
 use crate::iana::attribute::ASSIGNED_SESSION_ID;
 use crate::ids::SessionId;
 
@@ -16,7 +16,7 @@ pub struct Icrp {
 }
 
 impl Icrp {
-    pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
+    pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         Ok(Self {
             assigned_session_id: attributes.required_session_id()?,
         })

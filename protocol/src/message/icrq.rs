@@ -5,7 +5,7 @@
 //! | [Calling Number] | [Called Number] | [Sub-Address] | [access line AVPs of vendor 3561, RFC 5515]
 //! ```
 
-use crate::avp::{Attributes, Fault, VendorAvp, Writer};
+use crate::avp::{Fault, ValidatedAvps, VendorAvp, Writer};
 use crate::iana::attribute::*;
 use crate::ids::SessionId;
 
@@ -31,7 +31,7 @@ pub struct Icrq {
 }
 
 impl Icrq {
-    pub(super) fn from_attributes(attributes: &mut Attributes<'_>) -> Result<Self, Fault> {
+    pub(super) fn from_attributes(attributes: &mut ValidatedAvps<'_>) -> Result<Self, Fault> {
         Ok(Self {
             assigned_session_id: attributes.required_session_id()?,
             call_serial: attributes.required_u32(CALL_SERIAL_NUMBER)?,

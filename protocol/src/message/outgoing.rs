@@ -7,7 +7,7 @@
 //! OCCN  Message Type 9 | (Tx) Connect Speed | Framing Type | [Rx Connect Speed] | [Sequencing Required]
 //! ```
 
-use crate::avp::{Attributes, Fault, Writer};
+use crate::avp::{Fault, ValidatedAvps, Writer};
 use crate::iana::attribute::*;
 use crate::ids::SessionId;
 
@@ -33,7 +33,7 @@ pub struct Ocrq {
 }
 
 impl Ocrq {
-    pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
+    pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         Ok(Self {
             assigned_session_id: attributes.required_session_id()?,
             call_serial: attributes.required_u32_unless_permissive(CALL_SERIAL_NUMBER)?,
@@ -69,7 +69,7 @@ pub struct Ocrp {
 }
 
 impl Ocrp {
-    pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
+    pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         Ok(Self {
             assigned_session_id: attributes.required_session_id()?,
             physical_channel: attributes.u32(PHYSICAL_CHANNEL_ID),
@@ -96,7 +96,7 @@ pub struct Occn {
 }
 
 impl Occn {
-    pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
+    pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         Ok(Self {
             tx_speed: attributes.required_u32_unless_permissive(TX_CONNECT_SPEED)?,
             framing_type: attributes.required_u32_unless_permissive(FRAMING_TYPE)?,

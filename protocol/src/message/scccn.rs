@@ -4,7 +4,7 @@
 //! Message Type 3 | [Challenge Response]
 //! ```
 
-use crate::avp::{Attributes, Writer};
+use crate::avp::{ValidatedAvps, Writer};
 use crate::challenge::Response;
 use crate::iana::attribute::CHALLENGE_RESPONSE;
 
@@ -16,7 +16,7 @@ pub struct Scccn {
 }
 
 impl Scccn {
-    pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Self {
+    pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Self {
         Self {
             response: attributes.array(CHALLENGE_RESPONSE),
         }

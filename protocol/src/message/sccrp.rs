@@ -7,7 +7,7 @@
 //! ```
 
 use super::sccrq::{DEFAULT_RECEIVE_WINDOW, PROTOCOL_VERSION_1_0, check_version, framing_capabilities};
-use crate::avp::{Attributes, Fault, Writer};
+use crate::avp::{Fault, ValidatedAvps, Writer};
 use crate::challenge::Response;
 use crate::iana::attribute::*;
 use crate::ids::TunnelId;
@@ -36,7 +36,7 @@ pub struct Sccrp {
 }
 
 impl Sccrp {
-    pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
+    pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         let assigned_tunnel_id = attributes.required(ASSIGNED_TUNNEL_ID, attributes.tunnel_id())?;
         check_version(attributes)?;
         Ok(Self {

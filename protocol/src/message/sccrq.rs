@@ -8,7 +8,7 @@
 //! The Host Name, which is never hidden, selects the secret for the hidden AVPs. Call
 //! [`Sccrq::peek_host_name`] first, and then decode the message with that secret.
 
-use crate::avp::{Attributes, Avps, Fault, FaultKind, Writer};
+use crate::avp::{Avps, Fault, FaultKind, ValidatedAvps, Writer};
 use crate::iana::VENDOR_IETF;
 use crate::iana::attribute::*;
 use crate::iana::framing;
@@ -57,7 +57,7 @@ impl Sccrq {
         (is_sccrq && !name.value.is_empty()).then_some(name.value)
     }
 
-    pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
+    pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         let assigned_tunnel_id = attributes.required(ASSIGNED_TUNNEL_ID, attributes.tunnel_id())?;
         check_version(attributes)?;
         Ok(Self {
@@ -90,7 +90,7 @@ impl Sccrq {
 }
 
 /// Checks that the protocol version is 1, with any revision.
-pub(super) fn check_version(attributes: &Attributes<'_>) -> Result<(), Fault> {
+pub(super) fn check_version(attributes: &ValidatedAvps<'_>) -> Result<(), Fault> {
     let [version, _revision] =
         attributes.required(PROTOCOL_VERSION, attributes.array::<2>(PROTOCOL_VERSION))?;
     if version == PROTOCOL_VERSION_1_0[0] {
@@ -100,7 +100,7 @@ pub(super) fn check_version(attributes: &Attributes<'_>) -> Result<(), Fault> {
 }
 
 /// Returns the Framing Capabilities. Some peers omit them; permissive mode then assumes both framing types.
-pub(super) fn framing_capabilities(attributes: &Attributes<'_>) -> Result<u32, Fault> {
+pub(super) fn framing_capabilities(attributes: &ValidatedAvps<'_>) -> Result<u32, Fault> {
     match attributes.u32(FRAMING_CAPABILITIES) {
         Some(framing) => Ok(framing),
         None if attributes.permissive() => Ok(framing::SYNCHRONOUS | framing::ASYNCHRONOUS),

@@ -4,7 +4,7 @@
 //! Message Type 4 | Assigned Tunnel ID | Result Code
 //! ```
 
-use crate::avp::{Attributes, Fault, ResultCode, Writer};
+use crate::avp::{Fault, ResultCode, ValidatedAvps, Writer};
 use crate::iana::attribute::*;
 use crate::ids::TunnelId;
 
@@ -18,7 +18,7 @@ pub struct StopCcn {
 }
 
 impl StopCcn {
-    pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
+    pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         let result = attributes.get(RESULT_CODE).and_then(ResultCode::from_value);
         Ok(Self {
             assigned_tunnel_id: attributes.tunnel_id(),

@@ -5,7 +5,7 @@
 //! SLI  Message Type 16 | ACCM
 //! ```
 
-use crate::avp::{Accm, Attributes, CallErrors, Fault, Writer};
+use crate::avp::{Accm, CallErrors, Fault, ValidatedAvps, Writer};
 use crate::iana::attribute::{ACCM, CALL_ERRORS};
 
 /// The line's error counters, which the LAC sends at most once a minute.
@@ -16,7 +16,7 @@ pub struct Wen {
 }
 
 impl Wen {
-    pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
+    pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         let errors = attributes.get(CALL_ERRORS).and_then(CallErrors::from_value);
         Ok(Self {
             errors: attributes.required(CALL_ERRORS, errors)?,
@@ -36,7 +36,7 @@ pub struct Sli {
 }
 
 impl Sli {
-    pub(super) fn from_attributes(attributes: &Attributes<'_>) -> Result<Self, Fault> {
+    pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         let accm = attributes.get(ACCM).and_then(Accm::from_value);
         Ok(Self {
             accm: attributes.required(ACCM, accm)?,

@@ -6,7 +6,7 @@ use super::digest::{self, Algorithm, DigestError, DigestFormat, Nonces, Secrets}
 use super::iana::attribute::*;
 use super::iana::{ACK, VENDOR_CISCO, VERSION};
 use super::nonzero_id;
-use crate::avp::{Attributes, Avp, Avps, Context, Fault, message_type};
+use crate::avp::{Avp, Avps, Context, Fault, ValidatedAvps, message_type};
 use crate::header::{self, CONTROL_HEADER_LEN, ControlHeader, HeaderError, Packet};
 use crate::iana::attribute::{ASSIGNED_TUNNEL_ID, HOST_NAME, MESSAGE_TYPE, PROTOCOL_VERSION};
 use crate::iana::{MessageType, VENDOR_IETF};
@@ -73,7 +73,7 @@ pub struct Control {
 
 /// A control message of either version.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Header<'a> {
+pub(crate) struct AnyVersionHeader<'a> {
     pub(crate) version: u16,
     /// The receiver's Control Connection ID. In version 2, its tunnel ID and session ID.
     pub(crate) id: u32,
@@ -83,7 +83,7 @@ pub(crate) struct Header<'a> {
     pub(crate) message: &'a [u8],
 }
 
-impl<'a> Header<'a> {
+impl<'a> AnyVersionHeader<'a> {
     /// Decodes a control header of either version; both have the same layout. Returns `None` for a data
     /// message.
     pub(crate) fn decode(datagram: &'a [u8]) -> Result<Option<Self>, HeaderError> {
@@ -172,7 +172,7 @@ impl Control {
     }
 
     /// Stores the parameters from the peer's SCCRQ or SCCRP.
-    pub(crate) fn store_peer_parameters(&mut self, attributes: &Attributes<'_>) {
+    pub(crate) fn store_peer_parameters(&mut self, attributes: &ValidatedAvps<'_>) {
         self.peer_id = nonzero_id(attributes, ASSIGNED_CONNECTION_ID).unwrap_or(0);
         self.peer_nonce = attributes.octets(NONCE).unwrap_or_default();
         self.is_cisco = attributes.has_cisco();
@@ -193,7 +193,7 @@ impl Control {
     pub(crate) fn seal(&self, mut message: Vec<u8>, secrets: &Secrets) -> Vec<u8> {
         let is_zlb = message.len() == CONTROL_HEADER_LEN;
         if is_zlb {
-            Header::patch_id(&mut message, self.peer_id);
+            AnyVersionHeader::patch_id(&mut message, self.peer_id);
         }
         // Without digests a ZLB is safer than an ACK, which some peers wrongly treat as consuming an Ns.
         let Some(algorithm) = self.digest else {
@@ -227,7 +227,7 @@ impl Control {
     /// Checks the digest of a received message. Returns the key of its hidden AVPs, if it may have any.
     pub(crate) fn verify(
         &self,
-        header: &Header<'_>,
+        header: &AnyVersionHeader<'_>,
         secrets: &Secrets,
         is_established: bool,
     ) -> Result<Option<Secret>, DigestError> {
@@ -275,7 +275,7 @@ pub(crate) fn read_opening(
     context: &Context<'_>,
     control: &mut Control,
 ) -> Result<Message, Fault> {
-    let mut attributes = Attributes::collect_v3(kind, body, context);
+    let mut attributes = ValidatedAvps::collect_v3(kind, body, context);
     control.store_peer_parameters(&attributes);
     if control.peer_id == 0 {
         attributes.remove(ASSIGNED_TUNNEL_ID);

@@ -154,7 +154,7 @@ pub(crate) fn sign(message: &[u8], style: DigestFormat, secrets: &Secrets, nonce
     let mut signed = message[..FIRST_DIGEST_OFFSET].to_vec();
     secrets.each().for_each(|_| avp.encode(&mut signed));
     signed.extend_from_slice(&message[FIRST_DIGEST_OFFSET..]);
-    super::Header::patch_length(&mut signed);
+    super::AnyVersionHeader::patch_length(&mut signed);
     let digests: Vec<_> = secrets
         .each()
         .map(|secret| style.algorithm.digest(secret, nonces, &signed))

@@ -2,7 +2,7 @@
 
 use super::iana::attribute::*;
 use super::iana::{VENDOR_CISCO, circuit_status, cisco, pseudowire_type};
-use super::{Control, Format, Header, Pseudowire, session_id};
+use super::{AnyVersionHeader, Control, Format, Pseudowire, session_id};
 use crate::avp::{Avp, MAX_VALUE_LEN, ResultCode};
 use crate::header::ControlHeader;
 use crate::iana::attribute::*;
@@ -57,7 +57,7 @@ impl<'a> Encoder<'a> {
             self.put_tunnel_avps(message);
             self.put_session_avps(message, local, wire.unwrap_or(&Pseudowire::default()));
         }
-        Header::patch_length(&mut self.out);
+        AnyVersionHeader::patch_length(&mut self.out);
         self.out
     }
 
@@ -72,13 +72,13 @@ impl<'a> Encoder<'a> {
         self.put_header(header(ns), Some(MessageType::Sli));
         self.put_session_ids(Some(local), wire);
         self.put(CIRCUIT_STATUS, status.to_be_bytes());
-        Header::patch_length(&mut self.out);
+        AnyVersionHeader::patch_length(&mut self.out);
         self.out
     }
 
     fn put_header(&mut self, header: ControlHeader, kind: Option<MessageType>) {
         self.out = header.encode(0).to_vec();
-        Header::patch_id(&mut self.out, self.control.peer_id);
+        AnyVersionHeader::patch_id(&mut self.out, self.control.peer_id);
         self.put_if_some(MESSAGE_TYPE, kind.map(|kind| kind.wire().to_be_bytes()));
     }
 

@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 use super::digest::{self, DigestError, Secrets};
 use super::iana::VERSION;
 use super::iana::attribute::*;
-use super::{Control, Encoder, Header, Local, read_opening};
-use crate::avp::{Attributes, Context, Reaction, ResultCode};
+use super::{AnyVersionHeader, Control, Encoder, Local, read_opening};
+use crate::avp::{Context, Reaction, ResultCode, ValidatedAvps};
 use crate::connection::Refusal;
 use crate::iana::MessageType;
 use crate::iana::attribute::HOST_NAME;
@@ -16,7 +16,7 @@ use crate::message::{Message, Sccrq, StopCcn};
 /// A control message that has no Control Connection ID and that requests or offers L2TPv3.
 #[derive(Clone, Copy, Debug)]
 pub struct Opening<'a> {
-    header: Header<'a>,
+    header: AnyVersionHeader<'a>,
 }
 
 /// The decoded contents of an [`Opening`].
@@ -55,7 +55,9 @@ impl<'a> Opening<'a> {
     /// Recognizes the first message of an L2TPv3 peer. Returns `None` for any other datagram, including an
     /// SCCRQ that offers only L2TPv2.
     pub fn of(datagram: &'a [u8]) -> Option<Self> {
-        let header = Header::decode(datagram).ok()?.filter(|header| header.id == 0)?;
+        let header = AnyVersionHeader::decode(datagram)
+            .ok()?
+            .filter(|header| header.id == 0)?;
         let is_offer = header.message_type() == Some(MessageType::Sccrq.wire())
             && header.peek(ASSIGNED_CONNECTION_ID).is_some();
         (header.version == VERSION || is_offer).then_some(Self { header })
@@ -137,7 +139,7 @@ impl<'a> Opening<'a> {
             has_cisco_digest: style.is_some_and(|style| style.is_cisco),
             ..Control::default()
         };
-        control.store_peer_parameters(&Attributes::collect_v3(
+        control.store_peer_parameters(&ValidatedAvps::collect_v3(
             MessageType::Sccrq,
             self.header.body(),
             &Context::default(),

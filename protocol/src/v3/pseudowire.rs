@@ -4,7 +4,7 @@
 use super::data::{Cookie, Format};
 use super::iana::attribute::*;
 use super::iana::{call_result, circuit_status, pseudowire_type};
-use crate::avp::{Attributes, ResultCode};
+use crate::avp::{ResultCode, ValidatedAvps};
 use crate::iana::call_result::GENERAL_ERROR;
 use crate::iana::error_code;
 
@@ -50,7 +50,7 @@ impl Pseudowire {
     }
 
     /// Stores the cookie from the peer's ICRQ or ICRP.
-    pub(crate) fn learn_cookie(&mut self, attributes: &Attributes<'_>) -> Result<(), ResultCode> {
+    pub(crate) fn learn_cookie(&mut self, attributes: &ValidatedAvps<'_>) -> Result<(), ResultCode> {
         // An invalid cookie is an error even without the M bit, because the peer would drop every frame.
         let cookie = Cookie::new(attributes.get(ASSIGNED_COOKIE).unwrap_or_default());
         let wrong = || {
@@ -65,7 +65,7 @@ impl Pseudowire {
     }
 
     /// Stores the sublayer, sequencing and circuit status from the peer's ICRQ, ICRP or ICCN.
-    pub(crate) fn learn_format(&mut self, attributes: &Attributes<'_>) -> Result<(), ResultCode> {
+    pub(crate) fn learn_format(&mut self, attributes: &ValidatedAvps<'_>) -> Result<(), ResultCode> {
         let bad = |text| Err(ResultCode::with_error(GENERAL_ERROR, error_code::BAD_VALUE, text));
         match attributes.u16(SUBLAYER) {
             None => {}
@@ -90,7 +90,7 @@ impl Pseudowire {
         Ok(())
     }
 
-    pub(crate) fn learn_status(&mut self, attributes: &Attributes<'_>) {
+    pub(crate) fn learn_status(&mut self, attributes: &ValidatedAvps<'_>) {
         if let Some(status) = attributes.u16(CIRCUIT_STATUS) {
             self.peer_status = status & !circuit_status::NEW;
         }
@@ -98,6 +98,6 @@ impl Pseudowire {
 }
 
 /// Returns the value of a 32-bit ID AVP, or `None` if it is missing or 0.
-pub(crate) fn nonzero_id(attributes: &Attributes<'_>, attribute: u16) -> Option<u32> {
+pub(crate) fn nonzero_id(attributes: &ValidatedAvps<'_>, attribute: u16) -> Option<u32> {
     attributes.u32(attribute).filter(|id| *id != 0)
 }

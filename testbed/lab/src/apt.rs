@@ -28,9 +28,9 @@ const NOT_IN_GUESTS: &[&str] = &["--exclude=./usr/share/doc", "--exclude=./usr/l
 /// The Debian release from which packages come. Another release than the host's gets package lists in the
 /// cache, so the host's sources stay as they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Release(&'static str);
+pub struct DebianRelease(&'static str);
 
-impl Release {
+impl DebianRelease {
     pub const DEBIAN_12: Self = Self(DEBIAN_12);
     pub const DEBIAN_12_BACKPORTS: Self = Self("bookworm-backports");
 

@@ -1,4 +1,4 @@
-//! Raw Ethernet frames for the tests of pseudowires. The host's kernel may lack VLAN interfaces, so [`Port`]
+//! Raw Ethernet frames for the tests of pseudowires. The host's kernel may lack VLAN interfaces, so [`VlanPort`]
 //! adds the VLAN tags.
 
 use std::io::Read;
@@ -24,12 +24,12 @@ const TYPE: [u8; 2] = [0x88, 0xb5];
 
 /// Sends and receives the frames of one VLAN on an interface, or its untagged frames.
 #[derive(Debug)]
-pub struct Port {
+pub struct VlanPort {
     socket: Socket,
     vlan: Option<u16>,
 }
 
-impl Port {
+impl VlanPort {
     pub fn open(namespace: &Namespace, interface: &str, vlan: Option<u16>) -> Result<Self> {
         // Accept only frames from which the kernel has stripped this VLAN tag, or only untagged frames
         // (linux/filter.h).

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use holdfast_host::{Error, Result};
 use nix::sys::signal::Signal;
 
-use super::apt::{Release, library_path};
+use super::apt::{DebianRelease, library_path};
 use super::namespace::Namespace;
 use super::process::ProcessGroup;
 use crate::cleanup;
@@ -272,5 +272,5 @@ fn program(tree: &Path, path: &str, namespace: Option<&Namespace>) -> Command {
 
 /// Returns the directory of the unpacked packages, downloading them if needed.
 fn unpacked() -> Result<PathBuf> {
-    Release::host().unpacked(PACKAGES)
+    DebianRelease::host().unpacked(PACKAGES)
 }

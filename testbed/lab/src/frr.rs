@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::{Error, Result};
 
-use super::apt::{Release, library_path};
+use super::apt::{DebianRelease, library_path};
 use super::namespace::Namespace;
 use super::process::{POLL, ProcessGroup};
 
@@ -20,7 +20,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The configuration of bfdd and bgpd.
 #[derive(Clone, Debug, Default)]
-pub struct Configuration {
+pub struct FrrConfig {
     pub bfd: String,
     pub bgp: String,
 }
@@ -36,8 +36,8 @@ pub struct Frr {
 
 impl Frr {
     /// Starts the daemons with their files in `dir`, which is created.
-    pub fn start(namespace: &Namespace, dir: &Path, configuration: &Configuration) -> Result<Self> {
-        let tree = Release::host().unpacked(&["frr"])?;
+    pub fn start(namespace: &Namespace, dir: &Path, configuration: &FrrConfig) -> Result<Self> {
+        let tree = DebianRelease::host().unpacked(&["frr"])?;
         let io = |source| Error::io(dir, source);
         fs::create_dir_all(dir).map_err(io)?;
         fs::write(dir.join("group"), GROUPS).map_err(io)?;
@@ -89,7 +89,7 @@ fn spawn(namespace: &Namespace, tree: &Path, dir: &Path, daemon: &str, text: &st
         .arg("--vty_socket")
         .arg(dir);
     // FRR 10 has no such socket.
-    if daemon == "bfdd" && Release::host() == Release::DEBIAN_12 {
+    if daemon == "bfdd" && DebianRelease::host() == DebianRelease::DEBIAN_12 {
         command.arg("--bfdctl").arg(dir.join("bfdd.socket"));
     }
     command

@@ -15,7 +15,7 @@ use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use md5::{Digest, Md5};
 
-use super::apt::Release;
+use super::apt::DebianRelease;
 
 /// Packages of the root file system. They come from the host's release, because Holdfast runs in some guests
 /// and needs the C library with which it was built.
@@ -167,7 +167,7 @@ fn build(more_packages: &[&str], dir: &Path) -> Result<()> {
     );
     let root = dir.join("root");
     let attempt = |result: io::Result<()>| result.map_err(|source| Error::io(&root, source));
-    Release::host().unpack_root(&[ROOT_PACKAGES, more_packages].concat(), &root)?;
+    DebianRelease::host().unpack_root(&[ROOT_PACKAGES, more_packages].concat(), &root)?;
     for name in [
         "proc", "sys", "dev", "tmp", "run", "var", "share", "root", "etc/ppp",
     ] {
@@ -220,7 +220,7 @@ fn check_libraries(root: &Path) -> Result<()> {
 
 /// Places the kernel next to the root file system, and its modules inside it.
 fn add_kernel(dir: &Path, root: &Path) -> Result<()> {
-    let unpacked = Release::host().unpacked(&[KERNEL_PACKAGE])?;
+    let unpacked = DebianRelease::host().unpacked(&[KERNEL_PACKAGE])?;
     for (from, to) in [
         ("usr/bin/linux.uml", dir.join("linux")),
         ("usr/lib/uml/modules", root.join("usr/lib/modules")),

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::{Error, Result};
 
-use super::apt::{Release, library_path};
+use super::apt::{DebianRelease, library_path};
 use super::namespace::Namespace;
 use super::process::{POLL, ProcessGroup};
 use crate::cleanup;
@@ -37,7 +37,7 @@ impl L2tpns {
         ip_pool: &str,
         launcher: &[&str],
     ) -> Result<Self> {
-        let tree = Release::host().unpacked(&[PACKAGE])?;
+        let tree = DebianRelease::host().unpacked(&[PACKAGE])?;
         let dir = cleanup::temporary_dir("holdfast-l2tpns-")
             .map_err(|source| Error::io("a temporary directory", source))?;
         configure(dir.path(), startup_config, ip_pool).map_err(|source| Error::io(dir.path(), source))?;
@@ -85,7 +85,7 @@ impl L2tpns {
 
 /// Returns the version of the l2tpns package.
 pub fn version() -> Result<String> {
-    Release::host().field(PACKAGE, "Version")
+    DebianRelease::host().field(PACKAGE, "Version")
 }
 
 /// Writes the directory that is mounted as /etc for l2tpns.

@@ -13,7 +13,7 @@ use holdfast_host::apt::install_missing;
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 
-use super::apt::Release;
+use super::apt::DebianRelease;
 use super::error::expect_that;
 
 /// Metapackages that depend on the newest kernel. The cloud kernel has fewer drivers and lacks igb.
@@ -85,7 +85,7 @@ const KERNEL_ARGUMENTS: &str = "console=ttyS0 quiet panic=-1 mitigations=off no_
 
 /// An unpacked kernel and root file system for QEMU.
 #[derive(Debug)]
-pub struct Machine {
+pub struct BootFiles {
     kernel: PathBuf,
     modules: PathBuf,
     root: PathBuf,
@@ -133,7 +133,7 @@ impl EmulatedIgbNics {
     }
 }
 
-impl Machine {
+impl BootFiles {
     /// Fetches what the cache lacks (35 MB).
     pub fn prepare() -> Result<Self> {
         Self::with_kernel(CLOUD_KERNEL)
@@ -143,9 +143,9 @@ impl Machine {
     /// the cache lacks (100 MB).
     pub fn with_igb(cables: u8) -> Result<Self> {
         let machine = Self::with_kernel(FULL_KERNEL)?;
-        let release = match Release::host() {
+        let release = match DebianRelease::host() {
             // Its QEMU 7.2 has no igb.
-            Release::DEBIAN_12 => Release::DEBIAN_12_BACKPORTS,
+            DebianRelease::DEBIAN_12 => DebianRelease::DEBIAN_12_BACKPORTS,
             host => host,
         };
         let qemu = release.unpacked(QEMU_PACKAGES)?;
@@ -174,18 +174,18 @@ impl Machine {
 
     fn with_kernel(kernel: &str) -> Result<Self> {
         install_missing(&[("qemu-system-x86_64", "qemu-system-x86")])?;
-        let depends = Release::DEBIAN_12.field(kernel, "Depends")?;
+        let depends = DebianRelease::DEBIAN_12.field(kernel, "Depends")?;
         // Such as `linux-image-6.1.0-59-cloud-amd64 (= 6.1.195-1)`.
         let package = depends.split_whitespace().next().unwrap_or_default();
         let version = package.strip_prefix("linux-image-").unwrap_or_default();
         expect_that(version.starts_with(VERSION), || {
             format!("{kernel} is not Debian 12's: it depends on {depends}")
         })?;
-        let tree = Release::DEBIAN_12.unpacked(&[package])?;
+        let tree = DebianRelease::DEBIAN_12.unpacked(&[package])?;
         Ok(Self {
             kernel: tree.join("boot").join(format!("vmlinuz-{version}")),
             modules: tree.join("lib/modules").join(version).join("kernel"),
-            root: Release::host().root(PACKAGES)?,
+            root: DebianRelease::host().root(PACKAGES)?,
             igb: None,
             programs: Vec::new(),
             more_modules: &[],

@@ -23,7 +23,7 @@ pub struct RestartResult {
     pub sessions_renegotiated: u64,
     /// Open sessions whose LCP echo or whose ping is not answered in the end.
     pub sessions_silent: u64,
-    /// Tunnels on which a message is or was not acknowledged within a full cycle of retransmissions.
+    /// Tunnels on which the node left a control message unacknowledged through all its retransmissions.
     pub control_channels_stuck: u64,
     /// Open sessions that share an address.
     pub addresses_duplicated: u64,

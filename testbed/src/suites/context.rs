@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::SuiteOutcome;
 use crate::kubernetes::KubernetesAccessOptions;
-use crate::test_command::Progress;
+use crate::test_command::PassedSteps;
 
 /// Options of the current test run.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub struct TestRunContext {
     /// The Kubernetes cluster on which the chart may be installed.
     pub kubernetes: KubernetesAccessOptions,
     /// The steps that an earlier run with `--long` has passed.
-    pub progress: Progress,
+    pub progress: PassedSteps,
     /// A directory that all suites of this run share. Each suite is a process of its own.
     pub scratch: PathBuf,
 }

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use holdfast_lab::apt::Release;
-use holdfast_lab::qemu_machine::Machine;
+use holdfast_lab::apt::DebianRelease;
+use holdfast_lab::qemu_machine::BootFiles;
 
 use super::cargo::run_captured;
 use super::unit::{self, TestRun};
@@ -53,7 +53,7 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
 
 /// Checks that Debian 12's compiler reproduces the committed BPF object byte for byte.
 fn check_committed_object(dir: &Path) -> Result<(), Box<dyn Error>> {
-    let toolchain = Release::DEBIAN_12.unpacked(TOOLCHAIN)?;
+    let toolchain = DebianRelease::DEBIAN_12.unpacked(TOOLCHAIN)?;
     let scratch = tempfile::tempdir()?;
     let object = scratch.path().join(OBJECT);
     holdfast_host::command::run(
@@ -83,7 +83,7 @@ fn run_tests(context: &TestRunContext) -> Result<TestRun, String> {
         .ok_or(format!("cargo built no unit tests of {CRATE}"))?
         .file;
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let machine = Machine::prepare().map_err(|error| error.to_string())?;
+    let machine = BootFiles::prepare().map_err(|error| error.to_string())?;
     let names = if context.long { ALL_TESTS } else { QUICK_TESTS };
     let command = machine.command(tests, &[names, &["--include-ignored"]].concat(), dir.path());
     let mut command = command.map_err(|error| error.to_string())?;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use holdfast_host::command::{current_executable, run};
 use holdfast_host::port::unused_port;
-use holdfast_lab::apt::Release;
+use holdfast_lab::apt::DebianRelease;
 use holdfast_lab::http::get;
 use holdfast_lab::load_generator::{LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
@@ -36,11 +36,11 @@ const RADIUS_ONLY_METRICS: &[&str] = &["holdfast_radius_up", "holdfast_radius_re
 
 pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
     let dir = context.workspace.join("helm/monitoring");
-    let package = match Release::host() {
-        Release::DEBIAN_12 => "prometheus",
+    let package = match DebianRelease::host() {
+        DebianRelease::DEBIAN_12 => "prometheus",
         _ => "promtool",
     };
-    let promtool = match Release::host().unpacked(&[package]) {
+    let promtool = match DebianRelease::host().unpacked(&[package]) {
         Ok(tree) => tree.join("usr/bin/promtool"),
         Err(error) => return SuiteOutcome::single("promtool", Err(error.to_string())),
     };

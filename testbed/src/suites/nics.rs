@@ -14,7 +14,7 @@ use std::time::Duration;
 use holdfast_host::command::current_executable;
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::qemu_machine::Machine;
+use holdfast_lab::qemu_machine::BootFiles;
 
 use self::topology::NicKind;
 use super::cargo::run_captured;
@@ -52,7 +52,7 @@ pub fn in_emulated_machine(node: &Path) {
 
 fn on_igb(node: &Path) -> Result<()> {
     let dir = tempfile::tempdir().map_err(|source| Error::io("temporary directory", source))?;
-    let machine = Machine::with_igb(topology::IGB_CABLES)?.with_program("holdfast", node);
+    let machine = BootFiles::with_igb(topology::IGB_CABLES)?.with_program("holdfast", node);
     let arguments = ["test", "--in-emulated-machine", "/bin/holdfast"];
     let (_, transcript) = run_captured(
         &mut machine.command(&current_executable(), &arguments, dir.path())?,

@@ -10,12 +10,12 @@ use crate::suites::SuiteOutcome;
 
 /// Records the steps that have passed: one file per step, containing its number of passed tests.
 #[derive(Clone, Debug, Default)]
-pub struct Progress {
+pub struct PassedSteps {
     /// `None` if progress is not stored.
     pub directory: Option<PathBuf>,
 }
 
-impl Progress {
+impl PassedSteps {
     /// Opens the progress for the current sources, and deletes the progress for any other version.
     pub fn of_sources() -> io::Result<Self> {
         let mut hash = Md5::new();
@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn only_a_step_that_has_passed_is_remembered() {
         let directory = tempfile::tempdir().unwrap();
-        let progress = Progress {
+        let progress = PassedSteps {
             directory: Some(directory.path().to_owned()),
         };
         let passed = |result| {

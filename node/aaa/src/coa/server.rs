@@ -14,7 +14,7 @@
 //! Each node has its own cache. Other nodes recognise a CoA-Request by the mark that it leaves in the session's row. A
 //! request does not apply to a session that began after the request was made, unless it names the Acct-Session-Id.
 
-mod authentication;
+mod authenticator_and_age;
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
@@ -24,11 +24,11 @@ use std::time::Duration;
 use holdfast_config::Secret;
 use holdfast_config::radius_attributes::dictionary::Code;
 use holdfast_config::sections::coa::Policy;
-use holdfast_lns::coa_replay::CoaRequestId;
+use holdfast_lns::applied_coa_requests::CoaRequestId;
 
 use super::ack_nak::{self, ErrorCause};
 use crate::radius::Packet;
-use authentication::authenticate;
+use authenticator_and_age::authenticate;
 
 /// Maximum requests in the duplicate cache, at about 300 bytes each. Further requests are rejected until
 /// earlier ones expire. The limit allows one change for each of 200,000 subscribers within a five-minute

@@ -1,4 +1,4 @@
-//! The free IPv4 addresses of one pool, grouped by the part of the pool that contains them.
+//! The free IPv4 addresses of one pool, listed by the tunnel groups that they belong to ([`PoolPartition`]).
 
 use std::net::Ipv4Addr;
 use std::time::Duration;

@@ -22,7 +22,7 @@ type ParseResult<T> = Result<T, &'static str>;
 
 /// The rate limit of one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Limit {
+pub struct RateAndBurst {
     /// Rate in bit/s, or 0 for unlimited.
     pub rate: u64,
     /// Burst size in bytes, or 0 for the rate's default.
@@ -35,7 +35,7 @@ pub struct ScopedRateLimit {
     /// Upstream or downstream.
     pub direction: Direction,
     /// The rate and burst.
-    pub limit: Limit,
+    pub limit: RateAndBurst,
     /// Which packets it limits.
     pub traffic: RateLimitScope,
 }
@@ -52,7 +52,7 @@ pub enum RateLimitScope {
     Class,
 }
 
-impl Limit {
+impl RateAndBurst {
     /// Creates a limit of `count` times `unit` bit/s, and checks its range.
     pub fn new(count: u64, unit: u64) -> ParseResult<Self> {
         match count.checked_mul(unit) {
@@ -88,10 +88,13 @@ pub fn is_rate_like(text: &str) -> bool {
 
 /// Parses two rates, or one rate for both directions. Text after a space (MikroTik's bursts and priorities)
 /// is ignored.
-pub fn parse_pair(text: &str, unit: u64) -> ParseResult<[Limit; 2]> {
+pub fn parse_pair(text: &str, unit: u64) -> ParseResult<[RateAndBurst; 2]> {
     let text = text.split_ascii_whitespace().next().unwrap_or_default();
     let (first, second) = text.split_once(SEPARATORS).unwrap_or((text, text));
-    Ok([Limit::parse(first, unit)?, Limit::parse(second, unit)?])
+    Ok([
+        RateAndBurst::parse(first, unit)?,
+        RateAndBurst::parse(second, unit)?,
+    ])
 }
 
 /// Parses `input` or `output`, from the viewpoint of the router's subscriber interface.
@@ -120,9 +123,9 @@ pub fn rate_limit(arguments: &str) -> ParseResult<ScopedRateLimit> {
     };
     Ok(ScopedRateLimit {
         direction: cisco_direction(direction).ok_or(WRONG)?,
-        limit: Limit {
+        limit: RateAndBurst {
             burst: burst.parse().map_err(|_| WRONG)?,
-            ..Limit::parse(rate, 1)?
+            ..RateAndBurst::parse(rate, 1)?
         },
         traffic,
     })
@@ -138,7 +141,7 @@ pub fn traffic_shape(arguments: &str) -> ParseResult<ScopedRateLimit> {
     };
     Ok(ScopedRateLimit {
         direction: Direction::Down,
-        limit: Limit::parse(rate, 1)?,
+        limit: RateAndBurst::parse(rate, 1)?,
         traffic,
     })
 }
@@ -156,7 +159,7 @@ pub fn qos_class(text: &str, direction: Direction, unit: u64) -> ParseResult<Opt
     let mut limits = Vec::new();
     for (action, arguments) in actions.split(')').filter_map(|action| action.split_once('(')) {
         match action.trim_start_matches(',') {
-            "shape" | "police" => limits.push(Limit::parse(
+            "shape" | "police" => limits.push(RateAndBurst::parse(
                 arguments.split(',').next().unwrap_or_default(),
                 unit,
             )?),
@@ -179,7 +182,7 @@ pub fn qos_class(text: &str, direction: Direction, unit: u64) -> ParseResult<Opt
 
 /// Parses the text after the `Q` of Cisco-Account-Info: `U;BIT/S[;BURST[;BURST]];D;BIT/S[;BURST[;BURST]]`.
 /// One direction may be omitted.
-pub fn account_info(text: &str) -> ParseResult<Vec<(Direction, Limit)>> {
+pub fn account_info(text: &str) -> ParseResult<Vec<(Direction, RateAndBurst)>> {
     const WRONG: &str = "must be \"QU;BIT/S;D;BIT/S\", with optional bursts";
     let mut limits = Vec::new();
     let mut fields = text
@@ -193,7 +196,7 @@ pub fn account_info(text: &str) -> ParseResult<Vec<(Direction, Limit)>> {
             "D" | "d" => Direction::Down,
             _ => return Err(WRONG),
         };
-        limits.push((direction, Limit::parse(fields.next().ok_or(WRONG)?, 1)?));
+        limits.push((direction, RateAndBurst::parse(fields.next().ok_or(WRONG)?, 1)?));
         while fields.next_if(|burst| burst.parse::<u64>().is_ok()).is_some() {}
     }
     Some(limits).filter(|limits| !limits.is_empty()).ok_or(WRONG)
@@ -208,9 +211,9 @@ pub fn mpd_limit(text: &str) -> ParseResult<ScopedRateLimit> {
     let words: Vec<&str> = rule.split_ascii_whitespace().collect();
     let is_number = |word: &&str| word.parse::<f64>().is_ok();
     let limit = match words.strip_suffix(&["pass"]).unwrap_or(&words) {
-        ["all"] => Limit::default(),
+        ["all"] => RateAndBurst::default(),
         ["all", "shape" | "rate-limit", rate, bursts @ ..] if bursts.iter().all(is_number) => {
-            Limit::parse(rate, 1)?
+            RateAndBurst::parse(rate, 1)?
         }
         _ => return Err(WRONG),
     };
@@ -223,9 +226,9 @@ pub fn mpd_limit(text: &str) -> ParseResult<ScopedRateLimit> {
 
 /// Converts a ZTE rate from kbit/s, and rejects ambiguous values. ABillS sends kbit/s, but ToughRADIUS sends
 /// bit/s, and reading that as kbit/s would lift the limit.
-pub fn zte(value: u64) -> ParseResult<Limit> {
+pub fn zte(value: u64) -> ParseResult<RateAndBurst> {
     match value {
-        0..=ZTE_KILOBITS_MAX => Limit::new(value, KILO),
+        0..=ZTE_KILOBITS_MAX => RateAndBurst::new(value, KILO),
         _ => {
             Err("is above 1000000, so it may be in bit/s or in kbit/s; set the unit in a [[rate_attribute]]")
         }
@@ -233,7 +236,7 @@ pub fn zte(value: u64) -> ParseResult<Limit> {
 }
 
 /// The stricter of two limits.
-pub fn stricter(one: Limit, other: Limit) -> Limit {
+pub fn stricter(one: RateAndBurst, other: RateAndBurst) -> RateAndBurst {
     match one.rate == 0 || (other.rate != 0 && other.rate < one.rate) {
         true => other,
         false => one,
@@ -339,7 +342,7 @@ mod tests {
 
     #[test]
     fn account_info_rates_are_parsed_with_and_without_bursts() {
-        let limit = |rate| Limit { rate, burst: 0 };
+        let limit = |rate| RateAndBurst { rate, burst: 0 };
         let both = vec![(Direction::Up, limit(MEGA)), (Direction::Down, limit(2 * MEGA))];
         assert_eq!(account_info("U;1000000;D;2000000"), Ok(both.clone()));
         assert_eq!(

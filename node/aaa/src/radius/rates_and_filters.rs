@@ -14,7 +14,7 @@ use self::acls::FilterCollector;
 use self::rates::{RateCollector, RateLimitSource};
 use super::attribute_results::{AttributeResult, Outcome};
 use super::classification::ClassifiedAttribute;
-use super::rate_formats::{self, KILO, Limit};
+use super::rate_formats::{self, KILO, RateAndBurst};
 use crate::Policies;
 use crate::filter_names::FilterScope;
 use crate::policy::UnknownPolicy;
@@ -63,9 +63,9 @@ pub struct RequestedRatesAndFilters {
     /// The service settings. A rate that the packet does not set is 0.
     pub service: ServiceSettings,
     /// The rate limit for the upload, if the packet sets one.
-    pub up: Option<Limit>,
+    pub up: Option<RateAndBurst>,
     /// The rate limit for the download, if the packet sets one.
-    pub down: Option<Limit>,
+    pub down: Option<RateAndBurst>,
     /// The directions and address families that `service.rules` covers, if the rules come from Cisco access
     /// lists.
     pub lists: Vec<FilterScope>,
@@ -167,7 +167,7 @@ impl<'c> RateAndFilterCollector<'c> {
                     rate_formats::parse_pair(text, rate.unit).map(|[up, down]| [down, up])?
                 }
                 Some(text) => rate_formats::parse_pair(text, rate.unit)?,
-                None => [Limit::new(integer(item)?, rate.unit)?; 2],
+                None => [RateAndBurst::new(integer(item)?, rate.unit)?; 2],
             };
             let both = [(Direction::Down, down), (Direction::Up, up)].into_iter();
             let wanted = both.filter(|(direction, _)| rate.direction.is_none_or(|only| only == *direction));
@@ -186,11 +186,15 @@ impl<'c> RateAndFilterCollector<'c> {
     ) -> ApplyResult {
         let policies = self.context.policies;
         match kind {
-            Kind::Rate(direction, unit) => self.rates.set(direction, Limit::new(integer(item)?, unit)?),
-            Kind::PeakRate(direction) => self.rates.add_fallback(direction, Limit::new(integer(item)?, 1)?),
+            Kind::Rate(direction, unit) => self
+                .rates
+                .set(direction, RateAndBurst::new(integer(item)?, unit)?),
+            Kind::PeakRate(direction) => self
+                .rates
+                .add_fallback(direction, RateAndBurst::new(integer(item)?, 1)?),
             Kind::ZteRate(direction) => self.rates.set(direction, rate_formats::zte(integer(item)?)?),
             Kind::MpdLimit => self.rates.add_scoped(rate_formats::mpd_limit(text(item)?)?),
-            Kind::AscendDataRate => self.rates.add_ascend(Limit::new(integer(item)?, 1)?),
+            Kind::AscendDataRate => self.rates.add_ascend(RateAndBurst::new(integer(item)?, 1)?),
             Kind::FilterId => match text(item)? {
                 rate if rate_formats::is_rate_like(rate) && !policies.knows(rate) => {
                     self.rates.set_all(
@@ -298,7 +302,7 @@ impl<'c> RateAndFilterCollector<'c> {
         let direction = rate_formats::cisco_direction(direction).ok_or(WRONG)?;
         match name.parse() {
             Ok(kilobits) if !self.context.policies.knows(name) => {
-                self.rates.set(direction, Limit::new(kilobits, KILO)?);
+                self.rates.set(direction, RateAndBurst::new(kilobits, KILO)?);
                 Ok(Outcome::Applied)
             }
             _ => self.policy(name, direction),

@@ -296,28 +296,6 @@ pub fn check(config: &Config, reader: &Reader) {
     }
 }
 
-impl Config {
-    /// Returns the RADIUS server groups that authenticate the user `name` from a LAC with this profile. An
-    /// empty list selects the local users.
-    pub fn radius_groups(&self, profile: &str, name: &[u8]) -> &[String] {
-        if self.aaa.local == LocalUse::Only {
-            return &[];
-        }
-        let realm = self.login.realm_of(name);
-        let of_realm = self
-            .realms
-            .iter()
-            .find(|known| realm.is_some_and(|realm| realm.eq_ignore_ascii_case(known.name.as_bytes())));
-        let lac = || self.lac_named(profile);
-        match of_realm {
-            Some(realm) => &realm.radius,
-            None => lac()
-                .and_then(|lac| lac.radius.as_deref())
-                .unwrap_or(&self.aaa.radius),
-        }
-    }
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TransportName {
     Udp,

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use holdfast_dataplane::filter::packet_fields::TransportFields;
 use holdfast_dataplane::filter::portal::{LOCATION_MAX, Redirect};
-use holdfast_dataplane::filter::{Action, DenyReply, Direction, Filter, Flow, Rule};
+use holdfast_dataplane::filter::{Action, DenyReply, Direction, Filter, PacketFields, Rule};
 use holdfast_dataplane::ip::TCP;
 
 use crate::keys::{choices, list, name, section, value};
@@ -116,7 +116,7 @@ impl FilterConfig {
             destination,
             flags,
         };
-        let flow = |source, destination, transport| Flow {
+        let flow = |source, destination, transport| PacketFields {
             source,
             destination,
             protocol: TCP,

@@ -1,6 +1,5 @@
 //! `[[lac]]`: the profiles of LACs.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use holdfast_lns::rows::v3::CookieLength;
@@ -88,19 +87,6 @@ section! {
         /// The path MTU to these LACs: the largest IP packet, in bytes, that the carrier's network carries. A
         /// new value also applies to existing sessions.
         path_mtu: Option<u16> = number(576..=9216).optional("the MTU of the route to the LAC"),
-    }
-}
-
-impl LacConfig {
-    /// Whether the profile matches a LAC with this host name and address.
-    pub fn matches(&self, host_name: &[u8], address: IpAddr) -> bool {
-        self.matches_address(address) && self.host_name.matches(host_name)
-    }
-
-    /// Whether the profile's `addresses` match this source address.
-    pub fn matches_address(&self, address: IpAddr) -> bool {
-        let address = address.to_canonical();
-        self.addresses.is_empty() || self.addresses.iter().any(|net| net.contains(&address))
     }
 }
 

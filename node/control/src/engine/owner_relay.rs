@@ -221,8 +221,9 @@ fn hold(shard: &ShardContext, tunnel: TunnelId, epoch: Epoch, waiting: HeldPacke
 /// Returns whether the packet answers a line quality probe. Such a reply serves only as a keepalive, and must
 /// not displace a control message from the hold queue.
 fn is_probe_reply(packet: &InboundMessage) -> bool {
-    let is_reply =
-        |frame| holdfast_dataplane::probe::Reply::parse(frame).is_some_and(|reply| reply.sender.is_some());
+    let is_reply = |frame| {
+        holdfast_dataplane::probe::EchoReply::parse(frame).is_some_and(|reply| reply.sender.is_some())
+    };
     matches!(packet, InboundMessage::Ppp { frame, .. } if is_reply(frame))
 }
 

@@ -319,7 +319,7 @@ impl ShardEngine {
         {
             // Drop Echo-Replies. No actor awaits one yet, and replies to probes would trigger the restore of
             // all tunnels at once.
-            if probe::Reply::parse(&frame).is_none() {
+            if probe::EchoReply::parse(&frame).is_none() {
                 self.context
                     .send_to_session((tunnel, session), SessionInput::Frame(frame));
             }

@@ -12,7 +12,7 @@ pub struct XdpFlowSlot {
     pub way: [AtomicU8; 32],
     /// Packet and byte counters. Only the kernel writes them.
     pub counted: [AtomicU64; 2],
-    /// Token bucket state of the session's rate limit; see [`crate::rate::Bucket`].
+    /// Token bucket state of the session's rate limit; see [`crate::rate::TokenBucket`].
     pub until: AtomicU64,
     limit: AtomicU64,
 }

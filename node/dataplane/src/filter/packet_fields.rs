@@ -19,7 +19,7 @@ const TCP_FLAGS: usize = 13;
 
 /// A packet's addresses, protocol and transport header fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Flow {
+pub struct PacketFields {
     /// Source address.
     pub source: IpAddr,
     /// Destination address.
@@ -57,7 +57,7 @@ pub enum TransportFields {
     Other,
 }
 
-impl Flow {
+impl PacketFields {
     /// Extracts the fields of a packet whose IP header is `view`. Returns `None` if the transport header is
     /// unreadable: the extension headers are malformed or too many, the first fragment is too short, or a
     /// later fragment would overwrite the header (RFC 1858 §3).
@@ -159,8 +159,8 @@ mod tests {
 
     use super::*;
 
-    fn flow(packet: &[u8]) -> Option<Flow> {
-        Flow::of(&IpHeaderView::parse(packet).expect("well formed"), packet)
+    fn flow(packet: &[u8]) -> Option<PacketFields> {
+        PacketFields::of(&IpHeaderView::parse(packet).expect("well formed"), packet)
     }
 
     fn tcp_v4() -> Vec<u8> {

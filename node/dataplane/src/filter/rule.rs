@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
 
-use super::packet_fields::{Flow, TransportFields};
+use super::packet_fields::{PacketFields, TransportFields};
 
 /// TCP flags (RFC 9293 §3.1).
 pub const SYN: u8 = 0x02;
@@ -79,7 +79,7 @@ impl Rule {
     /// A non-initial fragment has no ports, flags or ICMP type. A permit rule with such conditions matches it
     /// by the remaining fields, so that all fragments of a permitted packet pass. A deny rule with such
     /// conditions does not match it, which is harmless because the fragment is useless without the first one.
-    pub fn fits(&self, direction: Direction, flow: &Flow) -> bool {
+    pub fn fits(&self, direction: Direction, flow: &PacketFields) -> bool {
         let mirrored = self.direction.is_none() && direction == Direction::Out;
         let (from, to) = if mirrored {
             (&self.to, &self.from)
@@ -93,7 +93,7 @@ impl Rule {
             && self.matches_transport(from, to, flow)
     }
 
-    fn matches_transport(&self, from: &End, to: &End, flow: &Flow) -> bool {
+    fn matches_transport(&self, from: &End, to: &End, flow: &PacketFields) -> bool {
         let options = &self.options;
         if flow.transport == TransportFields::Elsewhere {
             let needs_l4 = !(from.ports.is_empty()
@@ -142,8 +142,8 @@ mod tests {
     use super::*;
     use crate::ip::{ICMP, TCP, UDP};
 
-    fn flow(source: &str, destination: &str, protocol: u8, transport: TransportFields) -> Flow {
-        Flow {
+    fn flow(source: &str, destination: &str, protocol: u8, transport: TransportFields) -> PacketFields {
+        PacketFields {
             source: source.parse().expect("valid address"),
             destination: destination.parse().expect("valid address"),
             protocol,
@@ -159,7 +159,7 @@ mod tests {
         }
     }
 
-    fn rule_matches(rule: &str, direction: Direction, flow: &Flow) -> bool {
+    fn rule_matches(rule: &str, direction: Direction, flow: &PacketFields) -> bool {
         rule.parse::<Rule>().expect(rule).fits(direction, flow)
     }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::loss_classifier::LossClassifier;
-use super::{LineQualityMeter, ProbeSettings, Reply};
+use super::{EchoReply, LineQualityMeter, ProbeSettings};
 
 /// Maximum number of probes in flight. A probe's outcome is final this many visits after it was sent, so a
 /// later reply is a loss.
@@ -121,7 +121,7 @@ impl LineProber {
     pub fn receive(
         &mut self,
         now: Duration,
-        reply: Reply,
+        reply: EchoReply,
         plan: ProbeSettings,
         meter: &LineQualityMeter,
     ) -> ReplyAction {

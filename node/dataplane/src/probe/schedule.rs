@@ -16,7 +16,7 @@ const SLOT_MS: u64 = 1_000 / SLOTS;
 
 /// A timer wheel that visits each subscriber line once per second.
 #[derive(Debug)]
-pub struct Schedule {
+pub struct ProbeSchedule {
     /// Keyed by `slot << 32 | tunnel << 16 | session`.
     lines: BTreeMap<u64, LineProber>,
     /// The slot in progress, counted since boot.
@@ -27,7 +27,7 @@ pub struct Schedule {
     quiet_until: u64,
 }
 
-impl Schedule {
+impl ProbeSchedule {
     /// `now` is the time since boot.
     pub fn new(now: Duration) -> Self {
         Self {

@@ -42,7 +42,7 @@ impl LineFixture {
             let now = Duration::from_secs(self.second);
             while let Some((at, id)) = self.replies.pop_front_if(|(at, _)| *at <= now) {
                 let sender = Some(PLAN.node);
-                self.line.receive(at, Reply { id, sender }, PLAN, &self.meter);
+                self.line.receive(at, EchoReply { id, sender }, PLAN, &self.meter);
             }
             if self.line.visit(PLAN, &self.meter) {
                 let id = self.line.send(now);
@@ -82,14 +82,14 @@ fn a_reply_names_the_node_that_sent_the_probe() {
         frame,
         *b"\xff\x03\xc0\x21\x09\x05\x00\x0c\x01\x02\x03\x04HF\0\x07"
     );
-    assert_eq!(Reply::parse(&frame), None);
+    assert_eq!(EchoReply::parse(&frame), None);
     frame[4] = ECHO_REPLY;
-    let reply = |sender| Some(Reply { id: 5, sender });
-    assert_eq!(Reply::parse(&frame), reply(Some(7)));
-    assert_eq!(Reply::parse(&frame[2..]), reply(Some(7)));
-    assert_eq!(Reply::parse(&frame[..15]), None);
+    let reply = |sender| Some(EchoReply { id: 5, sender });
+    assert_eq!(EchoReply::parse(&frame), reply(Some(7)));
+    assert_eq!(EchoReply::parse(&frame[2..]), reply(Some(7)));
+    assert_eq!(EchoReply::parse(&frame[..15]), None);
     frame[7] = 8;
-    assert_eq!(Reply::parse(&frame), reply(None), "the data is padding");
+    assert_eq!(EchoReply::parse(&frame), reply(None), "the data is padding");
 }
 
 #[test]
@@ -230,7 +230,8 @@ fn probes_whose_replies_the_node_may_have_missed_do_not_count_as_lost() {
 #[test]
 fn replies_are_dispatched_by_the_probing_node_id() {
     let (mut line, meter) = (LineProber::new(0), LineQualityMeter::default());
-    let receive = |line: &mut LineProber, id, sender| line.receive(MS, Reply { id, sender }, PLAN, &meter);
+    let receive =
+        |line: &mut LineProber, id, sender| line.receive(MS, EchoReply { id, sender }, PLAN, &meter);
     let id = line.send(Duration::ZERO);
     assert_eq!(receive(&mut line, id + 1, None), ReplyAction::Keepalive);
     assert_eq!(receive(&mut line, id, None), ReplyAction::Measured);
@@ -266,7 +267,7 @@ fn session_owner_gets_one_probe_reply_per_keepalive_period() {
 
 #[test]
 fn sessions_are_scheduled_once_per_second_and_evenly_spread() {
-    let mut schedule = Schedule::new(Duration::ZERO);
+    let mut schedule = ProbeSchedule::new(Duration::ZERO);
     let ids = |number: u16| (tunnel_id(1 + number % 7), session_id(number));
     (1..=10_000).for_each(|number| schedule.add(ids(number)));
     let (mut visits, mut now) = (std::collections::BTreeMap::<_, Vec<_>>::new(), Duration::ZERO);
@@ -294,7 +295,7 @@ proptest! {
     fn any_frame_can_be_parsed(tail in prop::collection::vec(any::<u8>(), 0..24), length in 0u8..32) {
         let frame = [&[0xc0, 0x21, ECHO_REPLY, 1, 0, length], &tail[..]].concat();
         let is_whole = (8..=tail.len() + 4).contains(&length.into());
-        prop_assert_eq!(Reply::parse(&frame).is_some(), is_whole);
+        prop_assert_eq!(EchoReply::parse(&frame).is_some(), is_whole);
     }
 
     #[test]

@@ -200,17 +200,17 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::rate::{Buckets, Limits};
+    use crate::rate::{RateLimits, SessionBuckets};
 
     #[test]
     fn lowest_limit_applies_and_delayed_bytes_are_attributed_to_it() {
-        let (aggregates, buckets) = (Arc::new(Aggregates::new(2)), Buckets::default());
+        let (aggregates, buckets) = (Arc::new(Aggregates::new(2)), SessionBuckets::default());
         buckets.join(&aggregates);
         let membership = AggregateMembership {
             numbers: [1, 0, 255],
             weight: 2,
         };
-        buckets.set(&Limits::new((0, 0), (10_000, 0)).within(membership, false));
+        buckets.set(&RateLimits::new((0, 0), (10_000, 0)).within(membership, false));
         let send = |levels: [u64; 2]| {
             aggregates.set(1, Direction::Down, levels[0], 0);
             aggregates.set(255, Direction::Down, levels[1], 20);

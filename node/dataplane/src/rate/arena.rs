@@ -34,7 +34,7 @@ struct PacketSlot {
 
 /// A pool of fixed-size packet slots, which are linked into lists.
 #[derive(Debug, Default)]
-pub(super) struct Arena {
+pub(super) struct PacketArena {
     octets: Vec<u8>,
     /// The slots that have ever been used.
     slots: Vec<PacketSlot>,
@@ -42,7 +42,7 @@ pub(super) struct Arena {
     free: Vec<u32>,
 }
 
-impl Arena {
+impl PacketArena {
     /// Allocates space for `slots` packets. The kernel commits the pages only when they are used.
     pub(super) fn new(slots: u32) -> Self {
         Self {
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn lists_are_fifo_and_slots_are_reused() {
-        let mut arena = Arena::new(3);
+        let mut arena = PacketArena::new(3);
         let mut lists = [PacketList::default(); 2];
         let now = Duration::from_secs(1);
         assert!(arena.push(&mut lists[0], b"a", now));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::rate_and_burst::Limit;
+use super::rate_and_burst::RateLimit;
 
 /// The target queue delay on a fast line.
 const TARGET: Duration = Duration::from_millis(5);
@@ -12,7 +12,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const MIN_BACKLOG_BYTES: usize = 1_514;
 
 /// Returns the target queue delay, which on a slow line is the time of two full-size packets.
-pub(super) fn target(limit: Option<&Limit>) -> Duration {
+pub(super) fn target(limit: Option<&RateLimit>) -> Duration {
     limit.map_or(TARGET, |limit| limit.time_of(2 * MIN_BACKLOG_BYTES).max(TARGET))
 }
 

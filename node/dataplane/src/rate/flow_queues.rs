@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use super::arena::{Arena, PacketList};
+use super::arena::{PacketArena, PacketList};
 use super::codel::{self, Codel};
 use super::flow_hash::FlowId;
-use super::rate_and_burst::Limit;
+use super::rate_and_burst::RateLimit;
 use crate::ecn;
 
 /// How many flows can wait at once in a queue of their own. Further flows share those queues.
@@ -26,7 +26,7 @@ pub struct DequeueResult {
 }
 
 #[derive(Debug, Default)]
-struct Flow {
+struct FlowQueue {
     id: FlowId,
     list: PacketList,
     bytes: u32,
@@ -66,8 +66,8 @@ impl RoundRobin {
 
 /// The per-flow queues of one session and their scheduler.
 #[derive(Debug)]
-pub(super) struct Queue {
-    flows: [Flow; FLOWS],
+pub(super) struct FairQueue {
+    flows: [FlowQueue; FLOWS],
     /// One bit for each flow that is in `new` or in `old`.
     in_use: u64,
     new: RoundRobin,
@@ -76,10 +76,10 @@ pub(super) struct Queue {
     bytes: usize,
 }
 
-impl Default for Queue {
+impl Default for FairQueue {
     fn default() -> Self {
         Self {
-            flows: std::array::from_fn(|_| Flow::default()),
+            flows: std::array::from_fn(|_| FlowQueue::default()),
             in_use: 0,
             new: RoundRobin::EMPTY,
             old: RoundRobin::EMPTY,
@@ -89,7 +89,7 @@ impl Default for Queue {
     }
 }
 
-impl Queue {
+impl FairQueue {
     pub(super) fn packets(&self) -> u32 {
         self.packets
     }
@@ -104,7 +104,7 @@ impl Queue {
     }
 
     /// Appends a packet. Returns `false` if the arena cannot store it.
-    pub(super) fn push(&mut self, arena: &mut Arena, id: FlowId, packet: &[u8], now: Duration) -> bool {
+    pub(super) fn push(&mut self, arena: &mut PacketArena, id: FlowId, packet: &[u8], now: Duration) -> bool {
         let number = self.find(id).unwrap_or_else(|| self.assign(id));
         let flow = &mut self.flows[number];
         let queued = arena.push(&mut flow.list, packet, now);
@@ -117,7 +117,7 @@ impl Queue {
     }
 
     /// Drops the oldest packet of the flow with the most bytes, and returns whether there was one.
-    pub(super) fn drop_fattest(&mut self, arena: &mut Arena) -> bool {
+    pub(super) fn drop_fattest(&mut self, arena: &mut PacketArena) -> bool {
         let largest = self
             .numbers_in_use()
             .max_by_key(|number| self.flows[*number].bytes);
@@ -127,9 +127,9 @@ impl Queue {
     /// Copies the next packet to the start of `out`.
     pub(super) fn pop(
         &mut self,
-        arena: &mut Arena,
+        arena: &mut PacketArena,
         now: Duration,
-        limit: Option<&Limit>,
+        limit: Option<&RateLimit>,
         out: &mut [u8],
     ) -> DequeueResult {
         let target = codel::target(limit);
@@ -176,7 +176,7 @@ impl Queue {
 
     fn remove(
         &mut self,
-        arena: &mut Arena,
+        arena: &mut PacketArena,
         number: usize,
         to: impl FnOnce(&[u8]),
     ) -> Option<(usize, Duration)> {
@@ -200,9 +200,9 @@ impl Queue {
         };
         // Keep the CoDel state if the same flow returns to this queue.
         if flow.id != id {
-            *flow = Flow {
+            *flow = FlowQueue {
                 id,
-                ..Flow::default()
+                ..FlowQueue::default()
             };
         }
         flow.deficit = QUANTUM;
@@ -224,12 +224,12 @@ mod tests {
 
     const NOW: Duration = Duration::from_secs(3);
 
-    fn push(queue: &mut Queue, arena: &mut Arena, flow: u8, bytes: usize) {
+    fn push(queue: &mut FairQueue, arena: &mut PacketArena, flow: u8, bytes: usize) {
         assert!(queue.push(arena, FlowId(flow.into()), &vec![flow; bytes], NOW));
     }
 
     /// The flows of the next packets.
-    fn drain(queue: &mut Queue, arena: &mut Arena, count: usize) -> Vec<u8> {
+    fn drain(queue: &mut FairQueue, arena: &mut PacketArena, count: usize) -> Vec<u8> {
         let mut out = [0; 2048];
         let next = |_| queue.pop(arena, NOW, None, &mut out).length.map(|_| out[0]);
         (0..count).filter_map(next).collect()
@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn sparse_flow_is_dequeued_before_a_bulk_flow() {
-        let (mut queue, mut arena) = (Queue::default(), Arena::new(64));
+        let (mut queue, mut arena) = (FairQueue::default(), PacketArena::new(64));
         (0..20).for_each(|_| push(&mut queue, &mut arena, 1, 1500));
         assert_eq!(drain(&mut queue, &mut arena, 3), [1, 1, 1]);
         push(&mut queue, &mut arena, 2, 100);
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn flows_have_equal_shares_of_bytes_whatever_their_hashes() {
-        let (mut queue, mut arena) = (Queue::default(), Arena::new(256));
+        let (mut queue, mut arena) = (FairQueue::default(), PacketArena::new(256));
         for _ in 0..60 {
             for (flow, bytes) in [(1, 1500), (65, 750), (65, 750)] {
                 push(&mut queue, &mut arena, flow, bytes);
@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn flows_beyond_the_limit_share_queues_and_lose_nothing() {
-        let (mut queue, mut arena) = (Queue::default(), Arena::new(256));
+        let (mut queue, mut arena) = (FairQueue::default(), PacketArena::new(256));
         (0..200).for_each(|flow| push(&mut queue, &mut arena, flow, 1000));
         let mut sent = drain(&mut queue, &mut arena, 201);
         sent.sort_unstable();
@@ -270,7 +270,7 @@ mod tests {
 
     #[test]
     fn overflow_drops_from_the_flow_with_the_most_bytes() {
-        let (mut queue, mut arena) = (Queue::default(), Arena::new(64));
+        let (mut queue, mut arena) = (FairQueue::default(), PacketArena::new(64));
         assert!(!queue.drop_fattest(&mut arena));
         for (flow, bytes) in [(3, 100), (1, 1500), (1, 1500), (1, 1500)] {
             push(&mut queue, &mut arena, flow, bytes);

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::rate_and_burst::Limit;
+use super::rate_and_burst::RateLimit;
 
 /// Pauses grow when a thread releases more than one packet in this time.
 const PAUSE_PER_PACKET: Duration = Duration::from_micros(40);
@@ -42,7 +42,7 @@ impl ReleasePacer {
 
     /// Notes that the release includes a session with this limit. That also bounds all later pauses, because
     /// the session can become due during any of them.
-    pub fn note_limit(&mut self, limit: &Limit) {
+    pub fn note_limit(&mut self, limit: &RateLimit) {
         self.pause_max = self.pause_max.min(limit.burst_time() / PAUSES_PER_BURST);
     }
 
@@ -66,7 +66,7 @@ mod tests {
         let pause_us = |packets, bursts: &[u32]| {
             let mut pacer = ReleasePacer::default();
             for burst in bursts {
-                pacer.note_limit(&Limit::new(8_000_000, *burst).expect("a rate"));
+                pacer.note_limit(&RateLimit::new(8_000_000, *burst).expect("a rate"));
             }
             pacer.start(Duration::ZERO);
             (0..packets).for_each(|_| pacer.count_packet());

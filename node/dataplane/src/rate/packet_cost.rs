@@ -84,11 +84,11 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::rate::{Bucket, Limit};
+    use crate::rate::{RateLimit, TokenBucket};
 
     /// Packets per second that a limit lets pass.
-    fn packet_rate(limit: Limit, bytes: usize) -> f64 {
-        let bucket = Bucket::default();
+    fn packet_rate(limit: RateLimit, bytes: usize) -> f64 {
+        let bucket = TokenBucket::default();
         let in_millisecond = |at| {
             (0..)
                 .take_while(|_| bucket.take(&limit, Duration::from_millis(at), bytes))
@@ -117,7 +117,7 @@ mod tests {
                     medium,
                     overhead,
                 };
-                let limit = Limit::on_line(fixed, 0, Some(line)).expect("a limit");
+                let limit = RateLimit::on_line(fixed, 0, Some(line)).expect("a limit");
                 let by_fixed = if fixed == 0 {
                     f64::MAX
                 } else {
@@ -139,9 +139,9 @@ mod tests {
             medium: Medium::Ethernet,
             overhead: 50,
         };
-        let limit = Limit::on_line(0, 1_600, Some(line)).expect("a limit");
+        let limit = RateLimit::on_line(0, 1_600, Some(line)).expect("a limit");
         // The shortest burst is 4 ms, which is 4,000 bytes here.
-        let passes = |bytes| Bucket::default().take_all(&limit, Duration::ZERO, bytes, 1_000);
+        let passes = |bytes| TokenBucket::default().take_all(&limit, Duration::ZERO, bytes, 1_000);
         assert!(passes(3_800) && !passes(3_801));
     }
 
@@ -153,7 +153,7 @@ mod tests {
                 medium: Medium::Atm,
                 overhead: u8::MAX,
             };
-            let limit = Limit::on_line(1_000_000, 0, Some(line)).expect("a limit");
+            let limit = RateLimit::on_line(1_000_000, 0, Some(line)).expect("a limit");
             assert!(limit.ip_rate() <= 1_000_000);
         }
     }

@@ -46,7 +46,7 @@ const FULL_PACKET: usize = 1_492;
 
 /// The rate limit for one direction of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limit {
+pub struct RateLimit {
     /// The rate in bit/s, from 1 to [`RATE_MAX`].
     rate: u64,
     /// How far the virtual clock may be ahead, in steps.
@@ -70,11 +70,11 @@ pub struct XdpRateLimit {
 
 /// The rate limits of a session in both directions. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Limits {
+pub struct RateLimits {
     /// From the subscriber.
-    pub up: Option<Limit>,
+    pub up: Option<RateLimit>,
     /// To the subscriber.
-    pub down: Option<Limit>,
+    pub down: Option<RateLimit>,
     /// The aggregates (limits on the total rate of many sessions) that the session belongs to. See
     /// [`Self::within`].
     pub membership: AggregateMembership,
@@ -82,13 +82,13 @@ pub struct Limits {
     pub is_policed: bool,
 }
 
-impl Limits {
+impl RateLimits {
     /// Creates limits from `(rate, burst)` pairs. Rates are in bit/s, and 0 means unlimited. Bursts are in
     /// bytes, and 0 selects the default.
     pub fn new(up: (u64, u32), down: (u64, u32)) -> Self {
         Self {
-            up: Limit::new(up.0, up.1),
-            down: Limit::new(down.0, down.1),
+            up: RateLimit::new(up.0, up.1),
+            down: RateLimit::new(down.0, down.1),
             ..Self::default()
         }
     }
@@ -96,8 +96,8 @@ impl Limits {
     /// Like [`Self::new`], for a session whose excess traffic is dropped instead of queued.
     pub fn policed(up: (u64, u32), down: (u64, u32)) -> Self {
         Self {
-            up: Limit::with_default_burst(up.0, up.1, POLICED_BURST),
-            down: Limit::with_default_burst(down.0, down.1, POLICED_BURST),
+            up: RateLimit::with_default_burst(up.0, up.1, POLICED_BURST),
+            down: RateLimit::with_default_burst(down.0, down.1, POLICED_BURST),
             ..Self::default()
         }
     }
@@ -105,9 +105,9 @@ impl Limits {
     /// Lets the fast path drop a subscriber's excess instead of leaving it to the queues. `bursts` are the
     /// configured ones, upstream and downstream, of which 0 selects the default.
     pub fn policing(self, bursts: [u32; 2]) -> Self {
-        let policed = |limit: Option<Limit>, burst| {
+        let policed = |limit: Option<RateLimit>, burst| {
             limit.map(|limit| match burst {
-                0 => Limit {
+                0 => RateLimit {
                     burst: limit.burst.max(steps(SUBSCRIBER_POLICED_BURST)),
                     ..limit
                 },
@@ -128,7 +128,8 @@ impl Limits {
         if membership.is_empty() {
             return self;
         }
-        let highest = Limit::with_default_burst(RATE_MAX, 0, if is_switched { POLICED_BURST } else { BURST });
+        let highest =
+            RateLimit::with_default_burst(RATE_MAX, 0, if is_switched { POLICED_BURST } else { BURST });
         Self {
             up: self.up.or(highest),
             down: self.down.or(highest),
@@ -143,7 +144,7 @@ impl Limits {
     }
 }
 
-impl Limit {
+impl RateLimit {
     /// Creates a limit, or returns `None` if `rate` (bit/s) means unlimited. The burst is in bytes, and 0
     /// selects the default.
     pub fn new(rate: u64, burst: u32) -> Option<Self> {
@@ -241,7 +242,7 @@ impl Limit {
 
 /// A lock-free token bucket with its limit.
 #[derive(Debug, Default)]
-pub struct Bucket {
+pub struct TokenBucket {
     /// The virtual clock (GCRA's theoretical arrival time). Each packet advances it by its transmission time
     /// at the rate.
     until: AtomicU64,
@@ -249,13 +250,13 @@ pub struct Bucket {
     xdp_clock: ArcSwapOption<&'static AtomicU64>,
     /// A separate virtual clock for the packets that bypass the queue.
     priority_until: AtomicU64,
-    /// The value of [`Limit::packed`], or 0 for unlimited.
+    /// The value of [`RateLimit::packed`], or 0 for unlimited.
     rate: AtomicU64,
     burst: AtomicU64,
 }
 
-impl Bucket {
-    pub(super) fn set(&self, limit: Option<Limit>) {
+impl TokenBucket {
+    pub(super) fn set(&self, limit: Option<RateLimit>) {
         let (rate, burst) = limit.map_or((0, 0), |limit| (limit.packed(), limit.burst));
         let before = (self.rate.swap(rate, Relaxed), self.burst.swap(burst, Relaxed));
         // Every shard sets the same limit, so reset the clocks only on a real change.
@@ -288,11 +289,11 @@ impl Bucket {
 
     /// Returns the current limit. During an update, a packet or two may see a mix of the old and new rate and
     /// burst.
-    pub fn limit(&self) -> Option<Limit> {
+    pub fn limit(&self) -> Option<RateLimit> {
         let (packed, burst) = (self.rate.load(Relaxed), self.burst.load(Relaxed));
         let [.., bytes, weight] = packed.to_be_bytes();
         let (rate, overhead) = (packed >> 16, Overhead { bytes, weight });
-        (rate > 0).then_some(Limit {
+        (rate > 0).then_some(RateLimit {
             rate,
             burst,
             overhead,
@@ -300,12 +301,12 @@ impl Bucket {
     }
 
     /// Charges a packet and returns `true` if the limit allows it at `now` (time since boot).
-    pub fn take(&self, limit: &Limit, now: Duration, bytes: usize) -> bool {
+    pub fn take(&self, limit: &RateLimit, now: Duration, bytes: usize) -> bool {
         advance(self.virtual_clock(), now, limit.burst, limit.cost(bytes))
     }
 
     /// Like [`Self::take`], for policing. The last part of the burst is reserved for small frames.
-    pub fn police(&self, limit: &Limit, now: Duration, bytes: usize) -> bool {
+    pub fn police(&self, limit: &RateLimit, now: Duration, bytes: usize) -> bool {
         let reserved = if bytes <= POLICED_SMALL {
             0
         } else {
@@ -322,7 +323,7 @@ impl Bucket {
     /// Charges a packet if it may bypass the queue. The queued packets then wait longer, so the rate holds.
     pub fn take_ahead(
         &self,
-        limit: &Limit,
+        limit: &RateLimit,
         now: Duration,
         bytes: usize,
         priority: QueueBypassReason,
@@ -345,7 +346,7 @@ impl Bucket {
 
     /// Charges `bytes` bytes, split into packets of at most `largest` bytes, if all of them fit into the
     /// burst.
-    pub fn take_all(&self, limit: &Limit, now: Duration, bytes: usize, largest: usize) -> bool {
+    pub fn take_all(&self, limit: &RateLimit, now: Duration, bytes: usize, largest: usize) -> bool {
         let charged = |bytes| {
             if bytes == 0 {
                 0
@@ -364,23 +365,23 @@ impl Bucket {
     }
 
     /// Charges a packet unconditionally.
-    pub(super) fn charge(&self, limit: &Limit, now: Duration, bytes: usize) {
+    pub(super) fn charge(&self, limit: &RateLimit, now: Duration, bytes: usize) {
         advance(self.virtual_clock(), now, u64::MAX, limit.cost(bytes));
     }
 
     /// Returns whether packets have to wait. The margin covers the time between two releases from the queues,
     /// and a thread that is slightly late.
-    pub fn is_exhausted(&self, limit: &Limit, now: Duration) -> bool {
+    pub fn is_exhausted(&self, limit: &RateLimit, now: Duration) -> bool {
         !self.wait(limit, now.saturating_sub(PAUSE_MAX * 3 / 2)).is_zero()
     }
 
     /// Whether more than half of the burst is used, so that the fast path leaves the packets to the slow path.
-    pub fn is_low(&self, limit: &Limit, now: Duration) -> bool {
+    pub fn is_low(&self, limit: &RateLimit, now: Duration) -> bool {
         self.virtual_clock().load(Relaxed).saturating_sub(steps(now)) > limit.burst / 2
     }
 
     /// Returns the time until the next packet may pass, which can be zero.
-    pub fn wait(&self, limit: &Limit, now: Duration) -> Duration {
+    pub fn wait(&self, limit: &RateLimit, now: Duration) -> Duration {
         let ahead = self.virtual_clock().load(Relaxed).saturating_sub(steps(now));
         Duration::from_nanos(ahead.saturating_sub(limit.burst).div_ceil(STEPS_PER_NS))
     }
@@ -400,10 +401,10 @@ fn steps(time: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rate::Buckets;
+    use crate::rate::SessionBuckets;
 
     /// Returns the bytes that pass in 10 s of overload, polling once per millisecond.
-    fn passed(bucket: &Bucket, limit: &Limit, from: Duration, octets: usize) -> u64 {
+    fn passed(bucket: &TokenBucket, limit: &RateLimit, from: Duration, octets: usize) -> u64 {
         let mut passed = 0;
         for millisecond in 0..10_000 {
             let now = from + Duration::from_millis(millisecond);
@@ -432,15 +433,15 @@ mod tests {
                 &[1500]
             };
             for &octets in sizes {
-                let limit = Limit::new(rate, 0).expect("a rate");
-                let passed = passed(&Bucket::default(), &limit, Duration::from_secs(5), octets);
+                let limit = RateLimit::new(rate, 0).expect("a rate");
+                let passed = passed(&TokenBucket::default(), &limit, Duration::from_secs(5), octets);
                 let ratio = passed as f64 * 8.0 / (rate as f64 * 10.0);
                 assert!(
                     (0.97..1.03).contains(&ratio),
                     "{rate} bit/s, {octets} octets: {ratio}"
                 );
                 // After the initial burst, the rate is exact.
-                let bucket = Bucket::default();
+                let bucket = TokenBucket::default();
                 self::passed(&bucket, &limit, Duration::from_secs(5), octets);
                 let steady = self::passed(&bucket, &limit, Duration::from_secs(15), octets);
                 let ratio = steady as f64 * 8.0 / (rate as f64 * 10.0);
@@ -455,8 +456,8 @@ mod tests {
 
     #[test]
     fn a_policer_reserves_the_last_part_of_a_burst_for_small_frames() {
-        let limit = Limit::new(8_000_000, 80_000).expect("a rate");
-        let (bucket, now) = (Bucket::default(), Duration::from_secs(1));
+        let limit = RateLimit::new(8_000_000, 80_000).expect("a rate");
+        let (bucket, now) = (TokenBucket::default(), Duration::from_secs(1));
         let mut large = 0;
         while bucket.police(&limit, now, 1000) {
             large += 1;
@@ -478,8 +479,8 @@ mod tests {
 
     #[test]
     fn gso_packet_is_charged_in_full_or_not_at_all() {
-        let limit = Limit::new(8_000_000, 80_000).expect("a rate");
-        let (bucket, now) = (Bucket::default(), Duration::from_secs(1));
+        let limit = RateLimit::new(8_000_000, 80_000).expect("a rate");
+        let (bucket, now) = (TokenBucket::default(), Duration::from_secs(1));
         assert!(bucket.take_all(&limit, now, 50_000, 1_000));
         assert!(
             !bucket.take_all(&limit, now, 50_000, 1_000),
@@ -493,7 +494,7 @@ mod tests {
     #[test]
     fn xdp_fixed_point_cost_matches_the_exact_cost() {
         for rate in [30, 64_000, 1_000_000, 99_999_999, 10_000_000_000, RATE_MAX] {
-            let limit = Limit::new(rate, 0).expect("a rate");
+            let limit = RateLimit::new(rate, 0).expect("a rate");
             let xdp_limit = limit.tariff().expect("XDP supports the limit");
             for octets in [20, 1500, 65_535] {
                 let cost = (octets as u64 * u64::from(xdp_limit.price)) >> xdp_limit.shift;
@@ -505,15 +506,18 @@ mod tests {
             }
             assert!(limit.burst.abs_diff(u64::from(xdp_limit.burst) << 16) < 1 << 16);
         }
-        assert_eq!(Limit::new(29, 0).and_then(|limit| limit.tariff()), None);
-        assert_eq!(Limit::new(30, u32::MAX).and_then(|limit| limit.tariff()), None);
+        assert_eq!(RateLimit::new(29, 0).and_then(|limit| limit.tariff()), None);
+        assert_eq!(
+            RateLimit::new(30, u32::MAX).and_then(|limit| limit.tariff()),
+            None
+        );
     }
 
     #[test]
     fn bucket_state_survives_moving_to_and_from_the_xdp_map() {
         static CLOCK: AtomicU64 = AtomicU64::new(7);
-        let limit = Limit::new(8_000, 1_000).expect("a rate");
-        let (bucket, now) = (Bucket::default(), Duration::from_secs(1));
+        let limit = RateLimit::new(8_000, 1_000).expect("a rate");
+        let (bucket, now) = (TokenBucket::default(), Duration::from_secs(1));
         bucket.set(Some(limit));
         assert!(bucket.take(&limit, now, 5_000));
         bucket.share(&CLOCK);
@@ -527,8 +531,8 @@ mod tests {
 
     #[test]
     fn shards_share_one_rate_limit() {
-        let limit = Limit::new(100_000_000, 0).expect("a rate");
-        let (bucket, offered) = (Bucket::default(), 20_000_u64);
+        let limit = RateLimit::new(100_000_000, 0).expect("a rate");
+        let (bucket, offered) = (TokenBucket::default(), 20_000_u64);
         let passed: u64 = std::thread::scope(|scope| {
             let threads: Vec<_> = (0..4)
                 .map(|_| {
@@ -550,31 +554,31 @@ mod tests {
 
     #[test]
     fn bucket_is_reset_only_when_the_limit_changes() {
-        let buckets = Buckets::default();
+        let buckets = SessionBuckets::default();
         assert_eq!(buckets.down.limit(), None);
-        buckets.set(&Limits::new((0, 0), (8_000, 1_000)));
+        buckets.set(&RateLimits::new((0, 0), (8_000, 1_000)));
         let now = Duration::from_secs(1);
         let limit = buckets.down.limit().expect("a rate");
         assert!(buckets.down.take(&limit, now, 5_000));
-        buckets.set(&Limits::new((0, 0), (8_000, 1_000)));
+        buckets.set(&RateLimits::new((0, 0), (8_000, 1_000)));
         assert!(!buckets.down.take(&limit, now, 500), "five seconds are used");
-        buckets.set(&Limits::new((0, 0), (16_000, 1_000)));
+        buckets.set(&RateLimits::new((0, 0), (16_000, 1_000)));
         let limit = buckets.down.limit().expect("a rate");
         assert!(buckets.down.take(&limit, now, 500));
-        buckets.set(&Limits::default());
+        buckets.set(&RateLimits::default());
         assert_eq!(buckets.down.limit(), None);
     }
 
     #[test]
     fn zero_or_excessive_rate_means_unlimited() {
-        assert_eq!(Limit::new(0, 7), None);
-        assert_eq!(Limit::new(1_000_000_000_000, 0), None);
-        assert!(Limits::new((0, 0), (0, 5)).is_unlimited());
-        assert!(!Limits::new((0, 0), (1, 0)).is_unlimited());
-        let slowest = Limit::new(1, u32::MAX).expect("a rate");
+        assert_eq!(RateLimit::new(0, 7), None);
+        assert_eq!(RateLimit::new(1_000_000_000_000, 0), None);
+        assert!(RateLimits::new((0, 0), (0, 5)).is_unlimited());
+        assert!(!RateLimits::new((0, 0), (1, 0)).is_unlimited());
+        let slowest = RateLimit::new(1, u32::MAX).expect("a rate");
         assert_eq!(slowest.burst, BURST_STEPS_MAX);
-        let slowest = Limit::new(1, 0).expect("a rate");
-        let bucket = Bucket::default();
+        let slowest = RateLimit::new(1, 0).expect("a rate");
+        let bucket = TokenBucket::default();
         assert!(bucket.take(&slowest, Duration::from_secs(9), 65_535));
         assert!(!bucket.take(&slowest, Duration::from_secs(9), 65_535));
     }

@@ -6,25 +6,25 @@ use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, OnceLock};
 
 use super::aggregate::{AggregateMembership, Aggregates, Direction};
-use super::rate_and_burst::{Bucket, Limit, Limits};
+use super::rate_and_burst::{RateLimit, RateLimits, TokenBucket};
 use super::shaper::LimitAndBucket;
 
 /// The rate limit state of one session, shared by all shards.
 #[derive(Debug, Default)]
-pub struct Buckets {
+pub struct SessionBuckets {
     /// From the subscriber.
-    pub up: Bucket,
+    pub up: TokenBucket,
     /// To the subscriber.
-    pub down: Bucket,
+    pub down: TokenBucket,
     membership: AtomicU32,
     is_policed: AtomicBool,
     aggregates: OnceLock<Arc<Aggregates>>,
 }
 
-impl Buckets {
+impl SessionBuckets {
     /// Applies new limits. A changed rate starts with a full burst, because a deficit built up at a low rate
     /// could take long to clear.
-    pub fn set(&self, limits: &Limits) {
+    pub fn set(&self, limits: &RateLimits) {
         self.up.set(limits.up);
         self.down.set(limits.down);
         self.membership.store(limits.membership.packed(), Relaxed);
@@ -73,12 +73,12 @@ impl Buckets {
     }
 
     /// The limit and the number of the aggregate, if a share is lower than the session's own limit.
-    fn lowered(&self, own: &Limit, direction: Direction) -> Option<(Limit, u8)> {
+    fn lowered(&self, own: &RateLimit, direction: Direction) -> Option<(RateLimit, u8)> {
         let (share, number) = self.aggregates.get()?.share(self.membership(), direction)?;
         Some((own.lowered_to(share)?, number))
     }
 
-    fn bucket(&self, direction: Direction) -> &Bucket {
+    fn bucket(&self, direction: Direction) -> &TokenBucket {
         match direction {
             Direction::Up => &self.up,
             Direction::Down => &self.down,

@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-use super::arena::Arena;
+use super::arena::PacketArena;
 use super::dscp_priority::QueueBypassReason;
 use super::flow_hash::FlowId;
-use super::flow_queues::{DequeueResult, Queue};
-use super::rate_and_burst::{Bucket, Limit};
+use super::flow_queues::{DequeueResult, FairQueue};
+use super::rate_and_burst::{RateLimit, TokenBucket};
 use crate::ip::IpHeaderView;
 use crate::routes::TrustedKeyMap;
 use crate::slab::Slab;
@@ -38,7 +38,7 @@ const WAITS_PER_PACKET_MAX: u8 = 2;
 pub type SessionIds = (u16, u16);
 
 /// The limit of one direction of a session, and its bucket.
-pub type LimitAndBucket<'a> = (Limit, &'a Bucket);
+pub type LimitAndBucket<'a> = (RateLimit, &'a TokenBucket);
 
 /// The result of offering a packet to the shaper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub enum EnqueueResult {
 /// all memory, and the kernel commits the pages that are used.
 #[derive(Debug, Default)]
 pub struct Shaper {
-    arena: Option<Box<Arena>>,
+    arena: Option<Box<PacketArena>>,
     waiting: Slab<SessionQueue>,
     index: TrustedKeyMap<u32, u32>,
     /// One entry for each session with a queue, except the session that is being drained.
@@ -68,7 +68,7 @@ pub struct Shaper {
 #[derive(Debug)]
 struct SessionQueue {
     ids: SessionIds,
-    queue: Queue,
+    queue: FairQueue,
     /// How often the queue has waited for the bucket since its last packet.
     waits: u8,
 }
@@ -78,7 +78,7 @@ impl Shaper {
     pub fn prepare(&mut self) {
         if self.arena.is_none() {
             let sessions = PACKETS_MAX as usize;
-            self.arena = Some(Box::new(Arena::new(PACKETS_MAX)));
+            self.arena = Some(Box::new(PacketArena::new(PACKETS_MAX)));
             self.waiting = Slab::with_capacity(sessions);
             self.index.reserve(sessions);
             self.due.reserve(sessions);
@@ -136,7 +136,7 @@ impl Shaper {
         self.index.contains_key(&key(ids))
     }
 
-    /// Charges several packets if they can all pass at once, as [`Bucket::take_all`] does. Otherwise they
+    /// Charges several packets if they can all pass at once, as [`TokenBucket::take_all`] does. Otherwise they
     /// must be offered one by one.
     pub fn passes(
         &self,
@@ -208,19 +208,23 @@ impl Shaper {
         packets
     }
 
-    fn queue(&self, ids: SessionIds) -> Option<&Queue> {
+    fn queue(&self, ids: SessionIds) -> Option<&FairQueue> {
         Some(&self.waiting.get(*self.index.get(&key(ids))?)?.queue)
     }
 
     /// Returns the queue of a session, creating it if necessary. A new queue is scheduled for the time that
     /// `due` returns.
-    fn open(&mut self, ids: SessionIds, due: impl FnOnce() -> Duration) -> Option<(&mut Queue, &mut Arena)> {
+    fn open(
+        &mut self,
+        ids: SessionIds,
+        due: impl FnOnce() -> Duration,
+    ) -> Option<(&mut FairQueue, &mut PacketArena)> {
         self.prepare();
         let number = match self.index.get(&key(ids)) {
             Some(number) => *number,
             None if self.index.len() >= PACKETS_MAX as usize => return None,
             None => {
-                let queue = Queue::default();
+                let queue = FairQueue::default();
                 let number = self.waiting.insert(SessionQueue { ids, queue, waits: 0 });
                 self.index.insert(key(ids), number);
                 self.wait(number, due());
@@ -241,8 +245,8 @@ impl Shaper {
 }
 
 fn enqueue(
-    queue: &mut Queue,
-    arena: &mut Arena,
+    queue: &mut FairQueue,
+    arena: &mut PacketArena,
     (flow, packet): (FlowId, &[u8]),
     now: Duration,
     bytes_max: usize,

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::flow_hash::FlowId;
 use super::shaper::PACKETS_MAX;
-use super::{Bucket, EnqueueResult, Limit, SLOT_BYTES, Shaper};
+use super::{EnqueueResult, RateLimit, SLOT_BYTES, Shaper, TokenBucket};
 use crate::ip::{self, IpHeaderView};
 use crate::{checksum, ecn};
 
@@ -65,8 +65,8 @@ struct FlowTotals {
 /// One direction of a session.
 struct ShapedLink {
     shaper: Shaper,
-    limit: Limit,
-    bucket: Bucket,
+    limit: RateLimit,
+    bucket: TokenBucket,
     flows: BTreeMap<u16, FlowTotals>,
     passed: Vec<(Duration, usize)>,
     dropped: u64,
@@ -76,8 +76,8 @@ impl ShapedLink {
     fn new(rate: u64, burst: u32) -> Self {
         Self {
             shaper: Shaper::default(),
-            limit: Limit::new(rate, burst).expect("a rate"),
-            bucket: Bucket::default(),
+            limit: RateLimit::new(rate, burst).expect("a rate"),
+            bucket: TokenBucket::default(),
             flows: BTreeMap::new(),
             passed: Vec::new(),
             dropped: 0,
@@ -242,7 +242,10 @@ fn a_bulk_flow_gains_nothing_from_ef_or_from_small_packets() {
 
 #[test]
 fn priority_is_limited_to_a_quarter_of_the_rate_and_voice_comes_first() {
-    let (limit, bucket) = (Limit::new(8 * MBIT, 0).expect("a rate"), Bucket::default());
+    let (limit, bucket) = (
+        RateLimit::new(8 * MBIT, 0).expect("a rate"),
+        TokenBucket::default(),
+    );
     let (mut small, mut voice) = (0, 0);
     for now in (0..1_000).map(ms) {
         small += (0..10)
@@ -282,11 +285,11 @@ fn queue_delay_is_bounded_for_a_flow_that_ignores_ecn_marks() {
 #[test]
 fn flooded_sessions_leave_buffer_space_for_others() {
     let (limit, mut shaper) = (
-        Limit::new(1_000 * MBIT, 1_600).expect("a rate"),
+        RateLimit::new(1_000 * MBIT, 1_600).expect("a rate"),
         Shaper::default(),
     );
     let (packet, view) = sender(1, 1_000, 0, 0).packet(ms(0));
-    let buckets = Vec::from_iter((0..=100).map(|_| Bucket::default()));
+    let buckets = Vec::from_iter((0..=100).map(|_| TokenBucket::default()));
     buckets
         .iter()
         .for_each(|bucket| bucket.charge(&limit, ms(0), 1_000_000));

@@ -9,7 +9,7 @@ use holdfast_protocol::v3::{Format, Transport};
 
 use crate::ip::UDP;
 use crate::ipsec::Protection;
-use crate::rate::{AggregateMembership, Limit, XdpRateLimit};
+use crate::rate::{AggregateMembership, RateLimit, XdpRateLimit};
 use crate::table::{ForwardingTable, Session};
 use crate::{Encapsulation, header, inner_mtu};
 
@@ -31,7 +31,7 @@ pub const FILTERS_MAX: u16 = 1024;
 /// Flag in [`FlowEntry::burst`]: the session belongs to an aggregate, a rate limit on the sum of many
 /// sessions ([`FlowEntryPair::membership`]).
 const IS_MEMBER: u32 = 1 << 31;
-/// Flag in [`FlowEntry::burst`]: the session is policed, not shaped. See [`crate::rate::Limits::policing`].
+/// Flag in [`FlowEntry::burst`]: the session is policed, not shaped. See [`crate::rate::RateLimits::policing`].
 const IS_POLICED: u32 = 1 << 30;
 
 /// One direction of a session, upstream or downstream. Mirrors `struct flow_entry` of `node/bpf/fast.h`.
@@ -211,7 +211,7 @@ impl FlowEntryPair {
 }
 
 /// Adds a rate limit to `entry`. Returns `None` if the XDP program cannot represent the limit.
-fn with_rate_limit(entry: FlowEntry, limit: Option<Limit>) -> Option<FlowEntry> {
+fn with_rate_limit(entry: FlowEntry, limit: Option<RateLimit>) -> Option<FlowEntry> {
     let Some(limit) = limit else { return Some(entry) };
     let XdpRateLimit {
         price,

@@ -3,7 +3,7 @@ use std::collections::HashMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::rate::Limits;
+use crate::rate::RateLimits;
 use crate::samples::entries::{session, session_id, tunnel, tunnel_id};
 
 /// A model of the kernel's maps.
@@ -103,7 +103,7 @@ fn update() -> impl Strategy<Value = TableUpdate> {
         match kind {
             0 => entry.open = false,
             1 => entry.sequencing = true,
-            2 => entry.limits = Limits::new((1_000, 700), (1_000, 700)),
+            2 => entry.limits = RateLimits::new((1_000, 700), (1_000, 700)),
             _ => {}
         }
         TableUpdate::Session(entry)
@@ -229,7 +229,7 @@ fn flow_entries_of_rate_limited_and_switched_sessions_are_correct() {
     let mut plan = plan();
     plan.apply(TableUpdate::Tunnel(tunnel(4)));
     let mut entry = session(4, 10, [10, 0, 0, 1]);
-    entry.limits = Limits::new((0, 0), (8_000_000, 0));
+    entry.limits = RateLimits::new((0, 0), (8_000_000, 0));
     let written = |changes: Vec<MapUpdate>| {
         changes.into_iter().find_map(|change| match change {
             MapUpdate::Write(flows, _) => Some(flows.both),

@@ -25,7 +25,7 @@ const CAPABILITIES: [u8; 20] = {
 
 /// A directory, file or symbolic link in the image.
 #[derive(Debug)]
-enum Entry {
+enum LayerEntry {
     Directory {
         mode: u32,
         owner: u32,
@@ -41,19 +41,19 @@ enum Entry {
 /// The image's files, by path without a leading slash. The tree is built in memory, so setting owners and
 /// capabilities does not require root.
 #[derive(Debug, Default)]
-pub struct FileTree(BTreeMap<String, Entry>);
+pub struct FileTree(BTreeMap<String, LayerEntry>);
 
 impl FileTree {
     /// Adds a directory with the given mode and owner.
     pub fn directory(&mut self, path: &str, mode: u32, owner: u32) {
-        self.add(&format!("{path}/"), Entry::Directory { mode, owner });
+        self.add(&format!("{path}/"), LayerEntry::Directory { mode, owner });
     }
 
     /// Adds a world-readable file.
     pub fn text(&mut self, path: &str, text: impl Into<Vec<u8>>) {
         self.add(
             path,
-            Entry::File {
+            LayerEntry::File {
                 mode: 0o644,
                 bytes: text.into(),
                 privileged: false,
@@ -67,7 +67,7 @@ impl FileTree {
         let octets = read(from)?;
         self.add(
             path,
-            Entry::File {
+            LayerEntry::File {
                 mode: 0o755,
                 bytes: octets,
                 privileged,
@@ -84,7 +84,7 @@ impl FileTree {
             let octets = read(Path::new(library))?;
             self.add(
                 &target,
-                Entry::File {
+                LayerEntry::File {
                     mode: 0o755,
                     bytes: octets,
                     privileged: false,
@@ -97,13 +97,13 @@ impl FileTree {
 
     /// Adds a symbolic link.
     pub fn link(&mut self, path: &str, to: &str) {
-        self.add(path, Entry::Link(to.to_owned()));
+        self.add(path, LayerEntry::Link(to.to_owned()));
     }
 
-    fn add(&mut self, path: &str, entry: Entry) {
+    fn add(&mut self, path: &str, entry: LayerEntry) {
         let mut above = Path::new(path).parent();
         while let Some(dir) = above.filter(|dir| !dir.as_os_str().is_empty()) {
-            let dir_entry = Entry::Directory {
+            let dir_entry = LayerEntry::Directory {
                 mode: 0o755,
                 owner: 0,
             };
@@ -123,19 +123,19 @@ impl FileTree {
             header.set_gid(0);
             header.set_size(0);
             match entry {
-                Entry::Directory { mode, owner } => {
+                LayerEntry::Directory { mode, owner } => {
                     header.set_entry_type(EntryType::Directory);
                     header.set_mode(*mode);
                     header.set_uid((*owner).into());
                     header.set_gid((*owner).into());
                     archive.append_data(&mut header, path, [].as_slice())?;
                 }
-                Entry::Link(to) => {
+                LayerEntry::Link(to) => {
                     header.set_entry_type(EntryType::Symlink);
                     header.set_mode(0o777);
                     archive.append_link(&mut header, path, to)?;
                 }
-                Entry::File {
+                LayerEntry::File {
                     mode,
                     bytes,
                     privileged,

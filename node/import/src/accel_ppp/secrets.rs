@@ -11,7 +11,7 @@ use holdfast_config::is_valid_rate;
 
 use super::OptionConverter;
 use super::pools::SourcesWithGateway;
-use super::shaper::{Limits, Rates};
+use super::shaper::{RateAndTimeoutDefaults, Rates};
 use crate::NOT_UTF8;
 use crate::draft::{DraftTable, ValueWithOrigin};
 use crate::source::{Files, SourceError, SourceLine, SourceLocation};
@@ -38,7 +38,7 @@ struct UserContext<'l> {
     pools: BTreeSet<String>,
     /// The rates that have a policy already.
     rates: BTreeSet<String>,
-    limits: &'l Limits,
+    limits: &'l RateAndTimeoutDefaults,
     /// Whether accel-ppp used the address field.
     has_gateway: bool,
 }
@@ -48,7 +48,7 @@ impl OptionConverter<'_> {
     pub(super) fn users(
         &mut self,
         files: &mut Files<'_, '_>,
-        limits: &Limits,
+        limits: &RateAndTimeoutDefaults,
         gateways: SourcesWithGateway,
     ) -> Result<(), SourceError> {
         if !self.modules.has("chap-secrets") {

@@ -43,7 +43,7 @@ pub(super) type Rates = (u64, u64);
 
 /// The rate and timeout settings that apply to all subscribers.
 #[derive(Debug)]
-pub(super) struct Limits {
+pub(super) struct RateAndTimeoutDefaults {
     /// The value of `rate-multiplier`.
     pub(super) multiplier: f64,
     /// Whether `rate-limit` is set.
@@ -51,7 +51,7 @@ pub(super) struct Limits {
     session_timeout: Option<ValueWithOrigin>,
 }
 
-impl Limits {
+impl RateAndTimeoutDefaults {
     /// Builds a policy with these rates. Every policy repeats the session timeout, because a subscriber with
     /// a policy does not get the default policy.
     pub(super) fn policy(
@@ -78,7 +78,7 @@ impl Limits {
 
 impl OptionConverter<'_> {
     /// Writes `[[rate_attribute]]`, `[aaa] default_policy` and `ignore_attributes`.
-    pub(super) fn limits(&mut self) -> Limits {
+    pub(super) fn limits(&mut self) -> RateAndTimeoutDefaults {
         let multiplier = self.multiplier();
         match (self.modules.has("radius"), self.modules.has("shaper")) {
             (true, true) => self.rate_attributes(multiplier.as_ref()),
@@ -90,7 +90,7 @@ impl OptionConverter<'_> {
         let [of_l2tp, common] = ["l2tp", "common"].map(|section| self.positive(section, "session-timeout"));
         let timeout = of_l2tp.or(common);
         let rates = self.default_rates();
-        let limits = Limits {
+        let limits = RateAndTimeoutDefaults {
             multiplier: multiplier.map_or(1.0, |(multiplier, _)| multiplier),
             has_default_rate: rates.is_some(),
             session_timeout: timeout

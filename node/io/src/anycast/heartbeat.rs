@@ -13,7 +13,7 @@ use std::time::Duration;
 use nix::net::if_::if_indextoname;
 
 use super::parent_process::ParentConnection;
-use super::redundant_timer::{RedundantTimer, Role};
+use super::redundant_timer::{RedundantTimer, TimerRole};
 use super::watch_socket::WatchProcessConnection;
 use super::watchdog::{HEARTBEAT_INTERVAL, HeartbeatMessage};
 use crate::process::crash_signal::CrashSignal;
@@ -64,7 +64,7 @@ impl Heartbeat {
             // If arming fails, a crash only takes longer to withdraw the routes.
             let _guard = signal.as_ref().map(CrashSignal::arm);
             drop(arming);
-            primary.run(Role::Primary, stop, HeartbeatSender::tick);
+            primary.run(TimerRole::Primary, stop, HeartbeatSender::tick);
             primary.with_state(|sender| {
                 sender.parent.farewell();
                 sender.watch.farewell();
@@ -73,7 +73,7 @@ impl Heartbeat {
         heartbeat.spawn("heart-backup", move |stop| {
             // The first heartbeat carries the crash signal, which must be armed by then.
             let _ = armed.recv();
-            timer.run(Role::Backup, stop, HeartbeatSender::tick);
+            timer.run(TimerRole::Backup, stop, HeartbeatSender::tick);
         })?;
         Ok(heartbeat)
     }

@@ -145,7 +145,7 @@ impl ParentConnection {
     }
 }
 
-struct Parent {
+struct ParentProcess {
     child: Child,
     line: UnixDatagram,
     watch: HeartbeatWatchdog,
@@ -177,7 +177,7 @@ pub fn run() -> Result<ExitCode, ParentError> {
         .stdin(Stdio::from(OwnedFd::from(child_end)))
         .spawn()
         .map_err(ParentError::Spawn)?;
-    let mut parent = Parent {
+    let mut parent = ParentProcess {
         child,
         line,
         watch: HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, clock::since_boot()),
@@ -199,7 +199,7 @@ fn handled_signals() -> SigSet {
         .collect()
 }
 
-impl Parent {
+impl ParentProcess {
     /// Runs the main loop until the child has exited.
     fn serve(&mut self, signals: &SignalFd) -> Result<ExitStatus, ParentError> {
         loop {

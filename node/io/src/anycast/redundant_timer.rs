@@ -16,7 +16,7 @@ use crate::clock;
 const BACKUP_DELAY: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Role {
+pub(super) enum TimerRole {
     Primary,
     Backup,
 }
@@ -36,14 +36,14 @@ impl<T> RedundantTimer<T> {
 
     /// Runs `task` whenever it is due, until `stop` is set and the thread is unparked. Restricts the calling
     /// thread to half of its CPUs.
-    pub(super) fn run(&self, role: Role, stop: &AtomicBool, task: impl Fn(&mut T, Duration)) {
+    pub(super) fn run(&self, role: TimerRole, stop: &AtomicBool, task: impl Fn(&mut T, Duration)) {
         let this_thread = Pid::from_raw(0);
         // This fails if the half is empty. The threads then share a CPU.
         let _ =
             sched_getaffinity(this_thread).and_then(|all| sched_setaffinity(this_thread, &half(&all, role)?));
         let delay = match role {
-            Role::Primary => Duration::ZERO,
-            Role::Backup => BACKUP_DELAY,
+            TimerRole::Primary => Duration::ZERO,
+            TimerRole::Backup => BACKUP_DELAY,
         };
         loop {
             let mut guard = self.lock();
@@ -72,7 +72,7 @@ impl<T> RedundantTimer<T> {
 }
 
 /// Returns every second CPU of `all`.
-fn half(all: &CpuSet, role: Role) -> nix::Result<CpuSet> {
+fn half(all: &CpuSet, role: TimerRole) -> nix::Result<CpuSet> {
     let mut half = CpuSet::new();
     members(all)
         .skip(role as usize)
@@ -96,7 +96,7 @@ mod tests {
             all.set(cpu).expect("a valid CPU");
         }
         let cpus = |role| Vec::from_iter(members(&half(&all, role).expect("valid CPUs")));
-        assert_eq!(cpus(Role::Primary), [2, 70]);
-        assert_eq!(cpus(Role::Backup), [4]);
+        assert_eq!(cpus(TimerRole::Primary), [2, 70]);
+        assert_eq!(cpus(TimerRole::Backup), [4]);
     }
 }

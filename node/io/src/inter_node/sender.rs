@@ -35,14 +35,14 @@ pub(crate) enum Transport {
 /// The sending side of inter-node forwarding in one packet thread.
 pub(crate) struct Sender {
     transport: Arc<dyn InterNodeTransport>,
-    lane: Lane,
+    lane: SendState,
     /// One for each member that this thread has had packets for.
     outboxes: Vec<Outbox>,
     stream_limit: PerSecondLimiter,
 }
 
 /// What the outboxes of a thread share.
-struct Lane {
+struct SendState {
     id: SenderThreadId,
     local: LocalEndpoint,
     /// Packets that the kernel has refused since the last flush.
@@ -81,7 +81,7 @@ impl Sender {
     ) -> Self {
         Self {
             transport,
-            lane: Lane {
+            lane: SendState {
                 id,
                 local,
                 refused: 0,
@@ -162,7 +162,7 @@ impl Outbox {
     }
 
     /// Chooses the transport, and sends a probe if one is due. The batch must be empty.
-    fn choose_transport(&mut self, now: Duration, destination: Option<Arc<Destination>>, lane: &Lane) {
+    fn choose_transport(&mut self, now: Duration, destination: Option<Arc<Destination>>, lane: &SendState) {
         if destination.as_ref().map(Arc::as_ptr) != self.destination.as_ref().map(Arc::as_ptr) {
             (self.destination, self.probing) = (destination, UdpReachability::default());
             self.socket = None;
@@ -205,7 +205,7 @@ impl Outbox {
         }
     }
 
-    fn probe(&mut self, address: SocketAddr, lane: &Lane) -> io::Result<()> {
+    fn probe(&mut self, address: SocketAddr, lane: &SendState) -> io::Result<()> {
         if self.socket.is_none() {
             self.socket = Some(lane.local.connect(address)?);
         }
@@ -213,7 +213,7 @@ impl Outbox {
         self.try_send(lane.id)
     }
 
-    fn send(&mut self, lane: &mut Lane) {
+    fn send(&mut self, lane: &mut SendState) {
         let packets = self.batch.packets();
         if self.try_send(lane.id).is_err() {
             lane.refused += packets;

@@ -5,7 +5,7 @@ use std::io;
 use ipnet::Ipv4Net;
 
 use super::route_lookup::{attribute, parse_u32};
-use super::{Netlink, Request};
+use super::{Netlink, NetlinkRequest};
 
 /// `struct ifaddrmsg` in bytes: family, prefix length, flags, scope, interface index.
 const ADDRESS_HEADER: usize = 8;
@@ -26,7 +26,7 @@ impl Netlink {
     /// # Errors
     /// The netlink request failed or timed out.
     pub fn ipv4_addresses(&mut self) -> io::Result<Vec<InterfaceAddress>> {
-        let mut question = Request::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
+        let mut question = NetlinkRequest::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
         question.push_bytes(&[libc::AF_INET as u8, 0, 0, 0, 0, 0, 0, 0]);
         let mut addresses = Vec::new();
         self.request_dump(question, |_, message| {
@@ -40,7 +40,7 @@ impl Netlink {
     /// # Errors
     /// The kernel did not answer.
     pub fn addressed_interfaces(&mut self) -> io::Result<Vec<u32>> {
-        let mut question = Request::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
+        let mut question = NetlinkRequest::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
         question.push_bytes(&[0; ADDRESS_HEADER]);
         let mut interfaces = Vec::new();
         self.request_dump(question, |_, message| {

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 
-use super::{HEADER, Netlink, Request};
+use super::{HEADER, Netlink, NetlinkRequest};
 
 /// Maximum size of one reply datagram from the kernel, in bytes.
 pub(super) const MAX_REPLY_LEN: usize = 32 << 10;
@@ -14,7 +14,7 @@ impl Netlink {
     /// The netlink request failed or timed out.
     pub(crate) fn request_dump(
         &mut self,
-        question: Request,
+        question: NetlinkRequest,
         mut take: impl FnMut(u16, &[u8]),
     ) -> io::Result<()> {
         self.sequence = self.sequence.wrapping_add(1);

@@ -4,7 +4,7 @@ use std::{fmt, fs, io};
 
 use super::notrack::table_name;
 use super::route_lookup::attribute;
-use super::{Netlink, Request, port_guard};
+use super::{Netlink, NetlinkRequest, port_guard};
 
 /// Constants from nfnetlink.h, nf_tables.h and nfnetlink_hook.h that libc lacks.
 const GET_CHAINS: u16 = 10 << 8 | 4;
@@ -141,8 +141,8 @@ fn is_unsupported(error: &io::Error) -> bool {
     )
 }
 
-fn netfilter_dump_request(family: libc::c_int, kind: u16) -> Request {
-    let mut request = Request::new(kind, libc::NLM_F_DUMP);
+fn netfilter_dump_request(family: libc::c_int, kind: u16) -> NetlinkRequest {
+    let mut request = NetlinkRequest::new(kind, libc::NLM_F_DUMP);
     request.push_bytes(&[family as u8, 0, 0, 0]);
     request
 }
@@ -180,9 +180,9 @@ mod tests {
 
     /// Builds the message for chain `c` of table `t`.
     fn chain(family: i32, hook: u32, policy: u32, uses: u32) -> Vec<u8> {
-        let mut hook_attrs = Request(Vec::new());
+        let mut hook_attrs = NetlinkRequest(Vec::new());
         hook_attrs.attribute(1, &hook.to_be_bytes());
-        let mut message = Request(vec![family as u8, 0, 0, 0]);
+        let mut message = NetlinkRequest(vec![family as u8, 0, 0, 0]);
         message.attribute(CHAIN_TABLE, b"t\0");
         message.attribute(CHAIN_NAME, b"c\0");
         message.attribute(CHAIN_HOOK, &hook_attrs.0);

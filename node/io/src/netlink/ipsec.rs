@@ -14,7 +14,7 @@ use nix::sys::socket::{NetlinkAddr, bind};
 
 use super::dump::{MAX_REPLY_LEN, Messages};
 use super::route_lookup::{attribute, parse_u32};
-use super::{HEADER, Netlink, Request, family};
+use super::{HEADER, Netlink, NetlinkRequest, family};
 
 const DELETE_SA: u16 = 0x11;
 const GET_SA: u16 = 0x12;
@@ -266,7 +266,7 @@ impl Netlink {
         info[56..88].fill(0xff);
         info[152..156].copy_from_slice(&policy.priority.to_ne_bytes());
         (info[160], info[161]) = (policy.direction, u8::from(policy.action == Action::Block));
-        let mut request = Request::new(UPDATE_POLICY, 0);
+        let mut request = NetlinkRequest::new(UPDATE_POLICY, 0);
         request.push_bytes(&info);
         self.execute_with_mark(request, policy.mark)
     }
@@ -275,7 +275,7 @@ impl Netlink {
         let mut id = [0; POLICY_ID];
         id[56..60].copy_from_slice(&policy.index.to_ne_bytes());
         id[60] = policy.direction;
-        let mut request = Request::new(DELETE_POLICY, 0);
+        let mut request = NetlinkRequest::new(DELETE_POLICY, 0);
         request.push_bytes(&id);
         self.execute_with_mark(request, policy.mark)
     }
@@ -286,7 +286,7 @@ impl Netlink {
         id[16..20].copy_from_slice(&state.spi.to_be_bytes());
         id[20..22].copy_from_slice(&u16::from(family(state.destination)).to_ne_bytes());
         id[22] = ESP;
-        let mut request = Request::new(DELETE_SA, 0);
+        let mut request = NetlinkRequest::new(DELETE_SA, 0);
         request.push_bytes(&id);
         self.execute_with_mark(request, (state.mark, u32::MAX))
     }
@@ -320,14 +320,18 @@ impl Netlink {
         }
     }
 
-    fn execute_with_mark(&mut self, mut request: Request, (value, mask): (u32, u32)) -> io::Result<()> {
+    fn execute_with_mark(
+        &mut self,
+        mut request: NetlinkRequest,
+        (value, mask): (u32, u32),
+    ) -> io::Result<()> {
         request.attribute(MARK, &[value, mask].map(u32::to_ne_bytes).concat());
         self.execute(request)
     }
 
     fn dump<T>(&mut self, kind: u16, parse: fn(&[u8]) -> Option<T>) -> io::Result<Vec<T>> {
         let mut all = Vec::new();
-        self.request_dump(Request::new(kind, libc::NLM_F_DUMP), |_, message| {
+        self.request_dump(NetlinkRequest::new(kind, libc::NLM_F_DUMP), |_, message| {
             all.extend(parse(message))
         })?;
         Ok(all)

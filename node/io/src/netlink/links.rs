@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::route_lookup::{attribute, parse_u32};
-use super::{Netlink, Request};
+use super::{Netlink, NetlinkRequest};
 
 /// Size of `struct ifinfomsg` in bytes: family, padding, type, index, flags, change.
 const LINK_HEADER: usize = 16;
@@ -79,7 +79,7 @@ impl Netlink {
     /// # Errors
     /// The netlink request failed or timed out.
     pub fn links(&mut self) -> io::Result<Vec<Link>> {
-        let mut question = Request::new(libc::RTM_GETLINK, libc::NLM_F_DUMP);
+        let mut question = NetlinkRequest::new(libc::RTM_GETLINK, libc::NLM_F_DUMP);
         question.push_bytes(&[0; LINK_HEADER]);
         question.attribute(libc::IFLA_EXT_MASK, &WITHOUT_COUNTERS.to_ne_bytes());
         let mut links = Vec::new();
@@ -97,7 +97,7 @@ impl Netlink {
     fn add_qdiscs(&mut self, links: &mut [Link]) -> io::Result<()> {
         let mut by_index: BTreeMap<u32, &mut Link> =
             links.iter_mut().map(|link| (link.index, link)).collect();
-        let mut question = Request::new(libc::RTM_GETQDISC, libc::NLM_F_DUMP);
+        let mut question = NetlinkRequest::new(libc::RTM_GETQDISC, libc::NLM_F_DUMP);
         question.push_bytes(&[0; QDISC_HEADER]);
         let result = self.request_dump(question, |_, message| {
             if let Some((index, kind)) = parse_qdisc(message)
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     fn attributes(all: &[(u16, &[u8])]) -> Vec<u8> {
-        let mut inner = Request(Vec::new());
+        let mut inner = NetlinkRequest(Vec::new());
         for (kind, value) in all {
             inner.attribute(*kind, value);
         }

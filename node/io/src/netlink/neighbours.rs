@@ -5,7 +5,7 @@ use std::io;
 use std::net::IpAddr;
 
 use super::route_lookup::{attribute, parse_address, parse_u32};
-use super::{Netlink, Request, family};
+use super::{Netlink, NetlinkRequest, family};
 
 /// Size of `struct ndmsg` in bytes: family, padding, interface, state, flags, type.
 const NEIGHBOUR_HEADER: usize = 12;
@@ -41,7 +41,7 @@ impl Netlink {
     /// # Errors
     /// The netlink request failed or timed out.
     pub fn neighbours(&mut self) -> io::Result<Vec<Neighbour>> {
-        let mut question = Request::new(libc::RTM_GETNEIGH, libc::NLM_F_DUMP);
+        let mut question = NetlinkRequest::new(libc::RTM_GETNEIGH, libc::NLM_F_DUMP);
         question.push_bytes(&[0; NEIGHBOUR_HEADER]);
         let mut neighbours = Vec::new();
         self.request_dump(question, |kind, message| {
@@ -58,7 +58,7 @@ impl Netlink {
     /// # Errors
     /// EPERM without CAP_NET_ADMIN.
     pub fn resolve(&mut self, interface: u32, address: IpAddr) -> io::Result<()> {
-        let mut request = Request::new(libc::RTM_NEWNEIGH, libc::NLM_F_CREATE);
+        let mut request = NetlinkRequest::new(libc::RTM_NEWNEIGH, libc::NLM_F_CREATE);
         request.push_bytes(&[family(address), 0, 0, 0]);
         request.push_bytes(&interface.to_ne_bytes());
         request.push_bytes(&[0, 0, USE, 0]);

@@ -9,7 +9,7 @@ use std::io::{self, Read, Write};
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::{HEADER, REPLY_TIMEOUT, Request};
+use super::{HEADER, NetlinkRequest, REPLY_TIMEOUT};
 
 /// Constants from nfnetlink.h and nf_tables.h that libc lacks.
 const NFTABLES: u16 = 10;
@@ -127,7 +127,7 @@ fn build_ruleset(tun: &str, ports: &[u16], flags: u32) -> Vec<u8> {
 }
 
 /// Encodes the messages as one batch, in which only the last message is acknowledged.
-pub(super) fn transaction(messages: Vec<Request>) -> Vec<u8> {
+pub(super) fn transaction(messages: Vec<NetlinkRequest>) -> Vec<u8> {
     let last = messages.len();
     let mut octets = batch_delimiter(BATCH_BEGIN).finish(0);
     for (index, mut message) in messages.into_iter().enumerate() {
@@ -141,8 +141,8 @@ pub(super) fn transaction(messages: Vec<Request>) -> Vec<u8> {
     octets
 }
 
-fn batch_delimiter(kind: u16) -> Request {
-    let mut request = Request::new(kind, 0);
+fn batch_delimiter(kind: u16) -> NetlinkRequest {
+    let mut request = NetlinkRequest::new(kind, 0);
     request.0[6] &= !(libc::NLM_F_ACK as u8);
     // struct nfgenmsg: family, version, subsystem in network order.
     request.push_bytes(&[0, 0]);
@@ -150,13 +150,13 @@ fn batch_delimiter(kind: u16) -> Request {
     request
 }
 
-fn message(kind: u16, flags: libc::c_int) -> Request {
-    let mut request = Request::new(kind, flags);
+fn message(kind: u16, flags: libc::c_int) -> NetlinkRequest {
+    let mut request = NetlinkRequest::new(kind, flags);
     request.push_bytes(&[libc::NFPROTO_INET as u8, 0, 0, 0]);
     request
 }
 
-fn table_message(kind: u16, flags: libc::c_int, table: &str, marks: Option<u32>) -> Request {
+fn table_message(kind: u16, flags: libc::c_int, table: &str, marks: Option<u32>) -> NetlinkRequest {
     let mut request = message(kind, flags);
     request.attribute(1, &nul_terminated(table));
     if let Some(marks) = marks {
@@ -165,7 +165,7 @@ fn table_message(kind: u16, flags: libc::c_int, table: &str, marks: Option<u32>)
     request
 }
 
-fn chain(table: &str, name: &str, hook: u32) -> Request {
+fn chain(table: &str, name: &str, hook: u32) -> NetlinkRequest {
     let mut request = message(NEW_CHAIN, libc::NLM_F_CREATE);
     request.attribute(1, &nul_terminated(table));
     request.attribute(3, &nul_terminated(name));
@@ -176,7 +176,7 @@ fn chain(table: &str, name: &str, hook: u32) -> Request {
 }
 
 /// Builds a `notrack` rule for packets that match all `expressions`.
-fn rule(table: &str, chain: &str, expressions: &[Vec<u8>]) -> Request {
+fn rule(table: &str, chain: &str, expressions: &[Vec<u8>]) -> NetlinkRequest {
     let mut request = message(NEW_RULE, libc::NLM_F_CREATE | libc::NLM_F_APPEND);
     request.attribute(1, &nul_terminated(table));
     request.attribute(2, &nul_terminated(chain));
@@ -226,7 +226,7 @@ fn expression(name: &str, words: &[(u16, u32)]) -> Vec<u8> {
 }
 
 pub(crate) fn attributes(all: &[(u16, Vec<u8>)]) -> Vec<u8> {
-    let mut inner = Request(Vec::new());
+    let mut inner = NetlinkRequest(Vec::new());
     for (kind, value) in all {
         inner.attribute(*kind, value);
     }

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use super::Request;
+use super::NetlinkRequest;
 use super::notrack::{
     DELETE_TABLE, NESTED, NEW_CHAIN, NEW_TABLE, attributes, nul_terminated, send_batch, transaction,
 };
@@ -23,7 +23,7 @@ pub(super) fn table_name(tun: &str) -> String {
 pub fn guard_ports(tun: &str, ports: &[&str]) -> io::Result<()> {
     let table = nul_terminated(&table_name(tun));
     let message = |kind, flags| {
-        let mut request = Request::new(kind, flags);
+        let mut request = NetlinkRequest::new(kind, flags);
         request.push_bytes(&[libc::NFPROTO_NETDEV as u8, 0, 0, 0]);
         request.attribute(1, &table);
         request

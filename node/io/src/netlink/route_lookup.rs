@@ -6,7 +6,7 @@
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::{HEADER, Netlink, Request, family, parse_ack};
+use super::{HEADER, Netlink, NetlinkRequest, family, parse_ack};
 
 /// `RTM_F_FIB_MATCH` from linux/rtnetlink.h. Kernels before 4.13 ignore the flag and reply with a host route.
 const FIB_MATCH: u32 = 0x2000;
@@ -112,7 +112,7 @@ impl Netlink {
 
     fn look_up<T>(
         &mut self,
-        question: Request,
+        question: NetlinkRequest,
         read: impl Fn(&[u8], u32) -> Option<Option<T>>,
     ) -> io::Result<Option<T>> {
         self.sequence = self.sequence.wrapping_add(1);
@@ -150,10 +150,10 @@ fn is_no_route(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| codes.contains(&code))
 }
 
-fn lookup_request(from: Option<IpAddr>, to: IpAddr, interface: Option<u32>) -> Request {
+fn lookup_request(from: Option<IpAddr>, to: IpAddr, interface: Option<u32>) -> NetlinkRequest {
     let bits = |address: IpAddr| if address.is_ipv4() { 32 } else { 128 };
     let from = from.filter(|from| from.is_ipv4() == to.is_ipv4());
-    let mut request = Request::new(libc::RTM_GETROUTE, 0);
+    let mut request = NetlinkRequest::new(libc::RTM_GETROUTE, 0);
     // struct rtmsg: family, lengths of destination and source, TOS, table, protocol, scope, type, flags.
     request.push_bytes(&[family(to), bits(to), from.map_or(0, bits), 0, 0, 0, 0, 0]);
     request.push_bytes(&FIB_MATCH.to_ne_bytes());

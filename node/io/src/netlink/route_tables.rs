@@ -8,7 +8,7 @@ use std::os::fd::AsRawFd;
 use ipnet::IpNet;
 
 use super::route_lookup::{ROUTE_HEADER, attribute, parse_address, parse_u32};
-use super::{Netlink, ROUTE_PROTOCOL, Request};
+use super::{Netlink, NetlinkRequest, ROUTE_PROTOCOL};
 
 /// `NETLINK_GET_STRICT_CHK` makes the kernel apply the filter in a dump request. Kernels before 4.20 lack the
 /// option and send all tables.
@@ -58,7 +58,7 @@ impl Netlink {
     }
 
     fn dump_family(&mut self, which: [u8; 8], mut take: impl FnMut(&[u8])) -> io::Result<()> {
-        let mut question = Request::new(libc::RTM_GETROUTE, libc::NLM_F_DUMP);
+        let mut question = NetlinkRequest::new(libc::RTM_GETROUTE, libc::NLM_F_DUMP);
         question.push_bytes(&which);
         question.push_bytes(&0u32.to_ne_bytes());
         let result = self.request_dump(question, |kind, route| {

@@ -3,7 +3,7 @@
 use std::io;
 
 use super::route_lookup::{attribute, parse_u32};
-use super::{Netlink, Request};
+use super::{Netlink, NetlinkRequest};
 
 /// Size of `struct fib_rule_hdr` in bytes.
 const RULE_HEADER: usize = 12;
@@ -59,7 +59,7 @@ impl Netlink {
 
     /// Whether the attributes of any rule satisfy `matches`.
     fn any_rule(&mut self, mut matches: impl FnMut(&[u8]) -> bool) -> io::Result<bool> {
-        let mut question = Request::new(libc::RTM_GETRULE, libc::NLM_F_DUMP);
+        let mut question = NetlinkRequest::new(libc::RTM_GETRULE, libc::NLM_F_DUMP);
         question.push_bytes(&[0; RULE_HEADER]);
         let mut found = false;
         let result = self.request_dump(question, |_, rule| {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_dataplane::downlink::HEADROOM;
-use holdfast_dataplane::probe::{self, FRAME_BYTES, Reply, ReplyAction, Schedule};
+use holdfast_dataplane::probe::{self, EchoReply, FRAME_BYTES, ProbeSchedule, ReplyAction};
 use holdfast_dataplane::{DropReason, TableUpdate};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
@@ -21,7 +21,7 @@ const PROBE_TOS: u8 = 0;
 
 /// Probe state for the subscriber lines of this thread.
 pub(super) struct LineProbingState {
-    pub(super) schedule: Schedule,
+    pub(super) schedule: ProbeSchedule,
     /// Replies in the batch that is being handled.
     replies: u32,
     /// The end of the last batch whose replies were charged to the CPU budget.
@@ -50,7 +50,7 @@ struct DueProbe {
 impl LineProbingState {
     pub(super) fn new(now: Duration) -> Self {
         Self {
-            schedule: Schedule::new(now),
+            schedule: ProbeSchedule::new(now),
             replies: 0,
             charged_until: now,
             local_loss_until: Duration::ZERO,
@@ -207,7 +207,7 @@ impl Worker {
 
     /// Handles a PPP frame if it answers a probe. Returns whether the session's actor needs the frame.
     pub(super) fn handle_probe_reply(&mut self, ids: SessionIds, frame: &[u8]) -> bool {
-        let Some(reply) = Reply::parse(frame) else {
+        let Some(reply) = EchoReply::parse(frame) else {
             return true;
         };
         let index = self.table.find_session_again(ids.0.get(), ids.1.get());
@@ -224,7 +224,7 @@ impl Worker {
                 .is_some_and(|it| it.sender.round_trip(NodeId::new(node.into())).is_some())
         };
         let sender = reply.sender.filter(|node| *node == plan.node || is_member(*node));
-        let reply = Reply { sender, ..reply };
+        let reply = EchoReply { sender, ..reply };
         let verdict = line.receive(clock::since_boot(), reply, plan, &session.shared.meter);
         let is_keepalive = line.take_keepalive();
         // Charge only measured and forwarded replies to the CPU budget. A subscriber can send any number of

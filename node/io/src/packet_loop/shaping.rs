@@ -281,15 +281,15 @@ mod tests {
     use std::net::UdpSocket;
 
     use holdfast_dataplane::TableUpdate;
-    use holdfast_dataplane::rate::Limits;
+    use holdfast_dataplane::rate::RateLimits;
 
     use super::*;
     use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
     use crate::samples::entries::{peer, session, tunnel};
 
     /// Returns limits of 10 kbit/s in each direction, with a burst of 700 bytes.
-    fn slow_limits() -> Limits {
-        Limits::new((10_000, 700), (10_000, 700))
+    fn slow_limits() -> RateLimits {
+        RateLimits::new((10_000, 700), (10_000, 700))
     }
 
     /// Exhausts the priority allowance for small packets. Otherwise one of the sample packets would bypass
@@ -364,7 +364,7 @@ mod tests {
         (tunnel.peer, tunnel.local) = (lac.local_addr().expect("a bound socket"), None);
         worker.table.apply(TableUpdate::Tunnel(tunnel));
         let mut entry = session(4, 11, [10, 0, 0, 1]);
-        entry.limits = Limits::new((0, 0), (80_000_000, 0));
+        entry.limits = RateLimits::new((0, 0), (80_000_000, 0));
         worker.table.apply(TableUpdate::Session(entry.clone()));
         worker.now = Duration::from_secs(100);
         let limit = entry.limits.down.expect("a limit");
@@ -441,7 +441,7 @@ mod tests {
     fn upload_is_queued_and_counted_on_release_and_voice_has_priority() {
         let (mut worker, _core) = worker_with_offload();
         let mut entry = session(4, 11, [10, 0, 0, 1]);
-        entry.limits = Limits::new((4_000_000, 0), (0, 0));
+        entry.limits = RateLimits::new((4_000_000, 0), (0, 0));
         let shared = entry.shared.clone();
         worker.shapers.prepare(&entry);
         worker.table.apply(TableUpdate::Session(entry));

@@ -154,7 +154,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use holdfast_dataplane::rate::{AggregateMembership, Aggregates, Limits};
+    use holdfast_dataplane::rate::{AggregateMembership, Aggregates, RateLimits};
     use holdfast_dataplane::sequence::SendSequence;
     use holdfast_dataplane::{SharedSessionState, TableUpdate};
 
@@ -213,7 +213,7 @@ mod tests {
             inbound.shared.clone(),
         );
         shared.join(&aggregates);
-        inbound.limits = Limits::default().within(
+        inbound.limits = RateLimits::default().within(
             AggregateMembership {
                 numbers: [0, 7, 0],
                 weight: 1,
@@ -230,7 +230,7 @@ mod tests {
             (Direction::Up, 11, DropReason::RateUp),
             (Direction::Down, 12, DropReason::RateDown),
         ] {
-            // The burst of 125 ms is then 12,500 bytes.
+            // Limit aggregate 7 to 800 kbit/s. It allows a burst of 125 ms at that rate: 12,500 bytes.
             aggregates.set(7, direction, 800_000, 0);
             let mut send = |protocol: [u8; 2], bytes: usize| {
                 let mut datagram = [

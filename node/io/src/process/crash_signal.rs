@@ -50,13 +50,13 @@ unsafe impl Sync for CrashSignal {}
 #[repr(C)]
 struct SharedWords {
     /// By [`Observer`].
-    futexes: [Aligned<AtomicU32>; 2],
+    futexes: [AlignedSlot<AtomicU32>; 2],
     is_tun_kept: AtomicU32,
 }
 
 /// Spaces futexes and list entries alike, because the kernel finds every entry's futex at the same offset.
 #[repr(C, align(8))]
-struct Aligned<T>(T);
+struct AlignedSlot<T>(T);
 
 /// `struct robust_list_head` of linux/futex.h, followed by the entries of its circular list.
 #[repr(C)]
@@ -64,7 +64,7 @@ struct RobustList {
     first: usize,
     futex_offset: usize,
     pending: usize,
-    entries: [Aligned<usize>; 2],
+    entries: [AlignedSlot<usize>; 2],
 }
 
 impl CrashSignal {
@@ -86,13 +86,13 @@ impl CrashSignal {
 
     /// Signals a crash if the calling thread ends before the guard is dropped. This replaces the C library's
     /// list, so the thread must not use robust pthread mutexes.
-    pub(crate) fn arm(self: &Arc<Self>) -> io::Result<Armed> {
+    pub(crate) fn arm(self: &Arc<Self>) -> io::Result<ArmedGuard> {
         // The kernel reads the list when the thread ends, which is after all destructors.
         let list = Box::leak(Box::new(RobustList {
             first: 0,
             futex_offset: 0,
             pending: 0,
-            entries: [Aligned(0), Aligned(0)],
+            entries: [AlignedSlot(0), AlignedSlot(0)],
         }));
         std::mem::forget(self.clone());
         let futexes = &self.words().futexes;
@@ -106,7 +106,7 @@ impl CrashSignal {
             return Err(io::Error::last_os_error());
         }
         self.set_futexes(nix::unistd::gettid().as_raw().cast_unsigned() | FUTEX_WAITERS);
-        Ok(Armed(self.clone()))
+        Ok(ArmedGuard(self.clone()))
     }
 
     fn map(file: File) -> io::Result<Self> {
@@ -125,16 +125,16 @@ impl CrashSignal {
     }
 
     fn set_futexes(&self, value: u32) {
-        for Aligned(futex) in &self.words().futexes {
+        for AlignedSlot(futex) in &self.words().futexes {
             futex.store(value, SeqCst);
         }
     }
 }
 
 /// The guard of [`CrashSignal::arm`].
-pub(crate) struct Armed(Arc<CrashSignal>);
+pub(crate) struct ArmedGuard(Arc<CrashSignal>);
 
-impl Drop for Armed {
+impl Drop for ArmedGuard {
     fn drop(&mut self) {
         self.0.set_futexes(0);
     }
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     /// Runs a thread that arms a signal and passes the guard to `end`.
-    fn observe(end: fn(Armed)) -> (Arc<CrashSignal>, [CrashObserver; 2]) {
+    fn observe(end: fn(ArmedGuard)) -> (Arc<CrashSignal>, [CrashObserver; 2]) {
         let signal = Arc::new(CrashSignal::new().expect("shared memory"));
         let file = || signal.file().try_clone().expect("a descriptor");
         let observers = [Observer::Parent, Observer::Watch]

@@ -132,13 +132,13 @@ fn with_register(code: u8, to: u8, from: u8) -> bpf_insn {
 fn load(program: &[bpf_insn]) -> io::Result<OwnedFd> {
     /// The start of `union bpf_attr` for BPF_PROG_LOAD. The kernel treats the remaining fields as zero.
     #[repr(C)]
-    struct Attributes {
+    struct BpfProgLoadArgs {
         kind: u32,
         count: u32,
         instructions: u64,
         licence: u64,
     }
-    let attributes = Attributes {
+    let attributes = BpfProgLoadArgs {
         kind: bpf_prog_type::BPF_PROG_TYPE_SOCKET_FILTER as u32,
         count: program.len() as u32,
         instructions: program.as_ptr() as u64,
@@ -151,7 +151,7 @@ fn load(program: &[bpf_insn]) -> io::Result<OwnedFd> {
             libc::SYS_bpf,
             command,
             &raw const attributes,
-            size_of::<Attributes>(),
+            size_of::<BpfProgLoadArgs>(),
         )
     } {
         ..0 => Err(io::Error::last_os_error()),

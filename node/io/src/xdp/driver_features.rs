@@ -5,7 +5,7 @@
 
 use std::io;
 
-use crate::netlink::{NESTED, Netlink, Request, attribute, attributes};
+use crate::netlink::{NESTED, Netlink, NetlinkRequest, attribute, attributes};
 
 /// Constants from genetlink.h and netdev.h that libc lacks.
 const CONTROLLER: u16 = 0x10;
@@ -81,7 +81,7 @@ fn query_attribute(
     (kind, value): (u16, &[u8]),
     wanted: u16,
 ) -> io::Result<Option<Vec<u8>>> {
-    let mut question = Request::new(family, 0);
+    let mut question = NetlinkRequest::new(family, 0);
     question.push_bytes(&[command, 1, 0, 0]);
     question.attribute(kind, value);
     let mut found = None;

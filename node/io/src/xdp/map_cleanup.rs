@@ -92,7 +92,7 @@ pub(super) fn empty(map: &File) -> io::Result<usize> {
 
 /// The part of `union bpf_attr` for commands on one entry.
 #[repr(C)]
-struct EntryAttributes {
+struct BpfMapElemArgs {
     map: u32,
     padding: u32,
     key: u64,
@@ -104,7 +104,7 @@ struct EntryAttributes {
 /// # Safety
 /// `key` and `next` must have the size of the map's keys.
 unsafe fn bpf(command: u32, map: &File, key: Option<&[u8]>, next: Option<&mut [u8]>) -> io::Result<bool> {
-    let attributes = EntryAttributes {
+    let attributes = BpfMapElemArgs {
         map: fd_number(map),
         padding: 0,
         key: key.map_or(0, |key| key.as_ptr() as u64),

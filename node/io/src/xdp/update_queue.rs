@@ -8,13 +8,13 @@ const WAITING_MAX: usize = 262_144;
 
 /// A queue that buffers items until it is released.
 #[derive(Debug)]
-pub struct Backlog<T> {
+pub struct UpdateQueue<T> {
     /// The queued items, or `None` after the release.
     waiting: Mutex<Option<Vec<T>>>,
     not_full: Condvar,
 }
 
-impl<T> Backlog<T> {
+impl<T> UpdateQueue<T> {
     /// Creates a backlog that queues all items.
     pub fn new() -> Self {
         Self {
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn items_are_neither_lost_nor_reordered() {
         const ITEMS: usize = WAITING_MAX + 1000;
-        let (backlog, taken) = (Backlog::new(), Mutex::new(Vec::new()));
+        let (backlog, taken) = (UpdateQueue::new(), Mutex::new(Vec::new()));
         let take = |item: usize| taken.lock().expect("not poisoned").push(item);
         std::thread::scope(|scope| {
             let producer = scope.spawn(|| (0..ITEMS).filter_map(|item| backlog.enqueue(item)).for_each(take));

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use holdfast_dataplane::filter::packet_fields::TransportFields;
 use holdfast_dataplane::filter::rule::{ACK, SYN};
-use holdfast_dataplane::filter::{Direction, Filter, Flow};
+use holdfast_dataplane::filter::{Direction, Filter, PacketFields};
 use holdfast_dataplane::ip::TCP;
 
 /// Sample addresses that represent any Internet host. No packet is sent to them. Each family has two, far
@@ -33,8 +33,8 @@ pub fn denies_by_default(filter: &Filter, subscriber: IpAddr) -> bool {
     })
 }
 
-fn tcp_flow(from: (IpAddr, u16), to: (IpAddr, u16), flags: u8) -> Flow {
-    Flow {
+fn tcp_flow(from: (IpAddr, u16), to: (IpAddr, u16), flags: u8) -> PacketFields {
+    PacketFields {
         source: from.0,
         destination: to.0,
         protocol: TCP,

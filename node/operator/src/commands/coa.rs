@@ -29,7 +29,7 @@ use holdfast_control::engine::login::ignored_attribute_log;
 use holdfast_control::engine::session_commands;
 use holdfast_io::clock;
 use holdfast_io::coa_socket::{CoaSocket, Datagram};
-use holdfast_lns::coa_replay::REPLAY_HISTORY_MAX;
+use holdfast_lns::applied_coa_requests::REPLAY_HISTORY_MAX;
 use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use holdfast_lns::rows::{expiry, grant_row};
 use holdfast_lns::session_change::SessionSettingsChange;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_cluster::records::{Onward, SessionRow, SocketAddress};
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_dataplane::rate::{AggregateMembership, Limit, Medium};
+use holdfast_dataplane::rate::{AggregateMembership, Medium, RateLimit};
 use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{grant_row, mppe};
@@ -52,7 +52,7 @@ pub fn build(
     let line = AccessLineIds::of(row);
     let (speeds, actual) = (access_line::speeds(row), access_line::actual_rates(row));
     let ([line_up, line_down], limits) = (LineRatePolicy::of(row), forwarding::limits(row));
-    let ip_rate = |limit: Option<Limit>, fixed| {
+    let ip_rate = |limit: Option<RateLimit>, fixed| {
         limit
             .filter(|_| ppp.is_some())
             .map_or(fixed, |limit| limit.ip_rate())

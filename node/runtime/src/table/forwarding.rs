@@ -28,7 +28,7 @@ use holdfast_cluster::{Effect, Initiator};
 use holdfast_config::Config;
 use holdfast_dataplane::ipsec::{InterfaceIndex, Mode};
 use holdfast_dataplane::ledger::SharedMemoryCounters;
-use holdfast_dataplane::rate::Limits;
+use holdfast_dataplane::rate::RateLimits;
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::table::NO_FILTERS;
 use holdfast_dataplane::{
@@ -55,9 +55,9 @@ use route_sync::{PoolNetworks, RouteSync};
 use trunk_ownership::TrunkOwnership;
 
 /// The rate limits of a session.
-pub fn limits(row: &SessionRow) -> Limits {
+pub fn limits(row: &SessionRow) -> RateLimits {
     match row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) {
-        Some(service) if row.is_ethernet() => Limits::policed(
+        Some(service) if row.is_ethernet() => RateLimits::policed(
             (service.rate_up, service.burst_up),
             (service.rate_down, service.burst_down),
         ),

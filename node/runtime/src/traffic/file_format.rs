@@ -1,15 +1,17 @@
-//! The lines of the counter files.
+//! The format of the counter files. Each line holds the traffic that one node has forwarded for one session.
 //!
 //! ```text
 //! ID [NODE] TOTALS [GENERATION INCARNATION BASE COUNTED]... [GENERATION INCARNATION BASE]
 //! ```
 //!
-//! Each bracket after the totals is a *part*: the traffic of one process, which `GENERATION` and
-//! `INCARNATION` identify. `BASE` is a lower bound of what the node's earlier processes forwarded.
+//! * `ID` is the session's Acct-Session-Id. `NODE` appears only in the file of the other members' counters.
+//! * `TOTALS`, `BASE` and `COUNTED` are four numbers each: packets and bytes from the subscriber, then to it.
+//! * Each later bracket is a *part*: one process of the node. `INCARNATION` counts the node's starts. It can
+//!   repeat after a recovery from a lost quorum, so `GENERATION` counts those recoveries.
+//! * The process forwarded `COUNTED`, and the node's earlier processes forwarded at least `BASE`. The last
+//!   `COUNTED` is left out where it follows from `TOTALS`.
 //!
-//! `TOTALS`, `BASE` and `COUNTED` are four numbers each. The last part's count is left out where it follows
-//! from the totals. The keeper process and the previous release read only up to the totals, and write no
-//! parts.
+//! The keeper process and the previous release read and write a line only up to `TOTALS`.
 
 use std::fmt::{Display, Write as _};
 
@@ -19,19 +21,20 @@ use super::TrafficTotals;
 use super::counter_files::read_totals;
 use super::tally::{ProcessIncarnation, ProcessTraffic, total};
 
-/// Passes the words of each complete line to `read`. Returns whether the file is intact. A damaged line does
-/// not affect the others, because every line is a lower bound on its own.
+/// Checks the header, and passes the words of each line to `read`. Returns whether the file is intact. A line
+/// that is cut off, or that `read` rejects, is skipped: that can lose traffic, but never bills too much.
 pub(super) fn read_each<'a>(
     text: &'a str,
     header: &str,
     mut read: impl FnMut(&mut std::str::Split<'a, char>) -> Option<()>,
 ) -> bool {
     let mut lines = text.split_inclusive('\n').map(|line| line.strip_suffix('\n'));
-    lines.next() == Some(Some(header))
-        && lines
-            .filter(|line| line.and_then(|line| read(&mut line.split(' '))).is_none())
-            .count()
-            == 0
+    if lines.next() != Some(Some(header)) {
+        return false;
+    }
+    let results = lines.map(|line| read(&mut line?.split(' ')));
+    let damaged_lines = results.filter(Option::is_none).count();
+    damaged_lines == 0
 }
 
 /// Writes the line for the parts of one node.

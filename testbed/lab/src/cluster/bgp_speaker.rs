@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 
 use super::error::{Error, Result};
 use super::router::RouterParams;
-use crate::frr::Configuration;
+use crate::frr::FrrConfig;
 use crate::namespace::Namespace;
 use crate::process::{POLL, ProcessGroup};
 
@@ -128,7 +128,7 @@ protocol bgp lns {{
 }
 
 /// Returns a router's FRR configuration. The route to the other side is redistributed from the kernel.
-pub fn frr_router_config(side: &RouterParams) -> Configuration {
+pub fn frr_router_config(side: &RouterParams) -> FrrConfig {
     let RouterParams { number, bfd_ms, .. } = *side;
     let [near, far] = near_and_far(side);
     let by_the_other = match side.unlinked {
@@ -149,7 +149,7 @@ pub fn frr_router_config(side: &RouterParams) -> Configuration {
         false => (String::new(), ""),
     };
     let group4 = group("LNS", &format!("10.{number}.0.0/16"));
-    Configuration {
+    FrrConfig {
         bfd: format!(
             "bfd\n profile lns\n  receive-interval {bfd_ms}\n  transmit-interval {bfd_ms}\n  detect-multiplier {MULTIPLIER}\n"
         ),

@@ -8,7 +8,7 @@ use holdfast_lab::error::expect_that;
 
 use super::load_builder::{CORE_PORT, SUBSCRIBER_PORT};
 use super::packet::{HEADERS, data_message, udp};
-use super::sessions::Sessions;
+use super::sessions::EstablishedSessions;
 use super::topology::{BenchTopology, CORE, SERVER};
 
 const PAYLOAD: &[u8] = b"one packet that is looked at in full";
@@ -17,7 +17,7 @@ const ATTEMPTS: u32 = 3;
 
 /// Checks that one packet in each direction arrives intact. Returns the server's downstream encapsulation
 /// overhead in bytes.
-pub fn overhead(bed: &BenchTopology, sessions: &Sessions) -> Result<usize> {
+pub fn overhead(bed: &BenchTopology, sessions: &EstablishedSessions) -> Result<usize> {
     let mut found = exchange_packets(bed, sessions);
     for _ in 1..ATTEMPTS {
         found = found.or_else(|_| exchange_packets(bed, sessions));
@@ -25,7 +25,7 @@ pub fn overhead(bed: &BenchTopology, sessions: &Sessions) -> Result<usize> {
     found
 }
 
-fn exchange_packets(bed: &BenchTopology, sessions: &Sessions) -> Result<usize> {
+fn exchange_packets(bed: &BenchTopology, sessions: &EstablishedSessions) -> Result<usize> {
     let io = |source| Error::io("the probe packet", source);
     let subscriber = sessions
         .subscribers

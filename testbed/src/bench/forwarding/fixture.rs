@@ -15,7 +15,7 @@ use super::next_lns::FreezeGuard;
 use super::results::{BetterDirection, MEMORY, MeasuredValue, Metric, RATE_EXCESS, SESSION_MEMORY};
 use super::run::BenchRunParams;
 use super::server::{Server, ServerKind};
-use super::sessions::Sessions;
+use super::sessions::EstablishedSessions;
 use super::topology::{BenchTopology, LACS};
 use super::{fast_path, first_packet, latency, rate_limit, tcp, udp};
 
@@ -74,7 +74,7 @@ pub(super) struct ServerFixture<'a> {
     pub server: Server,
     /// The next LNS, in the tunnel switching cases.
     pub next: Option<NodeUnderTest>,
-    pub sessions: Sessions,
+    pub sessions: EstablishedSessions,
     /// The server's downstream encapsulation overhead in bytes.
     pub overhead: usize,
     /// Bytes per session and total bytes of the process, once measured.

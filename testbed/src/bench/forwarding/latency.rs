@@ -11,7 +11,7 @@ use nix::sys::socket::{setsockopt, sockopt};
 use super::cases::Direction;
 use super::cores;
 use super::packet::{data_message, udp};
-use super::sessions::{Sessions, Subscriber};
+use super::sessions::{EstablishedSessions, Subscriber};
 use super::steering::PROBE_TOS;
 use super::topology::{BenchTopology, CORE, PROBE_TARGET, SERVER};
 
@@ -27,7 +27,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Result of a latency measurement.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Latency {
+pub struct LatencyResult {
     /// Microseconds.
     pub p50: f64,
     pub p99: f64,
@@ -49,11 +49,11 @@ struct ProbeSockets {
 /// Sends probes for `time` from a thread pinned to `core`.
 pub fn measure(
     bed: &BenchTopology,
-    sessions: &Sessions,
+    sessions: &EstablishedSessions,
     direction: Direction,
     core: usize,
     time: Duration,
-) -> Result<Latency> {
+) -> Result<LatencyResult> {
     let sockets = open_probe_path(bed, sessions, direction)?;
     let count = usize::try_from(time.as_millis()).unwrap_or(usize::MAX) * PROBES_PER_SECOND as usize / 1000;
     std::thread::scope(|scope| {
@@ -62,14 +62,18 @@ pub fn measure(
             probe(&sockets, WARM_UP + count)
         });
         let delays = thread.join().expect("a probe does not panic")?;
-        Ok(Latency {
+        Ok(LatencyResult {
             sent: delays.len(),
             ..evaluate(&delays[WARM_UP..])
         })
     })
 }
 
-fn open_probe_path(bed: &BenchTopology, sessions: &Sessions, direction: Direction) -> Result<ProbeSockets> {
+fn open_probe_path(
+    bed: &BenchTopology,
+    sessions: &EstablishedSessions,
+    direction: Direction,
+) -> Result<ProbeSockets> {
     let io = |source| Error::io("the probes' sockets", source);
     let subscriber = *sessions
         .subscribers
@@ -151,7 +155,7 @@ fn probe(sockets: &ProbeSockets, count: usize) -> Result<Vec<Option<Duration>>> 
 }
 
 /// Computes nearest-rank percentiles. A lost probe counts as a delay of `PROBE_TIMEOUT`.
-fn evaluate(delays: &[Option<Duration>]) -> Latency {
+fn evaluate(delays: &[Option<Duration>]) -> LatencyResult {
     let lost = delays.iter().filter(|delay| delay.is_none()).count();
     let mut micros: Vec<f64> = delays
         .iter()
@@ -162,7 +166,7 @@ fn evaluate(delays: &[Option<Duration>]) -> Latency {
         let rank = (part * micros.len() as f64).ceil() as usize;
         micros.get(rank.saturating_sub(1)).copied().unwrap_or(0.0)
     };
-    Latency {
+    LatencyResult {
         p50: percentile(0.5),
         p99: percentile(0.99),
         lost: lost as f64 / delays.len().max(1) as f64,

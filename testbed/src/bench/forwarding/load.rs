@@ -69,7 +69,7 @@ impl UdpLoad {
                     let barrier = &barrier;
                     scope.spawn(move || {
                         let pinned = cores::pin(&[*core]);
-                        let mut sender = Sender::new(self, number);
+                        let mut sender = SenderThread::new(self, number);
                         barrier.wait();
                         pinned?;
                         sender.run(share, number as f64 / cpus.len() as f64, time)
@@ -102,7 +102,7 @@ impl UdpLoad {
         stall: Duration,
         arrived: impl Fn() -> Result<u64>,
     ) -> Result<u64> {
-        let mut sender = Sender::new(self, 0);
+        let mut sender = SenderThread::new(self, 0);
         let (mut sent, mut seen, mut lost, mut progress) = (0, 0, 0, Instant::now());
         while seen + lost < count {
             while sent < count.min(seen + lost + window) {
@@ -134,7 +134,7 @@ struct SendmmsgBatch<'a> {
 }
 
 /// One thread of the generator.
-struct Sender<'a> {
+struct SenderThread<'a> {
     lanes: Vec<SendmmsgBatch<'a>>,
     lane: usize,
     headers: MultiHeaders<SockaddrIn>,
@@ -142,7 +142,7 @@ struct Sender<'a> {
     datagrams: u32,
 }
 
-impl<'a> Sender<'a> {
+impl<'a> SenderThread<'a> {
     /// Creates the sender for thread `number`. Each thread starts at a different position in the cycle.
     fn new(load: &'a UdpLoad, number: usize) -> Self {
         let prepare = |lane: &'a SocketWithMessages| SendmmsgBatch {

@@ -16,7 +16,7 @@ use holdfast_lab::namespace::Namespace;
 use super::cases::{Direction, PacketSize, SendMode};
 use super::load::{Message, SocketWithMessages, UdpLoad};
 use super::packet::{ENCAPSULATION, HEADERS, data_message, udp};
-use super::sessions::{Sessions, Subscriber};
+use super::sessions::{EstablishedSessions, Subscriber};
 use super::steering::LacSockets;
 use super::topology::{BenchTopology, SERVER, SINK};
 use super::udp::LoadWithRxCounter;
@@ -73,7 +73,7 @@ fn load(lanes: Vec<SocketWithMessages>, octets: usize, datagrams: usize) -> UdpL
 /// Builds the load for `subscribers`. `overhead` is the server's downstream encapsulation in bytes.
 pub fn through_server<'a>(
     bed: &'a BenchTopology,
-    sessions: &Sessions,
+    sessions: &EstablishedSessions,
     subscribers: &[Subscriber],
     shape: LoadProfile,
     overhead: usize,

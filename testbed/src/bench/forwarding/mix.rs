@@ -23,7 +23,7 @@ use super::fast_path;
 use super::frame_loop::NapiThreads;
 use super::run::LINK_PREFIXES;
 use super::server::{Server, ServerKind};
-use super::sessions::{SessionLayout, Sessions};
+use super::sessions::{EstablishedSessions, SessionLayout};
 use super::topology::{BenchTopology, LACS};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -171,7 +171,7 @@ fn start(
     cores: &CpuCoreAssignment,
     subject: ServerVariant,
     program: &Path,
-) -> Result<(Server, Sessions, Generator)> {
+) -> Result<(Server, EstablishedSessions, Generator)> {
     let is_holdfast = subject != ServerVariant::L2tpns;
     let settings = Settings {
         shards: 1,
@@ -198,7 +198,7 @@ fn start(
         ipv6: is_holdfast,
         is_v3: false,
     };
-    let mut sessions = Sessions::prepare(bed, layout)?;
+    let mut sessions = EstablishedSessions::prepare(bed, layout)?;
     sessions.open_tunnels()?;
     sessions.dial(SUBSCRIBERS)?;
     sessions.expect_forwarding()?;

@@ -14,7 +14,7 @@ use super::frame_loop::NapiThreads;
 use super::load_builder::{self, LoadProfile};
 use super::results::{MeasuredValue, Results};
 use super::server::{Server, ServerKind, policy, rules};
-use super::sessions::{SessionLayout, Sessions};
+use super::sessions::{EstablishedSessions, SessionLayout};
 use super::table::{format_si, label};
 use super::topology::{BenchTopology, LACS};
 use super::udp::{self, PhaseDurations};
@@ -277,7 +277,7 @@ fn measure_server(
         threads,
         server,
         next,
-        sessions: Sessions::prepare(bed, layout)?,
+        sessions: EstablishedSessions::prepare(bed, layout)?,
         overhead: 0,
         memory: None,
         rate: group.rate,

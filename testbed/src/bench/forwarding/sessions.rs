@@ -44,7 +44,7 @@ pub struct Subscriber {
 
 /// The established sessions and the simulator that keeps them alive.
 #[derive(Debug)]
-pub struct Sessions {
+pub struct EstablishedSessions {
     pub simulator: Simulator,
     /// One entry per LAC.
     pub sockets: Vec<LacSockets>,
@@ -53,7 +53,7 @@ pub struct Sessions {
     tunnels: u32,
 }
 
-impl Sessions {
+impl EstablishedSessions {
     /// Starts a simulator in the LAC namespace, without dialling.
     pub fn prepare(bed: &BenchTopology, layout: SessionLayout) -> Result<Self> {
         Self::prepare_as(bed, layout, USER)

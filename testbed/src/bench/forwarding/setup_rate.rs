@@ -14,7 +14,7 @@ use super::fixture::{SETUP_RATE, lower_is_better, reading};
 use super::results::MeasuredValue;
 use super::run::BenchRunParams;
 use super::server::{Server, ServerKind};
-use super::sessions::{SessionLayout, Sessions};
+use super::sessions::{EstablishedSessions, SessionLayout};
 use super::topology::{BenchTopology, FIRST_SUBSCRIBER, LACS};
 use crate::bench::radius::MockRadiusServer;
 
@@ -56,7 +56,7 @@ pub fn setup(
         sessions: tunnels + SESSIONS,
         ipv6: false,
     };
-    let mut sessions = Sessions::prepare_as(bed, layout, user)?;
+    let mut sessions = EstablishedSessions::prepare_as(bed, layout, user)?;
     sessions.open_tunnels()?;
     let radius = match &server {
         Server::L2tpns(server) => Some(&server.radius),

@@ -26,7 +26,7 @@ use super::cases::Direction;
 use super::cores::{self, CpuCoreAssignment};
 use super::packet::data_header;
 use super::server::{self, Server, ServerKind};
-use super::sessions::{SessionLayout, Sessions};
+use super::sessions::{EstablishedSessions, SessionLayout};
 use super::tcp;
 use super::topology::{BenchTopology, PROBE_TARGET};
 
@@ -43,7 +43,7 @@ const IDLE: Duration = Duration::from_millis(500);
 
 /// The mechanism that enforces the rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Shaper {
+enum ShaperKind {
     Fast,
     Slow,
     Cake,
@@ -56,7 +56,7 @@ enum Shaper {
 
 #[derive(Clone, Copy, Debug)]
 struct ShapingCase {
-    shaper: Shaper,
+    shaper: ShaperKind,
     /// In Mbit/s, in both directions.
     rate: u32,
     direction: Direction,
@@ -110,15 +110,15 @@ pub fn shaping(program: &Path, patterns: &str) -> Result<ShapingResult> {
 fn cases() -> Vec<ShapingCase> {
     let mut cases = Vec::new();
     for (shaper, rate) in [
-        (Shaper::Cake, 10),
-        (Shaper::Slow, 10),
-        (Shaper::Fast, 10),
-        (Shaper::Fast, 50),
-        (Shaper::Fast, 200),
-        (Shaper::Police, 10),
-        (Shaper::Police, 50),
-        (Shaper::Police, 200),
-        (Shaper::Aggregate, 50),
+        (ShaperKind::Cake, 10),
+        (ShaperKind::Slow, 10),
+        (ShaperKind::Fast, 10),
+        (ShaperKind::Fast, 50),
+        (ShaperKind::Fast, 200),
+        (ShaperKind::Police, 10),
+        (ShaperKind::Police, 50),
+        (ShaperKind::Police, 200),
+        (ShaperKind::Aggregate, 50),
     ] {
         for direction in [Direction::Down, Direction::Up] {
             let case = |flows, congestion_control| ShapingCase {
@@ -162,10 +162,10 @@ fn measure_all(program: &Path, cores: &CpuCoreAssignment, cases: &[ShapingCase])
     let settings = Settings {
         shards: 1,
         sections: match shaper {
-            Shaper::Cake => String::new(),
-            Shaper::Fast | Shaper::Slow => server::policy(rate),
-            Shaper::Police => server::policy(rate) + "rate_mode = 'police'\n",
-            Shaper::Aggregate => {
+            ShaperKind::Cake => String::new(),
+            ShaperKind::Fast | ShaperKind::Slow => server::policy(rate),
+            ShaperKind::Police => server::policy(rate) + "rate_mode = 'police'\n",
+            ShaperKind::Aggregate => {
                 format!(
                     "policy = 'heavy'\n[[policy]]\nname = 'heavy'\nweight = 8\n[[aggregate]]\nname = 'all'\nrate_up = '{rate}M'\nrate_down = '{rate}M'\n"
                 )
@@ -173,7 +173,10 @@ fn measure_all(program: &Path, cores: &CpuCoreAssignment, cases: &[ShapingCase])
         },
         ..Settings::default()
     };
-    let kind = if matches!(shaper, Shaper::Fast | Shaper::Police | Shaper::Aggregate) {
+    let kind = if matches!(
+        shaper,
+        ShaperKind::Fast | ShaperKind::Police | ShaperKind::Aggregate
+    ) {
         ServerKind::Fast
     } else {
         ServerKind::Holdfast
@@ -186,10 +189,10 @@ fn measure_all(program: &Path, cores: &CpuCoreAssignment, cases: &[ShapingCase])
         ipv6: false,
         is_v3: false,
     };
-    let mut sessions = Sessions::prepare(&bed, layout)?;
+    let mut sessions = EstablishedSessions::prepare(&bed, layout)?;
     sessions.dial(1)?;
     sessions.expect_forwarding()?;
-    let _guest = (shaper == Shaper::Cake)
+    let _guest = (shaper == ShaperKind::Cake)
         .then(|| cake::start(&bed, rate, dir.path()))
         .transpose()?;
     let rows = measure_on_line(&bed, &sessions, cases)?;
@@ -202,7 +205,7 @@ fn measure_all(program: &Path, cores: &CpuCoreAssignment, cases: &[ShapingCase])
 
 fn measure_on_line(
     bed: &BenchTopology,
-    sessions: &Sessions,
+    sessions: &EstablishedSessions,
     cases: &[ShapingCase],
 ) -> Result<Vec<CaseResult>> {
     let (subscriber, lac) = (sessions.subscribers[0], &sessions.sockets[0]);

@@ -15,7 +15,7 @@ use super::cases::Direction;
 use super::cores::CpuCoreAssignment;
 use super::cpu;
 use super::packet::data_header;
-use super::sessions::{Sessions, Subscriber};
+use super::sessions::{EstablishedSessions, Subscriber};
 use super::steering::LacSockets;
 use super::topology::{BenchTopology, CORE, FIRST_SUBSCRIBER, POOL, SERVER, lac_address};
 use super::tun_forwarder::{TunForwarder, TunnelEndpoint};
@@ -160,7 +160,7 @@ impl IperfReport {
 pub fn through_server(
     bed: &BenchTopology,
     cores: &CpuCoreAssignment,
-    sessions: &Sessions,
+    sessions: &EstablishedSessions,
     direction: Direction,
     flows: u32,
     seconds: u64,

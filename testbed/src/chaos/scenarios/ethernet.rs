@@ -13,7 +13,7 @@ use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::ethernet::{Port, cable};
+use holdfast_lab::ethernet::{VlanPort, cable};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_management::api::EthernetInfo;
@@ -99,12 +99,12 @@ fn with_traffic(
     peer.set_nonblocking(true)?;
     let traffic = TrafficThread::start([
         [
-            PseudowireEndpoint::Port(Port::open(&switch, "host", Some(100))?),
+            PseudowireEndpoint::Port(VlanPort::open(&switch, "host", Some(100))?),
             PseudowireEndpoint::static_peer(peer),
         ],
         [
-            PseudowireEndpoint::Port(Port::open(&switch, "host", Some(101))?),
-            PseudowireEndpoint::Port(Port::open(&switch, "far", Some(5))?),
+            PseudowireEndpoint::Port(VlanPort::open(&switch, "host", Some(101))?),
+            PseudowireEndpoint::Port(VlanPort::open(&switch, "far", Some(5))?),
         ],
     ]);
     let result = play(fixture, &switch, &traffic);

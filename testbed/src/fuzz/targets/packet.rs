@@ -13,7 +13,7 @@ use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::mppe::{KeyChain, KeyCheckpoint};
 use holdfast_dataplane::offload::split::finish_checksum;
 use holdfast_dataplane::offload::{Coalescer, GsoSplitLayout, VnetHeader};
-use holdfast_dataplane::rate::Limits;
+use holdfast_dataplane::rate::RateLimits;
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::uplink::{ShardSettings, UplinkAction, classify, classify_forwarded};
 use holdfast_dataplane::{
@@ -274,7 +274,7 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
             sequencing,
             mppe: (session == ENCRYPTED).then(|| Box::new(KeyCheckpoint::new(&MPPE_KEY, &MPPE_KEY))),
             filters: 0,
-            limits: Limits::new((64_000, 0), (0, 0)),
+            limits: RateLimits::new((64_000, 0), (0, 0)),
             magics: MagicNumbers { local: 7, peer: 9 },
             shared: Arc::new(SharedSessionState::new(1, SendSequence::new(0, 4096))),
         }));

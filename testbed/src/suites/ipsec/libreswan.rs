@@ -1,7 +1,7 @@
 //! Runs Libreswan in a VM, with its default algorithms.
 
 use holdfast_host::Result;
-use holdfast_lab::apt::Release;
+use holdfast_lab::apt::DebianRelease;
 use holdfast_lab::guest::Guest;
 
 use super::fixture::KEY;
@@ -43,10 +43,10 @@ pub fn initiate(guest: &Guest) -> Result<()> {
 
 /// Rekeys the IKE SA or the ESP SA of an IKEv2 connection.
 pub fn rekey(guest: &Guest, is_ike: bool) -> Result<()> {
-    let kind = match (is_ike, Release::host()) {
+    let kind = match (is_ike, DebianRelease::host()) {
         (true, _) => "ike",
         // Libreswan 5 renamed the option.
-        (false, Release::DEBIAN_12) => "ipsec",
+        (false, DebianRelease::DEBIAN_12) => "ipsec",
         (false, _) => "child",
     };
     guest

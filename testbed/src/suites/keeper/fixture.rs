@@ -16,7 +16,7 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use nix::unistd::Pid;
 
 use super::packet_stream::{PORT, PacketStream};
-use crate::bench::forwarding::sessions::{SessionLayout, Sessions};
+use crate::bench::forwarding::sessions::{EstablishedSessions, SessionLayout};
 use crate::bench::forwarding::topology::{BenchTopology, CORE, LACS, SERVER};
 
 /// A destination near a router's address, so that the fast path passes its packets to the daemon.
@@ -38,7 +38,7 @@ pub struct Node<'a> {
 pub struct KeeperFixture<'a> {
     pub node: Node<'a>,
     pub stream: PacketStream,
-    sessions: Sessions,
+    sessions: EstablishedSessions,
 }
 
 /// Builds the namespaces. GRO makes the veth peers use NAPI polling, as real NICs do.
@@ -264,7 +264,7 @@ impl<'a> KeeperFixture<'a> {
     }
 }
 
-fn dial(node: &Node<'_>, count: u32) -> Result<Sessions> {
+fn dial(node: &Node<'_>, count: u32) -> Result<EstablishedSessions> {
     wait_for("the node to start", || {
         Ok(node_api::sessions(&node.inner.socket()).is_ok())
     })?;
@@ -275,6 +275,6 @@ fn dial(node: &Node<'_>, count: u32) -> Result<Sessions> {
         sessions: count,
         ipv6: false,
     };
-    let mut sessions = Sessions::prepare(node.bed, layout)?;
+    let mut sessions = EstablishedSessions::prepare(node.bed, layout)?;
     sessions.dial(count).map(|()| sessions)
 }

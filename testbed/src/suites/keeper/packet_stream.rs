@@ -9,7 +9,7 @@ use holdfast_host::{Error, Result};
 use nix::sys::socket::{setsockopt, sockopt};
 
 use crate::bench::forwarding::packet::{self, HEADERS};
-use crate::bench::forwarding::sessions::{Sessions, Subscriber};
+use crate::bench::forwarding::sessions::{EstablishedSessions, Subscriber};
 use crate::bench::forwarding::steering::PROBE_TOS;
 use crate::bench::forwarding::topology::{BenchTopology, LACS, PROBE_TARGET, SERVER};
 
@@ -49,13 +49,13 @@ pub struct DeliveryCounts {
 }
 
 impl PacketStream {
-    pub fn open(bed: &BenchTopology, sessions: &Sessions) -> Result<Self> {
+    pub fn open(bed: &BenchTopology, sessions: &EstablishedSessions) -> Result<Self> {
         let core = bed.core.enter(|| UdpSocket::bind(("0.0.0.0", PORT)))?;
         let opened = core.and_then(|core| Self::over(core, sessions));
         opened.map_err(|source| Error::io("the sockets of the load", source))
     }
 
-    fn over(core: UdpSocket, sessions: &Sessions) -> io::Result<Self> {
+    fn over(core: UdpSocket, sessions: &EstablishedSessions) -> io::Result<Self> {
         let lacs = sessions.sockets.iter().map(|lac| lac.probe.try_clone());
         let lacs = lacs.collect::<io::Result<Vec<_>>>()?;
         lacs.iter()

@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::retry;
 use holdfast_lab::error::expect_that;
-use holdfast_lab::ethernet::{Port, cable, expect_state, frame};
+use holdfast_lab::ethernet::{VlanPort, cable, expect_state, frame};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use holdfast_management::api::{EthernetInfo, TunnelInfo};
@@ -17,7 +17,7 @@ use super::topology::{LAC, NamespacePair, SECRET};
 
 const WIRE: &str = "[[pseudowire]]\nname = 'w'\nlac = 'any'\ntrunk = 'trunk'\nvlan = 7\n";
 
-struct Lab {
+struct ConfigChangeLab {
     bed: NamespacePair,
     lan: Namespace,
     nodes: [NodeUnderTest; 2],
@@ -44,7 +44,7 @@ pub fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
     };
     let far = bed.start(1, settings(String::new(), "100.121.0.0/16"))?;
     let nodes = [bed.start(0, settings(site + WIRE, "100.120.0.0/16"))?, far];
-    let mut lab = Lab { bed, lan, nodes };
+    let mut lab = ConfigChangeLab { bed, lan, nodes };
     let result = lab.run_scenario();
     result.map_err(|error| {
         Error::unmet(format!(
@@ -55,7 +55,7 @@ pub fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
     })
 }
 
-impl Lab {
+impl ConfigChangeLab {
     fn run_scenario(&mut self) -> Result<()> {
         retry(|| {
             expect_that(self.nodes[0].ask(&["sites"])?.contains(" up "), || {
@@ -107,8 +107,8 @@ impl Lab {
 
     fn expect_full_frames(&self) -> Result<()> {
         let (receiver, sender) = (
-            Port::open(&self.lan, "lan0", Some(7))?,
-            Port::open(&self.lan, "lan1", Some(7))?,
+            VlanPort::open(&self.lan, "lan0", Some(7))?,
+            VlanPort::open(&self.lan, "lan1", Some(7))?,
         );
         let sent = frame([2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2], 1, 1514);
         retry(|| {

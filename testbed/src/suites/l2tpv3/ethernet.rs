@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::retry;
 use holdfast_lab::error::expect_that;
-use holdfast_lab::ethernet::{BROADCAST, Mac, Port, cable, expect_state, frame, tagged};
+use holdfast_lab::ethernet::{BROADCAST, Mac, VlanPort, cable, expect_state, frame, tagged};
 use holdfast_lab::freeradius::{self, FreeRadius};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
@@ -40,7 +40,7 @@ const WIRES: [(&str, [u16; 2], [&str; 2]); 5] = [
 /// The first `WORKING` entries of `WIRES` must come up.
 const WORKING: usize = 3;
 
-struct Lab {
+struct EthernetLab {
     /// Keeps the namespaces alive.
     _namespaces: NamespacePair,
     lan: Namespace,
@@ -89,7 +89,7 @@ pub fn between_two_nodes(program: &Path) -> Result<()> {
             ..near
         },
     )?;
-    let mut lab = Lab {
+    let mut lab = EthernetLab {
         _namespaces: bed,
         lan,
         nodes: [near, far],
@@ -105,7 +105,7 @@ pub fn between_two_nodes(program: &Path) -> Result<()> {
     })
 }
 
-impl Lab {
+impl EthernetLab {
     fn run_scenario(&mut self) -> Result<()> {
         self.expect_all_carry()?;
         retry(|| {
@@ -243,8 +243,8 @@ impl Lab {
         Ok(())
     }
 
-    fn port(&self, end: usize, wire: usize) -> Result<Port> {
-        Port::open(&self.lan, &format!("lan{end}"), Some(WIRES[wire].1[end]))
+    fn port(&self, end: usize, wire: usize) -> Result<VlanPort> {
+        VlanPort::open(&self.lan, &format!("lan{end}"), Some(WIRES[wire].1[end]))
     }
 
     fn wires(&self, end: usize) -> Result<Vec<EthernetInfo>> {

@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
-use holdfast_lab::apt::{Release, library_path};
+use holdfast_lab::apt::{DebianRelease, library_path};
 use holdfast_lab::capture::{Capture, retry};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::node_config::Settings;
@@ -75,7 +75,7 @@ fn expect_remarks(capture: &Capture, secret: &str, remark: &str) -> Result<()> {
 /// SoftEther offers only Ethernet, so Holdfast must not request a PPP session.
 pub fn softether(program: &Path) -> Result<()> {
     // Debian 13 has no SoftEther.
-    let root = Release::DEBIAN_12.unpacked(&["softether-vpnserver", "softether-common"])?;
+    let root = DebianRelease::DEBIAN_12.unpacked(&["softether-vpnserver", "softether-common"])?;
     let (bed, file) = (
         NamespacePair::build(program, false)?,
         tempfile::NamedTempFile::new().map_err(Error::unmet)?,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::qemu_machine::Machine;
+use holdfast_lab::qemu_machine::BootFiles;
 
 use crate::suites::cargo::run_captured;
 
@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(900);
 
 pub fn with_sequence_numbers(program: &Path) -> Result<()> {
     let dir = tempfile::tempdir().map_err(Error::unmet)?;
-    let machine = Machine::prepare()?
+    let machine = BootFiles::prepare()?
         .with_program("holdfast", program)
         .with_modules(MODULES);
     let (_, output) = run_captured(

@@ -8,7 +8,7 @@ use std::process::Command;
 use holdfast_dist::package;
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
-use holdfast_lab::apt::{Release, library_path};
+use holdfast_lab::apt::{DebianRelease, library_path};
 use holdfast_lab::cleanup;
 use holdfast_lab::error::expect_that;
 
@@ -46,7 +46,7 @@ pub fn check(node: &Path) -> Result<()> {
 
 /// systemd only warns of a key that it does not know, so any output is a failure.
 fn verify_units(root: &Path) -> Result<()> {
-    let systemd = Release::host().unpacked(&["systemd", "libsystemd-shared"])?;
+    let systemd = DebianRelease::host().unpacked(&["systemd", "libsystemd-shared"])?;
     let host = format!("{}-linux-gnu", std::env::consts::ARCH);
     let libraries = library_path(&systemd, &[&format!("usr/lib/{host}/systemd")]);
     let units = root.join("usr/lib/systemd/system");

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 
 use holdfast_host::{Error, Result};
-use holdfast_lab::apt::Release;
+use holdfast_lab::apt::DebianRelease;
 use holdfast_lab::freeradius::{FreeRadius, SECRET, SERVER_NAME};
 use holdfast_lab::load_generator::{AllowedAuthMethods, SessionState};
 
@@ -211,7 +211,7 @@ fn as_shipped(program: &Path) -> Result<()> {
         server(radius.auth_port, radius.acct_port, SECRET, "") + GOLD + "[aaa]\npatience = \"2s\"\n"
     };
     let fixture = RadiusFixture::open(program, &sections(&radius))?;
-    if Release::host() == Release::DEBIAN_12 {
+    if DebianRelease::host() == DebianRelease::DEBIAN_12 {
         fixture.expect_refused("ada", "unavailable")?;
         fixture.expect_logged(&["Message-Authenticator", ADD_MESSAGE_AUTHENTICATOR, "post-auth"])?;
     } else {

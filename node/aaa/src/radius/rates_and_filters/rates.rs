@@ -3,7 +3,7 @@
 use holdfast_config::radius_attributes::Direction::{self, Down, Up};
 
 use crate::radius::attribute_results::Outcome;
-use crate::radius::rate_formats::{self, Limit, RateLimitScope, ScopedRateLimit};
+use crate::radius::rate_formats::{self, RateAndBurst, RateLimitScope, ScopedRateLimit};
 
 const WIDENED: &str = "Holdfast has no rate limits per access group, so this one applies to all traffic";
 const NOT_BINDING: &str = "limits only part of the traffic and is not below the rate limit of the session, \
@@ -26,25 +26,25 @@ pub struct RateLimitSource {
 pub struct RateCollector {
     /// The attribute that is being read.
     pub source: RateLimitSource,
-    limits: [Option<Limit>; 2],
+    limits: [Option<RateAndBurst>; 2],
     sources: [RateLimitSource; 2],
     /// Indexes of the attributes whose limits were overridden.
     overridden: Vec<usize>,
     /// The lowest Cisco or mpd limit that covers all traffic.
-    cisco: [Limit; 2],
+    cisco: [RateAndBurst; 2],
     /// Cisco limits that cover only some traffic, each with the index of its attribute.
     partial: Vec<(usize, ScopedRateLimit)>,
     /// Limits that apply if nothing else limits their direction.
-    fallbacks: Vec<(Direction, Limit)>,
+    fallbacks: Vec<(Direction, RateAndBurst)>,
     /// The instances of Ascend-Data-Rate.
-    ascend: Vec<Limit>,
+    ascend: Vec<RateAndBurst>,
 }
 
 impl RateCollector {
     /// Sets the limit for a direction. A `[[rate_attribute]]` takes precedence, and otherwise the last
     /// attribute wins. A later 0 does not lift a limit, because servers for several router vendors often fill
     /// unused attributes with 0.
-    pub fn set(&mut self, direction: Direction, limit: Limit) {
+    pub fn set(&mut self, direction: Direction, limit: RateAndBurst) {
         let at = direction as usize;
         let (old, new) = (
             (self.limits[at].unwrap_or_default(), self.sources[at]),
@@ -61,7 +61,7 @@ impl RateCollector {
         (self.limits[at], self.sources[at]) = (Some(winner.0), winner.1);
     }
 
-    pub fn set_all(&mut self, limits: impl IntoIterator<Item = (Direction, Limit)>) {
+    pub fn set_all(&mut self, limits: impl IntoIterator<Item = (Direction, RateAndBurst)>) {
         for (direction, limit) in limits {
             self.set(direction, limit);
         }
@@ -79,17 +79,17 @@ impl RateCollector {
         self.set(line.direction, lowest);
     }
 
-    pub fn add_fallback(&mut self, direction: Direction, limit: Limit) {
+    pub fn add_fallback(&mut self, direction: Direction, limit: RateAndBurst) {
         self.fallbacks.push((direction, limit));
     }
 
-    pub fn add_ascend(&mut self, limit: Limit) {
+    pub fn add_ascend(&mut self, limit: RateAndBurst) {
         self.ascend.push(limit);
     }
 
     /// Returns the upstream and downstream limits. Calls `correct` with the index of each attribute that it
     /// ignores or rejects.
-    pub fn finish(mut self, correct: &mut impl FnMut(usize, Outcome)) -> [Option<Limit>; 2] {
+    pub fn finish(mut self, correct: &mut impl FnMut(usize, Outcome)) -> [Option<RateAndBurst>; 2] {
         // Interpret Ascend-Data-Rate as RouterOS does: one instance applies to both directions. With two, the
         // first is for the download.
         if let (Some(&first), Some(&last)) = (self.ascend.first(), self.ascend.last()) {

@@ -8,7 +8,7 @@ use std::path::Path;
 use holdfast_config::Config;
 use holdfast_config::radius_attributes::table;
 use holdfast_dataplane::filter::packet_fields::TransportFields;
-use holdfast_dataplane::filter::{Direction, FilterSet, Flow};
+use holdfast_dataplane::filter::{Direction, FilterSet, PacketFields};
 use holdfast_telemetry::dates;
 
 use super::*;
@@ -138,7 +138,7 @@ impl LoginResult {
                 destination: to,
                 flags: 0x10,
             };
-            let flow = Flow {
+            let flow = PacketFields {
                 source,
                 destination,
                 protocol: 6,

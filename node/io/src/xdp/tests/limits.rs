@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_dataplane::DropReason;
-use holdfast_dataplane::filter::{DenyReply, Direction, FilterSet, Flow, Rule};
+use holdfast_dataplane::filter::{DenyReply, Direction, FilterSet, PacketFields, Rule};
 use holdfast_dataplane::ip::IpHeaderView;
-use holdfast_dataplane::rate::Limits;
+use holdfast_dataplane::rate::RateLimits;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestError, TestRunner};
 
@@ -88,7 +88,7 @@ fn filters_give_the_same_verdicts_as_on_the_slow_path() {
             }
             let view = IpHeaderView::parse(&packet).expect("the XDP program validated it");
             let passes = set.judge(Direction::In, &view, &packet, 1).is_ok();
-            let is_fragment = view.later_fragment || Flow::of(&view, &packet).is_none();
+            let is_fragment = view.later_fragment || PacketFields::of(&view, &packet).is_none();
             prop_assert!(is_denied != passes || is_fragment && is_denied, "{:?}", view);
             let [denied, passed] = counts.get();
             counts.set([denied + u32::from(is_denied), passed + u32::from(passes)]);
@@ -111,7 +111,7 @@ fn fast_and_slow_path_share_one_rate_limit() {
     let packet = udp(false, 4000, 7, 72);
     assert_eq!(packet.len(), 100);
     let mut owner = session(4, 11, [10, 0, 0, 1]);
-    owner.limits = Limits::new((RATE * 8, 1_000), (RATE * 8, 1_000));
+    owner.limits = RateLimits::new((RATE * 8, 1_000), (RATE * 8, 1_000));
     let shared = owner.shared.clone();
     let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
     let mut verdicts = |interface, frame: &[u8]| -> Vec<u32> {
@@ -132,7 +132,7 @@ fn fast_and_slow_path_share_one_rate_limit() {
         "half of the burst is for the slow path"
     );
     let now = clock::since_boot();
-    let rest = |bucket: &holdfast_dataplane::rate::Bucket| {
+    let rest = |bucket: &holdfast_dataplane::rate::TokenBucket| {
         let limit = bucket.limit().expect("a rate");
         (0..15).filter(|_| bucket.take(&limit, now, packet.len())).count()
     };
@@ -148,7 +148,7 @@ fn fast_and_slow_path_share_one_rate_limit() {
 
 #[test]
 fn fast_and_slow_path_charge_the_same_access_line_overhead() {
-    use holdfast_dataplane::rate::{AccessLine, Bucket, Limit, Medium};
+    use holdfast_dataplane::rate::{AccessLine, Medium, RateLimit, TokenBucket};
 
     let packet = udp(false, 4000, 7, 29);
     let frame = from_lac(&tunnel(4), 0, &message(&packet));
@@ -165,7 +165,7 @@ fn fast_and_slow_path_charge_the_same_access_line_overhead() {
             medium,
             overhead: 40,
         };
-        let limit = Limit::on_line(fixed, 4_000, Some(line)).expect("a limit");
+        let limit = RateLimit::on_line(fixed, 4_000, Some(line)).expect("a limit");
         let mut owner = session(4, 11, [10, 0, 0, 1]);
         owner.limits.up = Some(limit);
         let ids = (owner.tunnel, owner.session);
@@ -173,8 +173,8 @@ fn fast_and_slow_path_charge_the_same_access_line_overhead() {
         let fast = (0..100).take_while(|_| bed.kernel.test_run("access", &frame).0 == REDIRECT);
         // The fast path uses half of the burst.
         let (half, bucket) = (
-            Limit::on_line(fixed, 2_000, Some(line)).expect("a limit"),
-            Bucket::default(),
+            RateLimit::on_line(fixed, 2_000, Some(line)).expect("a limit"),
+            TokenBucket::default(),
         );
         let slow = (0..100).take_while(|_| bucket.take(&half, Duration::ZERO, packet.len()));
         assert_eq!(
@@ -197,7 +197,7 @@ fn aggregate_rate_limit_counts_bytes_and_throttles_its_sessions() {
         numbers: [1, 0, 255],
         weight: 2,
     };
-    owner.limits = Limits::new((8_000, 100_000), (0, 0)).within(membership, false);
+    owner.limits = RateLimits::new((8_000, 100_000), (0, 0)).within(membership, false);
     let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
     let aggregates = bed.kernel.aggregates;
     aggregates.set(1, Direction::Up, 400, 0);

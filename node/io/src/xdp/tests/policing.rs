@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use holdfast_dataplane::DropReason;
-use holdfast_dataplane::rate::{AggregateMembership, Direction, Limits};
+use holdfast_dataplane::rate::{AggregateMembership, Direction, RateLimits};
 
 use super::limits::{message, reply};
 use super::*;
@@ -14,7 +14,7 @@ use crate::samples::packets::udp;
 /// 40 bytes per second in each direction, with a burst of 160 packets of 1,000 bytes.
 fn policed(membership: AggregateMembership) -> (XdpFixture, Arc<SharedSessionState>) {
     let (mut owner, limit) = (session(4, 11, [10, 0, 0, 1]), (320, 159_500));
-    owner.limits = Limits::new(limit, limit)
+    owner.limits = RateLimits::new(limit, limit)
         .policing([limit.1; 2])
         .within(membership, false);
     (owner.ipv6, owner.routes) = (true, vec!["2020:2020::/32".parse().expect("a prefix")]);
@@ -83,7 +83,7 @@ fn traffic_limited_by_an_aggregate_is_queued_not_policed() {
 fn shaped_session_keeps_small_packets_and_thin_flows_without_packet_threads() {
     // As on a slow line, one packet exceeds the burst.
     let (mut owner, limit) = (session(4, 11, [10, 0, 0, 1]), (40, 700));
-    (owner.limits, owner.mtu) = (Limits::new(limit, limit), 1_400);
+    (owner.limits, owner.mtu) = (RateLimits::new(limit, limit), 1_400);
     let shared = owner.shared.clone();
     let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
     let rings = bed.kernel.rings.take().expect("the maps").open(1);

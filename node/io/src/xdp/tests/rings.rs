@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_dataplane::ip::set_checksum;
-use holdfast_dataplane::rate::Limits;
+use holdfast_dataplane::rate::RateLimits;
 
 use super::limits::reply;
 use super::*;
@@ -14,7 +14,7 @@ use crate::xdp::{RING_PACKETS, RingBufferReader};
 /// Builds a fixture whose session has exhausted its downstream rate limit, and opens one ring.
 fn at_limit(mtu: u16) -> (XdpFixture, RingBufferReader) {
     let mut owner = session(4, 11, [10, 0, 0, 1]);
-    (owner.limits, owner.ipv6, owner.mtu) = (Limits::new((0, 0), (40, 100)), true, mtu);
+    (owner.limits, owner.ipv6, owner.mtu) = (RateLimits::new((0, 0), (40, 100)), true, mtu);
     owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
     let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
     let first = bed.kernel.test_run("core", &ethernet(&reply(false, 1, 1_400)));

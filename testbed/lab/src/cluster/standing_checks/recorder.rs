@@ -14,7 +14,7 @@ use super::timeline::{LabSnapshot, ProcessStatus, Timeline};
 use crate::cluster::error::Result;
 use crate::cluster::mesh::EmulatedClusterNetwork;
 use crate::cluster::radius_relay::RadiusRelay;
-use crate::ethernet::Port;
+use crate::ethernet::VlanPort;
 use crate::namespace::Namespace;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -88,7 +88,7 @@ fn daemon_state(parent: u32) -> Option<ProcessStatus> {
 pub struct LabRecording {
     pub meter: TrafficMeter,
     pub timeline: Timeline,
-    ports: Vec<(u8, Port)>,
+    ports: Vec<(u8, VlanPort)>,
 }
 
 impl LabRecording {
@@ -138,7 +138,7 @@ impl LabRecorder {
 
     /// Captures on a router's link to a node.
     pub fn capture(&self, router: &Namespace, node: u8) -> Result<()> {
-        let port = Port::open(router, &format!("n{node}"), None)?;
+        let port = VlanPort::open(router, &format!("n{node}"), None)?;
         port.reserve(CAPTURE_BYTES)?;
         lock(&self.recording).ports.push((node, port));
         Ok(())

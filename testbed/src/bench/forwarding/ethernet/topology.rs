@@ -18,7 +18,7 @@ use holdfast_lab::capture::retry;
 use holdfast_lab::cleanup;
 use holdfast_lab::cluster::membership;
 use holdfast_lab::error::expect_that;
-use holdfast_lab::ethernet::{Port, frame, start_qemu};
+use holdfast_lab::ethernet::{VlanPort, frame, start_qemu};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_lab::process::ProcessGroup;
@@ -155,7 +155,7 @@ impl PseudowireTopology {
         let arrivals = InterfaceCounterReader::open(second, "trunk")?;
         // A first frame resolves the next hops and confirms the members' inter-node forwarding path.
         for count in [1, FRAMES - 1] {
-            let port = Port::open(first, "trunk", None)?;
+            let port = VlanPort::open(first, "trunk", None)?;
             (0..count).for_each(|number| {
                 port.send(&frame([2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2], number, case.bytes))
             });

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use holdfast_host::Result;
 use holdfast_lab::capture::retry;
 use holdfast_lab::error::expect_that;
-use holdfast_lab::ethernet::{BROADCAST, Mac, Port, frame, read};
+use holdfast_lab::ethernet::{BROADCAST, Mac, VlanPort, frame, read};
 
 const INTERVAL: Duration = Duration::from_millis(5);
 
@@ -27,7 +27,7 @@ const NUMBERS: u32 = 1 << 24;
 
 /// Where frames enter and leave a pseudowire.
 pub enum PseudowireEndpoint {
-    Port(Port),
+    Port(VlanPort),
     /// The peer of a static pseudowire, with the last sequence numbers that it has sent and received.
     Peer(UdpSocket, u32, Option<u32>),
 }

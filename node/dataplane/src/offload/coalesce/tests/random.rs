@@ -6,7 +6,7 @@ use super::*;
 
 proptest! {
     #[test]
-    fn gso_reproduces_the_input_in_per_flow_order(steps in prop::collection::vec(any_packet_spec(), 0..60)) {
+    fn coalescing_then_splitting_keeps_packets_and_flow_order(steps in prop::collection::vec(any_packet_spec(), 0..60)) {
         let went_in = packets(&steps);
         let runs: Vec<_> = written(&went_in).iter().map(segments).collect();
         let came_out = runs.concat();

@@ -1,5 +1,5 @@
-//! Replay protection for CoA requests (RFC 5176 §6.3). A session applies each request once, whichever node
-//! receives it.
+//! Remembers the CoA requests that a session has applied, so that no node applies one again (RFC 5176 §6.3).
+//! A request's age is checked earlier, in `aaa/src/coa/server/authenticator_and_age.rs`.
 //!
 //! The row stores the Event-Timestamp and signature of the most recent requests, and the newest
 //! Event-Timestamp that was evicted. An unknown request that is no newer than that timestamp could be an
