@@ -25,14 +25,15 @@ fn tunnels_survive_a_long_quorum_loss_and_are_resynchronized() {
     }
 }
 
-#[test]
-fn node_with_outdated_state_keeps_a_lac_connected_during_quorum_loss() {
-    let failure = run_outages(319, None).failure;
-    assert!(failure.is_none(), "{failure:?}");
-}
-
 mod long {
     use super::*;
+
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn node_with_outdated_state_keeps_a_lac_connected_during_quorum_loss() {
+        let failure = run_outages(319, None).failure;
+        assert!(failure.is_none(), "{failure:?}");
+    }
 
     #[test]
     #[ignore = "slow: run by test --long"]

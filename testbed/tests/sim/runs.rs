@@ -55,43 +55,6 @@ fn runs_without_planted_bugs_violate_no_invariant() {
     assert!(missed.is_empty(), "{missed:?}");
 }
 
-/// Regression seeds: a node that had been isolated regained the leader's permission to send (its lease)
-/// before its session actors learned that their tunnels had moved to another node.
-#[test]
-fn rejoining_node_does_not_revive_sessions_moved_to_another_node() {
-    for seed in [25_132, 41_422] {
-        let run = run(&SimulationParams {
-            link_faults: false,
-            ..SimulationParams::of_seed(seed, None, MINUTES, None)
-        });
-        assert!(run.failure.is_none(), "{:?}", run.failure);
-    }
-}
-
-/// Regression seeds: the node started while a router was down, and was the first to get its routes back.
-#[test]
-fn node_started_without_routes_does_not_get_all_tunnel_groups() {
-    for seed in [16, 44] {
-        let run = run_seed(seed, None);
-        assert!(run.failure.is_none(), "{:?}", run.failure);
-    }
-}
-
-/// Regression seed: a node that started without a route to the core may be given tunnel groups as soon as it
-/// has that route.
-#[test]
-fn node_that_never_had_a_core_route_is_not_degraded() {
-    let run = run_seed(446_352_972_896, None);
-    assert!(run.failure.is_none(), "{:?}", run.failure);
-}
-
-/// Regression seed: three consecutive LCP echoes were each lost to a different fault.
-#[test]
-fn remote_site_is_redialled_after_its_lcp_echoes_time_out() {
-    let run = run_seed(420_038_323_557, None);
-    assert!(run.failure.is_none(), "{:?}", run.failure);
-}
-
 /// With a Raft log of two entries, a node that falls behind gets a snapshot while it still owns tunnels. Each
 /// restored tunnel actor must get a new generation (fencing token).
 #[test]
@@ -340,6 +303,47 @@ fn simulation_detects_a_node_not_reporting_uncertain_reachability() {
 
 mod long {
     use super::*;
+
+    /// Regression seeds: the node started while a router was down, and was the first to get its routes back.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn node_started_without_routes_does_not_get_all_tunnel_groups() {
+        for seed in [16, 44] {
+            let run = run_seed(seed, None);
+            assert!(run.failure.is_none(), "{:?}", run.failure);
+        }
+    }
+
+    /// Regression seed: a node that started without a route to the core may be given tunnel groups as soon as it
+    /// has that route.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn node_that_never_had_a_core_route_is_not_degraded() {
+        let run = run_seed(446_352_972_896, None);
+        assert!(run.failure.is_none(), "{:?}", run.failure);
+    }
+
+    /// Regression seeds: a node that had been isolated regained the leader's permission to send (its lease)
+    /// before its session actors learned that their tunnels had moved to another node.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn rejoining_node_does_not_revive_sessions_moved_to_another_node() {
+        for seed in [25_132, 41_422] {
+            let run = run(&SimulationParams {
+                link_faults: false,
+                ..SimulationParams::of_seed(seed, None, MINUTES, None)
+            });
+            assert!(run.failure.is_none(), "{:?}", run.failure);
+        }
+    }
+
+    /// Regression seed: three consecutive LCP echoes were each lost to a different fault.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn remote_site_is_redialled_after_its_lcp_echoes_time_out() {
+        let run = run_seed(420_038_323_557, None);
+        assert!(run.failure.is_none(), "{:?}", run.failure);
+    }
 
     #[test]
     #[ignore = "slow: run by test --long"]
