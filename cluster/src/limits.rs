@@ -4,10 +4,14 @@
 
 mod failure_detection;
 mod raft_log;
+mod route_reachability;
+mod row_sizes;
 mod table_versions;
 
 pub use failure_detection::*;
 pub use raft_log::*;
+pub use route_reachability::*;
+pub use row_sizes::*;
 pub use table_versions::*;
 
 /// Maximum number of shared networks. A change that would exceed it is refused.
@@ -42,32 +46,8 @@ pub const TOMBSTONE_MS: u64 = 31_000 + TABLE_TIME_STEP_MS;
 /// Maximum number of sessions in the table. More are refused.
 pub const SESSIONS_MAX: usize = 1_000_000;
 
-/// Maximum size of an encoded tunnel row without its queued messages, in bytes. A larger row is refused.
-pub const TUNNEL_ROW_OCTETS_MAX: usize = 16 * 1024;
-
-/// Maximum number of entries in a row's extension list. A change that would exceed it is refused.
-pub const EXTENSIONS_PER_ROW_MAX: usize = 32;
-
-/// Maximum total size of the values in a row's extension list, in bytes. A change that would exceed it is
-/// refused.
-pub const EXTENSION_OCTETS_MAX: usize = 16 * 1024;
-
-/// Maximum size of an encoded session row, in bytes. A larger row is refused.
-pub const SESSION_ROW_OCTETS_MAX: usize = 16 * 1024;
-
-/// Maximum number of unacknowledged messages per tunnel: the control channel's queue limit, plus one slot
-/// reserved for the StopCCN. A change that would exceed it is refused.
-pub const UNACKNOWLEDGED_MAX: usize = 4_096 + 1;
-
-/// Maximum total size of a tunnel's unacknowledged messages, in bytes. A change that would exceed it is
-/// refused.
-pub const UNACKNOWLEDGED_OCTETS_MAX: usize = 1024 * 1024;
-
 /// Maximum number of session changes in one `ChangeTunnel`. More are refused.
 pub const SESSION_CHANGES_MAX: usize = 256;
-
-/// Maximum number of addresses and prefixes per session. More are refused.
-pub const ADDRESSES_PER_SESSION_MAX: usize = 16;
 
 /// Maximum number of released addresses whose last use is stored. At the limit, the oldest entries are
 /// evicted. While all entries are still in hold-down, new addresses are refused.
@@ -98,28 +78,6 @@ pub const MEMBER_LAG_MAX: u64 = 256;
 /// Interval between attempts of a witness (a member that only votes) to give away the leadership, in Raft
 /// ticks. The first attempt waits as long, because a new leader has failovers to decide.
 pub const WITNESS_LEAD_TICKS: u32 = 100;
-
-/// Maximum number of LACs whose routes a node looks up in the kernel to check their reachability.
-pub const WAY_LACS_MAX: usize = 16;
-
-/// Poll interval for the routes to the LACs and to the core, in milliseconds.
-pub const WAY_LOOK_INTERVAL_MS: u64 = 200;
-
-/// Consecutive polls without a route (spanning at least 0.6 s) before reachability is declared lost. Ordinary
-/// route changes complete faster.
-pub const WAY_LOST_LOOKS: u32 = 4;
-
-/// Consecutive polls with a route (six seconds) before reachability is declared restored. After a router
-/// restart, the nodes regain their routes a few seconds apart, and the first node must not get all groups.
-pub const WAY_BACK_LOOKS: u32 = 30;
-
-/// Polls after start-up (15 seconds) during which a missing route is not treated as lost, because BGP may
-/// still be starting after a boot.
-pub const WAY_GRACE_LOOKS: u32 = 75;
-
-/// Consecutive failed route lookups (five seconds or more) before the failure is reported. An uncertain
-/// reachability state is then cleared, because it cannot be resolved.
-pub const WAY_FAILED_LOOKS: u32 = 25;
 
 /// Maximum number of control messages per tunnel that are held for the tunnel's next owner during a failover.
 /// Further ones are dropped.

@@ -106,10 +106,10 @@ pub mod config {
 }
 
 pub mod engine {
-    pub use crate::actors::{accept, goodbye, prefixes, redial, sites, subscriber, supervision, traced};
-    pub use holdfast_control::engine::login::{
-        ignored_attribute_log as attributes, user_limit_and_reserved_networks as claims,
+    pub use crate::actors::{
+        accept, claims, goodbye, prefixes, redial, sites, subscriber, supervision, traced,
     };
+    pub use holdfast_control::engine::login::ignored_attribute_log as attributes;
     pub use holdfast_control::engine::*;
     pub use holdfast_control::engine::{
         ActorMessage as Mail, AdmissionState as Gate, ControlPlaneState as SharedState,

@@ -29,7 +29,6 @@ pub use start::StartError;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
@@ -275,6 +274,3 @@ fn files_to_watch(file: Option<&Path>, config: &Config) -> Vec<PathBuf> {
         .map(Path::to_owned)
         .collect()
 }
-
-/// How long a stopping node waits for its sessions to disconnect before it exits anyway.
-const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(40);

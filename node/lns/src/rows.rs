@@ -465,22 +465,7 @@ pub fn cdn(cause: Cause) -> (Cdn, u32) {
         direction: cause.direction() as u8,
         text: Vec::new(),
     });
-    let terminate_cause = match cause {
-        Cause::Terminated(_) => terminate_cause::USER_REQUEST,
-        Cause::Administrative => terminate_cause::ADMIN_RESET,
-        Cause::SessionTimeout => terminate_cause::SESSION_TIMEOUT,
-        Cause::IdleTimeout => terminate_cause::IDLE_TIMEOUT,
-        Cause::EchoTimeout | Cause::LcpTimeout | Cause::NoLcp => terminate_cause::LOST_CARRIER,
-        Cause::Loop => terminate_cause::PORT_ERROR,
-        Cause::AuthTimeout(_)
-        | Cause::AuthUnacceptable(_)
-        | Cause::AuthFailed(_)
-        | Cause::NcpTimeout(_)
-        | Cause::NoAgreement(..)
-        | Cause::AddressRefused(_) => terminate_cause::USER_ERROR,
-        _ => terminate_cause::SERVICE_UNAVAILABLE,
-    };
-    (cdn, terminate_cause)
+    (cdn, terminate_cause::of_link(cause))
 }
 
 /// Returns the address of the tunnel's peer.

@@ -1,5 +1,6 @@
 //! Acct-Terminate-Cause (RFC 2866 §5.10): why a session ended, for accounting.
 
+use holdfast_ppp::Cause;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, stop_result};
 use holdfast_protocol::{CallEnd, CloseReason};
@@ -49,6 +50,25 @@ pub fn of_tunnel(end: &CloseReason, own: u32) -> u32 {
             _ => LOST_SERVICE,
         },
         CloseReason::Peer(None) | CloseReason::NoAnswer | CloseReason::TieLost => LOST_CARRIER,
+    }
+}
+
+/// Returns the terminate cause of a session whose PPP link has ended.
+pub(crate) fn of_link(cause: Cause) -> u32 {
+    match cause {
+        Cause::Terminated(_) => USER_REQUEST,
+        Cause::Administrative => ADMIN_RESET,
+        Cause::SessionTimeout => SESSION_TIMEOUT,
+        Cause::IdleTimeout => IDLE_TIMEOUT,
+        Cause::EchoTimeout | Cause::LcpTimeout | Cause::NoLcp => LOST_CARRIER,
+        Cause::Loop => PORT_ERROR,
+        Cause::AuthTimeout(_)
+        | Cause::AuthUnacceptable(_)
+        | Cause::AuthFailed(_)
+        | Cause::NcpTimeout(_)
+        | Cause::NoAgreement(..)
+        | Cause::AddressRefused(_) => USER_ERROR,
+        _ => SERVICE_UNAVAILABLE,
     }
 }
 

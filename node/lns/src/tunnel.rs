@@ -15,7 +15,6 @@ use holdfast_cluster::Life;
 use holdfast_cluster::commands::{
     ChangeTunnel, ExtensionChange, PutSession, RemoveSession, SessionChange, SessionKey,
 };
-use holdfast_cluster::limits::{ID_REST_MS, TABLE_TIME_STEP_MS};
 use holdfast_cluster::records::{Reason, SessionRow, TunnelState, Why};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
@@ -43,6 +42,7 @@ mod outbound;
 mod outgoing_calls;
 mod restore;
 mod ride_through_resync;
+mod session_and_accounting_ids;
 mod setup_failures;
 mod setups_during_handover;
 mod speed_updates;
@@ -60,13 +60,10 @@ use outbound::OutboundTunnelState;
 pub use outbound::{OutboundCall, dialled_endpoint, first_row, store_dialled_endpoint, tie_breaker};
 pub use outgoing_calls::CalledNumberFilter;
 pub use restore::RestoreParams;
+use session_and_accounting_ids::SESSION_ID_HOLD_DOWN;
 use setups_during_handover::PendingCallSetups;
 pub use speed_updates::SessionRowReader;
 use table_refusal_recovery::RefusedChange;
-
-/// How long a freed session ID is not reused. It is slightly longer than the session table requires, because
-/// the table's replicated clock advances in steps.
-const SESSION_ID_HOLD_DOWN: Duration = Duration::from_millis(ID_REST_MS + 2 * TABLE_TIME_STEP_MS);
 
 /// Which calls a tunnel carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -205,19 +202,6 @@ impl Tunnel {
     /// Updates the session limit, which a reload can change.
     pub fn set_max_sessions(&mut self, max_sessions: usize) {
         self.max_sessions = max_sessions;
-    }
-
-    /// Adds the recently freed session IDs that must not be reused yet, each with the time at which it was
-    /// freed, on the replicated clock.
-    pub fn rest_ids(&mut self, now: Now, held_down: &[(SessionId, u64)]) {
-        let until = |since_ms: u64| {
-            let elapsed = Duration::from_millis(now.table_ms.saturating_sub(since_ms));
-            now.monotonic + SESSION_ID_HOLD_DOWN.saturating_sub(elapsed)
-        };
-        let held_down = held_down
-            .iter()
-            .map(|(session, since_ms)| (*session, until(*since_ms)));
-        self.held_down.extend(held_down);
     }
 
     /// Handles a control message whose source address the caller has checked.

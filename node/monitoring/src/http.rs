@@ -35,7 +35,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
 
 pub use self::connection_limit::{ConnectionSlot, ConnectionSlots};
-use self::connections::{Stream, listen};
+use self::connections::{CONNECTION_LIFETIME_MAX, Stream, listen};
 pub use self::tls::ReloadingCertificate;
 use holdfast_config::sections::http::HttpConfig;
 
@@ -44,8 +44,6 @@ const LOG_TARGET: &str = "holdfast::http";
 /// The minimum pause between two renderings of `/metrics`, so that scrapes leave time for probes and for the
 /// other tasks of this thread.
 const METRICS_PAUSE: Duration = Duration::from_millis(20);
-/// Every connection is closed after this time, even if it is active. Monitoring clients reconnect.
-const CONNECTION_LIFETIME_MAX: Duration = Duration::from_secs(3600);
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const OVERVIEW: &str = "holdfast\n\n\

@@ -21,7 +21,6 @@ mod relay;
 mod routing;
 pub mod shutdown;
 mod stop_counter_collection;
-mod table_queries;
 
 pub use client::{AccountingClient, AccountingFuture, AccountingOutcome};
 pub use counter_reporting::CounterCheckpoint;
@@ -45,10 +44,10 @@ use holdfast_telemetry::throttled;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinError, JoinSet};
 
+use self::interims::DueInterimUpdate;
 use self::outbox::{OutboxDelivery, OutboxPage, PROPOSAL_TIMEOUT, StoredStops};
-use self::table_queries::DueInterimUpdate;
 use crate::members::topics::Topic;
-use crate::table::{ProposalReplyTarget, RuntimeHandles};
+use crate::table::{ProposalReplyTarget, RuntimeHandles, TableHandle};
 use crate::traffic::TrafficTotals;
 
 const LOG_TARGET: &str = "holdfast::accounting";
@@ -198,7 +197,7 @@ impl AccountingDeliveryTask {
         for sequence in self.common.table.published().accounting.take_lost() {
             self.outbox.sender.forget(sequence);
         }
-        while let Some(page) = table_queries::read_page(&self.common.table, self.outbox.cursor()).await {
+        while let Some(page) = read_page(&self.common.table, self.outbox.cursor()).await {
             let is_last = page.is_last;
             self.on_page(page);
             if is_last {
@@ -402,4 +401,11 @@ fn log_unanswered_record(notice: &IgnoredRecordWarning) {
              the group answered other records"
         ),
     }
+}
+
+/// Reads a page of records, starting at the sequence number `from`.
+async fn read_page(table: &TableHandle, from: u64) -> Option<OutboxPage> {
+    let handle = table.clone();
+    let read = move |table: &_| OutboxPage::read(table, handle.published(), from);
+    table.peek(read).await
 }

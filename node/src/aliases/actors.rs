@@ -1,12 +1,14 @@
 //! The paths under `holdfast::actors` in earlier releases.
 
 pub use holdfast_control::actors::*;
-pub use holdfast_control::engine::login::{
-    ignored_attribute_log as attributes, user_limit_and_reserved_networks as claims,
-};
+pub use holdfast_control::engine::login::ignored_attribute_log as attributes;
 pub mod accept {
     pub use holdfast_control::engine::accept::*;
     pub use holdfast_control::engine::accept::{evict_half_open as make_room, record_refusal as turned_away};
+}
+pub mod claims {
+    pub use holdfast_control::engine::login::sessions_per_user::*;
+    pub use holdfast_control::engine::login::user_limit_and_reserved_networks::*;
 }
 pub mod context {
     pub use holdfast_control::actors::context::NodeHandles as Shared;

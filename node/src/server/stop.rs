@@ -14,7 +14,6 @@ use holdfast_runtime::accounting::shutdown;
 use holdfast_runtime::messages::TunnelCommand;
 use tokio::time::Instant;
 
-use super::DISCONNECT_TIMEOUT;
 use super::start::RunningNode;
 
 const LOG_TARGET: &str = "holdfast::server::stop";
@@ -25,6 +24,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often the close command is repeated. A tunnel that is being restored or was just accepted misses the
 /// first command.
 const CLOSE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a stopping node waits for its sessions to disconnect before it exits anyway.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(40);
 
 impl RunningNode {
     /// Stops all parts of the node, and returns the exit code of the process.

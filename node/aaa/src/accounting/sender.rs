@@ -45,20 +45,6 @@ pub const WINDOW: usize = 64;
 /// it.
 pub const INTERIMS_MAX: usize = 65_536;
 
-/// Maximum records per acknowledgement: the command that removes delivered records from the session table.
-const ACKNOWLEDGE_BATCH_MAX: usize = 1_024;
-
-/// No further records are acknowledged while this many await the table's result. The limit is needed because
-/// acknowledgements take priority over the commands of calls.
-const ACKNOWLEDGING_MAX: usize = 4 * ACKNOWLEDGE_BATCH_MAX;
-
-/// How long a delivered record waits, so that it can be acknowledged in a batch.
-const ACKNOWLEDGE_DELAY: Duration = Duration::from_millis(200);
-
-/// Bounds of the exponential backoff while a server group is unresponsive.
-const RETRY_MIN: Duration = Duration::from_secs(1);
-const RETRY_MAX: Duration = Duration::from_secs(30);
-
 /// Identifies a request when its outcome is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RequestKey {

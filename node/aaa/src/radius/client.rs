@@ -48,8 +48,6 @@ use retransmission::PendingRadiusRequest;
 
 /// Maximum pending requests. Further requests fail immediately.
 pub const EXCHANGES_MAX: usize = 65_536;
-/// Maximum retransmission timeout (MRT in RFC 5080 §2.2.1).
-const MAX_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(16);
 
 /// A source of 16 unpredictable bytes per call.
 pub type Random<'a> = &'a mut dyn FnMut() -> [u8; 16];

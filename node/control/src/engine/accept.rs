@@ -1,6 +1,7 @@
 //! Turns an SCCRQ into a tunnel: applies admission control and limits, detects retransmissions, and proposes the
 //! tunnel's row to the session table.
 
+mod backlog_limits;
 mod half_open_eviction;
 mod refusals;
 mod tunnel_id_selection;
@@ -27,26 +28,20 @@ use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::{Counter, Limit};
 
 use super::{ControlPlaneState, ShardContext, ipsec_admission, l2tpv3_settings, owner_relay, trace_events};
+use backlog_limits::exceeded_backlog_limit;
 use refusals::{
     capacity_refusal, refuse_for_ipsec, refuse_unknown_source, reject, report_refused, send_refusal,
 };
 pub(super) use tunnel_id_selection::draw_tunnel_id;
 use tunnel_settings::profile;
 
+pub use backlog_limits::{CONTROL_WAITING_MAX, serve_waiting};
 pub use half_open_eviction::evict_half_open;
 pub use refusals::record_refusal;
 pub(super) use tunnel_settings::protocol_secret;
 pub use tunnel_settings::{link_config, settings};
 
 const LOG_TARGET: &str = "holdfast::actors::accept";
-
-/// How many queued SCCRQs one shard admits per 10 ms tick. The limit is needed because a new tunnel's calls
-/// load the session table only later.
-const SERVED_PER_TURN: usize = 16;
-
-/// A control thread admits no new tunnel while more packets than this wait for it. A longer queue would delay the
-/// HELLOs of established tunnels, and make admitted calls time out.
-pub const CONTROL_WAITING_MAX: usize = 256;
 
 /// Handles a control message with tunnel ID 0. `relayed` means that another node passed it on, because that
 /// node owns no tunnel groups (ranges of tunnel IDs) or has no free ID in them.
@@ -85,32 +80,6 @@ pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram
             shared.metrics.hit(limit(over));
             shared.metrics.hit(Limit::SccrqWaiting);
         }
-    }
-}
-
-/// Serves the SCCRQs that have waited and can be admitted now. Any shard may take them.
-pub fn serve_waiting(shard: &ShardContext) {
-    if exceeded_backlog_limit(shard).is_some() {
-        return;
-    }
-    let now = shard.now().monotonic;
-    let most = SERVED_PER_TURN.min(shard.starts.borrow().limits.new_tunnels);
-    let taken = admission(&shard.shared).take_waiting(now, most);
-    for request in taken {
-        on_admitted(shard, &request);
-    }
-}
-
-/// The limit that the backlog of the session table or of this control thread exceeds, if any.
-fn exceeded_backlog_limit(shard: &ShardContext) -> Option<Limit> {
-    match () {
-        () if shard.shared.table.waiting() > shard.starts.borrow().limits.table_waiting => {
-            Some(Limit::TableWaiting)
-        }
-        () if shard.backlog.get() > CONTROL_WAITING_MAX => Some(Limit::ControlWaiting),
-        () if shard.starts.borrow().delays_tunnels(shard.now().monotonic) => Some(Limit::Negotiations),
-        () if !shard.starts.borrow().admits_tunnel(shard.now().monotonic) => Some(Limit::NewTunnels),
-        () => None,
     }
 }
 

@@ -1,4 +1,6 @@
-//! Decides by DSCP and size which packets may bypass the queue.
+//! Decides by DSCP and size which packets may bypass the queue, and how much of the rate they may use.
+
+use std::time::Duration;
 
 use crate::ip::{IpHeaderView, TCP};
 
@@ -7,6 +9,13 @@ use crate::ip::{IpHeaderView, TCP};
 const SMALL_BYTES: usize = 512;
 /// Expedited Forwarding (RFC 3246) and VOICE-ADMIT (RFC 5865), as in [`IpHeaderView::dscp_bits`].
 const VOICE: [u8; 2] = [46 << 2, 44 << 2];
+
+/// Packets that bypass the queue get at most the rate divided by this.
+pub(super) const PRIORITY_SHARE: u64 = 4;
+
+/// The burst of packets that bypass the queue, at their share of the rate. Voice has twice as much, so other
+/// small packets cannot crowd it out.
+pub(super) const PRIORITY_BURST: Duration = Duration::from_millis(20);
 
 /// Why a packet may bypass the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 
 use super::aggregate::AggregateMembership;
-use super::dscp_priority::QueueBypassReason;
+use super::dscp_priority::{PRIORITY_BURST, PRIORITY_SHARE, QueueBypassReason};
 use super::pacer::PAUSE_MAX;
 use super::packet_cost::{AccessLine, Overhead};
 
@@ -36,11 +36,6 @@ const BURST_STEPS_MAX: u64 = 365 * 86_400 * STEPS_PER_SECOND;
 const POLICED_SMALL: usize = 200;
 /// The part reserved for small frames is the burst divided by this.
 const SMALL_FRAME_RESERVE_DIVISOR: u64 = 8;
-/// Packets that bypass the queue get at most the rate divided by this.
-const PRIORITY_SHARE: u64 = 4;
-/// The burst of packets that bypass the queue, at their share of the rate. Voice has twice as much, so other
-/// small packets cannot crowd it out.
-const PRIORITY_BURST: Duration = Duration::from_millis(20);
 /// The size of a full IP packet over PPPoE.
 const FULL_PACKET: usize = 1_492;
 

@@ -1,4 +1,4 @@
-//! Handles the peer's incoming calls, and allocates the session IDs of all calls.
+//! Handles the peer's incoming calls.
 
 use std::sync::Arc;
 
@@ -11,10 +11,6 @@ use crate::reason::{self, SessionEndCause};
 use crate::rows::session_kind::L2tpCall;
 use crate::rows::v3;
 use crate::{Now, rows, terminate_cause};
-
-/// Random session IDs to try before the tunnel is considered full. With half of the IDs in use, all 64 tries
-/// fail with probability 2^-64.
-const SESSION_ID_DRAWS: u32 = 64;
 
 impl Tunnel {
     /// Returns the Ns of the oldest unacknowledged control message, and the number of such messages. The row
@@ -84,22 +80,6 @@ impl Tunnel {
             | TunnelPurpose::Static => Some(CallRefusal::NotAllowed),
         };
         foreign.or(self.calls_refused).or(full)
-    }
-
-    /// Picks a free session ID at random, so that it is unpredictable and late packets of an old session do
-    /// not reach a new one.
-    pub(super) fn draw_session_id(&mut self) -> Option<SessionId> {
-        (0..SESSION_ID_DRAWS)
-            .filter_map(|_| SessionId::new(self.entropy.next_u16()))
-            .find(|id| !self.sessions.contains(id) && !self.held_down.contains_key(id))
-    }
-
-    pub(super) fn accounting_id(&mut self) -> String {
-        format!(
-            "{:08x}{:016x}",
-            self.accounting_prefix as u32,
-            self.entropy.next_u64()
-        )
     }
 
     pub(super) fn on_call_connected(&mut self, now: Now, session: SessionId, iccn: &Iccn) {

@@ -16,7 +16,7 @@ use prost::bytes::Bytes;
 
 use super::CallRecord;
 
-pub use retention::Retention;
+pub use retention::{PRUNE_INTERVAL, Retention};
 
 /// The first bytes of every file. The digit is the format version.
 pub(super) const FILE_MAGIC: &[u8; 8] = b"HFHIST 1";

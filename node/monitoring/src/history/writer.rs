@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 use tokio::sync::broadcast;
 use tokio::sync::mpsc::Receiver;
 
-use super::disk::{HistoryFiles, Retention};
+use super::disk::{HistoryFiles, PRUNE_INTERVAL, Retention};
 use super::index::{HistoryBlockIndex, TERMS_BYTES_MAX};
 use super::search::{HistoryReader, of_user};
 use super::table_erasure::CompactionScheduler;
@@ -36,8 +36,6 @@ const LOG_TARGET: &str = "holdfast::history::keeper";
 const BATCH: usize = 1_024;
 /// The history's subdirectory in the data directory.
 const HISTORY_DIR: &str = "history";
-/// How often expired records are deleted, by the wall clock.
-const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the wall clock and `[history]` are checked for a change.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The table's clock is within about a second of wall time. An event with a larger difference than this was

@@ -22,6 +22,9 @@ pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum size of a request line and its headers.
 pub const HEAD_BYTES_MAX: usize = 16 * 1024;
 
+/// A connection for health checks or metrics is closed after this time, even if it is active. Clients reconnect.
+pub(super) const CONNECTION_LIFETIME_MAX: Duration = Duration::from_secs(3600);
+
 /// A connection with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 

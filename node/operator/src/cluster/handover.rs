@@ -6,6 +6,7 @@
 //! watches the table, and moves the groups itself if the owner is dead or too slow.
 
 pub mod failback_driver;
+mod when_stopping_or_unfit;
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -28,6 +29,7 @@ use tokio::time::{Instant, sleep};
 
 use super::add_and_remove;
 use super::drain_and_rebalance::{propose, shares};
+pub use when_stopping_or_unfit::{hand_over_all_groups, hand_over_while_unfit};
 
 const LOG_TARGET: &str = "holdfast::operator::handover";
 
@@ -43,14 +45,6 @@ const OWNER_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 
 /// How long a drained leader may take to transfer the leadership.
 const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long to wait for the notices of other nodes that are stopping at the same time. Those nodes must not
-/// receive any groups.
-const STOP_NOTICE_DELAY: Duration = Duration::from_millis(50);
-
-/// How long to wait for the control threads to relay the messages that they held during the handover to the
-/// new owners.
-const RELAY_FLUSH_DELAY: Duration = Duration::from_millis(50);
 
 /// The planned new owner of each group. `NodeId::NONE` means any node.
 type PlannedOwners = BTreeMap<Group, NodeId>;
@@ -199,44 +193,6 @@ async fn transfer_leadership_from(shared: &NodeHandles, members: &Members, drain
 async fn transfer_own_leadership(shared: &NodeHandles) {
     if let Some(leader) = add_and_remove::transfer_leadership(shared).await {
         tracing::info!(target: LOG_TARGET, leader = leader.get(), "transferred the leadership");
-    }
-}
-
-/// Hands over all groups of this node, for example before it stops, if another node can take them.
-pub async fn hand_over_all_groups(shared: &NodeHandles, members: &Members) {
-    if !members.could_take_over() {
-        return;
-    }
-    let published = shared.table.published();
-    let until = Instant::now() + STOP_NOTICE_DELAY + FINISH_TIMEOUT + TRANSFER_TIMEOUT;
-    sleep(STOP_NOTICE_DELAY).await;
-    // Repeat, because other stopping nodes may hand their groups to this one, and an unresponsive successor
-    // may recover.
-    while published.own_groups().next().is_some() && members.could_take_over() && Instant::now() < until {
-        hand_over(
-            shared,
-            shares(shared).drain(published.me(), &successors(shared, members)),
-        )
-        .await;
-        sleep(POLL_INTERVAL).await;
-    }
-    sleep(RELAY_FLUSH_DELAY).await;
-}
-
-/// Hands over this node's groups while it is unfit to serve and the leader runs the previous release, which
-/// does not detect that state. Spawn it as a task.
-pub async fn hand_over_while_unfit(shared: Arc<NodeHandles>) {
-    let Some(members) = &shared.members else { return };
-    let published = shared.table.published();
-    loop {
-        sleep(RETRY_INTERVAL).await;
-        if members.is_unfit(published.me())
-            && members
-                .agreements()
-                .is_before_fitness(published.status().leader_id)
-        {
-            hand_over_all_groups(&shared, members).await;
-        }
     }
 }
 

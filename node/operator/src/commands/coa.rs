@@ -4,6 +4,9 @@
 //! request. The receiving node replies once its own copy of the table shows the change. If the owner dies meanwhile,
 //! the request goes to the next owner. A request whose outcome stays unknown gets no reply.
 
+mod resend_to_owner;
+mod session_count_and_kind;
+
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
@@ -13,14 +16,13 @@ use std::time::Duration;
 
 use holdfast_aaa::coa::acl_merge::ReplacedFilterScopes;
 use holdfast_aaa::coa::{
-    CoaAction, CoaDropReason, ErrorCause, NakReason, Request, Server, SessionSelector, change,
-    immutable_attributes, server, session_match,
+    CoaAction, CoaDropReason, ErrorCause, NakReason, Request, Server, SessionSelector, change, server,
+    session_match,
 };
 use holdfast_aaa::radius::attribute_results::AttributeResult;
 use holdfast_aaa::radius::classification::ClassifiedAttribute;
 use holdfast_aaa::radius::rates_and_filters::AttributeContext;
 use holdfast_aaa::radius::request::NasIdentity;
-use holdfast_cluster::limits::{EXPIRY_FROM, ORDERS_FROM};
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_config::values::duration;
@@ -29,13 +31,8 @@ use holdfast_control::engine::login::ignored_attribute_log;
 use holdfast_control::engine::session_commands;
 use holdfast_io::clock;
 use holdfast_io::coa_socket::{CoaSocket, Datagram};
-use holdfast_lns::applied_coa_requests::REPLAY_HISTORY_MAX;
-use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
-use holdfast_lns::rows::{expiry, grant_row};
 use holdfast_lns::session_change::SessionSettingsChange;
-use holdfast_lns::switching::relayed_avps;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::members::remote_session_commands::{RemoteCommandOutcome, RemoteSessionCommand};
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
@@ -43,22 +40,19 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use resend_to_owner::send_to_owners_and_wait;
+use session_count_and_kind::{SESSIONS_MAX, plan};
+
 const LOG_TARGET: &str = "holdfast::operator::coa";
 
 /// The maximum number of concurrent requests. Further requests are rejected.
 const REQUESTS_MAX: usize = 256;
-
-/// The maximum number of sessions that one Disconnect-Request may end.
-const SESSIONS_MAX: usize = 16;
 
 /// How long a request may take, including a failover. RADIUS servers retransmit in the meantime.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often to check whether a request has taken effect.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// How often the request is resent to the session's owner.
-const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The pause after a socket error, which prevents a busy loop.
 const SOCKET_ERROR_DELAY: Duration = Duration::from_millis(10);
@@ -315,25 +309,6 @@ fn report_attribute_findings(shared: &NodeHandles, request: &Request, findings: 
     ignored_attribute_log::report(&shared.engine, findings, user.unwrap_or_default(), "CoA client");
 }
 
-/// Rejects a request whose unchangeable attributes differ from those of a session.
-fn check_unchangeable_attributes(
-    shared: &NodeHandles,
-    request: &Request,
-    repeated: &[ClassifiedAttribute<'_>],
-    has_effect: bool,
-    found: &[MatchedSession],
-) -> Result<(), NakReason> {
-    let (packet, config) = (request.packet(), shared.config.load());
-    let check =
-        |(_, row): &MatchedSession| immutable_attributes::check(&packet, repeated, has_effect, row, &config);
-    let Some(finding) = found.iter().find_map(check) else {
-        return Ok(());
-    };
-    let refusal = NakReason::new(ErrorCause::UnsupportedAttribute, finding.to_string());
-    report_attribute_findings(shared, request, &[finding]);
-    Err(refusal)
-}
-
 async fn execute_request(
     shared: &Arc<NodeHandles>,
     request: &mut Request,
@@ -403,82 +378,6 @@ fn age(shared: &NodeHandles, row: &SessionRow) -> Duration {
     opened.map_or(since_call, |ppp| since_call.max(ppp.lasted(now.elapsed_ms)))
 }
 
-/// Validates the request against the matching sessions. Returns the sessions whose owners must act, and the
-/// change to apply.
-fn plan(
-    shared: &NodeHandles,
-    request: &Request,
-    found: Vec<MatchedSession>,
-    (mut change, replaced, repeated): (
-        SessionSettingsChange,
-        ReplacedFilterScopes,
-        Vec<ClassifiedAttribute<'_>>,
-    ),
-) -> Result<(Vec<MatchedSession>, SessionSettingsChange), NakReason> {
-    let end = request.is_disconnect();
-    let has_effect = end || !change.is_empty();
-    let most = if end { SESSIONS_MAX } else { 1 };
-    if shared.table.published().version() >= ORDERS_FROM && !end {
-        change.order = request.mark();
-    }
-    if found.is_empty() {
-        let why = "no session matches all identification attributes";
-        return Err(NakReason::new(ErrorCause::SessionContextNotFound, why));
-    }
-    if found.len() > most {
-        shared.metrics.hit(Limit::CoaSessions);
-        let why = format!("the number of matching sessions exceeds the limit of {most}");
-        let cause = ErrorCause::MultipleSessionSelectionUnsupported;
-        return Err(NakReason::new(cause, why));
-    }
-    if !end && found.iter().any(|(_, row)| row.is_ethernet()) {
-        let why = "the session is an Ethernet pseudowire, whose rates only its [[pseudowire]] section sets";
-        return Err(NakReason::new(ErrorCause::UnsupportedService, why));
-    }
-    let can_apply = |row: &SessionRow| match SessionKind::of(row) {
-        SessionKind::Terminated
-        | SessionKind::Site(_)
-        | SessionKind::Ethernet
-        | SessionKind::Switched(SwitchedCallLeg::Outbound(_)) => true,
-        SessionKind::Switched(SwitchedCallLeg::Inbound(_)) => relayed_avps::can_apply(&change),
-    };
-    if !end && !found.iter().all(|(_, row)| can_apply(row)) {
-        let why =
-            "the session is switched to another LNS, and only that LNS can apply rate limits and filters";
-        return Err(NakReason::new(ErrorCause::UnsupportedAttribute, why));
-    }
-    if change.order.is_some() && found.iter().all(|(_, row)| change.is_in(row)) {
-        // Another node has received the same request, and it is already applied.
-        shared.metrics.count(Counter::CoaRepeated);
-        return Ok((Vec::new(), change));
-    }
-    check_unchangeable_attributes(shared, request, &repeated, has_effect, &found)?;
-    if !has_effect {
-        return Ok((Vec::new(), change));
-    }
-    let current = found[0].1.ppp.as_ref().and_then(|ppp| ppp.service.as_ref());
-    replaced.keep_rest(
-        &mut change,
-        &grant_row::service(current),
-        &shared.engine.subscribers.policies.load(),
-    )?;
-    make_expiry_storable(shared, &mut change, &found[0].1);
-    change.omit_needless(found.iter().map(|(_, row)| &**row));
-    Ok((found, change))
-}
-
-/// Converts an expiry date to a session timeout if the session table's version is too old to store dates.
-fn make_expiry_storable(shared: &NodeHandles, change: &mut SessionSettingsChange, row: &SessionRow) {
-    if shared.table.published().version() < EXPIRY_FROM
-        && let Some(date) = change.expires_unix_s.take()
-    {
-        let current = row.ppp.as_ref().map_or(0, |ppp| ppp.session_timeout);
-        let timeout_s = change.session_timeout_s.unwrap_or(current);
-        let left_s = date.saturating_sub(clock::unix().as_secs());
-        change.session_timeout_s = Some(expiry::as_timeout(left_s, timeout_s, row, shared.engine.now()));
-    }
-}
-
 /// Finds the matching sessions, up to one more than the limit. A session that is not open yet matches only a
 /// Disconnect-Request (`end`).
 async fn find_sessions(shared: &Arc<NodeHandles>, wanted: SessionSelector, end: bool) -> Vec<MatchedSession> {
@@ -503,82 +402,4 @@ async fn find_sessions(shared: &Arc<NodeHandles>, wanted: SessionSelector, end: 
     // Search on a blocking thread so that other requests are not delayed: hundreds of thousands of sessions
     // may share a name.
     tokio::task::spawn_blocking(search).await.unwrap_or_default()
-}
-
-/// Sends the request to the owners of these sessions, and waits until the table shows all changes.
-async fn send_to_owners_and_wait(
-    shared: &NodeHandles,
-    request: &mut Request,
-    found: &[MatchedSession],
-    change: &SessionSettingsChange,
-    until: Instant,
-) -> Result<(), RequestError> {
-    let end = request.is_disconnect();
-    let mut waiting = Vec::new();
-    for (ids, row) in found {
-        let order = RemoteSessionCommand::new(*ids, row, change.clone(), end);
-        waiting.push((*ids, row, order));
-    }
-    let mut next = Instant::now();
-    loop {
-        let mut still = Vec::new();
-        for (ids, row, order) in waiting {
-            match session_commands::outcome(&shared.engine, &order) {
-                Some(RemoteCommandOutcome::Done) => log(ids, row, end),
-                Some(RemoteCommandOutcome::Gone) if has_expired(shared, row, change) => log(ids, row, end),
-                Some(RemoteCommandOutcome::Gone) => {
-                    let why = "the session ended before the change was applied";
-                    return Err(NakReason::new(ErrorCause::SessionContextNotFound, why).into());
-                }
-                Some(RemoteCommandOutcome::Outdated) => {
-                    shared.metrics.count(Counter::CoaReplayed);
-                    let why = format!(
-                        "the request is older than the last {REPLAY_HISTORY_MAX} requests applied to the \
-                         session: it was replayed, or too many were sent at once"
-                    );
-                    return Err(NakReason::new(ErrorCause::ResourcesUnavailable, why).into());
-                }
-                None => still.push((ids, row, order)),
-            }
-        }
-        waiting = still;
-        if waiting.is_empty() {
-            return Ok(());
-        }
-        let now = Instant::now();
-        if now >= until {
-            let why = "the node that owns the session has not applied it yet";
-            return Err(RequestError::Unknown(why));
-        }
-        if now >= next {
-            next = now + RESEND_INTERVAL;
-            request.mark_sent_to_owner();
-            waiting
-                .iter()
-                .for_each(|(_, _, order)| session_commands::send(&shared.engine, order));
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Whether the change sets a Session-Timeout or expiry date that has passed, and so ends the session at once.
-fn has_expired(shared: &NodeHandles, row: &SessionRow, change: &SessionSettingsChange) -> bool {
-    let lasted = row
-        .ppp
-        .as_ref()
-        .map(|ppp| ppp.lasted(shared.engine.now().elapsed_ms));
-    let timeout = change.session_timeout_s.filter(|seconds| *seconds > 0);
-    timeout.is_some_and(|seconds| lasted >= Some(Duration::from_secs(seconds.into())))
-        || change
-            .expires_unix_s
-            .is_some_and(|date| date <= clock::unix().as_secs())
-}
-
-fn log((tunnel, session): SessionIds, row: &SessionRow, end: bool) {
-    let user = EscapedText(row.user().unwrap_or_default());
-    let (what, request) = match end {
-        true => ("ended", "Disconnect-Request"),
-        false => ("changed", "CoA-Request"),
-    };
-    tracing::info!(target: LOG_TARGET, %tunnel, %session, %user, "session {what} by a RADIUS {request}");
 }

@@ -1,6 +1,8 @@
 //! Collects this node's diagnostic data on sessions, such as drops and the setup phase, for `why` on this
 //! node and on other members (see [`holdfast_runtime::members::diagnostic_queries`]).
 
+mod drop_sampling;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,6 +23,8 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout_at};
 
+pub use drop_sampling::sample_drops;
+
 /// The maximum number of sessions in one query.
 pub(crate) const SESSIONS_MAX: usize = 20;
 /// The maximum number of calls whose user name one search queries, and the maximum number that it reports.
@@ -33,8 +37,6 @@ const CONCURRENT_QUERIES_MAX: usize = 16;
 const ACTOR_TIMEOUT: Duration = Duration::from_secs(1);
 /// A control message that stays unacknowledged for this long is overdue, and not merely in flight.
 const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_millis(700);
-/// How often the drop counters are sampled.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Packs a tunnel ID and a session ID into the 32-bit form that queries use.
 pub(crate) fn pack_session_ids((tunnel, session): SessionIds) -> u32 {
@@ -68,27 +70,6 @@ pub async fn serve(shared: Arc<NodeHandles>) {
                 members.peers().send(from, Frame::Order(answer));
             }
         });
-    }
-}
-
-/// Periodically samples the drop counters of all sessions, to determine the time of the last drop. Spawn it
-/// as a task.
-pub async fn sample_drops(shared: Arc<NodeHandles>) {
-    loop {
-        sleep(SAMPLE_INTERVAL).await;
-        let shared = shared.clone();
-        let sample = move || {
-            let (times, now) = (&shared.table.published().drop_times, clock::since_boot());
-            shared.directory.walk(|batch| {
-                for session in batch {
-                    times.sample(session.ids, &session.shared.totals(), now);
-                }
-            });
-            let exists = |(tunnel, session)| shared.directory.session(tunnel, session).is_some();
-            times.retain(exists);
-        };
-        // A panic has been reported already.
-        let _ = spawn_blocking(sample).await;
     }
 }
 

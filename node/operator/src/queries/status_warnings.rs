@@ -1,6 +1,9 @@
 //! Collects the warnings (conditions) about this node and its LACs, site-to-site tunnels, pools and RADIUS
 //! servers, and tracks when each began.
 
+mod lac_loss;
+mod pool_nearly_full;
+
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
@@ -12,16 +15,11 @@ use holdfast_monitoring::watchers::{fitness_poll, removed_members, ride_through_
 use holdfast_service::human;
 
 use super::{fast_path, ipsec, pseudowires, sites};
-use crate::backend::{ProcessState, pools, radius_status};
+use crate::backend::{ProcessState, radius_status};
 use crate::cluster::status;
 use crate::recovery::{hold_down, promotion};
-
-/// The utilisation at which a pool is reported as nearly full.
-const POOL_FULL_PERCENT: u64 = 95;
-/// A LAC is reported at this loss percentage, if at least `LAC_LOSSY_LINES_MIN` lines and a tenth of all its
-/// lines are affected.
-const LAC_LOSS_PERCENT: f64 = 1.0;
-const LAC_LOSSY_LINES_MIN: u64 = 3;
+use lac_loss::lac_loss_condition;
+use pool_nearly_full::pool_conditions;
 
 /// A category of problems that is always checked together, so that a problem missing from a check has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -121,19 +119,6 @@ pub fn link_conditions(
     all
 }
 
-fn lac_loss_condition(lac: &LacInfo) -> Option<Condition> {
-    let (loss, lossy) = (lac.loss_percent?, lac.lossy_lines?);
-    (loss >= LAC_LOSS_PERCENT && lossy >= LAC_LOSSY_LINES_MIN.max(lac.sessions / 10)).then(|| {
-        let text = format!(
-            "LAC {} has {} loss, and {lossy} of its {} lines are affected; check the link to this LAC, or ask the carrier",
-            lac.host_name,
-            human::percent(loss),
-            lac.sessions
-        );
-        Code::LacLoss.about(format_args!("{}@{}", lac.host_name, lac.address), text)
-    })
-}
-
 fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
     let node = shared.config.load().node.id;
     let each = |code: Code, texts: Vec<String>| texts.into_iter().map(move |text| code.with(text));
@@ -203,29 +188,6 @@ fn radius_conditions(shared: &NodeHandles) -> impl Iterator<Item = Condition> {
     })
 }
 
-fn pool_conditions(shared: &NodeHandles) -> impl Iterator<Item = Condition> {
-    let (addresses, _, prefixes) = pools(shared);
-    let addresses = addresses.into_iter().filter(|pool| !pool.draining);
-    let addresses = addresses.map(|pool| (pool.name, "addresses", pool.in_use, pool.size));
-    let prefixes = prefixes.into_iter().map(|pool| {
-        let what = if pool.delegated {
-            "delegated prefixes"
-        } else {
-            "link prefixes"
-        };
-        (pool.pool, what, pool.in_use, pool.size)
-    });
-    addresses
-        .chain(prefixes)
-        .filter_map(|(name, what, in_use, size)| {
-            let text = format!(
-                "pool {name} has {in_use} of its {size} {what} in use; add a prefix to the pool and reload"
-            );
-            (size > 0 && in_use * 100 >= size.saturating_mul(POOL_FULL_PERCENT))
-                .then(|| Code::PoolNearlyFull.about(format_args!("{name} {what}"), text))
-        })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -246,25 +208,5 @@ mod tests {
         );
         assert_eq!(since(40, ProblemScope::Cluster, vec![silent(3, "")]), [30]);
         assert_eq!(since(50, ProblemScope::Cluster, vec![silent(2, "one")]), [50]);
-    }
-
-    #[test]
-    fn packet_loss_of_a_few_subscribers_raises_no_lac_warning() {
-        let lac = |sessions, lossy, loss| LacInfo {
-            sessions,
-            lossy_lines: Some(lossy),
-            loss_percent: Some(loss),
-            ..LacInfo::default()
-        };
-        let found = [
-            lac(2, 2, 50.0),
-            lac(100, 9, 3.0),
-            lac(100, 50, 0.9),
-            lac(100, 10, 1.0),
-        ];
-        assert_eq!(
-            found.map(|lac| lac_loss_condition(&lac).is_some()),
-            [false, false, false, true]
-        );
     }
 }

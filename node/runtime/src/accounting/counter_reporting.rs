@@ -4,6 +4,10 @@
 //! survive this process: after the write, or after the report if the disk fails. A kill loses the packets counted
 //! since then, unless a keeper process holds the counters. [`crate::traffic::counter_files`] defines the files.
 
+mod majority_wait;
+mod missing_report_warning;
+mod throughput_average;
+
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU32;
@@ -17,7 +21,6 @@ use holdfast_cluster::Table;
 use holdfast_cluster::table::Owed;
 use holdfast_dataplane::SessionTotals;
 use holdfast_io::clock;
-use holdfast_management::api::{Condition, ConditionCode};
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
@@ -41,17 +44,8 @@ const INTERVAL_PER_SESSION: Duration = Duration::from_micros(40);
 /// A member that has connected gets its report early, but at least this long after the previous one.
 const EARLY_REPORT_PAUSE: Duration = Duration::from_millis(250);
 
-/// After this many intervals without a member's report, [`CounterCheckpoint::missing_reports`] warns about
-/// it.
-const REPORTS_MISSED: u32 = 4;
-
 /// How long a report waits for the table's thread, which hangs while the disk stalls.
 const TABLE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How long Stop records wait for a majority of the members to send their counters. After that, a node that
-/// is in sync with the leader sends the Stops anyway.
-const GATHER_TIMEOUT: Duration = Duration::from_secs(10);
-const GATHER_PAUSE: Duration = Duration::from_millis(250);
 
 /// A file is synced in pieces of this size, because the syncs of the Raft log may have to wait for each.
 const SYNC_BYTES: usize = 1 << 20;
@@ -69,10 +63,6 @@ const REFRESH_SESSIONS_MAX: usize = 5_000;
 
 /// The name of the file that stores the other members' reported counters.
 const OTHERS_FILE: &str = "counters-of-others";
-
-/// The target and the minimum period over which a traffic rate is averaged.
-const RATE_PERIOD: Duration = Duration::from_secs(10);
-const RATE_PERIOD_MIN: Duration = Duration::from_secs(4);
 
 /// The totals of all sessions, with the time since boot at which they were taken.
 #[derive(Debug, Default)]
@@ -153,22 +143,6 @@ impl CounterCheckpoint {
     /// When [`Self::totals`] were last updated.
     pub(super) fn updated_at(&self) -> Duration {
         lock(&self.shown).at
-    }
-
-    /// Returns a session's upstream and downstream rates in bit/s, averaged over the last 4 to 20 seconds.
-    /// Returns `None` until there are two snapshots.
-    pub fn rate(&self, id: &str) -> Option<[u64; 2]> {
-        let (now, earlier) = (lock(&self.shown), lock(&self.earlier));
-        let time = now.at.checked_sub(earlier.at).filter(|_| !earlier.at.is_zero())?;
-        let [last, first] = [&now, &earlier].map(|reading| reading.of(id));
-        let rate = |last: u64, first: u64| {
-            let bits = last.saturating_sub(first).saturating_mul(8_000);
-            bits / (time.as_millis() as u64).max(1)
-        };
-        Some([
-            rate(last.rx_octets, first.rx_octets),
-            rate(last.tx_octets, first.tx_octets),
-        ])
     }
 
     /// Returns whether [`Self::totals`] are at least as high as any totals reported before. Just after a
@@ -345,17 +319,6 @@ impl CounterCheckpoint {
         spawn_blocking(write).await?
     }
 
-    fn publish(&self, sums: Arc<TotalsBySession>) {
-        let at = clock::since_boot();
-        let before = std::mem::replace(&mut *lock(&self.shown), TotalsSnapshot { at, sums });
-        let mut earlier = lock(&self.earlier);
-        // Queries can trigger rounds in quick succession, and a rate over so short a time would be
-        // meaningless.
-        if at >= earlier.at + RATE_PERIOD && at >= before.at + RATE_PERIOD_MIN {
-            *earlier = before;
-        }
-    }
-
     /// Returns the session's traffic that this process has counted.
     fn counted(&self, ids: SessionIds, acct_session_id: &str) -> TrafficTotals {
         let counted = self.common.directory.counted(ids, acct_session_id);
@@ -373,47 +336,6 @@ impl CounterCheckpoint {
         self.reports
             .count(acct_session_id, self.counted(ids, acct_session_id))
             .sum()
-    }
-
-    /// Returns the counters for Interim-Updates of these sessions. They are no lower than in any earlier
-    /// record, and a majority of the members has stored them. Returns `None` if no majority has answered.
-    pub(super) async fn interim_totals(&self, ids: &[&str]) -> Option<Vec<TrafficTotals>> {
-        let propose = |id: &&str| self.reports.bill(id, self.totals(id));
-        let proposed: Vec<_> = ids.iter().map(propose).collect();
-        self.query(ids).await.then_some(())?;
-        // A former owner may have billed more. A majority must also store the raised values before they are
-        // sent.
-        let raised: Vec<_> = ids.iter().map(|id| self.reports.tally(id).billed).collect();
-        (raised == proposed || self.query(ids).await).then_some(raised)
-    }
-
-    /// Fetches the other members' counters for these ended sessions. Returns `false` if their Stops must
-    /// wait.
-    pub(super) async fn gather(&self, ids: &[&str]) -> bool {
-        let deadline = clock::since_boot() + GATHER_TIMEOUT;
-        while !self.query(ids).await && clock::since_boot() < deadline {
-            let has_lease = self
-                .common
-                .members
-                .as_ref()
-                .is_some_and(|members| members.has_lease());
-            sleep(GATHER_PAUSE).await;
-            if !has_lease {
-                return false;
-            }
-        }
-        true
-    }
-
-    async fn query(&self, ids: &[&str]) -> bool {
-        let Some(members) = &self.common.members else {
-            return true;
-        };
-        let has_majority = members.query_counters(ids).await;
-        self.common
-            .metrics
-            .add(Counter::CounterQueriesFailed, u64::from(!has_majority));
-        has_majority
     }
 
     /// Runs a round in each interval, and in between when a member has connected.
@@ -436,23 +358,6 @@ impl CounterCheckpoint {
             }
             sleep(next.saturating_sub(clock::since_boot())).await;
         }
-    }
-
-    /// Returns a warning for each member whose missing reports delay idle timeouts.
-    pub fn missing_reports(&self) -> Vec<Condition> {
-        let since = clock::since_boot().saturating_sub(REPORTS_MISSED * self.interval());
-        let members = self.common.members.iter().filter(|_| since > self.loaded_at);
-        let problem = |node| {
-            let text = format!(
-                "node {node} does not report its traffic counters, and may still be forwarding: idle timeouts wait \
-                 for it, up to the isolation limit; bring it back, or remove it from the cluster"
-            );
-            ConditionCode::CountersMissing.about(node, text)
-        };
-        members
-            .flat_map(|members| members.exchange().freshness.silent_since(since))
-            .map(problem)
-            .collect()
     }
 
     /// The time between two periodic rounds.

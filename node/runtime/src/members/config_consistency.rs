@@ -21,12 +21,10 @@ use holdfast_cluster::NodeId;
 pub use self::digests::ConfigDigests;
 use super::config_diff::SettingDigests;
 use crate::peers::{Hello, StoredMembership};
+use mismatch_warnings::CLOCK_SKEW_MIN_S;
 pub use mismatch_warnings::MemberMismatch;
 
 const LOG_TARGET: &str = "holdfast::members::agreement";
-
-/// The smallest clock difference that is reported, in seconds.
-const CLOCK_SKEW_MIN_S: u64 = 60;
 
 /// Releases that support this table version send fitness reports, which list a member's missing filters and
 /// RADIUS servers.

@@ -8,6 +8,8 @@
 //! so it renews the lock for as long as it needs it. The lock expires [`UNUSED_LOCK_TIMEOUT`] after the last
 //! renewal, or [`RESTART_TIMEOUT`] after it if the member's link has not recovered.
 
+mod stand_in_health;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -4,7 +4,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{ACKNOWLEDGE_BATCH_MAX, ACKNOWLEDGE_DELAY, ACKNOWLEDGING_MAX, Command, Sender};
+use super::{Command, Sender};
+
+/// Maximum records per acknowledgement: the command that removes delivered records from the session table.
+const ACKNOWLEDGE_BATCH_MAX: usize = 1_024;
+
+/// No further records are acknowledged while this many await the table's result. The limit is needed because
+/// acknowledgements take priority over the commands of calls.
+pub(super) const ACKNOWLEDGING_MAX: usize = 4 * ACKNOWLEDGE_BATCH_MAX;
+
+/// How long a delivered record waits, so that it can be acknowledged in a batch.
+const ACKNOWLEDGE_DELAY: Duration = Duration::from_millis(200);
 
 impl Sender {
     /// Reports the table's result for a [`Command::Acknowledge`]. Unless it was `accepted`, the records are

@@ -5,7 +5,11 @@ use std::time::Duration;
 use holdfast_planted_bugs::{Bug, is_planted};
 
 use super::ignored_records::RecordBackoff;
-use super::{GroupBackoff, RETRY_MAX, RETRY_MIN, RequestKey, Sender, ServerGroup};
+use super::{GroupBackoff, RequestKey, Sender, ServerGroup};
+
+/// Bounds of the exponential backoff while a server group is unresponsive.
+pub(super) const RETRY_MIN: Duration = Duration::from_secs(1);
+pub(super) const RETRY_MAX: Duration = Duration::from_secs(30);
 
 impl Sender {
     /// Reports that a server has confirmed the request.

@@ -10,6 +10,19 @@ use super::{CacheKey, CoaDropReason, Request};
 use crate::radius::authenticator::has_message_authenticator;
 use crate::radius::{Packet, verify_request};
 
+/// How much older than its target session a request may appear. This covers the one-second resolution of
+/// Event-Timestamp, one step of the cluster's replicated clock, and that clock's lag after a leader change.
+const AGE_TOLERANCE: Duration = Duration::from_secs(5);
+
+impl Request {
+    /// Returns whether the request predates a session, and so cannot refer to it. `session_age` is measured
+    /// on the cluster's replicated clock.
+    pub fn is_older_than(&self, session_age: Duration, unix_s: u64) -> bool {
+        let age = self.timestamp.map(|timestamp| unix_s.saturating_sub(timestamp));
+        age.is_some_and(|age| Duration::from_secs(age) > session_age + AGE_TOLERANCE)
+    }
+}
+
 /// Authenticates a request. Also returns how long it must stay in the duplicate cache: as long as a replay
 /// would pass the timestamp check.
 pub(super) fn authenticate(

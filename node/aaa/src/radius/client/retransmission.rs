@@ -9,11 +9,14 @@ use super::dead_server_detection::{Event, Health};
 use super::endpoint::{EndpointId, OutstandingPacket, OutstandingPacketKind};
 use super::identifiers::SocketAndIdentifier;
 use super::server_selection::{ServerSortKey, rank, serves};
-use super::{Client, ClientTimer, DiscardedReply, MAX_RETRANSMIT_TIMEOUT, Output, RadiusRequest, Random};
+use super::{Client, ClientTimer, DiscardedReply, Output, RadiusRequest, Random};
 
 /// Delay before reconnecting after a refused connection, once all servers have been tried. The server may be
 /// starting up.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+
+/// Maximum retransmission timeout (MRT in RFC 5080 §2.2.1).
+const MAX_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(16);
 
 /// The transmissions of a request to one server.
 #[derive(Debug)]

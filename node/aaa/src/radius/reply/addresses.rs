@@ -4,16 +4,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use holdfast_config::LINK_LENGTH;
 use holdfast_config::radius_attributes::AddressingAttribute as Kind;
-use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, Route, SubscriberProfile};
+use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
 use ipnet::{Ipv4Net, Ipv6Net};
 
-use super::routes::{OTHER_VRF, route4, route6};
+use super::routes::{OTHER_VRF, add_route, route4, route6};
 use crate::radius::attribute_results::{AttributeResult, Outcome};
 use crate::radius::classification::ClassifiedAttribute;
 use crate::radius::{Attribute, AttributeValueError};
 
-/// Maximum routes per subscriber. Further routes are reported as invalid.
-pub const ROUTES_MAX: usize = 64;
 /// The Framed-IP-Address value that lets the NAS select the address (RFC 2865 §5.8).
 pub const NAS_PICKS: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 254);
 /// The Framed-IP-Address value that lets the user select the address. Holdfast assigns a pool address in this
@@ -176,18 +174,6 @@ fn set_prefix(into: &mut Option<PrefixAssignment>, net: Ipv6Net) -> Outcome {
             Outcome::Applied
         }
     }
-}
-
-fn add_route(
-    profile: &mut SubscriberProfile,
-    a: &Attribute<'_>,
-    (route, outcome): (Route, Outcome),
-) -> Result<Outcome, AttributeValueError> {
-    if profile.routes.len() >= ROUTES_MAX {
-        return Err(a.wrong("a subscriber may have at most 64 routes"));
-    }
-    profile.routes.push(route);
-    Ok(outcome)
 }
 
 /// Adds a DNS server unless it is already listed. A reply for several router vendors repeats the same server.

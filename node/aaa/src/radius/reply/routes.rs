@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use holdfast_lns::subscriber_profile::Route;
+use holdfast_lns::subscriber_profile::{Route, SubscriberProfile};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::radius::attribute_results::Outcome;
@@ -13,6 +13,9 @@ use crate::radius::{Attribute, AttributeValueError};
 pub const OTHER_VRF: &str = "the route is for a VRF, and Holdfast has no VRFs";
 const FORMAT: &str = "must be \"PREFIX/LENGTH GATEWAY METRIC\"";
 const UNUSED_WORDS: &str = "the route applies, but further words such as a tag or a second metric do not";
+
+/// Maximum routes per subscriber. Further routes are reported as invalid.
+pub const ROUTES_MAX: usize = 64;
 
 /// Parses `PREFIX[/LENGTH] [GATEWAY [METRIC ...]]` (RFC 2865 §5.22), or Cisco's `PREFIX MASK ...`. The
 /// gateway is ignored, because the subscriber is always the next hop.
@@ -93,4 +96,16 @@ fn class_length(address: Ipv4Addr) -> u8 {
         128..192 => 16,
         192.. => 24,
     }
+}
+
+pub(super) fn add_route(
+    profile: &mut SubscriberProfile,
+    a: &Attribute<'_>,
+    (route, outcome): (Route, Outcome),
+) -> Result<Outcome, AttributeValueError> {
+    if profile.routes.len() >= ROUTES_MAX {
+        return Err(a.wrong("a subscriber may have at most 64 routes"));
+    }
+    profile.routes.push(route);
+    Ok(outcome)
 }

@@ -20,7 +20,7 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::{names, throttled};
 use tracing::span::EnteredSpan;
 
-use super::{ipv6_prefixes, user_limit_and_reserved_networks};
+use super::{ipv6_prefixes, sessions_per_user, user_limit_and_reserved_networks};
 use crate::engine::ControlPlaneState;
 pub use ipv4_address::{address_refused, allocation_request, release};
 use ipv4_address::{assign, horizon, reused_networks};
@@ -37,12 +37,11 @@ pub fn authenticate_local(
     request: &AuthRequest,
     span: impl Fn() -> EnteredSpan,
 ) -> Result<AuthorizedLogin, LoginDenial> {
-    let open_sessions =
-        |_: &str| user_limit_and_reserved_networks::other_sessions(shared, ids, &request.name);
+    let open_sessions = |_: &str| sessions_per_user::other_sessions(shared, ids, &request.name);
     let result = shared.subscribers.users.load().judge(request, open_sessions);
     let granted = result.map_err(|rejection| {
-        user_limit_and_reserved_networks::count_rejection(shared, &rejection);
-        user_limit_and_reserved_networks::denial(&rejection)
+        sessions_per_user::count_rejection(shared, &rejection);
+        sessions_per_user::denial(&rejection)
     })?;
     grant(shared, ids, &request.name, granted, span)
 }

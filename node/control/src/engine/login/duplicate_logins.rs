@@ -9,7 +9,7 @@ use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::Counter;
 
-use super::user_limit_and_reserved_networks;
+use super::sessions_per_user;
 use crate::engine::ControlPlaneState;
 
 /// Completes the profile, and returns the user's earlier session if this login replaces it.
@@ -48,11 +48,11 @@ pub fn admit(
                 ..SessionKey::new(tunnel, session)
             }))
         }
-        Duplicate::Refuse => match user_limit_and_reserved_networks::other_sessions(shared, ids, name) {
+        Duplicate::Refuse => match sessions_per_user::other_sessions(shared, ids, name) {
             0 => Ok(None),
             open => {
                 let rejection = Rejection::TooManySessions { open, limit: 1 };
-                user_limit_and_reserved_networks::count_rejection(shared, &rejection);
+                sessions_per_user::count_rejection(shared, &rejection);
                 let detail = "this user is already online, and [login] duplicate is \"refuse\"";
                 Err(LoginDenial::new(
                     rejection.message(),

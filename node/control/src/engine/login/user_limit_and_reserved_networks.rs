@@ -4,7 +4,7 @@
 //! Both the configuration and a RADIUS server can be wrong. The subscriber is then refused, and the log says what
 //! cannot be assigned.
 
-use holdfast_aaa::{Rejection, local_users};
+use holdfast_aaa::local_users;
 use holdfast_cluster::records::Why;
 use holdfast_config::Config;
 use holdfast_config::values::reserved_networks::{
@@ -17,6 +17,7 @@ use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::{names, throttled};
 
+use super::sessions_per_user::{count_rejection, denial, other_sessions};
 use crate::engine::ControlPlaneState;
 
 const LOG_TARGET: &str = "holdfast::actors::claims";
@@ -48,43 +49,6 @@ pub fn check(
         };
         LoginDenial::new("Service not available", why, error.to_string())
     })
-}
-
-/// How many sessions the user has open besides `ids`.
-pub fn other_sessions(shared: &ControlPlaneState, ids: SessionIds, name: &[u8]) -> u32 {
-    let users = shared.subscribers.users.load();
-    if !users.same_user().is_case_sensitive(name) {
-        let spellings = users.same_user().spellings(name);
-        return spellings
-            .iter()
-            .map(|name| shared.directory.sessions_of_user(name, ids))
-            .sum();
-    }
-    let all = shared.directory.sessions_of_user(name, ids);
-    let spellings = shared.directory.latest_of_user(name, ids);
-    let of_others = spellings.filter(|(_, facts)| facts.row.user() != Some(name));
-    all.saturating_sub(of_others.count() as u32)
-}
-
-/// The message for a rejected subscriber, and the reason for support staff.
-pub fn denial(rejection: &Rejection) -> LoginDenial {
-    let (why, detail) = match rejection {
-        Rejection::UnknownUser => (Why::UnknownUser, String::new()),
-        Rejection::WrongPassword => (Why::WrongPassword, String::new()),
-        Rejection::TooManySessions { .. } => (Why::TooManySessions, rejection.to_string()),
-    };
-    LoginDenial::new(rejection.message(), why, detail)
-}
-
-/// Counts a rejection by its cause.
-pub fn count_rejection(shared: &ControlPlaneState, rejection: &Rejection) {
-    match rejection {
-        Rejection::TooManySessions { .. } => {
-            shared.metrics.count(Counter::AuthSessionLimit);
-            shared.metrics.hit(Limit::UserSessions);
-        }
-        Rejection::UnknownUser | Rejection::WrongPassword => shared.metrics.count(Counter::AuthRejected),
-    }
 }
 
 fn check_networks(

@@ -16,6 +16,9 @@ use crate::history::CallRecord;
 /// An expired record may stay in its file for this long, so that the file is not rewritten for each one.
 const EXPIRY_DELAY_MS: u64 = 30 * 60 * 1000;
 
+/// How often expired records are deleted, by the wall clock.
+pub const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
+
 /// The retention limits of the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {

@@ -4,6 +4,9 @@ use holdfast_cluster::NodeId;
 
 use super::format_rough_duration;
 
+/// The smallest clock difference that is reported, in seconds.
+pub(super) const CLOCK_SKEW_MIN_S: u64 = 60;
+
 /// A difference between a member and this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberMismatch {

@@ -1,0 +1,115 @@
+//! Decides whether and when a restarted node takes its share of the tunnel groups back. Marker files in the
+//! data directory record how the node stopped.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_io::clock;
+use holdfast_runtime::members::Members;
+use holdfast_runtime::members::failback_timing::{RebalanceScope, TunnelGroupReclaimer};
+use tokio::time::sleep;
+
+use crate::cluster::handover::failback_driver::{move_share, next_request};
+
+const LOG_TARGET: &str = "holdfast::operator::turns";
+
+/// With `[cluster] automatic`, a node that returns after an unplanned stop waits this long before it takes
+/// its share, so that a flapping node causes no disruption.
+const STABILITY_DELAY: Duration = Duration::from_secs(60);
+
+/// Marker file in the data directory: the node takes its share right after it starts, because its stop was
+/// planned or it is new.
+const TAKE_SHARE_MARKER: &str = "stopped-in-turn";
+
+/// Marker file: the node was drained when it stopped, and stays drained.
+const DRAINED_MARKER: &str = "stopped-empty";
+
+/// Marker file: the node takes its share after [`STABILITY_DELAY`]. It has no groups yet, but was not drained.
+const WAITING_MARKER: &str = "waits-for-share";
+
+/// Writes the marker file that makes this node take its share back after the restart, or stay drained. This
+/// happens before the lock is granted, because a host shutdown does not wait indefinitely.
+pub(super) fn write_marker_file(shared: &NodeHandles, members: &Members) {
+    let config = shared.config.load();
+    let dir = &config.node.data_dir;
+    let is_empty =
+        shared.table.published().own_groups().next().is_none() && !members.fitness().has_given_up_groups();
+    // A witness is not marked as drained, because it may be a serving node after the restart.
+    if is_empty && !members.is_witness(config.node.id) && !dir.join(WAITING_MARKER).exists() {
+        // If the write fails, a member with `[cluster] automatic` takes its share despite the drain.
+        let _ = fs::write(dir.join(DRAINED_MARKER), "");
+        return;
+    }
+    let _ = fs::remove_file(dir.join(DRAINED_MARKER));
+    expect_share(dir);
+}
+
+/// Writes the marker file that makes the node take its share of the tunnels right after its next start.
+pub fn expect_share(data_dir: &Path) {
+    if let Err(error) = fs::write(data_dir.join(TAKE_SHARE_MARKER), "") {
+        tracing::warn!(
+            target: LOG_TARGET,
+            "cannot write the restart marker file, so this node may need \"holdfast cluster undrain\" after \
+             it restarts: {error}"
+        );
+    }
+}
+
+/// Takes this node's share of the tunnel groups after a planned restart, and with `[cluster] automatic` also
+/// after an unplanned one. Spawn it as a task.
+pub async fn take_share_after_restart(shared: Arc<NodeHandles>) {
+    let Some(members) = &shared.members else { return };
+    let config = shared.config.load_full();
+    let dir = &config.node.data_dir;
+    let mark = dir.join(TAKE_SHARE_MARKER);
+    if fs::remove_file(dir.join(DRAINED_MARKER)).is_ok() && !mark.exists() {
+        return;
+    }
+    if !mark.exists() {
+        if !config.is_automatic() {
+            return;
+        }
+        let _ = fs::write(dir.join(WAITING_MARKER), "");
+        sleep(STABILITY_DELAY).await;
+    }
+    take_share_as(&shared, members, shared.table.published().incarnation() == 1).await;
+}
+
+/// Retries until this node has its share of the groups. Without `[cluster] automatic`, gives up after a
+/// timeout.
+pub async fn take_share(shared: &NodeHandles, members: &Members) {
+    take_share_as(shared, members, false).await;
+}
+
+async fn take_share_as(shared: &NodeHandles, members: &Members, is_new: bool) {
+    let config = shared.config.load_full();
+    let (node, dir) = (config.node.id, &config.node.data_dir);
+    let among = match is_new {
+        true => RebalanceScope::AllMembers,
+        false => RebalanceScope::FitMembers,
+    };
+    let mut reclaim = TunnelGroupReclaimer::rejoin(clock::since_boot(), among, config.is_automatic());
+    while let Some(among) = next_request(shared, members, &mut reclaim, None).await {
+        let moved = match members.is_witness(node) {
+            true => Ok(0),
+            false => move_share(shared, members, among).await,
+        };
+        if !reclaim.handle_result(clock::since_boot(), moved.as_ref().ok().copied()) {
+            continue;
+        }
+        match moved {
+            Ok(groups) => {
+                tracing::info!(target: LOG_TARGET, groups, "this node has taken over its share of the tunnel groups")
+            }
+            Err(error) => {
+                tracing::warn!(target: LOG_TARGET, "this node could not take over its share of the tunnel groups: {error}");
+            }
+        }
+    }
+    for done in [TAKE_SHARE_MARKER, WAITING_MARKER] {
+        let _ = fs::remove_file(dir.join(done));
+    }
+}

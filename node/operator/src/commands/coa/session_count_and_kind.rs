@@ -1,0 +1,115 @@
+//! Checks that a CoA or Disconnect request can apply to the matching sessions, by their number, kind and
+//! current attributes, and completes the change.
+
+use holdfast_aaa::coa::acl_merge::ReplacedFilterScopes;
+use holdfast_aaa::coa::{ErrorCause, NakReason, Request, immutable_attributes};
+use holdfast_aaa::radius::classification::ClassifiedAttribute;
+use holdfast_cluster::limits::{EXPIRY_FROM, ORDERS_FROM};
+use holdfast_cluster::records::SessionRow;
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_io::clock;
+use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
+use holdfast_lns::rows::{expiry, grant_row};
+use holdfast_lns::session_change::SessionSettingsChange;
+use holdfast_lns::switching::relayed_avps;
+use holdfast_telemetry::metrics::{Counter, Limit};
+
+use super::{MatchedSession, report_attribute_findings};
+
+/// The maximum number of sessions that one Disconnect-Request may end.
+pub(super) const SESSIONS_MAX: usize = 16;
+
+/// Validates the request against the matching sessions. Returns the sessions whose owners must act, and the
+/// change to apply.
+pub(super) fn plan(
+    shared: &NodeHandles,
+    request: &Request,
+    found: Vec<MatchedSession>,
+    (mut change, replaced, repeated): (
+        SessionSettingsChange,
+        ReplacedFilterScopes,
+        Vec<ClassifiedAttribute<'_>>,
+    ),
+) -> Result<(Vec<MatchedSession>, SessionSettingsChange), NakReason> {
+    let end = request.is_disconnect();
+    let has_effect = end || !change.is_empty();
+    let most = if end { SESSIONS_MAX } else { 1 };
+    if shared.table.published().version() >= ORDERS_FROM && !end {
+        change.order = request.mark();
+    }
+    if found.is_empty() {
+        let why = "no session matches all identification attributes";
+        return Err(NakReason::new(ErrorCause::SessionContextNotFound, why));
+    }
+    if found.len() > most {
+        shared.metrics.hit(Limit::CoaSessions);
+        let why = format!("the number of matching sessions exceeds the limit of {most}");
+        let cause = ErrorCause::MultipleSessionSelectionUnsupported;
+        return Err(NakReason::new(cause, why));
+    }
+    if !end && found.iter().any(|(_, row)| row.is_ethernet()) {
+        let why = "the session is an Ethernet pseudowire, whose rates only its [[pseudowire]] section sets";
+        return Err(NakReason::new(ErrorCause::UnsupportedService, why));
+    }
+    let can_apply = |row: &SessionRow| match SessionKind::of(row) {
+        SessionKind::Terminated
+        | SessionKind::Site(_)
+        | SessionKind::Ethernet
+        | SessionKind::Switched(SwitchedCallLeg::Outbound(_)) => true,
+        SessionKind::Switched(SwitchedCallLeg::Inbound(_)) => relayed_avps::can_apply(&change),
+    };
+    if !end && !found.iter().all(|(_, row)| can_apply(row)) {
+        let why =
+            "the session is switched to another LNS, and only that LNS can apply rate limits and filters";
+        return Err(NakReason::new(ErrorCause::UnsupportedAttribute, why));
+    }
+    if change.order.is_some() && found.iter().all(|(_, row)| change.is_in(row)) {
+        // Another node has received the same request, and it is already applied.
+        shared.metrics.count(Counter::CoaRepeated);
+        return Ok((Vec::new(), change));
+    }
+    check_unchangeable_attributes(shared, request, &repeated, has_effect, &found)?;
+    if !has_effect {
+        return Ok((Vec::new(), change));
+    }
+    let current = found[0].1.ppp.as_ref().and_then(|ppp| ppp.service.as_ref());
+    replaced.keep_rest(
+        &mut change,
+        &grant_row::service(current),
+        &shared.engine.subscribers.policies.load(),
+    )?;
+    make_expiry_storable(shared, &mut change, &found[0].1);
+    change.omit_needless(found.iter().map(|(_, row)| &**row));
+    Ok((found, change))
+}
+
+/// Rejects a request whose unchangeable attributes differ from those of a session.
+fn check_unchangeable_attributes(
+    shared: &NodeHandles,
+    request: &Request,
+    repeated: &[ClassifiedAttribute<'_>],
+    has_effect: bool,
+    found: &[MatchedSession],
+) -> Result<(), NakReason> {
+    let (packet, config) = (request.packet(), shared.config.load());
+    let check =
+        |(_, row): &MatchedSession| immutable_attributes::check(&packet, repeated, has_effect, row, &config);
+    let Some(finding) = found.iter().find_map(check) else {
+        return Ok(());
+    };
+    let refusal = NakReason::new(ErrorCause::UnsupportedAttribute, finding.to_string());
+    report_attribute_findings(shared, request, &[finding]);
+    Err(refusal)
+}
+
+/// Converts an expiry date to a session timeout if the session table's version is too old to store dates.
+fn make_expiry_storable(shared: &NodeHandles, change: &mut SessionSettingsChange, row: &SessionRow) {
+    if shared.table.published().version() < EXPIRY_FROM
+        && let Some(date) = change.expires_unix_s.take()
+    {
+        let current = row.ppp.as_ref().map_or(0, |ppp| ppp.session_timeout);
+        let timeout_s = change.session_timeout_s.unwrap_or(current);
+        let left_s = date.saturating_sub(clock::unix().as_secs());
+        change.session_timeout_s = Some(expiry::as_timeout(left_s, timeout_s, row, shared.engine.now()));
+    }
+}

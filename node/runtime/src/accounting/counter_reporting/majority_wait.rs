@@ -1,0 +1,59 @@
+//! Makes Stops and Interim-Updates wait until a majority of the members has answered for the sessions'
+//! counters.
+
+use std::time::Duration;
+
+use holdfast_io::clock;
+use holdfast_telemetry::metrics::Counter;
+use tokio::time::sleep;
+
+use super::CounterCheckpoint;
+use crate::traffic::TrafficTotals;
+
+/// How long Stop records wait for a majority of the members to send their counters. After that, a node that
+/// is in sync with the leader sends the Stops anyway.
+const GATHER_TIMEOUT: Duration = Duration::from_secs(10);
+const GATHER_PAUSE: Duration = Duration::from_millis(250);
+
+impl CounterCheckpoint {
+    /// Returns the counters for Interim-Updates of these sessions. They are no lower than in any earlier
+    /// record, and a majority of the members has stored them. Returns `None` if no majority has answered.
+    pub(crate) async fn interim_totals(&self, ids: &[&str]) -> Option<Vec<TrafficTotals>> {
+        let propose = |id: &&str| self.reports.bill(id, self.totals(id));
+        let proposed: Vec<_> = ids.iter().map(propose).collect();
+        self.query(ids).await.then_some(())?;
+        // A former owner may have billed more. A majority must also store the raised values before they are
+        // sent.
+        let raised: Vec<_> = ids.iter().map(|id| self.reports.tally(id).billed).collect();
+        (raised == proposed || self.query(ids).await).then_some(raised)
+    }
+
+    /// Fetches the other members' counters for these ended sessions. Returns `false` if their Stops must
+    /// wait.
+    pub(crate) async fn gather(&self, ids: &[&str]) -> bool {
+        let deadline = clock::since_boot() + GATHER_TIMEOUT;
+        while !self.query(ids).await && clock::since_boot() < deadline {
+            let has_lease = self
+                .common
+                .members
+                .as_ref()
+                .is_some_and(|members| members.has_lease());
+            sleep(GATHER_PAUSE).await;
+            if !has_lease {
+                return false;
+            }
+        }
+        true
+    }
+
+    async fn query(&self, ids: &[&str]) -> bool {
+        let Some(members) = &self.common.members else {
+            return true;
+        };
+        let has_majority = members.query_counters(ids).await;
+        self.common
+            .metrics
+            .add(Counter::CounterQueriesFailed, u64::from(!has_majority));
+        has_majority
+    }
+}

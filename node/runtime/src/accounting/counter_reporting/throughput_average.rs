@@ -1,0 +1,42 @@
+//! Derives a session's current traffic rate from two snapshots of the totals.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_io::clock;
+
+use super::{CounterCheckpoint, TotalsSnapshot, lock};
+use crate::traffic::TotalsBySession;
+
+/// The target and the minimum period over which a traffic rate is averaged.
+const RATE_PERIOD: Duration = Duration::from_secs(10);
+const RATE_PERIOD_MIN: Duration = Duration::from_secs(4);
+
+impl CounterCheckpoint {
+    /// Returns a session's upstream and downstream rates in bit/s, averaged over the last 4 to 20 seconds.
+    /// Returns `None` until there are two snapshots.
+    pub fn rate(&self, id: &str) -> Option<[u64; 2]> {
+        let (now, earlier) = (lock(&self.shown), lock(&self.earlier));
+        let time = now.at.checked_sub(earlier.at).filter(|_| !earlier.at.is_zero())?;
+        let [last, first] = [&now, &earlier].map(|reading| reading.of(id));
+        let rate = |last: u64, first: u64| {
+            let bits = last.saturating_sub(first).saturating_mul(8_000);
+            bits / (time.as_millis() as u64).max(1)
+        };
+        Some([
+            rate(last.rx_octets, first.rx_octets),
+            rate(last.tx_octets, first.tx_octets),
+        ])
+    }
+
+    pub(super) fn publish(&self, sums: Arc<TotalsBySession>) {
+        let at = clock::since_boot();
+        let before = std::mem::replace(&mut *lock(&self.shown), TotalsSnapshot { at, sums });
+        let mut earlier = lock(&self.earlier);
+        // Queries can trigger rounds in quick succession, and a rate over so short a time would be
+        // meaningless.
+        if at >= earlier.at + RATE_PERIOD && at >= before.at + RATE_PERIOD_MIN {
+            *earlier = before;
+        }
+    }
+}
