@@ -245,8 +245,10 @@ pub mod service {
         pub use holdfast_service::csv::*;
     }
     pub mod disconnect {
-        pub use holdfast_service::disconnect::*;
-        pub use holdfast_service::disconnect::{DisconnectRate as Rate, LacTunnelsAndSessions as Selection};
+        pub use holdfast_service::paced_bulk_disconnect::*;
+        pub use holdfast_service::paced_bulk_disconnect::{
+            DisconnectRate as Rate, LacTunnelsAndSessions as Selection,
+        };
     }
     pub mod ranking {
         pub use holdfast_service::top_sessions::TopSessionsCollector as Ranking;

@@ -271,7 +271,7 @@ enum Command {
         user: Option<String>,
         /// With --lac, disconnect sessions at this rate, such as 600/min or 5000/h; at most 50/s
         #[arg(long, value_name = "RATE", default_value = "20/s", requires = "lac")]
-        rate: holdfast_service::disconnect::DisconnectRate,
+        rate: holdfast_service::paced_bulk_disconnect::DisconnectRate,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON

@@ -25,7 +25,7 @@ use super::pool::{AllocationRequest, HOLD_DOWN_TIME, RESERVATION_TIMEOUT};
 
 mod free_prefixes;
 mod hold_down_restore;
-mod overlap;
+mod overlap_and_refusals;
 
 pub use hold_down_restore::prefixes_of_row;
 

@@ -2,5 +2,5 @@
 
 pub mod dns_cache;
 pub mod endpoint;
-pub mod endpoint_health;
+pub mod lns_health_and_hold_down;
 pub mod site_redial_backoff;

@@ -10,7 +10,7 @@
 //! `thread` drives the engine and runs the failure detector. `forwarding::route_sync` computes the routes.
 //! [`RuntimeHandles`] bundles the handles to all of this.
 
-pub mod accounting_schedule;
+pub mod accounting_notifications;
 pub mod ended_calls;
 pub mod engine;
 pub mod forwarding;

@@ -5,9 +5,9 @@
 
 pub mod aggregates;
 pub mod csv;
-pub mod disconnect;
 pub mod finalization;
 pub mod human;
+pub mod paced_bulk_disconnect;
 pub mod session_details;
 pub mod top_sessions;
 pub mod why_summary;

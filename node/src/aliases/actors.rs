@@ -7,8 +7,8 @@ pub mod accept {
     pub use holdfast_control::engine::accept::{evict_half_open as make_room, record_refusal as turned_away};
 }
 pub mod claims {
+    pub use holdfast_control::engine::login::profile_and_network_checks::*;
     pub use holdfast_control::engine::login::sessions_per_user::*;
-    pub use holdfast_control::engine::login::user_limit_and_reserved_networks::*;
 }
 pub mod context {
     pub use holdfast_control::actors::context::NodeHandles as Shared;
@@ -31,8 +31,8 @@ pub mod prefixes {
     };
 }
 pub mod redial {
-    pub use holdfast_control::engine::login::stale_session_lookup_and_stop_wait::*;
-    pub use holdfast_control::engine::login::stale_session_lookup_and_stop_wait::{
+    pub use holdfast_control::engine::login::stale_session_and_stop_wait::*;
+    pub use holdfast_control::engine::login::stale_session_and_stop_wait::{
         broadcast_liveness as tell_all, throttle_login as turn,
     };
 }

@@ -40,8 +40,8 @@ pub mod endpoint {
     };
 }
 pub mod endpoints {
-    pub use holdfast_lns::dialling::endpoint_health::*;
-    pub use holdfast_lns::dialling::endpoint_health::{
+    pub use holdfast_lns::dialling::lns_health_and_hold_down::*;
+    pub use holdfast_lns::dialling::lns_health_and_hold_down::{
         EndpointHealth as Endpoints, TunnelCredentials as Offer, TunnelDestination as Destination,
     };
 }

@@ -7,8 +7,8 @@ pub use holdfast_runtime::table::{
     ProposalReplyTarget as ReplyTo, RuntimeHandles as Common, online_log as online,
 };
 pub mod accounting_notes {
-    pub use holdfast_runtime::table::accounting_schedule::AccountingSchedule as AccountingNotes;
-    pub use holdfast_runtime::table::accounting_schedule::*;
+    pub use holdfast_runtime::table::accounting_notifications::AccountingSchedule as AccountingNotes;
+    pub use holdfast_runtime::table::accounting_notifications::*;
 }
 pub mod census {
     pub use holdfast_runtime::table::indexes::session_counts::SessionCounts as Census;

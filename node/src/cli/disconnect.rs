@@ -1,8 +1,8 @@
 //! `holdfast disconnect`: ends a session, a tunnel, or all sessions of a user or a LAC.
 
 use holdfast_management::api::{ApiError, ClientError, ErrorCode, Reply, Request, TunnelOrSessionId};
-use holdfast_service::disconnect::{self, DisconnectRate, LacTunnelsAndSessions, Progress};
 use holdfast_service::human;
+use holdfast_service::paced_bulk_disconnect::{self, DisconnectRate, LacTunnelsAndSessions, Progress};
 use holdfast_telemetry::names;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -14,7 +14,7 @@ use super::{CliError, NodeArgs, output, socket_selection};
 pub fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
     let mut client = socket_selection::connect(node)?;
     let ended = runtime()?
-        .block_on(disconnect::user(&mut client, &user))
+        .block_on(paced_bulk_disconnect::user(&mut client, &user))
         .map_err(failure)?;
     let user = names::printable(&user);
     match (json, ended) {

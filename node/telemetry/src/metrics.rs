@@ -4,8 +4,8 @@
 //! The control plane updates them with relaxed atomics. The packet threads have their own counters, which are converted
 //! to [`CounterRow`]s on request. The names follow Prometheus conventions, because `/metrics` exports them.
 
-mod counters;
-mod limits;
+mod counter_names;
+mod limit_names;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-pub use self::counters::Counter;
-pub use self::limits::Limit;
+pub use self::counter_names::Counter;
+pub use self::limit_names::Limit;
 
 /// The counters and limits of one process. It is not a global, so that each test can have its own.
 pub struct Metrics {

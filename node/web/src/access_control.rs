@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::error::{RequestFailure, Result};
-use super::keyring::SignableClaim;
+use super::login_and_link_keys::SignableClaim;
 use super::server::Connection;
 use super::token_buckets::Throttle;
 use super::{WebState, audit, credentials};

@@ -13,8 +13,8 @@ mod console;
 pub mod credentials;
 mod error;
 mod graph;
-mod keyring;
-mod monitor;
+mod login_and_link_keys;
+mod problem_and_session_poll;
 mod server;
 mod token_buckets;
 
@@ -39,21 +39,21 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 #[derive(Debug)]
 struct WebState {
     members: Arc<MemberRpc>,
-    keyring: Arc<keyring::Keyring>,
+    keyring: Arc<login_and_link_keys::Keyring>,
     limits: access_control::RequestLimits,
-    monitor: monitor::StatusMonitor,
+    monitor: problem_and_session_poll::StatusMonitor,
 }
 
 impl WebState {
     /// Starts the background tasks on the current runtime, and returns all routes.
     fn start(members: Arc<MemberRpc>) -> Router {
         let web = Arc::new(Self {
-            keyring: keyring::Keyring::start(members.common().clone()),
+            keyring: login_and_link_keys::Keyring::start(members.common().clone()),
             limits: access_control::RequestLimits::new(&members.common().metrics),
-            monitor: monitor::StatusMonitor::default(),
+            monitor: problem_and_session_poll::StatusMonitor::default(),
             members,
         });
-        tokio::spawn(monitor::run(web.clone()));
+        tokio::spawn(problem_and_session_poll::run(web.clone()));
         api::router(&web).merge(console::router(&web)).with_state(web)
     }
 

@@ -36,7 +36,7 @@ pub use self::ignored_records::{IGNORED_RECORD_TIMEOUT, IgnoredRecordWarning};
 
 mod acknowledgement;
 mod ignored_records;
-mod reply_and_timeout;
+mod reply_and_retry_backoff;
 
 /// Maximum requests in flight to one server group.
 pub const WINDOW: usize = 64;

@@ -19,7 +19,7 @@ use ipnet::{Ipv4Net, Ipv6Net};
 
 use crate::radius::attribute_results::{AttributeResult, Outcome};
 use crate::radius::classification::ClassifiedAttribute;
-use crate::radius::reply::addresses::AddressCollector;
+use crate::radius::reply::addresses_dns_and_mtu::AddressAttributeReader;
 use crate::radius::reply::mppe::{ALLOWED, REQUIRED, TYPE_128};
 use crate::radius::{Packet, unsupported};
 
@@ -122,7 +122,7 @@ impl CurrentSession<'_> {
             Action::Network(Kind::Netmask) => a
                 .ipv4()
                 .map_or(AttributeComparison::Different, |mask| self.compare_netmask(mask)),
-            Action::Network(kind) => AddressCollector::profile_from_attribute(item, kind)
+            Action::Network(kind) => AddressAttributeReader::profile_from_attribute(item, kind)
                 .map_or(AttributeComparison::Different, |wanted| {
                     self.compare_network(&wanted)
                 }),

@@ -14,7 +14,7 @@ use super::ack_nak::{ErrorCause, NakReason};
 use crate::address_conflict::UserNameMatcher;
 use crate::radius::attributes::{Attribute, MAX_VALUE_LEN};
 use crate::radius::error::name;
-use crate::radius::reply::addresses::{NAS_PICKS, NO_IPV4, USER_PICKS};
+use crate::radius::reply::addresses_dns_and_mtu::{NAS_PICKS, NO_IPV4, USER_PICKS};
 use crate::radius::request::NasIdentity;
 use crate::radius::{AttributeValueError, Packet};
 

@@ -5,7 +5,7 @@
 //! restricts the subscriber and cannot be applied rejects the login. Any other attribute that has no effect
 //! is reported.
 
-pub(crate) mod addresses;
+pub(crate) mod addresses_dns_and_mtu;
 pub(crate) mod mppe;
 mod ms_chap;
 mod routes;
@@ -16,7 +16,7 @@ use holdfast_config::radius_attributes::dictionary::{Code, FRAMED_PROTOCOL_PPP, 
 use holdfast_config::radius_attributes::{Action, SessionAttribute};
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 
-use self::addresses::AddressCollector;
+use self::addresses_dns_and_mtu::AddressAttributeReader;
 use super::attribute_results::{AttributeResult, Outcome};
 use super::attributes::Attribute;
 use super::classification::{ClassifiedAttribute, items};
@@ -120,7 +120,7 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
     let is_switched = !profile.next.is_empty();
     let (mut service, mut network) = (
         rates_and_filters::RateAndFilterCollector::new(request.context),
-        AddressCollector::default(),
+        AddressAttributeReader::default(),
     );
     let mut mppe = mppe::MppeCollector::default();
     for (index, AttributeResult { item, outcome }) in findings.iter_mut().enumerate() {

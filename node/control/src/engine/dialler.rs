@@ -10,7 +10,9 @@ use holdfast_cluster::Life;
 use holdfast_cluster::commands::CreateTunnel;
 use holdfast_cluster::records::{Reason, TunnelRow, TunnelState, Why};
 use holdfast_config::Config;
-use holdfast_lns::dialling::endpoint_health::{EndpointHealth, TunnelCredentials, TunnelDestination};
+use holdfast_lns::dialling::lns_health_and_hold_down::{
+    EndpointHealth, TunnelCredentials, TunnelDestination,
+};
 use holdfast_lns::reason;
 use holdfast_lns::rows::ethernet::static_tunnel;
 use holdfast_lns::rows::ipsec::store_mode;

@@ -6,6 +6,6 @@ pub(super) mod duplicate_logins;
 pub mod ignored_attribute_log;
 pub mod ipv6_prefixes;
 pub(super) mod mppe;
+pub mod profile_and_network_checks;
 pub mod sessions_per_user;
-pub mod stale_session_lookup_and_stop_wait;
-pub mod user_limit_and_reserved_networks;
+pub mod stale_session_and_stop_wait;

@@ -36,7 +36,7 @@ use holdfast_telemetry::throttled;
 use self::login::PendingLogin;
 use self::switching::SwitchedSession;
 use super::context::StuckSetupCheck;
-use super::login::{authorization, ipv6_prefixes, stale_session_lookup_and_stop_wait};
+use super::login::{authorization, ipv6_prefixes, stale_session_and_stop_wait};
 use super::panic_recovery::{PanicHistory, catch_panic};
 use super::setup_pacing::SessionStartParams;
 use super::trace_events::{SessionEvent, TraceBuffer};
@@ -381,7 +381,7 @@ impl SessionEngine {
             }
             Command::Authenticate { serial, request } => self.authenticate(serial, request),
             Command::StillThere => {
-                stale_session_lookup_and_stop_wait::broadcast_liveness(&self.shard.shared, self.ids())
+                stale_session_and_stop_wait::broadcast_liveness(&self.shard.shared, self.ids())
             }
             Command::Request(request) => self.request(request),
             Command::Online => self.on_online(),

@@ -24,7 +24,7 @@ use holdfast_lns::Now;
 use holdfast_lns::admission::redial_throttle::LoginThrottle;
 use holdfast_lns::admission::sccrq_queue::WAITING_MAX;
 use holdfast_lns::admission::{AdmissionLimits, TunnelAdmission};
-use holdfast_lns::dialling::endpoint_health::EndpointHealth;
+use holdfast_lns::dialling::lns_health_and_hold_down::EndpointHealth;
 use holdfast_lns::ipv6::dhcp6::Duid;
 use holdfast_ppp::LinkConfig;
 use holdfast_protocol::{SessionIds, TunnelId};

@@ -9,7 +9,7 @@
 //! covers all keys.
 
 mod digests;
-mod mismatch_warnings;
+mod mismatch_and_clock_warnings;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -21,8 +21,8 @@ use holdfast_cluster::NodeId;
 pub use self::digests::ConfigDigests;
 use super::config_diff::SettingDigests;
 use crate::peers::{Hello, StoredMembership};
-use mismatch_warnings::CLOCK_SKEW_MIN_S;
-pub use mismatch_warnings::MemberMismatch;
+use mismatch_and_clock_warnings::CLOCK_SKEW_MIN_S;
+pub use mismatch_and_clock_warnings::MemberMismatch;
 
 const LOG_TARGET: &str = "holdfast::members::agreement";
 

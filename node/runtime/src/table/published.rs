@@ -14,7 +14,7 @@ use holdfast_management::api::{TableFailure, TableStatus};
 use holdfast_management::support::{SessionDropSamples, Tracer};
 use holdfast_protocol::{Group, TunnelId};
 
-use crate::table::accounting_schedule::AccountingSchedule;
+use crate::table::accounting_notifications::AccountingSchedule;
 use crate::table::ended_calls::HistoryQueue;
 use crate::table::ride_through::SharedRideThroughState;
 use crate::table::stale_session_echo_results::PendingEchoChecks;

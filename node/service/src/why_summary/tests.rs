@@ -2,7 +2,7 @@
 
 use holdfast_management::api::{Diagnosis, DropCount, Problem, SiteInfo};
 
-use super::offline::ordinal;
+use super::offline_and_outage::ordinal;
 use super::*;
 
 const NOW: u64 = 1_800_000_000;

@@ -16,7 +16,7 @@ use utoipa_axum::routes;
 use super::subscribers::utc_offset;
 use super::{ApiRouter, WebStateExtractor};
 use crate::error::{Path, Query, RequestFailure, Result};
-use crate::keyring::SignableClaim;
+use crate::login_and_link_keys::SignableClaim;
 use crate::{WebState, graph};
 
 const LAST_DEFAULT: &str = "25h";

@@ -16,7 +16,7 @@ use holdfast_management::api::{
 };
 use holdfast_operator::queries::web_queries::CallNotification;
 use holdfast_service::LocalNode;
-use holdfast_service::disconnect::{DisconnectRate, LacTunnelsAndSessions, Progress};
+use holdfast_service::paced_bulk_disconnect::{DisconnectRate, LacTunnelsAndSessions, Progress};
 use holdfast_telemetry::metrics::Counter;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -29,7 +29,7 @@ use super::{ApiRouter, WebStateExtractor};
 use crate::WebState;
 use crate::access_control::{self, AuthenticatedAccount};
 use crate::error::{Body, Query, RequestFailure, Result};
-use crate::monitor::Problems;
+use crate::problem_and_session_poll::Problems;
 use crate::server::Connection;
 
 /// The maximum number of events that are queued for one client.

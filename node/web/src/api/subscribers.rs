@@ -8,7 +8,7 @@ use holdfast_management::api::{
     TunnelOrSessionId,
 };
 use holdfast_service::why_summary::{Explanation, LocalTimeFormatter};
-use holdfast_service::{LocalNode, disconnect};
+use holdfast_service::{LocalNode, paced_bulk_disconnect};
 use serde::{Deserialize, Serialize};
 use time::UtcOffset;
 use utoipa::{IntoParams, ToSchema};
@@ -154,7 +154,7 @@ impl User {
 #[utoipa::path(post, path = "/disconnect-user", tag = "subscribers", security(("token" = ["support"])), request_body = User,
     responses((status = 200, description = "The sessions have ended. There may have been none.", body = Disconnected)))]
 async fn disconnect_user(web: WebStateExtractor, Body(user): Body<User>) -> Result<Json<Disconnected>> {
-    let sessions = disconnect::user(&mut LocalNode(web.backend().clone()), user.name()?).await?;
+    let sessions = paced_bulk_disconnect::user(&mut LocalNode(web.backend().clone()), user.name()?).await?;
     Ok(Json(Disconnected { sessions }))
 }
 

@@ -13,7 +13,7 @@ use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
 use super::widgets::{StatusColour, card, sentence, stat_tiles, table, text, value_or_dash};
 use super::{WebStateExtractor, lacs, url};
 use crate::error::Result;
-use crate::{graph, monitor};
+use crate::{graph, problem_and_session_poll};
 
 const LACS_SHOWN: usize = 8;
 /// Problems beyond this number are collapsed.
@@ -41,7 +41,7 @@ pub async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Page> {
         }
         section.card #totals data-live aria-label="Totals" {
             (totals(&status, cluster.as_ref(), &lacs))
-            (graph::sessions(&counts, frame.clock, monitor::RETENTION_S))
+            (graph::sessions(&counts, frame.clock, problem_and_session_poll::RETENTION_S))
         }
         @if let Some(cluster) = &cluster { (card("nodes", "Nodes", nodes(cluster))) }
         @if !status.shared_networks.is_empty() {

@@ -3,7 +3,7 @@
 use holdfast_protocol::Group;
 
 use super::acknowledgement::ACKNOWLEDGING_MAX;
-use super::reply_and_timeout::{RETRY_MAX, RETRY_MIN};
+use super::reply_and_retry_backoff::{RETRY_MAX, RETRY_MIN};
 use super::*;
 
 const GROUP: Option<&str> = Some("isp");

@@ -7,7 +7,7 @@ use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, Serv
 use ipnet::IpNet;
 use proptest::prelude::*;
 
-use super::addresses::{NAS_PICKS, USER_PICKS};
+use super::addresses_dns_and_mtu::{NAS_PICKS, USER_PICKS};
 use super::routes::ROUTES_MAX;
 use super::*;
 use crate::Policies;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use holdfast_config::{Config, Digest, ForwardConfig, PseudowireConfig, RADIUS_TUNNEL_NAME, SiteConfig};
 use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
-use holdfast_lns::dialling::endpoint_health::{TunnelCredentials, TunnelDestination};
+use holdfast_lns::dialling::lns_health_and_hold_down::{TunnelCredentials, TunnelDestination};
 use holdfast_lns::rows::ethernet::PREFIX;
 use holdfast_lns::subscriber_profile::{LnsPriority, NextLns};
 use holdfast_lns::switching::relayed_avps::RelayOptions;

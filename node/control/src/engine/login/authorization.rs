@@ -20,7 +20,7 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::{names, throttled};
 use tracing::span::EnteredSpan;
 
-use super::{ipv6_prefixes, sessions_per_user, user_limit_and_reserved_networks};
+use super::{ipv6_prefixes, profile_and_network_checks, sessions_per_user};
 use crate::engine::ControlPlaneState;
 pub use ipv4_address::{address_refused, allocation_request, release};
 use ipv4_address::{assign, horizon, reused_networks};
@@ -59,7 +59,7 @@ pub fn grant(
     apply_policies(shared, name, &mut granted, &span)?;
     super::mppe::decide(shared, ids.0, &mut granted)?;
     let duplicate = super::duplicate_logins::admit(shared, ids, name, &mut granted)?;
-    user_limit_and_reserved_networks::check(shared, ids, &mut granted)?;
+    profile_and_network_checks::check(shared, ids, &mut granted)?;
     let claim = FixedAddressClaim {
         user: &granted.user,
         session: ids,

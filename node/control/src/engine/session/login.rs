@@ -26,7 +26,7 @@ use holdfast_telemetry::throttled;
 use super::{SessionEngine, SessionInput};
 use crate::engine::context::StuckSetupCheck;
 use crate::engine::login::authentication;
-use crate::engine::login::stale_session_lookup_and_stop_wait::{self, StaleSessionAction, StaleSessionCheck};
+use crate::engine::login::stale_session_and_stop_wait::{self, StaleSessionAction, StaleSessionCheck};
 use crate::engine::trace_events::SessionEvent;
 use crate::engine::{ActorMessage, Output, sites};
 
@@ -219,7 +219,7 @@ impl SessionEngine {
         let Some(core) = self.core.as_ref().filter(|_| self.call.is_none()) else {
             return Duration::ZERO;
         };
-        let (call, delay) = stale_session_lookup_and_stop_wait::throttle_login(
+        let (call, delay) = stale_session_and_stop_wait::throttle_login(
             &self.shard.shared,
             self.tunnel,
             core.row(),

@@ -4,7 +4,7 @@
 //! A node is unfit, and gives up its tunnel groups, only while a healthy member has a strict subset of its
 //! deficiencies. Some member therefore always stays fit, and a fault that all members share moves no groups.
 
-mod accounting_routes;
+mod accounting_relay_decision;
 #[cfg(test)]
 mod tests;
 
@@ -14,7 +14,7 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 
-pub use self::accounting_routes::AccountingRoute;
+pub use self::accounting_relay_decision::AccountingRoute;
 use holdfast_aaa::radius::client::AuthOrAccounting;
 use holdfast_aaa::radius::client::reachability_checks::{
     GAP_MAX, REPLY_TIMEOUT, ServerGroupService, ServiceReachability,
@@ -110,7 +110,7 @@ pub struct FitnessAssessor {
     had_radius: bool,
     /// The members that were seen without RADIUS servers while this node had none either.
     were_without_radius: BTreeSet<NodeId>,
-    routes: accounting_routes::AccountingRoutingState,
+    routes: accounting_relay_decision::AccountingRoutingState,
     outranked_since: Option<Duration>,
     last_unfit: Option<Duration>,
     has_given_up_groups: bool,

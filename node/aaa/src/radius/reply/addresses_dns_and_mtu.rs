@@ -27,7 +27,7 @@ const INCONSISTENT_IPV6_ADDRESS: &str =
 /// Collects the address attributes that depend on each other. Each `usize` is the attribute's index in the
 /// reply's list of [`AttributeResult`]s.
 #[derive(Debug, Default)]
-pub struct AddressCollector {
+pub struct AddressAttributeReader {
     address: Option<(Ipv4Addr, usize)>,
     netmask: Option<(Ipv4Addr, usize)>,
     address6: Option<(Ipv6Addr, usize)>,
@@ -36,7 +36,7 @@ pub struct AddressCollector {
     mtu: u16,
 }
 
-impl AddressCollector {
+impl AddressAttributeReader {
     /// Returns the profile for a reply with only this attribute, or `None` if its value is invalid.
     pub fn profile_from_attribute(item: &ClassifiedAttribute<'_>, kind: Kind) -> Option<SubscriberProfile> {
         let (mut network, mut profile) = (Self::default(), SubscriberProfile::default());
