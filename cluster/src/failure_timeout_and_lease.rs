@@ -1,4 +1,6 @@
-//! The failure timeout and the lease, which all members share through the session table.
+//! The cluster's two failover timers. The *failure timeout* is how long a member may be silent before it is
+//! declared dead. The *lease* is how long a member may act as the owner of its tunnels without a new
+//! confirmation from the leader. The session table stores both, so that all members use the same values.
 //!
 //! A leader grants leases of [`Timers::lease`], and assumes that no lease outlasts [`Timers::lease_wait`],
 //! which follows from the failure timeout. Members apply a change at different times, and a partitioned

@@ -1,5 +1,6 @@
-//! Stores per-session traffic counters in shared memory (the ledger), so that another process can recover
-//! them after this one is killed at any instruction.
+//! The *ledger* is a region of shared memory with the traffic counters of all sessions. It outlives the daemon,
+//! so that a crash loses no billable traffic. Updates are ordered so that another process can recover the
+//! totals even if the daemon is killed in the middle of an update.
 //!
 //! An account holds the counters of one session. A slot pair is the two XDP map entries, upstream and
 //! downstream, in which the kernel counts a session's traffic. A shard is a packet thread.

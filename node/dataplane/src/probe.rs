@@ -6,8 +6,8 @@
 //! ```
 //!
 //! A tunnel's packet thread keeps a [`LineProber`] for each open session, and visits it once per second
-//! ([`ProbeSchedule`]). The tunnel's [`ProbeSettings`] determines whether this node sends probes. Results accumulate in the
-//! session's [`LineQualityMeter`].
+//! ([`ProbeSchedule`]). The tunnel's [`ProbeSettings`] determines whether this node sends probes. Results
+//! accumulate in the session's [`LineQualityMeter`].
 //!
 //! The send time is stored on the node, not in the probe. A CPE therefore cannot falsify it, and a CPE that
 //! does not echo the data can be measured too. The data only identifies the sender, so that another node can

@@ -10,6 +10,10 @@
 //!                                       ^------> packets of anchored sessions, from and to other nodes
 //! ```
 //!
+//! A *shard* is one packet thread with its own sockets and TUN queue. *Steering* selects the shard for a
+//! datagram by its tunnel ID. A session is *anchored* if a single thread on its owner node must handle its
+//! packets, for example because it uses sequence numbers or MPPE.
+//!
 //! [`socket`] and [`tun`] open the sockets and TUN queues, and [`handle::Dataplane::start`] passes them to
 //! the shards, which open nothing themselves.
 //!

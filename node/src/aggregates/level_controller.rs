@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn changed_limit_applies_within_a_second_and_throttles_nobody_if_above_demand() {
+    fn changed_limit_applies_within_a_second_and_throttles_no_session_if_above_demand() {
         let mut cluster = SimulatedCluster::new(1);
         let groups = groups([0, 1, 2]);
         cluster.run(5, &groups);

@@ -52,8 +52,8 @@ section! {
     }
 }
 
-/// The name of tunnels that a RADIUS server requests. It may be followed by a colon and a name that the
-/// server chose.
+/// A tunnel to a next LNS is normally named after its `[[forward]]`. If a RADIUS reply has selected the LNS,
+/// the tunnel has this name instead, or `radius:ID` if the reply has a Tunnel-Assignment-Id.
 pub const RADIUS_TUNNEL_NAME: &str = "radius";
 /// The message for a section that uses this reserved name.
 pub(crate) const RESERVED_NAME_MESSAGE: &str =

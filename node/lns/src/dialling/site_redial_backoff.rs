@@ -6,6 +6,8 @@ use std::time::Duration;
 const INITIAL_DELAY: Duration = Duration::from_secs(1);
 /// Maximum delay between two attempts.
 const MAX_DELAY: Duration = Duration::from_secs(60);
+/// The delay doubles at most this often, which prevents an overflow. It must be enough to reach [`MAX_DELAY`].
+const DOUBLINGS_MAX: u32 = 6;
 /// The backoff is reset when a link has been up for this long.
 const RESET_AFTER: Duration = Duration::from_secs(60);
 
@@ -33,7 +35,7 @@ impl RedialBackoff {
         if now < self.next {
             return false;
         }
-        let wait = (INITIAL_DELAY * (1 << self.attempts.min(6))).min(MAX_DELAY);
+        let wait = (INITIAL_DELAY * (1 << self.attempts.min(DOUBLINGS_MAX))).min(MAX_DELAY);
         self.attempts = self.attempts.saturating_add(1);
         self.next = now + wait * (90 + u32::from(random % 21)) / 100;
         true

@@ -2,8 +2,8 @@
 //! node of a cluster shuts down.
 //!
 //! The current owner performs the handover. It delays new calls, lets PPP negotiations finish, and commits the next
-//! owner to the table ([`holdfast_lns::handover_timing`] decides when). The node that received the command asks the owner and
-//! watches the table, and moves the groups itself if the owner is dead or too slow.
+//! owner to the table ([`holdfast_lns::handover_timing`] decides when). The node that received the command asks
+//! the owner and watches the table, and moves the groups itself if the owner is dead or too slow.
 
 pub mod failback_driver;
 mod when_stopping_or_unfit;

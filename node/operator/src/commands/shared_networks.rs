@@ -1,6 +1,6 @@
-//! Remembers, reports and clears the *shared networks* that [`holdfast_runtime::table::indexes::shared_network_detection`]
-//! detects. Such a network comes from a Framed-IP-Netmask but holds the addresses of several users, so it is
-//! routed to none of them.
+//! Remembers, reports and clears the *shared networks* that
+//! [`holdfast_runtime::table::indexes::shared_network_detection`] detects. Such a network comes from a
+//! Framed-IP-Netmask but holds the addresses of several users, so it is routed to none of them.
 //!
 //! The session table stores these networks. Until an upgrade is finalized it cannot, so the members copy them
 //! from each other's memory.

@@ -285,8 +285,8 @@ impl CounterStore {
         }
     }
 
-    /// Forgets the sessions that were not used since the last call and for which `is_live` is false. Returns how many of
-    /// them this node's table never had.
+    /// Forgets the sessions that were not used since the last call and for which `is_live` is false. Returns
+    /// how many of them this node's table never had.
     pub fn retain(&self, is_live: impl Fn(&str) -> bool) -> u64 {
         let mut never = 0;
         self.known.retain(|id, session| {

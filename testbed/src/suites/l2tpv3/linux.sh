@@ -76,7 +76,8 @@ expect_both_carry() {
     holdfast pseudowires --socket /tmp/holdfast.sock
 }
 
-# Linux drops frames permanently if their sequence numbers go backwards, so each start and each new session must jump forward.
+# Linux drops frames permanently if their sequence numbers go backwards, so each start and each new session must
+# jump forward.
 for start in 1 2 3; do
     holdfast run --config /tmp/holdfast.toml &
     daemon=$!

@@ -1,4 +1,5 @@
-//! Handles the outcome of an accounting request: a reply, a timeout or a cancellation.
+//! Handles the outcome of an accounting request (a reply, a timeout or a cancellation), and backs off while a
+//! server group is unresponsive.
 
 use std::time::Duration;
 
@@ -127,7 +128,8 @@ impl Sender {
         self.remove_in_flight(key);
         match key {
             RequestKey::On(_) => {}
-            // The tunnel may have returned to this node meanwhile.
+            // The record may still be pending here, for example if its tunnel has moved to another node and back.
+            // It must then be sent again.
             RequestKey::Owed(sequence) => {
                 if let Some(pending) = self.owed(sequence).cloned() {
                     self.advance_session_queue(&pending.session.acct_session_id);

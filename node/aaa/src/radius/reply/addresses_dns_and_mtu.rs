@@ -1,4 +1,4 @@
-//! Parses the addresses, prefixes, routes and DNS servers in an Access-Accept.
+//! Parses the addresses, prefixes, pools, DNS servers and MTU in an Access-Accept.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -24,8 +24,8 @@ const NOT_A_HOST: &str = "must be a valid host address";
 const INCONSISTENT_IPV6_ADDRESS: &str =
     "must agree with Framed-IPv6-Prefix and Framed-Interface-Id, and its last 64 bits must not be zero";
 
-/// Collects the address attributes that depend on each other. Each `usize` is the attribute's index in the
-/// reply's list of [`AttributeResult`]s.
+/// Reads the address attributes of a reply into a profile. Attributes that depend on each other are kept until
+/// [`Self::finish`]. Each `usize` is the attribute's index in the reply's list of [`AttributeResult`]s.
 #[derive(Debug, Default)]
 pub struct AddressAttributeReader {
     address: Option<(Ipv4Addr, usize)>,
@@ -37,7 +37,8 @@ pub struct AddressAttributeReader {
 }
 
 impl AddressAttributeReader {
-    /// Returns the profile for a reply with only this attribute, or `None` if its value is invalid.
+    /// Parses one attribute into an otherwise empty profile, so that the value in a CoA or Disconnect request
+    /// can be compared with the session's value. Returns `None` if the value is invalid.
     pub fn profile_from_attribute(item: &ClassifiedAttribute<'_>, kind: Kind) -> Option<SubscriberProfile> {
         let (mut network, mut profile) = (Self::default(), SubscriberProfile::default());
         let outcome = network.apply(0, &item.value, kind, &mut profile);

@@ -1,5 +1,5 @@
-//! Passes session changes to the Framed-IP-Netmask detection ([`crate::table::indexes::shared_network_detection`]), and updates the
-//! sessions whose routes it changes.
+//! Passes session changes to the Framed-IP-Netmask detection
+//! ([`crate::table::indexes::shared_network_detection`]), and updates the sessions whose routes it changes.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 

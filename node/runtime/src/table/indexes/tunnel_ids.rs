@@ -1,4 +1,5 @@
 //! Tracks which tunnel IDs are free: neither in use nor in hold-down after their last tunnel.
+//! [`holdfast_cluster::limits::ID_REST_MS`] sets the length of the hold-down.
 //!
 //! The session table validates each ID too. Without this index, when thousands of LACs dial after an outage, many would
 //! get an ID in hold-down, be rejected, and retry seconds later. Each ID takes one machine word, so a search through

@@ -60,7 +60,8 @@ pub(super) fn assign(
     Ok((address, displaced))
 }
 
-/// Describes the session to the pools, which pick an address or prefix for it.
+/// Builds the request with which a pool selects an address or prefix for the session `key`. The session's
+/// tunnel group selects the part of the pool, and `is_own` tells which groups this node owns.
 pub fn allocation_request<'a>(
     shared: &ControlPlaneState,
     key: SessionIds,
