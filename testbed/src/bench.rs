@@ -91,7 +91,7 @@ pub struct Options {
     /// `--only` selects among its cases, which have names such as "mix/shaped" and "downloads/policed".
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
     isp_mix: Option<u8>,
-    /// Path of another `holdfast` binary, such as an earlier release, that `--isp-mix` and the `setup` cases measure too
+    /// Path of a second `holdfast` binary, such as an earlier release, for `--isp-mix` and the `setup` cases
     #[arg(long, value_name = "PROGRAM", conflicts_with = "setup")]
     baseline: Option<PathBuf>,
     /// Connect N sessions and their tunnels at once, as after an outage
