@@ -228,8 +228,8 @@ pub mod quality {
         QueryResult as Found, SeriesKey as Key, SeriesKeyRange as Range, TimeSeries as Series,
     };
     pub mod episodes {
-        pub use holdfast_monitoring::quality::loss_and_latency_episodes::PoorQualityPeriod as Episode;
-        pub use holdfast_monitoring::quality::loss_and_latency_episodes::*;
+        pub use holdfast_monitoring::quality::loss_and_latency_detection::PoorQualityPeriod as Episode;
+        pub use holdfast_monitoring::quality::loss_and_latency_detection::*;
     }
 }
 

@@ -15,7 +15,7 @@ mod fault_monitor;
 mod file;
 mod file_retention;
 mod key;
-pub mod loss_and_latency_episodes;
+pub mod loss_and_latency_detection;
 mod loss_attribution;
 mod memory;
 mod messages;

@@ -6,8 +6,8 @@
 //! * `recovery` promotes a node after the loss of a quorum.
 //! * `live_and_ready` and `prometheus` supply the HTTP endpoints, and `systemd_status` reports the health to
 //!   systemd.
-//! * `xdp_attach_timing` attaches the XDP program under the restart lock, and `l2tpv3_over_ip` opens the
-//!   sockets for L2TPv3 over IP.
+//! * `xdp_attach_timing` decides when to attach the XDP program if that resets the NIC's link.
+//! * `l2tpv3_over_ip` opens the sockets for L2TPv3 over IP.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn chap_computes_the_response() {
+    fn chap_response_verifies_only_with_the_right_password() {
         let request = request(Credential::ChapMd5 {
             id: 7,
             challenge: 0x00112233445566778899aabbccddeeff_u128.to_be_bytes().to_vec(),

@@ -21,8 +21,9 @@ const FIRST_DIGEST_OFFSET: usize = CONTROL_HEADER_LEN + AVP_HEADER_LEN + 2;
 /// A message has one digest per secret: the current one and the previous one.
 const DIGESTS_MAX: usize = 2;
 
-/// The byte that is hashed with the secret to derive the hiding key. `DIGEST_KEY_LABEL` derives the digest key.
+/// The key for hidden AVPs is HMAC-MD5(secret, this byte).
 const HIDING_KEY_LABEL: u8 = 1;
+/// The key for message digests is HMAC-MD5(secret, this byte).
 const DIGEST_KEY_LABEL: u8 = 2;
 
 /// The hash function of a digest.

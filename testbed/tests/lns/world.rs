@@ -49,7 +49,7 @@ const CONFIGURATION: &str = r#"
     secret = "known to both the client and the server"
 "#;
 
-/// Interval between ticks of the table. Tunnel and session timers fire at their exact deadlines.
+/// Interval of the session table's periodic tick. Tunnel and session timers fire at their exact deadlines.
 const TICK: Duration = Duration::from_millis(100);
 /// Time from a proposal to its result.
 const COMMIT_LATENCY: Duration = Duration::from_millis(3);

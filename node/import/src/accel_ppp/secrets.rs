@@ -34,7 +34,7 @@ const BESIDE_RADIUS: &str = "with radius loaded, accel-ppp sent every login to R
                              but stay unused unless you set [aaa] local to \"first\" or \"fallback\"";
 
 /// The context that is needed to convert a user's line.
-struct UserContext<'l> {
+struct ChapSecretsImportState<'l> {
     pools: BTreeSet<String>,
     /// The rates that have a policy already.
     rates: BTreeSet<String>,
@@ -84,7 +84,7 @@ impl OptionConverter<'_> {
             }
         };
         let pools = self.draft.all("pool").filter_map(|pool| pool.text("name"));
-        let mut known = UserContext {
+        let mut known = ChapSecretsImportState {
             pools: pools.map(str::to_owned).collect(),
             rates: BTreeSet::new(),
             limits,
@@ -105,7 +105,7 @@ impl OptionConverter<'_> {
         Ok(())
     }
 
-    fn user(&mut self, line: &SourceLine, known: &mut UserContext<'_>) {
+    fn user(&mut self, line: &SourceLine, known: &mut ChapSecretsImportState<'_>) {
         let text = line.text.trim_ascii_start();
         if text.starts_with('#') || text.is_empty() {
             return;
@@ -157,7 +157,7 @@ impl OptionConverter<'_> {
         &mut self,
         text: &str,
         origin: &SourceLocation,
-        known: &mut UserContext<'_>,
+        known: &mut ChapSecretsImportState<'_>,
     ) -> Option<ValueWithOrigin> {
         if text.starts_with(['#', '*']) {
             return None;

@@ -15,7 +15,7 @@ use holdfast_management::api::{
     Trouble, TunnelOrSessionId, WorstLine,
 };
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
-use holdfast_monitoring::quality::loss_and_latency_episodes::{self, PoorQualityPeriod};
+use holdfast_monitoring::quality::loss_and_latency_detection::{self, PoorQualityPeriod};
 use holdfast_monitoring::quality::{
     BinWidth, LineQualityHandle, MeasurementBin, QueryResult, SeriesKey, SeriesKeyRange, TimeSeries, of_line,
 };
@@ -122,10 +122,10 @@ pub async fn of_session(
         query_one_series(quality, lac, BinWidth::Fine, WHY_WINDOW_S)
     );
     let now = clock::unix().as_secs();
-    let (delay, usual_latency_us) = loss_and_latency_episodes::delay(&line, &lac, now).unzip();
+    let (delay, usual_latency_us) = loss_and_latency_detection::delay(&line, &lac, now).unzip();
     (!line.0.is_empty()).then(|| LineQuality {
         recent: recent(&line, now),
-        loss: loss_and_latency_episodes::loss(&line, &lac, now).map(trouble),
+        loss: loss_and_latency_detection::loss(&line, &lac, now).map(trouble),
         delay: delay.map(trouble),
         usual_latency_us,
     })

@@ -30,7 +30,7 @@ pub fn routes() -> ApiRouter {
 #[derive(Serialize, ToSchema)]
 struct ListPage<T> {
     items: Vec<T>,
-    /// The value of `after` for the next page, which may be empty; null after the last page.
+    /// Pass this as `after` to get the next page, which may have no items. Null on the last page.
     next: Option<String>,
 }
 

@@ -1,5 +1,5 @@
-//! Sets up the sessions that carry the benchmark load. The simulator dials them, and the load uses the same
-//! addresses and ports.
+//! Sets up the sessions that carry the benchmark load. Simulated LACs dial them, and the load uses the IP
+//! addresses and UDP ports of those LACs.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Checks a subscriber's profile before anything is reserved: the session limit, and that none of its networks contains
-//! an address of this node.
+//! Checks a subscriber's profile before anything is reserved: the limits on sessions per user, routes and networks
+//! outside the pools, and conflicts with reserved ranges or the addresses of members and of the LAC.
 //!
 //! Both the configuration and a RADIUS server can be wrong. The subscriber is then refused, and the log says what
 //! cannot be assigned.
