@@ -325,10 +325,16 @@ impl Acceptor {
                     Err(error) => return ConnectionRefusal::Protocol(error.to_string()).into(),
                 },
                 Ok(DecodedFrame::Frame(frame)) => {
+                    let may_be_report = matches!(frame, Frame::Order(_) | Frame::Counters(_));
                     if !self.handle_revocations(&frame) {
                         self.events.on_frame(node, frame);
                     }
                     self.shared.metrics.count(Counter::PeersFramesReceived);
+                    // A report of traffic counters has up to thousands of frames, and this thread must send
+                    // heartbeats between them.
+                    if may_be_report {
+                        tokio::task::yield_now().await;
+                    }
                 }
                 Ok(DecodedFrame::Hello(_)) => {
                     return ConnectionRefusal::Protocol("the peer sent a second Hello message".to_owned())

@@ -9,6 +9,8 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -75,6 +77,9 @@ pub struct CounterStore {
     identity: OnceLock<(NodeId, ProcessIncarnation)>,
     /// The tallies by Acct-Session-Id.
     known: DashMap<CompactString, StoredSessionCounters>,
+    /// The length of `known`. `DashMap::len` takes all locks in the same order as a sweep, so it would wait
+    /// for the whole sweep.
+    known_len: AtomicUsize,
     /// The value of [`Self::closed_before`] for each node.
     closed: Mutex<BTreeMap<NodeId, u64>>,
     /// The path MTU by node and LAC.
@@ -86,6 +91,7 @@ impl Default for CounterStore {
         Self {
             identity: OnceLock::new(),
             known: DashMap::with_shard_amount(LOCKS),
+            known_len: AtomicUsize::new(0),
             closed: Mutex::default(),
             mtus: Mutex::default(),
         }
@@ -158,7 +164,7 @@ impl CounterStore {
 
     /// Decides which sessions of one message may be stored.
     fn admission(&self) -> impl Fn(&str) -> bool {
-        let fits = self.known.len() < TALLIES_MAX;
+        let fits = self.known_len.load(Relaxed) < TALLIES_MAX;
         move |id| is_valid_id(id) && (fits || self.known.contains_key(id))
     }
 
@@ -296,6 +302,9 @@ impl CounterStore {
             let is_live = is_live(id);
             never += u64::from(!is_live && !session.found);
             session.found |= is_live;
+            if !is_live {
+                self.known_len.fetch_sub(1, Relaxed);
+            }
             is_live
         });
         never
@@ -325,6 +334,9 @@ impl CounterStore {
         };
         let result = change(&mut tally);
         if tally != SessionTrafficByProcess::default() {
+            if matches!(entry, Entry::Vacant(_)) {
+                self.known_len.fetch_add(1, Relaxed);
+            }
             let mut session = entry.or_default();
             session.store(&tally);
             session.found |= source == CounterUpdateSource::ThisNode;
@@ -433,7 +445,20 @@ mod tests {
 
     fn sweep_twice(reports: &CounterStore, is_live: fn(&str) -> bool) -> u64 {
         assert_eq!(reports.retain(is_live), 0, "recent sessions survive one sweep");
-        reports.retain(is_live)
+        let unknown = reports.retain(is_live);
+        assert_eq!(reports.known_len.load(Relaxed), reports.known.len());
+        unknown
+    }
+
+    #[test]
+    fn admission_of_a_report_does_not_wait_for_a_sweep() {
+        let (store, (done, admitted)) = (CounterStore::default(), std::sync::mpsc::channel());
+        store.bill("a", totals(1));
+        std::thread::scope(|scope| {
+            let _locked_as_in_a_sweep = store.known.get_mut("a").expect("stored");
+            scope.spawn(|| done.send(store.admission()("b")));
+            assert_eq!(admitted.recv_timeout(Duration::from_secs(60)), Ok(true));
+        });
     }
 
     fn file(reports: &CounterStore, ids: &[&str]) -> String {
