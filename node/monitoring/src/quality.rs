@@ -148,9 +148,12 @@ impl LineQualityHandle {
             )),
         });
         let slowed = (status.slowdown > 1).then(|| {
+            let cause = match status.is_backing_off {
+                true => "a member has stalled in the last five minutes; check the CPU load of the members",
+                false => "probing has reached its CPU budget; raise [quality] cpu_percent or probe_interval",
+            };
             format!(
-                "lines are probed {} times less often than configured, because probing has reached its CPU budget; raise \
-                 [quality] cpu_percent or probe_interval",
+                "lines are probed {} times less often than configured, because {cause}",
                 status.slowdown
             )
         });

@@ -86,23 +86,34 @@ impl LineProber {
         self.probes.rotate_right(1);
         let oldest = std::mem::take(&mut self.probes[0]);
         self.finalize_probe(oldest, plan, meter);
-        (self.visits, self.idle) = (self.visits.wrapping_add(1), self.idle.saturating_add(1));
-        self.relayed = 0;
-        self.keepalive_due |= plan.keepalive_s > 0 && self.visits.is_multiple_of(plan.keepalive_s.into());
-        plan.interval_s > 0
-            && self.visits.is_multiple_of(plan.interval_s.into())
-            && self.idle >= self.classifier.period_s().into()
+        let is_scheduled = self.is_scheduled(plan);
+        self.count_visit(plan);
+        is_scheduled && self.idle >= self.classifier.period_s().into()
     }
 
     /// A cheap substitute for [`Self::visit`] that needs no session lookup. Returns `true` if no probe is in
     /// flight or due, so that the full visit can be skipped.
     pub fn skip_visit(&mut self, plan: ProbeSettings) -> bool {
         let is_idle =
-            plan.interval_s == 0 && self.probes.iter().all(|probe| probe.outcome == ProbeStatus::None);
+            !self.is_scheduled(plan) && self.probes.iter().all(|probe| probe.outcome == ProbeStatus::None);
         if is_idle {
-            (self.idle, self.relayed) = (self.idle.saturating_add(1), 0);
+            self.count_visit(plan);
         }
         is_idle
+    }
+
+    /// Whether the probe interval ends at the next visit.
+    fn is_scheduled(&self, plan: ProbeSettings) -> bool {
+        plan.interval_s > 0 && self.visits.wrapping_add(1).is_multiple_of(plan.interval_s.into())
+    }
+
+    fn count_visit(&mut self, plan: ProbeSettings) {
+        (self.idle, self.relayed) = (self.idle.saturating_add(1), 0);
+        // Keepalives must not become due during a pause, or all lines would send one at its end.
+        if plan.interval_s > 0 {
+            self.visits = self.visits.wrapping_add(1);
+            self.keepalive_due |= plan.keepalive_s > 0 && self.visits.is_multiple_of(plan.keepalive_s.into());
+        }
     }
 
     /// Records the probe that [`Self::visit`] has asked for, and returns its Identifier.

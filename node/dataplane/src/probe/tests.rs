@@ -266,6 +266,32 @@ fn session_owner_gets_one_probe_reply_per_keepalive_period() {
 }
 
 #[test]
+fn long_interval_needs_full_visits_only_around_each_probe() {
+    let plan = ProbeSettings {
+        interval_s: 50,
+        keepalive_s: 20,
+        ..PLAN
+    };
+    let run = |may_skip: bool| {
+        let (mut line, meter) = (LineProber::new(10), LineQualityMeter::default());
+        let (mut full_visits, mut probes, mut keepalives) = (0, Vec::new(), 0);
+        for second in 1..=100 {
+            if !(may_skip && line.skip_visit(plan)) {
+                full_visits += 1;
+                if line.visit(plan, &meter) {
+                    line.send(Duration::from_secs(second));
+                    probes.push(second);
+                }
+            }
+            keepalives += u32::from(line.take_keepalive());
+        }
+        (full_visits, probes, keepalives)
+    };
+    assert_eq!(run(false), (100, vec![40, 90], 5));
+    assert_eq!(run(true), (10, vec![40, 90], 5));
+}
+
+#[test]
 fn sessions_are_scheduled_once_per_second_and_evenly_spread() {
     let mut schedule = ProbeSchedule::new(Duration::ZERO);
     let ids = |number: u16| (tunnel_id(1 + number % 7), session_id(number));

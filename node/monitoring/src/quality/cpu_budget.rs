@@ -1,5 +1,5 @@
-//! Slows down probing (the LCP echoes that measure lines) when it exceeds its CPU budget. This module does no
-//! I/O.
+//! Slows down probing (the LCP echoes that measure lines) when it exceeds its CPU budget, or when a member
+//! stalls. This module does no I/O.
 
 use std::time::Duration;
 
@@ -9,6 +9,11 @@ const SLOWDOWN_MAX: u16 = 100;
 const SMOOTHING: f64 = 0.25;
 /// Probing speeds up again only if it would then use less than this share of the budget.
 const HEADROOM: f64 = 0.8;
+/// The most probes per second in the whole cluster after a member has stalled. That member lacks CPU time, and
+/// the others need theirs to take over its tunnels.
+const PROBE_RATE_AFTER_STALL: u64 = 10_000;
+/// How long that limit lasts. If probing caused the stalls, an early end would move the tunnels back and forth.
+const STALL_BACKOFF: Duration = Duration::from_secs(300);
 
 /// Tracks the CPU time of probing, and derives the slowdown factor.
 #[derive(Debug)]
@@ -16,6 +21,8 @@ pub struct CpuBudget {
     /// The cores that probing would use without a slowdown.
     demand: f64,
     slowdown: u16,
+    /// The slowdown that a stall requires, and for how much longer.
+    stall_backoff: Option<(u16, Duration)>,
 }
 
 impl Default for CpuBudget {
@@ -23,6 +30,7 @@ impl Default for CpuBudget {
         Self {
             demand: 0.0,
             slowdown: 1,
+            stall_backoff: None,
         }
     }
 }
@@ -33,11 +41,29 @@ impl CpuBudget {
         let cores = used.as_secs_f64() / elapsed.as_secs_f64().max(f64::EPSILON);
         self.demand += (cores * f64::from(self.slowdown) - self.demand) * SMOOTHING;
         let needed = |share: f64| (self.demand * 100.0 / (f64::from(percent) * share)).ceil() as u16;
+        self.stall_backoff = self
+            .stall_backoff
+            .and_then(|(factor, left)| Some((factor, left.checked_sub(elapsed)?)));
         self.slowdown = self
             .slowdown
             .clamp(needed(1.0), needed(HEADROOM))
+            .max(self.stall_backoff.map_or(1, |(factor, _)| factor))
             .clamp(1, SLOWDOWN_MAX);
         self.slowdown
+    }
+
+    /// Records that a member stalls. `probe_rate` is the cluster's probes per second without a slowdown.
+    pub fn note_stall(&mut self, probe_rate: u64) {
+        let factor = probe_rate
+            .div_ceil(PROBE_RATE_AFTER_STALL)
+            .min(SLOWDOWN_MAX.into());
+        self.stall_backoff = Some((factor as u16, STALL_BACKOFF));
+    }
+
+    /// Whether a stall, and not the budget, determines the slowdown.
+    pub fn is_backing_off(&self) -> bool {
+        self.stall_backoff
+            .is_some_and(|(factor, _)| factor == self.slowdown)
     }
 
     /// The current use, in percent of a core.
@@ -49,6 +75,17 @@ impl CpuBudget {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stall_slows_down_only_a_large_cluster_and_only_for_five_minutes() {
+        for (probe_rate, slowdown) in [(0, 1), (10_000, 1), (500_000, 50)] {
+            let mut budget = CpuBudget::default();
+            budget.note_stall(probe_rate);
+            let factors =
+                [1, 299, 1].map(|seconds| budget.update(Duration::ZERO, Duration::from_secs(seconds), 50));
+            assert_eq!(factors, [slowdown, slowdown, 1]);
+        }
+    }
 
     #[test]
     fn probing_settles_within_its_budget_and_recovers() {

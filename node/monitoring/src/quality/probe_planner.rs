@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_cluster::limits::PASSED_DATAGRAMS_FROM;
+use holdfast_cluster::liveness::Health;
 use holdfast_cluster::{Initiator, NodeId};
 use holdfast_dataplane::probe::ProbeSettings;
 use holdfast_protocol::TunnelId;
@@ -46,6 +47,8 @@ pub enum ProbingPauseReason {
 pub struct ProbingStatus {
     pub pause: Option<ProbingPauseReason>,
     pub slowdown: u16,
+    /// Whether the cause of the slowdown is a member that has stalled.
+    pub is_backing_off: bool,
 }
 
 /// Computes the probe plan of each tunnel.
@@ -77,6 +80,7 @@ impl ProbePlanner {
         let (published, members) = (common.table.published(), common.members.as_deref());
         let status = ProbingStatus {
             slowdown: self.slowdown(quality, now),
+            is_backing_off: self.budget.is_backing_off(),
             pause: members.and_then(|members| self.pause(quality, members, now)),
         };
         *lock(&quality.status) = status;
@@ -162,6 +166,16 @@ impl ProbePlanner {
         let (common, percent) = (&quality.common, quality.common.config.load().quality.cpu_percent);
         let used: Duration = common.dataplane.totals().iter().map(|shard| shard.probing).sum();
         let (then, before) = self.measured.replace((now, used)).unwrap_or((now, used));
+        if let Some(members) = &common.members
+            && members
+                .alive()
+                .iter()
+                .any(|node| members.health(*node) != Health::Well)
+        {
+            let interval_s = common.config.load().quality.probe_interval.as_secs().max(1);
+            self.budget
+                .note_stall(common.directory.sessions() as u64 / interval_s);
+        }
         let slowdown = self.budget.update(used - before, now - then, percent);
         common.metrics.set_limit(Limit::ProbeCpu, percent.into());
         common.metrics.set_current(Limit::ProbeCpu, self.budget.percent());

@@ -313,7 +313,7 @@ pub fn metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles, quality: &Lin
     }
     out.gauge(
         "probe_slowdown",
-        "Factor by which [quality] cpu_percent lengthens the probe intervals.",
+        "Factor by which [quality] cpu_percent or a stalling member lengthens the probe intervals.",
         &[],
         quality.slowdown(),
     );
