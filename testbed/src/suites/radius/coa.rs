@@ -103,9 +103,9 @@ fn freeradius_originate_coa(program: &Path) -> Result<()> {
         );
         let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + &coa;
         let fixture = RadiusFixture::open(program, &sections)?;
-        // The Disconnect-Request may already have arrived, so the session need not be up any more.
-        let (_ada, session) = fixture.dial("ada", "secret", AllowedAuthMethods::Pap)?;
-        fixture.expect(session.setup_ms.is_some(), || format!("ada logs in: {session:?}"))?;
+        // The Disconnect-Request may end the session before the client regards it as up, so ask the node.
+        let (_ada, _) = fixture.dial("ada", "secret", AllowedAuthMethods::Pap)?;
+        fixture.expect_logged(&["subscriber online", "user=ada"])?;
         let counter = if lines.is_empty() {
             "coa_out_of_window_total"
         } else {
