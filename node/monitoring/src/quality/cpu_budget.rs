@@ -11,7 +11,7 @@ const SMOOTHING: f64 = 0.25;
 const HEADROOM: f64 = 0.8;
 /// The most probes per second in the whole cluster after a member has stalled. That member lacks CPU time, and
 /// the others need theirs to take over its tunnels.
-const PROBE_RATE_AFTER_STALL: u64 = 10_000;
+pub const PROBE_RATE_AFTER_STALL: u64 = 10_000;
 /// How long that limit lasts. If probing caused the stalls, an early end would move the tunnels back and forth.
 const STALL_BACKOFF: Duration = Duration::from_secs(300);
 
@@ -72,9 +72,33 @@ impl CpuBudget {
     }
 }
 
+/// Returns the probes per second for `sessions` lines. `exceptions` has the sessions and the interval of each LAC
+/// that does not use the `default` interval. An interval of zero disables probing.
+pub fn probe_rate(
+    mut sessions: usize,
+    default: Duration,
+    exceptions: impl IntoIterator<Item = (usize, Duration)>,
+) -> u64 {
+    let rate = |lines: usize, interval: Duration| (lines as u64).checked_div(interval.as_secs()).unwrap_or(0);
+    let mut total = 0;
+    for (lines, interval) in exceptions {
+        sessions = sessions.saturating_sub(lines);
+        total += rate(lines, interval);
+    }
+    total + rate(sessions, default)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn probe_rate_uses_the_interval_of_each_lac() {
+        let [off, fast, slow] = [0, 1, 10].map(Duration::from_secs);
+        assert_eq!(probe_rate(1_000, slow, []), 100);
+        assert_eq!(probe_rate(1_000, slow, [(400, fast), (100, off)]), 450);
+        assert_eq!(probe_rate(1_000, off, [(400, fast)]), 400);
+    }
 
     #[test]
     fn stall_slows_down_only_a_large_cluster_and_only_for_five_minutes() {

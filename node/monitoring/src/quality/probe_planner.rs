@@ -14,7 +14,7 @@ use holdfast_runtime::members::Members;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 use holdfast_telemetry::metrics::Limit;
 
-use super::cpu_budget::CpuBudget;
+use super::cpu_budget::{CpuBudget, PROBE_RATE_AFTER_STALL, probe_rate};
 use super::fault_monitor::FaultMonitor;
 use super::messages::Message;
 use super::prober_election::{self, ProberCandidate, ProberClaim};
@@ -172,15 +172,24 @@ impl ProbePlanner {
                 .iter()
                 .any(|node| members.health(*node) != Health::Well)
         {
-            let interval_s = common.config.load().quality.probe_interval.as_secs().max(1);
-            self.budget
-                .note_stall(common.directory.sessions() as u64 / interval_s);
+            let (config, directory) = (common.config.load(), &common.directory);
+            let lacs = config.lacs.iter();
+            let exceptions =
+                lacs.filter_map(|lac| Some((directory.sessions_of_profile(&lac.name), lac.probe_interval?)));
+            let rate = probe_rate(directory.sessions(), config.quality.probe_interval, exceptions);
+            self.budget.note_stall(rate);
         }
         let slowdown = self.budget.update(used - before, now - then, percent);
         common.metrics.set_limit(Limit::ProbeCpu, percent.into());
         common.metrics.set_current(Limit::ProbeCpu, self.budget.percent());
+        common
+            .metrics
+            .set_limit(Limit::ProbeRateAfterStall, PROBE_RATE_AFTER_STALL);
         if slowdown > quality.slowdown() {
-            common.metrics.hit(Limit::ProbeCpu);
+            common.metrics.hit(match self.budget.is_backing_off() {
+                true => Limit::ProbeRateAfterStall,
+                false => Limit::ProbeCpu,
+            });
         }
         slowdown
     }

@@ -111,6 +111,8 @@ limits! {
          warning.";
     ProbeCpu => "probe_cpu", "percent",
         "CPU time for the probes that measure lines, in percent of one core; at the limit, lines are probed less often.";
+    ProbeRateAfterStall => "probe_rate_after_stall", "probes/s",
+        "Line probes of the whole cluster after a member has stalled; at the limit, lines are probed less often.";
     HistoryIndex => "history_index", "MiB",
         "Memory for the index of the call history; beyond it, searches read the oldest files in full and take longer.";
     QualityDisk => "quality_disk", "MiB",
