@@ -40,8 +40,9 @@ pub fn required_mppe_sends_no_plaintext(image: &Image) -> Result<()> {
     let filter = format!("src {LNS_ADDRESS} and src port 1701 and {NOT_ENCRYPTED}");
     let capture = Capture::start(&lab.lns, "any", &filter, lab.directory())?;
     let guest = lab.boot_guest()?;
-    // This client also offers 40-bit keys.
-    let (client, interface) = connect(&guest, &server, &dialup("alice", &["require-mppe", "+ipv6"]))?;
+    // This client also offers 40-bit keys. With `require-mppe`, Debian 13's pppd would offer only those.
+    let options = ["require-mppe-40", "require-mppe-128", "+ipv6"];
+    let (client, interface) = connect(&guest, &server, &dialup("alice", &options))?;
     expect_encrypted(&server, &client, true)?;
     let address = with_daemon_log(&server, slaac_address(&guest, &interface.name))?;
     with_daemon_log(&server, ping_both_ways(&lab, image, &guest, address))?;
