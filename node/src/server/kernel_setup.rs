@@ -1,5 +1,5 @@
 //! Sets up the kernel for a starting node: the TUN device, the routes through it, the anycast announcements, and the
-//! exemption from connection tracking.
+//! nftables rules.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_config::{Config, TunMode};
 use holdfast_io::anycast::{AnycastService, ParentConnection};
-use holdfast_io::netlink::NotrackTable;
+use holdfast_io::netlink::{self, NotrackTable};
 use holdfast_io::process::host;
 use holdfast_io::xdp::{self, ConfiguredAddresses, FastPathConfig, XdpRestartState};
 use holdfast_io::{
@@ -155,10 +155,8 @@ pub fn exempt_from_conntrack(config: &Config, has_tun: bool) -> Option<NotrackTa
     if config.tun.conntrack || !has_tun {
         return None;
     }
-    let mut ports: Vec<u16> = config.node.listen.iter().map(SocketAddr::port).collect();
+    let mut ports = l2tp_ports(config);
     ports.extend(config.uses_ip_transport().then_some(0));
-    ports.sort_unstable();
-    ports.dedup();
     let created = NotrackTable::make(&config.tun.name, &ports);
     created.inspect_err(|error| {
         tracing::error!(
@@ -168,6 +166,28 @@ pub fn exempt_from_conntrack(config: &Config, has_tun: bool) -> Option<NotrackTa
         );
     })
     .ok()
+}
+
+/// Keeps the host from telling LACs that the L2TP port is closed once this process has exited.
+pub fn suppress_port_unreachable(config: &Config, has_tun: bool) {
+    if !has_tun || is_loopback_only(config) {
+        return;
+    }
+    if let Err(error) = netlink::suppress_port_unreachable(&config.tun.name, &l2tp_ports(config)) {
+        tracing::warn!(
+            target: LOG_TARGET,
+            "cannot suppress ICMP Port Unreachable: nf_tables: {error}. While the daemon is down, these messages \
+             make some LACs close their tunnels, and quote packets that IPsec has decrypted; use a kernel with \
+             CONFIG_NF_TABLES_INET"
+        );
+    }
+}
+
+fn l2tp_ports(config: &Config) -> Vec<u16> {
+    let mut ports: Vec<u16> = config.node.listen.iter().map(SocketAddr::port).collect();
+    ports.sort_unstable();
+    ports.dedup();
+    ports
 }
 
 /// Whether the node listens only on loopback addresses, so that no remote LAC can connect.

@@ -171,6 +171,7 @@ impl RunningNode {
         front.open_on_tun(&config).await?;
         let untracked = exempt_from_conntrack(&config, tun.is_ok());
         let mut sockets = SocketGroup::adopt(&config.node.listen, count, std::mem::take(&mut claim.sockets))?;
+        kernel_setup::suppress_port_unreachable(&config, tun.is_ok());
         let over_ip = holdfast_operator::IpTransportState::open(&config, &mut sockets);
         let own = resources_for_keeper(&config, &sockets, tun.as_ref().ok(), &mut claim);
         let coa = CoaSocket::open(&config.coa.listen)?;

@@ -4,37 +4,23 @@
 //! invalid, and Kubernetes and many firewalls then drop them. The table belongs to the socket that created it, so it
 //! vanishes with the process (`NFT_TABLE_F_OWNER`, Linux 5.12).
 
-use std::io::{self, Read, Write};
+use std::io;
 
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::Socket;
 
-use super::{HEADER, NetlinkRequest, REPLY_TIMEOUT};
+use super::NetlinkRequest;
+use super::nftables::{
+    self, DELETE_TABLE, INPUT_INTERFACE, NEW_TABLE, OUTPUT, OUTPUT_INTERFACE, PREROUTING, PROTOCOL, chain,
+    equals, expression, fib_output_interface, meta, padded_interface_name, send_batch, table_message,
+    transaction, transport_bytes,
+};
 
-/// Constants from nfnetlink.h and nf_tables.h that libc lacks.
-const NFTABLES: u16 = 10;
-const BATCH_BEGIN: u16 = 0x10;
-const BATCH_END: u16 = 0x11;
-pub(super) const NEW_TABLE: u16 = NFTABLES << 8;
-pub(super) const DELETE_TABLE: u16 = NFTABLES << 8 | 2;
-pub(super) const NEW_CHAIN: u16 = NFTABLES << 8 | 3;
-const NEW_RULE: u16 = NFTABLES << 8 | 6;
-pub(crate) const NESTED: u16 = 1 << 15;
+/// `NFT_TABLE_F_OWNER`.
 const OWNER: u32 = 2;
-/// Chain priority `raw`, which runs before connection tracking.
-const RAW: i32 = -300;
-const PREROUTING: u32 = 0;
-const OUTPUT: u32 = 3;
-const REGISTER: u32 = 1;
-/// Keys of the nftables `meta` expression.
-const INPUT_INTERFACE: u32 = 6;
-const OUTPUT_INTERFACE: u32 = 7;
-const PROTOCOL: u32 = 16;
 /// Offsets of the ports in a UDP header.
 const SOURCE: u32 = 0;
 const DESTINATION: u32 = 2;
-/// Interface names are padded to the size of a register, in bytes.
-const INTERFACE_NAME_LEN: usize = 16;
 
 /// Owns the nftables table of `notrack` rules. The table exists until this value is dropped.
 #[derive(Debug)]
@@ -60,30 +46,6 @@ impl NotrackTable {
 
 pub(super) fn table_name(tun: &str) -> String {
     format!("holdfast-{tun}")
-}
-
-/// Sends an nftables batch, which the kernel applies atomically.
-pub(super) fn send_batch(batch: &[u8]) -> io::Result<Socket> {
-    let family = Domain::from(libc::AF_NETLINK);
-    let protocol = Protocol::from(libc::NETLINK_NETFILTER);
-    let mut socket = Socket::new(family, Type::RAW, Some(protocol))?;
-    socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
-    socket.write_all(batch)?;
-    loop {
-        let mut answer = [0; 4096];
-        let length = socket.read(&mut answer)?;
-        let word = |at: usize| {
-            answer[..length].get(at..at + 4).map_or(0, |octets| {
-                i32::from_ne_bytes(octets.try_into().expect("four octets"))
-            })
-        };
-        if word(4) as u16 == libc::NLMSG_ERROR as u16 {
-            return match word(HEADER) {
-                0 => Ok(socket),
-                error => Err(io::Error::from_raw_os_error(error.wrapping_neg())),
-            };
-        }
-    }
 }
 
 fn build_ruleset(tun: &str, ports: &[u16], flags: u32) -> Vec<u8> {
@@ -119,126 +81,14 @@ fn build_ruleset(tun: &str, ports: &[u16], flags: u32) -> Vec<u8> {
     for port in ports.iter().filter(|port| **port != 0) {
         for (chain, at) in [("in", DESTINATION), ("out", SOURCE)] {
             let udp = [meta(PROTOCOL), equals(&[libc::IPPROTO_UDP as u8])];
-            let port = [port_at(at), equals(&port.to_be_bytes())];
+            let port = [transport_bytes(at, 2), equals(&port.to_be_bytes())];
             messages.push(rule(&table, chain, &[udp, port].concat()));
         }
     }
     transaction(messages)
 }
 
-/// Encodes the messages as one batch, in which only the last message is acknowledged.
-pub(super) fn transaction(messages: Vec<NetlinkRequest>) -> Vec<u8> {
-    let last = messages.len();
-    let mut octets = batch_delimiter(BATCH_BEGIN).finish(0);
-    for (index, mut message) in messages.into_iter().enumerate() {
-        if index + 1 < last {
-            // One acknowledgement is enough. The kernel reports errors even without this flag.
-            message.0[6] &= !(libc::NLM_F_ACK as u8);
-        }
-        octets.extend(message.finish(index as u32 + 1));
-    }
-    octets.extend(batch_delimiter(BATCH_END).finish(last as u32 + 1));
-    octets
-}
-
-fn batch_delimiter(kind: u16) -> NetlinkRequest {
-    let mut request = NetlinkRequest::new(kind, 0);
-    request.0[6] &= !(libc::NLM_F_ACK as u8);
-    // struct nfgenmsg: family, version, subsystem in network order.
-    request.push_bytes(&[0, 0]);
-    request.push_bytes(&NFTABLES.to_be_bytes());
-    request
-}
-
-fn message(kind: u16, flags: libc::c_int) -> NetlinkRequest {
-    let mut request = NetlinkRequest::new(kind, flags);
-    request.push_bytes(&[libc::NFPROTO_INET as u8, 0, 0, 0]);
-    request
-}
-
-fn table_message(kind: u16, flags: libc::c_int, table: &str, marks: Option<u32>) -> NetlinkRequest {
-    let mut request = message(kind, flags);
-    request.attribute(1, &nul_terminated(table));
-    if let Some(marks) = marks {
-        request.attribute(2, &marks.to_be_bytes());
-    }
-    request
-}
-
-fn chain(table: &str, name: &str, hook: u32) -> NetlinkRequest {
-    let mut request = message(NEW_CHAIN, libc::NLM_F_CREATE);
-    request.attribute(1, &nul_terminated(table));
-    request.attribute(3, &nul_terminated(name));
-    let hook = [(1, hook.to_be_bytes().to_vec()), (2, RAW.to_be_bytes().to_vec())];
-    request.attribute(4 | NESTED, &attributes(&hook));
-    request.attribute(7, &nul_terminated("filter"));
-    request
-}
-
 /// Builds a `notrack` rule for packets that match all `expressions`.
 fn rule(table: &str, chain: &str, expressions: &[Vec<u8>]) -> NetlinkRequest {
-    let mut request = message(NEW_RULE, libc::NLM_F_CREATE | libc::NLM_F_APPEND);
-    request.attribute(1, &nul_terminated(table));
-    request.attribute(2, &nul_terminated(chain));
-    let notrack = expression("notrack", &[]);
-    let all: Vec<_> = expressions
-        .iter()
-        .cloned()
-        .chain([notrack])
-        .map(|one| (1 | NESTED, one))
-        .collect();
-    request.attribute(4 | NESTED, &attributes(&all));
-    request
-}
-
-fn meta(key: u32) -> Vec<u8> {
-    expression("meta", &[(1, REGISTER), (2, key)])
-}
-
-/// Builds a `fib` expression that loads the name of the packet's output interface.
-fn fib_output_interface() -> Vec<u8> {
-    expression("fib", &[(1, REGISTER), (2, 2), (3, 2)])
-}
-
-fn port_at(offset: u32) -> Vec<u8> {
-    expression("payload", &[(1, REGISTER), (2, 2), (3, offset), (4, 2)])
-}
-
-fn equals(value: &[u8]) -> Vec<u8> {
-    let value = attributes(&[(1, value.to_vec())]);
-    let parts = [
-        (1, REGISTER.to_be_bytes().to_vec()),
-        (2, 0u32.to_be_bytes().to_vec()),
-        (3 | NESTED, value),
-    ];
-    attributes(&[(1, nul_terminated("cmp")), (2 | NESTED, attributes(&parts))])
-}
-
-fn expression(name: &str, words: &[(u16, u32)]) -> Vec<u8> {
-    let words: Vec<_> = words
-        .iter()
-        .map(|(kind, word)| (*kind, word.to_be_bytes().to_vec()))
-        .collect();
-    match words.is_empty() {
-        true => attributes(&[(1, nul_terminated(name))]),
-        false => attributes(&[(1, nul_terminated(name)), (2 | NESTED, attributes(&words))]),
-    }
-}
-
-pub(crate) fn attributes(all: &[(u16, Vec<u8>)]) -> Vec<u8> {
-    let mut inner = NetlinkRequest(Vec::new());
-    for (kind, value) in all {
-        inner.attribute(*kind, value);
-    }
-    inner.0
-}
-
-pub(super) fn nul_terminated(text: &str) -> Vec<u8> {
-    [text.as_bytes(), &[0]].concat()
-}
-
-fn padded_interface_name(interface: &str) -> Vec<u8> {
-    let mut octets = interface.as_bytes().to_vec();
-    octets.resize(INTERFACE_NAME_LEN, 0);
-    octets
+    nftables::rule(table, chain, expressions, expression("notrack", &[]))
 }

@@ -7,7 +7,7 @@
 use std::io;
 
 use super::NetlinkRequest;
-use super::notrack::{
+use super::nftables::{
     DELETE_TABLE, NESTED, NEW_CHAIN, NEW_TABLE, attributes, nul_terminated, send_batch, transaction,
 };
 

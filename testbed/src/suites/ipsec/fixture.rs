@@ -252,6 +252,9 @@ impl Node {
         let guest = boot(lab, image)?;
         guest.put(&current_executable().with_file_name("holdfast"))?;
         let user = |name| format!("[[user]]\nname = '{name}'\npassword = '{name}'\n");
+        // The guest's kernel has no nftables for IP, with which the daemon would suppress Port Unreachable. This
+        // rate limit does that instead, and does not apply to Fragmentation Needed.
+        guest.check("cd /proc/sys/net/ipv4 && echo 0 >icmp_msgs_burst && echo 0 >icmp_msgs_per_sec")?;
         let users = ["ada", "bob", "eve"].map(user).concat();
         guest.write(
             "holdfast.toml",

@@ -304,6 +304,7 @@ fn ethernet_fast_path_needs_a_standalone_node_and_vlan_offload_disabled() {
 fn daemons_own_nftables_rules_do_not_disable_the_fast_path() {
     build_network();
     guard_ports("tun0", &["isp"]).expect("nftables");
+    crate::netlink::suppress_port_unreachable("tun0", &[1701]).expect("nftables");
     assert_eq!(crate::xdp::bypass_checks::find("tun0").expect("netlink"), None);
     assert!(
         crate::xdp::bypass_checks::find("other")
