@@ -158,7 +158,13 @@ impl LineProber {
             return false;
         };
         probe.outcome = match probe.outcome {
-            ProbeStatus::Excluded => ProbeStatus::None,
+            ProbeStatus::Excluded => {
+                // This probe gets no outcome, but its reply must end a silence.
+                if meter.streak().is_lost {
+                    meter.note_streak(false, 0);
+                }
+                ProbeStatus::None
+            }
             _ => ProbeStatus::Answered,
         };
         // `now` is an estimate for a reply that another node has passed here, and can lie before the send time.
@@ -192,10 +198,11 @@ impl LineProber {
         if matches!(probe.outcome, ProbeStatus::None | ProbeStatus::Excluded) {
             return;
         }
+        let period = self.classifier.period_s();
+        meter.note_streak(is_lost, plan.interval_s.max(period.into()));
         if probe.is_outdated {
             return self.classifier.record_outdated(is_lost);
         }
-        let period = self.classifier.period_s();
         meter.note_outcomes(
             self.classifier.record(is_lost, plan.interval_s),
             self.classifier.echoes(),

@@ -2,7 +2,7 @@
 //! adds the results, and another thread periodically takes and records them.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64};
 
 use super::loss_classifier::{EchoBehaviour, ProbeLossCounts};
 use crate::{DropReason, SessionTotals};
@@ -25,6 +25,11 @@ pub struct LineQualityMeter {
     shortest_us: AtomicU32,
     longest_us: AtomicU32,
     echoes: AtomicU8,
+    /// The fields of [`ProbeStreak`]. Only the packet thread writes them.
+    has_answered: AtomicBool,
+    is_streak_lost: AtomicBool,
+    streak_probes: AtomicU16,
+    streak_s: AtomicU16,
     /// The session's traffic totals at the last reading.
     traffic: [AtomicU64; 6],
     /// The probes, losses, replies and round-trip times of past readings as `f32`, with less weight the older they are.
@@ -47,6 +52,17 @@ pub struct LineQualitySample {
     pub packets: [u64; 2],
     /// Packets that the rate limit has dropped.
     pub drops: [u64; 2],
+}
+
+/// The latest probes of a line that had the same outcome. Sums cannot show whether a line answers now.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ProbeStreak {
+    pub is_lost: bool,
+    pub probes: u64,
+    /// The sum of these probes' intervals.
+    pub seconds: u64,
+    /// Whether the session has ever answered a probe of this node.
+    pub has_answered: bool,
 }
 
 impl LineQualityMeter {
@@ -74,6 +90,29 @@ impl LineQualityMeter {
             Relaxed,
         );
         self.echoes.store(echoes as u8, Relaxed);
+    }
+
+    /// Extends the streak by one probe, or begins a new streak.
+    pub(super) fn note_streak(&self, is_lost: bool, interval_s: u16) {
+        let continues = self.is_streak_lost.load(Relaxed) == is_lost;
+        for (sum, more) in [(&self.streak_probes, 1), (&self.streak_s, interval_s)] {
+            let before = if continues { sum.load(Relaxed) } else { 0 };
+            sum.store(before.saturating_add(more), Relaxed);
+        }
+        self.is_streak_lost.store(is_lost, Relaxed);
+        if !is_lost {
+            self.has_answered.store(true, Relaxed);
+        }
+    }
+
+    /// The current streak. It is out of date on a node that has stopped probing the line.
+    pub fn streak(&self) -> ProbeStreak {
+        ProbeStreak {
+            is_lost: self.is_streak_lost.load(Relaxed),
+            probes: self.streak_probes.load(Relaxed).into(),
+            seconds: self.streak_s.load(Relaxed).into(),
+            has_answered: self.has_answered.load(Relaxed),
+        }
     }
 
     /// Adds a reading that covers `seconds` seconds to the trend. Only the thread that takes the results may

@@ -336,3 +336,18 @@ proptest! {
         prop_assert!(reading.lost <= lost && reading.lost <= reading.probes);
     }
 }
+
+#[test]
+fn the_streak_counts_the_latest_probes_with_the_same_outcome() {
+    let mut line = LineFixture::new();
+    let mut streak_after = |seconds, delay| {
+        line.run(seconds, |_| delay);
+        let streak = line.meter.streak();
+        (streak.is_lost, streak.probes, streak.has_answered)
+    };
+    // The outcomes of the last four probes are still open.
+    assert_eq!(streak_after(6, None), (true, 2, false));
+    assert_eq!(streak_after(300, Some(10)), (false, 296, true));
+    assert_eq!(streak_after(30, None), (true, 26, true));
+    assert_eq!(streak_after(5, Some(10)), (false, 1, true));
+}
