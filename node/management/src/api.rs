@@ -30,7 +30,8 @@ pub use client::{Client, ClientError};
 pub use cluster::{ClusterOperation, ClusterStatus, NodeStatus, RevokedCertificate};
 pub use finalization::{Finalized, PendingFinalization};
 pub use line_quality::{
-    EchoQuirk, LacInfo, LineQuality, Measurement, QualityQueryTarget, SeriesReport, Trouble, WorstLine,
+    EchoQuirk, FaultParty, LacInfo, LineQuality, LineSymptom, LineVerdict, Measurement, QualityQueryTarget,
+    SeriesReport, Trouble, WorstLine,
 };
 pub use listener::{BindError, Listener};
 pub use problem_codes::{Condition, ConditionCode};

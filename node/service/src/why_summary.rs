@@ -9,6 +9,7 @@ use self::findings::DiagnosisFinding;
 use super::human;
 use connecting::summarize_connecting;
 use offline_and_outage::{outage, summarize_offline};
+pub use online_and_flapping::session_of_verdict;
 use online_and_flapping::summarize_online;
 use site::summarize_site_down;
 

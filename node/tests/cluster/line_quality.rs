@@ -120,6 +120,22 @@ fn a_reload_turns_probing_on_for_sessions_that_opened_without_it() {
 }
 
 #[test]
+fn a_node_that_does_not_probe_a_line_knows_that_it_is_silent() {
+    let cluster = TestCluster::new();
+    let _nodes = cluster.start_three();
+    let cpe = |call, probe| (call != 1 || probe <= 4).then_some(Duration::ZERO);
+    let (mut caller, probes) = dial(connect_lac(&cluster.address(2), 1), 3, cpe);
+    wait_for_probes(&mut caller, &probes, (2, 2), 20);
+    let mut output = String::new();
+    caller.until("the silence is explained", |caller| {
+        wait_for_probes(caller, &probes, (2, 2), 1);
+        output = run_command(&cluster, caller, 3, "why 257");
+        output.contains("The line is silent") && output.contains("but not on the 2 other lines")
+    });
+    assert!(output.contains("Check that the CPE has power"), "{output}");
+}
+
+#[test]
 fn loss_and_delay_are_measured_at_the_ingress_node_and_survive_disk_loss() {
     let cluster = TestCluster::new();
     let [_first, second, _third] = cluster.start_three();

@@ -86,20 +86,84 @@ pub struct SeriesReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct LineQuality {
+    /// The conclusion from the measurements; null from a node of an older release.
+    pub verdict: Option<LineVerdict>,
     /// Measurements of about the last five minutes.
     pub recent: Measurement,
-    /// The ongoing period of packet loss, or else the worst one in the 100-second bins; null if there is none.
+    /// The ongoing period of packet loss or silence, or else the worst one of 25 hours; null if there is none.
     pub loss: Option<Trouble>,
-    /// The ongoing period of high latency, or else the worst one in the 100-second bins; null if there is none.
+    /// The ongoing period of high latency or full load, or else the longest one of 25 hours; null if there is none.
     pub delay: Option<Trouble>,
-    /// Usual round-trip time of the line, in microseconds; null if `delay` is null.
+    /// Usual round-trip time of the line, in microseconds; null if there are too few measurements.
     pub usual_latency_us: Option<u64>,
+    /// Time for which the line's latency was measured in the last 30 days, in seconds.
+    pub baseline_seconds: u64,
+}
+
+/// The conclusion from the measurements of a subscriber line and of the lines that it is compared with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LineVerdict {
+    /// The measurements show no fault.
+    Healthy,
+    /// There are too few recent probes to rule out a fault.
+    TooFewMeasurements,
+    /// The line has stopped answering.
+    Silent,
+    /// The line loses packets.
+    Lossy,
+    /// The subscriber's traffic fills the line.
+    Full,
+    /// The latency is higher than it used to be.
+    Slower,
+    /// Many lines of the LAC are affected, and not all LACs are known to be.
+    CarrierFault,
+    /// The lines of the other LACs are affected too.
+    SharedFault,
+    /// There was a fault, and it has ended.
+    Over,
+}
+
+/// What was measured on a subscriber line in a period of trouble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LineSymptom {
+    /// No probe was answered.
+    Silence,
+    /// Some probes were lost.
+    Loss,
+    /// The latency was higher than usual.
+    Latency,
+    /// The traffic was near the line's speed, without higher latency.
+    Load,
+}
+
+/// Where the cause of a period of trouble lies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FaultParty {
+    /// The subscriber's own traffic, which fills the line.
+    Traffic,
+    /// The line or the CPE.
+    Line,
+    /// The carrier, or the link to the LAC.
+    Carrier,
+    /// The part of the path that all LACs share.
+    Provider,
+    /// Not the line, but the other LACs' measurements allow no conclusion.
+    CarrierOrProvider,
+    /// The measurements of the LAC's other lines allow no conclusion.
+    Undecided,
 }
 
 /// A period of packet loss or high latency on a subscriber line.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Trouble {
+    /// What was measured; null from a node of an older release.
+    pub symptom: Option<LineSymptom>,
+    /// Where the cause lies; null from a node of an older release.
+    pub party: Option<FaultParty>,
     /// Measurements of the line over the whole period.
     pub measured: Measurement,
     /// End of the period, in Unix seconds; null while it is ongoing.
@@ -108,8 +172,18 @@ pub struct Trouble {
     pub other_lines: u64,
     /// Number of other lines of the same LAC that had packet loss during the period.
     pub other_lossy_lines: u64,
-    /// True if the LAC's other lines had the same problem, which points to the carrier.
+    /// True if the LAC's other lines had the same problem.
     pub is_shared: bool,
+    /// Number of other lines of the same LAC that the line was compared with. In a large LAC they are a sample.
+    pub compared_lines: u64,
+    /// Number of compared lines that had the same symptom, to a similar degree.
+    pub affected_lines: u64,
+    /// Number of other LACs whose lines were compared.
+    pub compared_lacs: u64,
+    /// Number of compared LACs whose lines had the same symptom.
+    pub affected_lacs: u64,
+    /// The line speed that the traffic has reached, in bit/s; null if it has not, or the LAC reports no speed.
+    pub reached_bits_per_second: Option<u64>,
 }
 
 /// A connected LAC, as listed by `holdfast lacs`. Measurements cover about the last five minutes.
@@ -136,6 +210,8 @@ pub struct LacInfo {
     pub down_bits_per_second: Option<u64>,
     /// Mean throughput from the LAC's subscribers, in bit/s; null if not measured.
     pub up_bits_per_second: Option<u64>,
+    /// Where the LAC's loss has its cause; `line` means one or two lines. Null if there is no notable loss.
+    pub loss_party: Option<FaultParty>,
 }
 
 /// One of the subscriber lines of a LAC with the highest loss or latency.
@@ -151,6 +227,36 @@ pub struct WorstLine {
     pub line: String,
     /// Measurements of about the last five minutes.
     pub recent: Measurement,
+}
+
+impl LineQuality {
+    /// The periods of trouble with their symptoms. The first one decides the verdict.
+    pub fn troubles(&self) -> Vec<(LineSymptom, &Trouble)> {
+        let all = [
+            (LineSymptom::Loss, &self.loss),
+            (LineSymptom::Latency, &self.delay),
+        ];
+        let mut all: Vec<_> = all
+            .into_iter()
+            .filter_map(|(usual, trouble)| trouble.as_ref().map(|it| (it.symptom.unwrap_or(usual), it)))
+            .collect();
+        all.sort_by_key(|(_, it)| {
+            let is_vague = matches!(it.party(), FaultParty::Undecided | FaultParty::CarrierOrProvider);
+            (it.until_unix_s.is_some(), !it.is_shared, is_vague)
+        });
+        all
+    }
+}
+
+impl Trouble {
+    /// Where the cause lies, also in the report of an older release.
+    pub fn party(&self) -> FaultParty {
+        self.party.unwrap_or(if self.is_shared {
+            FaultParty::Carrier
+        } else {
+            FaultParty::Line
+        })
+    }
 }
 
 impl Measurement {

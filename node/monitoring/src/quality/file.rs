@@ -10,6 +10,7 @@
 //! A lookup reads the index and one page. A file changes only when records are erased, which happens in
 //! place.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::ops::{ControlFlow, RangeInclusive};
@@ -160,6 +161,23 @@ impl SeriesFileReader {
             {
                 break;
             }
+        }
+        Ok(())
+    }
+
+    /// Calls `take` with the record of each key. Reads at most one page per key.
+    pub fn pick(&self, keys: &BTreeSet<SeriesKey>, mut take: impl FnMut(SeriesKey, &[u8])) -> io::Result<()> {
+        let mut by_page = BTreeMap::<usize, Vec<SeriesKey>>::new();
+        for &key in keys {
+            self.pages(&(key..=key))
+                .for_each(|number| by_page.entry(number).or_default().push(key));
+        }
+        for (number, wanted) in by_page {
+            let page = self.page(number)?;
+            let found = records(&page).filter(|(key, _)| wanted.contains(key));
+            found
+                .take(wanted.len())
+                .for_each(|(key, series)| take(key, series));
         }
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! Finds the periods ("episodes") in which a line had loss or high latency, and whether the other lines of
 //! its LAC had them too. The input is a series of 100-second bins. This module does no I/O.
+//!
+//! The daemon uses [`super::verdict`] instead. These functions remain because the library exports them.
 
 use std::ops::RangeInclusive;
 

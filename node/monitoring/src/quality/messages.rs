@@ -45,6 +45,12 @@ pub struct SeriesQuery {
     pub is_hourly: bool,
     #[prost(uint64, tag = "6")]
     pub since_unix_s: u64,
+    /// Single keys, 16 bytes each, instead of a range. An older release finds no range, and returns nothing.
+    #[prost(bytes, tag = "7")]
+    pub keys: Vec<u8>,
+    /// With `keys`: the start of the last bin to return.
+    #[prost(uint64, tag = "8")]
+    pub until_unix_s: u64,
 }
 
 /// One chunk of the reply to a query. The concatenated chunks are records in the file format, each with the

@@ -41,6 +41,13 @@ impl SeriesKeyRange {
     }
 }
 
+/// Selects the bins of one width that start in a period.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BinWindow {
+    pub width: BinWidth,
+    pub starts: RangeInclusive<u64>,
+}
+
 /// The result of a query.
 #[derive(Debug, Default)]
 pub struct QueryResult {
@@ -122,7 +129,26 @@ impl LineQualityHandle {
             most: range.most as u32,
             is_hourly: width == BinWidth::Hour,
             since_unix_s: clock::unix().as_secs().saturating_sub(seconds.min(kept)),
+            ..SeriesQuery::default()
         };
+        self.ask_all(question, width).await
+    }
+
+    /// Returns a short window of several series, in one round trip and one pass over the files.
+    pub async fn query_keys(self: &Arc<Self>, keys: &BTreeSet<SeriesKey>, window: &BinWindow) -> QueryResult {
+        let question = SeriesQuery {
+            number: rand::random(),
+            keys: keys.iter().flat_map(|key| key.0.to_le_bytes()).collect(),
+            most: keys.len() as u32,
+            is_hourly: window.width == BinWidth::Hour,
+            since_unix_s: *window.starts.start(),
+            until_unix_s: *window.starts.end(),
+            ..SeriesQuery::default()
+        };
+        self.ask_all(question, window.width).await
+    }
+
+    async fn ask_all(self: &Arc<Self>, question: SeriesQuery, width: BinWidth) -> QueryResult {
         let deadline = Instant::now() + MEMBER_TIMEOUT;
         let mut pieces = self.exchange.expect(question.number);
         let mut requests: BTreeMap<NodeId, Vec<u8>> = lock(&self.claims)
@@ -146,34 +172,38 @@ impl LineQualityHandle {
             }
         }
         QueryResult {
-            series: add_up(stored).into_iter().take(range.most).collect(),
+            series: add_up(stored).into_iter().take(question.most as usize).collect(),
             missing: requests.into_keys().collect(),
         }
     }
 
     async fn read(self: &Arc<Self>, question: &SeriesQuery) -> StoredSeries {
         let key = |bytes: &[u8]| Some(SeriesKey(u128::from_le_bytes(bytes.try_into().ok()?)));
-        let Some((first, last)) = key(&question.first)
+        let range = key(&question.first)
             .zip(key(&question.last))
-            .filter(|(first, last)| first <= last)
-        else {
-            return StoredSeries::new();
-        };
-        let range = SeriesKeyRange {
+            .filter(|(first, last)| first <= last);
+        let range = range.map(|(first, last)| SeriesKeyRange {
             keys: first..=last,
             most: question.most as usize,
-        };
-        let (quality, since) = (self.clone(), question.since_unix_s);
+        });
+        let keys = question
+            .keys
+            .chunks(size_of::<SeriesKey>())
+            .filter_map(key)
+            .collect();
+        let (quality, starts) = (self.clone(), question.since_unix_s..=question.until_unix_s);
         let width = if question.is_hourly {
             BinWidth::Hour
         } else {
             BinWidth::Fine
         };
+        let read = move || match range {
+            Some(range) => quality.store.read(&range, width, *starts.start()),
+            None => quality.store.read_keys(&keys, &BinWindow { width, starts }),
+        };
         let _permit = self.exchange.reads.acquire().await;
         // A panic has been reported already.
-        tokio::task::spawn_blocking(move || quality.store.read(&range, width, since))
-            .await
-            .unwrap_or_default()
+        tokio::task::spawn_blocking(read).await.unwrap_or_default()
     }
 }
 

@@ -4,7 +4,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, RangeInclusive};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
@@ -19,7 +19,7 @@ use holdfast_telemetry::throttled;
 use super::file::{self, SeriesFileReader, SeriesFileWriter};
 use super::file_retention::{CatalogEntry, FileName, MeasurementFileCatalog, NodeAndHour, Retention};
 use super::memory::{BinBuffer, BinsOfPeriod};
-use super::query::SeriesKeyRange;
+use super::query::{BinWindow, SeriesKeyRange};
 use super::{BinWidth, MeasurementBin, SeriesKey, TimeSeries, lock};
 
 const LOG_TARGET: &str = "holdfast::quality::store";
@@ -134,6 +134,36 @@ impl MeasurementStore {
         }
         for series in held.values_mut().flat_map(BTreeMap::values_mut) {
             series.0 = series.0.split_off(&width.start(since));
+        }
+        held
+    }
+
+    /// Reads a window of the series with these keys. Opens only the files of the window's hours.
+    pub fn read_keys(&self, keys: &BTreeSet<SeriesKey>, window: &BinWindow) -> StoredSeries {
+        let (catalog, mut held, BinWindow { width, starts }) = (self.catalog(), StoredSeries::new(), window);
+        let overlaps = |slice: &NodeAndHour| slice.end() > *starts.start() && slice.hour <= *starts.end();
+        for slice in catalog.slices().into_iter().filter(overlaps) {
+            for name in catalog.sources(slice, *width) {
+                let take = |key, bytes: &[u8]| {
+                    held.entry(key)
+                        .or_default()
+                        .entry(slice.origin)
+                        .or_default()
+                        .read(slice.hour, bytes, *width);
+                };
+                let read = SeriesFileReader::open(&self.path(name, catalog.0[&name]))
+                    .and_then(|file| file.pick(keys, take));
+                read.unwrap_or_else(|error| self.note_damage(name, &error));
+            }
+        }
+        for block in self.memory().blocks() {
+            for (key, bin) in keys.iter().filter_map(|key| block.bins.get_key_value(key)) {
+                let series = held.entry(*key).or_default().entry(self.me).or_default();
+                series.add(width.start(block.start), bin.bin(), MeasurementBin::then);
+            }
+        }
+        for series in held.values_mut().flat_map(BTreeMap::values_mut) {
+            series.0.retain(|start, _| starts.contains(start));
         }
         held
     }

@@ -19,9 +19,11 @@ use holdfast_protocol::{SessionId, TunnelId};
 use holdfast_runtime::members::diagnostic_queries::{DiagnosticQuery, SessionDiagnostics};
 use holdfast_telemetry::names;
 use ipnet::IpNet;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::local_diagnosis;
+use super::quality::evidence;
 use crate::backend::ProcessState;
 
 /// How long the other members may take to answer.
@@ -119,18 +121,24 @@ pub(crate) async fn add_to_sessions(
 
 /// Returns the loss and latency of the sessions' lines, keyed by [`local_diagnosis::pack_session_ids`].
 async fn measure(
-    shared: &NodeHandles,
+    shared: &Arc<NodeHandles>,
     process: &ProcessState,
     sessions: &[SessionInfo],
 ) -> BTreeMap<u32, LineQuality> {
-    let mut lines = BTreeMap::new();
+    let mut reads = JoinSet::new();
     for info in sessions.iter().filter(|_| sessions.len() <= MEASURED_MAX) {
-        if let Some(ids) = TunnelId::new(info.tunnel_id).zip(SessionId::new(info.session_id)) {
-            let line = super::quality::of_session(shared, &process.quality, ids).await;
-            lines.extend(line.map(|line| (local_diagnosis::pack_session_ids(ids), line)));
-        }
+        let (shared, quality) = (shared.clone(), process.quality.clone());
+        let packed = local_diagnosis::pack_ids(info.tunnel_id, info.session_id);
+        let online_s = info.connected_seconds.unwrap_or(0);
+        reads.spawn(async move {
+            let ids = local_diagnosis::unpack_ids(packed)?;
+            Some((
+                packed,
+                evidence::line_quality(&shared, &quality, ids, online_s).await?,
+            ))
+        });
     }
-    lines
+    reads.join_all().await.into_iter().flatten().collect()
 }
 
 fn merged(info: &SessionInfo, observed: &[&SessionDiagnostics]) -> Diagnosis {

@@ -77,6 +77,7 @@ pub async fn serve(shared: Arc<NodeHandles>) {
 pub(crate) async fn answer(shared: &Arc<NodeHandles>, question: &DiagnosticQuery) -> DiagnosticReply {
     let sessions = match question.who.parse() {
         Ok(query) => find_connecting_calls(shared, &query).await,
+        Err(_) if !question.streaks.is_empty() => super::quality::streaks::local(shared, &question.streaks),
         Err(_) => {
             let queried = question.sessions.iter().take(SESSIONS_MAX);
             observe(
@@ -160,6 +161,7 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDi
             .clone()
             .find_map(|leg| directory.undecodable().of_session(leg));
         SessionDiagnostics {
+            streak: None,
             session: pack_session_ids(*ids),
             unserved: undecodable.map(|what| UnservedSessionReport {
                 node: shared.table.published().me().get(),

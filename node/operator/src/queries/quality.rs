@@ -1,6 +1,10 @@
 //! Answers the requests for the loss, latency and throughput of subscriber lines and LACs. Each has a time
 //! *series* of *bins*, and a bin holds the measurements of 100 seconds or one hour.
 
+pub mod evidence;
+mod lac_parties;
+pub mod streaks;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,24 +15,19 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{
-    ApiError, EchoQuirk, ErrorCode, LacInfo, LineQuality, Measurement, QualityQueryTarget, SeriesReport,
-    Trouble, TunnelOrSessionId, WorstLine,
+    ApiError, ErrorCode, LacInfo, Measurement, QualityQueryTarget, SeriesReport, TunnelOrSessionId, WorstLine,
 };
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
-use holdfast_monitoring::quality::loss_and_latency_detection::{self, PoorQualityPeriod};
+use holdfast_monitoring::quality::report::{RECENT_S, measurement, recent};
 use holdfast_monitoring::quality::{
-    BinWidth, LineQualityHandle, MeasurementBin, QueryResult, SeriesKey, SeriesKeyRange, TimeSeries, of_line,
+    BinWidth, LineQualityHandle, QueryResult, SeriesKey, SeriesKeyRange, TimeSeries, of_line,
 };
-use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_protocol::TunnelId;
 use holdfast_telemetry::names;
 use tokio::task::JoinSet;
 
 use super::local_diagnosis::{pack_session_ids, unpack_ids};
 
-/// The time window of the "recent" values: the bins that start within this many seconds.
-const RECENT_S: u64 = 300;
-/// The time window that `why` examines.
-const WHY_WINDOW_S: u64 = 25 * 3_600;
 /// A line whose ID changes gets a new series, so up to this many series of one user are joined into one. More
 /// series mean that many lines share the login, and such lines are never joined.
 const JOINED_MAX: usize = 8;
@@ -104,31 +103,6 @@ pub async fn series(
         }
     };
     Ok(report(&series, width, &found))
-}
-
-/// Returns the line quality of a session for `why`, or `None` if nothing has been recorded.
-pub async fn of_session(
-    shared: &NodeHandles,
-    quality: &Arc<LineQualityHandle>,
-    (tunnel, session): SessionIds,
-) -> Option<LineQuality> {
-    let key = SeriesKey::of_session(&shared.directory.session(tunnel, session)?.row);
-    let lac = shared
-        .directory
-        .tunnel(tunnel)
-        .map(|facts| SeriesKey::of_lac(facts.peer.ip(), &facts.host_name))?;
-    let ((line, _), (lac, _)) = tokio::join!(
-        query_joined_series(quality, key, BinWidth::Fine, WHY_WINDOW_S),
-        query_one_series(quality, lac, BinWidth::Fine, WHY_WINDOW_S)
-    );
-    let now = clock::unix().as_secs();
-    let (delay, usual_latency_us) = loss_and_latency_detection::delay(&line, &lac, now).unzip();
-    (!line.0.is_empty()).then(|| LineQuality {
-        recent: recent(&line, now),
-        loss: loss_and_latency_detection::loss(&line, &lac, now).map(trouble),
-        delay: delay.map(trouble),
-        usual_latency_us,
-    })
 }
 
 /// The sessions of a LAC with the highest loss and latency among those that this node probes.
@@ -223,10 +197,7 @@ pub async fn lacs(shared: &NodeHandles, quality: &Arc<LineQualityHandle>) -> Vec
         quality.query(range, BinWidth::Fine, RECENT_S).await,
         clock::unix().as_secs(),
     );
-    let mut sessions = BTreeMap::<TunnelId, u64>::new();
-    for ((tunnel, _), count) in shared.directory.census().counts() {
-        *sessions.entry(tunnel).or_default() += count;
-    }
+    let sessions = sessions_by_tunnel(shared);
     let info = |((host_name, address), lac): ((Arc<[u8]>, IpAddr), ConnectedLac)| {
         let recent = found
             .series
@@ -251,9 +222,14 @@ pub async fn lacs(shared: &NodeHandles, quality: &Arc<LineQualityHandle>) -> Vec
             latency_mean_us: recent.latency_mean_us,
             down_bits_per_second: rates.map(|[down, _]| down),
             up_bits_per_second: rates.map(|[_, up]| up),
+            loss_party: None,
         }
     };
-    connected(shared).into_iter().map(info).collect()
+    let connected = connected(shared);
+    let tunnels = Vec::from_iter(connected.values().map(|lac| lac.tunnels.clone()));
+    let mut lacs = Vec::from_iter(connected.into_iter().map(info));
+    lac_parties::add(shared, quality, &mut lacs, &tunnels).await;
+    lacs
 }
 
 /// Adds the per-LAC metrics. Each node reports only what it has forwarded and measured. Every LAC profile has
@@ -371,6 +347,14 @@ async fn last_measured(
     Ok(newest.map_or_else(|| SeriesKey::of_line(user, b""), |(key, _)| *key))
 }
 
+fn sessions_by_tunnel(shared: &NodeHandles) -> BTreeMap<TunnelId, u64> {
+    let mut sessions = BTreeMap::new();
+    for ((tunnel, _), count) in shared.directory.census().counts() {
+        *sessions.entry(tunnel).or_default() += count;
+    }
+    sessions
+}
+
 /// Returns the connected LACs, keyed by host name and address.
 fn connected(shared: &NodeHandles) -> BTreeMap<(Arc<[u8]>, IpAddr), ConnectedLac> {
     let mut lacs = BTreeMap::new();
@@ -448,47 +432,5 @@ fn report(series: &TimeSeries, width: BinWidth, found: &QueryResult) -> SeriesRe
             .map(|(start, bin)| measurement(*start, bin))
             .collect(),
         missing_nodes: found.missing.iter().map(|node| node.get()).collect(),
-    }
-}
-
-fn recent(series: &TimeSeries, now_s: u64) -> Measurement {
-    let start = BinWidth::Fine.start(now_s.saturating_sub(RECENT_S));
-    measurement(start, &series.sum(start..))
-}
-
-fn trouble(episode: PoorQualityPeriod) -> Trouble {
-    Trouble {
-        measured: measurement(*episode.bins.start(), &episode.sum),
-        until_unix_s: (!episode.is_current).then(|| episode.bins.end() + BinWidth::Fine.seconds()),
-        other_lines: episode.other_lines,
-        other_lossy_lines: episode.other_lossy_lines,
-        is_shared: episode.is_shared,
-    }
-}
-
-fn measurement(from_unix_s: u64, bin: &MeasurementBin) -> Measurement {
-    let (is_timed, has_lines) = (bin.replies > 0, bin.lines > 0);
-    let quirks = [
-        (bin.limits_echoes, EchoQuirk::RateLimited),
-        (bin.ignores_echoes && !is_timed, EchoQuirk::Ignored),
-    ];
-    Measurement {
-        from_unix_s,
-        seconds: bin.seconds,
-        probes: bin.probes,
-        lost: bin.lost,
-        replies: bin.replies,
-        latency_min_us: is_timed.then_some(bin.round_trip_min_us),
-        latency_mean_us: bin.round_trip_mean_us(),
-        latency_max_us: is_timed.then_some(bin.round_trip_max_us),
-        down_bytes: bin.bytes[0],
-        up_bytes: bin.bytes[1],
-        down_drops: bin.drops[0],
-        up_drops: bin.drops[1],
-        echoes: quirks
-            .into_iter()
-            .find_map(|(applies, quirk)| applies.then_some(quirk)),
-        lines: has_lines.then_some(bin.lines),
-        lossy_lines: has_lines.then_some(bin.lossy_lines),
     }
 }

@@ -31,6 +31,9 @@ pub struct DiagnosticQuery {
     /// The sessions to report on, each as tunnel ID << 16 | session ID.
     #[prost(uint32, repeated, tag = "2")]
     pub sessions: Vec<u32>,
+    /// The sessions whose probe streaks are wanted, in the same form. An older release reports none.
+    #[prost(uint32, repeated, tag = "3")]
+    pub streaks: Vec<u32>,
 }
 
 /// One member's reply to a diagnostic query.
@@ -68,6 +71,22 @@ pub struct SessionDiagnostics {
     /// Set by any member that does not serve the session.
     #[prost(message, optional, tag = "11")]
     pub unserved: Option<UnservedSessionReport>,
+    /// Set by the member that probes the line, if the query asks for it.
+    #[prost(message, optional, tag = "12")]
+    pub streak: Option<ProbeStreakReport>,
+}
+
+/// The wire form of [`holdfast_dataplane::probe::ProbeStreak`].
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct ProbeStreakReport {
+    #[prost(bool, tag = "1")]
+    pub is_lost: bool,
+    #[prost(uint64, tag = "2")]
+    pub probes: u64,
+    #[prost(uint64, tag = "3")]
+    pub seconds: u64,
+    #[prost(bool, tag = "4")]
+    pub has_answered: bool,
 }
 
 /// The wire form of [`holdfast_management::api::Unserved`].

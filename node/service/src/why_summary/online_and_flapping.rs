@@ -1,7 +1,8 @@
 //! The summary for a subscriber who is online, including repeated disconnects.
 
-use holdfast_management::api::{LineQuality, PastCall, SessionInfo, WhyReport};
+use holdfast_management::api::{LineQuality, LineVerdict, PastCall, SessionInfo, WhyReport};
 
+use super::drops::CARRIER;
 use super::findings::DiagnosisFinding;
 use super::{
     LocalTimeFormatter, Story, findings, ids, is_online, node_problems, phase, quality, session_name,
@@ -34,9 +35,8 @@ pub(super) fn summarize_online(
     };
     let mut findings: Vec<DiagnosisFinding> = node_problems(report).collect();
     findings.extend(
-        report
-            .sessions
-            .iter()
+        by_urgency(report, clock)
+            .into_iter()
             .flat_map(|session| session_findings(session, report, clock)),
     );
     findings.extend(repeated_disconnects(report));
@@ -65,11 +65,12 @@ pub(super) fn summarize_online(
             .notes
             .push(format!("IPsec protects the tunnel: {}.", ipsec.text));
     }
-    let recent = line_quality(session).filter(|_| report.sessions_total <= 1);
-    let recent = recent.and_then(|line| quality::recent(&line.recent));
+    let line = line_quality(session).filter(|_| report.sessions_total <= 1);
+    let recent = line.and_then(|line| quality::recent(&line.recent));
     summary
         .notes
         .extend(recent.map(|recent| format!("In the last minutes: {recent}.")));
+    summary.notes.extend(line.and_then(quality::basis));
     let is_idle = (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) == (Some(0), Some(0));
     if is_idle && report.sessions_total <= 1 {
         summary
@@ -92,15 +93,45 @@ fn session_findings(
             phase(session).0
         ))],
     };
-    findings.extend(
-        line_quality(session)
-            .into_iter()
-            .flat_map(|line| quality::findings(line, clock)),
-    );
+    if let Some(line) = line_quality(session) {
+        let at = rank_of_measurements(session, line).min(findings.len());
+        findings.splice(at..at, quality::findings(line, clock));
+    }
     for finding in findings.iter_mut().filter(|_| report.sessions_total > 1) {
         finding.text = format!("Session {}: {}", ids(session), finding.text);
     }
     findings
+}
+
+/// How many of the session's other findings come before those from the measurements. An outage matters more
+/// than a filter or a rate limit, and one unresponsive LAC is not the cause if all LACs are affected.
+fn rank_of_measurements(session: &SessionInfo, line: &LineQuality) -> usize {
+    let of_tunnels = session
+        .diagnosis
+        .iter()
+        .flat_map(|known| findings::check_tunnels(session, known));
+    match line.verdict {
+        Some(LineVerdict::SharedFault) => of_tunnels.take_while(|it| it.fault != CARRIER).count(),
+        Some(LineVerdict::Silent | LineVerdict::CarrierFault) => of_tunnels.count(),
+        _ => usize::MAX,
+    }
+}
+
+/// The online session that the verdict is about: the first one with a fault, preferably a measured fault.
+pub fn session_of_verdict(report: &WhyReport, clock: LocalTimeFormatter) -> Option<&SessionInfo> {
+    by_urgency(report, clock)
+        .into_iter()
+        .find(|session| is_online(session))
+}
+
+fn by_urgency(report: &WhyReport, clock: LocalTimeFormatter) -> Vec<&SessionInfo> {
+    let mut sessions = Vec::from_iter(&report.sessions);
+    sessions.sort_by_cached_key(|session| {
+        let measured = line_quality(session).map_or_else(Vec::new, |line| quality::findings(line, clock));
+        [measured, session_findings(session, report, clock)]
+            .map(|all| all.iter().all(|it| it.fault.is_empty()))
+    });
+    sessions
 }
 
 fn line_quality(session: &SessionInfo) -> Option<&LineQuality> {

@@ -4,10 +4,10 @@
 use axum::response::Redirect;
 use holdfast_config::Role;
 use holdfast_management::api::{
-    ApiBackend, ErrorCode, PastCall, QualityQueryTarget, SeriesReport, SessionInfo, TunnelOrSessionId,
-    WhyReport,
+    ApiBackend, ErrorCode, Measurement, PastCall, QualityQueryTarget, SeriesReport, SessionInfo,
+    TunnelOrSessionId, WhyReport,
 };
-use holdfast_service::why_summary::{Explanation, LocalTimeFormatter, is_online};
+use holdfast_service::why_summary::{Explanation, LocalTimeFormatter, is_online, session_of_verdict};
 use holdfast_service::{human, session_details};
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
@@ -22,6 +22,9 @@ use super::{WebStateExtractor, first_non_empty, lacs, line_url, login, search, u
 use crate::WebState;
 use crate::error::{Form, Query, RequestFailure, Result};
 use crate::graph::SessionEventMarker;
+
+/// The period of the graph if the fault began before the default period.
+const BASELINE_PERIOD: &str = "30d";
 
 #[derive(Deserialize)]
 pub struct SubscriberLineQuery {
@@ -48,7 +51,8 @@ pub async fn page(
     frame: PageLayout,
     Query(SubscriberLineQuery { who, line, last }): Query<SubscriberLineQuery>,
 ) -> Result<Page> {
-    let (period, clock, is_pinned) = (GraphPeriod::parse(last)?, frame.clock, !line.is_empty());
+    let is_period_chosen = last.is_some();
+    let (mut period, clock, is_pinned) = (GraphPeriod::parse(last)?, frame.clock, !line.is_empty());
     let report = web
         .backend()
         .why_exactly(&who, is_pinned.then_some(&line))
@@ -60,9 +64,24 @@ pub async fn page(
     }
     let explained = Explanation::new(&who, report, clock);
     let report = &explained.report;
-    let (user, id) = measured_line(report);
-    let (series, is_of_one_id) =
-        series(&web, (user, id), is_pinned || report.sessions_total > 1, &period).await?;
+    let session = session_of_verdict(report, clock);
+    let shown_since = report.now_unix_s.saturating_sub(period.seconds);
+    if !is_period_chosen
+        && session
+            .and_then(fault_start)
+            .is_some_and(|start| start < shown_since)
+    {
+        period = GraphPeriod::parse(Some(BASELINE_PERIOD.to_owned()))?;
+    }
+    let (user, id) = measured_line(report, session);
+    let (series, is_of_one_id) = series(
+        &web,
+        (user, id),
+        session,
+        is_pinned || report.sessions_total > 1,
+        &period,
+    )
+    .await?;
     let own_url = url("/line", &[("who", &who), ("line", &line)]);
     let graph = GraphCard {
         report: &series,
@@ -105,32 +124,49 @@ pub async fn disconnect(web: WebStateExtractor, Form(form): Form<DisconnectForm>
 async fn series(
     web: &WebState,
     (user, id): (&str, &str),
+    session: Option<&SessionInfo>,
     wants_one_id: bool,
     period: &GraphPeriod,
 ) -> Result<(SeriesReport, bool)> {
-    let of = |line| {
-        web.backend().series(
-            QualityQueryTarget::Line {
-                user: user.to_owned(),
-                line,
-            },
-            period.seconds,
-        )
-    };
     if user.is_empty() && id.is_empty() {
         return Ok(Default::default());
     }
-    // Try one graph for all of the user's lines. If that query fails, as it does when many lines share the
-    // user name, show only the line `id`.
-    if !wants_one_id && let Ok(joined) = of(None).await {
-        return Ok((joined, false));
-    }
-    Ok((of(Some(id.to_owned())).await?, true))
+    let of = |target| web.backend().series(target, period.seconds);
+    let line = |line| QualityQueryTarget::Line {
+        user: user.to_owned(),
+        line,
+    };
+    let ids = session.and_then(|it| format!("{}/{}", it.tunnel_id, it.session_id).parse().ok());
+    let joined = match wants_one_id {
+        true => None,
+        // This fails if many lines share the user name, or if the session has just ended.
+        false => of(ids.map_or_else(|| line(None), QualityQueryTarget::Session))
+            .await
+            .ok(),
+    };
+    let own = of(line(Some(id.to_owned()))).await?;
+    // Without a session, the joined series is that of the user's newest line, which may be another one.
+    let extends_own = |joined: &SeriesReport| {
+        let [all, one] = [joined, &own].map(|series| Measurement::sum(&series.bins).seconds);
+        let has_own_bins = own.bins.is_empty() || own.bins.last() == joined.bins.last();
+        all > one && (session.is_some() || has_own_bins)
+    };
+    Ok(joined
+        .filter(extends_own)
+        .map_or((own, true), |joined| (joined, false)))
 }
 
-/// Returns the user name and line ID of the newest session, or else of the last call that was online.
-fn measured_line(report: &WhyReport) -> (&str, &str) {
-    let current = report.sessions.iter().find(|it| is_online(it));
+/// When the measured fault of a session's line began, unless it is over.
+fn fault_start(session: &SessionInfo) -> Option<u64> {
+    let (_, trouble) = *session.diagnosis.as_ref()?.quality.as_ref()?.troubles().first()?;
+    trouble
+        .until_unix_s
+        .is_none()
+        .then_some(trouble.measured.from_unix_s)
+}
+
+/// Returns the user name and line ID of the session, or else of the last call that was online.
+fn measured_line<'a>(report: &'a WhyReport, current: Option<&'a SessionInfo>) -> (&'a str, &'a str) {
     let current = current.map(|it| {
         (
             &it.user,

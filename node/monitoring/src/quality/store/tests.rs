@@ -192,3 +192,27 @@ fn files_of_format_1_are_still_readable() {
         [(HOUR, bin(0, 2).then(bin(1, 2)).then(bin(2, 2)))]
     );
 }
+
+#[test]
+fn a_window_of_several_keys_is_read_from_files_and_memory() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir, 1);
+    record(&store, 1_500, 33..37);
+    store.memory().rotate(HOUR + 3_700);
+    let users = [3, 700, 1_499];
+    for user in users {
+        store.memory().open.add_line(key(user), bin(37, user));
+    }
+    for bins in [34..35, 35..38] {
+        let window = BinWindow {
+            width: BinWidth::Fine,
+            starts: HOUR + 100 * bins.start..=HOUR + 100 * (bins.end - 1),
+        };
+        let series = |user| TimeSeries(fine(user, bins.clone()).into_iter().collect());
+        let expected = users.map(|user| (key(user), [(NodeId::new(1), series(user))].into()));
+        assert_eq!(
+            store.read_keys(&users.map(key).into(), &window),
+            StoredSeries::from(expected)
+        );
+    }
+}
