@@ -1,18 +1,22 @@
 //! Warns when many lines of one LAC lose packets.
 
-use holdfast_management::api::{Condition, ConditionCode as Code, LacInfo};
+use holdfast_management::api::{Condition, ConditionCode as Code, FaultParty, LacInfo};
 use holdfast_service::human;
-
-/// A LAC is reported at this loss percentage, if at least `LAC_LOSSY_LINES_MIN` lines and a tenth of all its
-/// lines are affected.
-const LAC_LOSS_PERCENT: f64 = 1.0;
-const LAC_LOSSY_LINES_MIN: u64 = 3;
 
 pub(super) fn lac_loss_condition(lac: &LacInfo) -> Option<Condition> {
     let (loss, lossy) = (lac.loss_percent?, lac.lossy_lines?);
-    (loss >= LAC_LOSS_PERCENT && lossy >= LAC_LOSSY_LINES_MIN.max(lac.sessions / 10)).then(|| {
+    let advice = match lac.loss_party? {
+        FaultParty::Line | FaultParty::Traffic => None,
+        FaultParty::Provider => Some(
+            "all other LACs have loss too, so check the nodes, and the routers and links that all LACs use",
+        ),
+        FaultParty::Carrier | FaultParty::CarrierOrProvider | FaultParty::Undecided => {
+            Some("check the link to this LAC, or ask the carrier")
+        }
+    };
+    advice.map(|advice| {
         let text = format!(
-            "LAC {} has {} loss, and {lossy} of its {} lines are affected; check the link to this LAC, or ask the carrier",
+            "LAC {} has {} loss, and {lossy} of its {} lines are affected; {advice}",
             lac.host_name,
             human::percent(loss),
             lac.sessions
@@ -26,22 +30,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packet_loss_of_a_few_subscribers_raises_no_lac_warning() {
-        let lac = |sessions, lossy, loss| LacInfo {
-            sessions,
-            lossy_lines: Some(lossy),
-            loss_percent: Some(loss),
-            ..LacInfo::default()
+    fn only_the_carriers_loss_refers_to_the_carrier() {
+        let names_carrier = |party| {
+            let lac = LacInfo {
+                lossy_lines: Some(10),
+                loss_percent: Some(4.0),
+                loss_party: Some(party),
+                ..LacInfo::default()
+            };
+            lac_loss_condition(&lac).map(|problem| problem.text.contains("carrier"))
         };
-        let found = [
-            lac(2, 2, 50.0),
-            lac(100, 9, 3.0),
-            lac(100, 50, 0.9),
-            lac(100, 10, 1.0),
-        ];
         assert_eq!(
-            found.map(|lac| lac_loss_condition(&lac).is_some()),
-            [false, false, false, true]
+            [FaultParty::Line, FaultParty::Carrier, FaultParty::Provider].map(names_carrier),
+            [None, Some(true), Some(false)]
         );
     }
 }
