@@ -123,7 +123,7 @@ fn a_reload_turns_probing_on_for_sessions_that_opened_without_it() {
 fn a_node_that_does_not_probe_a_line_knows_that_it_is_silent() {
     let cluster = TestCluster::new();
     let _nodes = cluster.start_three();
-    let cpe = |call, probe| (call != 1 || probe <= 4).then_some(Duration::ZERO);
+    let cpe = |call, probe| (call != 1 || probe <= 8).then_some(Duration::ZERO);
     let (mut caller, probes) = dial(connect_lac(&cluster.address(2), 1), 3, cpe);
     wait_for_probes(&mut caller, &probes, (2, 2), 20);
     let mut output = String::new();

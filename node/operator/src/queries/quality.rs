@@ -67,9 +67,11 @@ pub async fn series(
                     format!("session {id} does not exist; see \"holdfast sessions\""),
                 )
             };
+            let row = facts.ok_or_else(missing)?.row;
             query_joined_series(
+                shared,
                 quality,
-                SeriesKey::of_session(&facts.ok_or_else(missing)?.row),
+                (row.user().unwrap_or_default(), SeriesKey::of_session(&row)),
                 width,
                 seconds,
             )
@@ -92,8 +94,9 @@ pub async fn series(
                 }
                 None => {
                     query_joined_series(
+                        shared,
                         quality,
-                        last_measured(quality, &user, width, seconds).await?,
+                        (&user, last_measured(quality, &user, width, seconds).await?),
                         width,
                         seconds,
                     )
@@ -306,11 +309,21 @@ async fn query_one_series(
 }
 
 async fn query_joined_series(
+    shared: &NodeHandles,
     quality: &Arc<LineQualityHandle>,
-    key: SeriesKey,
+    (user, key): (&[u8], SeriesKey),
     width: BinWidth,
     seconds: u64,
 ) -> (TimeSeries, QueryResult) {
+    // The series show that two lines are online together only after more than half a bin.
+    let has_other_line = shared
+        .directory
+        .of_user(user)
+        .take(JOINED_MAX)
+        .any(|(_, facts)| SeriesKey::of_session(&facts.row) != key);
+    if has_other_line {
+        return query_one_series(quality, key, width, seconds).await;
+    }
     let range = SeriesKeyRange {
         keys: key.siblings(),
         most: JOINED_MAX + 1,

@@ -24,8 +24,12 @@ pub fn loss_party(all: &[LacInfo], at: usize) -> Option<FaultParty> {
             .chain(&all[at + 1..])
             .filter(|it| it.loss_percent.is_some())
             .peekable();
-        let shares_it =
-            |other: &LacInfo| other.loss_percent >= Some(SIMILAR * loss) && other.lossy_lines > Some(1);
+        let spread = |it: &LacInfo| it.lossy_lines.unwrap_or(0) as f64 / it.sessions.max(1) as f64;
+        let shares_it = |other: &LacInfo| {
+            other.loss_percent >= Some(SIMILAR * loss)
+                && other.lossy_lines > Some(1)
+                && 2.0 * spread(other) >= spread(lac)
+        };
         match others.peek().is_some() && others.all(shares_it) {
             true => FaultParty::Provider,
             false => FaultParty::Carrier,
@@ -67,7 +71,7 @@ mod tests {
 
     #[test]
     fn loss_is_the_carriers_unless_all_lacs_have_it() {
-        let all = [lac(100, 90, 4.0), lac(50, 40, 3.0), lac(100, 2, 0.1)];
+        let all = [lac(100, 90, 4.0), lac(50, 40, 3.0), lac(10, 2, 5.0)];
         assert_eq!(
             [1, 2, 3].map(|lacs| loss_party(&all[..lacs], 0)),
             [FaultParty::Carrier, FaultParty::Provider, FaultParty::Carrier].map(Some)

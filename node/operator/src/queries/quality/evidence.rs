@@ -37,10 +37,10 @@ pub async fn line_quality(
     let lac = shared.directory.read_tunnel(ids.0, |facts| {
         SeriesKey::of_lac(facts.peer.ip(), &facts.host_name)
     })?;
-    let key = SeriesKey::of_session(&row);
+    let (user, key) = (row.user().unwrap_or_default(), SeriesKey::of_session(&row));
     let ((fine, _), (hourly, _), mut streaks) = tokio::join!(
-        query_joined_series(quality, key, BinWidth::Fine, EXAMINED_S),
-        query_joined_series(quality, key, BinWidth::Hour, BASELINE_S),
+        query_joined_series(shared, quality, (user, key), BinWidth::Fine, EXAMINED_S),
+        query_joined_series(shared, quality, (user, key), BinWidth::Hour, BASELINE_S),
         streaks::of_cluster(shared, vec![ids])
     );
     let (now_s, has_bins) = (clock::unix().as_secs(), !fine.0.is_empty());
