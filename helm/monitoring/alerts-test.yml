@@ -220,3 +220,27 @@ tests:
             exp_annotations:
               summary: "a does not serve some sessions"
               description: "The node cannot decode their stored state. Upgrade it if another member runs a newer release, or else disconnect the sessions that its log names."
+  - name: each problem raises one alert for the cluster
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_problems{instance="a", code="lac_outage"}', values: '1x30'}
+      - {series: 'holdfast_problems{instance="b", code="lac_outage"}', values: '1x30'}
+      - {series: 'holdfast_problem_subscribers{instance="a", code="lac_outage"}', values: '30x30'}
+      - {series: 'holdfast_problem_subscribers{instance="b", code="lac_outage"}', values: '30x30'}
+      - {series: 'holdfast_problems{instance="a", code="calls_refused"}', values: '0x30'}
+      - {series: 'holdfast_problems{instance="a", code="site_down"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: HoldfastOutage
+        exp_alerts:
+          - exp_labels: {severity: critical, code: lac_outage}
+            exp_annotations:
+              summary: "Subscribers are offline or cannot log in: lac_outage"
+              description: "Run holdfast problems for the number of subscribers, the likely cause and the remedy. If a LAC was retired, run holdfast dismiss."
+      - eval_time: 20m
+        alertname: HoldfastProblem
+        exp_alerts:
+          - exp_labels: {severity: warning, code: site_down}
+            exp_annotations:
+              summary: "A problem has lasted 15 minutes: site_down"
+              description: "Run holdfast problems for the node, the cause and the remedy."

@@ -64,6 +64,20 @@ groups:
         annotations:
           summary: "The members are too far apart for the cluster's failure timeout, so new calls may fail"
           description: "Run holdfast cluster status to see the round-trip times and the remedy."
+      - alert: HoldfastOutage
+        expr: max by (namespace, service, code) (holdfast_problems{code=~"lac_outage|profile_outage|lac_cannot_connect|logins_unanswered|logins_rejected|pool_exhausted|calls_refused|calls_failing|switching_failing"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Subscribers are offline or cannot log in: {{ $labels.code }}"
+          description: "Run holdfast problems for the number of subscribers, the likely cause and the remedy. If a LAC was retired, run holdfast dismiss."
+      - alert: HoldfastProblem
+        # Only outages have the second metric.
+        expr: max by (namespace, service, code) (holdfast_problems unless holdfast_problem_subscribers) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A problem has lasted 15 minutes: {{ $labels.code }}"
+          description: "Run holdfast problems for the node, the cause and the remedy."
       - alert: HoldfastManySubscribersGone
         expr: >-
           sum by (namespace, service) (holdfast_sessions) < 0.8 * sum by (namespace, service) (holdfast_sessions offset 5m)

@@ -13,6 +13,7 @@ mod lacs;
 mod output;
 mod password_input;
 mod pools;
+mod problems;
 mod pseudowires;
 mod radius;
 mod reload;
@@ -128,6 +129,28 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
+    /// List the outages and other problems of the whole cluster
+    Problems {
+        #[command(flatten)]
+        node: NodeArgs,
+        #[command(flatten)]
+        format: output::list::ListFormat,
+    },
+    /// Dismiss a problem that will not end, such as the outage of a retired LAC
+    ///
+    /// The command applies to all members. New failures raise the problem again.
+    Dismiss {
+        /// Subject as listed by `holdfast problems`, or the host name or address of a LAC
+        #[arg(value_parser = name_argument())]
+        subject: String,
+        /// Dismiss only the problem with this code
+        #[arg(long)]
+        code: Option<String>,
+        #[command(flatten)]
+        node: NodeArgs,
+        #[command(flatten)]
+        format: output::list::ListFormat,
+    },
     /// List L2TP tunnels
     Tunnels {
         #[command(flatten)]
@@ -144,7 +167,7 @@ enum Command {
     },
     /// Draw the loss, latency and throughput of all lines of a LAC
     Lac {
-        /// Name of a [[lac]] section, or the host name or address of a connected LAC, or HOST@ADDRESS
+        /// Name of a [[lac]] section, or the host name or address of a LAC, or HOST@ADDRESS
         #[arg(value_parser = name_argument())]
         name: String,
         #[command(flatten)]
@@ -469,6 +492,13 @@ pub fn main(commit: &str) -> ExitCode {
             Some(at) => address_history::show(&node, &who, at, json),
             None => why::why(&node, who, json),
         },
+        Some(Command::Problems { node, format }) => problems::list(&node, format),
+        Some(Command::Dismiss {
+            subject,
+            code,
+            node,
+            format,
+        }) => problems::dismiss(&node, subject, code, format),
         Some(Command::Trace(args)) => trace::trace(args),
         Some(Command::Export { user, node }) => export_and_forget::export(&node, user),
         Some(Command::ClearSharedNetwork { network, node, json }) => {

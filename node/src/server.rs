@@ -124,6 +124,7 @@ pub fn run(
         watchers.extend(coa::start(&shared, std::mem::take(&mut node.coa)));
         let all_members = MemberRpc::start(backend.for_frequent_requests());
         watchers.push(tokio::spawn(all_members.clone().keep_reporting()));
+        watchers.push(tokio::spawn(holdfast_operator::queries::problems::keep_checking(all_members.backend().clone())));
         watchers.push(tokio::spawn(holdfast_operator::commands::shared_networks::sync_shared_networks(all_members.clone())));
         watchers.push(tokio::spawn(holdfast_operator::cluster::finalization::run_countdown(
             all_members.clone(),
@@ -168,6 +169,7 @@ fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
         tokio::spawn(local_diagnosis::sample_drops(shared.clone())),
         tokio::spawn(trace::serve(shared.clone())),
         tokio::spawn(trace::serve_packets(shared.clone())),
+        tokio::spawn(process.history.outages().clone().run(shared.clone())),
         tokio::spawn(history::prune_periodically(common())),
         tokio::spawn(auto_membership::reconcile_membership(shared.clone())),
         tokio::spawn(removed_members::run(common())),

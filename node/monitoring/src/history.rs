@@ -13,6 +13,7 @@
 mod disk;
 mod index;
 mod offline_log;
+pub mod outages;
 mod record;
 mod refusal_deduplication;
 mod search;

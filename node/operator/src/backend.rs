@@ -21,7 +21,7 @@ use holdfast_aaa::Filters;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{ThreadProgressRegistry, clock};
 use holdfast_management::api::{
-    ApiBackend, ApiError, ClusterOperation, ClusterStatus, ErrorCode, EthernetInfo, HolderReport,
+    ApiBackend, ApiError, ClusterOperation, ClusterStatus, Condition, ErrorCode, EthernetInfo, HolderReport,
     InjectedFault, LacInfo, Page, QualityQueryTarget, ReloadReport, Reply, SeriesReport, SessionInfo,
     SiteInfo, StatusReport, TraceLine, TunStatus, TunnelInfo, TunnelOrSessionId, WhyReport,
 };
@@ -40,7 +40,9 @@ use holdfast_telemetry::names;
 use super::cluster::{drain_and_rebalance, frozen_queries};
 use super::commands::{disconnect, reload};
 use super::queries::search::FoundSession;
-use super::queries::{counters, fast_path, ipsec, quality, session_info, sites, status_warnings, trace, why};
+use super::queries::{
+    counters, fast_path, ipsec, problems, quality, session_info, sites, status_warnings, trace, why,
+};
 use super::{ConfigSource, StopReason};
 
 const LOG_TARGET: &str = "holdfast::operator::backend";
@@ -87,6 +89,8 @@ pub struct ProcessState {
     pub is_supervised: bool,
     /// Since when each problem has existed.
     pub onsets: status_warnings::ProblemStartTimes,
+    /// The other members' problems, and the result of the last check.
+    pub problems: problems::ProblemCache,
     /// Whether faults may be injected.
     pub fault_injection: bool,
 }
@@ -408,11 +412,26 @@ impl ApiBackend for NodeBackend {
     }
 
     async fn series(&self, of: QualityQueryTarget, seconds: u64) -> Result<SeriesReport, ApiError> {
+        let of = match of {
+            QualityQueryTarget::Lac(name) => QualityQueryTarget::Lac(self.qualify_gone_lac(name)),
+            of => of,
+        };
         quality::series(&self.shared, &self.process.quality, of, seconds).await
     }
 
     async fn lacs(&self) -> Result<Vec<LacInfo>, ApiError> {
-        Ok(quality::lacs(&self.shared, &self.process.quality).await)
+        let lacs = quality::lacs(&self.shared, &self.process.quality).await;
+        status_warnings::check_lac_loss(&self.process, &lacs);
+        Ok(lacs)
+    }
+
+    async fn problems(&self) -> Result<Vec<Condition>, ApiError> {
+        self.lacs().await?;
+        self.current_problems().await
+    }
+
+    async fn dismiss(&self, subject: &str, code: Option<&str>) -> Result<Vec<Condition>, ApiError> {
+        problems::dismiss(self, subject, code).await
     }
 
     async fn trace(

@@ -38,6 +38,7 @@ pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool
     );
     hindered_metrics(&mut out, &process.hindrances(shared));
     lacking_metrics(&mut out, shared);
+    super::queries::problems::metrics(&mut out, shared, process);
     table(&mut out, shared);
     process.finalization.metrics(&mut out, shared);
     members(&mut out, shared);

@@ -258,6 +258,8 @@ impl RunningNode {
             .published()
             .accounting
             .set_interval(interim_interval_s(&config));
+        // The outage detection needs the logins between the ended calls that the node applies while it starts.
+        common.table.published().calls_over.want_logins();
         let table = || TableEngine::new(&table_end, replica, forwarding, inputs);
         let table = front.serve_during(report_panic(&front, table)).await?;
         let thread = TableThread::start(table_end, table, dataplane.clone(), membership, &registry)?;
@@ -291,6 +293,7 @@ impl RunningNode {
             deposit: fd_sync,
             is_supervised: is_loopback_only(&config) || is_supervised(),
             onsets: Default::default(),
+            problems: Default::default(),
             fault_injection: std::env::var_os("HOLDFAST_FAULT_INJECTION").is_some(),
         });
         let shared = Arc::new(NodeHandles {

@@ -10,8 +10,6 @@ use tokio::sync::watch;
 use super::{WebState, now_unix_s};
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The LACs' statistics are queried only every Nth round, because the query reads the other members' disks.
-const ROUNDS_PER_LAC_QUERY: u64 = 4;
 /// How long the session count is kept.
 pub const RETENTION_S: u64 = 25 * 3_600;
 
@@ -50,18 +48,14 @@ impl StatusMonitor {
 
 /// Samples the session count and the problems periodically. Spawn it as a task.
 pub async fn run(web: Arc<WebState>) {
-    let mut lacs = Vec::new();
-    for round in 0_u64.. {
+    loop {
         if let Ok(status) = web.backend().status(false).await {
             web.monitor.note_sessions(
                 now_unix_s(),
                 status.sessions.iter().map(|state| state.count).sum(),
             );
         }
-        if round.is_multiple_of(ROUNDS_PER_LAC_QUERY) {
-            lacs = web.backend().lacs().await.unwrap_or_default();
-        }
-        if let Ok(problems) = web.members.problems(&lacs).await {
+        if let Ok(problems) = web.backend().current_problems().await {
             web.monitor
                 .problems
                 .send_replace(problems.into_iter().map(|it| (it.identity(), it)).collect());

@@ -29,6 +29,7 @@ const LABELS: &[(&[&str], &str)] = &[
     (&["policy_"], "name"),
     (&["pool_prefixes"], "pool, use"),
     (&["pool_"], "pool"),
+    (&["problem"], "code"),
     (
         &["pseudowire_bytes_", "pseudowire_frames_"],
         "direction, pseudowire",

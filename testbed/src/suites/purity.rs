@@ -55,6 +55,14 @@ const PURE: &[(&str, &[&str])] = &[
     ("node/control/src/engine", &[]),
     ("node/src/call", &["node/src/call/driver.rs"]),
     ("node/import/src", &[]),
+    (
+        "node/monitoring/src/history/outages",
+        &[
+            "node/monitoring/src/history/outages/census.rs",
+            "node/monitoring/src/history/outages/monitor.rs",
+            "node/monitoring/src/history/outages/stored.rs",
+        ],
+    ),
 ];
 
 /// Directories that may contain `unsafe`.

@@ -75,6 +75,7 @@ pub fn log_request(operator: Option<OperatorIdentity>, request: &Request) {
         Request::Reload => ("reloaded the configuration", String::new()),
         Request::Finalize => ("asked to finalize the upgrade", String::new()),
         Request::ClearSharedNetwork { network } => ("asked to clear a shared network", network.to_string()),
+        Request::Dismiss { subject, .. } => ("asked to dismiss a problem", subject.clone()),
         Request::Shutdown { .. } => ("stopped the node", String::new()),
         Request::Revoke { certificate, .. } => ("revoked a certificate", certificate.clone()),
         // `TakeTurn` is not logged, because a node repeats it while it waits for the restart lock.

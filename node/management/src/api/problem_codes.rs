@@ -17,6 +17,8 @@ pub struct Condition {
     pub text: String,
     /// When a running node first observed it, in seconds since 1970.
     pub since_unix_s: u64,
+    /// How many subscribers of the whole cluster are affected, if that is known.
+    pub subscribers: Option<u64>,
 }
 
 macro_rules! codes {
@@ -90,9 +92,31 @@ codes! {
     LacLoss => "lac_loss", "The lines of a LAC lose 1 % of their packets or more.";
     SiteDown => "site_down", "A site-to-site link is down.";
     PseudowireDown => "pseudowire_down", "An Ethernet pseudowire is down.";
+    LacOutage => "lac_outage", "Many subscribers of a LAC have gone offline together.";
+    ProfileOutage => "profile_outage", "Many small LACs or VPN clients of a `[[lac]]` have stopped answering together.";
+    LacCannotConnect => "lac_cannot_connect", "A configured LAC keeps trying to open a tunnel, and fails.";
+    LoginsUnanswered => "logins_unanswered", "Logins fail because RADIUS sends no valid answer.";
+    LoginsRejected => "logins_rejected", "All logins through a RADIUS group, or of the local users, are rejected.";
+    PoolExhausted => "pool_exhausted", "Logins fail because a pool has no free address.";
+    CallsRefused => "calls_refused", "Holdfast refuses calls, because of a limit or a fault of a node.";
+    CallsFailing => "calls_failing", "All calls of a LAC fail during the L2TP or PPP negotiation.";
+    SwitchingFailing => "switching_failing", "Logins fail because no next LNS accepts the sessions.";
 }
 
 impl ConditionCode {
+    /// The problems that take subscribers offline, or keep them from logging in.
+    pub const OUTAGES: [Self; 9] = [
+        Self::LacOutage,
+        Self::ProfileOutage,
+        Self::LacCannotConnect,
+        Self::LoginsUnanswered,
+        Self::LoginsRejected,
+        Self::PoolExhausted,
+        Self::CallsRefused,
+        Self::CallsFailing,
+        Self::SwitchingFailing,
+    ];
+
     /// Creates a condition with this code.
     pub fn with(self, text: impl Into<String>) -> Condition {
         self.about("", text)
@@ -110,6 +134,21 @@ impl ConditionCode {
 }
 
 impl Condition {
+    /// Whether the problem has one of these codes.
+    pub fn is_any(&self, codes: &[ConditionCode]) -> bool {
+        codes.iter().any(|code| code.name() == self.code)
+    }
+
+    /// See [`ConditionCode::OUTAGES`].
+    pub fn is_outage(&self) -> bool {
+        self.is_any(&ConditionCode::OUTAGES)
+    }
+
+    /// Whether an operator can dismiss the problem, because the proof that it is over may never come.
+    pub fn is_dismissible(&self) -> bool {
+        self.is_outage() || self.is_any(&[ConditionCode::LacLoss, ConditionCode::RadiusDown])
+    }
+
     /// Returns a key that is stable while the problem lasts. It excludes the text, which may contain changing
     /// numbers.
     pub fn identity(&self) -> (u64, String, String) {

@@ -26,7 +26,7 @@ use super::types::{
     TunnelInfo, TunnelOrSessionId, VERSION, VersionedRequest,
 };
 use super::why_report::{TraceLine, WhyReport};
-use super::{HolderReport, LacInfo, Listener, QualityQueryTarget, SeriesReport, audit};
+use super::{Condition, HolderReport, LacInfo, Listener, QualityQueryTarget, SeriesReport, audit};
 
 const LOG_TARGET: &str = "holdfast::api::server";
 
@@ -131,6 +131,22 @@ pub trait ApiBackend: Send + Sync + 'static {
         network: ipnet::Ipv4Net,
     ) -> impl Future<Output = Result<(), ApiError>> + Send {
         let text = format!("{network} was not cleared: this node is still starting; see \"holdfast status\"");
+        std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
+    }
+
+    /// Lists the problems of the whole cluster, the newest first.
+    fn problems(&self) -> impl Future<Output = Result<Vec<Condition>, ApiError>> + Send {
+        let text = "this node is still starting; see \"holdfast status\"";
+        std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
+    }
+
+    /// Dismisses the problems of a subject on all members, and returns them.
+    fn dismiss(
+        &self,
+        _subject: &str,
+        _code: Option<&str>,
+    ) -> impl Future<Output = Result<Vec<Condition>, ApiError>> + Send {
+        let text = "nothing was dismissed: this node is still starting; see \"holdfast status\"";
         std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
     }
 
@@ -319,6 +335,11 @@ async fn handle_request<B: ApiBackend>(
             .series(of, seconds)
             .await
             .map(|report| Reply::Series(Box::new(report))),
+        Request::Problems => return stream_all(backend.problems().await, Reply::Problem, writer).await,
+        Request::Dismiss { subject, code } => {
+            let dismissed = backend.dismiss(&subject, code.as_deref()).await;
+            return stream_all(dismissed, Reply::Problem, writer).await;
+        }
         Request::Lacs => return stream_all(backend.lacs().await, Reply::Lac, writer).await,
         Request::Trace {
             who,

@@ -131,6 +131,16 @@ pub enum Request {
         /// The network, as listed by `holdfast status`.
         network: ipnet::Ipv4Net,
     },
+    /// Lists the problems of the whole cluster. Answered by one [`Reply::Problem`] each.
+    Problems,
+    /// Dismisses problems on all members. Answered by one [`Reply::Problem`] each.
+    Dismiss {
+        /// The subject of the problems, or the host name or address of a LAC.
+        subject: String,
+        /// Selects one of the subject's problems.
+        #[serde(default)]
+        code: Option<String>,
+    },
     /// Revokes a node certificate on all members. Answered by [`Reply::Cluster`].
     Revoke {
         /// SHA-256 fingerprint of the certificate, as 64 hexadecimal digits.
@@ -208,6 +218,8 @@ pub enum Reply {
     Finalized(super::Finalized),
     /// The response to [`Request::ClearSharedNetwork`].
     SharedNetworkCleared,
+    /// One item of the response to [`Request::Problems`] or [`Request::Dismiss`].
+    Problem(Box<super::Condition>),
     /// The response to [`Request::Cluster`] or [`Request::Revoke`].
     Cluster(Box<ClusterStatus>),
     /// The response to [`Request::Inject`].

@@ -25,6 +25,7 @@ use tokio::sync::mpsc::Receiver;
 
 use super::disk::{HistoryFiles, PRUNE_INTERVAL, Retention};
 use super::index::{HistoryBlockIndex, TERMS_BYTES_MAX};
+use super::outages::OutageMonitor;
 use super::search::{HistoryReader, of_user};
 use super::table_erasure::CompactionScheduler;
 use super::{CallRecord, disk, offline_log, refusal_deduplication, table_backup_search};
@@ -60,6 +61,7 @@ pub struct CallHistory {
     common: RuntimeHandles,
     thread: Mutex<Option<JoinHandle<()>>>,
     index: Arc<tokio::sync::Mutex<HistoryBlockIndex>>,
+    outages: Arc<OutageMonitor>,
     followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
 }
 
@@ -76,7 +78,9 @@ impl CallHistory {
         let compaction = Arc::new(CompactionScheduler::load(&data_dir, clock::unix()));
         tokio::spawn(compaction.clone().run(common.clone()));
         let followers = Arc::new(OnceLock::new());
+        let outages = OutageMonitor::load(common.clone());
         let writer = HistoryWriter {
+            outages: outages.clone(),
             listeners: followers.clone(),
             common: common.clone(),
             checkpoint,
@@ -101,13 +105,18 @@ impl CallHistory {
             common,
             thread: Mutex::new(Some(thread)),
             index: Arc::new(HistoryBlockIndex::new(dir).into()),
+            outages,
             followers,
         })
     }
 
+    /// Returns the monitor that detects outages in the calls.
+    pub fn outages(&self) -> &Arc<OutageMonitor> {
+        &self.outages
+    }
+
     /// Subscribes to future call events of the whole cluster.
     pub fn follow(&self) -> broadcast::Receiver<CallEvent> {
-        self.common.table.published().calls_over.want_logins();
         self.followers
             .get_or_init(|| broadcast::Sender::new(EVENT_STREAM_CAPACITY))
             .subscribe()
@@ -121,6 +130,7 @@ impl CallHistory {
             // A panic of that thread has been reported already.
             let _ = thread.join();
         }
+        self.outages.save();
     }
 
     /// Returns a reader as soon as no other search is running. The wait does not block a thread.
@@ -148,6 +158,7 @@ fn limits(config: &Config) -> Retention {
 
 /// The state of the thread that writes the history.
 struct HistoryWriter {
+    outages: Arc<OutageMonitor>,
     listeners: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
     common: RuntimeHandles,
     checkpoint: Arc<CounterCheckpoint>,
@@ -178,7 +189,10 @@ impl HistoryWriter {
                         let _ = reply.map(|reply| reply.send(forgotten));
                     }
                     HistoryEvent::Look => self.prune(),
-                    HistoryEvent::Online(ids, row) => self.publish(|| CallEvent::Online(ids, row)),
+                    HistoryEvent::Online(ids, row) => {
+                        self.outages.note_online(ids.0, &row);
+                        self.publish(|| CallEvent::Online(ids, row));
+                    }
                     event => {
                         if let Some(record) = self.record(event) {
                             self.publish(|| CallEvent::Ended(Arc::new(record.clone())));
@@ -202,6 +216,14 @@ impl HistoryWriter {
             HistoryEvent::Over(over) => self.record_ended_call(&over),
             HistoryEvent::TurnedAway(away) => self.record_rejection(*away, &SessionRow::default()),
             HistoryEvent::CallRefused(away, call) => self.record_rejection(*away, &call),
+            HistoryEvent::LoginOverdue(tunnel, row, reason) => {
+                self.outages.note_overdue(tunnel, &row, &reason);
+                None
+            }
+            HistoryEvent::LoginOverdueElsewhere(octets) => {
+                self.outages.note_ended(&CallRecord::decode(&*octets).ok()?);
+                None
+            }
             HistoryEvent::Told(octets) => {
                 let record = CallRecord::decode(&*octets).ok()?;
                 self.note_refusal(&record).then_some(record)
@@ -225,6 +247,7 @@ impl HistoryWriter {
         if let Some((lac, host_name)) = &over.lac {
             record = record.by(*lac, host_name);
         }
+        self.outages.note_ended(&record);
         if record.was_online() {
             record = record.having_moved(self.checkpoint.all_totals(ids, &over.row.acct_session_id));
         }
@@ -254,6 +277,7 @@ impl HistoryWriter {
 
     /// Returns whether the refusal is to be recorded.
     fn note_refusal(&mut self, record: &CallRecord) -> bool {
+        self.outages.note_ended(record);
         refusal_deduplication::explain_pseudowires(
             &self.common.config.load(),
             self.common.directory.circuits(),

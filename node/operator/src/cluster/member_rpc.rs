@@ -4,12 +4,13 @@
 //! A message consists of one byte for its kind, the request ID, and JSON. A member of an older release
 //! ignores it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_management::api::{ApiBackend, ApiError, ClusterOperation, Condition, ErrorCode, WorstLine};
+use holdfast_io::clock;
+use holdfast_management::api::{ApiBackend, ApiError, ClusterOperation, ErrorCode, WorstLine};
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::peers::Frame;
 use holdfast_telemetry::logging::EscapedText;
@@ -20,7 +21,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use crate::NodeBackend;
 use crate::commands::shared_networks;
@@ -33,9 +34,8 @@ const KIND_REQUEST: u8 = 2;
 const KIND_REPLY_CHUNK: u8 = 3;
 const KIND_REPLY_END: u8 = 4;
 
-/// How often a member reports its problems, and how long a report stays valid.
+/// How often a member reports its problems.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
-const REPORT_LIFETIME: Duration = Duration::from_secs(12);
 /// The maximum number of problems in one report, so that it fits into a frame.
 const REPORTED_MAX: usize = 64;
 /// The size of one chunk of a reply, and the maximum number of queued chunks.
@@ -81,7 +81,6 @@ pub struct MemberRpc {
     answering: Arc<Semaphore>,
     /// This node's requests that are waiting for reply chunks, by request ID.
     open: Mutex<HashMap<u64, mpsc::Sender<ReplyChunk>>>,
-    reports: Mutex<BTreeMap<NodeId, (Instant, Vec<Condition>)>>,
 }
 
 /// One chunk of a reply: whether it is the last one, and its bytes.
@@ -95,7 +94,6 @@ impl MemberRpc {
             runtime: Handle::current(),
             answering: Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX)),
             open: Mutex::default(),
-            reports: Mutex::default(),
         });
         if let Some(members) = &all.backend.shared.members {
             members.topics().listen(Topic::Management, all.clone());
@@ -115,20 +113,9 @@ impl MemberRpc {
                 members
                     .peers()
                     .order_all(&message(KIND_PROBLEMS, 0, json!(own).to_string().as_bytes()));
-                let _ = self.backend.cluster(ClusterOperation::Show).await;
             }
             sleep(REPORT_INTERVAL).await;
         }
-    }
-
-    /// The problems that the other members have reported lately.
-    pub(crate) fn reported(&self) -> Vec<Condition> {
-        let mut reports = lock(&self.reports);
-        reports.retain(|_, (at, _)| at.elapsed() < REPORT_LIFETIME);
-        reports
-            .values()
-            .flat_map(|(_, problems)| problems.clone())
-            .collect()
     }
 
     /// Sends a request to a member and waits for the reply. `None` selects this node.
@@ -152,7 +139,9 @@ impl MemberRpc {
     /// The lines of a LAC with the highest loss, and then the highest latency.
     pub async fn worst_lines(self: &Arc<Self>, lac: &str) -> Result<Vec<WorstLine>, ApiError> {
         let NodeBackend { shared, process, .. } = &*self.backend;
-        let question = MemberRequest::WorstLines { lac: lac.to_owned() };
+        let question = MemberRequest::WorstLines {
+            lac: self.backend.qualify_gone_lac(lac.to_owned()),
+        };
         let mut others = JoinSet::new();
         for node in shared
             .members
@@ -240,8 +229,12 @@ impl TopicListener for MemberRpc {
         let number = u64::from_be_bytes(*number);
         match *kind {
             KIND_PROBLEMS => {
-                let problems = serde_json::from_slice(body).unwrap_or_default();
-                lock(&self.reports).insert(from, (Instant::now(), problems));
+                if let Ok(problems) = serde_json::from_slice(body) {
+                    self.backend
+                        .process
+                        .problems
+                        .note_report(clock::since_boot(), from, problems);
+                }
             }
             KIND_REQUEST if self.spawn_request_handler(from, number, body).is_none() => {
                 self.backend.shared.metrics.count(Counter::OrdersDropped);

@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{Condition, ConditionCode as Code, EthernetInfo, LacInfo, SiteInfo};
+use holdfast_management::api::{Condition, ConditionCode as Code, EthernetInfo, RadiusStatus, SiteInfo};
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_monitoring::watchers::{fitness_poll, removed_members, ride_through_status, thread_health};
 use holdfast_service::human;
@@ -18,7 +18,7 @@ use super::{fast_path, ipsec, pseudowires, sites};
 use crate::backend::{ProcessState, radius_status};
 use crate::cluster::status;
 use crate::recovery::{hold_down, promotion};
-use lac_loss::lac_loss_condition;
+pub(crate) use lac_loss::check_lac_loss;
 use pool_nearly_full::pool_conditions;
 
 /// A category of problems that is always checked together, so that a problem missing from a check has ended.
@@ -63,17 +63,19 @@ impl ProblemStartTimes {
 pub fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (Vec<String>, Vec<Condition>) {
     let config = shared.config.load();
     let mut all = warnings(shared, process);
-    let texts = all.iter().map(|cond| cond.text.clone()).collect();
+    let outages = process.history.outages().outages();
+    let texts = all.iter().chain(&outages).map(|cond| cond.text.clone()).collect();
     all.extend(
         shared
             .members
             .iter()
             .flat_map(|members| status::certificate_conditions(&config, members)),
     );
-    all.extend(radius_conditions(shared));
     all.iter_mut().for_each(|cond| cond.node = config.node.id.get());
     all.extend(pool_conditions(shared));
     process.onsets.stamp(ProblemScope::Node, &mut all);
+    all.extend(radius_conditions(shared, process));
+    all.extend(outages);
     (texts, all)
 }
 
@@ -86,12 +88,7 @@ pub fn supervision_conditions(process: &ProcessState) -> impl Iterator<Item = Co
 }
 
 /// Returns the conditions of LACs, sites and pseudowires.
-pub fn link_conditions(
-    process: &ProcessState,
-    lacs: &[LacInfo],
-    sites: &[SiteInfo],
-    wires: &[EthernetInfo],
-) -> Vec<Condition> {
+pub fn link_conditions(process: &ProcessState, sites: &[SiteInfo], wires: &[EthernetInfo]) -> Vec<Condition> {
     let because = |reason: &str| match reason {
         "" => String::new(),
         reason => format!(": {reason}"),
@@ -109,13 +106,9 @@ pub fn link_conditions(
         let text = format!("pseudowire {} is down{}", wire.name, because(&wire.reason));
         Code::PseudowireDown.about(&wire.name, text)
     });
-    let mut all: Vec<_> = lacs
-        .iter()
-        .filter_map(lac_loss_condition)
-        .chain(sites)
-        .chain(wires)
-        .collect();
+    let mut all: Vec<_> = sites.chain(wires).collect();
     process.onsets.stamp(ProblemScope::Links, &mut all);
+    all.extend(process.history.outages().held(Code::LacLoss));
     all
 }
 
@@ -176,16 +169,28 @@ fn undecodable_rows_condition(shared: &NodeHandles) -> Option<Condition> {
 human::count(rows, "row"))))
 }
 
-fn radius_conditions(shared: &NodeHandles) -> impl Iterator<Item = Condition> {
-    let servers = shared.radius.servers().into_iter().map(radius_status);
-    let down = servers.filter(|server| matches!(server.state.as_str(), "dead" | "on trial"));
-    down.map(|server| {
+fn radius_conditions(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
+    let servers = Vec::from_iter(shared.radius.servers().into_iter().map(radius_status));
+    let subject = |server: &RadiusStatus| format!("{} {}", server.purpose, server.address);
+    let down = servers
+        .iter()
+        .filter(|server| matches!(server.state.as_str(), "dead" | "on trial"));
+    let down = down.map(|server| {
         let text = format!(
             "the RADIUS server {} does not answer {} requests; check the server, the route to it and the shared secret",
             server.address, server.purpose
         );
-        Code::RadiusDown.about(format_args!("{} {}", server.purpose, server.address), text)
-    })
+Condition { node: shared.config.load().node.id.get(), ..Code::RadiusDown.about(subject(server), text) }
+});
+    // A new process assumes that every server is alive, so only an answer ends a problem of the previous one.
+    let is_over = |name: &str, was_observed: bool| {
+        let server = servers.iter().find(|server| subject(server) == name);
+        let is_starting = servers.is_empty() && !shared.config.load().radius.is_empty();
+        was_observed || server.map_or(!is_starting, |server| server.accepted + server.rejected > 0)
+    };
+    let monitor = process.history.outages();
+    monitor.hold(Code::RadiusDown, down.collect(), is_over);
+    monitor.held(Code::RadiusDown)
 }
 
 #[cfg(test)]

@@ -1,12 +1,10 @@
-//! The queries that the HTTP API and the console need beyond those of the control socket: the problems and
+//! The queries that the HTTP API and the console need beyond those of the control socket: the
 //! events of the whole cluster, single sessions, and pages of search results.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 
 use holdfast_management::api::{
-    ApiBackend, ApiError, ClusterOperation, Condition, ErrorCode, LacInfo, Page, PastCall, SessionInfo,
-    TunnelOrSessionId, WhyReport,
+    ApiError, ErrorCode, Page, PastCall, SessionInfo, TunnelOrSessionId, WhyReport,
 };
 use holdfast_monitoring::history::CallEvent;
 use holdfast_runtime::table::RuntimeHandles;
@@ -16,7 +14,7 @@ use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::search::FoundSession;
-use super::{diagnosis, search, status_warnings, why};
+use super::{diagnosis, search, why};
 use crate::NodeBackend;
 use crate::backend::{list_sessions, page_of};
 use crate::cluster::member_rpc::MemberRpc;
@@ -51,33 +49,6 @@ impl MemberRpc {
         &self.backend.shared.common
     }
 
-    /// All current problems, the newest first. `lacs` is the answer of [`ApiBackend::lacs`].
-    pub async fn problems(&self, lacs: &[LacInfo]) -> Result<Vec<Condition>, ApiError> {
-        let backend = &*self.backend;
-        let (_, mut all) = status_warnings::node_conditions(&backend.shared, &backend.process);
-        if backend.shared.members.is_some() {
-            let cluster = backend.cluster(ClusterOperation::Show).await?;
-            // Skip this node's own conditions, which are already in the list.
-            all.extend(cluster.conditions.into_iter().filter(|cond| cond.node == 0));
-            let is_alive = |id| {
-                cluster
-                    .nodes
-                    .iter()
-                    .any(|node| node.id.get() == id && node.state == "alive")
-            };
-            all.extend(self.reported().into_iter().filter(|cond| is_alive(cond.node)));
-        }
-        let (sites, wires) = (backend.sites().await?, backend.pseudowires().await?);
-        all.extend(status_warnings::link_conditions(
-            &backend.process,
-            lacs,
-            &sites,
-            &wires,
-        ));
-        all.sort_by_key(|cond| Reverse(cond.since_unix_s));
-        Ok(all)
-    }
-
     /// Subscribes to future logins and ended calls.
     pub fn follow_calls(&self) -> CallNotificationStream {
         CallNotificationStream {
@@ -106,7 +77,7 @@ impl NodeBackend {
         Ok(info)
     }
 
-    /// As [`ApiBackend::why`], for a text that names a subscriber exactly, and optionally one of the
+    /// As `ApiBackend::why`, for a text that names a subscriber exactly, and optionally one of the
     /// subscriber's lines.
     pub async fn why_exactly(&self, text: &str, line: Option<&str>) -> Result<WhyReport, ApiError> {
         let query = why::parse_search_text(text)?.exactly(line.map(names::bytes));
@@ -114,7 +85,7 @@ impl NodeBackend {
         why::build_report(&self.shared, &self.process, text, query).await
     }
 
-    /// As [`ApiBackend::why`], but it stops counting at [`SEARCH_COUNTED`], so that a vague text is answered
+    /// As `ApiBackend::why`, but it stops counting at [`SEARCH_COUNTED`], so that a vague text is answered
     /// quickly too.
     pub async fn search(&self, text: &str) -> Result<WhyReport, ApiError> {
         let query = why::parse_search_text(text)?.stopping_at(SEARCH_COUNTED);

@@ -34,6 +34,8 @@ pub enum Topic {
     Frozen,
     /// The traffic counters of sessions, by the node and the process that counted them.
     Counters,
+    /// The open outages, and the problems that have ended.
+    Outages,
 }
 
 /// Receives the messages of a topic. It is called on the peers thread, and must not block.
@@ -46,7 +48,7 @@ pub trait TopicListener: std::fmt::Debug + Send + Sync {
 pub struct TopicListeners([OnceLock<Arc<dyn TopicListener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::Quality,
         Self::Management,
         Self::Keyring,
@@ -58,6 +60,7 @@ impl Topic {
         Self::HoldDown,
         Self::Frozen,
         Self::Counters,
+        Self::Outages,
     ];
 
     /// Prefixes a message with the topic's tag, to form the payload of a `Frame::Order`.
@@ -78,6 +81,7 @@ impl Topic {
             Self::HoldDown => 0xed,
             Self::Frozen => 0xec,
             Self::Counters => 0xe8,
+            Self::Outages => 0xf7,
         }; TAG_BYTES]
     }
 }

@@ -27,6 +27,10 @@ pub enum HistoryEvent {
     CallRefused(Box<RefusedTunnelOrCall>, Box<SessionRow>),
     /// The encoded record of a refusal on another member.
     Told(Vec<u8>),
+    /// A login is still waiting for RADIUS. Only the outage detection uses it.
+    LoginOverdue(TunnelId, Arc<SessionRow>, Box<Reason>),
+    /// The encoded record of such a login on another member.
+    LoginOverdueElsewhere(Vec<u8>),
     /// Delete all records of this user, as requested on this node or on another member.
     Forget(Vec<u8>, Option<oneshot::Sender<Result<u64, String>>>),
     /// A periodic tick to expire old records.

@@ -153,6 +153,8 @@ counters! {
     QualityDamaged => "quality_damaged_total", "Times that a file with measurements of lines could not be read.";
     QualityCopiesFailed => "quality_copies_failed_total",
         "Transfers of a file with measurements of lines to another member that failed; they are tried again.";
+    ProblemsDropped => "problems_dropped_total",
+        "Failures, problems and LACs that the outage detection could not track or store, because of a limit or an error.";
     HistoryDropped => "history_dropped_total",
         "Calls missing from the call history because they ended faster than they could be recorded or the \
          disk write failed.";

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use holdfast_management::api::{ApiBackend, LacInfo, QualityQueryTarget, WorstLine};
+use holdfast_monitoring::history::outages::GoneLac;
 use holdfast_service::human;
 use holdfast_telemetry::names;
 use maud::{Markup, html};
@@ -11,7 +12,7 @@ use serde::Deserialize;
 use super::layout::{Page, PageLayout};
 use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
 use super::widgets::{GraphCard, GraphPeriod, card, link, loss, table, text, value_or_dash};
-use super::{WebStateExtractor, first_non_empty, line_url, url};
+use super::{WebStateExtractor, first_non_empty, line_url, problems, url};
 use crate::error::{Query, Result};
 
 const LACS_PER_PAGE: usize = 100;
@@ -36,6 +37,7 @@ pub async fn list(
 ) -> Result<Page> {
     let mut lacs = web.backend().lacs().await?;
     sort(&mut lacs);
+    let gone = web.backend().gone_lacs();
     let first = skip.min(lacs.len());
     let end = lacs.len().min(first + LACS_PER_PAGE);
     let content = html! {
@@ -50,6 +52,7 @@ pub async fn list(
                 }
             }
         }))
+        (card("gone", "Disconnected in the last 30 days", gone_table(&gone, &frame)))
     };
     Ok(frame.within("/lacs").page("LACs", content))
 }
@@ -60,6 +63,13 @@ pub async fn page(
     Query(LacQuery { name, last }): Query<LacQuery>,
 ) -> Result<Page> {
     let period = GraphPeriod::parse(last)?;
+    let name = web.backend().qualify_gone_lac(name);
+    let mut problems = web.backend().current_problems().await?;
+    problems.retain(|it| {
+        let is_part = |(host, address): (&str, &str)| host.eq_ignore_ascii_case(&name) || address == name;
+        it.is_any(&problems::OF_LACS)
+            && (it.subject == name || it.subject.rsplit_once('@').is_some_and(is_part))
+    });
     let series = web
         .backend()
         .series(QualityQueryTarget::Lac(name.clone()), period.seconds);
@@ -79,10 +89,20 @@ pub async fn page(
     };
     let content = html! {
         h1 { (text(title)) " " small { (text(&remark)) } }
+        @if problems.is_empty() { section #problems data-live hidden {} } @else { (problems::list(&problems, &frame)) }
         (graph.draw(frame.clock))
         (card("worst", "Worst lines", worst_lines(&worst)))
     };
     Ok(frame.within("/lacs").page(title, content))
+}
+
+/// Returns the LACs that have gone, for a search.
+pub fn gone(web: &crate::WebState) -> impl Iterator<Item = LacInfo> {
+    web.backend().gone_lacs().into_iter().map(|lac| LacInfo {
+        host_name: lac.host_name,
+        address: lac.address,
+        ..LacInfo::default()
+    })
 }
 
 /// Sorts LACs by their number of lossy lines and then of sessions, the highest first.
@@ -139,6 +159,24 @@ pub fn table_of(lacs: &[LacInfo]) -> Markup {
         ]
     };
     html! { @if lacs.is_empty() { p.empty { "No LAC is connected." } } @else { (table(columns, lacs.iter().map(row))) } }
+}
+
+fn gone_table(lacs: &[GoneLac], frame: &PageLayout) -> Markup {
+    let rows = lacs.iter().take(LACS_PER_PAGE).map(|lac| {
+        [
+            link(
+                &url_of(&lac.host_name, &lac.address),
+                first_non_empty(&[&lac.host_name, &lac.address]),
+            ),
+            text(&lac.address),
+            text(&frame.clock.at(lac.since_unix_s)),
+        ]
+    });
+    html! {
+        @if lacs.is_empty() { p.empty { "No LAC has gone." } }
+        @else { (table([Text("LAC"), Text("Address"), Text("Since")], rows)) }
+        @if lacs.len() > LACS_PER_PAGE { p.legend { "The latest " (LACS_PER_PAGE) " of " (lacs.len()) "." } }
+    }
 }
 
 fn worst_lines(lines: &[WorstLine]) -> Markup {

@@ -1,28 +1,24 @@
 //! The console's overview page: current problems, and the state of nodes, LACs, pools and RADIUS servers.
 
 use holdfast_management::api::{
-    ApiBackend, ClusterOperation, ClusterStatus, Condition, ConditionCode, LacInfo, NodeStatus, StateCount,
-    StatusReport,
+    ApiBackend, ClusterOperation, ClusterStatus, ConditionCode, LacInfo, NodeStatus, StateCount, StatusReport,
 };
-use holdfast_service::why_summary::LocalTimeFormatter;
 use holdfast_service::{aggregates, finalization, human};
 use maud::{Markup, html};
 
 use super::layout::{Page, PageLayout};
 use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
 use super::widgets::{StatusColour, card, sentence, stat_tiles, table, text, value_or_dash};
-use super::{WebStateExtractor, lacs, url};
+use super::{WebStateExtractor, lacs, problems};
 use crate::error::Result;
 use crate::{graph, problem_and_session_poll};
 
 const LACS_SHOWN: usize = 8;
-/// Problems beyond this number are collapsed.
-const PROBLEMS_SHOWN: usize = 8;
 
 pub async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Page> {
     let backend = web.backend();
     let (status, mut lacs) = tokio::try_join!(backend.status(false), backend.lacs())?;
-    let problems = web.members.problems(&lacs).await?;
+    let problems = backend.current_problems().await?;
     let cluster = match web.config().cluster {
         Some(_) => Some(backend.cluster(ClusterOperation::Show).await?),
         None => None,
@@ -33,7 +29,7 @@ pub async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Page> {
     lacs::sort(&mut lacs);
     let content = html! {
         h1.unseen { "Overview" }
-        (problem_list(&problems, frame.clock))
+        (problems::list(&problems, &frame))
         @if let Some(pending) = &status.finalization {
             (card("upgrade", "Upgrade", html! {
                 @for line in finalization::lines(pending, frame.clock) { p { (sentence(&line)) } }
@@ -58,73 +54,6 @@ pub async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Page> {
         div.pair { (card("pools", "Pools", pools(&status))) (card("radius", "RADIUS servers", radius(&status))) }
     };
     Ok(frame.within("/").page("Overview", content))
-}
-
-fn problem_list(problems: &[Condition], clock: LocalTimeFormatter) -> Markup {
-    // Group identical problems, because several nodes often report the same one.
-    let mut groups: Vec<Vec<&Condition>> = Vec::new();
-    for problem in problems {
-        let same = groups
-            .iter_mut()
-            .filter(|_| problem.node != 0)
-            .find(|group| group[0].text == problem.text);
-        match same {
-            Some(group) => group.push(problem),
-            None => groups.push(vec![problem]),
-        }
-    }
-    let (first, rest) = groups.split_at(groups.len().min(PROBLEMS_SHOWN));
-    let list = |groups: &[Vec<&Condition>]| html! { ul.problems { @for group in groups { (problem(group, clock)) } } };
-    let tone = if groups.is_empty() {
-        StatusColour::Good
-    } else {
-        StatusColour::Bad
-    };
-    html! {
-        section.card.verdict.(tone.class()) #problems data-live aria-labelledby="problems-heading" {
-            h2 #problems-heading data-announce {
-                @if groups.is_empty() { "Nothing is wrong" } @else { (human::count(groups.len() as u64, "problem")) }
-            }
-            @if !first.is_empty() { (list(first)) }
-            @if !rest.is_empty() { details { summary { (rest.len()) " more" } (list(rest)) } }
-        }
-    }
-}
-
-fn problem(group: &[&Condition], clock: LocalTimeFormatter) -> Markup {
-    let Condition {
-        code, subject, text, ..
-    } = group[0];
-    let since = group.iter().map(|it| it.since_unix_s).min().unwrap_or_default();
-    let mut nodes: Vec<String> = group
-        .iter()
-        .filter(|it| it.node != 0)
-        .map(|it| it.node.to_string())
-        .collect();
-    nodes.sort();
-    let page = match code.as_str() {
-        code if code == ConditionCode::LacLoss.name() => Some(url("/lac", &[("name", subject)])),
-        code if [
-            ConditionCode::SiteDown.name(),
-            ConditionCode::PseudowireDown.name(),
-        ]
-        .contains(&code) =>
-        {
-            Some(url("/line", &[("who", subject)]))
-        }
-        _ => None,
-    };
-    html! {
-        li {
-            span.since { "since " (clock.at(since)) small { (human::duration(clock.now_unix_s.saturating_sub(since))) } }
-            span {
-                @if !nodes.is_empty() { strong { @if nodes.len() > 1 { "Nodes " } @else { "Node " } (nodes.join(", ")) ": " } }
-                (sentence(text)) " "
-                @if let Some(page) = page { a href=(page) { "Show details" } " " }
-                code { (code) }
-            }
-        }
-    }
 }
 
 fn totals(status: &StatusReport, cluster: Option<&ClusterStatus>, lacs: &[LacInfo]) -> Markup {

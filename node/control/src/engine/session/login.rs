@@ -12,13 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::radius::client::DiscardedReply;
-use holdfast_cluster::records::Why;
+use holdfast_cluster::records::{Reason, Why};
 use holdfast_lns::reason;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{AuthorizedLogin, CallSetupPhase, CallSetupProgress, LoginDenial, Session};
 use holdfast_lns::tunnel::SessionRequest;
 use holdfast_ppp::AuthRequest;
 use holdfast_runtime::messages::{AccessRequestResult, SessionCommand};
+use holdfast_runtime::table::ended_calls::HistoryEvent;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
@@ -36,6 +37,8 @@ const LOG_TARGET: &str = "holdfast::actors::session::login";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A call that ends after waiting this long for RADIUS, or for IPCP, is recorded as having failed there.
 const OVERDUE_AFTER: Duration = Duration::from_secs(2);
+/// After this wait for RADIUS, a login counts towards an outage. Its call may last much longer.
+const OUTAGE_AFTER: Duration = CHECK_INTERVAL.saturating_mul(6);
 
 /// A login that is not decided yet.
 #[derive(Debug)]
@@ -141,6 +144,9 @@ impl SessionEngine {
             Some(discarded) => Some(reason::of(Why::RadiusSilent, discarded.to_string())),
             None => (*waited >= OVERDUE_AFTER).then(|| reason::of(Why::RadiusSilent, "")),
         };
+        if let Some(reason) = overdue.as_ref().filter(|_| *waited == OUTAGE_AFTER) {
+            self.report_overdue_login(reason);
+        }
         self.wait_for_radius((number, login.serial), login.state);
         self.run(|core, _| core.set_radius_overdue(overdue));
     }
@@ -183,6 +189,15 @@ impl SessionEngine {
                 core.name(),
             ))));
             self.is_stuck_in_ncp = true;
+        }
+    }
+
+    fn report_overdue_login(&self, reason: &Reason) {
+        let (shared, (tunnel, session)) = (&self.shard.shared, self.ids());
+        if let Some((core, entry)) = self.core().zip(shared.directory.session(tunnel, session)) {
+            let reason = reason::with_user(reason.clone(), core.name());
+            let event = HistoryEvent::LoginOverdue(tunnel, entry.row, reason.into());
+            shared.table.published().calls_over.note(&shared.metrics, event);
         }
     }
 

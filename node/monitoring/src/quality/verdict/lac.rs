@@ -15,6 +15,12 @@ pub(super) fn is_lossy(loss_percent: f64, lossy_lines: u64, lines: u64) -> bool 
     loss_percent >= LOSS_PERCENT && lossy_lines >= LOSSY_LINES_MIN.max(lines / 10)
 }
 
+/// Whether the measurements can tell if a LAC is lossy.
+pub fn is_measured(lac: &LacInfo) -> bool {
+    lac.loss_percent
+        .is_some_and(|loss| loss < LOSS_PERCENT || lac.sessions >= LOSSY_LINES_MIN)
+}
+
 /// The party for the loss of `all[at]`, from the sums of the LACs. `None` if that LAC has no notable loss.
 pub fn loss_party(all: &[LacInfo], at: usize) -> Option<FaultParty> {
     let (lac, loss) = (&all[at], all[at].loss_percent?);

@@ -1,9 +1,25 @@
 //! Warns when many lines of one LAC lose packets.
 
 use holdfast_management::api::{Condition, ConditionCode as Code, FaultParty, LacInfo};
+use holdfast_monitoring::quality::verdict::lac::is_measured;
 use holdfast_service::human;
 
-pub(super) fn lac_loss_condition(lac: &LacInfo) -> Option<Condition> {
+use crate::ProcessState;
+
+/// Updates the problems from the connected LACs. One ends only when enough lines of its LAC are measured again.
+pub(crate) fn check_lac_loss(process: &ProcessState, lacs: &[LacInfo]) {
+    let measured = Vec::from_iter(lacs.iter().filter(|lac| is_measured(lac)).map(subject));
+    let found = lacs.iter().filter_map(lac_loss_condition).collect();
+    process.history.outages().hold(Code::LacLoss, found, |name, _| {
+        measured.iter().any(|it| it == name)
+    });
+}
+
+fn subject(lac: &LacInfo) -> String {
+    format!("{}@{}", lac.host_name, lac.address)
+}
+
+fn lac_loss_condition(lac: &LacInfo) -> Option<Condition> {
     let (loss, lossy) = (lac.loss_percent?, lac.lossy_lines?);
     let advice = match lac.loss_party? {
         FaultParty::Line | FaultParty::Traffic => None,
@@ -21,7 +37,7 @@ pub(super) fn lac_loss_condition(lac: &LacInfo) -> Option<Condition> {
             human::percent(loss),
             lac.sessions
         );
-        Code::LacLoss.about(format_args!("{}@{}", lac.host_name, lac.address), text)
+        Condition { subscribers: Some(lossy), ..Code::LacLoss.about(subject(lac), text) }
     })
 }
 

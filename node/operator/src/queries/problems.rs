@@ -1,0 +1,243 @@
+//! The problems of the whole cluster: lists them, dismisses them, and exports them as metrics.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_io::clock;
+use holdfast_management::api::{
+    ApiBackend, ApiError, ClusterOperation, Condition, ConditionCode, ErrorCode, NodeStatus,
+};
+use holdfast_monitoring::http::exposition::MetricsPageBuilder;
+use holdfast_telemetry::names;
+
+use super::{status_warnings, why};
+use crate::{NodeBackend, ProcessState};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The LACs' statistics are queried only every Nth round, because the query reads the other members' disks.
+const ROUNDS_PER_LAC_QUERY: u64 = 4;
+/// A live member that reports nothing for this long has been rolled back to a release without reports.
+const REPORT_LIFETIME: Duration = Duration::from_secs(60);
+
+/// The problems that a query cannot work out on the spot.
+#[derive(Debug, Default)]
+pub struct ProblemCache {
+    /// Each other member's last report, and since when a newer one has been expected.
+    reports: Mutex<BTreeMap<NodeId, (Duration, Vec<Condition>)>>,
+    /// The result of the last check, so that a scrape waits for no member.
+    latest: Mutex<Vec<Condition>>,
+}
+
+impl ProblemCache {
+    pub(crate) fn note_report(&self, now: Duration, from: NodeId, problems: Vec<Condition>) {
+        lock(&self.reports).insert(from, (now, problems));
+    }
+
+    /// Returns the other members' problems. Those of an unresponsive member stay until it reports or is removed.
+    fn reported(&self, now: Duration, members: &[NodeStatus]) -> Vec<Condition> {
+        let mut all = Vec::new();
+        lock(&self.reports).retain(|id, (since, problems)| {
+            let remark = match members.iter().find(|member| member.id == *id) {
+                Some(member) if member.state != "alive" && member.membership != "none" => {
+                    *since = now;
+                    " (the last report of this node)"
+                }
+                Some(member) if member.state == "alive" && now < *since + REPORT_LIFETIME => "",
+                _ => return false,
+            };
+            all.extend(problems.iter().map(|it| Condition {
+                text: format!("{}{remark}", it.text),
+                ..it.clone()
+            }));
+            true
+        });
+        all
+    }
+}
+
+impl NodeBackend {
+    /// All current problems, the newest first. The loss of LACs is as of the last [`ApiBackend::lacs`].
+    pub async fn current_problems(&self) -> Result<Vec<Condition>, ApiError> {
+        let (_, mut all) = status_warnings::node_conditions(&self.shared, &self.process);
+        if self.shared.members.is_some() {
+            let cluster = self.cluster(ClusterOperation::Show).await?;
+            // Skip this node's own conditions, which are already in the list.
+            all.extend(cluster.conditions.into_iter().filter(|cond| cond.node == 0));
+            all.extend(
+                self.process
+                    .problems
+                    .reported(clock::since_boot(), &cluster.nodes),
+            );
+        }
+        let (sites, wires) = (self.sites().await?, self.pseudowires().await?);
+        all.extend(status_warnings::link_conditions(&self.process, &sites, &wires));
+        all.sort_by_key(|cond| Reverse(cond.since_unix_s));
+        lock(&self.process.problems.latest).clone_from(&all);
+        Ok(all)
+    }
+}
+
+/// Checks for problems even if no operator asks. Spawn it as a task.
+pub async fn keep_checking(backend: Arc<NodeBackend>) {
+    for round in 1_u64.. {
+        // After an error, the metrics keep their values.
+        if round.is_multiple_of(ROUNDS_PER_LAC_QUERY) {
+            let _ = backend.lacs().await;
+        }
+        let _ = backend.current_problems().await;
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+pub(crate) async fn dismiss(
+    backend: &NodeBackend,
+    subject: &str,
+    code: Option<&str>,
+) -> Result<Vec<Condition>, ApiError> {
+    let problems = select(backend.current_problems().await?, subject, code)?;
+    for (_, reported) in lock(&backend.process.problems.reports).values_mut() {
+        reported.retain(|it| {
+            problems
+                .iter()
+                .all(|dismissed| dismissed.identity() != it.identity())
+        });
+    }
+    let monitor = backend.process.history.outages().clone();
+    why::blocking(move || {
+        monitor.dismiss(&problems);
+        Ok(problems)
+    })
+    .await
+}
+
+/// Exports a series for every code, even if it is 0, so that an alert can refer to it before it first occurs.
+pub(crate) fn metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles, process: &ProcessState) {
+    let (me, outages) = (
+        shared.config.load().node.id.get(),
+        process.history.outages().outages(),
+    );
+    let latest = lock(&process.problems.latest);
+    let others = latest
+        .iter()
+        .filter(|it| !it.is_outage() && [0, me].contains(&it.node));
+    for (code, _) in ConditionCode::ALL {
+        let count = others
+            .clone()
+            .chain(&outages)
+            .filter(|it| it.code == *code)
+            .count() as u64;
+        out.gauge(
+            "problems",
+            "Current problems of this node and of the whole cluster.",
+            &[("code", *code)],
+            count,
+        );
+    }
+    for code in ConditionCode::OUTAGES.map(ConditionCode::name) {
+        let count: u64 = outages
+            .iter()
+            .filter(|it| it.code == code)
+            .filter_map(|it| it.subscribers)
+            .sum();
+        out.gauge(
+            "problem_subscribers",
+            "Subscribers of the whole cluster whom the current outages affect.",
+            &[("code", code)],
+            count,
+        );
+    }
+}
+
+/// Selects the problems to dismiss. A LAC's host name or address is enough if it is unique.
+fn select(
+    mut problems: Vec<Condition>,
+    subject: &str,
+    code: Option<&str>,
+) -> Result<Vec<Condition>, ApiError> {
+    problems.retain(|it| it.is_dismissible() && code.is_none_or(|code| it.code == code));
+    let is_exact = problems.iter().any(|it| it.subject == subject);
+    problems.retain(|it| match it.subject.rsplit_once('@') {
+        Some((host, address)) if !is_exact && !subject.is_empty() => {
+            host.eq_ignore_ascii_case(subject) || address == subject
+        }
+        _ => it.subject == subject,
+    });
+    let Some(first) = problems.first() else {
+        let text = format!(
+            "\"{}\" has no such problem that can be dismissed; see \"holdfast problems\"",
+            names::printable(subject)
+        );
+        return Err(ApiError::new(ErrorCode::NotFound, text));
+    };
+    if problems.iter().any(|it| it.subject != first.subject) {
+        let text = format!(
+            "several LACs match; select one by its host name and address, such as {}",
+            names::printable(&first.subject)
+        );
+        return Err(ApiError::new(ErrorCode::BadRequest, text));
+    }
+    Ok(problems)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_management::api::ConditionCode::{DiskLow, LacLoss, LacOutage, SiteDown};
+
+    use super::*;
+
+    #[test]
+    fn problems_of_an_unresponsive_member_stay_until_it_is_removed() {
+        let (cache, id) = (ProblemCache::default(), NodeId::new(2));
+        cache.note_report(Duration::ZERO, id, vec![DiskLow.with("low")]);
+        let count = |seconds, state: &str, membership: &str| {
+            let member = NodeStatus {
+                id,
+                state: state.into(),
+                membership: membership.into(),
+                ..NodeStatus::default()
+            };
+            cache.reported(Duration::from_secs(seconds), &[member]).len()
+        };
+        assert_eq!(
+            [
+                count(9_000, "silent", "voter"),
+                count(9_005, "alive", "voter"),
+                count(9_010, "silent", "none")
+            ],
+            [1, 1, 0]
+        );
+    }
+
+    #[test]
+    fn dismissing_selects_one_subject() {
+        let all = [
+            (LacOutage, "a@::1"),
+            (LacLoss, "a@::1"),
+            (LacOutage, "b@::1"),
+            (SiteDown, "site"),
+        ]
+        .map(|(code, subject)| code.about(subject, ""));
+        let count = |subject, code| {
+            select(all.to_vec(), subject, code)
+                .map(|it| it.len())
+                .map_err(|it| it.code)
+        };
+        assert_eq!(
+            [count("A", None), count("a@::1", Some("lac_loss"))],
+            [Ok(2), Ok(1)]
+        );
+        assert_eq!(count("::1", None), Err(ErrorCode::BadRequest));
+        assert_eq!(
+            [count("site", None), count("", None)],
+            [Err(ErrorCode::NotFound); 2]
+        );
+    }
+}

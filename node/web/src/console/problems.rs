@@ -1,0 +1,117 @@
+//! The list of problems, and the form that dismisses one.
+
+use axum::response::Redirect;
+use holdfast_config::Role;
+use holdfast_management::api::{ApiBackend, Condition, ConditionCode as Code};
+use holdfast_service::human;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::layout::PageLayout;
+use super::widgets::{StatusColour, sentence};
+use super::{WebStateExtractor, url};
+use crate::error::{Form, Result};
+
+/// The problems whose subject is a LAC or a `[[lac]]`.
+pub const OF_LACS: [Code; 8] = [
+    Code::LacLoss,
+    Code::LacOutage,
+    Code::ProfileOutage,
+    Code::LacCannotConnect,
+    Code::PoolExhausted,
+    Code::CallsRefused,
+    Code::CallsFailing,
+    Code::SwitchingFailing,
+];
+/// Problems beyond this number are collapsed.
+const PROBLEMS_SHOWN: usize = 8;
+
+#[derive(Deserialize)]
+pub struct DismissForm {
+    subject: String,
+    code: String,
+}
+
+pub async fn dismiss(web: WebStateExtractor, Form(form): Form<DismissForm>) -> Result<Redirect> {
+    web.backend().dismiss(&form.subject, Some(&form.code)).await?;
+    Ok(Redirect::to("/"))
+}
+
+pub fn list(problems: &[Condition], frame: &PageLayout) -> Markup {
+    // Group identical problems, because several nodes often report the same one.
+    let mut groups: Vec<Vec<&Condition>> = Vec::new();
+    for problem in problems {
+        let same = groups
+            .iter_mut()
+            .filter(|_| problem.node != 0)
+            .find(|group| group[0].text == problem.text);
+        match same {
+            Some(group) => group.push(problem),
+            None => groups.push(vec![problem]),
+        }
+    }
+    // The largest outage comes first, so that it is never collapsed.
+    groups.sort_by_key(|group| std::cmp::Reverse(group[0].subscribers));
+    let (first, rest) = groups.split_at(groups.len().min(PROBLEMS_SHOWN));
+    let list = |groups: &[Vec<&Condition>]| html! { ul.problems { @for group in groups { (problem(group, frame)) } } };
+    let tone = if groups.is_empty() {
+        StatusColour::Good
+    } else {
+        StatusColour::Bad
+    };
+    html! {
+        section.card.verdict.(tone.class()) #problems data-live aria-labelledby="problems-heading" {
+            h2 #problems-heading data-announce {
+                @if groups.is_empty() { "Nothing is wrong" } @else { (human::count(groups.len() as u64, "problem")) }
+            }
+            @if !first.is_empty() { (list(first)) }
+            @if !rest.is_empty() { details { summary { (rest.len()) " more" } (list(rest)) } }
+        }
+    }
+}
+
+fn problem(group: &[&Condition], frame: &PageLayout) -> Markup {
+    let Condition {
+        code, subject, text, ..
+    } = group[0];
+    let clock = frame.clock;
+    let since = group.iter().map(|it| it.since_unix_s).min().unwrap_or_default();
+    let mut nodes: Vec<String> = group
+        .iter()
+        .filter(|it| it.node != 0)
+        .map(|it| it.node.to_string())
+        .collect();
+    nodes.sort();
+    let page = match group[0] {
+        it if it.is_any(&OF_LACS) => Some(url("/lac", &[("name", subject)])),
+        it if it.is_any(&[Code::SiteDown, Code::PseudowireDown]) => Some(url("/line", &[("who", subject)])),
+        _ => None,
+    };
+    html! {
+        li {
+            span.since { "since " (clock.at(since)) small { (human::duration(clock.now_unix_s.saturating_sub(since))) } }
+            span {
+                @if !nodes.is_empty() { strong { @if nodes.len() > 1 { "Nodes " } @else { "Node " } (nodes.join(", ")) ": " } }
+                (sentence(text)) " "
+                @if let Some(page) = page { a href=(page) { "Show details" } " " }
+                code { (code) }
+            }
+            @if group[0].is_dismissible() && frame.has_role(Role::Operate) { (dismiss_form(group[0], frame)) }
+        }
+    }
+}
+
+fn dismiss_form(problem: &Condition, frame: &PageLayout) -> Markup {
+    html! {
+        details.confirm {
+            summary { "Dismiss…" }
+            form method="post" action="/dismiss" {
+                p { "Dismiss this problem on all nodes? It returns only after new failures." }
+                input type="hidden" name="subject" value=(problem.subject);
+                input type="hidden" name="code" value=(problem.code);
+                (frame.csrf_field())
+                button.danger { "Dismiss" }
+            }
+        }
+    }
+}
