@@ -4,6 +4,7 @@ mod api;
 mod browser;
 mod console;
 mod finalize;
+mod outages;
 mod schema;
 mod security;
 

@@ -8,6 +8,7 @@ mod layout;
 mod line;
 mod login;
 mod overview;
+mod problems;
 mod search;
 mod widgets;
 
@@ -72,6 +73,10 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         .route("/lacs", guarded(read, false, get(lacs::list)))
         .route("/lac", guarded(read, true, get(lacs::page)))
         .route("/disconnect", guarded(support, true, post(line::disconnect)))
+        .route(
+            "/dismiss",
+            guarded(Some(Role::Operate), true, post(problems::dismiss)),
+        )
         .route("/logout", guarded(read, true, post(login::log_out)))
         .route(
             "/login",

@@ -377,6 +377,9 @@ fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
         unknown.status == 404 && unknown.text.contains("203.0.113.0/24"),
         "{unknown:?}"
     );
+    let (path, body) = ("/api/v1/problems/dismiss", json!({ "subject": "retired" }));
+    let (client, _) = survey.check_access("operate", "POST /problems/dismiss", path, &body);
+    assert_eq!(client.send("POST", path, &body.to_string()).status, 404);
     let finalized = survey.ask("operate", "POST /cluster/finalize", "", Value::Null);
     assert_eq!(finalized["previous_version"], finalized["table_version"]);
     let revoked = survey.ask(

@@ -20,6 +20,7 @@ pub fn routes() -> ApiRouter {
         .routes(routes!(account))
         .routes(routes!(status))
         .routes(routes!(problems))
+        .routes(routes!(dismiss))
         .routes(routes!(cluster))
         .routes(routes!(change_cluster))
         .routes(routes!(finalize))
@@ -77,7 +78,27 @@ async fn status(
 #[utoipa::path(get, path = "/problems", tag = "cluster", security(("token" = ["read"])),
     responses((status = 200, description = "The problems, the newest first.", body = [Condition])))]
 async fn problems(web: WebStateExtractor) -> Result<Json<Vec<Condition>>> {
-    Ok(Json(web.members.problems(&web.backend().lacs().await?).await?))
+    Ok(Json(web.backend().problems().await?))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Dismissal {
+    /// The `subject` of a problem, or the host name or address of a LAC.
+    subject: String,
+    /// Selects one of the subject's problems.
+    code: Option<String>,
+}
+
+/// Dismiss a problem that will not end, such as the outage of a retired LAC
+///
+/// It applies to all members. New failures raise the problem again.
+#[utoipa::path(post, path = "/problems/dismiss", tag = "cluster", security(("token" = ["operate"])), request_body = Dismissal,
+    responses((status = 200, description = "The dismissed problems.", body = [Condition])))]
+async fn dismiss(web: WebStateExtractor, Body(it): Body<Dismissal>) -> Result<Json<Vec<Condition>>> {
+    Ok(Json(
+        web.backend().dismiss(&it.subject, it.code.as_deref()).await?,
+    ))
 }
 
 /// Show the members of the cluster

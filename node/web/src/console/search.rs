@@ -36,6 +36,7 @@ pub async fn page(
         return go("/".to_owned());
     }
     let (report, mut lacs) = tokio::try_join!(web.backend().search(searched), web.backend().lacs())?;
+    lacs.extend(lacs::gone(&web));
     lacs.retain(|lac| lacs::matches(lac, searched));
     match (&report.subscribers[..], &lacs[..]) {
         _ if report.site.is_some() || report.pseudowire.is_some() => {
