@@ -143,9 +143,11 @@ counters! {
     AccountingDropped => "accounting_dropped_total",
         "Accounting records lost because the queue of pending records was full, as seen by this node.";
     WebRequests => "web_requests_total", "Requests to the HTTP API and the console.";
-    WebLoginsFailed => "web_logins_failed_total", "Web requests with a wrong password, token or link signature.";
+    WebLoginsFailed => "web_logins_failed_total", "Web requests with a wrong password, token, link signature or proxy secret.";
     WebForbidden => "web_forbidden_total",
-        "Web requests that were refused because of the account's role, or because another site sent them.";
+        "Web requests that were refused because of the account's role or limits, or because another site sent them.";
+    WebProxyHeadersIgnored => "web_proxy_headers_ignored_total",
+        "Web requests whose X-Forwarded headers were invalid, or did not come from a trusted proxy.";
     WebBadRequests => "web_bad_requests_total", "Web requests with invalid parameters.";
     WebEventsMissed => "web_events_missed_total", "Events that a client of the HTTP API missed because it read too slowly.";
     QualityDropped => "quality_dropped_total",

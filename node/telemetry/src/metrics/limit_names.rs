@@ -127,7 +127,13 @@ limits! {
     WebLoginFailures => "web_login_failures", "failures",
         "Wrong passwords in a row for one account from one address; further attempts get status 429 for a minute.";
     WebStreams => "web_streams", "streams",
-        "Event streams, traces and paced disconnects over HTTP; excess requests get status 503.";
+        "Event streams over HTTP, of which one account gets a share; excess requests get status 503.";
+    WebTraces => "web_traces", "streams",
+        "Traces over HTTP, of which one account gets a share; excess requests get status 503.";
+    WebLacDisconnects => "web_lac_disconnects", "streams",
+        "Paced disconnects over HTTP, of which one account gets a share; excess requests get status 503.";
+    WebAccountRequests => "web_account_requests", "requests",
+        "Requests of one kind that run for one account at a time; further ones wait, as do parallel logins.";
     ApiConnections => "api_connections", "connections",
         "Connections to the control socket; excess connections get an error and are closed.";
 }
