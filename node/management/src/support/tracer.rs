@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::{AccessLineIds, SearchableCallFields, SubscriberQuery, TraceEvent};
 
-/// Maximum number of concurrent traces. Every event is matched against each of them.
+/// Maximum number of concurrent traces from one node. Every event is matched against each of them.
 pub const ACTIVE_TRACES_MAX: usize = 16;
 /// Maximum number of queued events for other members. Further events are dropped.
 const OUTBOX_CAPACITY: usize = 4_096;
@@ -79,6 +79,8 @@ struct ActiveTrace {
     member: Option<NodeId>,
     /// Whether the trace includes the subscriber's data packets.
     packets: bool,
+    /// Whether the member has repeated its request.
+    is_renewed: bool,
 }
 
 /// Delivers events to the active traces that match them. Without an active trace, the only cost is reading
@@ -127,6 +129,7 @@ impl Tracer {
             query,
             until,
             member: None,
+            is_renewed: false,
             packets: false,
         })?;
         lock(&self.operators).insert(number, events);
@@ -147,7 +150,7 @@ impl Tracer {
             .iter_mut()
             .find(|watch| watch.number == number)
         {
-            watch.until = until;
+            (watch.until, watch.is_renewed) = (until, true);
             return;
         }
         let _ = self.add_trace(ActiveTrace {
@@ -155,6 +158,7 @@ impl Tracer {
             query,
             until,
             member: Some(member),
+            is_renewed: false,
             packets: false,
         });
     }
@@ -177,8 +181,15 @@ impl Tracer {
     fn add_trace(&self, watch: ActiveTrace) -> Option<()> {
         self.retain(|watch| watch.until > Instant::now());
         let mut watches = lock(&self.watches);
-        if watches.len() >= ACTIVE_TRACES_MAX {
-            return None;
+        let of_node = watches
+            .iter()
+            .enumerate()
+            .filter(|(_, other)| other.member == watch.member);
+        if of_node.clone().count() >= ACTIVE_TRACES_MAX {
+            // Another member enforces the limit too, so one of its traces has ended and not expired here yet.
+            let remote = of_node.filter(|(_, other)| other.member.is_some());
+            let (ended, _) = remote.min_by_key(|(_, other)| (other.is_renewed, other.until))?;
+            watches.remove(ended);
         }
         watches.push(watch);
         self.is_active.store(true, Relaxed);
@@ -295,6 +306,12 @@ mod tests {
             let (events, _) = mpsc::channel(1);
             tracer.begin(number, parse_query("x"), Duration::from_secs(60), events)
         };
+        // A member's many short traces displace neither its long trace nor those of this node.
+        for number in [100, 100].into_iter().chain(101..200) {
+            tracer.begin_for(NodeId::new(2), number, parse_query("x"));
+        }
+        let remote = Vec::from_iter(lock(&tracer.watches).iter().map(|watch| watch.number));
+        assert_eq!(remote, Vec::from_iter([100].into_iter().chain(185..200)));
         let started = (0..100).filter_map(begin).count();
         assert_eq!(started, ACTIVE_TRACES_MAX);
     }
