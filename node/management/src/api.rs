@@ -6,6 +6,7 @@
 mod address_history;
 mod aggregate;
 mod audit;
+mod audited_subscribers;
 pub mod client;
 pub mod cluster;
 mod finalization;
@@ -26,6 +27,7 @@ pub mod why_report;
 
 pub use address_history::{HolderReport, Tenure};
 pub use aggregate::{AggregateStatus, AggregateUse, SessionAggregate};
+pub use audited_subscribers::ShowsSubscribers;
 pub use client::{Client, ClientError};
 pub use cluster::{ClusterOperation, ClusterStatus, NodeStatus, RevokedCertificate};
 pub use finalization::{Finalized, PendingFinalization};

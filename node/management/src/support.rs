@@ -2,6 +2,7 @@
 
 pub mod disconnect_reasons;
 mod drop_times;
+mod realm_filter;
 mod search_index;
 mod subscriber_match;
 mod trace_event;
@@ -12,6 +13,7 @@ mod tracer;
 pub mod walled_garden;
 
 pub use drop_times::SessionDropSamples;
+pub use realm_filter::RealmFilter;
 pub use search_index::{
     BlockBloomFilters, BlockBloomFiltersBuilder, CallBloomFilters, IndexQuery, RecordPrefilter,
     SearchTermHash,

@@ -408,7 +408,7 @@ impl ApiBackend for NodeBackend {
     }
 
     async fn holder(&self, address: IpAddr, at_unix_s: u64) -> Result<HolderReport, ApiError> {
-        why::holder(&self.shared, &self.process, address, at_unix_s).await
+        why::holder(&self.shared, &self.process, address, at_unix_s, None).await
     }
 
     async fn series(&self, of: QualityQueryTarget, seconds: u64) -> Result<SeriesReport, ApiError> {
@@ -509,6 +509,18 @@ impl ApiBackend for NodeBackend {
 
     async fn revoke(&self, certificate: &str, node: NodeId) -> Result<ClusterStatus, ApiError> {
         drain_and_rebalance::revoke(&self.shared, &self.process, certificate, node).await
+    }
+
+    fn user_of(&self, id: TunnelOrSessionId) -> Option<String> {
+        let TunnelOrSessionId::Session(tunnel, session) = id else {
+            return None;
+        };
+        self.shared
+            .directory
+            .session(tunnel, session)?
+            .row
+            .user()
+            .map(names::text)
     }
 
     async fn inject(&self, fault: InjectedFault) -> Result<(), ApiError> {

@@ -10,6 +10,7 @@ pub mod local_diagnosis;
 pub mod problems;
 pub(super) mod pseudowires;
 pub(super) mod quality;
+pub mod realm_view;
 pub(super) mod search;
 pub(super) mod session_info;
 pub(super) mod sites;

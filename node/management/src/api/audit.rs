@@ -1,14 +1,15 @@
 //! The audit log, which records the Unix user who requested a subscriber's data or changed something through
 //! the control socket.
 
+use std::collections::BTreeSet;
 use std::fs;
 
 use holdfast_telemetry::logging::EscapedText;
 use nix::unistd::{Uid, User};
 use tokio::net::UnixStream;
 
-use super::ClusterOperation;
 use super::types::Request;
+use super::{ApiBackend, ClusterOperation, QualityQueryTarget, Reply, ShowsSubscribers};
 
 const LOG_TARGET: &str = "holdfast::api::audit";
 
@@ -46,6 +47,55 @@ impl OperatorIdentity {
     }
 }
 
+/// Collects the subscribers that one request reaches. It logs them when it is dropped, so also if the client
+/// disconnects early. The limits of a search and of a trace bound their number.
+pub struct AccessedSubscribers {
+    operator: Option<OperatorIdentity>,
+    names: BTreeSet<String>,
+}
+
+impl AccessedSubscribers {
+    /// Returns `None` for the list of all sessions, which would flood the log.
+    pub fn of(
+        operator: Option<OperatorIdentity>,
+        request: &Request,
+        backend: &impl ApiBackend,
+    ) -> Option<Self> {
+        let user = match request {
+            Request::Sessions { user: None } => return None,
+            Request::Disconnect { id }
+            | Request::Series {
+                of: QualityQueryTarget::Session(id),
+                ..
+            } => backend.user_of(*id),
+            _ => None,
+        };
+        let names = BTreeSet::from_iter(user);
+        Some(Self { operator, names })
+    }
+
+    pub fn add(&mut self, reply: &Reply) {
+        self.names
+            .extend(reply.subscriber_names().into_iter().map(str::to_owned));
+    }
+}
+
+impl Drop for AccessedSubscribers {
+    fn drop(&mut self) {
+        let (operator, names) = (self.operator, Vec::from_iter(std::mem::take(&mut self.names)));
+        if !names.is_empty()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn_blocking(move || {
+                let operator = operator.map_or_else(|| "unknown".to_owned(), OperatorIdentity::name);
+                for subscribers in names.audit_lines() {
+                    tracing::info!(target: LOG_TARGET, operator, subscribers, "an operator accessed subscribers");
+                }
+            });
+        }
+    }
+}
+
 /// Logs a request that concerns a subscriber or changes something.
 pub fn log_request(operator: Option<OperatorIdentity>, request: &Request) {
     let (what, who) = match request {
@@ -58,11 +108,11 @@ pub fn log_request(operator: Option<OperatorIdentity>, request: &Request) {
             format!("{address} at {at_unix_s}"),
         ),
         Request::Series {
-            of: super::QualityQueryTarget::Session(id),
+            of: QualityQueryTarget::Session(id),
             ..
         } => ("looked at the graph of a line", id.to_string()),
         Request::Series {
-            of: super::QualityQueryTarget::Line { user, .. },
+            of: QualityQueryTarget::Line { user, .. },
             ..
         } => ("looked at the graph of a line", user.clone()),
         Request::Find { who } => ("searched for sessions", who.clone()),

@@ -163,6 +163,11 @@ pub trait ApiBackend: Send + Sync + 'static {
         node: NodeId,
     ) -> impl Future<Output = Result<ClusterStatus, ApiError>> + Send;
 
+    /// Returns the user name of a session, for the audit log.
+    fn user_of(&self, _session: TunnelOrSessionId) -> Option<String> {
+        None
+    }
+
     /// Injects a fault, if the process was started with fault injection enabled.
     fn inject(&self, fault: InjectedFault) -> impl Future<Output = Result<(), ApiError>> + Send;
 }
@@ -243,10 +248,12 @@ async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io
                 if matches!(request, Request::Shutdown { .. }) {
                     time_limit = SHUTDOWN_CLIENT_TIMEOUT;
                 }
+                writer.accessed = audit::AccessedSubscribers::of(operator, &request, backend);
                 handle_request(request, backend, &mut writer).await?
             }
             Err(error) => Err(error),
         };
+        drop(writer.accessed.take());
         let last = match outcome {
             Ok(count) => Reply::End { count },
             Err(error) => Reply::Error(error),
@@ -413,6 +420,7 @@ where
 struct ReplyWriter {
     inner: BufWriter<OwnedWriteHalf>,
     line: Vec<u8>,
+    accessed: Option<audit::AccessedSubscribers>,
 }
 
 impl ReplyWriter {
@@ -420,10 +428,14 @@ impl ReplyWriter {
         Self {
             inner: BufWriter::with_capacity(64 * 1024, inner),
             line: Vec::new(),
+            accessed: None,
         }
     }
 
     async fn send(&mut self, reply: &Reply) -> io::Result<()> {
+        if let Some(accessed) = &mut self.accessed {
+            accessed.add(reply);
+        }
         self.line.clear();
         serde_json::to_writer(&mut self.line, reply)?;
         self.line.push(b'\n');

@@ -8,6 +8,8 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_telemetry::names;
 use ipnet::IpNet;
 
+use super::RealmFilter;
+
 /// Minimum number of digits in a telephone number. Fewer digits cannot identify a line.
 pub(super) const DIGITS_MIN: usize = 5;
 /// The characters allowed between the digits of a telephone number.
@@ -35,6 +37,8 @@ pub struct SubscriberQuery {
     pub(super) line: Option<Vec<u8>>,
     /// The number of matches after which the search may stop. See [`Self::stopping_at`].
     enough: usize,
+    /// If set, only the calls of these realms match.
+    realms: Option<RealmFilter>,
 }
 
 /// How well a search text matches, from worst to best. A search shows only its best matches.
@@ -176,6 +180,7 @@ impl str::FromStr for SubscriberQuery {
             is_exact: false,
             line: None,
             enough: usize::MAX,
+            realms: None,
         })
     }
 }
@@ -196,6 +201,18 @@ impl SubscriberQuery {
         Self { enough, ..self }
     }
 
+    /// Restricts the query to the subscribers of some realms, or lifts that restriction.
+    pub fn within(self, realms: Option<RealmFilter>) -> Self {
+        Self { realms, ..self }
+    }
+
+    /// Whether [`Self::within`] permits a call.
+    pub fn permits(&self, call: &SearchableCallFields<'_>) -> bool {
+        self.realms
+            .as_ref()
+            .is_none_or(|realms| realms.includes(call.user, call.site))
+    }
+
     /// Returns the limit set by [`Self::stopping_at`].
     pub fn enough(&self) -> usize {
         self.enough
@@ -207,7 +224,9 @@ impl SubscriberQuery {
             .line
             .as_ref()
             .is_none_or(|line| call.line.all().contains(&&line[..]));
-        is_on_line.then(|| self.match_quality(call)).flatten()
+        (is_on_line && self.permits(call))
+            .then(|| self.match_quality(call))
+            .flatten()
     }
 
     fn match_quality(&self, call: &SearchableCallFields<'_>) -> Option<MatchQuality> {

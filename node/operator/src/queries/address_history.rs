@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{HolderReport, Tenure};
+use holdfast_management::support::RealmFilter;
 use holdfast_monitoring::history::{CallRecord, HistoryReader};
 use holdfast_telemetry::names;
 use ipnet::IpNet;
@@ -22,13 +23,19 @@ struct AddressHolderSearch {
     longest: u8,
 }
 
-/// Searches the current sessions and the history. Blocks.
+/// Searches the current sessions and the history, optionally of some realms only. Blocks.
 pub fn find(
     shared: &NodeHandles,
     history: &HistoryReader,
     address: IpAddr,
     at_unix_s: u64,
+    realms: Option<RealmFilter>,
 ) -> std::io::Result<HolderReport> {
+    let is_visible = |call: &CallRecord| {
+        realms
+            .as_ref()
+            .is_none_or(|it| it.includes(&call.user, &call.site))
+    };
     let (published, now) = (shared.table.published(), clock::unix());
     let mut search = AddressHolderSearch::new(address.to_canonical(), at_unix_s, now.as_secs());
     for ((tunnel, _), row) in shared
@@ -38,7 +45,7 @@ pub fn find(
         let row = shared.directory.netmasks().effective(&row);
         let mut record = CallRecord::of_session(&row, None, published.table_ms(), published.elapsed_ms());
         record.over_ms = now.as_millis() as u64;
-        if search.network(&record).is_some() {
+        if search.network(&record).is_some() && is_visible(&record) {
             record.lac = shared
                 .directory
                 .tunnel(tunnel)
@@ -47,8 +54,10 @@ pub fn find(
         }
     }
     history.each(|record| {
-        search.report.since_unix_s = Some(record.over_ms / 1_000);
-        search.add(record, false);
+        if is_visible(record) {
+            search.report.since_unix_s = Some(record.over_ms / 1_000);
+            search.add(record, false);
+        }
     })?;
     Ok(search.report)
 }

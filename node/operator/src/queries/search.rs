@@ -62,11 +62,13 @@ pub(crate) fn matching(
     if lookup.is_empty() {
         return Vec::new();
     }
-    let tunnels = tunnels(shared, query, quality);
+    // A LAC has no realm, so the realms are checked for each of its sessions.
+    let tunnels = tunnels(shared, &query.clone().within(None), quality);
     shared.directory.select(query.enough(), |ids, facts| {
         let is_candidate = facts.is_connecting || lookup.includes(&facts.terms);
         let is_match = || query.matches(&identity(ids, &facts.row, names)) == Some(quality);
-        (tunnels.contains(&ids.0) || (is_candidate && is_match())) && SessionKind::of(&facts.row).is_listed()
+        let is_of_lac = tunnels.contains(&ids.0) && query.permits(&identity(ids, &facts.row, names));
+        (is_of_lac || (is_candidate && is_match())) && SessionKind::of(&facts.row).is_listed()
     })
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use holdfast_management::api::{
     ApiError, ErrorCode, Page, PastCall, SessionInfo, TunnelOrSessionId, WhyReport,
 };
+use holdfast_management::support::RealmFilter;
 use holdfast_monitoring::history::CallEvent;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_service::top_sessions::TopSessionsCollector;
@@ -14,7 +15,7 @@ use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::search::FoundSession;
-use super::{diagnosis, search, why};
+use super::{diagnosis, realm_view, search, why};
 use crate::NodeBackend;
 use crate::backend::{list_sessions, page_of};
 use crate::cluster::member_rpc::MemberRpc;
@@ -99,7 +100,7 @@ impl NodeBackend {
         after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
-        self.with_sessions(Some(query), None, move |node, found| {
+        self.with_sessions(Some(query), None, None, move |node, found| {
             let published = node.shared.table.published();
             node.page(
                 &page_of(found, after, limit),
@@ -118,7 +119,7 @@ impl NodeBackend {
         user: Option<&str>,
         mut ranking: TopSessionsCollector,
     ) -> Result<Vec<SessionInfo>, ApiError> {
-        self.with_sessions(query, user, move |node, found| {
+        self.with_sessions(query, user, None, move |node, found| {
             let all = found
                 .iter()
                 .map(why::session_info_builder(&node.shared, &node.process));
@@ -129,15 +130,16 @@ impl NodeBackend {
     }
 
     /// Selects sessions and does `work` with them, on a thread that may block.
-    async fn with_sessions<T: Send + 'static>(
+    pub(super) async fn with_sessions<T: Send + 'static>(
         &self,
         query: Option<&str>,
         user: Option<&str>,
+        realms: Option<RealmFilter>,
         work: impl FnOnce(&Self, Vec<FoundSession>) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let search = match query {
             Some(query) => Some((
-                why::parse_search_text(query)?,
+                why::parse_search_text(query)?.within(realms.clone()),
                 why::find_connecting_calls(&self.shared, query).await?,
             )),
             None => None,
@@ -147,7 +149,15 @@ impl NodeBackend {
         why::blocking(move || {
             let found = match search {
                 Some((query, names)) => search::all_best_matches(&node.shared, &query, &names),
-                None => list_sessions(&node.shared, user.as_deref()),
+                None => {
+                    let mut all = list_sessions(&node.shared, user.as_deref());
+                    all.retain(|(_, row)| {
+                        realms
+                            .as_ref()
+                            .is_none_or(|realms| realm_view::includes(realms, row))
+                    });
+                    all
+                }
             };
             Ok(work(&node, found))
         })

@@ -18,7 +18,7 @@ use holdfast_management::api::{
     WhyReport,
 };
 use holdfast_management::support::{
-    AccessLineIds, MatchQuality, SearchableCallFields, SubscriberQuery, disconnect_reasons,
+    AccessLineIds, MatchQuality, RealmFilter, SearchableCallFields, SubscriberQuery, disconnect_reasons,
 };
 use holdfast_monitoring::history::{CallRecord, HistoryReader, MatchingCalls};
 use holdfast_monitoring::watchers::fitness_poll;
@@ -90,14 +90,17 @@ pub async fn holder(
     process: &Arc<ProcessState>,
     address: IpAddr,
     at_unix_s: u64,
+    realms: Option<RealmFilter>,
 ) -> Result<HolderReport, ApiError> {
     if at_unix_s > clock::unix().as_secs() + 1 {
         let text = "that time is in the future; check the date and the time zone";
         return Err(ApiError::new(ErrorCode::BadRequest, text));
     }
     let (shared, history) = (shared.clone(), process.history.reader().await);
-    blocking(move || super::address_history::find(&shared, &history, address, at_unix_s).map_err(unreadable))
-        .await
+    blocking(move || {
+        super::address_history::find(&shared, &history, address, at_unix_s, realms).map_err(unreadable)
+    })
+    .await
 }
 
 pub(crate) async fn blocking<T: Send + 'static>(

@@ -1,0 +1,231 @@
+//! The node as a reseller sees it: only the subscribers of some realms.
+//!
+//! The realms are applied inside each search, not to its result. Otherwise counts, page cursors and the choice of
+//! the best match would reveal other subscribers. Reports are rebuilt from the fields that are known to be safe, so
+//! that a new field stays hidden until it is listed here.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use holdfast_cluster::records::{SessionRow, Why};
+use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_management::api::{
+    ApiBackend, ApiError, Diagnosis, ErrorCode, HolderReport, Page, SessionInfo, TunnelOrSessionId, WhyReport,
+};
+use holdfast_management::support::{RealmFilter, disconnect_reasons};
+use holdfast_service::top_sessions::{Order, TopSessionsCollector};
+use holdfast_telemetry::names;
+
+use super::search::FoundSession;
+use super::web_queries::CallNotification;
+use super::why;
+use crate::NodeBackend;
+use crate::backend::page_of;
+
+/// The reasons whose detail may describe another subscriber's session, or the use of a shared pool.
+const REASONS_ABOUT_OTHERS: [Why; 2] = [Why::AddressInUse, Why::NoFreeAddress];
+
+/// The queries and commands that can be limited to realms.
+#[derive(Clone, Debug)]
+pub struct RealmView {
+    backend: Arc<NodeBackend>,
+    realms: RealmFilter,
+}
+
+impl RealmView {
+    pub fn new(backend: Arc<NodeBackend>, realms: Vec<String>) -> Self {
+        let default_realm = backend.shared.config.load().login.default_realm.clone();
+        let realms = RealmFilter {
+            realms,
+            default_realm,
+        };
+        Self { backend, realms }
+    }
+
+    /// Whether a user name is in one of the realms. The user need not exist.
+    pub fn includes_user(&self, user: &str) -> bool {
+        self.realms.includes(&names::bytes(user), "")
+    }
+
+    /// Lists the sessions that match the search text `find`, or else those of `user`, or else all.
+    pub async fn sessions(
+        &self,
+        find: Option<&str>,
+        user: Option<&str>,
+        order: Option<Order>,
+        after: Option<TunnelOrSessionId>,
+        limit: usize,
+    ) -> Result<Page<SessionInfo>, ApiError> {
+        let build = move |node: &NodeBackend, found: Vec<FoundSession>| {
+            let Some(order) = order else {
+                let published = node.shared.table.published();
+                let now = (published.table_ms(), published.elapsed_ms());
+                return node.page(&page_of(found, after, limit), limit, now);
+            };
+            let mut ranking = TopSessionsCollector::new(order, limit);
+            let all = found
+                .iter()
+                .map(why::session_info_builder(&node.shared, &node.process));
+            all.for_each(|info| ranking.add(info));
+            Page {
+                items: ranking.finish(),
+                after: None,
+            }
+        };
+        let page = self
+            .backend
+            .with_sessions(find, user, Some(self.realms.clone()), build)
+            .await?;
+        Ok(Page {
+            items: self.all_redacted(page.items),
+            after: page.after,
+        })
+    }
+
+    /// One session with its diagnosis.
+    pub async fn session(&self, id: TunnelOrSessionId) -> Result<SessionInfo, ApiError> {
+        self.require_session(id)?;
+        self.redacted(self.backend.session(id).await?)
+            .ok_or_else(|| not_found(id))
+    }
+
+    /// Fails for a session of another realm exactly as for one that does not exist.
+    pub fn require_session(&self, id: TunnelOrSessionId) -> Result<(), ApiError> {
+        let TunnelOrSessionId::Session(tunnel, session) = id else {
+            return Err(not_found(id));
+        };
+        match self.backend.shared.directory.session(tunnel, session) {
+            Some(facts) if includes(&self.realms, &facts.row) => Ok(()),
+            _ => Err(not_found(id)),
+        }
+    }
+
+    /// Ends all sessions of a user, and returns their number.
+    pub async fn disconnect_user(&self, user: &str) -> Result<u64, ApiError> {
+        let found = self
+            .backend
+            .with_sessions(None, Some(user), Some(self.realms.clone()), |_, found| found);
+        let mut ended = 0;
+        for ((tunnel, session), _) in found.await? {
+            let id = TunnelOrSessionId::Session(tunnel, session);
+            // The session may have ended while the earlier ones were disconnected.
+            if self.require_session(id).is_ok() {
+                ended += self.backend.disconnect(id).await?;
+            }
+        }
+        Ok(ended)
+    }
+
+    /// As [`ApiBackend::why`], without what is derived from other lines, from LACs or from the nodes.
+    pub async fn why(&self, text: &str) -> Result<WhyReport, ApiError> {
+        let query = why::parse_search_text(text)?.within(Some(self.realms.clone()));
+        self.backend.update_counters().await;
+        let mut full = why::build_report(&self.backend.shared, &self.backend.process, text, query).await?;
+        full.subscribers
+            .iter_mut()
+            .for_each(|it| redact_cause(&mut it.cause));
+        full.past.iter_mut().for_each(|it| redact_cause(&mut it.cause));
+        Ok(WhyReport {
+            now_unix_s: full.now_unix_s,
+            subscribers: full.subscribers,
+            subscribers_total: full.subscribers_total,
+            subscribers_more: full.subscribers_more,
+            sessions: self.all_redacted(full.sessions),
+            sessions_total: full.sessions_total,
+            elsewhere: self.all_redacted(full.elsewhere),
+            past: full.past,
+            past_more: full.past_more,
+            ..WhyReport::default()
+        })
+    }
+
+    /// As [`ApiBackend::holder`].
+    pub async fn holder(&self, address: IpAddr, at_unix_s: u64) -> Result<HolderReport, ApiError> {
+        let NodeBackend { shared, process, .. } = &*self.backend;
+        why::holder(shared, process, address, at_unix_s, Some(self.realms.clone())).await
+    }
+
+    /// Returns what the reseller may see of an event.
+    pub fn notification(&self, event: CallNotification) -> Option<CallNotification> {
+        match event {
+            CallNotification::Online(session) => {
+                Some(CallNotification::Online(self.redacted(*session)?.into()))
+            }
+            CallNotification::Ended(mut call) => {
+                redact_cause(&mut call.cause);
+                let is_own = self.realms.includes(&names::bytes(&call.user), &call.site);
+                is_own.then_some(CallNotification::Ended(call))
+            }
+            // The count includes the events of other realms.
+            CallNotification::Missed(_) => Some(CallNotification::Missed(1)),
+        }
+    }
+
+    fn all_redacted(&self, sessions: Vec<SessionInfo>) -> Vec<SessionInfo> {
+        sessions.into_iter().filter_map(|it| self.redacted(it)).collect()
+    }
+
+    fn redacted(&self, mut session: SessionInfo) -> Option<SessionInfo> {
+        // The share of an aggregate rate shows how many other subscribers are active.
+        session.aggregates.clear();
+        session.diagnosis = session.diagnosis.map(redacted_diagnosis);
+        self.realms
+            .includes(&names::bytes(&session.user), &session.site)
+            .then_some(session)
+    }
+}
+
+pub(super) fn includes(realms: &RealmFilter, row: &SessionRow) -> bool {
+    realms.includes(row.user().unwrap_or_default(), SessionKind::of(row).site_name())
+}
+
+/// Leaves out the state of the shared tunnel, and the line quality, which counts the LAC's other lines.
+fn redacted_diagnosis(mut full: Diagnosis) -> Diagnosis {
+    if let Some(problem) = &mut full.problem {
+        redact_cause(&mut problem.cause);
+    }
+    Diagnosis {
+        phase: full.phase,
+        problem: full.problem,
+        dropped: full.dropped,
+        is_shaped: full.is_shaped,
+        is_ipcp_down: full.is_ipcp_down,
+        portals: full.portals,
+        denying_by_default: full.denying_by_default,
+        unknown_filter: full.unknown_filter,
+        unserved: full.unserved,
+        missing_nodes: full.missing_nodes,
+        ..Diagnosis::default()
+    }
+}
+
+fn redact_cause(cause: &mut String) {
+    for why in REASONS_ABOUT_OTHERS {
+        let without_detail = disconnect_reasons::describe_reason(why).cause;
+        if cause.starts_with(without_detail) {
+            cause.truncate(without_detail.len());
+        }
+    }
+}
+
+fn not_found(id: TunnelOrSessionId) -> ApiError {
+    ApiError::new(ErrorCode::NotFound, format!("session {id} does not exist"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn address_conflict_does_not_name_the_other_subscriber() {
+        let has_detail = |why| {
+            let mut cause = disconnect_reasons::cause(why, b"bob@other.example");
+            redact_cause(&mut cause);
+            cause.contains("bob")
+        };
+        assert_eq!(
+            [Why::AddressInUse, Why::RadiusRefused].map(has_detail),
+            [false, true]
+        );
+    }
+}
